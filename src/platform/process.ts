@@ -114,10 +114,10 @@ export function openFilesMax(pid?: number): number {
 const INTERVAL_MS = 100;
 
 /** A collection is asked for when the process has grown by so much since the last one. */
-const GROWTH_BYTES_MAX = 128 * MIB;
+const GROWTH_BYTES_MAX = 32 * MIB;
 
 /** A synchronous collection runs when the process has grown by so much in spite of the others. */
-const WAITED_GROWTH_BYTES_MAX = 256 * MIB;
+const WAITED_GROWTH_BYTES_MAX = 96 * MIB;
 
 /** What is used of the runtime; replaced in tests. */
 interface MemorySource {
@@ -131,8 +131,8 @@ interface MemorySource {
  *
  * Batches live in array buffers, of which Bun's collector sees little: with 8 calls of 1 MiB in flight the process grew
  * to 4 times what it needed before it collected (Bun 1.4.5; bench/data-size.ts). So a collection is requested after
- * much was allocated. It runs concurrently, and slows the program for 50 ms. A synchronous one stops it for 30 ms and
- * more, and only runs when garbage comes faster than it is collected. What is left afterwards is in use: the next collection comes when so much
+ * much was allocated. It runs concurrently. A synchronous one stops the program for 30 ms and more, and only runs when
+ * garbage comes faster than it is collected. What is left afterwards is in use: the next collection comes when so much
  * more was added.
  *
  * @returns ends it

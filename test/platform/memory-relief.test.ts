@@ -24,10 +24,10 @@ test("a process that grows is collected, and one that does not is left alone", a
   const end = relieveMemory(clock, source);
   await clock.advance(10_000);
   assert.equal(memory.collections, 0);
-  memory.rss += 100 * MIB;
+  memory.rss += 30 * MIB;
   await clock.advance(10_000);
   assert.equal(memory.collections, 0, "little garbage is not worth a collection");
-  memory.rss += 100 * MIB;
+  memory.rss += 30 * MIB;
   await clock.advance(1_000);
   assert.equal(memory.collections, 1);
   assert.equal(memory.waited, 0, "everybody else goes on");
@@ -46,7 +46,7 @@ test("what is needed is not collected again and again, and what is given back is
   memory.needed = 80 * MIB;
   memory.rss = 80 * MIB;
   await clock.advance(1_000);
-  memory.rss = 300 * MIB;
+  memory.rss = 200 * MIB;
   await clock.advance(1_000);
   assert.equal(memory.collections, 2, "it had shrunk, and grew anew");
   end();
@@ -74,12 +74,12 @@ test("when garbage comes faster than it goes, a collection is waited for", async
       if (!waits) memory.rss = rss; // it has not come to it yet
     },
   });
-  for (let mib = 0; mib < 670; mib += 5) {
+  for (let mib = 0; mib < 250; mib += 5) {
     memory.rss += 5 * MIB;
     await clock.advance(100);
   }
   assert.equal(memory.waited, 2);
-  assert.ok(memory.rss < 400 * MIB, `${memory.rss}`);
-  assert.equal(memory.collections, 2 + 3);
+  assert.ok(memory.rss < 200 * MIB, `${memory.rss}`);
+  assert.equal(memory.collections, 2 + 5);
   end();
 });
