@@ -261,12 +261,10 @@ const read: Varint = { value: 0, next: -1 };
 /** Reads what {@link ByteWriter} wrote. Throws {@link MalformedBytesError}, never reads beyond the end. */
 export class ByteReader {
   readonly #bytes: Uint8Array;
-  readonly #view: DataView;
   #at = 0;
 
   constructor(bytes: Uint8Array, at = 0) {
     this.#bytes = bytes;
-    this.#view = viewOf(bytes);
     this.#at = at;
   }
 
@@ -289,25 +287,32 @@ export class ByteReader {
   }
 
   u8(): number {
-    return this.#view.getUint8(this.#take(1));
+    return this.#bytes[this.#take(1)] ?? 0;
   }
 
   u32(): number {
-    return this.#view.getUint32(this.#take(4), true);
+    return readU32(this.#bytes, this.#take(4));
   }
 
   u48(): number {
     const at = this.#take(6);
-    return this.#view.getUint32(at, true) + this.#view.getUint16(at + 4, true) * 2 ** 32;
+    const high = (this.#bytes[at + 4] ?? 0) | ((this.#bytes[at + 5] ?? 0) << 8);
+    return readU32(this.#bytes, at) + high * 2 ** 32;
   }
 
   u64(): number {
-    const value = readU64(this.#view, this.#take(8));
+    const at = this.#take(8);
+    const value = readU32(this.#bytes, at) + readU32(this.#bytes, at + 4) * 2 ** 32;
     if (!Number.isSafeInteger(value)) throw new MalformedBytesError("A number is above 2^53-1");
     return value;
   }
 
   varint(): number {
+    const first = this.#bytes[this.#at] ?? 128;
+    if (first < 128) {
+      this.#at += 1;
+      return first;
+    }
     readVarint(this.#bytes, this.#at, read);
     if (read.next < 0) throw new MalformedBytesError(`No valid varint at byte ${this.#at}`);
     this.#at = read.next;

@@ -200,20 +200,23 @@ function isAppend(command: ProposedCommand): command is ProposedAppend {
   return command.kind === "append";
 }
 
+/** Shared by all calls, which are synchronous: new memory for each entry costs more than writing it. */
+const groupsWriter = new ByteWriter();
+const commandWriter = new ByteWriter();
+
 function encodeGroups(
   commands: readonly ProposedCommand[],
   appends: readonly ProposedAppend[],
   clockUs: number,
   atMs: number,
 ): Uint8Array {
-  const writer = head(KIND_GROUPS, clockUs).varint(Math.floor(atMs));
+  const writer = head(KIND_GROUPS, clockUs, groupsWriter.reset()).varint(Math.floor(atMs));
   writer.varint(commands.length - appends.length);
-  const body = new ByteWriter();
   let before = 0;
   for (const command of commands) {
     if (command.kind === "group") {
-      writeGroupCommand(body.reset(), command.command);
-      writer.varint(before).sized(body.bytes);
+      writeGroupCommand(commandWriter.reset(), command.command);
+      writer.varint(before).sized(commandWriter.bytes);
     } else before += 1;
   }
   return appends.length === 0 ? writer.finish() : encodeAppends(writer.bytes, appends, clockUs);
@@ -330,6 +333,6 @@ function refuseRest(bytes: number): void {
   if (bytes > 0) throw new MalformedBytesError(`A topic command has ${bytes} bytes too many`);
 }
 
-function head(kind: number, clockUs: number): ByteWriter {
-  return new ByteWriter().u8(COMMAND_VERSION).u8(kind).varint(clockUs);
+function head(kind: number, clockUs: number, writer = new ByteWriter()): ByteWriter {
+  return writer.u8(COMMAND_VERSION).u8(kind).varint(clockUs);
 }

@@ -25,6 +25,7 @@ const LANE_BYTES = 6;
 
 /** Shared by all calls, which are synchronous. */
 const varint: Varint = { value: 0, next: -1 };
+const scratch = new Uint8Array(2 ** 14);
 
 /** As `proglog.v1.Outcome` numbers them. */
 export const OUTCOME_DONE = 1;
@@ -277,9 +278,10 @@ function writeDelivery(writer: ByteWriter, command: DeliverCommand): void {
   }
 }
 
-/** Their lanes as {@link writeGroupCommand} writes them. Hot. */
+/** Their lanes as {@link writeGroupCommand} writes them, valid until the next call. Hot. */
 function encodeSingles({ lanes, offsets }: SinglePicks, to: number): Uint8Array {
-  const bytes = new Uint8Array(lanes.length * (LANE_BYTES + 2 + VARINT_BYTES_MAX));
+  const room = lanes.length * (LANE_BYTES + 2 + VARINT_BYTES_MAX);
+  const bytes = room <= scratch.length ? scratch : new Uint8Array(room);
   let at = 0;
   for (let place = 0; place < lanes.length; place += 1) {
     const lane = lanes[place] ?? 0;
@@ -333,7 +335,9 @@ function readDelivery(reader: ByteReader, group: string): DeliverCommand {
     }
     recipients.push({ member, sequence, picks, singles });
   }
-  return { kind: "deliver", group, revision, to, ...(isEarly && { isEarly }), recipients };
+  return isEarly
+    ? { kind: "deliver", group, revision, to, isEarly, recipients }
+    : { kind: "deliver", group, revision, to, recipients };
 }
 
 function readRun(reader: ByteReader, to: number, count: number): readonly number[] {
@@ -343,13 +347,11 @@ function readRun(reader: ByteReader, to: number, count: number): readonly number
 
 /** Numbers of which each is so much higher than the one before. */
 function readRises(reader: ByteReader, first: number, count: number): number[] {
-  // Each takes a byte at least: a wrong count takes no memory.
-  const numbers = new Array<number>(Math.min(count, reader.remaining + 1));
-  numbers[0] = first;
+  const numbers = [first];
   let last = first;
-  for (let at = 1; at < count; at += 1) {
+  for (let left = count - 1; left > 0; left -= 1) {
     last += reader.varint();
-    numbers[at] = last;
+    numbers.push(last);
   }
   return numbers;
 }

@@ -55,7 +55,7 @@ class TakenRecords {
   #read: RecordFinder | undefined;
   readonly #parts: (RunPart & { end: number })[] = [];
   /** Places of those that are left out. */
-  readonly #leftOut: number[] = [];
+  readonly #leftOut = new Set<number>();
   readonly #left = { removed: [] as number[], damaged: [] as number[] };
   #over: readonly number[] = [];
   /** Number of the next one in the delivery. */
@@ -107,7 +107,7 @@ class TakenRecords {
   /** Leaves out the next record. */
   leave(why: "removed" | "damaged"): void {
     this.#left[why].push(this.#delivered.offsets[this.#at] ?? 0);
-    this.#leftOut.push(this.#at);
+    this.#leftOut.add(this.#at);
     this.#at += 1;
   }
 
@@ -125,8 +125,8 @@ class TakenRecords {
 
   #attemptsOfTaken(): readonly number[] {
     const { attempts } = this.#delivered;
-    if (this.#at === attempts.length && this.#leftOut.length === 0) return attempts;
-    return attempts.slice(0, this.#at).filter((_, at) => !this.#leftOut.includes(at));
+    if (this.#at === attempts.length && this.#leftOut.size === 0) return attempts;
+    return attempts.slice(0, this.#at).filter((_, at) => !this.#leftOut.has(at));
   }
 
   #settlement(outcome: number, offsets: readonly number[], reason: string): readonly Settlement[] {
