@@ -208,7 +208,7 @@ export class OpenSegments {
     // Finds those that come meanwhile, too.
     for (const segment of this.#unsynced) {
       this.#unsynced.delete(segment);
-      // What cannot be synced now is synced by the checkpoint.
+      // Its log reports a sync that fails. One that could not begin is left to the checkpoint.
       await this.#segments
         .get(segment)?.()
         .catch(() => {});

@@ -78,6 +78,20 @@ test("so many segments are open as may be, however many are written and read", a
   await log.close();
 });
 
+test("an error of a sync ahead of the checkpoint ends the log", async () => {
+  const { fs, options, failures } = machine(1);
+  const log = await newLog(options);
+  appendRaw(log, [utf8("the files are there")]);
+  await log.sync();
+  fs.failNext({ op: "sync" }, "EIO");
+  appendRaw(log, [new Uint8Array(800_000)]);
+  await log.written();
+  await settle();
+  assert.equal(failures.length, 1);
+  await assert.rejects(log.sync(), { reason: "DISK_FAILED" });
+  await log.close();
+});
+
 test("much is synced soon, so that the next checkpoint does not keep the disk busy", async () => {
   const { fs, options } = machine(1);
   const log = await newLog(options);
