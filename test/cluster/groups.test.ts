@@ -241,6 +241,30 @@ test("a key goes on at its own records when another append came between", async 
   await stop(life);
 });
 
+test("a key that was passed before a restart does not wait until the others have no more records", async () => {
+  const first = await startNode();
+  await first.node.topics.create("t", {});
+  const topic = first.node.topics.topic("t");
+  await topic.groups.create("g", 0, {});
+  await topic.produce({ records: Array.from({ length: 1_500 }, () => keyed("busy", "x")) });
+  const held = await receive(first, "g", "m");
+  assert.deepEqual(offsetsOf(await receive(first, "g", "other")), []);
+  await topic.produce({ records: Array.from({ length: 3_000 }, (_, at) => keyed(`${at}`, "x")) });
+  await stop(first);
+  const second = await startNode({ fs: first.fs.reopen(), seed: 2 });
+  let result = held;
+  const busy: number[] = [];
+  for (let call = 0; call < 20; call += 1) {
+    result = await receive(second, "g", "m", { settlements: allDone(result) });
+    busy.push(...offsetsOf(result).filter((offset) => offset < 1_500));
+  }
+  assert.deepEqual(
+    busy,
+    Array.from({ length: 1_400 }, (_, at) => 100 + at),
+  );
+  await stop(second);
+});
+
 test("while many records come, members get whole batches, by the entries of appends", async () => {
   const life = await startNode();
   const { node, clock } = life;

@@ -1,5 +1,6 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import type { Received, RecordRun, WaitingReader } from "../topics.ts";
+import { Gathering } from "./gathering.ts";
 import { LaneIndex, type LaneReader, laneReader } from "./lane-index.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { PendingSettlements, type PickedDelivery, Picker, type WaitingMember } from "./picker.ts";
@@ -16,15 +17,6 @@ const READ_RECORDS_MIN = 1_000;
 const READ_BYTES_MAX = 256_000;
 /** Records that are read at once to find where lanes go on. */
 const SEARCH_RECORDS_MAX = 10_000;
-
-/**
- * A call costs about the same whatever it delivers. So records are gathered for so long between two deliveries, if so
- * many are appended meanwhile.
- */
-const GATHER_MS = 4;
-const GATHER_RECORDS_MIN = 20;
-/** What was gathered shares the entry of the next append, if there is one within so long. */
-const SHARE_MS_MAX = 4;
 
 /**
  * While records are appended, what was settled waits for so long to share the entry of an append: an entry costs every
@@ -62,6 +54,7 @@ export class Dispatcher implements WaitingReader {
   readonly settling = new PendingSettlements();
   readonly #groups: LedGroups;
   readonly #name: string;
+  readonly #gathering: Gathering;
   readonly #index = new LaneIndex();
   /** The state for which the index holds. */
   #indexed: { readonly state: GroupState; readonly revision: number } | undefined;
@@ -69,15 +62,8 @@ export class Dispatcher implements WaitingReader {
   #polls = new Set<Poll>();
   #isRunning = false;
   #isPoked = false;
-  /** When records were appended last, by the monotonic clock. */
-  #appendedMs = Number.NEGATIVE_INFINITY;
   /** Until then settlements wait for an append; undefined when none does. */
   #settleByMs: number | undefined;
-  /** When the last delivery was picked, by the monotonic clock, and the topic's next offset then. */
-  #deliveredMs = Number.NEGATIVE_INFINITY;
-  #deliveredOffset = 0;
-  /** Until then records are gathered. */
-  #gatherUntilMs = Number.NEGATIVE_INFINITY;
   /** Members wait while records are gathered, up to this one at most. */
   #isGathering = false;
   #gatherToOffset = -1;
@@ -92,6 +78,7 @@ export class Dispatcher implements WaitingReader {
   constructor(groups: LedGroups, name: string) {
     this.#groups = groups;
     this.#name = name;
+    this.#gathering = new Gathering(groups.clock);
   }
 
   /** A member waits for records. An earlier call of it, if it has a sequence, ends. */
@@ -152,20 +139,22 @@ export class Dispatcher implements WaitingReader {
    * delivers what was gathered. Records are not gathered when these are as many as the next member wants.
    */
   appending(records: RecordSpans): void {
-    const { clock, replica, table } = this.#groups;
-    this.#appendedMs = clock.monotonicMs();
+    const { replica, table } = this.#groups;
+    const gathering = this.#gathering;
+    gathering.appending(records.count);
     if (this.#isRunning || this.#polls.size === 0) return;
     const from = replica.state.nextOffset;
     const state = table.get(this.#name)?.state;
     if (state === undefined || !this.#groups.isLed) return;
-    const isEnough = state.position === from && from + records.count > this.#gatherToOffset;
+    const isEnough = state.position === from && gathering.isAppendEnough(this.#polls);
     const isGathering = from <= this.#gatherToOffset && !isEnough;
-    if (isGathering && this.#appendedMs < this.#gatherUntilMs) return;
+    if (isGathering && gathering.appendedMs < gathering.untilMs) return;
     const canShare = state.position === from && state.halt === undefined;
     if (!canShare || !this.#groups.isNextAppendKnown) {
       if (this.#isGathering) this.#endGathering();
       return;
     }
+    this.#answerRepeated(state);
     this.#checkIndex(state);
     const { nowMs } = this.#groups;
     const picker = new Picker(state, this.#index, this.settling, nowMs, [...this.#polls]);
@@ -187,7 +176,7 @@ export class Dispatcher implements WaitingReader {
   }
 
   #endGathering(): void {
-    this.#gatherUntilMs = Number.NEGATIVE_INFINITY;
+    this.#gathering.end();
     this.#isGathering = false;
     this.poke();
   }
@@ -227,7 +216,7 @@ export class Dispatcher implements WaitingReader {
     const settling = [...this.#polls].filter(({ settle }) => settle !== undefined);
     const nowMs = this.#groups.clock.monotonicMs();
     const byMs = this.#settleByMs ?? nowMs + SETTLE_MS_MAX;
-    const isAppending = nowMs < this.#appendedMs + SETTLE_MS_MAX;
+    const isAppending = nowMs < this.#gathering.appendedMs + SETTLE_MS_MAX;
     const canWait = settling.length > 0 && settling.every(({ canSettleLater }) => canSettleLater);
     if (canWait && isAppending && nowMs < byMs) this.#settleByMs = byMs;
     else this.settleAll();
@@ -253,45 +242,15 @@ export class Dispatcher implements WaitingReader {
     }
   }
 
-  /** A delivery was made lately, more records come soon, and there are fewer than the next member wants. */
+  /** A delivery was made lately, more records come soon, and there are fewer than the members want. */
   get #shouldGather(): boolean {
     const { clock, replica } = this.#groups;
-    if (clock.monotonicMs() >= this.#gatherUntilMs + SHARE_MS_MAX) return false;
+    if (clock.monotonicMs() >= this.#gathering.latestMs) return false;
     return replica.state.nextOffset <= this.#enoughOffset;
   }
 
-  /** Something is delivered now. Decides whether to gather records before the next delivery. */
-  #planGathering(): void {
-    const nowMs = this.#groups.clock.monotonicMs();
-    this.#gatherUntilMs = this.#comeMany ? nowMs + GATHER_MS : Number.NEGATIVE_INFINITY;
-    this.#deliveredMs = nowMs;
-    this.#deliveredOffset = this.#groups.replica.state.nextOffset;
-  }
-
-  /** As many records were appended since the last delivery as are worth gathering. */
-  get #comeMany(): boolean {
-    const { clock, replica } = this.#groups;
-    const pauses = Math.max(1, clock.monotonicMs() - this.#deliveredMs) / GATHER_MS;
-    return replica.state.nextOffset - this.#deliveredOffset >= GATHER_RECORDS_MIN * pauses;
-  }
-
-  /** Calls that get records now. While many records come, one that would get a part waits for the rest. */
-  #servedNow(state: GroupState): readonly Poll[] {
-    const polls = [...this.#polls];
-    if (!this.#comeMany) return polls;
-    let left = this.#groups.replica.state.nextOffset - state.position;
-    const full = polls.findIndex(({ recordsMax }) => {
-      left -= recordsMax;
-      return left < 0;
-    });
-    return full < 0 ? polls : polls.slice(0, Math.max(1, full));
-  }
-
-  /** With this record there are as many new ones as the next member wants. */
   get #enoughOffset(): number {
-    const { state } = this.#groups.group(this.#name);
-    const [first] = this.#polls;
-    return state.position + (first?.recordsMax ?? 0) - 1;
+    return this.#gathering.enoughOffset(this.#groups.group(this.#name).state, this.#polls);
   }
 
   /** @returns true when there may be more to deliver */
@@ -309,7 +268,8 @@ export class Dispatcher implements WaitingReader {
     this.#answerRepeated(state);
     if (this.#polls.size === 0) return false;
     this.#checkIndex(state);
-    const served = this.#servedNow(state);
+    const newCount = this.#groups.replica.state.nextOffset - state.position;
+    const served = this.#gathering.served([...this.#polls], newCount);
     const picker = new Picker(state, this.#index, this.settling, this.#lookedMs, served);
     const runs: RecordRun[] = [];
     // If the records are in memory, the delivery can still share the entry of an append.
@@ -332,6 +292,10 @@ export class Dispatcher implements WaitingReader {
     if (this.#index.wantedFrom !== undefined) {
       // Whether there is nothing to deliver is known when it has ended: an answer that says so must wait.
       await this.#search(state);
+      // Reads from memory do not yield, so this lets other work run before the next one.
+      await new Promise<void>((resolve) => {
+        this.#groups.clock.schedule(0, resolve);
+      });
       return true;
     }
     const isQuiet = state.inFlight === 0 && state.waiting === 0;
@@ -447,21 +411,18 @@ export class Dispatcher implements WaitingReader {
     const limits = { recordsMax: SEARCH_RECORDS_MAX, bytesMax: SCAN_BYTES_MAX, endOffset };
     const run = from < endOffset ? await reader.readRun(from, limits) : undefined;
     this.#index.learn(run, endOffset, laneReader(state.settings.order));
-    // Reads from memory do not yield, so this lets other work run before the next one.
-    await new Promise<void>((resolve) => {
-      this.#groups.clock.schedule(0, resolve);
-    });
   }
 
   async #deliver(
-    { command, recipients, recordCount }: PickedDelivery,
+    { command, recipients, recordCount, isCrowded }: PickedDelivery,
     runs: readonly RecordRun[],
     state: GroupState,
   ): Promise<void> {
     const served = recipients as readonly Poll[];
     // They get their records even if their time is over meanwhile.
     for (const poll of served) this.#polls.delete(poll);
-    this.#planGathering();
+    this.#answerIdle(this.#groups.replica.state.nextOffset - command.to);
+    this.#gathering.delivering(state, isCrowded);
     let delivered: readonly Delivered[] | undefined;
     try {
       ({ delivered } = await this.#groups.propose(command, "delivered", recordCount));
@@ -471,6 +432,7 @@ export class Dispatcher implements WaitingReader {
       throw error;
     }
     if (delivered !== undefined) this.#indexed = { state, revision: state.revision };
+    this.#gathering.delivered();
     let takenCount = 0;
     const unserved: Poll[] = [];
     for (const [at, poll] of served.entries()) {
@@ -483,6 +445,10 @@ export class Dispatcher implements WaitingReader {
     if (unserved.length > 0) this.#polls = new Set([...unserved, ...this.#polls]);
     // Other records were appended first, or a lane was not free after all, and is behind now.
     if (delivered === undefined || takenCount < recordCount) this.#index.clear();
+    if (this.#index.wantedFrom === undefined) return;
+    // Lanes that are behind must not wait until no other one has records.
+    this.#gathering.end();
+    await this.#search(state);
   }
 
   async #answer(poll: Poll, delivered: Delivered, runs: readonly RecordRun[]): Promise<void> {
@@ -514,13 +480,25 @@ export class Dispatcher implements WaitingReader {
   }
 
   /** Answers the calls that have waited long enough. */
-  #answerLate(allSettled: boolean): void {
+  #answerLate(allSettled: boolean, polls: Iterable<Poll> = this.#polls): void {
     const nowMs = this.#groups.clock.monotonicMs();
-    for (const poll of this.#polls) {
+    for (const poll of polls) {
       if (poll.untilMs > nowMs) continue;
       this.#polls.delete(poll);
       poll.resolve({ records: NO_RECORDS, delivered: undefined, allSettled });
     }
+  }
+
+  /** As {@link #answerLate} while others get records: not those whose turn it is with so many new ones that are left. */
+  #answerIdle(leftCount: number): void {
+    if (this.#index.wantedFrom !== undefined) return;
+    let left = leftCount;
+    const idle = [...this.#polls].filter(({ recordsMax }) => {
+      const hasTurn = left > 0;
+      left -= recordsMax;
+      return !hasTurn;
+    });
+    this.#answerLate(false, idle);
   }
 
   /** Until a record is appended or ready, or the time of a call is over. Whatever else changes the group pokes. */
@@ -528,7 +506,7 @@ export class Dispatcher implements WaitingReader {
     const { clock, nowMs, replica } = this.#groups;
     // The time of gathering may have ended just now: what is there is delivered at once.
     if (this.#isPoked || this.#shouldGather) {
-      const leftMs = this.#gatherUntilMs + SHARE_MS_MAX - clock.monotonicMs();
+      const leftMs = this.#gathering.latestMs - clock.monotonicMs();
       const endGathering = () => this.#endGathering();
       this.#cancelTimer = clock.schedule(Math.max(1, Math.ceil(leftMs)), endGathering);
       this.#isGathering = true;

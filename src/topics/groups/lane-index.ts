@@ -1,11 +1,15 @@
 import { HASHED_RECORDS, hashRecordKeys, KEYLESS } from "../keys/hash.ts";
 import { ORDER_PER_KEY, ORDER_TOTAL } from "../settings.ts";
 import type { RecordRun } from "../topics.ts";
-import { type Lane, TOTAL_LANE } from "./commands.ts";
+import { firstFrom, type Lane, TOTAL_LANE } from "./commands.ts";
 import { LaneTable } from "./lane-table.ts";
 
-/** Offsets of one lane that are remembered: more are looked up when these are delivered. */
-const OFFSETS_MAX = 64;
+/**
+ * Offsets that are remembered: so many of each lane, or its share of so many while few lanes are behind. More are looked
+ * up when these are delivered.
+ */
+const LANE_OFFSETS = 64;
+const SHARED_OFFSETS = 16_384;
 
 /** All records of a lane from `from` to below `end` are in `offsets`. */
 interface KnownPart {
@@ -52,9 +56,14 @@ export class LaneIndex {
     if (isFirst || known === undefined) {
       this.#lanes.set(lane, { from: offset, end: Number.POSITIVE_INFINITY, offsets: [offset] });
     } else if (known.end === Number.POSITIVE_INFINITY && offset > (known.offsets.at(-1) ?? -1)) {
-      if (known.offsets.length < OFFSETS_MAX) known.offsets.push(offset);
+      if (known.offsets.length < this.#offsetsMax) known.offsets.push(offset);
       else known.end = offset;
     }
+  }
+
+  /** Of one lane. */
+  get #offsetsMax(): number {
+    return Math.max(LANE_OFFSETS, SHARED_OFFSETS / Math.max(this.#lanes.size, this.#wanted.size));
   }
 
   get size(): number {
@@ -67,9 +76,8 @@ export class LaneIndex {
     const known = this.#lanes.get(lane);
     if (known !== undefined && known.from <= from && from < known.end) {
       const { offsets } = known;
-      let first = 0;
-      while (first < offsets.length && (offsets[first] ?? 0) < from) first += 1;
-      if (first > OFFSETS_MAX / 2) known.offsets = offsets.slice(first);
+      const first = firstFrom(offsets, from);
+      if (2 * first > Math.max(LANE_OFFSETS, offsets.length)) known.offsets = offsets.slice(first);
       const found = offsets[first];
       if (found !== undefined) return found < position ? found : -1;
       if (known.end === Number.POSITIVE_INFINITY) return -1;
@@ -115,12 +123,13 @@ export class LaneIndex {
       found.set(lane, { from, end: end < position ? end : Number.POSITIVE_INFINITY, offsets: [] });
     }
     const count = run?.count ?? 0;
+    const offsetsMax = this.#offsetsMax;
     for (let at = 0; run !== undefined && at < count; at += 1) {
       const offset = run.offsets[at] ?? 0;
       if (offset >= end) break;
       const known = found.get(laneAt(run, at));
       if (known === undefined || offset < known.from) continue;
-      if (known.offsets.length < OFFSETS_MAX) known.offsets.push(offset);
+      if (known.offsets.length < offsetsMax) known.offsets.push(offset);
       else known.end = Math.min(known.end, offset);
     }
     for (const [lane, known] of found) {

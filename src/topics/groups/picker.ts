@@ -130,6 +130,12 @@ class Portion {
     };
   }
 
+  /** See `PickedDelivery.isCrowded`. */
+  get isCrowded(): boolean {
+    const { recordsMax } = this.waiting;
+    return this.picks.some(({ run, next }) => next >= 0 && 2 * run.length >= recordsMax);
+  }
+
   /** Whether a record of so many bytes fits; the first one always does. */
   fits(bytes: number): boolean {
     if (this.isClosed || this.count >= this.waiting.recordsMax) return false;
@@ -466,6 +472,7 @@ export class Picker {
       command: { kind: "deliver", group, revision, to: this.to, recipients },
       recipients: used.map(({ waiting }) => waiting),
       recordCount: this.#count,
+      isCrowded: used.some(({ isCrowded }) => isCrowded),
     };
   }
 }
@@ -475,4 +482,6 @@ export interface PickedDelivery {
   /** Of the command, in order. */
   readonly recipients: readonly WaitingMember[];
   readonly recordCount: number;
+  /** One lane has half of what a member takes, and more is left of it: each pause would leave it further behind. */
+  readonly isCrowded: boolean;
 }

@@ -1,0 +1,140 @@
+// How often a group delivers while small appends come without a pause.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { AbortSource } from "../../src/base/abortable.ts";
+import { settle } from "../../src/testing/sim-clock.ts";
+import { OUTCOME_DONE, type Settlement } from "../../src/topics/groups/commands.ts";
+import { type GroupSettings, ORDER_TOTAL } from "../../src/topics/settings.ts";
+import { keyed } from "../support/keyed-records.ts";
+import { startNode } from "./harness.ts";
+import { stop } from "./refusals.ts";
+
+const NOT_DRAINING = new AbortController().signal;
+const CALL = { group: "g", sequence: 0, recordsMax: 100, bytesMax: 100_000, waitMs: 10_000 };
+
+/** A topic with a group whose members finish at once what they get. */
+async function startGroup(settings: GroupSettings = {}, members = 10) {
+  const life = await startNode();
+  await life.node.topics.create("t", {});
+  const topic = life.node.topics.topic("t");
+  await topic.groups.create("g", 0, settings);
+  const raft = life.node.work.replicas.topics().find(({ entry }) => entry.name === "t")?.group.raft;
+  assert.ok(raft !== undefined);
+  const firstIndex = raft.lastCommandIndex;
+  const draining = new AbortController();
+  /** Entries that have delivered something. */
+  const delivering = new Set<number>();
+  let appendedCount = 0;
+  let deliveredCount = 0;
+  const work = async (member: string) => {
+    let settlements: readonly Settlement[] = [];
+    while (!draining.signal.aborted) {
+      const call = { ...CALL, member, settlements };
+      const { received } = await topic.groups.receive(call, new AbortSource(), draining.signal);
+      if (received.delivered === undefined) return;
+      const { deliveryId, offsets } = received.delivered;
+      delivering.add(raft.lastCommandIndex);
+      deliveredCount += offsets.length;
+      settlements = [
+        { deliveryId, offsets, outcome: OUTCOME_DONE, delayMs: undefined, reason: "" },
+      ];
+    }
+  };
+  const working = Array.from({ length: members }, (_, number) => work(`m${number}`));
+  return {
+    life,
+    topic,
+    counts: () => ({
+      entries: raft.lastCommandIndex - firstIndex,
+      deliveries: delivering.size,
+      lag: appendedCount - deliveredCount,
+    }),
+    /** So many appends at once. */
+    append(count: number, keyOf = (offset: number) => `key-${offset}`, records = 10): void {
+      for (let left = count; left > 0; left -= 1) {
+        const keys = Array.from({ length: records }, (_, at) => keyOf(appendedCount + at));
+        appendedCount += keys.length;
+        void topic.produce({ records: keys.map((key) => keyed(key, "x")) });
+      }
+    },
+    /** Checks that the last records do not wait for an append that does not come. */
+    async end(): Promise<void> {
+      await life.clock.advance(15);
+      assert.equal(deliveredCount, appendedCount);
+      draining.abort();
+      await Promise.all(working);
+      await stop(life);
+    },
+  };
+}
+
+for (const { appendsPerMs, everyMs } of [
+  { appendsPerMs: 1, everyMs: 4 },
+  { appendsPerMs: 5, everyMs: 8 },
+]) {
+  test(`at ${appendsPerMs} appends a millisecond one entry in ${everyMs} ms serves all members`, async () => {
+    const { life, counts, append, end } = await startGroup();
+    for (let ms = 0; ms < 200; ms += 1) {
+      append(appendsPerMs);
+      await life.clock.advance(1);
+      assert.ok(counts().lag <= 10 * appendsPerMs * everyMs + 200, `${counts().lag} records wait`);
+    }
+    const { entries, deliveries } = counts();
+    assert.ok(Math.abs(deliveries - 200 / everyMs) <= 5, `${deliveries} deliveries`);
+    assert.ok(entries <= 200 + 5, `${entries} entries`);
+    await end();
+  });
+}
+
+test("deliveries share the entries of appends when an entry takes longer than records are gathered", async () => {
+  const { life, counts, append, end } = await startGroup();
+  for (let round = 0; round < 20; round += 1) {
+    const release = life.fs.hold({ op: "write" });
+    for (let ms = 0; ms < 20; ms += 1) {
+      append(1);
+      await life.clock.advance(1);
+    }
+    release();
+    await settle();
+  }
+  assert.ok(counts().entries <= 2 * 20 + 5, `${counts().entries} entries`);
+  await end();
+});
+
+for (const [what, settings, keyOf] of [
+  ["a group with total order", { order: ORDER_TOTAL }, undefined],
+  ["a key with most of the records", {}, (offset: number) => `key-${offset % 10 ? 0 : offset}`],
+] as const) {
+  test(`${what} does not fall behind while other members wait`, async () => {
+    const { life, counts, append, end } = await startGroup(settings);
+    for (let ms = 0; ms < 200; ms += 1) {
+      append(8, keyOf);
+      await life.clock.advance(1);
+      assert.ok(counts().lag <= 1_000, `${counts().lag} records wait after ${ms} ms`);
+    }
+    await end();
+  });
+}
+
+for (const [what, records] of [
+  ["gathered", 10],
+  ["delivered by their appends", 100],
+] as const) {
+  test(`a call waits no longer than it asks for, while records for others are ${what}`, async () => {
+    const { life, topic, append, end } = await startGroup({}, 100);
+    let waitedMs: number | undefined;
+    for (let ms = 0; ms < 60; ms += 1) {
+      append(1, undefined, records);
+      if (ms === 20) {
+        const startMs = life.clock.monotonicMs();
+        const call = { ...CALL, member: "impatient", settlements: [], waitMs: 10 };
+        void topic.groups.receive(call, new AbortSource(), NOT_DRAINING).then(() => {
+          waitedMs = life.clock.monotonicMs() - startMs;
+        });
+      }
+      await life.clock.advance(1);
+    }
+    assert.ok(waitedMs !== undefined && waitedMs >= 10 && waitedMs <= 20, `${waitedMs} ms`);
+    await end();
+  });
+}
