@@ -10,7 +10,7 @@
  * Before that, the producers append as fast as they can for some seconds, so that the runtime has compiled what members
  * call: they call a hundred times less often than producers do. Records have 100 B and one of 100,000 keys, and are
  * synced. Prints a line of JSON for each rate: the p50 and p99 of appends, the processor time of all servers for each
- * record, and the ratio of both with and without the group.
+ * record, and the ratio of both with and without the group. Busy processors append fewer than the rate: it says how many.
  */
 import { mkdirSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
@@ -231,6 +231,8 @@ function report(rate: number, without: readonly Round[], beside: readonly Round[
     return Number((all[Math.floor(all.length * part)] ?? Number.NaN).toFixed(3));
   };
   const p50s = (rounds: readonly Round[]) => rounds.map(({ latenciesMs }) => median(latenciesMs));
+  const appendedPerSecond = ({ latenciesMs }: Round) =>
+    (1_000 * latenciesMs.length * BATCH_RECORDS) / Number(values.milliseconds);
   const cpuRatio = ratioOf(cpu(beside), cpu(without));
   const p50Ratio = ratioOf(p50s(beside), p50s(without));
   for (const [name, rounds] of [
@@ -240,6 +242,7 @@ function report(rate: number, without: readonly Round[], beside: readonly Round[
     say({
       ...{ what: "groups in process", servers: values.servers, recordsPerSecond: rate, name },
       ...{ appendP50Ms: percentile(rounds, 0.5), appendP99Ms: percentile(rounds, 0.99) },
+      appendedPerSecond: Math.round(median(rounds.map(appendedPerSecond))),
       cpuUsPerRecord: Number(median(cpu(rounds)).toFixed(2)),
       ...(rounds === beside && {
         settledPart: Number(median(rounds.map(({ settledPart }) => settledPart)).toFixed(2)),

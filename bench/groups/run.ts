@@ -3,17 +3,17 @@
  * each with its stock Go client, on disk before an append is answered.
  *
  *   node bench/groups/run.ts --kit DIR [--rounds 3] [--members 1,10,100] [--systems proglog,nats,redis]
- *     [--only 'drain|one'] [--warm 8] [--calls 2]
+ *     [--only 'drain|one'] [--warm 8] [--calls 2] [--rate 500]
  *
  * A member of proglog or Redis has so many calls under way: with two it gets the next records while it settles the last
  * ones. JetStream's client fetches ahead by itself, and waits for no settlement.
  *
  * - drain: 50,000 records of 100 B are there; the members take and settle them, up to 100 at once.
- * - deliver: 500 appends a second, of one record or of 100; the time from the start of an append until a member has
+ * - deliver: so many appends a second, of one record or of 100; the time from the start of an append until a member has
  *   each record.
  *
  * Needs `npm run build:exe`, Go, `bin/nats-server` in the kit, and redis-server in the PATH. Prints JSON lines, medians
- * of the rounds, and takes about 5 minutes.
+ * of the rounds; ratios are those of records a second, or of the p99. It takes about 5 minutes.
  */
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
@@ -28,8 +28,8 @@ import { buildGenerator, runGenerator } from "./generator.ts";
 
 const LOADS = {
   drain: { flags: ["-load", "drain", "-records", "50000"], rate: "recordsPerSecond" },
-  "deliver one": { flags: ["-load", "deliver", "-seconds", "2"], rate: "p50Ms" },
-  "deliver 100": { flags: ["-load", "deliver", "-seconds", "2", "-batch", "100"], rate: "p50Ms" },
+  "deliver one": { flags: ["-load", "deliver", "-seconds", "2"], rate: "p99Ms" },
+  "deliver 100": { flags: ["-load", "deliver", "-seconds", "2", "-batch", "100"], rate: "p99Ms" },
 } as const;
 
 const { values } = parseArgs({
@@ -40,6 +40,7 @@ const { values } = parseArgs({
     systems: { type: "string", default: "proglog,nats,redis" },
     only: { type: "string", default: "" },
     warm: { type: "string", default: "8" },
+    rate: { type: "string", default: "500" },
     calls: { type: "string", default: "2" },
   },
 });
@@ -50,7 +51,7 @@ async function run(process: PeerProcess, flags: readonly string[]): Promise<Samp
   const before = cpuSecondsOf(process.pid);
   const { records, recordsPerSecond, p50Ms, p99Ms } = await runGenerator([
     ...["-system", name, "-addr", address.replace("nats://", ""), "-calls", values.calls],
-    ...flags,
+    ...["-rate", values.rate, ...flags],
   ]);
   const serverCpuUs = ((cpuSecondsOf(process.pid) - before) * 1e6) / records;
   return {
@@ -80,6 +81,8 @@ await withBench("groups", async (bench) => {
     const runCount = process.peer.name === "proglog" ? Number(values.warm) : 1;
     for (let at = 0; at < runCount; at += 1) {
       await run(process, [...LOADS.drain.flags, "-members", "1"]);
+      if (process.peer.name !== "proglog") continue;
+      await run(process, [...LOADS["deliver 100"].flags, "-members", "1"]);
     }
   }
   for (const [what, { flags, rate }] of Object.entries(LOADS)) {
