@@ -178,7 +178,7 @@ export class OpenSegments {
   readonly #segments = new Map<OpenSegment, Sync>();
   #shrinking: Promise<void> | undefined;
   /** Those that are to be synced soon. */
-  readonly #unsynced = new Set<OpenSegment>();
+  readonly #due = new Set<OpenSegment>();
   #syncing: Promise<void> | undefined;
 
   /** @param max segments with open files: up to two each, and for a moment a few more while they are read */
@@ -198,7 +198,7 @@ export class OpenSegments {
 
   /** Syncs `segment` soon, one after the other: the journal needs the disk too. */
   syncSoon(segment: OpenSegment): void {
-    this.#unsynced.add(segment);
+    this.#due.add(segment);
     this.#syncing ??= this.#syncAll().finally(() => {
       this.#syncing = undefined;
     });
@@ -206,8 +206,8 @@ export class OpenSegments {
 
   async #syncAll(): Promise<void> {
     // Finds those that come meanwhile, too.
-    for (const segment of this.#unsynced) {
-      this.#unsynced.delete(segment);
+    for (const segment of this.#due) {
+      this.#due.delete(segment);
       // Its log reports a sync that fails. One that could not begin is left to the checkpoint.
       await this.#segments
         .get(segment)?.()
