@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { AbortSource } from "../../src/base/abortable.ts";
+import { ProglogError } from "../../src/base/errors.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import {
   OUTCOME_DONE,
@@ -9,6 +10,7 @@ import {
   OUTCOME_SET_ASIDE,
   type Settlement,
 } from "../../src/topics/groups/commands.ts";
+import { TopicReader } from "../../src/topics/reader.ts";
 import type { ReceiveCall, ReceiveResult } from "../../src/topics/topics.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { type Life, startNode, texts } from "./harness.ts";
@@ -241,7 +243,8 @@ test("a key goes on at its own records when another append came between", async 
   await stop(life);
 });
 
-test("a key that was passed before a restart does not wait until the others have no more records", async () => {
+/** After a restart the key "busy" goes on at offset 100, when "m" has finished what it holds. Other keys follow. */
+async function restartWithKeyBehind(): Promise<{ life: Life; held: ReceiveResult }> {
   const first = await startNode();
   await first.node.topics.create("t", {});
   const topic = first.node.topics.topic("t");
@@ -251,19 +254,84 @@ test("a key that was passed before a restart does not wait until the others have
   assert.deepEqual(offsetsOf(await receive(first, "g", "other")), []);
   await topic.produce({ records: Array.from({ length: 3_000 }, (_, at) => keyed(`${at}`, "x")) });
   await stop(first);
-  const second = await startNode({ fs: first.fs.reopen(), seed: 2 });
+  return { life: await startNode({ fs: first.fs.reopen(), seed: 2 }), held };
+}
+
+test("other keys go on while the records of a key that is behind cannot be read", async () => {
+  const { life, held } = await restartWithKeyBehind();
+  const { readRun } = TopicReader.prototype;
+  TopicReader.prototype.readRun = function (offset, limits) {
+    if (offset !== 100) return readRun.call(this, offset, limits);
+    return Promise.reject(new ProglogError("STORE_CORRUPT", "The record is damaged"));
+  };
+  const work = async (member: string) => {
+    let settlements = member === "m" ? allDone(held) : [];
+    for (let call = 0; call < 5; call += 1) {
+      const result = await receive(life, "g", member, { settlements });
+      assert.equal(offsetsOf(result).length, 100);
+      settlements = allDone(result);
+    }
+  };
+  try {
+    await Promise.all(["m", "m2", "m3", "m4"].map(work));
+  } finally {
+    TopicReader.prototype.readRun = readRun;
+  }
+  await stop(life);
+});
+
+test("a key that was passed before a restart does not wait until the others have no more records", async () => {
+  const { life, held } = await restartWithKeyBehind();
   let result = held;
   const busy: number[] = [];
   for (let call = 0; call < 20; call += 1) {
-    result = await receive(second, "g", "m", { settlements: allDone(result) });
+    result = await receive(life, "g", "m", { settlements: allDone(result) });
     busy.push(...offsetsOf(result).filter((offset) => offset < 1_500));
   }
   assert.deepEqual(
     busy,
     Array.from({ length: 1_400 }, (_, at) => 100 + at),
   );
-  await stop(second);
+  await stop(life);
 });
+
+for (const [behind, next] of [
+  [150, 50],
+  [190, 100],
+] as const) {
+  test(`none of ${behind} passed records is skipped when an append of ${next} cannot deliver them`, async () => {
+    const life = await startNode();
+    await life.node.topics.create("t", {});
+    const topic = life.node.topics.topic("t");
+    await topic.groups.create("g", 0, {});
+    const produce = (keys: readonly string[]) =>
+      topic.produce({ records: keys.map((key) => keyed(key, "x")) });
+    const offsets: number[] = [];
+    const work = async (member: string, first: ReceiveResult) => {
+      for (let result = first; offsetsOf(result).length > 0; ) {
+        offsets.push(...offsetsOf(result));
+        result = await receive(life, "g", member, { waitMs: 100, settlements: allDone(result) });
+      }
+    };
+    await produce(["a"]);
+    const first = await receive(life, "g", "m1");
+    await life.clock.advance(1);
+    await produce([...Array<string>(behind).fill("a"), "b"]);
+    const second = await receive(life, "g", "m2");
+    // It waits while records are gathered. What is picked for it at the next append is dropped: there is more.
+    const working = [work("m1", first)];
+    await life.clock.advance(5);
+    await produce(Array.from({ length: next }, (_, at) => `${at}`));
+    working.push(work("m2", second));
+    await life.clock.advance(500);
+    await Promise.all(working);
+    assert.deepEqual(
+      offsets.sort((left, right) => left - right),
+      Array.from({ length: behind + next + 2 }, (_, at) => at),
+    );
+    await stop(life);
+  });
+}
 
 test("while many records come, members get whole batches, by the entries of appends", async () => {
   const life = await startNode();

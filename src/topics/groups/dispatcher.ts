@@ -448,7 +448,8 @@ export class Dispatcher implements WaitingReader {
     if (this.#index.wantedFrom === undefined) return;
     // Lanes that are behind must not wait until no other one has records.
     this.#gathering.end();
-    await this.#search(state);
+    // If it fails, the other lanes go on. Members are told when there is nothing else to deliver.
+    await this.#search(state).catch(() => {});
   }
 
   async #answer(poll: Poll, delivered: Delivered, runs: readonly RecordRun[]): Promise<void> {

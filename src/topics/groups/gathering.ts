@@ -58,7 +58,7 @@ export class Gathering {
     const nowMs = this.#clock.monotonicMs();
     if (isCrowded) this.#crowdedUntilMs = nowMs + CROWDED_MS;
     const isBusy = this.#appendCount >= BUSY_APPENDS_MIN && behind === 0;
-    this.untilMs = this.#isWorthWhile ? nowMs + (isBusy ? BUSY_GATHER_MS : GATHER_MS) : NEVER;
+    this.untilMs = this.#isFlowing ? nowMs + (isBusy ? BUSY_GATHER_MS : GATHER_MS) : NEVER;
     this.#pickedMs = nowMs;
     this.#appendCount = 0;
     this.#recordCount = 0;
@@ -96,17 +96,17 @@ export class Gathering {
 
   /** Members that get some of so many new records now. While many come, one that would get a part waits for the rest. */
   served<M extends WaitingMember>(members: readonly M[], newCount: number): readonly M[] {
-    if (!this.#isWorthWhile) return members;
+    if (!this.#isFlowing) return members;
     let left = newCount;
-    const full = members.findIndex(({ recordsMax }) => {
+    const unfilled = members.findIndex(({ recordsMax }) => {
       left -= recordsMax;
       return left < 0;
     });
-    return full < 0 ? members : members.slice(0, Math.max(1, full));
+    return unfilled < 0 ? members : members.slice(0, Math.max(1, unfilled));
   }
 
   /** Many records were appended since the last delivery, they still come, and a pause leaves no key further behind. */
-  get #isWorthWhile(): boolean {
+  get #isFlowing(): boolean {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < this.#crowdedUntilMs || nowMs >= this.appendedMs + SHARE_MS_MAX) return false;
     const pauses = Math.max(1, nowMs - this.#pickedMs) / GATHER_MS;

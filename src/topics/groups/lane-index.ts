@@ -70,14 +70,21 @@ export class LaneIndex {
     return this.#lanes.size;
   }
 
-  /** The first record of the lane at or after `from` and below the group's position. */
+  /**
+   * The first record of the lane at or after `from` and below the group's position. Earlier ones may be forgotten. What is
+   * unknown is noted: see {@link wantedFrom}.
+   */
   next(lane: Lane, from: number, position: number): Found {
     if (from >= position) return -1;
     const known = this.#lanes.get(lane);
     if (known !== undefined && known.from <= from && from < known.end) {
       const { offsets } = known;
       const first = firstFrom(offsets, from);
-      if (2 * first > Math.max(LANE_OFFSETS, offsets.length)) known.offsets = offsets.slice(first);
+      if (2 * first > Math.max(LANE_OFFSETS, offsets.length)) {
+        // A pick may be dropped: then earlier ones are asked for again, and must be looked up.
+        known.from = from;
+        known.offsets = offsets.slice(first);
+      }
       const found = offsets[first];
       if (found !== undefined) return found < position ? found : -1;
       if (known.end === Number.POSITIVE_INFINITY) return -1;

@@ -152,8 +152,8 @@ interface OpenPick extends LanePick {
 }
 
 /**
- * Chooses what the members that wait get next: first what was left behind, then new records. It changes nothing: the
- * state is changed when the command is applied.
+ * Chooses what the members that wait get next: first what was left behind, then new records. The state is changed
+ * when the command is applied. The index is changed at once, and must stay true if the command is never proposed.
  */
 export class Picker {
   /** Where to go on reading. */

@@ -72,7 +72,7 @@ interface Delivery {
   endsMs: number;
   /**
    * Records that were the only ones of their lanes, offsets rising; those that are still in `singles` of the group count.
-   * Without lanes each has its own: see {@link ownLane}.
+   * `lanes` is empty when none of them has a key: then each is in its {@link ownLane}.
    */
   readonly singles: SinglePicks;
   /** The others, offsets rising; those that still name this delivery and are in flight count. */
