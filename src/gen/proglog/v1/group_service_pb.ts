@@ -1518,6 +1518,8 @@ export const GroupService: GenService<{
    * the same `sequence`: it settles nothing twice, and returns what it had delivered, less
    * what was settled or whose lease has ended since.
    *
+   * Calls get records in the order in which they came, so one with a short `wait` may get none
+   * beside many that wait longer. When the leader changes, an empty answer may come early.
    * Where a leader has to look for records that were left behind, as after a fail-over, the
    * answer comes when it knows whether there are any, if need be after `wait`.
    *
