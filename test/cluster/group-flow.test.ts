@@ -1,5 +1,5 @@
 // A group on a node, from a seed: keys of which some have most records, appends of all sizes that do not pause, and
-// members that take much, are slow and fail records. So keys fall far behind while deliveries share the
+// members that take much, are slow, fail records and lose them. So keys fall far behind while deliveries share the
 // entries of appends, which the simulations with their few records never come to.
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -15,7 +15,7 @@ import { stop } from "./refusals.ts";
 const ROUNDS = 100;
 const END_MS_MAX = 200_000;
 
-for (const seed of seedsFromEnv([1, 2, 19, 24, 30])) {
+for (const seed of seedsFromEnv([1, 2, 3, 30, 53])) {
   test(`under a steady flow each record is done once, in the order of its key, seed ${seed}`, async () => {
     const random = makeRandom(seed * 7_919);
     const below = (limit: number) => Math.floor(random() * limit);
@@ -26,7 +26,7 @@ for (const seed of seedsFromEnv([1, 2, 19, 24, 30])) {
     const topic = node.topics.topic("t");
     const order = oneOf(ORDER_PER_KEY, ORDER_PER_KEY, ORDER_PER_KEY, ORDER_TOTAL);
     const limits = { openMax: oneOf(150, 1_000), keysBehindMax: oneOf(5, 10_000) };
-    await topic.groups.create("g", 0, { order, attemptsMax: 100, ...limits });
+    await topic.groups.create("g", 0, { order, attemptsMax: 100, leaseMs: 1_000, ...limits });
 
     /** Of each record, and the offsets of each key that are not done. */
     const keys: string[] = [];
@@ -41,13 +41,19 @@ for (const seed of seedsFromEnv([1, 2, 19, 24, 30])) {
     const draining = new AbortController();
     const pause = (ms: number) => new Promise<void>((resolve) => clock.schedule(ms, resolve));
     const work = async (member: string, recordsMax: number, slowMs: number) => {
+      const bytesMax = oneOf(500, 100_000, 100_000);
       let settlements: Settlement[] = [];
       for (let sequence = 1; !draining.signal.aborted; sequence += 1) {
-        const sizes = { recordsMax, bytesMax: 100_000, waitMs: oneOf(2, 1_000, 1_000) };
+        const sizes = { recordsMax, bytesMax, waitMs: oneOf(2, 1_000, 1_000) };
         const call = { group: "g", member, sequence, settlements, ...sizes };
         const result = await topic.groups.receive(call, new AbortSource(), draining.signal);
         assert.deepEqual(result.settled.lost, []);
-        const { deliveryId = 0, offsets = [] } = result.received.delivered ?? {};
+        const { deliveryId = 0 } = result.received.delivered ?? {};
+        const offsets = result.received.records.parts.flatMap(({ run, first, end }) => [
+          ...run.offsets.subarray(first, end),
+        ]);
+        settlements = [];
+        if (random() < 0.01) continue; // until the lease ends
         const failedFrom = random() < 0.05 ? below(offsets.length) : offsets.length;
         const [done, failed] = [offsets.slice(0, failedFrom), offsets.slice(failedFrom)];
         done.forEach(finish);
@@ -84,13 +90,20 @@ for (const seed of seedsFromEnv([1, 2, 19, 24, 30])) {
       return topic.produce({ records });
     };
     const appends: Promise<unknown>[] = [];
+    const slowDiskPart = oneOf(0, 0.3);
+    let release = () => {};
     const everyMs = oneOf(1, 5, 5);
     for (let round = 0; round < ROUNDS; round += 1) {
       for (let left = oneOf(0, 1, 1, 1, 4); left > 0; left -= 1) {
         appends.push(append(oneOf(1, 10, 10, 50, 50, 150)));
       }
+      if (random() < 0.01)
+        appends.push(topic.groups.update("g", { retryDelayMs: below(9) + 1 }, []));
+      release();
+      release = random() < slowDiskPart ? life.fs.hold({ op: "write" }) : () => {};
       await clock.advance(everyMs);
     }
+    release();
     await Promise.all(appends);
     for (let ms = 0; ms < END_MS_MAX && doneCount < keys.length && !failure; ms += 50) {
       await clock.advance(50);
