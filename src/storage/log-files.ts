@@ -167,9 +167,7 @@ export class LogFiles {
     await this.#removals.idle();
     // An open file keeps its space on the disk, also when it is deleted.
     for (const segment of [...this.#leaving, ...segments]) {
-      // Before, so that no sync begins while it waits; and after, since a read that ends meanwhile touches it.
-      this.#open.forget(segment);
-      await segment.idle();
+      await idle(segment);
       this.#open.forget(segment);
       await segment.close();
     }
