@@ -77,7 +77,12 @@ export function readU32(bytes: Uint8Array, at: number): number {
   return (low | ((bytes[at + 3] ?? 0) << 24)) >>> 0;
 }
 
-/** Writes one; of a larger integer the low 32 bits. */
+/** As {@link readU32}, of 48 bits. */
+export function readU48(bytes: Uint8Array, at: number): number {
+  return readU32(bytes, at) + (((bytes[at + 5] ?? 0) << 8) | (bytes[at + 4] ?? 0)) * 2 ** 32;
+}
+
+/** Writes an unsigned 32-bit little-endian integer; of a larger integer the low 32 bits. */
 export function writeU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value;
   bytes[at + 1] = value >>> 8;
@@ -295,9 +300,7 @@ export class ByteReader {
   }
 
   u48(): number {
-    const at = this.#take(6);
-    const high = (this.#bytes[at + 4] ?? 0) | ((this.#bytes[at + 5] ?? 0) << 8);
-    return readU32(this.#bytes, at) + high * 2 ** 32;
+    return readU48(this.#bytes, this.#take(6));
   }
 
   u64(): number {

@@ -3,7 +3,7 @@ import {
   type ByteWriter,
   MalformedBytesError,
   NewerFormatError,
-  readU32,
+  readU48,
   readVarint,
   VARINT_BYTES_MAX,
   type Varint,
@@ -306,8 +306,7 @@ function readSingles(reader: ByteReader, max: number, to: number, singles: Picke
   let at = start;
   let count = 0;
   for (; count < max && bytes[at + 6] === 0 && bytes[at + 7] === 1; count += 1) {
-    const lane =
-      readU32(bytes, at) + (((bytes[at + 5] ?? 0) << 8) | (bytes[at + 4] ?? 0)) * 2 ** 32;
+    const lane = readU48(bytes, at);
     readVarint(bytes, at + 8, varint);
     if (lane === 0 || varint.next < 0) break;
     singles.lanes.push(lane);
@@ -335,9 +334,7 @@ function readDelivery(reader: ByteReader, group: string): DeliverCommand {
     }
     recipients.push({ member, sequence, picks, singles });
   }
-  return isEarly
-    ? { kind: "deliver", group, revision, to, isEarly, recipients }
-    : { kind: "deliver", group, revision, to, recipients };
+  return { kind: "deliver", group, revision, to, ...(isEarly && { isEarly }), recipients };
 }
 
 function readRun(reader: ByteReader, to: number, count: number): readonly number[] {

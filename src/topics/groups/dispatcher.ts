@@ -421,7 +421,9 @@ export class Dispatcher implements WaitingReader {
     const served = recipients as readonly Poll[];
     // They get their records even if their time is over meanwhile.
     for (const poll of served) this.#polls.delete(poll);
-    this.#answerIdle(this.#groups.replica.state.nextOffset - command.to);
+    if (this.#index.wantedFrom === undefined) {
+      this.#answerLate(false, this.#groups.replica.state.nextOffset - command.to);
+    }
     this.#gathering.delivering(state, isCrowded);
     let delivered: readonly Delivered[] | undefined;
     try {
@@ -480,26 +482,20 @@ export class Dispatcher implements WaitingReader {
     };
   }
 
-  /** Answers the calls that have waited long enough. */
-  #answerLate(allSettled: boolean, polls: Iterable<Poll> = this.#polls): void {
+  /**
+   * Answers the calls that have waited long enough.
+   * @param leftCount new records that are not delivered yet: the calls whose turn it is with them go on waiting
+   */
+  #answerLate(allSettled: boolean, leftCount = 0): void {
     const nowMs = this.#groups.clock.monotonicMs();
-    for (const poll of polls) {
-      if (poll.untilMs > nowMs) continue;
-      this.#polls.delete(poll);
-      poll.resolve({ records: NO_RECORDS, delivered: undefined, allSettled });
-    }
-  }
-
-  /** As {@link #answerLate} while others get records: not those whose turn it is with so many new ones that are left. */
-  #answerIdle(leftCount: number): void {
-    if (this.#index.wantedFrom !== undefined) return;
     let left = leftCount;
-    const idle = [...this.#polls].filter(({ recordsMax }) => {
-      const hasTurn = left > 0;
-      left -= recordsMax;
-      return !hasTurn;
-    });
-    this.#answerLate(false, idle);
+    for (const poll of this.#polls) {
+      if (left > 0) left -= poll.recordsMax;
+      else if (poll.untilMs <= nowMs) {
+        this.#polls.delete(poll);
+        poll.resolve({ records: NO_RECORDS, delivered: undefined, allSettled });
+      }
+    }
   }
 
   /** Until a record is appended or ready, or the time of a call is over. Whatever else changes the group pokes. */
