@@ -482,6 +482,7 @@ export class KnownAccess implements ClusterAccess {
     this.#confirming ??= this.#confirm().then(
       () => {
         this.#isConfirmed = true;
+        this.#reachedMs = this.#clock.monotonicMs();
       },
       () => {
         this.#confirming = undefined;

@@ -137,6 +137,8 @@ test("a server that is cut off refuses tokens until it is back, also when it sta
   await again.kill();
   const last = await RealServer.start(join(dir, "cut3"), flags);
   assert.equal((await fetch(`http://${last.address}/metrics`)).status, 401);
+  // The first calls wait for a majority, but not as long as an election may take.
+  while ((await refusalOf(last, token)) === "ACCESS_UNKNOWN") await pause(100);
   assert.equal(await refusalOf(last, token), "");
   for (const server of [last, second, first]) assert.equal((await server.stop()).code, 0);
 });

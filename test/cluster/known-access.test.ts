@@ -59,3 +59,14 @@ test("after a start nothing counts before the catalogue is that of the cluster",
   await clock.advance(200);
   assert.equal(known.isCurrent, true);
 });
+
+test("a leader that confirms the catalogue has shown a majority, before the network knows of one", async () => {
+  const confirmed = Promise.withResolvers<void>();
+  const { clock, known, arriving } = await threeServers(() => confirmed.promise);
+  assert.equal(known.isCurrent, false);
+  confirmed.resolve();
+  await arriving;
+  assert.equal(known.isCurrent, true);
+  await clock.advance(7_000);
+  assert.equal(known.isCurrent, false);
+});

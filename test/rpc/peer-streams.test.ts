@@ -3,6 +3,7 @@ import { type TestContext, test } from "node:test";
 import { KIB, MIB } from "../../src/base/units.ts";
 import { messageIndex } from "../../src/raft/core-messages.ts";
 import fc from "../support/fast-check.ts";
+import { until } from "./api.ts";
 import { append, heartbeat, PeerWorld, QUICK, type TestNode } from "./peer-world.ts";
 
 async function pair(t: TestContext): Promise<readonly [TestNode, TestNode]> {
@@ -215,4 +216,34 @@ test("a peer that answers and cannot reach this server is down, and the log says
   while (one.network.isUp("two") !== true) await nextTurn();
   one.network.isUp("two");
   assert.deepEqual(said().slice(1), ["A peer reaches this server again"]);
+});
+
+/** No pause between two dials ends within a test. */
+const PATIENT = { ...QUICK, backoffMsMin: 3_600_000, backoffMsMax: 3_600_000 };
+
+test("a peer that starts anew is dialled at once, whatever pause was due", async (t) => {
+  const world = new PeerWorld(t);
+  const one = await world.start("one", { limits: PATIENT });
+  for (let start = 0; start < 3; start += 1) {
+    const two = await world.start("two");
+    await until(() => two.network.isUp("one") === true && one.network.isUp("two") === true);
+    assert.equal(one.network.send("two", append(start)), true);
+    await two.host.until(() => two.host.received.length === 1);
+    const losses = one.host.lost.length;
+    await two.network.close();
+    await one.host.until(() => one.host.lost.length === losses + 2);
+    assert.equal(one.network.send("two", heartbeat()), false);
+  }
+});
+
+test("a peer that is heard and cannot be reached is not dialled for each message", async (t) => {
+  const world = new PeerWorld(t);
+  const other = await world.start("three");
+  const one = await world.start("one", { limits: PATIENT, addressOf: () => other.address });
+  const two = await world.start("two");
+  for (let index = 1; index <= 50; index += 1) {
+    two.network.send("one", heartbeat(index));
+    await one.host.until(() => one.host.received.length === index && one.host.lost.length > 0);
+  }
+  assert.deepEqual(one.host.lost, ["two"]);
 });

@@ -22,7 +22,7 @@ import { type ClientTls, HttpClient } from "../../http/client.ts";
 import type { RaftEnvelope, RaftTransport } from "../../raft/state-machine.ts";
 import { decodeRequest } from "../protobuf.ts";
 import { openGrpc, toCallError } from "./client.ts";
-import { helloOf, PEER_LIMITS, type PeerLimits } from "./identity.ts";
+import { helloOf, PEER_LIMITS, type PeerLimits, type PeerProcess } from "./identity.ts";
 import {
   decodeCopyPiece,
   encodeMessage,
@@ -83,7 +83,7 @@ export class PeerNetwork implements NodeNetwork, RaftTransport {
       node: () => this.#node,
     };
     this.peers = new OutboundCalls(this.#context, this.#closing);
-    this.server = new PeerServer(this.#context, trust, (nodeId) => this.#received(nodeId));
+    this.server = new PeerServer(this.#context, trust, (peer) => this.#received(peer));
   }
 
   attach(node: NetworkedNode): void {
@@ -121,13 +121,13 @@ export class PeerNetwork implements NodeNetwork, RaftTransport {
    * Something has arrived from a peer. A peer that is not known yet is checked, too: it is up when both directions
    * work.
    */
-  #received(nodeId: string): void {
-    let link = this.#links.get(nodeId);
+  #received({ serverId, nonce }: PeerProcess): void {
+    let link = this.#links.get(serverId);
     if (link === undefined) {
-      link = this.#linkTo(nodeId);
+      link = this.#linkTo(serverId);
       link?.open();
     }
-    link?.received();
+    link?.received(nonce);
   }
 
   /** Ends all streams and calls. Transfer leaderships before. */

@@ -45,6 +45,8 @@ export class PeerLink {
   /** When it last answered on a stream from here, and sent something on its own; on the monotonic clock. */
   #answeredMs: number | undefined;
   #receivedMs: number | undefined;
+  /** Of the process that sent it. */
+  #processNonce: bigint | undefined;
   /** Since when it has accepted our messages; undefined: it does not. */
   #takenSinceMs: number | undefined;
   /** No stream from here is open. */
@@ -109,9 +111,13 @@ export class PeerLink {
     this.#checkReceived();
   }
 
-  /** Something has arrived on a stream of the peer. */
-  received(): void {
+  /** Something has arrived on a stream of the peer. A process that has just started does not wait for a pause to end. */
+  received(processNonce: bigint): void {
     this.#receivedMs = this.#context.clock.monotonicMs();
+    if (processNonce === this.#processNonce) return;
+    this.#processNonce = processNonce;
+    this.#control.forgetLosses();
+    this.#payload.forgetLosses();
   }
 
   /** Logs once when it answers and sends nothing by itself, and when that is over. */
@@ -243,6 +249,14 @@ class PeerStream {
   /** Opens the stream without a message, to find out whether the peer is there. */
   open(): void {
     if (this.#state === "idle") this.#dial();
+  }
+
+  /** Ends the pause after a loss. The next one is the shortest: a peer that has moved is about to tell its address. */
+  forgetLosses(): void {
+    this.#lossCount = 0;
+    if (this.#state !== "waiting") return;
+    this.#cancelTimer();
+    this.#dial();
   }
 
   close(): void {

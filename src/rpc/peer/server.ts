@@ -62,13 +62,13 @@ export class PeerServer {
   readonly processes: PeerProcesses;
   readonly streams = new Set<InboundStream>();
   /** Called when something has arrived from a peer. */
-  readonly onHeard: (nodeId: string) => void;
+  readonly onHeard: (peer: PeerProcess) => void;
   readonly #trust: ServerTrust;
   /** For copies. */
   readonly #whenFree: ReturnType<typeof limitRate>;
   #isClosed = false;
 
-  constructor(context: PeerContext, trust: ServerTrust, onHeard: (nodeId: string) => void) {
+  constructor(context: PeerContext, trust: ServerTrust, onHeard: (peer: PeerProcess) => void) {
     const { copyBytesPerSecond, pingIntervalMs, pingTimeoutMs } = context.limits;
     this.context = context;
     this.onHeard = onHeard;
@@ -250,7 +250,7 @@ class InboundStream implements DuplexReceiver, RequestListener {
       if (this.#peer === undefined) throw notGreeted();
       wantsAnswer ||= !this.#hasMessages || !wasGreeted;
     }
-    if (this.#peer !== undefined) onHeard(this.#peer.serverId);
+    if (this.#peer !== undefined) onHeard(this.#peer);
     if (wantsAnswer || this.#refused.length > 0) this.#answerSoon();
   }
 
