@@ -45,11 +45,12 @@ const { values } = parseArgs({
     members: { type: "string", default: "10" },
     take: { type: "string", default: "100" },
     batch: { type: "string", default: "10" },
+    producers: { type: "string", default: "16" },
     warm: { type: "string", default: "15" },
   },
 });
 const RUNTIME: Runtime = process.versions["bun"] === undefined ? "node" : "bun";
-const PRODUCERS = 16;
+const PRODUCERS = Number(values.producers);
 const BATCH_RECORDS = Number(values.batch);
 const KEYS = 100_000;
 const GROUP = "workers";

@@ -4,6 +4,7 @@ import { hasReason } from "../../base/errors.ts";
 import { ReceiveResponseSchema } from "../../gen/proglog/v1/group_service_pb.ts";
 import { OUTCOME_DONE, type Settlement } from "../../topics/groups/commands.ts";
 import type { ReceivedRecords, ReceiveResult, TopicInfo } from "../../topics/topics.ts";
+import { ENVELOPE_HEADER_BYTES, EnvelopedBytes, writeHeader } from "../calls/envelope.ts";
 import { toDuration } from "../fields.ts";
 import { SETTLED_OFFSETS_MAX } from "../limits.ts";
 import type { Encoded } from "../method.ts";
@@ -139,20 +140,19 @@ export function encodeReceiveResponse(
       topicId: BigInt(topic.id),
     }),
   );
-  if (records.parts.length === 0) return { parts: [rest], byteLength: rest.length };
-  const bytes = encodeRecords(records);
-  return { parts: [bytes, rest], byteLength: bytes.length + rest.length };
+  return new EnvelopedBytes(encodeEnveloped(records, rest));
 }
 
-function encodeRecords({ parts, attempts }: ReceivedRecords): Uint8Array {
-  let room = 0;
+/** @param rest the fields after the records */
+function encodeEnveloped({ parts, attempts }: ReceivedRecords, rest: Uint8Array): Uint8Array {
+  let room = ENVELOPE_HEADER_BYTES + rest.length;
   for (const { run, first, end } of parts) {
     // With what lies between the records: they are copied together, and then moved to their places.
     const bytes = (run.ends[end - 1] ?? 0) - (run.starts[first] ?? 0);
     room += bytes + RECORD_OVERHEAD_BYTES * (end - first);
   }
   const target = room <= scratch.length ? scratch : new Uint8Array(room);
-  let at = 0;
+  let at = ENVELOPE_HEADER_BYTES;
   let record = 0;
   // Records of one entry have the same time.
   let timeUs = 0;
@@ -190,6 +190,9 @@ function encodeRecords({ parts, attempts }: ReceivedRecords): Uint8Array {
       at = writeVarintField(target, at + bodyBytes, ATTEMPT, attempt);
     }
   }
+  target.set(rest, at);
+  at += rest.length;
+  writeHeader(target, 0, 0, at - ENVELOPE_HEADER_BYTES);
   return target === scratch ? target.slice(0, at) : target.subarray(0, at);
 }
 
