@@ -1,7 +1,7 @@
 import type { Appended, AppendOptions } from "proglog";
 import { onAbort } from "../base/abortable.ts";
 import { ByteWriter, concat } from "../base/bytes.ts";
-import { pause } from "../client/reader.ts";
+import { pause } from "../base/pause.ts";
 import {
   type AppendConditions,
   encodeRequestHead,
@@ -22,9 +22,6 @@ const PRODUCER_ID = 0x12;
 const EPOCH = 0x08;
 const FIRST_OFFSET = 0x08;
 const APPEND_TIME = 0x18;
-
-/** Never aborted: a batch that was begun has its own end. */
-const NEVER = new AbortController().signal;
 
 /** Reasons for which a condition does not hold. */
 export const REFUSALS: readonly unknown[] = ["OFFSET_MISMATCH", "KEY_CHANGED", "CONDITION_EXPIRED"];
@@ -138,7 +135,7 @@ export class BatchSender {
         const isLate = this.calls.clock.monotonicMs() + delayMs > endMs;
         if (isLate || !(error.isRetryable || isForgotten)) throw this.#givenUp(error, mayBeDone);
       }
-      await pause(this.calls.clock, delayMs, NEVER);
+      await pause(this.calls.clock, delayMs);
     }
   }
 

@@ -1,6 +1,6 @@
 import type { AppendedAll, Decision, LogRecord } from "proglog";
 import { ByteWriter, concat } from "../base/bytes.ts";
-import { pause } from "../client/reader.ts";
+import { pause } from "../base/pause.ts";
 import { ConsumedRecord, FieldCursor } from "../client/records.ts";
 import { type BatchSender, REFUSALS } from "./appender.ts";
 import { LogError } from "./log-error.ts";

@@ -1,6 +1,6 @@
 import type { Clock } from "../base/environment.ts";
+import { pause } from "../base/pause.ts";
 import type { Outcome } from "../gen/proglog/v1/group_service_pb.ts";
-import { pause } from "./reader.ts";
 import { randomId } from "./records.ts";
 import type { CallFailure } from "./servers.ts";
 

@@ -1,5 +1,6 @@
 import { ByteWriter, readVarint, type Varint } from "../base/bytes.ts";
 import type { Clock } from "../base/environment.ts";
+import { pause } from "../base/pause.ts";
 import { type ConsumedRecord, type EncodedField, encodeDuration } from "./records.ts";
 import type { CallFailure } from "./servers.ts";
 
@@ -243,20 +244,4 @@ function encodeRequest(
   if (isNewestFirst) writer.u8(DIRECTION_TAG).u8(NEWEST_FIRST);
   if (cleanOffset !== 0) writer.u8(CLEAN_OFFSET_TAG).varint(cleanOffset);
   return writer.finish();
-}
-
-/** Waits by the clock. @throws the signal's reason. */
-export function pause(clock: Clock, delayMs: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    signal.throwIfAborted();
-    const onAbort = () => {
-      cancel();
-      reject(signal.reason);
-    };
-    const cancel = clock.schedule(delayMs, () => {
-      signal.removeEventListener("abort", onAbort);
-      resolve();
-    });
-    signal.addEventListener("abort", onAbort, { once: true });
-  });
 }

@@ -2,9 +2,9 @@ import { create } from "@bufbuild/protobuf";
 import { type Empty, EmptySchema } from "@bufbuild/protobuf/wkt";
 import { Code, ConnectError, createContextValues, type Transport } from "@connectrpc/connect";
 import type { Clock } from "../base/environment.ts";
+import { pause } from "../base/pause.ts";
 import { LogService, type ProduceResponse } from "../gen/proglog/v1/log_service_pb.ts";
 import { type Failure, failureOf } from "./failure.ts";
-import { pause } from "./reader.ts";
 import { type EncodedBatch, encodeRequest, type UnchangedKeys } from "./records.ts";
 
 /** ProduceStream with its requests left in their encoding, as the reader has the responses. */

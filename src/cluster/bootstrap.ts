@@ -1,5 +1,6 @@
 import type { Clock, Logger } from "../base/environment.ts";
 import { hasReason, messageOf, ProglogError } from "../base/errors.ts";
+import { pauseUnlessAborted } from "../base/pause.ts";
 import { Serial } from "../base/serial.ts";
 import { CATALOGUE_REPLICA_ID } from "../metadata/catalogue-state.ts";
 import type { FileSystem } from "../platform/file-system.ts";
@@ -17,7 +18,6 @@ import type {
   PeerCalls,
 } from "./peers.ts";
 import { catalogueReplica, makeTopicsDir, refuseLostJournal } from "./replica-files.ts";
-import { pauseUnlessAborted } from "./waiting.ts";
 
 /** Time between two rounds over the seeds. */
 const ROUND_MS = 500;

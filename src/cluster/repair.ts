@@ -1,4 +1,5 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
+import { pauseUnlessAborted } from "../base/pause.ts";
 import { MIB, toOffset } from "../base/units.ts";
 import type { Replica } from "../raft/replica.ts";
 import { hasRecord } from "../storage/frame.ts";
@@ -8,7 +9,6 @@ import type { RecordRepair } from "../topics/reader.ts";
 import type { TopicState } from "../topics/topic-state.ts";
 import type { NodeContext } from "./context.ts";
 import type { CopyRequest } from "./peers.ts";
-import { pauseUnlessAborted } from "./waiting.ts";
 
 /** Frames that are held at once to be written over damaged ones; what is wider is left to the operator. */
 const RANGE_BYTES_MAX = 64 * MIB;

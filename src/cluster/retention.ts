@@ -1,4 +1,5 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
+import { pauseUnlessAborted } from "../base/pause.ts";
 import { MIB } from "../base/units.ts";
 import { KEYS_LEVEL } from "../metadata/feature-levels.ts";
 import { membersOf } from "../raft/core.ts";
@@ -7,7 +8,7 @@ import { nextEnd } from "../topics/compactor.ts";
 import { segmentBytesOf, trimByAge, trimBySize } from "../topics/retention.ts";
 import type { Archiver } from "./archiver.ts";
 import type { LocalNode, OpenTopic } from "./reconciler.ts";
-import { pauseUnlessAborted, repeat } from "./waiting.ts";
+import { repeat } from "./waiting.ts";
 
 /** What compaction reads and writes, of all topics together. */
 const BYTES_PER_SECOND_MAX = 32 * MIB;

@@ -1,27 +1,7 @@
 import { type Abortable, AbortSource, onAbort } from "../base/abortable.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { isFatal, ProglogError } from "../base/errors.ts";
-
-/** Resolves after `delayMs`, or at once when `signal` is aborted. */
-export function pauseUnlessAborted(
-  clock: Clock,
-  delayMs: number,
-  signal: AbortSignal,
-): Promise<void> {
-  return new Promise((resolve) => {
-    if (signal.aborted) {
-      resolve();
-      return;
-    }
-    const end = () => {
-      cancel();
-      signal.removeEventListener("abort", end);
-      resolve();
-    };
-    const cancel = clock.schedule(delayMs, end);
-    signal.addEventListener("abort", end, { once: true });
-  });
-}
+import { pause, pauseUnlessAborted } from "../base/pause.ts";
 
 /**
  * Does `work` every so often, with pauses of `intervalMs`, until `signal` is aborted. Resolves when the last one has
@@ -108,7 +88,7 @@ export async function insist(
       if (isFatal(error)) throw error;
       if (isFirst) logger.warn("A snapshot waits for the disk", {}, error);
     }
-    await new Promise<void>((resolve) => clock.schedule(INSIST_MS, resolve));
+    await pause(clock, INSIST_MS);
   }
 }
 

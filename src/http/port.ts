@@ -7,6 +7,7 @@ import {
   type Server as TlsServer,
 } from "node:tls";
 import type { Clock } from "../base/environment.ts";
+import { pause } from "../base/pause.ts";
 import { IS_BUN, IS_DENO } from "../platform/runtime.ts";
 import { Http1Connections } from "./http1.ts";
 import { Http2Connections } from "./http2/connection.ts";
@@ -207,9 +208,7 @@ export class Port {
   async #destroy(): Promise<true> {
     this.#http2.destroy();
     for (const socket of this.#sockets.keys()) socket.destroy();
-    await new Promise<void>((resolve) => {
-      this.#options.clock.schedule(FORCED_CLOSE_MS, resolve);
-    });
+    await pause(this.#options.clock, FORCED_CLOSE_MS);
     return true;
   }
 

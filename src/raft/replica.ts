@@ -1,6 +1,7 @@
 import type { Abortable } from "../base/abortable.ts";
 import { EMPTY_BYTES, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
 import { assert, hasReason, madeByNewer, ProglogError, withOutcome } from "../base/errors.ts";
+import { pause } from "../base/pause.ts";
 import type { HardState, ReplicaJournal, StoredEntry } from "../journal/types.ts";
 import {
   type ConfChange,
@@ -1114,9 +1115,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   async #soon(isSo: () => boolean): Promise<void> {
     const endTick = this.#node.tick + this.#node.limits.electionTicks;
     while (!this.#isHalted && !isSo() && this.#node.tick < endTick) {
-      await new Promise<void>((resolve) =>
-        this.#node.options.clock.schedule(CORE_CHECK_MS, resolve),
-      );
+      await pause(this.#node.options.clock, CORE_CHECK_MS);
     }
   }
 

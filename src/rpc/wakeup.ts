@@ -1,5 +1,4 @@
-import { type Abortable, onAbort } from "../base/abortable.ts";
-import type { Clock } from "../base/environment.ts";
+import { onAbort } from "../base/abortable.ts";
 
 /** A wait that any of several events can end. Unlike `Promise.race` it leaves nothing behind on the others. */
 export class Wakeup {
@@ -22,20 +21,6 @@ export class Wakeup {
     }
     this.#isSet = false;
   }
-}
-
-/** Resolves after `delayMs`, and earlier when `caller` gives up. */
-export function pause(clock: Clock, delayMs: number, caller: Abortable): Promise<void> {
-  return new Promise((resolve) => {
-    let leave = () => {};
-    const end = () => {
-      cancel();
-      leave();
-      resolve();
-    };
-    const cancel = clock.schedule(delayMs, end);
-    leave = caller.whenAborted(end);
-  });
 }
 
 /** The items of `source` until `signal` is aborted; then it throws the signal's reason. */

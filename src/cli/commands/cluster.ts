@@ -1,5 +1,5 @@
+import { pause } from "../../base/pause.ts";
 import { printHostPort } from "../../base/text.ts";
-import { pause } from "../../client/reader.ts";
 import {
   type GetStatusResponse,
   GetStatusResponseSchema,

@@ -1,7 +1,7 @@
 import { create } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
+import { pause } from "../../base/pause.ts";
 import { HOUR_MS } from "../../base/units.ts";
-import { pause } from "../../client/reader.ts";
 import type { Rates } from "../../cluster/cluster-view.ts";
 import { busiest, ratesOfAll } from "../../cluster/load.ts";
 import { ListServersResponseSchema, type Server } from "../../gen/proglog/v1/cluster_service_pb.ts";

@@ -2,7 +2,7 @@ import type { CallerLimits } from "../../access/access-state.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { pause } from "../wakeup.ts";
+import { pauseUnlessAborted } from "../../base/pause.ts";
 
 /** A caller may use so many seconds' worth at once after a pause. */
 const BURST_SECONDS = 1;
@@ -71,7 +71,7 @@ export class CallerMeter {
   /** Resolves when a stream may go on, or its call is over; undefined: at once. */
   whenFree(call: Abortable): Promise<void> | undefined {
     const waitMs = this.#waitMs();
-    return waitMs === 0 ? undefined : pause(this.#clock, waitMs, call);
+    return waitMs === 0 ? undefined : pauseUnlessAborted(this.#clock, waitMs, call);
   }
 
   /** Time until the caller is at most a second's worth ahead. */

@@ -7,6 +7,7 @@ import type {
 import type { Abortable } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { pauseUnlessAborted } from "../../base/pause.ts";
 import type { PeerHost } from "../../cluster/peers.ts";
 import {
   ControlResponseSchema,
@@ -31,7 +32,6 @@ import type {
   ServedUnary,
 } from "../method.ts";
 import { malformed } from "../protobuf.ts";
-import { pause } from "../wakeup.ts";
 import {
   DOUBT_PART,
   greeted,
@@ -332,6 +332,6 @@ export function limitRate(clock: Clock, bytesPerSecond: number) {
     const nowMs = clock.monotonicMs();
     const startMs = Math.max(freeMs, nowMs);
     freeMs = startMs + byteCount / bytesPerMs;
-    if (startMs > nowMs) await pause(clock, startMs - nowMs, caller);
+    if (startMs > nowMs) await pauseUnlessAborted(clock, startMs - nowMs, caller);
   };
 }

@@ -1,4 +1,5 @@
 import type { RecordSpans } from "../../base/bytes.ts";
+import { pause } from "../../base/pause.ts";
 import type { Received, RecordRun, WaitingReader } from "../topics.ts";
 import { Gathering } from "./gathering.ts";
 import { LaneIndex, type LaneReader, laneReader } from "./lane-index.ts";
@@ -293,9 +294,7 @@ export class Dispatcher implements WaitingReader {
       // Whether there is nothing to deliver is known when it has ended: an answer that says so must wait.
       await this.#search(state);
       // Reads from memory do not yield, so this lets other work run before the next one.
-      await new Promise<void>((resolve) => {
-        this.#groups.clock.schedule(0, resolve);
-      });
+      await pause(this.#groups.clock, 0);
       return true;
     }
     const isQuiet = state.inFlight === 0 && state.waiting === 0;
