@@ -277,11 +277,7 @@ export class Dispatcher implements WaitingReader {
     const reading = this.#scan(picker, state, runs);
     if (reading !== undefined) {
       await reading;
-      // A caller has gone meanwhile: what was picked for it would wait for the end of a lease.
-      if (served.some((poll) => !this.#polls.has(poll))) {
-        this.#index.clear();
-        return true;
-      }
+      if (this.#dropIfStale(picker, served)) return true;
     }
     const picked = picker.finish(this.#name);
     if (picked !== undefined) {
@@ -300,6 +296,16 @@ export class Dispatcher implements WaitingReader {
     const isQuiet = state.inFlight === 0 && state.waiting === 0;
     this.#answerLate(isQuiet && picker.to >= this.#seenOffset);
     return false;
+  }
+
+  /**
+   * After a wait: the group may have moved, or a caller may have gone, whose records would wait for the end of a lease.
+   * @returns true when the records are to be picked anew
+   */
+  #dropIfStale(picker: Picker, served: readonly Poll[]): boolean {
+    const isStale = picker.isStale || served.some((poll) => !this.#polls.has(poll));
+    if (isStale) this.#index.clear();
+    return isStale;
   }
 
   #asideLimit(state: GroupState) {

@@ -159,6 +159,8 @@ export class Picker {
   /** Where to go on reading. */
   to: number;
   readonly #state: GroupState;
+  /** Of the state for which the picks hold. */
+  readonly #revision: number;
   readonly #index: LaneIndex;
   readonly #settling: PendingSettlements;
   readonly #nowMs: number;
@@ -189,6 +191,7 @@ export class Picker {
     waiting: readonly WaitingMember[],
   ) {
     this.#state = state;
+    this.#revision = state.revision;
     this.#index = index;
     this.#settling = settling;
     this.#nowMs = nowMs;
@@ -204,6 +207,11 @@ export class Picker {
       this.#pickReady(lane);
     }
     if (!settling.isEmpty && state.behind > 0) this.#pickSettling();
+  }
+
+  /** The group was moved or trimmed since the picking began: the command would be refused. */
+  get isStale(): boolean {
+    return this.#state.revision !== this.#revision;
   }
 
   /** The first member that can still get something. */
@@ -453,7 +461,7 @@ export class Picker {
 
   /** The command, and who its recipients are; undefined when it would not be worth an entry. */
   finish(group: string): PickedDelivery | undefined {
-    const { position, revision } = this.#state;
+    const { position } = this.#state;
     const hasPassed =
       this.to - position >= PASSED_MAX || (this.#keysRoom <= 0 && this.to > position);
     if (this.#count === 0 && !this.#isTidying && !hasPassed) return undefined;
@@ -469,7 +477,7 @@ export class Picker {
       return { member, sequence, picks: all, singles };
     });
     return {
-      command: { kind: "deliver", group, revision, to: this.to, recipients },
+      command: { kind: "deliver", group, revision: this.#revision, to: this.to, recipients },
       recipients: used.map(({ waiting }) => waiting),
       recordCount: this.#count,
       isCrowded: used.some(({ isCrowded }) => isCrowded),
