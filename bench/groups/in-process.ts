@@ -4,7 +4,7 @@
  * process; other servers of the cluster are processes of their own.
  *
  *   bun bench/groups/in-process.ts [--servers 1] [--rates 20000,50000] [--rounds 10] [--milliseconds 1000]
- *     [--members 10] [--take 100] [--batch 10] [--warm 15]
+ *     [--members 10] [--take 100] [--batch 10] [--producers 16] [--warm 15]
  *   node bench/groups/in-process.ts
  *
  * Before that, the producers append as fast as they can for some seconds, so that the runtime has compiled what members
