@@ -84,6 +84,10 @@ export class SystemClock implements Clock {
   }
 
   schedule(delayMs: number, callback: () => void): () => void {
+    if (delayMs === 0) {
+      const immediate = setImmediate(callback);
+      return () => clearImmediate(immediate);
+    }
     const step = Math.min(Math.max(delayMs, 0), DELAY_MS_MAX);
     let cancelRest: (() => void) | undefined;
     const timer = setTimeout(() => {

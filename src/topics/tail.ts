@@ -14,7 +14,7 @@ const RUN_RECORD_BYTES = 2 * Uint32Array.BYTES_PER_ELEMENT + 2 * Float64Array.BY
 const JOINED_BYTES_MAX = 32 * KIB;
 
 /** So many records of one entry are returned without a copy to readers that ask for an entry. */
-const ALONE_RECORDS_MIN = 20;
+const ALONE_RECORDS_MIN = 8;
 
 /** Offsets of one topic whose runs are kept: those at which readers are. */
 const PLACES_MAX = 4;

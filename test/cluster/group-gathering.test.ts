@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { AbortSource } from "../../src/base/abortable.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import { OUTCOME_DONE, type Settlement } from "../../src/topics/groups/commands.ts";
+import { Picker } from "../../src/topics/groups/picker.ts";
 import { type GroupSettings, ORDER_TOTAL } from "../../src/topics/settings.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { startNode } from "./harness.ts";
@@ -44,6 +45,8 @@ async function startGroup(settings: GroupSettings = {}, members = 10) {
   return {
     life,
     topic,
+    raft,
+    draining,
     counts: () => ({
       entries: raft.lastCommandIndex - firstIndex,
       deliveries: delivering.size,
@@ -69,8 +72,8 @@ async function startGroup(settings: GroupSettings = {}, members = 10) {
 }
 
 for (const { appendsPerMs, everyMs } of [
-  { appendsPerMs: 1, everyMs: 4 },
-  { appendsPerMs: 5, everyMs: 8 },
+  { appendsPerMs: 1, everyMs: 5 },
+  { appendsPerMs: 5, everyMs: 9 },
 ]) {
   test(`at ${appendsPerMs} appends a millisecond one entry in ${everyMs} ms serves all members`, async () => {
     const { life, counts, append, end } = await startGroup();
@@ -85,6 +88,62 @@ for (const { appendsPerMs, everyMs } of [
     await end();
   });
 }
+
+test("what was gathered is picked while no append waits, and delivered by the next one", async () => {
+  const { life, raft, counts, append, end } = await startGroup();
+  const flow = async (durationMs: number) => {
+    for (let ms = 0; ms < durationMs; ms += 1) {
+      append(5);
+      await life.clock.advance(1);
+    }
+  };
+  await flow(20);
+  const before = counts();
+  const waitingCommands: number[] = [];
+  const { finish } = Picker.prototype;
+  Picker.prototype.finish = function (group) {
+    waitingCommands.push([...raft.unapplied].length);
+    return finish.call(this, group);
+  };
+  await flow(90).finally(() => (Picker.prototype.finish = finish));
+  assert.deepEqual(waitingCommands, new Array(10).fill(0));
+  const { entries, deliveries } = counts();
+  assert.deepEqual([entries - before.entries, deliveries - before.deliveries], [90, 10]);
+  await end();
+});
+
+// One of them ends while a delivery waits for the next append.
+for (const flowMs of [20, 21, 22, 23, 24]) {
+  test(`members that leave after ${flowMs} ms of appends take no records with them`, async () => {
+    const { life, topic, draining, counts, append } = await startGroup();
+    for (let ms = 0; ms < flowMs; ms += 1) {
+      append(1);
+      await life.clock.advance(1);
+    }
+    draining.abort();
+    await life.clock.advance(15);
+    const call = { ...CALL, member: "next", settlements: [], recordsMax: 1_000, waitMs: 0 };
+    const { received } = await topic.groups.receive(call, new AbortSource(), NOT_DRAINING);
+    assert.equal(received.delivered?.offsets.length ?? 0, counts().lag);
+    await stop(life);
+  });
+}
+
+test("records are delivered while an append is under way at all times", async () => {
+  const { life, counts, append, end } = await startGroup();
+  let release = () => {};
+  // Not until the journal needs another file: at one write a millisecond, appends would wait for that.
+  for (let ms = 0; ms < 80; ms += 1) {
+    append(5);
+    // The write that was held ends, and that of these appends begins.
+    release();
+    release = life.fs.hold({ op: "write" });
+    await life.clock.advance(1);
+    assert.ok(counts().lag <= 650, `${counts().lag} records wait after ${ms} ms`);
+  }
+  release();
+  await end();
+});
 
 test("deliveries share the entries of appends when an entry takes longer than records are gathered", async () => {
   const { life, counts, append, end } = await startGroup();

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { atEndOfTurn, IS_BUN } from "../../src/platform/runtime.ts";
+import { atEndOfTurn, IS_BUN, SystemClock } from "../../src/platform/runtime.ts";
 
 const turn = () => new Promise((resolve) => setImmediate(resolve));
 
@@ -40,4 +40,14 @@ test("one that throws takes nothing from those behind it", { skip }, async () =>
   }
   assert.deepEqual(seen, ["a", "c"]);
   assert.equal(thrown.length, 1);
+});
+
+test("a delay of 0 ends after the promises that are ready, within a turn, and can be cancelled", async () => {
+  const clock = new SystemClock();
+  const seen: string[] = [];
+  clock.schedule(0, () => seen.push("scheduled"));
+  clock.schedule(0, () => seen.push("cancelled"))();
+  void Promise.resolve().then(() => seen.push("promise"));
+  await turn();
+  assert.deepEqual(seen, ["promise", "scheduled"]);
 });

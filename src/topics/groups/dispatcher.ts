@@ -68,6 +68,8 @@ export class Dispatcher implements WaitingReader {
   /** Members wait while records are gathered, up to this one at most. */
   #isGathering = false;
   #gatherToOffset = -1;
+  /** A look whether no append is under way is scheduled. */
+  #isLooking = false;
   /** Records of a backlog that were read, and not all delivered. The memory may be reclaimed at any time. */
   #left: { readonly from: number; readonly run: WeakRef<RecordRun> } | undefined;
   /** The topic's next offset at the last look, and the time by the groups' clock. */
@@ -149,7 +151,7 @@ export class Dispatcher implements WaitingReader {
     if (state === undefined || !this.#groups.isLed) return;
     const isEnough = state.position === from && gathering.isAppendEnough(this.#polls);
     const isGathering = from <= this.#gatherToOffset && !isEnough;
-    if (isGathering && gathering.appendedMs < gathering.untilMs) return;
+    if (isGathering && !gathering.isOverdue) return;
     const canShare = state.position === from && state.halt === undefined;
     if (!canShare || !this.#groups.isNextAppendKnown) {
       if (this.#isGathering) this.#endGathering();
@@ -169,6 +171,21 @@ export class Dispatcher implements WaitingReader {
     const command = { ...picked.command, isEarly: true };
     this.#isRunning = true;
     void this.#run(this.#deliver({ ...picked, command }, [], state));
+  }
+
+  /**
+   * An append has its outcome. If it was the last one under way, what was gathered is picked as soon as its caller has the
+   * answer: no append waits for that.
+   */
+  appended(): void {
+    if (!this.#isGathering || this.#isLooking || !this.#gathering.isOver) return;
+    this.#isLooking = true;
+    this.#groups.clock.schedule(0, () => {
+      this.#isLooking = false;
+      if (!this.#isGathering || !this.#gathering.isOver || !this.#groups.isIdle) return;
+      this.#gathering.endIdle();
+      this.#endGathering();
+    });
   }
 
   /** Called by the topic when a record was appended, maybe within {@link #wait}, as is {@link fail}. */
@@ -281,8 +298,11 @@ export class Dispatcher implements WaitingReader {
     }
     const picked = picker.finish(this.#name);
     if (picked !== undefined) {
-      this.settleAll();
-      await this.#deliver(picked, runs, state);
+      await this.#gathering.share(async () => {
+        if (this.#dropIfStale(picker, served)) return;
+        this.settleAll();
+        await this.#deliver(picked, runs, state);
+      });
       return true;
     }
     this.#settleSoon();

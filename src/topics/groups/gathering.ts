@@ -10,6 +10,9 @@ const GATHER_RECORDS_MIN = 20;
 const BUSY_APPENDS_MIN = 16;
 const BUSY_GATHER_MS = 8;
 
+/** What was gathered is picked between two appends, if there is such a moment within so long. */
+const IDLE_MS_MAX = 2;
+
 /** What was gathered shares the entry of the next append, if there is one within so long. */
 const SHARE_MS_MAX = 4;
 
@@ -26,9 +29,13 @@ const NEVER = Number.NEGATIVE_INFINITY;
 export class Gathering {
   /** When records were appended last. */
   appendedMs = NEVER;
-  /** From then on the entry of the next append delivers what was gathered. */
-  untilMs = NEVER;
   readonly #clock: Clock;
+  /** When the gathering is over. */
+  #untilMs = NEVER;
+  /** Until then a delivery that is picked waits for the next append. */
+  #heldUntilMs = NEVER;
+  /** Proposes the delivery that waits. */
+  #release: (() => void) | undefined;
   #lastAppendRecords = 0;
   /** When the last delivery was picked, and what has been appended since. */
   #pickedMs = NEVER;
@@ -42,15 +49,43 @@ export class Gathering {
 
   /** Then it is delivered without an append. */
   get latestMs(): number {
-    return this.untilMs + SHARE_MS_MAX;
+    return this.#untilMs + SHARE_MS_MAX;
   }
 
-  /** An append was proposed. */
+  /** The time of gathering is over. */
+  get isOver(): boolean {
+    return this.#clock.monotonicMs() >= this.#untilMs;
+  }
+
+  /** The last append came when there had been no moment without appends for too long: it has to wait for the picking. */
+  get isOverdue(): boolean {
+    return this.appendedMs >= this.#untilMs + IDLE_MS_MAX;
+  }
+
+  /** An append was proposed. A delivery that waits for one is proposed now. */
   appending(recordCount: number): void {
     this.appendedMs = this.#clock.monotonicMs();
     this.#lastAppendRecords = recordCount;
     this.#appendCount += 1;
     this.#recordCount += recordCount;
+    this.#heldUntilMs = NEVER;
+    this.#release?.();
+  }
+
+  /** Calls `propose` within the call that proposes the next append, after {@link endIdle}. Otherwise at once. */
+  share<T>(propose: () => Promise<T>): Promise<T> {
+    const leftMs = this.#heldUntilMs - this.#clock.monotonicMs();
+    if (leftMs <= 0) return propose();
+    return new Promise((resolve) => {
+      const release = () => {
+        cancel();
+        this.#release = undefined;
+        this.#heldUntilMs = NEVER;
+        resolve(propose());
+      };
+      const cancel = this.#clock.schedule(Math.ceil(leftMs), release);
+      this.#release = release;
+    });
   }
 
   /** A delivery is proposed. @param isCrowded see `PickedDelivery` */
@@ -58,7 +93,7 @@ export class Gathering {
     const nowMs = this.#clock.monotonicMs();
     if (isCrowded) this.#crowdedUntilMs = nowMs + CROWDED_MS;
     const isBusy = this.#appendCount >= BUSY_APPENDS_MIN && behind === 0;
-    this.untilMs = this.#isFlowing ? nowMs + (isBusy ? BUSY_GATHER_MS : GATHER_MS) : NEVER;
+    this.#untilMs = this.#isFlowing ? nowMs + (isBusy ? BUSY_GATHER_MS : GATHER_MS) : NEVER;
     this.#pickedMs = nowMs;
     this.#appendCount = 0;
     this.#recordCount = 0;
@@ -66,12 +101,18 @@ export class Gathering {
 
   /** It is applied. However long that has taken, the next one can still wait for an append. */
   delivered(): void {
-    if (this.untilMs !== NEVER) this.untilMs = Math.max(this.untilMs, this.#clock.monotonicMs());
+    if (this.#untilMs !== NEVER) this.#untilMs = Math.max(this.#untilMs, this.#clock.monotonicMs());
   }
 
   /** The next delivery does not wait. */
   end(): void {
-    this.untilMs = NEVER;
+    this.#untilMs = NEVER;
+  }
+
+  /** The next delivery is picked now, while no append is under way, and waits for the next one. */
+  endIdle(): void {
+    this.#heldUntilMs = this.latestMs;
+    this.end();
   }
 
   /** The last append had as many records as the next member wants: such appends are not gathered. */

@@ -53,6 +53,12 @@ export class LedGroups {
     return true;
   }
 
+  /** No command of the topic is under way. */
+  get isIdle(): boolean {
+    const [first] = this.#raft.unapplied;
+    return first === undefined;
+  }
+
   get table(): GroupTable {
     return this.replica.state.groups;
   }
