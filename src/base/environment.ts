@@ -76,10 +76,7 @@ export interface Clock {
   monotonicMs(): number;
   /** Microseconds since 1970-01-01 UTC, an integer of 0 or more, well below 2^53; may jump. For timestamps. */
   wallUs(): number;
-  /**
-   * Calls `callback` once, `delayMs` from now. With 0 it comes after what is ready to run now, and waits for no timer.
-   * @returns a function that cancels it
-   */
+  /** Calls `callback` once, `delayMs` from now. @returns a function that cancels it. */
   schedule(delayMs: number, callback: () => void): () => void;
 }
 

@@ -85,6 +85,7 @@ export class SystemClock implements Clock {
 
   schedule(delayMs: number, callback: () => void): () => void {
     if (delayMs === 0) {
+      // A timer would wait for a millisecond.
       const immediate = setImmediate(callback);
       return () => clearImmediate(immediate);
     }

@@ -89,6 +89,19 @@ for (const { appendsPerMs, everyMs } of [
   });
 }
 
+for (const everyMs of [4, 5, 5.5]) {
+  test(`appends that come every ${everyMs} ms deliver their own records`, async () => {
+    const { life, counts, append, end } = await startGroup();
+    await settle();
+    for (let left = 50; left > 0; left -= 1) {
+      append(1, undefined, 50);
+      await life.clock.advance(everyMs);
+    }
+    assert.deepEqual(counts(), { entries: 50, deliveries: 50, lag: 0 });
+    await end();
+  });
+}
+
 test("what was gathered is picked while no append waits, and delivered by the next one", async () => {
   const { life, raft, counts, append, end } = await startGroup();
   const flow = async (durationMs: number) => {

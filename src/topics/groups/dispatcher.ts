@@ -68,8 +68,8 @@ export class Dispatcher implements WaitingReader {
   /** Members wait while records are gathered, up to this one at most. */
   #isGathering = false;
   #gatherToOffset = -1;
-  /** A look whether no append is under way is scheduled. */
-  #isLooking = false;
+  /** It is about to be checked whether an append is under way. */
+  #isIdleCheckDue = false;
   /** Records of a backlog that were read, and not all delivered. The memory may be reclaimed at any time. */
   #left: { readonly from: number; readonly run: WeakRef<RecordRun> } | undefined;
   /** The topic's next offset at the last look, and the time by the groups' clock. */
@@ -150,10 +150,13 @@ export class Dispatcher implements WaitingReader {
     const state = table.get(this.#name)?.state;
     if (state === undefined || !this.#groups.isLed) return;
     const isEnough = state.position === from && gathering.isAppendEnough(this.#polls);
-    const isGathering = from <= this.#gatherToOffset && !isEnough;
-    if (isGathering && !gathering.isOverdue) return;
+    if (from <= this.#gatherToOffset && !isEnough && !gathering.isAppendDue) return;
     const canShare = state.position === from && state.halt === undefined;
-    if (!canShare || !this.#groups.isNextAppendKnown) {
+    if (
+      !canShare ||
+      !this.#groups.isOnlyAppend(records) ||
+      !this.#groups.willReach(this.#name, state)
+    ) {
       if (this.#isGathering) this.#endGathering();
       return;
     }
@@ -178,12 +181,12 @@ export class Dispatcher implements WaitingReader {
    * answer: no append waits for that.
    */
   appended(): void {
-    if (!this.#isGathering || this.#isLooking || !this.#gathering.isOver) return;
-    this.#isLooking = true;
+    if (!this.#isGathering || this.#isIdleCheckDue || !this.#gathering.isOver) return;
+    this.#isIdleCheckDue = true;
     this.#groups.clock.schedule(0, () => {
-      this.#isLooking = false;
+      this.#isIdleCheckDue = false;
       if (!this.#isGathering || !this.#gathering.isOver || !this.#groups.isIdle) return;
-      this.#gathering.endIdle();
+      this.#gathering.endAndHold();
       this.#endGathering();
     });
   }
@@ -277,7 +280,7 @@ export class Dispatcher implements WaitingReader {
     const { halt } = state;
     this.#lookedMs = this.#groups.nowMs;
     if (halt === "aside") throw this.#refusal("GROUP_ASIDE_FULL", this.#asideLimit(state));
-    if (halt === "moving") {
+    if (halt === "moving" || !this.#groups.willReach(this.#name, state)) {
       this.settleAll();
       this.#answerLate(false);
       return false;
@@ -294,12 +297,12 @@ export class Dispatcher implements WaitingReader {
     const reading = this.#scan(picker, state, runs);
     if (reading !== undefined) {
       await reading;
-      if (this.#dropIfStale(picker, served)) return true;
+      if (this.#dropIfStale(picker, state, served)) return true;
     }
     const picked = picker.finish(this.#name);
     if (picked !== undefined) {
-      await this.#gathering.share(async () => {
-        if (this.#dropIfStale(picker, served)) return;
+      await this.#gathering.withNextAppend(async () => {
+        if (this.#dropIfStale(picker, state, picked.recipients)) return;
         this.settleAll();
         await this.#deliver(picked, runs, state);
       });
@@ -319,11 +322,15 @@ export class Dispatcher implements WaitingReader {
   }
 
   /**
-   * After a wait: the group may have moved, or a caller may have gone, whose records would wait for the end of a lease.
+   * After a wait: the group may have been moved or deleted, or a caller may have gone, whose records would wait for the
+   * end of a lease.
    * @returns true when the records are to be picked anew
    */
-  #dropIfStale(picker: Picker, served: readonly Poll[]): boolean {
-    const isStale = picker.isStale || served.some((poll) => !this.#polls.has(poll));
+  #dropIfStale(picker: Picker, state: GroupState, served: readonly WaitingMember[]): boolean {
+    const isStale =
+      picker.isStale ||
+      !this.#groups.willReach(this.#name, state) ||
+      served.some((poll) => !this.#polls.has(poll as Poll));
     if (isStale) this.#index.clear();
     return isStale;
   }
@@ -542,7 +549,7 @@ export class Dispatcher implements WaitingReader {
     if (this.#settleByMs !== undefined) delayMs = Math.min(delayMs, this.#settleByMs - startMs);
     for (const { untilMs } of this.#polls) delayMs = Math.min(delayMs, untilMs - startMs);
     this.#cancelTimer = clock.schedule(Math.max(1, Math.ceil(delayMs)), () => this.poke());
-    if (state.halt !== undefined) return;
+    if (state.halt !== undefined || !this.#groups.willReach(this.#name, state)) return;
     this.#stopWaiting = replica.waitingReaders.whenAppended(this.#seenOffset, this);
   }
 

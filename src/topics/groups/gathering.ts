@@ -37,6 +37,8 @@ export class Gathering {
   /** Proposes the delivery that waits. */
   #release: (() => void) | undefined;
   #lastAppendRecords = 0;
+  /** Between the last two appends. */
+  #gapMs = Number.POSITIVE_INFINITY;
   /** When the last delivery was picked, and what has been appended since. */
   #pickedMs = NEVER;
   #appendCount = 0;
@@ -57,14 +59,19 @@ export class Gathering {
     return this.#clock.monotonicMs() >= this.#untilMs;
   }
 
-  /** The last append came when there had been no moment without appends for too long: it has to wait for the picking. */
-  get isOverdue(): boolean {
-    return this.appendedMs >= this.#untilMs + IDLE_MS_MAX;
+  /**
+   * The last append is to deliver what was gathered, though it waits for the picking: the next one may not come soon, or
+   * there has been no moment without appends.
+   */
+  get isAppendDue(): boolean {
+    return this.appendedMs >= this.#untilMs + (this.#gapMs < IDLE_MS_MAX ? IDLE_MS_MAX : 0);
   }
 
   /** An append was proposed. A delivery that waits for one is proposed now. */
   appending(recordCount: number): void {
-    this.appendedMs = this.#clock.monotonicMs();
+    const nowMs = this.#clock.monotonicMs();
+    this.#gapMs = nowMs - this.appendedMs;
+    this.appendedMs = nowMs;
     this.#lastAppendRecords = recordCount;
     this.#appendCount += 1;
     this.#recordCount += recordCount;
@@ -72,8 +79,8 @@ export class Gathering {
     this.#release?.();
   }
 
-  /** Calls `propose` within the call that proposes the next append, after {@link endIdle}. Otherwise at once. */
-  share<T>(propose: () => Promise<T>): Promise<T> {
+  /** Calls `propose` within the call that proposes the next append, after {@link endAndHold}. Otherwise at once. */
+  withNextAppend<T>(propose: () => Promise<T>): Promise<T> {
     const leftMs = this.#heldUntilMs - this.#clock.monotonicMs();
     if (leftMs <= 0) return propose();
     return new Promise((resolve) => {
@@ -110,7 +117,7 @@ export class Gathering {
   }
 
   /** The next delivery is picked now, while no append is under way, and waits for the next one. */
-  endIdle(): void {
+  endAndHold(): void {
     this.#heldUntilMs = this.latestMs;
     this.end();
   }

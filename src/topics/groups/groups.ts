@@ -103,7 +103,12 @@ export class GroupsHandle implements TopicGroups {
   }
 
   async delete(group: string): Promise<void> {
-    await this.#led.propose({ kind: "delete-group", group }, "group-deleted");
+    try {
+      await this.#led.propose({ kind: "delete-group", group }, "group-deleted");
+    } catch (error) {
+      this.#changed(group); // nothing was delivered meanwhile
+      throw error;
+    }
     this.#dispatchers.get(group)?.fail(this.#led.refusal("GROUP_NOT_FOUND", { group }));
     this.#dispatchers.delete(group);
   }
@@ -114,19 +119,18 @@ export class GroupsHandle implements TopicGroups {
     draining: AbortSignal,
   ): Promise<ReceiveResult> {
     const startMs = this.#led.clock.monotonicMs();
-    const { group, member, sequence, settlements } = call;
-    const last = sequence === 0 ? 0 : this.#led.group(group).state.receivedSequence(member);
-    if (sequence < last) {
-      throw this.#led.refusal("CALL_SUPERSEDED", { group, member, sequence: `${sequence}` });
-    }
+    const { group, settlements } = call;
+    const isRepeated = this.#isRepeated(call);
     const settling = settlements.length === 0 ? undefined : this.#settleLater(call, startMs);
-    if (sequence !== 0 && sequence === last) {
+    if (isRepeated) {
       this.#dispatcherOf(group).settleAll();
       settling?.begin();
       const settled = (await settling?.result) ?? NOTHING_LOST;
       // The call was answered before: it gets what is left of that.
       const { state } = this.#led.group(group);
-      const received = await this.#dispatcherOf(group).readAgain(call, state);
+      const received = this.#isRepeated(call)
+        ? await this.#dispatcherOf(group).readAgain(call, state)
+        : NOTHING_RECEIVED;
       return this.#toResult(settled, received, startMs);
     }
     const polling = this.#poll(call, startMs, settling, caller, draining);
@@ -139,6 +143,14 @@ export class GroupsHandle implements TopicGroups {
       return this.#toResult(settled.value, NOTHING_RECEIVED, startMs);
     }
     return this.#toResult(settled.value, polled.value, startMs);
+  }
+
+  /** The call has got records before. @throws CALL_SUPERSEDED when a later one of its member has */
+  #isRepeated({ group, member, sequence }: ReceiveCall): boolean {
+    if (sequence === 0) return false;
+    const last = this.#led.group(group).state.receivedSequence(member);
+    if (sequence >= last) return sequence === last;
+    throw this.#led.refusal("CALL_SUPERSEDED", { group, member, sequence: `${sequence}` });
   }
 
   /** Settlements that are proposed together with the next delivery, so that both share an entry. */
@@ -331,15 +343,12 @@ export class GroupsHandle implements TopicGroups {
   }
 
   async #describe({ name, createTimeUs, settings, state }: Group): Promise<GroupInfo> {
-    const { replica } = this.#led;
-    const { nextOffset } = replica.state;
+    const { nextOffset } = this.#led.replica.state;
     const oldest = state.oldestOpen ?? state.position;
-    const isOpen = oldest < nextOffset;
-    const status: GroupProgress = {
+    const progress = {
       position: state.position,
       lagRecords: nextOffset - state.position,
       oldestOpenOffset: oldest,
-      oldestOpenTimeUs: isOpen ? await replica.reader.appendTimeAt(toOffset(oldest)) : undefined,
       inFlightRecords: state.inFlight,
       waitingRecords: state.waiting,
       asideRecords: state.aside,
@@ -349,6 +358,18 @@ export class GroupsHandle implements TopicGroups {
       halt: state.halt,
       blockingOffset: state.blockingOffset,
     };
+    const oldestOpenTimeUs = oldest < nextOffset ? await this.#timeAt(oldest) : undefined;
+    const status: GroupProgress = { ...progress, oldestOpenTimeUs };
     return { name, createTimeUs, settings, effectiveSettings: state.settings, status };
+  }
+
+  /** Undefined when the record is damaged: the status must say that it holds the group up. */
+  async #timeAt(offset: number): Promise<number | undefined> {
+    try {
+      return await this.#led.replica.reader.appendTimeAt(toOffset(offset));
+    } catch (error) {
+      if (hasReason(error, "STORE_CORRUPT")) return undefined;
+      throw error;
+    }
   }
 }

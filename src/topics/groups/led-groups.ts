@@ -1,4 +1,5 @@
 import type { Abortable } from "../../base/abortable.ts";
+import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
 import { type ErrorMetadata, ProglogError } from "../../base/errors.ts";
 import type { Reason } from "../../base/reasons.ts";
@@ -8,6 +9,7 @@ import { refusalError, refuse } from "../errors.ts";
 import type { TopicReplica } from "../replica.ts";
 import type { TopicOutcome } from "../topic-state.ts";
 import type { GroupCommand } from "./commands.ts";
+import type { GroupState } from "./state.ts";
 import type { Group, GroupOutcome, GroupTable, LeaderClock } from "./table.ts";
 
 /** Memory of a proposal, and of each offset in it. */
@@ -41,16 +43,26 @@ export class LedGroups {
   }
 
   /**
-   * One append at most is under way: then its records get the next offsets, or none. If there were others, one of them
+   * The append of these records is under way, and no other one: then they get the next offsets, or none. Of several, one
    * could be refused, and the records of another have its offsets.
    */
-  get isNextAppendKnown(): boolean {
-    let appends = 0;
-    for (const { kind } of this.#raft.unapplied) {
-      if (kind === "append") appends += 1;
-      if (appends > 1) return false;
+  isOnlyAppend(records: RecordSpans): boolean {
+    let isFound = false;
+    for (const command of this.#raft.unapplied) {
+      if (command.kind !== "append") continue;
+      if (isFound || command.records !== records) return false;
+      isFound = true;
     }
-    return true;
+    return isFound;
+  }
+
+  /** A command that is proposed now comes to this state, and not to that of a later group of its name. */
+  willReach(name: string, state: GroupState): boolean {
+    for (const proposed of this.#raft.unapplied) {
+      const command = proposed.kind === "group" ? proposed.command : undefined;
+      if (command?.kind === "delete-group" && command.group === name) return false;
+    }
+    return this.table.get(name)?.state === state;
   }
 
   /** No command of the topic is under way. */

@@ -40,8 +40,13 @@ export async function readDelivered(
   const taken = new TakenRecords(delivered, known, bytesMax);
   for (let missing = taken.take(); missing !== undefined; missing = taken.take()) {
     const more = await readAt(reader, missing);
-    if (more === "damaged") taken.leave("damaged");
-    else if (more === undefined || !taken.add(more)) taken.leave("removed");
+    if (more === "damaged") {
+      taken.leave("damaged");
+      // When it fails, those behind it of its key are not the member's any more.
+      taken.releaseRest();
+      break;
+    }
+    if (more === undefined || !taken.add(more)) taken.leave("removed");
   }
   return taken.finish();
 }
@@ -86,7 +91,7 @@ class TakenRecords {
       }
       this.#bytes += (run.ends[place] ?? 0) - (run.starts[place] ?? 0);
       if (this.#bytes > this.#bytesMax && part !== undefined) {
-        this.#over = offsets.slice(this.#at);
+        this.releaseRest();
         return undefined;
       }
       if (part?.run === run && part.end === place) part.end += 1;
@@ -109,6 +114,11 @@ class TakenRecords {
     this.#left[why].push(this.#delivered.offsets[this.#at] ?? 0);
     this.#leftOut.add(this.#at);
     this.#at += 1;
+  }
+
+  /** The next record and all after it go back to the group. */
+  releaseRest(): void {
+    this.#over = this.#delivered.offsets.slice(this.#at);
   }
 
   finish(): ReadRecords {

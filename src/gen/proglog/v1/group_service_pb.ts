@@ -189,7 +189,7 @@ export type GroupStatus = Message<"proglog.v1.GroupStatus"> & {
   oldestOpenOffset: bigint;
 
   /**
-   * Its append time. Not set when there is none.
+   * Its append time. Not set when there is none, or when it is damaged.
    *
    * @generated from field: optional int64 oldest_open_time_unix_us = 4;
    */

@@ -1,0 +1,119 @@
+// What a group does when something else happens between the picking of records and their delivery.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { AbortSource } from "../../src/base/abortable.ts";
+import { ProglogError } from "../../src/base/errors.ts";
+import { settle } from "../../src/testing/sim-clock.ts";
+import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
+import { OUTCOME_DONE, OUTCOME_RELEASED } from "../../src/topics/groups/commands.ts";
+import type { ReceiveCall, ReceiveResult, Topic } from "../../src/topics/topics.ts";
+import { keyed } from "../support/keyed-records.ts";
+import { makeRandom } from "../support/prng.ts";
+import { startNode } from "./harness.ts";
+import { stop } from "./refusals.ts";
+
+const NOT_DRAINING = new AbortController().signal;
+const CALL = { group: "g", sequence: 0, settlements: [], recordsMax: 100, bytesMax: 100_000 };
+
+/** A topic with records of these keys, and the group "g" at `offset`. */
+async function startGroup(keys: readonly string[], offset = 0) {
+  const life = await startNode();
+  await life.node.topics.create("t", {});
+  const topic = life.node.topics.topic("t");
+  await topic.produce({ records: keys.map((key, at) => keyed(key, `value ${at}.`)) });
+  await topic.groups.create("g", offset, {});
+  return { life, topic };
+}
+
+function receive({ groups }: Topic, member: string, call: Partial<ReceiveCall> = {}) {
+  return groups.receive({ ...CALL, waitMs: 0, member, ...call }, new AbortSource(), NOT_DRAINING);
+}
+
+/** Of the records in the answer. */
+function offsetsOf({ received }: ReceiveResult): readonly number[] {
+  return received.records.parts.flatMap(({ run, first, end }) => [
+    ...run.offsets.subarray(first, end),
+  ]);
+}
+
+function settlementsOf(result: ReceiveResult, outcome: number) {
+  const { deliveryId = 0 } = result.received.delivered ?? {};
+  return [{ deliveryId, offsets: offsetsOf(result), outcome, delayMs: undefined, reason: "" }];
+}
+
+test("an append that is refused at once does not lend its keys to the one under way", async () => {
+  const { life, topic } = await startGroup(["k"]);
+  assert.deepEqual(offsetsOf(await receive(topic, "m1")), [0]);
+  await life.clock.advance(20);
+  const release = life.fs.hold({ op: "write" });
+  const appended = topic.produce({ records: [keyed("k", "x")] });
+  const waiting = receive(topic, "m2", { waitMs: 100 });
+  await settle();
+  const caller = new AbortSource();
+  caller.abort(new ProglogError("CANCELED", "The caller has gone"));
+  await assert.rejects(topic.produce({ records: [keyed("other", "x")] }, { caller }));
+  release();
+  await life.clock.advance(200);
+  await appended;
+  assert.deepEqual(offsetsOf(await waiting), [], "m1 still has a record of the key");
+  await stop(life);
+});
+
+for (const when of ["before", "after"]) {
+  test(`a call that comes ${when} a group's deletion does not move the next one of its name`, async () => {
+    const { life: first } = await startGroup(["a", "b", "c", "d"], 2);
+    await stop(first);
+    const life = await startNode({ fs: first.fs.reopen(), seed: 2 });
+    const topic = life.node.topics.topic("t");
+    const read = life.fs.hold({ op: "read" });
+    const call = () =>
+      assert.rejects(receive(topic, "m1", { waitMs: 1_000 }), { reason: "GROUP_NOT_FOUND" });
+    const early = when === "before" ? call() : undefined;
+    await settle();
+    const write = life.fs.hold({ op: "write" });
+    const changes = [topic.groups.delete("g"), topic.groups.create("g", 0, {}), early ?? call()];
+    read();
+    await settle();
+    write();
+    await Promise.all(changes);
+    assert.deepEqual(offsetsOf(await receive(topic, "m2")), [0, 1, 2, 3]);
+    await stop(life);
+  });
+}
+
+test("a repeated call does not get the records of the member's next one", async () => {
+  const { life, topic } = await startGroup(["a", "b"]);
+  const first = await receive(topic, "m", { sequence: 1, recordsMax: 1 });
+  const settlements = settlementsOf(first, OUTCOME_DONE);
+  const repeated = receive(topic, "m", { sequence: 1, settlements });
+  const next = receive(topic, "m", { sequence: 2 });
+  await assert.rejects(repeated, { reason: "CALL_SUPERSEDED" });
+  assert.deepEqual(offsetsOf(await next), [1]);
+  await stop(life);
+});
+
+test("a damaged record holds up its key, and neither other keys nor the group's status", async () => {
+  const { life: first, topic: sound } = await startGroup(["k", "k", "other"]);
+  // The last records of a file are checked at the start.
+  for (let left = 3; left > 0; left -= 1) {
+    await sound.produce({ records: Array.from({ length: 16 }, () => keyed("k", "x")) });
+  }
+  const settlements = settlementsOf(await receive(sound, "m", { recordsMax: 3 }), OUTCOME_RELEASED);
+  await sound.groups.settle({ group: "g", member: "m", sequence: 0, settlements });
+  await stop(first);
+  const files = new Map(first.fs.reopen().dump());
+  for (const [path, bytes] of files) {
+    const at = Buffer.from(bytes).indexOf("value 0.");
+    if (at >= 0 && !path.includes("journal")) files.set(path, bytes.with(at, 0));
+  }
+  const life = await startNode({ fs: SimFileSystem.fromDump(makeRandom(3), files), seed: 2 });
+  const topic = life.node.topics.topic("t");
+  const got: number[] = [];
+  for (const member of ["m1", "m2", "m3"]) {
+    got.push(...offsetsOf(await receive(topic, member, { recordsMax: 3 })));
+  }
+  assert.deepEqual(got, [2]);
+  const { status } = await topic.groups.get("g");
+  assert.deepEqual([status.oldestOpenOffset, status.oldestOpenTimeUs], [0, undefined]);
+  await stop(life);
+});
