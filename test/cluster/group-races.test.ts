@@ -25,6 +25,14 @@ async function startGroup(keys: readonly string[], offset = 0) {
   return { life, topic };
 }
 
+/** As {@link startGroup} with four records, which are in files only. */
+async function startWithBacklog(offset: number) {
+  const { life: first } = await startGroup(["a", "b", "c", "d"], offset);
+  await stop(first);
+  const life = await startNode({ fs: first.fs.reopen(), seed: 2 });
+  return { life, topic: life.node.topics.topic("t") };
+}
+
 function receive({ groups }: Topic, member: string, call: Partial<ReceiveCall> = {}) {
   return groups.receive({ ...CALL, waitMs: 0, member, ...call }, new AbortSource(), NOT_DRAINING);
 }
@@ -59,12 +67,25 @@ test("an append that is refused at once does not lend its keys to the one under 
   await stop(life);
 });
 
+for (const [from, to, wanted] of [
+  [2, 0, [0, 1]],
+  [0, 3, [3]],
+] as const) {
+  test(`a move from ${from} to ${to} holds when records were being read for a member`, async () => {
+    const { life, topic } = await startWithBacklog(from);
+    const release = life.fs.hold({ op: "read" });
+    const waiting = receive(topic, "m", { waitMs: 1_000, recordsMax: 2 });
+    await settle();
+    await topic.groups.move("g", to);
+    release();
+    assert.deepEqual(offsetsOf(await waiting), wanted);
+    await stop(life);
+  });
+}
+
 for (const when of ["before", "after"]) {
   test(`a call that comes ${when} a group's deletion does not move the next one of its name`, async () => {
-    const { life: first } = await startGroup(["a", "b", "c", "d"], 2);
-    await stop(first);
-    const life = await startNode({ fs: first.fs.reopen(), seed: 2 });
-    const topic = life.node.topics.topic("t");
+    const { life, topic } = await startWithBacklog(2);
     const read = life.fs.hold({ op: "read" });
     const call = () =>
       assert.rejects(receive(topic, "m1", { waitMs: 1_000 }), { reason: "GROUP_NOT_FOUND" });

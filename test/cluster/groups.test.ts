@@ -24,7 +24,7 @@ function receive(
   { node }: Life,
   group: string,
   member: string,
-  call: Partial<Pick<ReceiveCall, "waitMs" | "sequence" | "settlements" | "recordsMax">> = {},
+  call: Partial<Pick<ReceiveCall, "waitMs" | "sequence" | "settlements">> = {},
   draining = NOT_DRAINING,
 ): Promise<ReceiveResult> {
   const { groups } = node.topics.topic("t");
@@ -174,35 +174,14 @@ test("a call that ends while an append is refused that had records for it does n
   await stop(life);
 });
 
-/** A node with the group "g" at `offset` of four records, which are in files only. */
-async function startWithBacklog(offset: number): Promise<Life> {
+test("records that are read for a call that ends meanwhile go to the next one", async () => {
   const first = await startNode();
   await first.node.topics.create("t", {});
   const topic = first.node.topics.topic("t");
-  await topic.produce({ records: texts("a", "b", "c", "d") });
-  await topic.groups.create("g", offset, {});
+  await topic.groups.create("g", 0, {});
+  await topic.produce({ records: texts("a", "b") });
   await stop(first);
-  return await startNode({ fs: first.fs.reopen(), seed: 2 });
-}
-
-for (const [from, to, wanted] of [
-  [2, 0, [0, 1]],
-  [0, 3, [3]],
-] as const) {
-  test(`a move from ${from} to ${to} holds when records were being read for a member`, async () => {
-    const life = await startWithBacklog(from);
-    const release = life.fs.hold({ op: "read" });
-    const waiting = receive(life, "g", "m", { waitMs: 1_000, recordsMax: 2 });
-    await settle();
-    await life.node.topics.topic("t").groups.move("g", to);
-    release();
-    assert.deepEqual(offsetsOf(await waiting), wanted);
-    await stop(life);
-  });
-}
-
-test("records that are read for a call that ends meanwhile go to the next one", async () => {
-  const life = await startWithBacklog(2);
+  const life = await startNode({ fs: first.fs.reopen(), seed: 2 });
   const draining = new AbortController();
   const release = life.fs.hold({ op: "read" });
   const ended = receive(life, "g", "m1", { waitMs: 1_000 }, draining.signal);
@@ -211,7 +190,7 @@ test("records that are read for a call that ends meanwhile go to the next one", 
   assert.deepEqual(offsetsOf(await ended), []);
   release();
   await settle();
-  assert.deepEqual(offsetsOf(await receive(life, "g", "m2")), [2, 3]);
+  assert.deepEqual(offsetsOf(await receive(life, "g", "m2")), [0, 1]);
   await stop(life);
 });
 

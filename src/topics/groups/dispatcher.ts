@@ -186,7 +186,7 @@ export class Dispatcher implements WaitingReader {
     this.#groups.clock.schedule(0, () => {
       this.#isIdleCheckDue = false;
       if (!this.#isGathering || !this.#gathering.isOver || !this.#groups.isIdle) return;
-      this.#gathering.endAndHold();
+      this.#gathering.holdNext();
       this.#endGathering();
     });
   }

@@ -79,8 +79,8 @@ export class Gathering {
     this.#release?.();
   }
 
-  /** Calls `propose` within the call that proposes the next append, after {@link endAndHold}. Otherwise at once. */
-  withNextAppend<T>(propose: () => Promise<T>): Promise<T> {
+  /** Calls `propose` within the call that proposes the next append, after {@link holdNext}. Otherwise at once. */
+  withNextAppend(propose: () => Promise<void>): Promise<void> {
     const leftMs = this.#heldUntilMs - this.#clock.monotonicMs();
     if (leftMs <= 0) return propose();
     return new Promise((resolve) => {
@@ -111,15 +111,14 @@ export class Gathering {
     if (this.#untilMs !== NEVER) this.#untilMs = Math.max(this.#untilMs, this.#clock.monotonicMs());
   }
 
-  /** The next delivery does not wait. */
-  end(): void {
-    this.#untilMs = NEVER;
+  /** The next delivery waits for an append once it is picked. To be called before {@link end}. */
+  holdNext(): void {
+    this.#heldUntilMs = this.latestMs;
   }
 
-  /** The next delivery is picked now, while no append is under way, and waits for the next one. */
-  endAndHold(): void {
-    this.#heldUntilMs = this.latestMs;
-    this.end();
+  /** The next delivery is picked at once. */
+  end(): void {
+    this.#untilMs = NEVER;
   }
 
   /** The last append had as many records as the next member wants: such appends are not gathered. */
