@@ -177,7 +177,7 @@ const TABLE = {
   },
   CALL_SUPERSEDED: {
     code: "aborted",
-    when: "The member has made a call with a higher `sequence`, or the same call again.",
+    when: "The member has made a call with a higher `sequence`.",
     fix: "Give each process, and each loop in it, a member id of its own.",
     metadata: ["topic", "group", "member", "sequence"],
   },

@@ -113,6 +113,46 @@ test("a repeated call does not get the records of the member's next one", async 
   await stop(life);
 });
 
+// A try that was held up in the network may come after the next one: the leader cannot tell which one has a caller.
+test("all tries of a call that wait get the same records", async () => {
+  const { life, topic } = await startGroup(["a"], 1);
+  const call = { sequence: 1, recordsMax: 2, waitMs: 1_000 };
+  const tries = [1, 2, 3].map(() => receive(topic, "m", call));
+  await settle();
+  await topic.produce({ records: ["b", "c", "d", "e"].map((key) => keyed(key, "x")) });
+  for (const result of await Promise.all(tries)) assert.deepEqual(offsetsOf(result), [1, 2]);
+  assert.deepEqual(offsetsOf(await receive(topic, "other")), [3, 4]);
+  await stop(life);
+});
+
+for (const place of [0, 1]) {
+  test(`a call goes on waiting when try ${place + 1} of two is given up`, async () => {
+    const { life, topic } = await startGroup(["a"], 1);
+    const callers = [new AbortSource(), new AbortSource()];
+    const call = { ...CALL, member: "m", sequence: 1, waitMs: 1_000 };
+    const tries = callers.map((caller) => topic.groups.receive(call, caller, NOT_DRAINING));
+    const answers = Promise.allSettled(tries);
+    await settle();
+    callers[place]?.abort(new ProglogError("CANCELED", "The member gave up"));
+    await topic.produce({ records: [keyed("b", "x")] });
+    const outcomes = (await answers).map((answer) =>
+      answer.status === "fulfilled" ? offsetsOf(answer.value) : answer.reason.reason,
+    );
+    assert.deepEqual([outcomes[place], outcomes[1 - place]], ["CANCELED", [1]]);
+    await stop(life);
+  });
+}
+
+test("a try whose wait is over gets the records that another try of its call gets", async () => {
+  const { life, topic } = await startWithBacklog(2);
+  const read = life.fs.hold({ op: "read" });
+  const tries = [1, 2].map(() => receive(topic, "m", { sequence: 1, recordsMax: 2 }));
+  await settle();
+  read();
+  for (const result of await Promise.all(tries)) assert.deepEqual(offsetsOf(result), [2, 3]);
+  await stop(life);
+});
+
 test("a damaged record holds up its key, and neither other keys nor the group's status", async () => {
   const { life: first, topic: sound } = await startGroup(["k", "k", "other"]);
   // The last records of a file are checked at the start.

@@ -84,7 +84,10 @@ export class Dispatcher implements WaitingReader {
     this.#gathering = new Gathering(groups.clock);
   }
 
-  /** A member waits for records. An earlier call of it, if it has a sequence, ends. */
+  /**
+   * A member waits for records. An earlier call of it, if it has a sequence, ends. Tries of the same call wait together:
+   * the one that comes last may have been held up in the network, and have no caller any more.
+   */
   add(poll: Poll): void {
     for (const other of poll.sequence === 0 ? [] : this.#polls) {
       if (other.member !== poll.member || other.sequence === 0) continue;
@@ -92,10 +95,21 @@ export class Dispatcher implements WaitingReader {
         this.#supersede(poll); // it took longer to come here
         return;
       }
-      this.#supersede(other);
+      if (other.sequence < poll.sequence) this.#supersede(other);
     }
     this.#polls.add(poll);
     this.poke();
+  }
+
+  /** The first try of each call that waits. The others get what it got: see {@link #answerRepeated}. */
+  get #firstTries(): readonly Poll[] {
+    const sequences = new Map<string, number>();
+    return [...this.#polls].filter(({ member, sequence }) => {
+      if (sequence === 0) return true;
+      const isFirst = sequences.get(member) !== sequence;
+      sequences.set(member, sequence);
+      return isFirst;
+    });
   }
 
   #supersede(poll: Poll): void {
@@ -163,7 +177,7 @@ export class Dispatcher implements WaitingReader {
     this.#answerRepeated(state);
     this.#checkIndex(state);
     const { nowMs } = this.#groups;
-    const picker = new Picker(state, this.#index, this.settling, nowMs, [...this.#polls]);
+    const picker = new Picker(state, this.#index, this.settling, nowMs, this.#firstTries);
     this.#index.suppose();
     picker.scan(toRun(records, from), laneReader(state.settings.order));
     const picked = picker.finish(this.#name);
@@ -290,7 +304,7 @@ export class Dispatcher implements WaitingReader {
     if (this.#polls.size === 0) return false;
     this.#checkIndex(state);
     const newCount = this.#groups.replica.state.nextOffset - state.position;
-    const served = this.#gathering.served([...this.#polls], newCount);
+    const served = this.#gathering.served(this.#firstTries, newCount);
     const picker = new Picker(state, this.#index, this.settling, this.#lookedMs, served);
     const runs: RecordRun[] = [];
     // If the records are in memory, the delivery can still share the entry of an append.
@@ -454,7 +468,7 @@ export class Dispatcher implements WaitingReader {
     // They get their records even if their time is over meanwhile.
     for (const poll of served) this.#polls.delete(poll);
     if (this.#index.wantedFrom === undefined) {
-      this.#answerLate(false, this.#groups.replica.state.nextOffset - command.to);
+      this.#answerLate(false, this.#groups.replica.state.nextOffset - command.to, served);
     }
     this.#gathering.delivering(state, isCrowded);
     let delivered: readonly Delivered[] | undefined;
@@ -517,13 +531,14 @@ export class Dispatcher implements WaitingReader {
   /**
    * Answers the calls that have waited long enough.
    * @param leftCount new records that are not delivered yet: the calls whose turn it is with them go on waiting
+   * @param served calls that get records now: so do other tries of them
    */
-  #answerLate(allSettled: boolean, leftCount = 0): void {
+  #answerLate(allSettled: boolean, leftCount = 0, served: readonly Poll[] = []): void {
     const nowMs = this.#groups.clock.monotonicMs();
     let left = leftCount;
     for (const poll of this.#polls) {
       if (left > 0) left -= poll.recordsMax;
-      else if (poll.untilMs <= nowMs) {
+      else if (poll.untilMs <= nowMs && !served.some((other) => isSameCall(poll, other))) {
         this.#polls.delete(poll);
         poll.resolve({ records: NO_RECORDS, delivered: undefined, allSettled });
       }
@@ -561,6 +576,10 @@ export class Dispatcher implements WaitingReader {
     this.#stopWaiting = () => {};
     this.#cancelTimer = () => {};
   }
+}
+
+function isSameCall(one: Poll, other: Poll): boolean {
+  return one.sequence !== 0 && one.sequence === other.sequence && one.member === other.member;
 }
 
 /** Records as a reader would find them from offset `from` on. Their append time is not known yet. */
