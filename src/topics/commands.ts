@@ -139,6 +139,8 @@ interface RestoreCommand {
 interface GroupsCommand {
   readonly kind: "group";
   readonly command: GroupCommand;
+  /** Its bytes, if the leader has made them before. */
+  readonly encoded?: Uint8Array | undefined;
 }
 
 /** A batch as its caller hands it over. */
@@ -196,6 +198,10 @@ export function canShare(command: ProposedCommand): command is SharingCommand {
   return command.kind === "append" || command.kind === "group";
 }
 
+export function isDelivery(proposed: ProposedCommand): boolean {
+  return proposed.kind === "group" && proposed.command.kind === "deliver";
+}
+
 function isAppend(command: ProposedCommand): command is ProposedAppend {
   return command.kind === "append";
 }
@@ -215,8 +221,8 @@ function encodeGroups(
   let before = 0;
   for (const command of commands) {
     if (command.kind === "group") {
-      writeGroupCommand(commandWriter.reset(), command.command);
-      writer.varint(before).sized(commandWriter.bytes);
+      if (command.encoded === undefined) writeGroupCommand(commandWriter.reset(), command.command);
+      writer.varint(before).sized(command.encoded ?? commandWriter.bytes);
     } else before += 1;
   }
   return appends.length === 0 ? writer.finish() : encodeAppends(writer.bytes, appends, clockUs);

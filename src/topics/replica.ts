@@ -15,14 +15,14 @@ import { framesOfBlock, type RecordBlock } from "../storage/record-block.ts";
 import type { AppendCommand } from "./batches.ts";
 import {
   canShare,
-  type DecodedEntry,
-  decodeEntry,
   encodeEntry,
+  isDelivery,
   mayNeedKeys,
   type ProposedCommand,
 } from "./commands.ts";
 import { Compactor, newBytesOf } from "./compactor.ts";
 import { ConflictWindow } from "./conflict-window.ts";
+import { EntryDecoder } from "./entry-decoder.ts";
 import { inTopic, outOfRange } from "./errors.ts";
 import type { KeyFiles } from "./keys/key-files.ts";
 import { KeyIndex } from "./keys/key-index.ts";
@@ -93,8 +93,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   readonly #tail: Tail;
   /** Append times that retention has asked for, by offset. */
   readonly #times = new Map<number, number>();
-  /** The entry that {@link isReadyFor} decoded last: {@link apply} mostly comes next. */
-  #decoded: { readonly payload: Uint8Array; readonly entry: DecodedEntry } | undefined;
+  readonly #decoder: EntryDecoder;
   /** Files that compaction had replaced, and what it had done, when the state was captured for a checkpoint. */
   #captured:
     | { readonly replaced: Log["replaced"]; readonly compacted: Log["compacted"] }
@@ -111,6 +110,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     this.#log = log;
     this.state = state;
     this.#tail = tail;
+    this.#decoder = new EntryDecoder(options.clock);
     this.#gap = options.gap;
     this.waitingReaders = new WaitingReaders(state.nextOffset);
     this.reader = new TopicReader(options);
@@ -149,7 +149,10 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   }
 
   encode(commands: readonly ProposedCommand[], clockUs: number): Uint8Array {
-    return encodeEntry(commands, clockUs, this.#options.clock.monotonicMs());
+    const payload = encodeEntry(commands, clockUs, this.#options.clock.monotonicMs());
+    // Decoding a delivery takes as long as applying it, and the appends around it would wait for both.
+    if (commands.some(isDelivery)) this.#decoder.decodeSoon(payload);
+    return payload;
   }
 
   canShare(command: ProposedCommand): boolean {
@@ -157,9 +160,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   }
 
   apply(payload: Uint8Array, index: number, term = 0): readonly TopicOutcome[] {
-    const decoded = this.#decoded?.payload === payload ? this.#decoded.entry : undefined;
-    this.#decoded = undefined;
-    const { commands, records } = decoded ?? decodeEntry(payload);
+    const { commands, records } = this.#decoder.take(payload);
     const outcomes: TopicOutcome[] = [];
     const accepted = new AcceptedRecords(records);
     const conflicts = this.conflicts;
@@ -260,8 +261,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
 
   #unknownSince(payload: Uint8Array): number | undefined {
     try {
-      this.#decoded = { payload, entry: decodeEntry(payload) };
-      return this.conflicts.unknownSince(this.#decoded.entry.commands);
+      return this.conflicts.unknownSince(this.#decoder.peek(payload).commands);
     } catch (error) {
       if (isMalformed(error)) return undefined; // applying it says so
       throw error;

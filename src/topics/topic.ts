@@ -140,7 +140,6 @@ export class TopicHandle implements Topic {
     const proposed = this.#raft.propose(command, { bytes, caller, span });
     this.groups.appending(records);
     return proposed.then((outcome) => {
-      this.groups.appended();
       if (outcome.kind !== "appended") throw this.#refused(outcome);
       const { firstOffset, recordCount, appendTimeUs, duplicate } = outcome;
       if (!duplicate) {

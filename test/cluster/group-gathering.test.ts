@@ -2,10 +2,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../src/base/abortable.ts";
+import { pause } from "../../src/base/pause.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import { OUTCOME_DONE, type Settlement } from "../../src/topics/groups/commands.ts";
+import type { LaneReader } from "../../src/topics/groups/lane-index.ts";
 import { Picker } from "../../src/topics/groups/picker.ts";
 import { type GroupSettings, ORDER_TOTAL } from "../../src/topics/settings.ts";
+import type { RecordRun } from "../../src/topics/topics.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { startNode } from "./harness.ts";
 import { stop } from "./refusals.ts";
@@ -13,8 +16,8 @@ import { stop } from "./refusals.ts";
 const NOT_DRAINING = new AbortController().signal;
 const CALL = { group: "g", sequence: 0, recordsMax: 100, bytesMax: 100_000, waitMs: 10_000 };
 
-/** A topic with a group whose members finish at once what they get. */
-async function startGroup(settings: GroupSettings = {}, members = 10) {
+/** A topic with a group whose members finish what they get at once, or in `workMs`. */
+async function startGroup(settings: GroupSettings = {}, members = 10, workMs = 0) {
   const life = await startNode();
   await life.node.topics.create("t", {});
   const topic = life.node.topics.topic("t");
@@ -36,6 +39,7 @@ async function startGroup(settings: GroupSettings = {}, members = 10) {
       const { deliveryId, offsets } = received.delivered;
       delivering.add(raft.lastCommandIndex);
       deliveredCount += offsets.length;
+      if (workMs > 0) await pause(life.clock, workMs);
       settlements = [
         { deliveryId, offsets, outcome: OUTCOME_DONE, delayMs: undefined, reason: "" },
       ];
@@ -45,7 +49,6 @@ async function startGroup(settings: GroupSettings = {}, members = 10) {
   return {
     life,
     topic,
-    raft,
     draining,
     counts: () => ({
       entries: raft.lastCommandIndex - firstIndex,
@@ -102,26 +105,58 @@ for (const everyMs of [4, 5, 5.5]) {
   });
 }
 
-test("what was gathered is picked while no append waits, and delivered by the next one", async () => {
-  const { life, raft, counts, append, end } = await startGroup();
-  const flow = async (durationMs: number) => {
-    for (let ms = 0; ms < durationMs; ms += 1) {
-      append(5);
-      await life.clock.advance(1);
-    }
-  };
-  await flow(20);
-  const before = counts();
-  const waitingCommands: number[] = [];
-  const { finish } = Picker.prototype;
-  Picker.prototype.finish = function (group) {
-    waitingCommands.push([...raft.unapplied].length);
-    return finish.call(this, group);
-  };
-  await flow(90).finally(() => (Picker.prototype.finish = finish));
-  assert.deepEqual(waitingCommands, new Array(10).fill(0));
-  const { entries, deliveries } = counts();
-  assert.deepEqual([entries - before.entries, deliveries - before.deliveries], [90, 10]);
+for (const [who, members, workMs] of [
+  ["are back at once", 10, 0],
+  ["come back while records are gathered", 6, 2],
+] as const) {
+  test(`for members that ${who}, records are picked in slices and delivered by an append`, async (t) => {
+    const { life, counts, append, end } = await startGroup({}, members, workMs);
+    const flow = async (durationMs: number) => {
+      for (let ms = 0; ms < durationMs; ms += 1) {
+        append(5);
+        await life.clock.advance(1);
+      }
+    };
+    await flow(40);
+    const before = counts();
+    /** Records that were offered in each turn of the event loop. */
+    const offered: number[] = [];
+    const schedule = life.clock.schedule.bind(life.clock);
+    t.mock.method(life.clock, "schedule", (delayMs: number, callback: () => void) =>
+      schedule(delayMs, () => {
+        offered.push(0);
+        callback();
+      }),
+    );
+    const { scan } = Picker.prototype;
+    t.mock.method(
+      Picker.prototype,
+      "scan",
+      function (this: Picker, run: RecordRun, at: LaneReader) {
+        offered.push((offered.pop() ?? 0) + run.count);
+        scan.call(this, run, at);
+      },
+    );
+    await flow(90);
+    assert.equal(Math.max(...offered), 100, "the records of two entries");
+    const { entries, deliveries } = counts();
+    assert.deepEqual([entries - before.entries, deliveries - before.deliveries], [90, 10]);
+    await end();
+  });
+}
+
+test("a group keeps up on a server whose turns of the event loop are long", async (t) => {
+  const { life, counts, append, end } = await startGroup();
+  const schedule = life.clock.schedule.bind(life.clock);
+  t.mock.method(life.clock, "schedule", (delayMs: number, callback: () => void) =>
+    schedule(Math.max(delayMs, 3), callback),
+  );
+  for (let ms = 0; ms < 200; ms += 1) {
+    append(5);
+    await life.clock.advance(1);
+    assert.ok(counts().lag <= 1_000, `${counts().lag} records wait after ${ms} ms`);
+  }
+  await life.clock.advance(15);
   await end();
 });
 

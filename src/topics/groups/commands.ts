@@ -1,6 +1,6 @@
 import {
   type ByteReader,
-  type ByteWriter,
+  ByteWriter,
   MalformedBytesError,
   NewerFormatError,
   readU48,
@@ -200,6 +200,15 @@ export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): vo
     default:
       writeOffsets(writer, command.offsets);
   }
+}
+
+/** Shared by all calls, which are synchronous. */
+const encodingWriter = new ByteWriter();
+
+/** What {@link writeGroupCommand} writes, in a new array. */
+export function encodeGroupCommand(command: GroupCommand): Uint8Array {
+  writeGroupCommand(encodingWriter.reset(), command);
+  return encodingWriter.finish();
 }
 
 /** Reads what {@link writeGroupCommand} wrote. @throws NewerFormatError for an unknown kind or setting */

@@ -1,21 +1,16 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import { pause } from "../../base/pause.ts";
 import type { Received, RecordRun, WaitingReader } from "../topics.ts";
+import { encodeGroupCommand } from "./commands.ts";
 import { Gathering } from "./gathering.ts";
-import { LaneIndex, type LaneReader, laneReader } from "./lane-index.ts";
+import { LaneIndex, laneReader } from "./lane-index.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { PendingSettlements, type PickedDelivery, Picker, type WaitingMember } from "./picker.ts";
 import { NO_RECORDS, NOTHING_RECEIVED, readDelivered } from "./received.ts";
+import { SCAN_BYTES_MAX, type Scan, Scanner } from "./scanner.ts";
+import { Slices } from "./slices.ts";
 import type { Delivered, GroupState } from "./state.ts";
 
-/** Bytes that are read at once to find out whose turn it is. */
-const SCAN_BYTES_MAX = 1_000_000;
-/**
- * At least so many records are read from files at once, if they have no more bytes: they are kept for the next
- * deliveries.
- */
-const READ_RECORDS_MIN = 1_000;
-const READ_BYTES_MAX = 256_000;
 /** Records that are read at once to find where lanes go on. */
 const SEARCH_RECORDS_MAX = 10_000;
 
@@ -56,6 +51,7 @@ export class Dispatcher implements WaitingReader {
   readonly #groups: LedGroups;
   readonly #name: string;
   readonly #gathering: Gathering;
+  readonly #scanner: Scanner;
   readonly #index = new LaneIndex();
   /** The state for which the index holds. */
   #indexed: { readonly state: GroupState; readonly revision: number } | undefined;
@@ -65,15 +61,9 @@ export class Dispatcher implements WaitingReader {
   #isPoked = false;
   /** Until then settlements wait for an append; undefined when none does. */
   #settleByMs: number | undefined;
-  /** Members wait while records are gathered, up to this one at most. */
+  /** Members wait while records are gathered. */
   #isGathering = false;
-  #gatherToOffset = -1;
-  /** It is about to be checked whether an append is under way. */
-  #isIdleCheckDue = false;
-  /** Records of a backlog that were read, and not all delivered. The memory may be reclaimed at any time. */
-  #left: { readonly from: number; readonly run: WeakRef<RecordRun> } | undefined;
-  /** The topic's next offset at the last look, and the time by the groups' clock. */
-  #seenOffset = 0;
+  /** Of the last look for records, by the groups' clock. */
   #lookedMs = 0;
   #stopWaiting = () => {};
   #cancelTimer = () => {};
@@ -82,6 +72,7 @@ export class Dispatcher implements WaitingReader {
     this.#groups = groups;
     this.#name = name;
     this.#gathering = new Gathering(groups.clock);
+    this.#scanner = new Scanner(groups.replica);
   }
 
   /**
@@ -146,14 +137,14 @@ export class Dispatcher implements WaitingReader {
   poke(): void {
     this.#isPoked = true;
     if (this.#isRunning || this.#isGathering || this.#polls.size === 0) return;
-    this.#isRunning = true;
     void this.#run();
   }
 
   /**
    * Records are being appended: the append was proposed just now. If members wait, and have seen everything before, the
-   * entry that appends the records delivers them, too. Else they would wait for one more write. Otherwise the entry
-   * delivers what was gathered. Records are not gathered when these are as many as the next member wants.
+   * entry that appends the records delivers them, too. Else they would wait for one more write. Otherwise this entry
+   * delivers what was gathered, or a later one if appends follow closely. Records are not gathered when these are as
+   * many as the next member wants.
    */
   appending(records: RecordSpans): void {
     const { replica, table } = this.#groups;
@@ -164,7 +155,13 @@ export class Dispatcher implements WaitingReader {
     const state = table.get(this.#name)?.state;
     if (state === undefined || !this.#groups.isLed) return;
     const isEnough = state.position === from && gathering.isAppendEnough(this.#polls);
-    if (from <= this.#gatherToOffset && !isEnough && !gathering.isAppendDue) return;
+    if (this.#isGathering && !isEnough && from <= gathering.enoughOffset(state, this.#polls)) {
+      if (!gathering.isOver) return;
+      if (gathering.isDense) {
+        void this.#run(this.#dispatchBesideAppends());
+        return;
+      }
+    }
     const canShare = state.position === from && state.halt === undefined;
     if (
       !canShare ||
@@ -184,25 +181,8 @@ export class Dispatcher implements WaitingReader {
     const isWorthWhile = picked !== undefined && picker.to === from + records.count;
     this.#index.decide(isWorthWhile);
     if (!isWorthWhile) return;
-    this.settleAll();
     const command = { ...picked.command, isEarly: true };
-    this.#isRunning = true;
     void this.#run(this.#deliver({ ...picked, command }, [], state));
-  }
-
-  /**
-   * An append has its outcome. If it was the last one under way, what was gathered is picked as soon as its caller has the
-   * answer: no append waits for that.
-   */
-  appended(): void {
-    if (!this.#isGathering || this.#isIdleCheckDue || !this.#gathering.isOver) return;
-    this.#isIdleCheckDue = true;
-    this.#groups.clock.schedule(0, () => {
-      this.#isIdleCheckDue = false;
-      if (!this.#isGathering || !this.#gathering.isOver || !this.#groups.isIdle) return;
-      this.#gathering.holdNext();
-      this.#endGathering();
-    });
   }
 
   /** Called by the topic when a record was appended, maybe within {@link #wait}, as is {@link fail}. */
@@ -259,6 +239,7 @@ export class Dispatcher implements WaitingReader {
 
   /** @param begun a delivery that is on its way */
   async #run(begun?: Promise<void>): Promise<void> {
+    this.#isRunning = true;
     this.#endWait();
     try {
       if (begun !== undefined) {
@@ -281,15 +262,20 @@ export class Dispatcher implements WaitingReader {
   get #shouldGather(): boolean {
     const { clock, replica } = this.#groups;
     if (clock.monotonicMs() >= this.#gathering.latestMs) return false;
-    return replica.state.nextOffset <= this.#enoughOffset;
+    const { state } = this.#groups.group(this.#name);
+    return replica.state.nextOffset <= this.#gathering.enoughOffset(state, this.#polls);
   }
 
-  get #enoughOffset(): number {
-    return this.#gathering.enoughOffset(this.#groups.group(this.#name).state, this.#polls);
+  /** Delivers what was gathered so that appends hardly wait for it. */
+  async #dispatchBesideAppends(): Promise<void> {
+    const slices = new Slices(this.#groups.clock);
+    this.#gathering.end();
+    await slices.next();
+    await this.#dispatch(slices);
   }
 
   /** @returns true when there may be more to deliver */
-  async #dispatch(): Promise<boolean> {
+  async #dispatch(slices?: Slices): Promise<boolean> {
     const { state } = this.#groups.group(this.#name);
     const { halt } = state;
     this.#lookedMs = this.#groups.nowMs;
@@ -306,20 +292,17 @@ export class Dispatcher implements WaitingReader {
     const newCount = this.#groups.replica.state.nextOffset - state.position;
     const served = this.#gathering.served(this.#firstTries, newCount);
     const picker = new Picker(state, this.#index, this.settling, this.#lookedMs, served);
-    const runs: RecordRun[] = [];
+    const scan: Scan = { picker, laneAt: laneReader(state.settings.order), runs: [], slices };
     // If the records are in memory, the delivery can still share the entry of an append.
-    const reading = this.#scan(picker, state, runs);
+    const reading = this.#scanner.scan(scan);
     if (reading !== undefined) {
       await reading;
       if (this.#dropIfStale(picker, state, served)) return true;
     }
     const picked = picker.finish(this.#name);
     if (picked !== undefined) {
-      await this.#gathering.withNextAppend(async () => {
-        if (this.#dropIfStale(picker, state, picked.recipients)) return;
-        this.settleAll();
-        await this.#deliver(picked, runs, state);
-      });
+      if (slices === undefined) await this.#deliver(picked, scan.runs, state);
+      else await this.#deliverWithNextAppend(picked, scan, state);
       return true;
     }
     this.#settleSoon();
@@ -331,7 +314,7 @@ export class Dispatcher implements WaitingReader {
       return true;
     }
     const isQuiet = state.inFlight === 0 && state.waiting === 0;
-    this.#answerLate(isQuiet && picker.to >= this.#seenOffset);
+    this.#answerLate(isQuiet && picker.to >= this.#scanner.seenOffset);
     return false;
   }
 
@@ -396,59 +379,6 @@ export class Dispatcher implements WaitingReader {
     this.#indexed = { state, revision: state.revision };
   }
 
-  /**
-   * Offers new records until the members have enough, and adds them to `runs`.
-   * @returns undefined when all of them were in memory
-   */
-  #scan(picker: Picker, state: GroupState, runs: RecordRun[]): Promise<void> | undefined {
-    const { reader, state: topic } = this.#groups.replica;
-    const laneAt = laneReader(state.settings.order);
-    while (picker.wantsMore && picker.to < topic.nextOffset) {
-      const from = Math.max(picker.to, topic.startOffset);
-      const limits = { recordsMax: picker.scanRecords, bytesMax: SCAN_BYTES_MAX };
-      const run = this.#leftFrom(from) ?? reader.readEntry(from) ?? reader.readTail(from, limits);
-      if (run === undefined) return this.#scanFiles(picker, state, runs);
-      if (!this.#offer(picker, run, from, laneAt, runs)) break;
-    }
-    this.#seenOffset = topic.nextOffset;
-    return undefined;
-  }
-
-  async #scanFiles(picker: Picker, state: GroupState, runs: RecordRun[]): Promise<void> {
-    const { reader, state: topic } = this.#groups.replica;
-    const from = Math.max(picker.to, topic.startOffset);
-    const isFew = picker.scanRecords < READ_RECORDS_MIN;
-    const run = await reader.readRun(from, {
-      recordsMax: Math.max(picker.scanRecords, READ_RECORDS_MIN),
-      bytesMax: isFew ? READ_BYTES_MAX : SCAN_BYTES_MAX,
-    });
-    const laneAt = laneReader(state.settings.order);
-    if (this.#offer(picker, run, from, laneAt, runs)) await this.#scan(picker, state, runs);
-  }
-
-  /** @param from where `run` begins @returns false when nothing came of it */
-  #offer(
-    picker: Picker,
-    run: RecordRun,
-    from: number,
-    laneAt: LaneReader,
-    runs: RecordRun[],
-  ): boolean {
-    runs.push(run);
-    const before = picker.to;
-    picker.scan(run, laneAt);
-    const isLeft = picker.to < run.resumeOffset;
-    this.#left = isLeft ? { from, run: new WeakRef(run) } : undefined;
-    return picker.to > before;
-  }
-
-  /** Records from `from` on that the last delivery has left. */
-  #leftFrom(from: number): RecordRun | undefined {
-    if (this.#left === undefined || from < this.#left.from) return undefined;
-    const run = this.#left.run.deref();
-    return run !== undefined && from < run.resumeOffset ? run : undefined;
-  }
-
   /** Looks in the log where lanes go on that were passed by other leaders, or long ago. */
   async #search(state: GroupState): Promise<void> {
     const { reader, state: topic } = this.#groups.replica;
@@ -459,12 +389,24 @@ export class Dispatcher implements WaitingReader {
     this.#index.learn(run, endOffset, laneReader(state.settings.order));
   }
 
+  /** The command is encoded before the append comes, so that it does not wait for that. */
+  #deliverWithNextAppend(picked: PickedDelivery, scan: Scan, state: GroupState): Promise<void> {
+    const encoded = encodeGroupCommand(picked.command);
+    return this.#gathering.withNextAppend(async () => {
+      if (this.#dropIfStale(scan.picker, state, picked.recipients)) return;
+      await this.#deliver(picked, scan.runs, state, encoded);
+    });
+  }
+
+  /** @param encoded the command, of a delivery that is made beside appends */
   async #deliver(
     { command, recipients, recordCount, isCrowded }: PickedDelivery,
     runs: readonly RecordRun[],
     state: GroupState,
+    encoded?: Uint8Array,
   ): Promise<void> {
     const served = recipients as readonly Poll[];
+    this.settleAll();
     // They get their records even if their time is over meanwhile.
     for (const poll of served) this.#polls.delete(poll);
     if (this.#index.wantedFrom === undefined) {
@@ -473,7 +415,7 @@ export class Dispatcher implements WaitingReader {
     this.#gathering.delivering(state, isCrowded);
     let delivered: readonly Delivered[] | undefined;
     try {
-      ({ delivered } = await this.#groups.propose(command, "delivered", recordCount));
+      ({ delivered } = await this.#groups.propose(command, "delivered", recordCount, encoded));
     } catch (error) {
       this.#index.clear();
       for (const poll of served) poll.reject(error);
@@ -483,16 +425,23 @@ export class Dispatcher implements WaitingReader {
     this.#gathering.delivered();
     let takenCount = 0;
     const unserved: Poll[] = [];
+    const answered: (readonly [Poll, Delivered])[] = [];
     for (const [at, poll] of served.entries()) {
       const own = delivered?.[at];
       takenCount += own?.offsets.length ?? 0;
-      if (own !== undefined && own.offsets.length > 0) void this.#answer(poll, own, runs);
+      if (own !== undefined && own.offsets.length > 0) answered.push([poll, own]);
       else if (poll.isGivenUp || poll.draining.aborted) poll.resolve(NOTHING_RECEIVED);
       else unserved.push(poll);
     }
     if (unserved.length > 0) this.#polls = new Set([...unserved, ...this.#polls]);
     // Other records were appended first, or a lane was not free after all, and is behind now.
     if (delivered === undefined || takenCount < recordCount) this.#index.clear();
+    const slices = encoded && new Slices(this.#groups.clock);
+    for (const [poll, own] of answered) {
+      const turn = slices?.next();
+      if (turn !== undefined) await turn;
+      void this.#answer(poll, own, runs);
+    }
     if (this.#index.wantedFrom === undefined) return;
     // Lanes that are behind must not wait until no other one has records.
     this.#gathering.end();
@@ -554,7 +503,6 @@ export class Dispatcher implements WaitingReader {
       const endGathering = () => this.#endGathering();
       this.#cancelTimer = clock.schedule(Math.max(1, Math.ceil(leftMs)), endGathering);
       this.#isGathering = true;
-      this.#gatherToOffset = this.#enoughOffset;
       return;
     }
     const { state } = this.#groups.group(this.#name);
@@ -565,12 +513,11 @@ export class Dispatcher implements WaitingReader {
     for (const { untilMs } of this.#polls) delayMs = Math.min(delayMs, untilMs - startMs);
     this.#cancelTimer = clock.schedule(Math.max(1, Math.ceil(delayMs)), () => this.poke());
     if (state.halt !== undefined || !this.#groups.willReach(this.#name, state)) return;
-    this.#stopWaiting = replica.waitingReaders.whenAppended(this.#seenOffset, this);
+    this.#stopWaiting = replica.waitingReaders.whenAppended(this.#scanner.seenOffset, this);
   }
 
   #endWait(): void {
     this.#isGathering = false;
-    this.#gatherToOffset = -1;
     this.#stopWaiting();
     this.#cancelTimer();
     this.#stopWaiting = () => {};

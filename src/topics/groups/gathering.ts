@@ -10,8 +10,8 @@ const GATHER_RECORDS_MIN = 20;
 const BUSY_APPENDS_MIN = 16;
 const BUSY_GATHER_MS = 8;
 
-/** What was gathered is picked between two appends, if there is such a moment within so long. */
-const IDLE_MS_MAX = 2;
+/** After appends that are less far apart the next one is expected within so long. */
+const DENSE_MS = 2;
 
 /** What was gathered shares the entry of the next append, if there is one within so long. */
 const SHARE_MS_MAX = 4;
@@ -32,8 +32,6 @@ export class Gathering {
   readonly #clock: Clock;
   /** When the gathering is over. */
   #untilMs = NEVER;
-  /** Until then a delivery that is picked waits for the next append. */
-  #heldUntilMs = NEVER;
   /** Proposes the delivery that waits. */
   #release: (() => void) | undefined;
   #lastAppendRecords = 0;
@@ -59,12 +57,9 @@ export class Gathering {
     return this.#clock.monotonicMs() >= this.#untilMs;
   }
 
-  /**
-   * The last append is to deliver what was gathered, though it waits for the picking: the next one may not come soon, or
-   * there has been no moment without appends.
-   */
-  get isAppendDue(): boolean {
-    return this.appendedMs >= this.#untilMs + (this.#gapMs < IDLE_MS_MAX ? IDLE_MS_MAX : 0);
+  /** The last two appends came closely after each other, so that the next one is likely to come soon. */
+  get isDense(): boolean {
+    return this.#gapMs < DENSE_MS;
   }
 
   /** An append was proposed. A delivery that waits for one is proposed now. */
@@ -75,22 +70,18 @@ export class Gathering {
     this.#lastAppendRecords = recordCount;
     this.#appendCount += 1;
     this.#recordCount += recordCount;
-    this.#heldUntilMs = NEVER;
     this.#release?.();
   }
 
-  /** Calls `propose` within the call that proposes the next append, after {@link holdNext}. Otherwise at once. */
+  /** Calls `propose` within the call that proposes the next append, or without one if that does not come soon. */
   withNextAppend(propose: () => Promise<void>): Promise<void> {
-    const leftMs = this.#heldUntilMs - this.#clock.monotonicMs();
-    if (leftMs <= 0) return propose();
     return new Promise((resolve) => {
       const release = () => {
         cancel();
         this.#release = undefined;
-        this.#heldUntilMs = NEVER;
         resolve(propose());
       };
-      const cancel = this.#clock.schedule(Math.ceil(leftMs), release);
+      const cancel = this.#clock.schedule(DENSE_MS, release);
       this.#release = release;
     });
   }
@@ -109,11 +100,6 @@ export class Gathering {
   /** It is applied. However long that has taken, the next one can still wait for an append. */
   delivered(): void {
     if (this.#untilMs !== NEVER) this.#untilMs = Math.max(this.#untilMs, this.#clock.monotonicMs());
-  }
-
-  /** The next delivery waits for an append once it is picked. To be called before {@link end}. */
-  holdNext(): void {
-    this.#heldUntilMs = this.latestMs;
   }
 
   /** The next delivery is picked at once. */

@@ -74,12 +74,6 @@ export class GroupsHandle implements TopicGroups {
     for (const dispatcher of this.#dispatchers.values()) dispatcher.appending(records);
   }
 
-  /** Called when an append has its outcome, before its caller has. */
-  appended(): void {
-    if (this.#dispatchers.size === 0) return;
-    for (const dispatcher of this.#dispatchers.values()) dispatcher.appended();
-  }
-
   async get(name: string): Promise<GroupInfo> {
     return await this.#describe(this.#led.group(name));
   }

@@ -1,4 +1,3 @@
-import type { Abortable } from "../../base/abortable.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
 import { type ErrorMetadata, ProglogError } from "../../base/errors.ts";
@@ -65,12 +64,6 @@ export class LedGroups {
     return this.table.get(name)?.state === state;
   }
 
-  /** No command of the topic is under way. */
-  get isIdle(): boolean {
-    const [first] = this.#raft.unapplied;
-    return first === undefined;
-  }
-
   get table(): GroupTable {
     return this.replica.state.groups;
   }
@@ -107,16 +100,17 @@ export class LedGroups {
   /**
    * Replicates a command; it may share its entry with appends.
    * @param offsetCount offsets in it
+   * @param encoded what `encodeGroupCommand` has made of it
    * @throws the reason for which it was refused, and as `Replica.propose`
    */
   async propose<K extends GroupOutcome["kind"]>(
     command: GroupCommand,
     wanted: K,
     offsetCount = 0,
-    caller?: Abortable,
+    encoded?: Uint8Array,
   ): Promise<OutcomeOf<K>> {
     const bytes = PROPOSAL_BYTES + offsetCount * OFFSET_BYTES;
-    const outcome = await this.#raft.propose({ kind: "group", command }, { bytes, caller });
+    const outcome = await this.#raft.propose({ kind: "group", command, encoded }, { bytes });
     if (outcome.kind === wanted) return outcome as OutcomeOf<K>;
     if (outcome.kind === "refused") throw refusalError(outcome, this.topic);
     throw new ProglogError(
