@@ -23,6 +23,10 @@ import (
 // timeMax bounds every run.
 const timeMax = 2 * time.Minute
 
+// leadIn is how long records are delivered before their times count: all clients open their connections when they first
+// need them.
+const leadIn = 250 * time.Millisecond
+
 // receivedMax is how many records a member takes at once.
 var receivedMax = 100
 
@@ -188,12 +192,14 @@ func drain(ctx context.Context, target system, members, records, size int) (resu
 
 func deliver(ctx context.Context, target system, members, rate, batch, seconds, size int) (result, error) {
 	settledWait = 100 * time.Millisecond
-	total := rate * seconds
+	total := rate*seconds + int(leadIn.Seconds()*float64(rate))
 	count := newCounter(total * batch)
 	var delivered, appended latencies
 	began := time.Now()
 	visit := func(value []byte) {
-		delivered.add(time.Since(began) - time.Duration(binary.LittleEndian.Uint64(value)))
+		if due := time.Duration(binary.LittleEndian.Uint64(value)); due >= leadIn {
+			delivered.add(time.Since(began) - due)
+		}
 	}
 	failed := make(chan error, total)
 	cpu := cpuSeconds()
@@ -209,7 +215,9 @@ func deliver(ctx context.Context, target system, members, rate, batch, seconds, 
 				if err := target.append(ctx, slices.Repeat([][]byte{value}, batch)); err != nil {
 					failed <- err
 				}
-				appended.add(time.Since(sent))
+				if due >= leadIn {
+					appended.add(time.Since(sent))
+				}
 				if members == 0 {
 					count.add(batch)
 				}
