@@ -6,7 +6,7 @@ interface Decoding {
   entry: DecodedEntry | undefined;
 }
 
-/** Decodes the entries of one replica, each once, also those that are looked at before they are applied. */
+/** Decodes the entries of one replica, and keeps what was decoded before its turn until it is applied. */
 export class EntryDecoder {
   readonly #clock: Clock;
   /** Of the last {@link decodeSoon}, and of the last {@link peek}, until they are taken. */

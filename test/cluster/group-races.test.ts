@@ -143,13 +143,91 @@ for (const place of [0, 1]) {
   });
 }
 
-test("a try whose wait is over gets the records that another try of its call gets", async () => {
-  const { life, topic } = await startWithBacklog(2);
-  const read = life.fs.hold({ op: "read" });
-  const tries = [1, 2].map(() => receive(topic, "m", { sequence: 1, recordsMax: 2 }));
+for (const [what, follow] of [
+  ["a move", (topic: Topic) => topic.groups.move("g", 0)],
+  ["a drain", (_: Topic, draining: AbortController) => draining.abort()],
+] as const) {
+  test(`all tries of a call get its records when ${what} follows the delivery`, async () => {
+    const { life, topic } = await startGroup(["a"], 1);
+    const draining = new AbortController();
+    const call = { ...CALL, member: "m", sequence: 1, waitMs: 1_000 };
+    const tries = [1, 2].map(() => topic.groups.receive(call, new AbortSource(), draining.signal));
+    await settle();
+    await Promise.all([topic.produce({ records: [keyed("b", "x")] }), follow(topic, draining)]);
+    await life.clock.advance(1_100);
+    assert.deepEqual((await Promise.all(tries)).map(offsetsOf), [[1], [1]]);
+    await stop(life);
+  });
+}
+
+test("a call that had an empty answer gets no records by a try that came late", async () => {
+  const { life, topic } = await startGroup(["a"], 1);
+  const call = { sequence: 1, waitMs: 1_000 };
+  const answered = receive(topic, "m", call);
+  await life.clock.advance(500);
+  const late = receive(topic, "m", call);
+  await life.clock.advance(501);
+  assert.deepEqual(offsetsOf(await answered), []);
+  await topic.produce({ records: [keyed("b", "x")] });
+  assert.deepEqual(offsetsOf(await late), []);
+  assert.deepEqual(offsetsOf(await receive(topic, "m", { sequence: 2 })), [1]);
+  await stop(life);
+});
+
+test("the lowest limits of a call's tries hold for all of them", async () => {
+  const { life, topic } = await startGroup(["a"], 1);
+  const call = { sequence: 1, waitMs: 1_000 };
+  const tries = [receive(topic, "m", call), receive(topic, "m", { ...call, bytesMax: 1 })];
   await settle();
-  read();
-  for (const result of await Promise.all(tries)) assert.deepEqual(offsetsOf(result), [2, 3]);
+  await topic.produce({ records: [keyed("b", "x"), keyed("c", "x")] });
+  await life.clock.advance(20);
+  assert.deepEqual((await Promise.all(tries)).map(offsetsOf), [[1], [1]]);
+  assert.deepEqual(offsetsOf(await receive(topic, "other")), [2]);
+  await stop(life);
+});
+
+for (const isServed of [false, true]) {
+  const what = isServed ? "gets nothing of a delivery" : "waits";
+  test(`a call that ${what} ends when its member has made the next one`, async () => {
+    const { life, topic } = await startGroup(["a"], 1);
+    const call = { waitMs: 1_000, recordsMax: 1 };
+    const superseded = { reason: "CALL_SUPERSEDED" };
+    const ended = assert.rejects(receive(topic, "m", { ...call, sequence: 1 }), superseded);
+    await settle();
+    const write = life.fs.hold({ op: "write" });
+    // The append is refused, and with it the delivery that shares its entry.
+    const append = { records: [keyed("b", "x")], expectedNextOffset: 7 };
+    const refused =
+      isServed && assert.rejects(topic.produce(append), { reason: "OFFSET_MISMATCH" });
+    await settle();
+    const next = receive(topic, "m", { ...call, sequence: 2 });
+    await assert.rejects(receive(topic, "m", { ...call, sequence: 1 }), superseded);
+    write();
+    await refused;
+    await topic.produce({ records: [keyed("c", "x")] });
+    await life.clock.advance(1_100);
+    await ended;
+    assert.deepEqual(offsetsOf(await next), [1]);
+    await stop(life);
+  });
+}
+
+test("one delivery does not make more than 1,000 members have records", async () => {
+  const { life, topic } = await startGroup(["a"], 1);
+  await topic.groups.update("g", { openMax: 5_000 }, []);
+  const call = { sequence: 1, recordsMax: 1, waitMs: 1_000 };
+  const calls = Array.from({ length: 1_001 }, (_, number) => receive(topic, `m${number}`, call));
+  const answers = Promise.allSettled(calls);
+  await settle();
+  for (const length of [999, 2]) {
+    const records = Array.from({ length }, (_, number) => keyed(`${length}-${number}`, "x"));
+    await topic.produce({ records });
+    await life.clock.advance(20);
+  }
+  const outcomes = (await answers).map((answer) =>
+    answer.status === "fulfilled" ? offsetsOf(answer.value).length : answer.reason.reason,
+  );
+  assert.deepEqual(outcomes, [...new Array(1_000).fill(1), "GROUP_MEMBERS_FULL"]);
   await stop(life);
 });
 

@@ -6,6 +6,7 @@ import { Gathering } from "./gathering.ts";
 import { LaneIndex, laneReader } from "./lane-index.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { PendingSettlements, type PickedDelivery, Picker, type WaitingMember } from "./picker.ts";
+import { Poll, type Try } from "./poll.ts";
 import { NO_RECORDS, NOTHING_RECEIVED, readDelivered } from "./received.ts";
 import { SCAN_BYTES_MAX, type Scan, Scanner } from "./scanner.ts";
 import { Slices } from "./slices.ts";
@@ -26,22 +27,6 @@ const INDEX_SLACK = 1_024;
 /** Longest time between two looks while members wait. */
 const LOOK_MS_MAX = 60_000;
 
-/** A call of Receive that waits. */
-export interface Poll extends WaitingMember {
-  /** By the monotonic clock: then it gets an empty answer. */
-  untilMs: number;
-  /** Its caller does not wait any more, though it is being served. */
-  isGivenUp: boolean;
-  /** Aborted when no call may wait any more. */
-  readonly draining: AbortSignal;
-  /** Proposes what the call settles: to be called before it gets an answer, and before what is delivered next. */
-  settle: (() => void) | undefined;
-  /** The call waits anyway, and what it settles makes no record ready for others. */
-  readonly canSettleLater: boolean;
-  readonly resolve: (received: Received) => void;
-  readonly reject: (error: unknown) => void;
-}
-
 /**
  * Delivers the records of one group to the members that wait, on the topic's leader. One delivery is on its way at a
  * time; calls that come meanwhile wait for the next one. While there is nothing to deliver, nothing is replicated.
@@ -57,6 +42,8 @@ export class Dispatcher implements WaitingReader {
   #indexed: { readonly state: GroupState; readonly revision: number } | undefined;
   /** In the order in which they came. */
   #polls = new Set<Poll>();
+  /** The call with the highest sequence of each member, while it waits or is being served. */
+  readonly #latest = new Map<string, Poll>();
   #isRunning = false;
   #isPoked = false;
   /** Until then settlements wait for an append; undefined when none does. */
@@ -75,33 +62,30 @@ export class Dispatcher implements WaitingReader {
     this.#scanner = new Scanner(groups.replica);
   }
 
-  /**
-   * A member waits for records. An earlier call of it, if it has a sequence, ends. Tries of the same call wait together:
-   * the one that comes last may have been held up in the network, and have no caller any more.
-   */
-  add(poll: Poll): void {
-    for (const other of poll.sequence === 0 ? [] : this.#polls) {
-      if (other.member !== poll.member || other.sequence === 0) continue;
-      if (other.sequence > poll.sequence) {
-        this.#supersede(poll); // it took longer to come here
-        return;
-      }
-      if (other.sequence < poll.sequence) this.#supersede(other);
+  /** A member waits for records. An earlier call of it, if it has a sequence, ends. @returns the call of this try */
+  add(next: Try): Poll {
+    const { member, sequence } = next;
+    const latest = sequence === 0 ? undefined : this.#latest.get(member);
+    if (latest?.sequence === sequence) {
+      latest.join(next);
+      this.settleAll();
+      next.settle?.();
+      return latest;
     }
+    const poll = new Poll(next, this.#forget);
+    if (latest !== undefined && latest.sequence > sequence) {
+      this.#supersede(poll); // it took longer to come here
+      return poll;
+    }
+    if (latest !== undefined && this.#polls.has(latest)) this.#supersede(latest);
+    if (sequence !== 0) this.#latest.set(member, poll);
     this.#polls.add(poll);
-    this.poke();
+    return poll;
   }
 
-  /** The first try of each call that waits. The others get what it got: see {@link #answerRepeated}. */
-  get #firstTries(): readonly Poll[] {
-    const sequences = new Map<string, number>();
-    return [...this.#polls].filter(({ member, sequence }) => {
-      if (sequence === 0) return true;
-      const isFirst = sequences.get(member) !== sequence;
-      sequences.set(member, sequence);
-      return isFirst;
-    });
-  }
+  readonly #forget = (poll: Poll): void => {
+    if (this.#latest.get(poll.member) === poll) this.#latest.delete(poll.member);
+  };
 
   #supersede(poll: Poll): void {
     this.#settle(poll);
@@ -114,23 +98,29 @@ export class Dispatcher implements WaitingReader {
     return this.#groups.refusal(reason, { group: this.#name, ...metadata });
   }
 
-  /** Its caller does not wait any more. @returns false when it is being served */
-  withdraw(poll: Poll): boolean {
+  /** The caller of a try does not wait any more. */
+  abort(poll: Poll, reason: unknown): void {
+    if (poll.hasCaller) poll.dropAborted();
+    else if (this.#withdraw(poll)) poll.reject(reason);
+  }
+
+  /** It gets an empty answer, unless it is being served and gets records. */
+  giveUp(poll: Poll): void {
+    if (this.#withdraw(poll)) poll.resolve(NOTHING_RECEIVED);
+    else poll.isGivenUp = true;
+  }
+
+  /** @returns false when it is being served */
+  #withdraw(poll: Poll): boolean {
     this.#settle(poll);
     const isWaiting = this.#polls.delete(poll);
-    poll.isGivenUp = !isWaiting;
     if (this.#polls.size === 0) this.#endWait();
     return isWaiting;
   }
 
-  /** It gets an empty answer, unless it is being served. */
-  giveUp(poll: Poll): void {
-    if (this.withdraw(poll)) poll.resolve(NOTHING_RECEIVED);
-  }
-
-  /** Gives up the calls with this signal. Those that are being served find out themselves. */
-  drain(draining: AbortSignal): void {
-    for (const poll of this.#polls) if (poll.draining === draining) this.giveUp(poll);
+  /** Gives up the calls that may not wait any more. Those that are being served find out themselves. */
+  drain(): void {
+    for (const poll of this.#polls) if (poll.isDrained) this.giveUp(poll);
   }
 
   /** There may be something to deliver, or a call has waited long enough. */
@@ -174,7 +164,13 @@ export class Dispatcher implements WaitingReader {
     this.#answerRepeated(state);
     this.#checkIndex(state);
     const { nowMs } = this.#groups;
-    const picker = new Picker(state, this.#index, this.settling, nowMs, this.#firstTries);
+    const picker = new Picker(
+      state,
+      this.#index,
+      this.settling,
+      nowMs,
+      state.withRoom(this.#polls),
+    );
     this.#index.suppose();
     picker.scan(toRun(records, from), laneReader(state.settings.order));
     const picked = picker.finish(this.#name);
@@ -279,6 +275,7 @@ export class Dispatcher implements WaitingReader {
     const { state } = this.#groups.group(this.#name);
     const { halt } = state;
     this.#lookedMs = this.#groups.nowMs;
+    this.#answerRepeated(state);
     if (halt === "aside") throw this.#refusal("GROUP_ASIDE_FULL", this.#asideLimit(state));
     if (halt === "moving" || !this.#groups.willReach(this.#name, state)) {
       this.settleAll();
@@ -286,14 +283,13 @@ export class Dispatcher implements WaitingReader {
       return false;
     }
     this.#refuseMembers(state);
-    this.#answerRepeated(state);
     if (this.#polls.size === 0) return false;
     this.#checkIndex(state);
     const newCount = this.#groups.replica.state.nextOffset - state.position;
-    const served = this.#gathering.served(this.#firstTries, newCount);
+    const served = this.#gathering.served(state.withRoom(this.#polls), newCount);
     const picker = new Picker(state, this.#index, this.settling, this.#lookedMs, served);
     const scan: Scan = { picker, laneAt: laneReader(state.settings.order), runs: [], slices };
-    // If the records are in memory, the delivery can still share the entry of an append.
+    // If the records are in memory, and there are no slices, the delivery can still share the entry of the last append.
     const reading = this.#scanner.scan(scan);
     if (reading !== undefined) {
       await reading;
@@ -346,7 +342,7 @@ export class Dispatcher implements WaitingReader {
     }
   }
 
-  /** A call may have been repeated while the first one was served. Nothing more is delivered to it. */
+  /** A delivery whose outcome was unknown may have been applied since its calls were repeated. They get no more. */
   #answerRepeated(state: GroupState): void {
     for (const poll of this.#polls) {
       const { member, sequence } = poll;
@@ -358,7 +354,7 @@ export class Dispatcher implements WaitingReader {
       }
       this.#settle(poll);
       this.#polls.delete(poll);
-      this.readAgain(poll, state).then(poll.resolve, poll.reject);
+      void this.#answer(poll, this.readAgain(poll, state));
     }
   }
 
@@ -366,7 +362,7 @@ export class Dispatcher implements WaitingReader {
   async readAgain(waiting: WaitingMember, state: GroupState): Promise<Received> {
     const delivered = state.lastDelivery(waiting.member);
     if (delivered === undefined || delivered.offsets.length === 0) return NOTHING_RECEIVED;
-    return await this.read(waiting, delivered);
+    return await this.#read(waiting, delivered);
   }
 
   /** The index holds as long as only deliveries of this dispatcher have moved the group. */
@@ -394,28 +390,33 @@ export class Dispatcher implements WaitingReader {
     const encoded = encodeGroupCommand(picked.command);
     return this.#gathering.withNextAppend(async () => {
       if (this.#dropIfStale(scan.picker, state, picked.recipients)) return;
-      await this.#deliver(picked, scan.runs, state, encoded);
+      await this.#deliver(picked, scan.runs, state, { encoded });
     });
   }
 
-  /** @param encoded the command, of a delivery that is made beside appends */
+  /** @param beside of a delivery that is made beside appends: its members are answered in slices */
   async #deliver(
     { command, recipients, recordCount, isCrowded }: PickedDelivery,
     runs: readonly RecordRun[],
     state: GroupState,
-    encoded?: Uint8Array,
+    beside?: { readonly encoded: Uint8Array },
   ): Promise<void> {
     const served = recipients as readonly Poll[];
     this.settleAll();
     // They get their records even if their time is over meanwhile.
     for (const poll of served) this.#polls.delete(poll);
     if (this.#index.wantedFrom === undefined) {
-      this.#answerLate(false, this.#groups.replica.state.nextOffset - command.to, served);
+      this.#answerLate(false, this.#groups.replica.state.nextOffset - command.to);
     }
     this.#gathering.delivering(state, isCrowded);
     let delivered: readonly Delivered[] | undefined;
     try {
-      ({ delivered } = await this.#groups.propose(command, "delivered", recordCount, encoded));
+      ({ delivered } = await this.#groups.propose(
+        command,
+        "delivered",
+        recordCount,
+        beside?.encoded,
+      ));
     } catch (error) {
       this.#index.clear();
       for (const poll of served) poll.reject(error);
@@ -430,17 +431,18 @@ export class Dispatcher implements WaitingReader {
       const own = delivered?.[at];
       takenCount += own?.offsets.length ?? 0;
       if (own !== undefined && own.offsets.length > 0) answered.push([poll, own]);
-      else if (poll.isGivenUp || poll.draining.aborted) poll.resolve(NOTHING_RECEIVED);
+      else if (poll.isGivenUp || poll.isDrained || !poll.hasCaller) poll.resolve(NOTHING_RECEIVED);
+      else if (poll.sequence !== 0 && this.#latest.get(poll.member) !== poll) this.#supersede(poll);
       else unserved.push(poll);
     }
     if (unserved.length > 0) this.#polls = new Set([...unserved, ...this.#polls]);
     // Other records were appended first, or a lane was not free after all, and is behind now.
     if (delivered === undefined || takenCount < recordCount) this.#index.clear();
-    const slices = encoded && new Slices(this.#groups.clock);
+    const slices = beside && new Slices(this.#groups.clock);
     for (const [poll, own] of answered) {
       const turn = slices?.next();
       if (turn !== undefined) await turn;
-      void this.#answer(poll, own, runs);
+      void this.#answer(poll, this.#read(poll, own, runs));
     }
     if (this.#index.wantedFrom === undefined) return;
     // Lanes that are behind must not wait until no other one has records.
@@ -449,16 +451,16 @@ export class Dispatcher implements WaitingReader {
     await this.#search(state).catch(() => {});
   }
 
-  async #answer(poll: Poll, delivered: Delivered, runs: readonly RecordRun[]): Promise<void> {
+  async #answer(poll: Poll, reading: Promise<Received>): Promise<void> {
     try {
-      poll.resolve(await this.read(poll, delivered, runs));
+      poll.resolve(await reading);
     } catch (error) {
       poll.reject(error);
     }
   }
 
   /** Reads the records of a delivery. */
-  async read(
+  async #read(
     { member, bytesMax }: WaitingMember,
     delivered: Delivered,
     runs: readonly RecordRun[] = [],
@@ -480,14 +482,13 @@ export class Dispatcher implements WaitingReader {
   /**
    * Answers the calls that have waited long enough.
    * @param leftCount new records that are not delivered yet: the calls whose turn it is with them go on waiting
-   * @param served calls that get records now: so do other tries of them
    */
-  #answerLate(allSettled: boolean, leftCount = 0, served: readonly Poll[] = []): void {
+  #answerLate(allSettled: boolean, leftCount = 0): void {
     const nowMs = this.#groups.clock.monotonicMs();
     let left = leftCount;
     for (const poll of this.#polls) {
       if (left > 0) left -= poll.recordsMax;
-      else if (poll.untilMs <= nowMs && !served.some((other) => isSameCall(poll, other))) {
+      else if (poll.untilMs <= nowMs) {
         this.#polls.delete(poll);
         poll.resolve({ records: NO_RECORDS, delivered: undefined, allSettled });
       }
@@ -523,10 +524,6 @@ export class Dispatcher implements WaitingReader {
     this.#stopWaiting = () => {};
     this.#cancelTimer = () => {};
   }
-}
-
-function isSameCall(one: Poll, other: Poll): boolean {
-  return one.sequence !== 0 && one.sequence === other.sequence && one.member === other.member;
 }
 
 /** Records as a reader would find them from offset `from` on. Their append time is not known yet. */

@@ -10,7 +10,7 @@ const GATHER_RECORDS_MIN = 20;
 const BUSY_APPENDS_MIN = 16;
 const BUSY_GATHER_MS = 8;
 
-/** After appends that are less far apart the next one is expected within so long. */
+/** After two appends that are less far apart, the next one is expected within so long: a delivery waits for it. */
 const DENSE_MS = 2;
 
 /** What was gathered shares the entry of the next append, if there is one within so long. */

@@ -20,7 +20,7 @@ import type {
   TopicGroups,
 } from "../topics.ts";
 import { OUTCOME_DONE } from "./commands.ts";
-import { Dispatcher, type Poll, SETTLE_MS_MAX } from "./dispatcher.ts";
+import { Dispatcher, SETTLE_MS_MAX } from "./dispatcher.ts";
 import { LedGroups, Ticker } from "./led-groups.ts";
 import { NOTHING_RECEIVED } from "./received.ts";
 import type { Settled } from "./state.ts";
@@ -188,17 +188,14 @@ export class GroupsHandle implements TopicGroups {
     const dispatcher = this.#dispatcherOf(group);
     this.#watch(draining);
     return new Promise<Received>((resolve, reject) => {
-      let leave = () => {};
-      const untilMs = startMs + waitMs;
-      const poll: Poll = {
+      const leave = caller.whenAborted(() => dispatcher.abort(poll, caller.reason));
+      const poll = dispatcher.add({
         member,
         sequence,
         recordsMax,
         bytesMax,
+        caller,
         draining,
-        // What it settles may make room for more, or be the last that was open.
-        untilMs: settling === undefined ? untilMs : Number.POSITIVE_INFINITY,
-        isGivenUp: false,
         settle: settling?.begin,
         canSettleLater:
           waitMs >= SETTLE_MS_MAX && settlements.every(({ outcome }) => outcome === OUTCOME_DONE),
@@ -214,18 +211,17 @@ export class GroupsHandle implements TopicGroups {
           this.#ticker.update();
           reject(error);
         },
-      };
-      leave = caller.whenAborted(() => {
-        if (dispatcher.withdraw(poll)) poll.reject(caller.reason);
       });
-      dispatcher.add(poll);
-      settling?.result.then(
-        () => {
-          poll.untilMs = untilMs;
-          dispatcher.poke();
-        },
-        () => dispatcher.giveUp(poll),
-      );
+      const wait = () => {
+        poll.endBy(startMs + waitMs);
+        dispatcher.poke();
+      };
+      if (settling === undefined) wait();
+      else {
+        dispatcher.poke();
+        // What it settles may make room for more, or be the last that was open: its time is not over before.
+        settling.result.then(wait, () => dispatcher.giveUp(poll));
+      }
     });
   }
 
@@ -233,7 +229,7 @@ export class GroupsHandle implements TopicGroups {
   #watch(draining: AbortSignal): void {
     if (this.#watched.has(draining)) return;
     const drain = () => {
-      for (const dispatcher of this.#dispatchers.values()) dispatcher.drain(draining);
+      for (const dispatcher of this.#dispatchers.values()) dispatcher.drain();
     };
     this.#watched.set(draining, onAbort(draining, drain));
   }

@@ -11,8 +11,8 @@ export const SCAN_BYTES_MAX = 1_000_000;
  * At least so many records are read from files at once, if they have no more bytes: they are kept for the next
  * deliveries.
  */
-const READ_RECORDS_MIN = 1_000;
-const READ_BYTES_MAX = 256_000;
+const AHEAD_RECORDS = 1_000;
+const AHEAD_BYTES_MAX = 256_000;
 
 /** A slice ends with the entry in which it has so many records. */
 const SLICE_RECORDS = 64;
@@ -59,8 +59,8 @@ export class Scanner {
   async #scanFiles(scan: Scan, from: number): Promise<void> {
     const { scanRecords } = scan.picker;
     const run = await this.#replica.reader.readRun(from, {
-      recordsMax: Math.max(scanRecords, READ_RECORDS_MIN),
-      bytesMax: scanRecords < READ_RECORDS_MIN ? READ_BYTES_MAX : SCAN_BYTES_MAX,
+      recordsMax: Math.max(scanRecords, AHEAD_RECORDS),
+      bytesMax: scanRecords < AHEAD_RECORDS ? AHEAD_BYTES_MAX : SCAN_BYTES_MAX,
     });
     if (this.#offer(scan, run, from)) await this.scan(scan);
   }

@@ -5,8 +5,8 @@ import { pause } from "../../base/pause.ts";
 const SLICED_MS_MAX = 2;
 
 /**
- * Divides work for a delivery among turns of the event loop. An append that comes, or whose write ends, waits for one
- * slice at most, and most slices are done while the disk or the network works.
+ * Divides work for a delivery among turns of the event loop. An append that comes, or whose write ends, mostly waits for
+ * one slice at most, and most slices are done while the disk or the network works.
  */
 export class Slices {
   readonly #clock: Clock;

@@ -253,8 +253,10 @@ export class GroupState {
     const { halt } = this;
     if (halt === undefined || halt === "keys") return halt && this.oldestOpen;
     let oldest = Number.POSITIVE_INFINITY;
-    for (const { offset, status } of this.#all()) {
-      if ((status === ASIDE) === (halt === "aside") && offset < oldest) oldest = offset;
+    for (const record of this.#all()) {
+      if ((record.status === ASIDE) !== (halt === "aside")) continue;
+      // Nothing can be done about one that waits behind a record that is set aside.
+      oldest = Math.min(oldest, (record.within?.open[0] ?? record).offset);
     }
     return oldest === Number.POSITIVE_INFINITY ? undefined : oldest;
   }
@@ -337,6 +339,21 @@ export class GroupState {
   hasRoomFor(name: string): boolean {
     const { size } = this.#members;
     return size < MEMBERS_MAX || this.#members.has(name) || this.activeMembers < MEMBERS_MAX;
+  }
+
+  /**
+   * Those for which there is room together, in order. Applying a delivery asks for each member by itself, so the leader
+   * must serve no more.
+   */
+  withRoom<M extends { readonly member: string }>(waiting: Iterable<M>): readonly M[] {
+    const all = [...waiting];
+    if (this.#deliveries.size + all.length <= MEMBERS_MAX) return all;
+    let room = MEMBERS_MAX - this.activeMembers;
+    return all.filter(({ member }) => {
+      if ((this.#members.get(member)?.inFlight ?? 0) > 0) return true;
+      room -= 1;
+      return room >= 0;
+    });
   }
 
   /** Sequence of the member's last Receive that got records. */

@@ -1516,7 +1516,8 @@ export const GroupService: GenService<{
    * also beside Settle. The answer comes when there are records, or without any after
    * `wait`; many are gathered for some milliseconds. After a lost answer repeat the call with
    * the same `sequence`: it settles nothing twice, and returns what it had delivered, less
-   * what was settled or whose lease has ended since.
+   * what was settled or whose lease has ended since. Tries of one call that wait at the same
+   * time get the same answer, within the lowest of their limits and the first end of a `wait`.
    *
    * Calls get records in the order in which they came, so one with a short `wait` may get none
    * beside many that wait longer. When the leader changes, an empty answer may come early.
