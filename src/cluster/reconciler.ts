@@ -1,7 +1,7 @@
 import { hasReason, isFatal, ProglogError } from "../base/errors.ts";
 import { Serial } from "../base/serial.ts";
 import { CATALOGUE_TOPIC_ID } from "../metadata/catalogue-state.ts";
-import { KEYS_LEVEL, needLevel } from "../metadata/feature-levels.ts";
+import { KEYS_LEVEL, LEAVE_BEHIND_LEVEL, needLevel } from "../metadata/feature-levels.ts";
 import { placeOn, type ReplicaPlace } from "../metadata/members.ts";
 import { topicNotFound, topicReplaced } from "../topics/errors.ts";
 import { checkKnownTopicName } from "../topics/names.ts";
@@ -349,10 +349,13 @@ export class Reconciler {
   #adopt(entry: LocalTopic, group: TopicGroup): void {
     const { clock, hasLevel, settings, usage } = this.#context;
     const isSynced = settings.sync === "always";
-    const needKeys = (what: string) => needLevel(hasLevel, KEYS_LEVEL, what);
+    const levels = {
+      needKeys: (what: string) => needLevel(hasLevel, KEYS_LEVEL, what),
+      mayLeaveBehind: () => hasLevel(LEAVE_BEHIND_LEVEL),
+    };
     const { machine, raft } = group;
     const before = entry.id - this.#catalogue.state.firstTopicId;
-    const handle = new TopicHandle(entry, machine, raft, isSynced, usage, clock, needKeys, before);
+    const handle = new TopicHandle(entry, machine, raft, isSynced, usage, clock, levels, before);
     this.#topics.set(entry.id, { entry, group, handle });
     // Calls that wait for the topic continue now.
     this.#context.listener.groupChanged(entry.id);

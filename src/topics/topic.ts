@@ -27,6 +27,7 @@ import {
   type StartPlace,
   type Topic,
   type TopicInfo,
+  type TopicLevels,
   type TopicStatus,
   TopicUsage,
   type UnchangedKeys,
@@ -51,7 +52,7 @@ export class TopicHandle implements Topic {
   readonly #raft: Replica<TopicOutcome, ProposedCommand>;
   readonly #isSynced: boolean;
   readonly #clock: Clock;
-  readonly #needKeysLevel: (what: string) => void;
+  readonly #levels: TopicLevels;
   /** Set while records are read for a condition over keys: all appends wait, so that they keep their order. */
   #held: Promise<void> | undefined;
   #gone: ProglogError | undefined;
@@ -59,7 +60,6 @@ export class TopicHandle implements Topic {
   /**
    * @param isSynced records are synced before they are acknowledged, see `--sync`
    * @param usage of all topics together
-   * @param needKeysLevel see `needLevel`: throws FEATURE_LEVEL_LOW in a cluster below feature level 4
    * @param topicsBefore how many topics the cluster made before this one
    */
   constructor(
@@ -69,17 +69,17 @@ export class TopicHandle implements Topic {
     isSynced: boolean,
     usage: TopicUsage,
     clock: Clock,
-    needKeysLevel: (what: string) => void,
+    levels: TopicLevels,
     topicsBefore: number,
   ) {
-    this.#needKeysLevel = needKeysLevel;
+    this.#levels = levels;
     this.#clock = clock;
     this.usage = new TopicUsage(usage);
     this.#entry = entry;
     this.#replica = replica;
     this.#raft = raft;
     this.#isSynced = isSynced;
-    this.groups = new GroupsHandle(entry.name, replica, raft, clock, needKeysLevel, topicsBefore);
+    this.groups = new GroupsHandle(entry.name, replica, raft, clock, levels, topicsBefore);
   }
 
   get info(): TopicInfo {
@@ -113,9 +113,9 @@ export class TopicHandle implements Topic {
     try {
       recordBytes = this.#check(records);
       if (producer !== undefined) checkProducerId(producer.id);
-      if (fencingScope !== undefined) this.#needKeysLevel("use a fencing token with a scope");
+      if (fencingScope !== undefined) this.#levels.needKeys("use a fencing token with a scope");
       if (unchanged !== undefined) {
-        this.#needKeysLevel("append under a condition over keys");
+        this.#levels.needKeys("append under a condition over keys");
         const { since } = unchanged;
         if (this.#replica.isFarBack(since)) return this.#produceExpired(batch, since, options);
         if (this.#raft.isLeaderReady && !this.#replica.conflicts.isKnown(since)) {

@@ -557,3 +557,11 @@ export class TopicUsage {
     this.#total?.read(records, bytes);
   }
 }
+
+/** What the cluster's feature level lets a topic write. */
+export interface TopicLevels {
+  /** See `needLevel`. @throws FEATURE_LEVEL_LOW in a cluster without keys and groups */
+  needKeys(what: string): void;
+  /** See `GroupState.leaveBehind`. */
+  mayLeaveBehind(): boolean;
+}

@@ -4,11 +4,13 @@ import { test } from "node:test";
 import { AbortSource } from "../../src/base/abortable.ts";
 import { pause } from "../../src/base/pause.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
+import { EntryDecoder } from "../../src/topics/entry-decoder.ts";
 import { OUTCOME_DONE, type Settlement } from "../../src/topics/groups/commands.ts";
 import type { LaneReader } from "../../src/topics/groups/lane-index.ts";
 import { Picker } from "../../src/topics/groups/picker.ts";
+import { Poll } from "../../src/topics/groups/poll.ts";
 import { type GroupSettings, ORDER_TOTAL } from "../../src/topics/settings.ts";
-import type { RecordRun } from "../../src/topics/topics.ts";
+import type { Received, RecordRun } from "../../src/topics/topics.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { startNode } from "./harness.ts";
 import { stop } from "./refusals.ts";
@@ -121,6 +123,14 @@ for (const [who, members, workMs] of [
     const before = counts();
     /** Records that were offered in each turn of the event loop. */
     const offered: number[] = [];
+    /** The turns in which members were answered. */
+    const answerTurns: number[] = [];
+    const { resolve } = Poll.prototype;
+    t.mock.method(Poll.prototype, "resolve", function (this: Poll, received: Received) {
+      answerTurns.push(offered.length);
+      resolve.call(this, received);
+    });
+    const decodings = t.mock.method(EntryDecoder.prototype, "decodeSoon");
     const schedule = life.clock.schedule.bind(life.clock);
     t.mock.method(life.clock, "schedule", (delayMs: number, callback: () => void) =>
       schedule(delayMs, () => {
@@ -139,6 +149,9 @@ for (const [who, members, workMs] of [
     );
     await flow(90);
     assert.equal(Math.max(...offered), 100, "the records of two entries");
+    assert.ok(answerTurns.length >= 40, `${answerTurns.length} answers`);
+    assert.deepEqual(answerTurns, [...new Set(answerTurns)]);
+    assert.equal(decodings.mock.callCount(), 10);
     const { entries, deliveries } = counts();
     assert.deepEqual([entries - before.entries, deliveries - before.deliveries], [90, 10]);
     await end();

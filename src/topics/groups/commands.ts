@@ -121,6 +121,8 @@ export type GroupCommand =
       readonly cleared: readonly GroupSettingName[];
     }
   | { readonly kind: "delete-group"; readonly group: string }
+  /** See `GroupState.leaveBehind`. Of feature level 7. */
+  | { readonly kind: "leave-behind"; readonly group: string }
   /** Only the clock moves. */
   | { readonly kind: "tick" }
   | SettleCommand
@@ -143,6 +145,7 @@ const KINDS = [
   "move-group",
   "retry-aside",
   "skip-aside",
+  "leave-behind",
 ] as const satisfies readonly GroupCommand["kind"][];
 
 /**
@@ -162,6 +165,7 @@ const KINDS = [
  *     6 move    [group][offset]
  *     7 retry   [group][offsets]
  *     8 skip    [group][offsets]
+ *     9 leave   [group]. Since feature level 7
  *
  *     offsets   [count][first one][differences]
  *
@@ -181,6 +185,7 @@ export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): vo
       GROUP_SETTING_TABLE.writeNames(writer, command.cleared);
       break;
     case "delete-group":
+    case "leave-behind":
       break;
     case "settle":
       writer.text(command.member).u8(Number(command.isReceive)).varint(command.sequence);
@@ -230,6 +235,7 @@ export function readGroupCommand(reader: ByteReader): GroupCommand {
       return { kind, group, changes, cleared: GROUP_SETTING_TABLE.readNames(reader) };
     }
     case "delete-group":
+    case "leave-behind":
       return { kind, group };
     case "settle": {
       const member = reader.text();

@@ -21,6 +21,12 @@ const SEARCH_RECORDS_MAX = 10_000;
  */
 export const SETTLE_MS_MAX = 8;
 
+/**
+ * Of the records that may be open, this part may wait behind those that are set aside. Then they are left behind, and
+ * have to be found in the log again.
+ */
+const STRANDED_PART_MAX = 1 / 4;
+
 /** The index may have this many lanes that are not behind any more, before they are dropped. */
 const INDEX_SLACK = 1_024;
 
@@ -282,6 +288,11 @@ export class Dispatcher implements WaitingReader {
       this.#answerLate(false);
       return false;
     }
+    if (this.#shouldLeaveBehind(state)) {
+      this.settleAll();
+      await this.#groups.propose({ kind: "leave-behind", group: this.#name }, "group-changed");
+      return true;
+    }
     this.#refuseMembers(state);
     if (this.#polls.size === 0) return false;
     this.#checkIndex(state);
@@ -312,6 +323,13 @@ export class Dispatcher implements WaitingReader {
     const isQuiet = state.inFlight === 0 && state.waiting === 0;
     this.#answerLate(isQuiet && picker.to >= this.#scanner.seenOffset);
     return false;
+  }
+
+  /** Records that wait behind those that are set aside take so much room that other keys would lack it. */
+  #shouldLeaveBehind(state: GroupState): boolean {
+    const countMin = state.settings.openMax * STRANDED_PART_MAX;
+    if (state.aside === 0 || state.waiting < countMin) return false;
+    return this.#groups.levels.mayLeaveBehind() && state.strandedCount >= countMin;
   }
 
   /**

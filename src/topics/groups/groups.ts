@@ -18,6 +18,7 @@ import type {
   ReceiveResult,
   SettleResult,
   TopicGroups,
+  TopicLevels,
 } from "../topics.ts";
 import { OUTCOME_DONE } from "./commands.ts";
 import { Dispatcher, SETTLE_MS_MAX } from "./dispatcher.ts";
@@ -39,7 +40,6 @@ export class GroupsHandle implements TopicGroups {
   readonly #led: LedGroups;
   readonly #dispatchers = new Map<string, Dispatcher>();
   readonly #ticker: Ticker;
-  readonly #needKeysLevel: (what: string) => void;
   readonly #topicsBefore: number;
   /** Signals that end the calls that wait, each with a function that removes its listener. */
   readonly #watched = new Map<AbortSignal, () => void>();
@@ -50,17 +50,16 @@ export class GroupsHandle implements TopicGroups {
     replica: TopicReplica,
     raft: Replica<TopicOutcome, ProposedCommand>,
     clock: Clock,
-    needKeysLevel: (what: string) => void,
+    levels: TopicLevels,
     topicsBefore: number,
   ) {
-    this.#needKeysLevel = needKeysLevel;
     this.#topicsBefore = topicsBefore;
-    this.#led = new LedGroups(topic, replica, raft, clock);
+    this.#led = new LedGroups(topic, replica, raft, clock, levels);
     this.#ticker = new Ticker(this.#led, () => this.#pokeAll());
   }
 
   async create(group: string, offset: number, settings: GroupSettings): Promise<GroupInfo> {
-    this.#needKeysLevel("create a group");
+    this.#led.levels.needKeys("create a group");
     GROUP_SETTING_TABLE.check(settings);
     const topicsBefore = this.#topicsBefore;
     const command = { kind: "create-group", group, topicsBefore, offset, settings } as const;

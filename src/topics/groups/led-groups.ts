@@ -7,6 +7,7 @@ import type { ProposedCommand } from "../commands.ts";
 import { refusalError, refuse } from "../errors.ts";
 import type { TopicReplica } from "../replica.ts";
 import type { TopicOutcome } from "../topic-state.ts";
+import type { TopicLevels } from "../topics.ts";
 import type { GroupCommand } from "./commands.ts";
 import type { GroupState } from "./state.ts";
 import type { Group, GroupOutcome, GroupTable, LeaderClock } from "./table.ts";
@@ -22,6 +23,7 @@ export class LedGroups {
   readonly topic: string;
   readonly replica: TopicReplica;
   readonly clock: Clock;
+  readonly levels: TopicLevels;
   readonly #raft: Replica<TopicOutcome, ProposedCommand>;
 
   constructor(
@@ -29,10 +31,12 @@ export class LedGroups {
     replica: TopicReplica,
     raft: Replica<TopicOutcome, ProposedCommand>,
     clock: Clock,
+    levels: TopicLevels,
   ) {
     this.topic = topic;
     this.replica = replica;
     this.clock = clock;
+    this.levels = levels;
     this.#raft = raft;
   }
 

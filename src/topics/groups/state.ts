@@ -798,6 +798,38 @@ export class GroupState {
     if (this.settings.continuesPastAside === 1) this.#leaveLane(record);
   }
 
+  /** How many records {@link leaveBehind} would close. */
+  get strandedCount(): number {
+    return this.#strandedRuns().reduce((sum, { records }) => sum + records.length, 0);
+  }
+
+  /**
+   * Records that wait behind one that is set aside are not open any more, so that they leave room for other keys. Their
+   * lanes are behind instead, from the first of them on.
+   */
+  leaveBehind(): void {
+    for (const { lane, records } of this.#strandedRuns()) {
+      this.#setNext(lane, records[0]?.offset ?? lane.next);
+      for (const record of records) this.#finish(record);
+    }
+    this.revision += 1;
+  }
+
+  /** By the offsets of the records that are set aside, as far as the group does not stop for its keys behind then. */
+  #strandedRuns(): { readonly lane: LaneState; readonly records: OpenRecord[] }[] {
+    const runs = [];
+    let keysRoom = this.settings.keysBehindMax - this.behind - 1;
+    for (const { within: lane } of this.asideRecords()) {
+      if (lane === undefined || lane.open.length === 1) continue;
+      // Failed attempts must not be forgotten.
+      const kept = lane.open.findLastIndex((one) => one.status !== WAITING || one.attempts > 0);
+      if (kept === lane.open.length - 1 || (lane.next < 0 && keysRoom <= 0)) continue;
+      if (lane.next < 0) keysRoom -= 1;
+      runs.push({ lane, records: lane.open.slice(kept + 1) });
+    }
+    return runs;
+  }
+
   /** Delivers records again that are set aside, or counts them as done. @returns how many there were */
   release(offsets: readonly number[], again: boolean): number {
     let count = 0;

@@ -326,6 +326,9 @@ export class GroupTable {
       case "delete-group":
         this.#groups.delete(group.name);
         return { kind: "group-deleted" };
+      case "leave-behind":
+        state.leaveBehind();
+        return { kind: "group-changed", group };
       case "move-group":
         state.move(command.offset);
         return { kind: "group-changed", group };

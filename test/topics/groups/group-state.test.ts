@@ -10,7 +10,16 @@ for (const seed of seedsFromEnv(100)) {
 
 test("the worlds above had everything in them", () => {
   if (process.env["SEED"] !== undefined) return;
-  for (const what of ["delivered", "again", "lost", "repeated", "moves", "crashes", "fail-overs"]) {
+  for (const what of [
+    "delivered",
+    "again",
+    "lost",
+    "repeated",
+    "moves",
+    "crashes",
+    "fail-overs",
+    "left behind",
+  ]) {
     assert.ok((counts.get(what) ?? 0) > 50, `${what}: ${counts.get(what)}`);
   }
 });

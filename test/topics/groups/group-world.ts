@@ -513,6 +513,10 @@ export class GroupWorld {
       const offsets = aside.slice(0, 1 + this.#below(aside.length));
       this.#propose({ kind, group: GROUP, offsets });
     }
+    if (this.#state.strandedCount > 0 && this.#chance(0.1)) {
+      count("left behind");
+      this.#propose({ kind: "leave-behind", group: GROUP });
+    }
     if (this.#isQuiet) return;
     if (this.#chance(0.5)) this.#append();
     if (member !== undefined && this.#chance(0.01)) this.#crash(member);

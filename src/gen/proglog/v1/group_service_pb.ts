@@ -115,7 +115,8 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
 
   /**
    * Records in flight or waiting to be delivered again: 1 to 10,000. Default 1,000. When
-   * there are so many, no new ones are delivered.
+   * there are so many, no new ones are delivered. Those behind records that are set aside
+   * take less than a quarter of them (feature level 7): their keys are behind instead.
    *
    * @generated from field: optional uint32 max_open_records = 5;
    */

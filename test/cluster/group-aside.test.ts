@@ -1,0 +1,76 @@
+// Keys whose first record is set aside while a run of them is with a member.
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { AbortSource } from "../../src/base/abortable.ts";
+import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
+import { FEATURE_LEVEL, LEAVE_BEHIND_LEVEL } from "../../src/metadata/feature-levels.ts";
+import { OUTCOME_DONE, OUTCOME_SET_ASIDE } from "../../src/topics/groups/commands.ts";
+import { keyed } from "../support/keyed-records.ts";
+import { type Life, startNode } from "./harness.ts";
+import { stop } from "./refusals.ts";
+
+const NOT_DRAINING = new AbortController().signal;
+const CALL = { group: "g", member: "m", sequence: 0 };
+const RUN = 100;
+
+/** Takes up to {@link RUN} records, and settles the first `count` of them. @returns the offsets of all */
+async function work(life: Life, outcome: number, count = RUN): Promise<readonly number[]> {
+  const { groups } = life.node.topics.topic("t");
+  const call = { ...CALL, settlements: [], recordsMax: RUN, bytesMax: 100_000, waitMs: 0 };
+  const receiving = groups.receive(call, new AbortSource(), NOT_DRAINING);
+  await life.clock.advance(20);
+  const { received } = await receiving;
+  const { deliveryId = 0, offsets = [] } = received.delivered ?? {};
+  const settlement = { deliveryId, outcome, delayMs: undefined, reason: "" };
+  const settlements = [{ ...settlement, offsets: offsets.slice(0, count) }];
+  if (offsets.length > 0) await groups.settle({ ...CALL, settlements });
+  return offsets;
+}
+
+function range(from: number, length: number): readonly number[] {
+  return Array.from({ length }, (_, at) => from + at);
+}
+
+/** So many keys with a run each, of which the first record is set aside; then a run of records with keys of their own. */
+async function startWithAside(t: TestContext, keys: number, level = FEATURE_LEVEL) {
+  const life = await startNode();
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => level);
+  await life.node.topics.create("t", {});
+  const topic = life.node.topics.topic("t");
+  await topic.groups.create("g", 0, {});
+  for (const key of range(0, keys)) {
+    await topic.produce({ records: range(0, RUN).map(() => keyed(`bad-${key}`, "x")) });
+  }
+  await topic.produce({ records: range(0, RUN).map((key) => keyed(`good-${key}`, "x")) });
+  for (const _ of range(0, keys)) await work(life, OUTCOME_SET_ASIDE, 1);
+  return { life, topic };
+}
+
+test("other keys go on beside any number of runs whose first record is set aside", async (t) => {
+  const { life: first, topic: before } = await startWithAside(t, 20);
+  assert.deepEqual(await work(first, OUTCOME_DONE), range(20 * RUN, RUN));
+  const { waitingRecords, keysBehind, asideRecords } = (await before.groups.get("g")).status;
+  assert.deepEqual([waitingRecords, keysBehind, asideRecords], [2 * (RUN - 1), 18, 20]);
+  await stop(first);
+
+  const life = await startNode({ fs: first.fs.reopen(), seed: 2 });
+  const topic = life.node.topics.topic("t");
+  await topic.groups.retryAside("g", []);
+  const done: number[] = [];
+  for (let left = 100; left > 0 && done.length < 20 * RUN; left -= 1) {
+    done.push(...(await work(life, OUTCOME_DONE)));
+  }
+  // A stable sort: it keeps the order in which each key's records came.
+  const byKey = done.sort((left, right) => Math.floor(left / RUN) - Math.floor(right / RUN));
+  assert.deepEqual(byKey, range(0, 20 * RUN));
+  await stop(life);
+});
+
+test("below its feature level a group is held up by such runs, and names the record to skip", async (t) => {
+  const { life, topic } = await startWithAside(t, 10, LEAVE_BEHIND_LEVEL - 1);
+  await topic.groups.update("g", { openMax: 10 * (RUN - 1) }, []);
+  assert.deepEqual(await work(life, OUTCOME_DONE), []);
+  const { halt, blockingOffset, keysBehind } = (await topic.groups.get("g")).status;
+  assert.deepEqual([halt, blockingOffset, keysBehind], ["open", 0, 0]);
+  await stop(life);
+});
