@@ -1,3 +1,4 @@
+import { isUtf8 } from "node:buffer";
 import { fromBinary } from "@bufbuild/protobuf";
 import { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { Code, ConnectError, createContextValues, type Transport } from "@connectrpc/connect";
@@ -138,6 +139,12 @@ export function readKeys(input: CommandInput): readonly Uint8Array[] {
     return checkKey(Buffer.from(text, "base64"), "--key-base64");
   });
   return [...texts, ...bytes];
+}
+
+/** A key in a message: text in quotes, other bytes in base64. */
+export function printKey(key: Uint8Array): string {
+  const bytes = Buffer.from(key);
+  return isUtf8(bytes) ? JSON.stringify(bytes.toString()) : `${bytes.toString("base64")} (base64)`;
 }
 
 function checkKey(key: Uint8Array, flag: string): Uint8Array {

@@ -121,6 +121,27 @@ test("what a record says stays text: it never becomes a part of the command", as
   assert.equal(printed, `$(echo bad)'|${value}`);
 });
 
+test("a command can tell a deletion mark from an empty value, and a key that is left out is reported", async () => {
+  await run("topic", "create", "marks");
+  const records = [{ key: "a" }, { key: "a", deletion: true }, { key: "k".repeat(200_000) }];
+  const lines = records.map((record) => `${JSON.stringify(record)}\n`).join("");
+  assert.equal((await server.run(["produce", "marks", "--input", "json"], lines)).code, 0);
+  await run("group", "create", "marks", "g", "--order", "total");
+  const script = 'echo "$PROGLOG_DELETION|$PROGLOG_KEY|$PROGLOG_KEY_BASE64"';
+  // As in a member that the command of another member has started.
+  const inherited = { PROGLOG_DELETION: "1", PROGLOG_KEY: "x", PROGLOG_KEY_BASE64: "eA==" };
+  const member = new CliProcess(["consume", "marks", "--group", "g", "--exec", script], {
+    ...inherited,
+    PROGLOG_SERVER: server.address,
+  });
+  const { code, stdout, stderr } = await member.ended;
+  assert.deepEqual([code, stdout.toString()], [0, "|a|\n1|a|\n||\n"]);
+  assert.match(
+    stderr,
+    /^proglog: Offset 2: the command runs without the key, .* 200000 bytes.*\n$/,
+  );
+});
+
 test("an interrupted member gives its record back at once, and ends what it has started", async () => {
   await fill("interrupted", 1);
   await run("group", "create", "interrupted", "g");

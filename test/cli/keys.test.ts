@@ -85,6 +85,21 @@ test("latest prints the last record of each key, and says as of when", async () 
   assert.match(stderr, /^proglog: As of offset \d+; 1 of 3 keys have no record\n$/);
 });
 
+test("latest says which keys are deleted", async () => {
+  await server.run(["topic", "create", "marks"]);
+  const lines = '{"key":"a","deletion":true}\n{"key":"b"}\n{"keyBase64":"/w==","deletion":true}\n';
+  await server.run(["produce", "marks", "--input", "json"], lines);
+  const keys = ["-k", "a", "-k", "b", "--key-base64", "/w=="];
+  const { code, stdout, stderr } = await server.run(["latest", "marks", ...keys]);
+  assert.deepEqual([code, stdout.toString()], [0, "\n\n\n"]);
+  assert.deepEqual(stderr.split("\n"), [
+    'proglog: Key "a" is deleted: offset 0 is a deletion mark',
+    "proglog: Key /w== (base64) is deleted: offset 2 is a deletion mark",
+    "proglog: As of offset 3",
+    "",
+  ]);
+});
+
 test("keys that cannot be meant are refused before anything is asked", async () => {
   for (const [args, message] of [
     [["consume", "orders", "--key", ""], /--key: the key is empty/],

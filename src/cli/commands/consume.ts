@@ -1,3 +1,4 @@
+import { isUtf8 } from "node:buffer";
 import { spawn } from "node:child_process";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { onAbort } from "../../base/abortable.ts";
@@ -17,6 +18,7 @@ import {
   findSelectedPlace,
   ignoredSelection,
   parseStartPlace,
+  printKey,
   readKeys,
   readSelection,
   SELECTION_FLAGS,
@@ -28,6 +30,9 @@ import { printTime } from "../time.ts";
 /** What a command finds in its environment, for help. */
 const RECORD_VARIABLES =
   "PROGLOG_TOPIC, PROGLOG_OFFSET, PROGLOG_TIME, PROGLOG_ATTEMPT and PROGLOG_KEY (PROGLOG_KEY_BASE64 when it is no text)";
+
+/** Systems limit the environment: longer keys are left out. */
+const KEY_BYTES_MAX = 32_768;
 
 /** Written at once: smaller pieces cost calls, larger ones delay the reader of a pipe. */
 const FLUSH_BYTES = 256 * 1024;
@@ -91,6 +96,8 @@ export const consumeCommand = serverCommand({
     `The command of --exec has the value as standard input, without a line feed or --format, and ${RECORD_VARIABLES} in ` +
       "its environment. It may take as long as it needs, since the lease is renewed meanwhile. `timeout 5m ./bill` ends " +
       "one that hangs.",
+    "PROGLOG_DELETION is 1 for a deletion mark, and not set for other records. Neither variable of the key is set for a " +
+      `record without a key, or with a key of more than ${KEY_BYTES_MAX.toLocaleString("en-US")} bytes; standard error reports the latter.`,
   ],
   async call(server, input, context) {
     const topic = input.argument("TOPIC");
@@ -197,6 +204,8 @@ export const latestCommand = serverCommand({
   details: [
     "Keys without a record print nothing. Standard error has the offset up to which the topic was read, and the number of " +
       "keys without a record.",
+    "The last record of a deleted key is its deletion mark, until compaction removes it. It is printed with an empty " +
+      "value, and standard error says that the key is deleted.",
   ],
   async call({ log }, input, context) {
     const topic = input.argument("TOPIC");
@@ -207,6 +216,7 @@ export const latestCommand = serverCommand({
     let readOffset: bigint | undefined;
     let topicId = 0n;
     let missing = 0;
+    const deletions: string[] = [];
     for (let at = 0; at < keys.length; ) {
       const request = { topic, topicId, keys: keys.slice(at, at + 1_000) };
       const asOf = readOffset === undefined ? {} : { readOffset };
@@ -217,11 +227,17 @@ export const latestCommand = serverCommand({
         else {
           showMessage(record, result.record);
           format(record, context.stdout);
+          if (record.isDeletion()) {
+            deletions.push(
+              `Key ${printKey(record.key)} is deleted: offset ${record.offset} is a deletion mark`,
+            );
+          }
         }
       }
       at += answer.results.length;
       await context.stdout.flush();
     }
+    for (const deletion of deletions) context.say(deletion);
     const without = missing === 0 ? "" : `; ${missing} of ${keys.length} keys have no record`;
     context.say(`As of offset ${readOffset}${without}`);
   },
@@ -294,6 +310,11 @@ export async function consumeGroup(
     for (const { record: message, attempt } of delivery.records) {
       if (message === undefined) continue;
       showMessage(record, message);
+      if (record.key.length > KEY_BYTES_MAX) {
+        context.say(
+          `Offset ${message.offset}: the command runs without the key, which has ${record.key.length} bytes; at most ${KEY_BYTES_MAX} are passed`,
+        );
+      }
       const [failure, wasLeased] = await member.whileLeased(delivery, async (leaseEnded) => {
         const env = variablesOf(record, topic, attempt);
         const ended = AbortSignal.any([signal, leaseEnded]);
@@ -401,30 +422,25 @@ function runCommand(
   });
 }
 
-/** Systems limit the environment: longer keys are left out. */
-const KEY_BYTES_MAX = 32_768;
-
-const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
 /** The environment of a command: what the record says does not become part of the command's text. */
 function variablesOf(record: ConsumedRecord, topic: string, attempt: number): NodeJS.ProcessEnv {
+  // This process may be the command of another member: the variables of that record must not be passed on.
+  const { PROGLOG_KEY, PROGLOG_KEY_BASE64, PROGLOG_DELETION, ...inherited } = process.env;
   return {
-    ...process.env,
+    ...inherited,
     PROGLOG_TOPIC: topic,
     PROGLOG_OFFSET: String(record.offset),
     PROGLOG_TIME: printTime(record.appendTimeUs),
     PROGLOG_ATTEMPT: String(attempt),
     ...keyVariable(record.key),
+    ...(record.isDeletion() && { PROGLOG_DELETION: "1" }),
   };
 }
 
 /** Environment variables are texts without zero bytes. */
 function keyVariable(key: Uint8Array): Record<string, string> {
   if (key.length === 0 || key.length > KEY_BYTES_MAX) return {};
-  try {
-    if (!key.includes(0)) return { PROGLOG_KEY: UTF8.decode(key) };
-  } catch {
-    // It is no text.
-  }
-  return { PROGLOG_KEY_BASE64: Buffer.from(key).toString("base64") };
+  const bytes = Buffer.from(key);
+  if (isUtf8(bytes) && !bytes.includes(0)) return { PROGLOG_KEY: bytes.toString() };
+  return { PROGLOG_KEY_BASE64: bytes.toString("base64") };
 }
