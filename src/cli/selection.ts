@@ -157,10 +157,10 @@ export async function findSelectedPlace(
   server: ServerConnection,
   topic: string,
   place: StartPlace,
-  { key, isNewestFirst }: Selection,
+  { key }: Selection,
 ) {
   const found = await findPlace(server, topic, place);
-  if (place.at !== "last" || key.length === 0 || isNewestFirst) return found;
+  if (place.at !== "last" || key.length === 0) return found;
   let offset = found.nextOffset;
   let left = place.count;
   for (let before = offset; left > 0 && before > 0; ) {

@@ -44,6 +44,22 @@ test("consume prints the records of a key, from any place and in both directions
   assert.deepEqual(await consume("--key", "none"), [""]);
 });
 
+test("newest first, too, only the records of the key count for -N", async () => {
+  await server.run(["topic", "create", "runs"]);
+  const lines = [..."aaaabbb"].map((key) => `${key} v\n`).join("");
+  await server.run(["produce", "runs", "--key-separator", " "], lines);
+  for (const [place, offsets] of [
+    ["end", "3 2 1 0 "],
+    ["-2", "1 0 "],
+    ["-4", ""],
+    ["-5", ""],
+  ] as const) {
+    const flags = ["--key", "a", "--offset", place, "--newest-first", "--format", "%o "];
+    const { code, stdout } = await server.run(["consume", "runs", ...flags]);
+    assert.deepEqual([code, stdout.toString()], [0, offsets], place);
+  }
+});
+
 test("a followed key goes on with its own records only", async () => {
   const args = ["consume", "orders", "--key", "a", "--offset", "-1", "--follow", "-n", "3"];
   const tail = new CliProcess(args, { PROGLOG_SERVER: server.address });
