@@ -190,6 +190,8 @@ const FIXES: Readonly<Partial<Record<Reason, string>>> = {
     "Send a smaller record, or raise the limit: proglog topic update TOPIC --max-record-bytes SIZE.",
   OFFSET_OUT_OF_RANGE:
     "Read from --offset start or --offset end; proglog topic get shows which offsets there are.",
+  DELETIONS_MISSED:
+    "If you keep what you read, drop it and read from --offset start. If you only look at records, add --anew.",
   GROUP_NOT_FOUND:
     "Create it: proglog group create TOPIC GROUP. Consuming from a group does not create it.",
   GROUP_ASIDE_FULL:

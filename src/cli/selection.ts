@@ -96,8 +96,8 @@ export async function findPlace({ topics }: ServerConnection, topic: string, pla
     firstOffset,
     nextOffset: Number(found.nextOffset),
     topicId: found.topicId,
-    /** For `read`. 0 for an offset that the user gives: the records before it may have been read at any time. */
-    cleanOffset: place.at === "offset" ? 0 : Number(found.cleanOffset),
+    /** For `read`, if the reader has none of the records before the place. */
+    cleanOffset: Number(found.cleanOffset),
   };
 }
 

@@ -178,6 +178,7 @@ test("what cannot be meant is refused before anything is called", async () => {
   for (const [args, why] of [
     [["consume", "t", "--exec", "cat"], /Cannot use --exec without --group/],
     [["consume", "t", "--group", "g", "--offset", "1"], /group move/],
+    [["consume", "t", "--group", "g", "--anew"], /Cannot use --anew with --group/],
     [["consume", "t", "--group", "g", "--exec", " "], /Cannot use --exec: the command is empty/],
     [["group", "skip", "t", "g", "--yes"], /Cannot skip without --offsets/],
     [["group", "retry", "t", "g", "--offsets", "1,x"], /"x" is not an offset/],

@@ -60,6 +60,10 @@ export const consumeCommand = serverCommand({
       "Where to begin; -N is the last N records, @TIME the first appended at or after it.",
       { fallback: "start" },
     ),
+    flag(
+      "--anew",
+      "With --offset N: begin there as a new reader, which has none of the records before it.",
+    ),
     flag("-n, --count COUNT", "Stop after so many records."),
     flag("-f, --follow", "Go on with the records still to come."),
     ...SELECTION_FLAGS,
@@ -87,6 +91,9 @@ export const consumeCommand = serverCommand({
       "connection is made again and reading goes on where it was; standard error says so.",
     "With --key, only records with the key count for -N and --count. The first reads by key of a large topic take " +
       "longer, since the server has to look through it once. The key has 1,024 bytes or fewer.",
+    "With --offset N a reader continues what it has read before. In a topic with compaction it is refused, with exit code 3, " +
+      "if deletion marks at or after N have been removed: it would keep deleted keys. Add --anew to look at records there. " +
+      "Compaction leaves gaps: the first record printed may be a later one than N.",
     "A group keeps its own position: `proglog group create` and `group move` set it. A record is done when it is " +
       "written, or when the command has exited with 0. Else it is delivered again, to this member or another one. " +
       "Without --follow, reading ends when nothing can be delivered now.",
@@ -125,6 +132,8 @@ export const consumeCommand = serverCommand({
       place,
       selection,
     );
+    // A reader that names an offset may have read the records before it at any time in the past.
+    const isContinuing = place.at === "offset" && !input.has("anew");
     const isAtEnd = offset === (isNewestFirst ? 0 : nextOffset);
     if (countMax === 0 || (!isFollowing && isAtEnd)) return;
     const record = new ConsumedRecord();
@@ -151,7 +160,7 @@ export const consumeCommand = serverCommand({
         topic,
         topicId: Number(topicId),
         start: { offset },
-        cleanOffset,
+        cleanOffset: isContinuing ? 0 : cleanOffset,
         selection,
         end: isFollowing || isNewestFirst ? undefined : nextOffset,
         triesMax: server.names.length > 1 ? TRIES_MAX : 0,
@@ -173,8 +182,11 @@ export const consumeCommand = serverCommand({
 });
 
 function refuseWithGroup(input: CommandInput): void {
-  if (input.has("offset")) {
-    throw new UsageError("Cannot use --offset with --group: `proglog group move` moves a group");
+  const placing = ["offset", "anew"].find((name) => input.has(name));
+  if (placing !== undefined) {
+    throw new UsageError(
+      `Cannot use --${placing} with --group: \`proglog group move\` moves a group`,
+    );
   }
   const flag = ["key", "key-base64", "newest-first"].find((name) => input.has(name));
   if (flag !== undefined) {

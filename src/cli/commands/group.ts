@@ -168,7 +168,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
     arguments: ARGUMENTS,
     flags: [OUTPUT_FLAG],
     details: [
-      "`proglog consume TOPIC --offset N --count 1 --format json` shows such a record with its key.",
+      "`proglog consume TOPIC --offset N --anew --count 1 --format json` shows such a record with its key.",
       "To skip all: `proglog group skip TOPIC GROUP --offsets " +
         "$(proglog group aside TOPIC GROUP -o json | jq -r .offset | paste -sd,)`.",
     ],

@@ -57,7 +57,11 @@ test("old values and deleted keys go, and a reader that has missed a deletion is
   assert.match(await run("topic", "describe", "orders"), /compacted +4 records removed, .* freed/);
   const late = await server.run(["consume", "orders", "--offset", "4"]);
   assert.match(late.stderr, /deletion marks below offset 5 have gone/);
-  assert.notEqual(late.code, 0);
+  assert.equal(late.code, 3);
+  assert.match(late.stderr, /--offset start.*--anew/);
+  assert.doesNotMatch(late.stderr, /clean_offset|firstOffset/);
+  const one = ["--offset", "2", "--count", "1", "--anew"];
+  assert.equal(await run("consume", "orders", ...one, ...PRINTED), "2 o-1=sent\n");
 });
 
 test("a deletion mark needs a key, and has no value", async () => {
