@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { gzipSync } from "node:zlib";
 import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { ProglogError } from "../../src/base/errors.ts";
 import { Log } from "../../src/gen/log/v1/log_pb.ts";
@@ -181,6 +182,39 @@ test("an error of the leader reaches the client as the leader would have told it
       const details = ({ details: found }: ConnectError) =>
         found.map((detail) => ("type" in detail ? [detail.type, detail.value] : detail));
       assert.deepEqual(details(forwarded), details(direct));
+    }
+  }
+});
+
+test("an error in JSON has the same readable details from every server", async (t) => {
+  const { leader, other } = await startPair(t);
+  const records = [{ value: "eA==" }];
+  const topic = leader.topics.topic("default");
+  for (const [request, refusal] of [
+    [{ records, expectedNextOffset: "7" }, undefined],
+    [{ records }, "FENCED"],
+    [{ records }, "GROUP_NOT_FOUND"],
+    [{ records }, "RECORD_TOO_LARGE"],
+    [{ records }, "DISK_FULL"],
+    [{ records }, "INTERNAL"],
+  ] as const) {
+    // The library serves compressed requests.
+    for (const encoding of ["identity", "gzip"]) {
+      const json = JSON.stringify({ topic: "default", ...request });
+      const told: string[] = [];
+      for (const { address } of [leader, other]) {
+        const metadata = { topic: "default" };
+        if (refusal !== undefined) topic.refuseNext = new ProglogError(refusal, "No", { metadata });
+        const response = await fetch(`http://${address}/proglog.v1.LogService/Produce`, {
+          method: "POST",
+          headers: { "content-type": "application/json", "content-encoding": encoding },
+          body: encoding === "gzip" ? gzipSync(json) : json,
+        });
+        told.push(await response.text());
+      }
+      const [direct, forwarded] = told.map((body) => JSON.parse(body));
+      assert.equal(direct.details[0].debug.reason, refusal ?? "OFFSET_MISMATCH");
+      assert.deepEqual(forwarded, direct);
     }
   }
 });

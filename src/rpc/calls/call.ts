@@ -17,7 +17,7 @@ import type { RpcLimits } from "../limits.ts";
 import type { BodyBudget, ResponseShare } from "./budgets.ts";
 import type { MethodStats } from "./call-stats.ts";
 import type { Deadlined, DeadlineWatch } from "./deadlines.ts";
-import type { ErrorMap } from "./error-map.ts";
+import { decodeDetail, type ErrorMap } from "./error-map.ts";
 import { PROTOCOL_FIELDS, type Protocol, toHeaders } from "./protocol.ts";
 
 /** The properties of a method that the admission needs. */
@@ -341,6 +341,7 @@ export function toWireError(thrown: unknown, call: Call): ConnectError {
   if (thrown instanceof ConnectError) {
     const reason = REASONS_OF_CODES[thrown.code] ?? "INTERNAL";
     call.failedWith(new ProglogError(reason, thrown.rawMessage, { cause: thrown }));
+    thrown.details = thrown.details.map(decodeDetail);
     return thrown;
   }
   const { errors } = call.context;

@@ -1,4 +1,4 @@
-import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
+import { type DescMessage, fromBinary, type MessageInitShape } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
 import { codeFromString } from "@connectrpc/connect/protocol-connect";
 import type { Logger } from "../../base/environment.ts";
@@ -109,6 +109,33 @@ export class ErrorMap {
       metadata: { requestId },
       cause: thrown,
     });
+  }
+}
+
+/** All that {@link detailsOf} makes. */
+const DETAIL_SCHEMAS: readonly DescMessage[] = [
+  BadRequestSchema,
+  ErrorInfoSchema,
+  PreconditionFailureSchema,
+  QuotaFailureSchema,
+  RequestInfoSchema,
+  ResourceInfoSchema,
+  RetryInfoSchema,
+];
+
+/**
+ * Decodes a detail of another server's error: Connect's JSON has the readable `debug` only for decoded ones. A detail
+ * that is not known here, or cannot be read, stays as it is.
+ */
+export function decodeDetail(
+  found: ConnectError["details"][number],
+): ConnectError["details"][number] {
+  if ("desc" in found) return found;
+  const desc = DETAIL_SCHEMAS.find(({ typeName }) => typeName === found.type);
+  try {
+    return desc === undefined ? found : detail(desc, fromBinary(desc, found.value));
+  } catch {
+    return found;
   }
 }
 
