@@ -192,6 +192,9 @@ const FIXES: Readonly<Partial<Record<Reason, string>>> = {
     "Read from --offset start or --offset end; proglog topic get shows which offsets there are.",
   DELETIONS_MISSED:
     "If you keep what you read, drop it and read from --offset start. If you only look at records, add --anew.",
+  KEY_CHANGED: "Read the keys again with proglog latest, then decide again.",
+  CONDITION_EXPIRED:
+    "Read the keys again with proglog latest, then decide again. If it happens often: proglog topic update TOPIC --conflict-window-records N.",
   GROUP_NOT_FOUND:
     "Create it: proglog group create TOPIC GROUP. Consuming from a group does not create it.",
   GROUP_ASIDE_FULL:

@@ -26,8 +26,19 @@ test("produce --unchanged-since appends only while nobody else has written the k
   );
   const changed = await run("produce default --key alice -m 80 --unchanged-since 1");
   assert.equal(changed.code, 4);
-  assert.match(changed.stderr, /key 0 of unchanged_keys has a record at offset 2, wanted none/);
-  assert.match(changed.stderr, /Read the keys again/);
+  assert.deepEqual(changed.stderr.split(/\n */).slice(0, 2), [
+    'proglog: Cannot append to topic "default": key "alice" has a record at offset 2, wanted none since 1',
+    "Read the keys again with proglog latest, then decide again.",
+  ]);
+  const second = "--unchanged-key bob --unchanged-key alice --unchanged-since 2";
+  assert.match((await run(`produce default -m x ${second}`)).stderr, /: key "alice" has a record/);
+  const ahead = await run("produce default --key alice -m 80 --unchanged-since 99");
+  assert.equal(ahead.code, 4);
+  assert.match(
+    ahead.stderr,
+    /^proglog: Cannot append to topic "default": --unchanged-since is 99, must be 0 to 3\n.*proglog latest/,
+  );
+  assert.doesNotMatch(changed.stderr + ahead.stderr, /GetLatest/);
   const both = "--unchanged-key alice --unchanged-key bob";
   assert.equal((await run(`produce default -m x ${both} --unchanged-since 2`)).code, 4);
   assert.equal((await run(`produce default -m x ${both} --unchanged-since 3`)).code, 0);

@@ -1,5 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { KIB, MIB, printSize } from "../../base/units.ts";
+import type { Failure } from "../../client/failure.ts";
 import {
   BatchEncoder,
   encodedBytes,
@@ -17,6 +18,7 @@ import { CommandError, exitCodeOf, InterruptedError, UsageError, withFix } from 
 import { checkInput, Input, LineError, LineSplitter } from "../input.ts";
 import { parseJsonRecord } from "../record-formats.ts";
 import { countRecords, progressOf } from "../results.ts";
+import { printKey } from "../selection.ts";
 import { lossReport, type ServerConnection, serverCommand } from "../server-connection.ts";
 
 const BATCH_RECORDS = integer({ min: 1, max: 1_000_000 });
@@ -349,7 +351,8 @@ async function produce(
       refused === undefined
         ? `Cannot produce to ${topic} at ${server.names.join(", ")}`
         : `Cannot append ${lines.ofRefused(refused, failure.metadata)} of ${source}`;
-    const told = [...withFix(`${what}: ${failure.message}`, failure.reason)];
+    const message = describeCondition(failure, topic, unchanged) ?? `${what}: ${failure.message}`;
+    const told = [...withFix(message, failure.reason)];
     if (missing !== undefined) {
       told.push(`${lines.name(missing)} ${missing.count === 1 ? "was" : "were"} not appended`);
     }
@@ -383,6 +386,21 @@ async function produce(
     input?.close();
   }
   context.say(describeAppended(topic, writer));
+}
+
+/** Why --unchanged-since has refused the input, without the names of the API; undefined for other failures. */
+function describeCondition(
+  { reason, message, metadata }: Failure,
+  topic: string,
+  unchanged: UnchangedKeys | undefined,
+): string | undefined {
+  if (reason === "CONDITION_EXPIRED") {
+    return message.replace("unchanged_since", "--unchanged-since").replace(/; [^;]*GetLatest$/, "");
+  }
+  const key = unchanged?.keys[Number(metadata["keyNumber"])];
+  if (reason !== "KEY_CHANGED" || key === undefined) return undefined;
+  const { offset, unchangedSince } = metadata;
+  return `Cannot append to topic "${topic}": key ${printKey(key)} has a record at offset ${offset}, wanted none since ${unchangedSince}`;
 }
 
 function describeAppended(topic: string, { summary }: Writer): string {
