@@ -158,8 +158,8 @@ const TABLE = {
   },
   GROUP_LIMIT: {
     code: "resource_exhausted",
-    when: "The topic has as many groups as it may have, or their limits are too high together.",
-    fix: "Delete a group, or lower the limit that `limit` names.",
+    when: "The topic would have more than 100 groups, or their limits would be too high together: more than 100,000 `max_aside_records` or 1,000,000 `max_keys_behind`.",
+    fix: "Delete a group, or lower that setting in one. `limit` is `groups` or the name of the setting.",
     metadata: ["topic", "limit", "limitMax"],
   },
   GROUP_ASIDE_FULL: {

@@ -95,7 +95,10 @@ export function endingOf(
   }
   if (thrown instanceof ConnectError) {
     const failure = failureOf(thrown);
-    const lines = withFix(failure.message, failure.reason, failure.metadata);
+    const lines =
+      failure.reason === "GROUP_NOT_FOUND" && words[0] === "group"
+        ? [failure.message, "See which groups there are: proglog group list TOPIC."]
+        : withFix(failure.message, failure.reason, failure.metadata);
     return { exitCode: exitCodeOf(failure), lines };
   }
   const code = platformCode(thrown);
@@ -197,6 +200,8 @@ const FIXES: Readonly<Partial<Record<Reason, string>>> = {
     "Read the keys again with proglog latest, then decide again. If it happens often: proglog topic update TOPIC --conflict-window-records N.",
   GROUP_NOT_FOUND:
     "Create it: proglog group create TOPIC GROUP. Consuming from a group does not create it.",
+  GROUP_LIMIT:
+    "Delete a group. If a setting is too high, lower it here or in another group: proglog group update TOPIC GROUP --max-aside-records N, or --max-keys-behind N.",
   GROUP_ASIDE_FULL:
     "List them with the reasons, then retry or skip them: proglog group aside, group retry, group skip.",
   TOPIC_REPLACED: "It was deleted and made again: its offsets mean other records now. Begin anew.",

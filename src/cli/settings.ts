@@ -178,13 +178,13 @@ export const GROUP_SETTINGS = settingFlags(GroupSettingsSchema, [
   [
     "max-aside-records",
     plain(integer(GROUP_RULES.asideMax)),
-    "Most records set aside: then the group stops.",
+    "Most records set aside: then the group stops. All groups of a topic may have 100,000 together.",
     GROUP_RULES.asideMax.fallback,
   ],
   [
     "max-keys-behind",
     plain(integer(GROUP_RULES.keysBehindMax)),
-    "Most keys with older records to deliver, while new records are delivered.",
+    "Most keys with older records to deliver, while new records are delivered. All groups of a topic may have 1,000,000 together.",
     GROUP_RULES.keysBehindMax.fallback,
   ],
   ["continue-past-aside", SWITCH, "Whether a key goes on after a record that is set aside.", false],
