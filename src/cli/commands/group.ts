@@ -138,7 +138,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       YES_FLAG,
     ],
     details: [
-      "The group moves when its members have settled the records that they have. Records that are set aside stay so.",
+      "The group moves when its members have settled the records that they have. Records before the new place that are set aside stay so; those from there on are delivered again.",
     ],
     async call(server, input, context) {
       const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];

@@ -98,6 +98,7 @@ export const produceCommand = serverCommand({
       "when it says UTF-16, records are in UTF-8.",
     "--key-separator reads what `consume --format '%k\\t%v\\n'` prints, and text with tabs from a spreadsheet. Quotes are " +
       "part of keys and values, so convert CSV files that have them to JSON.",
+    "A key of more than 1,024 bytes is stored, but `consume --key` and `latest` cannot ask for it.",
     "With --input json a line is what `consume --format json` prints: key, value, headers (a list of " +
       "objects with name and value), clientTimeUnixUs and deletion. Bytes that are no UTF-8 stand in keyBase64 " +
       "and valueBase64. offset, time and blank lines are ignored, every other key is an error.",

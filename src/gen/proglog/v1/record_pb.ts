@@ -45,7 +45,8 @@ export const file_proglog_v1_record: GenFile = /*@__PURE__*/
  */
 export type Record = Message<"proglog.v1.Record"> & {
   /**
-   * What the record is about. Empty means that it has no key.
+   * What the record is about. Empty means that it has no key. A key of more than
+   * 1,024 bytes is stored, but cannot be asked for in Consume or GetLatest.
    *
    * @generated from field: bytes key = 1;
    */
