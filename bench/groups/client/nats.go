@@ -21,7 +21,7 @@ func newNats(addr string) (system, error) {
 		return nil, err
 	}
 	// All records of a delivery: it must not fail when the disk is slow for a moment.
-	stream, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(100_000))
+	stream, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(1_000_000))
 	return &natsSystem{stream: stream}, err
 }
 
