@@ -9,6 +9,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"net"
@@ -26,6 +27,10 @@ const timeMax = 2 * time.Minute
 // leadIn is how long records are delivered before their times count: all clients open their connections when they first
 // need them.
 const leadIn = 250 * time.Millisecond
+
+// lateMax is how long after the last append records may still be delivered. Those that are not count as so late: a
+// system that cannot keep up has at least the times that are printed.
+const lateMax = 3 * time.Second
 
 // receivedMax is how many records a member takes at once.
 var receivedMax = 100
@@ -201,6 +206,8 @@ func deliver(ctx context.Context, target system, members, rate, batch, seconds, 
 			delivered.add(time.Since(began) - due)
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, leadIn+time.Duration(seconds)*time.Second+lateMax)
+	defer cancel()
 	failed := make(chan error, total)
 	cpu := cpuSeconds()
 	go func() {
@@ -212,7 +219,7 @@ func deliver(ctx context.Context, target system, members, rate, batch, seconds, 
 				value := make([]byte, size)
 				binary.LittleEndian.PutUint64(value, uint64(due))
 				sent := time.Now()
-				if err := target.append(ctx, slices.Repeat([][]byte{value}, batch)); err != nil {
+				if err := target.append(ctx, slices.Repeat([][]byte{value}, batch)); err != nil && ctx.Err() == nil {
 					failed <- err
 				}
 				if due >= leadIn {
@@ -225,6 +232,12 @@ func deliver(ctx context.Context, target system, members, rate, batch, seconds, 
 		}
 	}()
 	err := run(ctx, target, members, count.done, visit, count.add)
+	if errors.Is(err, context.DeadlineExceeded) && members > 0 {
+		for range count.wanted - count.all.Load() {
+			delivered.add(lateMax)
+		}
+		count.ended, err = time.Now(), nil
+	}
 	select {
 	case err = <-failed:
 	default:
