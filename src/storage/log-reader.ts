@@ -23,6 +23,8 @@ import type { Segment } from "./segment.ts";
 export class SegmentList {
   readonly #segments: Segment[];
   readonly #make: (base: Offset) => Segment;
+  /** Disk bytes of all but the newest segment, which alone changes its size. Each read asks for them. */
+  #closedBytes: number | undefined;
   limits: SegmentLimits;
 
   /** @param make gives an empty segment whose files are not made yet */
@@ -62,7 +64,8 @@ export class SegmentList {
   }
 
   get diskBytes(): number {
-    return this.#segments.reduce((sum, segment) => sum + segment.diskBytes, 0);
+    this.#closedBytes ??= this.#segments.slice(0, -1).reduce((sum, one) => sum + one.diskBytes, 0);
+    return this.#closedBytes + this.newest.diskBytes;
   }
 
   /** About how many bytes of records there are from `offset` on. */
@@ -103,7 +106,7 @@ export class SegmentList {
 
   /** Begins a new segment at `offset`, above all that is here. */
   begin(offset: Offset): void {
-    this.#segments.push(this.#make(offset));
+    this.#splice(this.#segments.length, 0, this.#make(offset));
   }
 
   /** Puts `made` in the place of `old`, whose offsets it has. @returns false when one of them is not here any more */
@@ -111,7 +114,7 @@ export class SegmentList {
     const at = this.#segments.indexOf(old[0] ?? made);
     const isThere = old.every((segment, place) => this.#segments[at + place] === segment);
     if (at < 0 || !isThere || old.at(-1)?.nextOffset !== made.nextOffset) return false;
-    this.#segments.splice(at, old.length, made);
+    this.#splice(at, old.length, made);
     return true;
   }
 
@@ -119,14 +122,19 @@ export class SegmentList {
   takeAfter({ base }: { readonly base: number }): readonly Segment[] {
     const at = this.#segments.findIndex((segment) => segment.base === base);
     assert(at >= 0, `A log has no segment at ${base}`);
-    return this.#segments.splice(at + 1).reverse();
+    return this.#splice(at + 1, this.#segments.length).reverse();
   }
 
   /** Takes out the closed segments whose records all lie below `offset`. */
   takeBefore(offset: Offset): readonly Segment[] {
     const kept = this.#segments.findIndex((segment) => segment.nextOffset > offset);
     const closed = this.#segments.length - 1;
-    return this.#segments.splice(0, kept < 0 ? closed : Math.min(kept, closed));
+    return this.#splice(0, kept < 0 ? closed : Math.min(kept, closed));
+  }
+
+  #splice(at: number, count: number, ...added: readonly Segment[]): Segment[] {
+    this.#closedBytes = undefined;
+    return this.#segments.splice(at, count, ...added);
   }
 
   #at(place: number): Segment {

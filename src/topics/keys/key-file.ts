@@ -464,7 +464,8 @@ function offsetsOf(hash: number, block: Uint8Array, first: number): number[] {
     at = varint.next;
     if (listHash > hash) break;
     if (listHash < hash) {
-      at = block.indexOf(0, at) + 1; // only the end of a list is 0
+      while (at < end && block[at] !== 0) at += 1; // only the end of a list is 0
+      at += 1;
       continue;
     }
     let offset = first - 1;
