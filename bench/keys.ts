@@ -14,11 +14,12 @@
 import { execFileSync } from "node:child_process";
 import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as pause } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as pause } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { type RecordSpans, spansOf } from "../src/base/bytes.ts";
 import { SILENT_LOGGER } from "../src/base/environment.ts";
 import { Node } from "../src/cluster/node.ts";
+import { DEFAULT_NODE_SETTINGS } from "../src/cluster/node-options.ts";
 import { DiskFileSystem } from "../src/platform/disk-file-system.ts";
 import { processIdentity } from "../src/platform/process.ts";
 import { SystemClock, SystemRandom } from "../src/platform/runtime.ts";
@@ -199,6 +200,7 @@ async function measureReads(dir: string): Promise<void> {
     segmentRecords: SEGMENT_RECORDS,
     keyBytesMax: 64 * 2 ** 20,
     clock: new SystemClock(),
+    openSegmentsMax: DEFAULT_NODE_SETTINGS.openSegmentsMax,
   };
   const writer = await KeyedTopic.open(fs, options);
   for (let first = 0; first < count; first += SEGMENT_RECORDS) {
@@ -220,6 +222,7 @@ async function measureReads(dir: string): Promise<void> {
 
   const topic = await KeyedTopic.open(fs, options, saved);
   const look = async (key: number, recordsMax: number): Promise<number> => {
+    await nextTurn(); // as a call comes
     const start = performance.now();
     const found = await readAll(topic, `${keyOf(key)}`, { recordsMax, bytesMax: 2 ** 22 });
     if (found !== recordsMax) throw new Error(`Found ${found} of ${recordsMax} records`);

@@ -3,6 +3,7 @@ import { type Clock, SILENT_LOGGER } from "../../../src/base/environment.ts";
 import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { Log } from "../../../src/storage/log.ts";
 import type { LogExtent } from "../../../src/storage/log-types.ts";
+import { OpenSegments } from "../../../src/storage/segment-files.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { KeyFiles } from "../../../src/topics/keys/key-files.ts";
 import { TopicKeyedRecords } from "../../../src/topics/keys/keyed-records.ts";
@@ -41,6 +42,8 @@ interface KeyedTopicOptions {
   /** Default 0: each use drops what was used before. */
   readonly keyBytesMax?: number;
   readonly clock?: Clock;
+  /** Segments whose files stay open. Default: a few. */
+  readonly openSegmentsMax?: number;
 }
 
 /** A topic's replica without Raft. */
@@ -70,7 +73,8 @@ export class KeyedTopic implements RecordSource {
     options: KeyedTopicOptions,
     saved = EMPTY,
   ): Promise<KeyedTopic> {
-    const log = await Log.openAt(checkedOptions(fs), saved.extent);
+    const openSegments = new OpenSegments(options.openSegmentsMax);
+    const log = await Log.openAt(checkedOptions(fs, { openSegments }), saved.extent);
     return new KeyedTopic(fs, log, saved, options);
   }
 
