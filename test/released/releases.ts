@@ -3,6 +3,7 @@ import { FOLDERS as AT_0486B7D } from "./0486b7d/folders.ts";
 import { FOLDERS as AT_B5C9747 } from "./b5c9747/folders.ts";
 import { FOLDERS as AT_B06A3A58 } from "./b06a3a58/folders.ts";
 import { FOLDERS as AT_CE4060F } from "./ce4060f/folders.ts";
+import { FOLDERS as AT_E487D249 } from "./e487d249/folders.ts";
 import type { ReleasedFolder } from "./released-folder.ts";
 
 /** The folders of every released version. */
@@ -12,4 +13,5 @@ export const FOLDERS: readonly ReleasedFolder[] = [
   ...AT_B5C9747,
   ...AT_CE4060F,
   ...AT_B06A3A58,
+  ...AT_E487D249,
 ];
