@@ -4,7 +4,11 @@ import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../src/base/abortable.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { FEATURE_LEVEL, LEAVE_BEHIND_LEVEL } from "../../src/metadata/feature-levels.ts";
-import { OUTCOME_DONE, OUTCOME_SET_ASIDE } from "../../src/topics/groups/commands.ts";
+import {
+  OUTCOME_DONE,
+  OUTCOME_FAILED,
+  OUTCOME_SET_ASIDE,
+} from "../../src/topics/groups/commands.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { type Life, startNode } from "./harness.ts";
 import { stop } from "./refusals.ts";
@@ -72,5 +76,42 @@ test("below its feature level a group is held up by such runs, and names the rec
   assert.deepEqual(await work(life, OUTCOME_DONE), []);
   const { halt, blockingOffset, keysBehind } = (await topic.groups.get("g")).status;
   assert.deepEqual([halt, blockingOffset, keysBehind], ["open", 0, 0]);
+  await stop(life);
+});
+
+/** Whether a call that does not wait is told that all is settled. */
+async function isAllSettled(life: Life): Promise<boolean> {
+  const { groups } = life.node.topics.topic("t");
+  const call = { ...CALL, settlements: [], recordsMax: RUN, bytesMax: 100_000, waitMs: 0 };
+  const receiving = groups.receive(call, new AbortSource(), NOT_DRAINING);
+  await life.clock.advance(20);
+  return (await receiving).received.allSettled;
+}
+
+for (const level of [LEAVE_BEHIND_LEVEL - 1, FEATURE_LEVEL]) {
+  test(`at level ${level} all is settled when only records wait whose key is closed`, async (t) => {
+    const { life, topic } = await startWithAside(t, 1, level);
+    await work(life, OUTCOME_DONE);
+    assert.equal((await topic.groups.get("g")).status.waitingRecords, RUN - 1);
+    assert.equal(await isAllSettled(life), true);
+    await topic.produce({ records: [keyed("good-0", "x")] });
+    await work(life, OUTCOME_FAILED);
+    assert.equal(await isAllSettled(life), false, "a record waits for its next attempt");
+    await stop(life);
+  });
+}
+
+test("new records of a closed key are no lag, and come in order after a retry", async (t) => {
+  const { life, topic } = await startWithAside(t, 1);
+  await work(life, OUTCOME_DONE);
+  for (const _ of range(0, 2)) {
+    await topic.produce({ records: [keyed("bad-0", "x")] });
+    assert.equal(await isAllSettled(life), true);
+    const { lagRecords, keysBehind } = (await topic.groups.get("g")).status;
+    assert.deepEqual([lagRecords, keysBehind], [0, 1]);
+  }
+  await topic.groups.retryAside("g", []);
+  const done = [...(await work(life, OUTCOME_DONE)), ...(await work(life, OUTCOME_DONE))];
+  assert.deepEqual(done, [...range(0, RUN), ...range(2 * RUN, 2)]);
   await stop(life);
 });

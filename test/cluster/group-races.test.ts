@@ -3,9 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../src/base/abortable.ts";
 import { ProglogError } from "../../src/base/errors.ts";
+import { toOffset } from "../../src/base/units.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { OUTCOME_DONE, OUTCOME_RELEASED } from "../../src/topics/groups/commands.ts";
+import { LedGroups } from "../../src/topics/groups/led-groups.ts";
 import type { ReceiveCall, ReceiveResult, Topic } from "../../src/topics/topics.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { makeRandom } from "../support/prng.ts";
@@ -183,6 +185,80 @@ test("the lowest limits of a call's tries hold for all of them", async () => {
   await life.clock.advance(20);
   assert.deepEqual((await Promise.all(tries)).map(offsetsOf), [[1], [1]]);
   assert.deepEqual(offsetsOf(await receive(topic, "other")), [2]);
+  await stop(life);
+});
+
+test("the lowest count of records of a call's tries holds for all of them", async () => {
+  const { life, topic } = await startGroup(["a"], 1);
+  const call = { sequence: 1, waitMs: 100 };
+  const tries = [receive(topic, "m", call), receive(topic, "m", { ...call, recordsMax: 1 })];
+  await topic.produce({ records: [keyed("b", "x"), keyed("c", "x")] });
+  await life.clock.advance(200);
+  assert.deepEqual((await Promise.all(tries)).map(offsetsOf), [[1], [1]]);
+  await stop(life);
+});
+
+test("a late try with room for fewer records takes none from the member", async () => {
+  const { life, topic } = await startGroup(["a", "b", "c"]);
+  assert.deepEqual(offsetsOf(await receive(topic, "m", { sequence: 1 })), [0, 1, 2]);
+  assert.deepEqual(offsetsOf(await receive(topic, "m", { sequence: 1, bytesMax: 1 })), [0]);
+  assert.deepEqual(offsetsOf(await receive(topic, "other")), []);
+  await stop(life);
+});
+
+test("a late try does not finish a record that was trimmed while the member has it", async () => {
+  const { life, topic } = await startGroup(["k", "k"]);
+  const call = { sequence: 1, recordsMax: 1 };
+  const first = await receive(topic, "m", call);
+  await topic.trim(toOffset(1));
+  assert.deepEqual(offsetsOf(await receive(topic, "m", call)), []);
+  assert.deepEqual(offsetsOf(await receive(topic, "other")), []);
+  await topic.groups.settle({
+    ...CALL,
+    member: "m",
+    settlements: settlementsOf(first, OUTCOME_DONE),
+  });
+  assert.deepEqual(offsetsOf(await receive(topic, "other")), [1]);
+  await stop(life);
+});
+
+test("a try does not get records that an earlier one is giving back", async () => {
+  const { life: first, topic: before } = await startGroup(["a", "b", "c"]);
+  const settlements = settlementsOf(await receive(before, "gone"), OUTCOME_RELEASED);
+  await before.groups.settle({ ...CALL, member: "gone", settlements });
+  await stop(first);
+  const life = await startNode({ fs: first.fs.reopen(), seed: 2 });
+  const topic = life.node.topics.topic("t");
+  // The size of records that are delivered again is known only when they are read.
+  const release = life.fs.hold({ op: "read" });
+  const small = receive(topic, "m", { sequence: 1, bytesMax: 1 });
+  await life.clock.advance(20);
+  const large = receive(topic, "m", { sequence: 1 });
+  await settle();
+  release();
+  assert.deepEqual((await Promise.all([small, large])).map(offsetsOf), [[0], [0]]);
+  assert.deepEqual(offsetsOf(await receive(topic, "other")), [1, 2]);
+  await stop(life);
+});
+
+test("a repeated call gets the delivery whose outcome was unknown, and no other", async (t) => {
+  const { life, topic } = await startGroup(["a", "b"]);
+  await life.clock.advance(20);
+  const release = life.fs.hold({ op: "write" });
+  const { propose } = LedGroups.prototype;
+  function proposeAndFail(this: LedGroups, ...call: Parameters<typeof propose>): never {
+    void propose.apply(this, call);
+    throw new ProglogError("NOT_LEADER", "The outcome is unknown");
+  }
+  t.mock.method(LedGroups.prototype, "propose", proposeAndFail, { times: 1 });
+  const call = { sequence: 1, recordsMax: 1, waitMs: 100 };
+  await assert.rejects(receive(topic, "m", call), { reason: "NOT_LEADER" });
+  const repeated = receive(topic, "m", call);
+  await settle();
+  release();
+  await life.clock.advance(200);
+  assert.deepEqual(offsetsOf(await repeated), [0]);
+  assert.deepEqual(offsetsOf(await receive(topic, "other")), [1]);
   await stop(life);
 });
 

@@ -7,7 +7,13 @@ import { LaneIndex, laneReader } from "./lane-index.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { PendingSettlements, type PickedDelivery, Picker, type WaitingMember } from "./picker.ts";
 import { Poll, type Try } from "./poll.ts";
-import { NO_RECORDS, NOTHING_RECEIVED, readDelivered } from "./received.ts";
+import {
+  NO_RECORDS,
+  NOTHING_RECEIVED,
+  readDelivered,
+  readDeliveredAgain,
+  toReceived,
+} from "./received.ts";
 import { SCAN_BYTES_MAX, type Scan, Scanner } from "./scanner.ts";
 import { Slices } from "./slices.ts";
 import type { Delivered, GroupState } from "./state.ts";
@@ -87,6 +93,11 @@ export class Dispatcher implements WaitingReader {
     if (sequence !== 0) this.#latest.set(member, poll);
     this.#polls.add(poll);
     return poll;
+  }
+
+  /** An earlier try of this call has no answer yet. */
+  isUnderWay({ member, sequence }: WaitingMember): boolean {
+    return this.#latest.get(member)?.sequence === sequence;
   }
 
   readonly #forget = (poll: Poll): void => {
@@ -320,8 +331,7 @@ export class Dispatcher implements WaitingReader {
       await pause(this.#groups.clock, 0);
       return true;
     }
-    const isQuiet = state.inFlight === 0 && state.waiting === 0;
-    this.#answerLate(isQuiet && picker.to >= this.#scanner.seenOffset);
+    this.#answerLate(state.isQuiet && picker.to >= this.#scanner.seenOffset);
     return false;
   }
 
@@ -377,10 +387,11 @@ export class Dispatcher implements WaitingReader {
   }
 
   /** What is left of the last delivery to a member. */
-  async readAgain(waiting: WaitingMember, state: GroupState): Promise<Received> {
-    const delivered = state.lastDelivery(waiting.member);
+  async readAgain({ member, bytesMax }: WaitingMember, state: GroupState): Promise<Received> {
+    const delivered = state.lastDelivery(member);
     if (delivered === undefined || delivered.offsets.length === 0) return NOTHING_RECEIVED;
-    return await this.#read(waiting, delivered);
+    const { reader } = this.#groups.replica;
+    return toReceived(await readDeliveredAgain(reader, delivered, bytesMax), delivered);
   }
 
   /** The index holds as long as only deliveries of this dispatcher have moved the group. */
@@ -424,7 +435,8 @@ export class Dispatcher implements WaitingReader {
     // They get their records even if their time is over meanwhile.
     for (const poll of served) this.#polls.delete(poll);
     if (this.#index.wantedFrom === undefined) {
-      this.#answerLate(false, this.#groups.replica.state.nextOffset - command.to);
+      const leftCount = this.#groups.replica.state.nextOffset - command.to;
+      this.#answerLate(state.isQuiet && recordCount === 0 && leftCount === 0, leftCount);
     }
     this.#gathering.delivering(state, isCrowded);
     let delivered: readonly Delivered[] | undefined;
@@ -481,7 +493,7 @@ export class Dispatcher implements WaitingReader {
   async #read(
     { member, bytesMax }: WaitingMember,
     delivered: Delivered,
-    runs: readonly RecordRun[] = [],
+    runs: readonly RecordRun[],
   ): Promise<Received> {
     const { reader } = this.#groups.replica;
     const { records, left } = await readDelivered(reader, delivered, runs, bytesMax);
@@ -490,11 +502,7 @@ export class Dispatcher implements WaitingReader {
       await this.#groups.propose({ ...command, isReceive: false, sequence: 0 }, "settled");
       this.poke();
     }
-    return {
-      records,
-      delivered: records.parts.length > 0 ? delivered : undefined,
-      allSettled: false,
-    };
+    return toReceived(records, delivered);
   }
 
   /**

@@ -113,7 +113,8 @@ export class GroupsHandle implements TopicGroups {
   ): Promise<ReceiveResult> {
     const startMs = this.#led.clock.monotonicMs();
     const { group, settlements } = call;
-    const isRepeated = this.#isRepeated(call);
+    // The try that is being answered may still give back records: another one must get the same answer.
+    const isRepeated = this.#isRepeated(call) && !this.#dispatcherOf(group).isUnderWay(call);
     const settling = settlements.length === 0 ? undefined : this.#settleLater(call, startMs);
     if (isRepeated) {
       this.#dispatcherOf(group).settleAll();

@@ -462,8 +462,9 @@ export class Picker {
   /** The command, and who its recipients are; undefined when it would not be worth an entry. */
   finish(group: string): PickedDelivery | undefined {
     const { position } = this.#state;
-    const hasPassed =
-      this.to - position >= PASSED_MAX || (this.#keysRoom <= 0 && this.to > position);
+    // In a quiet group these records wait for those that are set aside, which may take days: they are not its lag.
+    const isLasting = this.#keysRoom <= 0 || this.#state.isQuiet;
+    const hasPassed = this.to - position >= (isLasting ? 1 : PASSED_MAX);
     if (this.#count === 0 && !this.#isTidying && !hasPassed) return undefined;
     const used = this.#portions.filter(
       ({ picks, lanes, unordered }) => picks.length + lanes.length + unordered.length > 0,

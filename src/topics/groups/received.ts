@@ -51,6 +51,28 @@ export async function readDelivered(
   return taken.finish();
 }
 
+/**
+ * Reads what a member got by an earlier try of its call. It may have that answer, so nothing is settled for it. This ends
+ * before the first record that is too much or cannot be read: later ones of its key must not be done before it.
+ */
+export async function readDeliveredAgain(
+  reader: RecordReader,
+  delivered: Delivered,
+  bytesMax: number,
+): Promise<ReceivedRecords> {
+  const taken = new TakenRecords(delivered, [], bytesMax);
+  for (let missing = taken.take(); missing !== undefined; missing = taken.take()) {
+    const more = await readAt(reader, missing);
+    if (more === "damaged" || more === undefined || !taken.add(more)) break;
+  }
+  return taken.finish().records;
+}
+
+/** The answer with these records of a delivery. */
+export function toReceived(records: ReceivedRecords, delivered: Delivered): Received {
+  return records.parts.length === 0 ? NOTHING_RECEIVED : { records, delivered, allSettled: false };
+}
+
 /** The records of one delivery, as they are found. */
 class TakenRecords {
   readonly #delivered: Delivered;

@@ -798,6 +798,11 @@ export class GroupState {
     if (this.settings.continuesPastAside === 1) this.#leaveLane(record);
   }
 
+  /** Every record below the position is done, set aside, or behind one of its key that is set aside. */
+  get isQuiet(): boolean {
+    return this.inFlight === 0 && this.ready.size === 0 && this.unordered.size === 0;
+  }
+
   /** How many records {@link leaveBehind} would close. */
   get strandedCount(): number {
     return this.#strandedRuns().reduce((sum, { records }) => sum + records.length, 0);

@@ -116,7 +116,8 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
   /**
    * Records in flight or waiting to be delivered again: 1 to 10,000. Default 1,000. When
    * there are so many, no new ones are delivered. Those behind records that are set aside
-   * take less than a quarter of them (feature level 7): their keys are behind instead.
+   * take less than a quarter of them (feature level 7): their keys are behind instead, as far
+   * as `max_keys_behind` has room.
    *
    * @generated from field: optional uint32 max_open_records = 5;
    */
@@ -1517,8 +1518,10 @@ export const GroupService: GenService<{
    * also beside Settle. The answer comes when there are records, or without any after
    * `wait`; many are gathered for some milliseconds. After a lost answer repeat the call with
    * the same `sequence`: it settles nothing twice, and returns what it had delivered, less
-   * what was settled or whose lease has ended since. Tries of one call that wait at the same
-   * time get the same answer, within the lowest of their limits and the first end of a `wait`.
+   * what was settled or whose lease has ended since. That answer ends before a record that
+   * exceeds its `max_bytes` or was removed; the rest stays leased. Tries of one call that wait
+   * at the same time get the same answer, by the first end of a `wait`, and within the lowest
+   * limits of those that came before the records were chosen.
    *
    * Calls get records in the order in which they came, so one with a short `wait` may get none
    * beside many that wait longer. When the leader changes, an empty answer may come early.
