@@ -333,7 +333,7 @@ export function lossReport(server: ServerConnection, context: CommandContext) {
     onResumed: (offset?: number) => {
       const again = server.name === name ? " again" : "";
       name = server.name;
-      const place = offset === undefined ? "" : `, before ${offset}`;
+      const place = offset === undefined ? "" : `, at offset ${offset}`;
       context.say(`Connected to ${name}${again}${place}`);
     },
   };

@@ -258,7 +258,7 @@ test("consume --follow goes on where it was after the server was gone, and tells
   assert.equal(code, 130);
   assert.match(
     stderr,
-    /^proglog: Lost .*; trying again\nproglog: Connected to .* again, before \d\n$/,
+    /^proglog: Lost .*; trying again\nproglog: Connected to .* again, at offset \d\n$/,
   );
 });
 

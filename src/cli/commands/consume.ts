@@ -92,7 +92,7 @@ export const consumeCommand = serverCommand({
     "With --key, only records with the key count for -N and --count. The first reads by key of a large topic take " +
       "longer, since the server has to look through it once. The key has 1,024 bytes or fewer.",
     "With --offset N a reader continues what it has read before. In a topic with compaction it is refused, with exit code 3, " +
-      "if deletion marks at or after N have been removed: it would keep deleted keys. Add --anew to look at records there. " +
+      "if deletion marks at or after N may have been removed: it would keep deleted keys. Add --anew to look at records there. " +
       "Compaction leaves gaps: the first record printed may be a later one than N.",
     "A group keeps its own position: `proglog group create` and `group move` set it. A record is done when it is " +
       "written, or when the command has exited with 0. Else it is delivered again, to this member or another one. " +

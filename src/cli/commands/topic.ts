@@ -302,7 +302,7 @@ function describeCompaction(
   const marks = deletionMarks === 1n ? "1 deletion mark" : `${deletionMarks} deletion marks`;
   return [
     ["compacted", `${freed}, ${marks} kept for readers`],
-    ["not compacted", `${printSizeRoughly(Number(pendingBytes))} since then`],
+    ["not compacted", printSizeRoughly(Number(pendingBytes))],
   ];
 }
 

@@ -345,7 +345,7 @@ function checkConditions(found: ScannedBatch): void {
   if (Number(topicId) === 0) {
     throw fieldError(
       "topic_id",
-      "it is not set, must be with unchanged_keys: the offset means something only with it",
+      "it is not set, and unchanged_keys needs it: pass the topic_id of the answer of GetLatest",
     );
   }
 }

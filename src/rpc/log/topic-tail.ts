@@ -451,7 +451,7 @@ export class DeletionWatch {
     const { firstOffset, nextOffset } = this.#topic.status();
     throw new ProglogError(
       "DELETIONS_MISSED",
-      `Cannot read topic "${name}" from offset ${offset} on: deletion marks below offset ${marksBefore} have gone since the reader was there`,
+      `Cannot read topic "${name}" from offset ${offset} on: deletion marks below offset ${marksBefore} are gone, and the reader may have missed some`,
       { metadata: { offset, marksBefore, firstOffset, nextOffset } },
     );
   }
