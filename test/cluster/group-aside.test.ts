@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../src/base/abortable.ts";
+import { hasReason } from "../../src/base/errors.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { FEATURE_LEVEL, LEAVE_BEHIND_LEVEL } from "../../src/metadata/feature-levels.ts";
 import {
@@ -113,5 +114,25 @@ test("new records of a closed key are no lag, and come in order after a retry", 
   await topic.groups.retryAside("g", []);
   const done = [...(await work(life, OUTCOME_DONE)), ...(await work(life, OUTCOME_DONE))];
   assert.deepEqual(done, [...range(0, RUN), ...range(2 * RUN, 2)]);
+  await stop(life);
+});
+
+test("on a full disk calls are answered when only records of a closed key are new", async (t) => {
+  const { life, topic } = await startWithAside(t, 1);
+  await work(life, OUTCOME_DONE);
+  life.fs.setCapacity(life.fs.usedBytes);
+  let refusal: unknown;
+  for (let left = 200; left > 0 && refusal === undefined; left -= 1) {
+    topic.produce({ records: [keyed("bad-0", "x".repeat(20_000))] }).catch((error: unknown) => {
+      refusal = error;
+    });
+    await life.clock.advance(50);
+  }
+  assert.ok(hasReason(refusal, "DISK_FULL"));
+  assert.deepEqual([await isAllSettled(life), await isAllSettled(life)], [true, true]);
+  life.fs.setCapacity(Number.POSITIVE_INFINITY);
+  await life.clock.advance(30_000);
+  assert.equal(await isAllSettled(life), true);
+  assert.equal((await topic.groups.get("g")).status.lagRecords, 0);
   await stop(life);
 });

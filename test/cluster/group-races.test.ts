@@ -1,6 +1,6 @@
 // What a group does when something else happens between the picking of records and their delivery.
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../src/base/abortable.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { toOffset } from "../../src/base/units.ts";
@@ -8,6 +8,7 @@ import { settle } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { OUTCOME_DONE, OUTCOME_RELEASED } from "../../src/topics/groups/commands.ts";
 import { LedGroups } from "../../src/topics/groups/led-groups.ts";
+import { TopicReader } from "../../src/topics/reader.ts";
 import type { ReceiveCall, ReceiveResult, Topic } from "../../src/topics/topics.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { makeRandom } from "../support/prng.ts";
@@ -241,16 +242,60 @@ test("a try does not get records that an earlier one is giving back", async () =
   await stop(life);
 });
 
-test("a repeated call gets the delivery whose outcome was unknown, and no other", async (t) => {
-  const { life, topic } = await startGroup(["a", "b"]);
-  await life.clock.advance(20);
-  const release = life.fs.hold({ op: "write" });
+/** The next command of a group is applied, but its proposer is not told. */
+function loseNextOutcome(t: TestContext): void {
   const { propose } = LedGroups.prototype;
   function proposeAndFail(this: LedGroups, ...call: Parameters<typeof propose>): never {
     void propose.apply(this, call);
     throw new ProglogError("NOT_LEADER", "The outcome is unknown");
   }
   t.mock.method(LedGroups.prototype, "propose", proposeAndFail, { times: 1 });
+}
+
+test("a repeated call gives back what is too much when its first try had no answer", async (t) => {
+  const { life, topic } = await startGroup(["a", "b", "c"]);
+  const settlements = settlementsOf(await receive(topic, "gone"), OUTCOME_RELEASED);
+  await topic.groups.settle({ ...CALL, member: "gone", settlements });
+  await life.clock.advance(20);
+  loseNextOutcome(t);
+  const call = { sequence: 1, bytesMax: 1 };
+  await assert.rejects(receive(topic, "m", call), { reason: "NOT_LEADER" });
+  await life.clock.advance(20);
+  assert.deepEqual(offsetsOf(await receive(topic, "m", call)), [0]);
+  assert.deepEqual(offsetsOf(await receive(topic, "other")), [1, 2]);
+  await stop(life);
+});
+
+test("not all is settled when a key is opened while its records are passed", async (t) => {
+  const { life: first, topic: before } = await startGroup(["k"]);
+  const settlements = settlementsOf(await receive(before, "m"), OUTCOME_DONE);
+  await before.produce({ records: [1, 2, 3, 4].map(() => keyed("k", "x".repeat(150_000))) });
+  await stop(first);
+  const life = await startNode({ fs: first.fs.reopen(), seed: 2 });
+  const topic = life.node.topics.topic("t");
+  const { readRun } = TopicReader.prototype;
+  async function settleAndRead(this: TopicReader, ...call: Parameters<typeof readRun>) {
+    await topic.groups.settle({ ...CALL, member: "m", settlements });
+    return await readRun.apply(this, call);
+  }
+  const reads = t.mock.method(TopicReader.prototype, "readRun");
+  reads.mock.mockImplementationOnce(settleAndRead, 1);
+  const calls = [receive(topic, "m1"), receive(topic, "m2")];
+  await life.clock.advance(100);
+  const answers = await Promise.all(calls);
+  assert.deepEqual(answers.flatMap(offsetsOf), [1]);
+  assert.deepEqual(
+    answers.map(({ received }) => received.allSettled),
+    [false, false],
+  );
+  await stop(life);
+});
+
+test("a repeated call gets the delivery whose outcome was unknown, and no other", async (t) => {
+  const { life, topic } = await startGroup(["a", "b"]);
+  await life.clock.advance(20);
+  const release = life.fs.hold({ op: "write" });
+  loseNextOutcome(t);
   const call = { sequence: 1, recordsMax: 1, waitMs: 100 };
   await assert.rejects(receive(topic, "m", call), { reason: "NOT_LEADER" });
   const repeated = receive(topic, "m", call);

@@ -10,9 +10,9 @@ import { Poll, type Try } from "./poll.ts";
 import {
   NO_RECORDS,
   NOTHING_RECEIVED,
+  type ReadRecords,
   readDelivered,
   readDeliveredAgain,
-  toReceived,
 } from "./received.ts";
 import { SCAN_BYTES_MAX, type Scan, Scanner } from "./scanner.ts";
 import { Slices } from "./slices.ts";
@@ -35,6 +35,9 @@ const STRANDED_PART_MAX = 1 / 4;
 
 /** The index may have this many lanes that are not behind any more, before they are dropped. */
 const INDEX_SLACK = 1_024;
+
+/** After an optional delivery was refused, as on a full disk, there is none for so long. */
+const OPTIONAL_PAUSE_MS = 1_000;
 
 /** Longest time between two looks while members wait. */
 const LOOK_MS_MAX = 60_000;
@@ -64,6 +67,10 @@ export class Dispatcher implements WaitingReader {
   #isGathering = false;
   /** Of the last look for records, by the groups' clock. */
   #lookedMs = 0;
+  /** By the monotonic clock: see {@link OPTIONAL_PAUSE_MS}. */
+  #optionalFromMs = 0;
+  /** The deliveries from this id on were answered here, and what was too much for an answer was given back. */
+  #answeredFromId = Number.POSITIVE_INFINITY;
   #stopWaiting = () => {};
   #cancelTimer = () => {};
 
@@ -318,7 +325,8 @@ export class Dispatcher implements WaitingReader {
       if (this.#dropIfStale(picker, state, served)) return true;
     }
     const picked = picker.finish(this.#name);
-    if (picked !== undefined) {
+    const isPaused = picked?.isOptional && this.#groups.clock.monotonicMs() < this.#optionalFromMs;
+    if (picked !== undefined && !isPaused) {
       if (slices === undefined) await this.#deliver(picked, scan.runs, state);
       else await this.#deliverWithNextAppend(picked, scan, state);
       return true;
@@ -331,7 +339,8 @@ export class Dispatcher implements WaitingReader {
       await pause(this.#groups.clock, 0);
       return true;
     }
-    this.#answerLate(state.isQuiet && picker.to >= this.#scanner.seenOffset);
+    // A key may have been opened while its records were passed.
+    this.#answerLate(state.isQuiet && !this.#isPoked && picker.to >= this.#scanner.seenOffset);
     return false;
   }
 
@@ -386,12 +395,16 @@ export class Dispatcher implements WaitingReader {
     }
   }
 
-  /** What is left of the last delivery to a member. */
+  /**
+   * What is left of the last delivery to a member. It may have the first answer, so records are given back only when
+   * nobody is known to have done that for this call.
+   */
   async readAgain({ member, bytesMax }: WaitingMember, state: GroupState): Promise<Received> {
     const delivered = state.lastDelivery(member);
     if (delivered === undefined || delivered.offsets.length === 0) return NOTHING_RECEIVED;
-    const { reader } = this.#groups.replica;
-    return toReceived(await readDeliveredAgain(reader, delivered, bytesMax), delivered);
+    const isAnswered = delivered.deliveryId >= this.#answeredFromId;
+    const read = await readDeliveredAgain(this.#groups.replica.reader, delivered, bytesMax);
+    return await this.#settleLeft(member, delivered, isAnswered ? { ...read, left: [] } : read);
   }
 
   /** The index holds as long as only deliveries of this dispatcher have moved the group. */
@@ -425,7 +438,7 @@ export class Dispatcher implements WaitingReader {
 
   /** @param beside of a delivery that is made beside appends: its members are answered in slices */
   async #deliver(
-    { command, recipients, recordCount, isCrowded }: PickedDelivery,
+    { command, recipients, recordCount, isCrowded, isOptional }: PickedDelivery,
     runs: readonly RecordRun[],
     state: GroupState,
     beside?: { readonly encoded: Uint8Array },
@@ -436,7 +449,7 @@ export class Dispatcher implements WaitingReader {
     for (const poll of served) this.#polls.delete(poll);
     if (this.#index.wantedFrom === undefined) {
       const leftCount = this.#groups.replica.state.nextOffset - command.to;
-      this.#answerLate(state.isQuiet && recordCount === 0 && leftCount === 0, leftCount);
+      this.#answerLate(state.isQuiet && served.length === 0 && leftCount === 0, leftCount);
     }
     this.#gathering.delivering(state, isCrowded);
     let delivered: readonly Delivered[] | undefined;
@@ -448,9 +461,13 @@ export class Dispatcher implements WaitingReader {
         beside?.encoded,
       ));
     } catch (error) {
-      this.#index.clear();
-      for (const poll of served) poll.reject(error);
-      throw error;
+      if (!isOptional) {
+        this.#index.clear();
+        this.#answeredFromId = Number.POSITIVE_INFINITY;
+        for (const poll of served) poll.reject(error);
+        throw error;
+      }
+      this.#optionalFromMs = this.#groups.clock.monotonicMs() + OPTIONAL_PAUSE_MS;
     }
     if (delivered !== undefined) this.#indexed = { state, revision: state.revision };
     this.#gathering.delivered();
@@ -485,6 +502,7 @@ export class Dispatcher implements WaitingReader {
     try {
       poll.resolve(await reading);
     } catch (error) {
+      this.#answeredFromId = Number.POSITIVE_INFINITY;
       poll.reject(error);
     }
   }
@@ -496,13 +514,23 @@ export class Dispatcher implements WaitingReader {
     runs: readonly RecordRun[],
   ): Promise<Received> {
     const { reader } = this.#groups.replica;
-    const { records, left } = await readDelivered(reader, delivered, runs, bytesMax);
+    this.#answeredFromId = Math.min(this.#answeredFromId, delivered.deliveryId);
+    const read = await readDelivered(reader, delivered, runs, bytesMax);
+    return await this.#settleLeft(member, delivered, read);
+  }
+
+  /** Settles for the member what its answer lacks. @returns the answer */
+  async #settleLeft(
+    member: string,
+    delivered: Delivered,
+    { records, left }: ReadRecords,
+  ): Promise<Received> {
     if (left.length > 0) {
       const command = { kind: "settle", group: this.#name, member, settlements: left } as const;
       await this.#groups.propose({ ...command, isReceive: false, sequence: 0 }, "settled");
       this.poke();
     }
-    return toReceived(records, delivered);
+    return records.parts.length > 0 ? { records, delivered, allSettled: false } : NOTHING_RECEIVED;
   }
 
   /**

@@ -462,10 +462,9 @@ export class Picker {
   /** The command, and who its recipients are; undefined when it would not be worth an entry. */
   finish(group: string): PickedDelivery | undefined {
     const { position } = this.#state;
-    // In a quiet group these records wait for those that are set aside, which may take days: they are not its lag.
-    const isLasting = this.#keysRoom <= 0 || this.#state.isQuiet;
-    const hasPassed = this.to - position >= (isLasting ? 1 : PASSED_MAX);
-    if (this.#count === 0 && !this.#isTidying && !hasPassed) return undefined;
+    const hasPassed = this.to - position >= (this.#keysRoom <= 0 ? 1 : PASSED_MAX);
+    const isOptional = this.#count === 0 && !this.#isTidying && !hasPassed;
+    if (isOptional && !(this.#state.isQuiet && this.to > position)) return undefined;
     const used = this.#portions.filter(
       ({ picks, lanes, unordered }) => picks.length + lanes.length + unordered.length > 0,
     );
@@ -482,6 +481,7 @@ export class Picker {
       recipients: used.map(({ waiting }) => waiting),
       recordCount: this.#count,
       isCrowded: used.some(({ isCrowded }) => isCrowded),
+      isOptional,
     };
   }
 }
@@ -493,4 +493,6 @@ export interface PickedDelivery {
   readonly recordCount: number;
   /** One lane has half of what a member takes, and more is left of it: each pause would leave it further behind. */
   readonly isCrowded: boolean;
+  /** It only passes records that wait for those that are set aside. That may take days, and is not the group's lag. */
+  readonly isOptional: boolean;
 }

@@ -19,7 +19,7 @@ export const NOTHING_RECEIVED: Received = {
 
 type RecordReader = Pick<TopicReader, "readTail" | "readRun">;
 
-interface ReadRecords {
+export interface ReadRecords {
   readonly records: ReceivedRecords;
   /** What the leader settles for the member, which does not get these records. */
   readonly left: readonly Settlement[];
@@ -52,25 +52,20 @@ export async function readDelivered(
 }
 
 /**
- * Reads what a member got by an earlier try of its call. It may have that answer, so nothing is settled for it. This ends
- * before the first record that is too much or cannot be read: later ones of its key must not be done before it.
+ * Reads what a member got by an earlier try of its call. That answer may have had a record that cannot be read now. So it
+ * is not settled, and this ends before it: later ones of its key must not be done first. `left` has only what is too much.
  */
 export async function readDeliveredAgain(
   reader: RecordReader,
   delivered: Delivered,
   bytesMax: number,
-): Promise<ReceivedRecords> {
+): Promise<ReadRecords> {
   const taken = new TakenRecords(delivered, [], bytesMax);
   for (let missing = taken.take(); missing !== undefined; missing = taken.take()) {
     const more = await readAt(reader, missing);
     if (more === "damaged" || more === undefined || !taken.add(more)) break;
   }
-  return taken.finish().records;
-}
-
-/** The answer with these records of a delivery. */
-export function toReceived(records: ReceivedRecords, delivered: Delivered): Received {
-  return records.parts.length === 0 ? NOTHING_RECEIVED : { records, delivered, allSettled: false };
+  return taken.finish();
 }
 
 /** The records of one delivery, as they are found. */

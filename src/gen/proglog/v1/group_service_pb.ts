@@ -823,7 +823,8 @@ export type ReceiveResponse = Message<"proglog.v1.ReceiveResponse"> & {
 
   /**
    * True when nothing is left to deliver, nor in flight: every record up to the topic's end is
-   * done, set aside, or behind one of its key that is set aside.
+   * done, set aside, or behind one of its key that is set aside. It may be false for a moment
+   * longer, and as long as the group is held up by one of its limits.
    *
    * @generated from field: bool all_settled = 8;
    */
@@ -1513,15 +1514,16 @@ export const GroupService: GenService<{
   /**
    * Receive settles records and then delivers more, as a long poll.
    *
-   * Settlements take effect at once, also when there is nothing to deliver; while records
-   * are appended, within some milliseconds. They count in the order in which the calls came,
-   * also beside Settle. The answer comes when there are records, or without any after
-   * `wait`; many are gathered for some milliseconds. After a lost answer repeat the call with
-   * the same `sequence`: it settles nothing twice, and returns what it had delivered, less
-   * what was settled or whose lease has ended since. That answer ends before a record that
-   * exceeds its `max_bytes` or was removed; the rest stays leased. Tries of one call that wait
-   * at the same time get the same answer, by the first end of a `wait`, and within the lowest
-   * limits of those that came before the records were chosen.
+   * Settlements take effect at once, also when there is nothing to deliver; while records are
+   * appended, within some milliseconds. They count in the order in which the calls came, also
+   * beside Settle. The answer comes when there are records, or without any after `wait`; many
+   * are gathered for some milliseconds. After a lost answer repeat the call with the same
+   * `sequence`, limits and protocol: it settles nothing twice, and returns what it had
+   * delivered, less what was settled or whose lease has ended since. That answer ends before a
+   * record that was removed or is damaged; the rest comes again after the lease, as a new
+   * attempt. Tries of one call that wait at the same time get the same answer, by the first end
+   * of a `wait`, and within the lowest limits of those that came before the records were
+   * chosen.
    *
    * Calls get records in the order in which they came, so one with a short `wait` may get none
    * beside many that wait longer. When the leader changes, an empty answer may come early.
