@@ -394,7 +394,7 @@ test("with several servers, consume goes on at the next one where it was, also t
     const { code, stdout, stderr } = await runCli(["consume", "orders"], { env: several });
     assert.equal(code, 0, stderr);
     assert.equal(stdout.toString(), "0\n1\n2\n3\n4\n5\n");
-    assert.match(stderr, new RegExp(`Connected to ${next.address}, before `));
+    assert.match(stderr, new RegExp(`Connected to ${next.address}, at offset `));
   } finally {
     await next.stop();
     await server.start();
