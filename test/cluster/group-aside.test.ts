@@ -18,13 +18,19 @@ const NOT_DRAINING = new AbortController().signal;
 const CALL = { group: "g", member: "m", sequence: 0 };
 const RUN = 100;
 
-/** Takes up to {@link RUN} records, and settles the first `count` of them. @returns the offsets of all */
-async function work(life: Life, outcome: number, count = RUN): Promise<readonly number[]> {
+/** The answer to a call for up to {@link RUN} records that does not wait. */
+async function receive(life: Life) {
   const { groups } = life.node.topics.topic("t");
   const call = { ...CALL, settlements: [], recordsMax: RUN, bytesMax: 100_000, waitMs: 0 };
   const receiving = groups.receive(call, new AbortSource(), NOT_DRAINING);
   await life.clock.advance(20);
-  const { received } = await receiving;
+  return (await receiving).received;
+}
+
+/** Takes up to {@link RUN} records, and settles the first `count` of them. @returns the offsets of all */
+async function work(life: Life, outcome: number, count = RUN): Promise<readonly number[]> {
+  const { groups } = life.node.topics.topic("t");
+  const received = await receive(life);
   const { deliveryId = 0, offsets = [] } = received.delivered ?? {};
   const settlement = { deliveryId, outcome, delayMs: undefined, reason: "" };
   const settlements = [{ ...settlement, offsets: offsets.slice(0, count) }];
@@ -82,11 +88,7 @@ test("below its feature level a group is held up by such runs, and names the rec
 
 /** Whether a call that does not wait is told that all is settled. */
 async function isAllSettled(life: Life): Promise<boolean> {
-  const { groups } = life.node.topics.topic("t");
-  const call = { ...CALL, settlements: [], recordsMax: RUN, bytesMax: 100_000, waitMs: 0 };
-  const receiving = groups.receive(call, new AbortSource(), NOT_DRAINING);
-  await life.clock.advance(20);
-  return (await receiving).received.allSettled;
+  return (await receive(life)).allSettled;
 }
 
 for (const level of [LEAVE_BEHIND_LEVEL - 1, FEATURE_LEVEL]) {
