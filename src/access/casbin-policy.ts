@@ -1,7 +1,7 @@
 import { type Enforcer, Helper, type Model, newEnforcer, newModelFromString } from "casbin";
 import { messageOf, shortened } from "../base/errors.ts";
 import type { Policy } from "./caller.ts";
-import { ACTION_NAMES, ACTIONS, type Action } from "./grants.ts";
+import { ACTION_NAMES, type Action, isAction, isTopicPattern } from "./grants.ts";
 
 /** Stands for all topics, as in the book *Distributed Services with Go*. */
 const ALL_TOPICS = "*";
@@ -14,12 +14,19 @@ const PLAIN_MODEL = {
   m: "r.sub==p.sub&&r.obj==p.obj&&r.act==p.act",
 } as const;
 
+/** Columns that Casbin itself interprets, so that the matcher need not use them. */
+const BUILT_IN_COLUMNS = ["p_eft", "p_priority"];
+
+/** The effect that ignores rules with `deny`, and the effect that allows whatever no rule denies. */
+const ALLOW_OVERRIDE = PLAIN_MODEL.e;
+const DENY_OVERRIDE = "!some(where(p.eft==deny))";
+
 const DECISIONS_MAX = 100_000;
 const SHOWN_CHARACTERS_MAX = 120;
 
 /**
  * Reads a model and a policy of Casbin: `p, root, *, produce`. A call is allowed when the policy allows it for the
- * topic's name or for `*`.
+ * topic's name or for `*`. Columns and rules that Casbin would ignore are refused if they could be restrictions.
  *
  * @throws {RangeError} with what is wrong, and where
  */
@@ -40,9 +47,10 @@ export async function readCasbinPolicy(modelText: string, policyText: string): P
     if (cause instanceof RangeError) throw cause;
     throw new RangeError(`the model cannot be used: ${messageOf(cause)}`, { cause });
   }
-  if (!isPlain(model)) return cachedPolicy(enforcer);
+  checkColumnsAreUsed(model);
+  if (!isPlain(model)) return cachedPolicy(enforcer, definitionOf(model, "e") === DENY_OVERRIDE);
   const rules = rulesOf(model, "p");
-  const unknown = rules.find(([, , action = ""]) => !Object.hasOwn(ACTIONS, action));
+  const unknown = rules.find(([, , action = ""]) => !isAction(action));
   if (unknown === undefined) return plainPolicy(rules);
   throw new RangeError(
     `the policy has the unknown action "${shortened(unknown[2] ?? "", SHOWN_CHARACTERS_MAX)}", there are ${ACTION_NAMES.join(", ")}`,
@@ -66,9 +74,80 @@ function loadLines(text: string, model: Model): void {
     const { tokens = [], value = "" } = assertionOf(model, kind.trim()) ?? {};
     // The definition of a role only says how many values its rules have: `_, _`.
     const fields = kind.trim().startsWith("g") ? value.split(",").length : tokens.length;
-    const found = rulesOf(model, kind.trim()).at(-1)?.length ?? 0;
-    if (found !== fields) throw unreadable(at, line, `it has ${found} values, wanted ${fields}`);
+    const rule = rulesOf(model, kind.trim()).at(-1) ?? [];
+    if (rule.length !== fields) {
+      throw unreadable(at, line, `it has ${rule.length} values, wanted ${fields}`);
+    }
+    const problem = kind.trim().startsWith("p") ? problemOf(model, kind.trim(), rule) : undefined;
+    if (problem !== undefined) throw unreadable(at, line, problem);
   }
+}
+
+/** Why the rule would allow more, or deny less, than it appears to; undefined when it is valid. */
+function problemOf(model: Model, kind: string, rule: readonly string[]): string | undefined {
+  if (kind !== "p") return `only rules of the kind p are evaluated, not ${kind}`;
+  const columns = columnsOf(model);
+  // An empty regular expression matches everything, and an empty effect allows.
+  const empty = columns.find((_column, at) => rule[at] === "");
+  if (empty !== undefined) return `its value for ${shownColumn(empty)} is empty`;
+  const effect = rule[columns.indexOf("p_eft")] ?? "allow";
+  if (effect === "allow") return undefined;
+  if (effect !== "deny") return "its effect must be allow or deny";
+  if (definitionOf(model, "e") === ALLOW_OVERRIDE) {
+    return "the policy_effect of the model ignores rules that deny";
+  }
+  const [, topicField, actionField] = assertionOf(model, "r")?.tokens ?? [];
+  const action = rule[literalColumnOf(model, actionField)];
+  if (action !== undefined && !isAction(action)) {
+    return `it denies an unknown action, there are ${ACTION_NAMES.join(", ")}`;
+  }
+  const topic = rule[literalColumnOf(model, topicField)] ?? ALL_TOPICS;
+  if (topic === ALL_TOPICS || (isTopicPattern(topic) && !topic.endsWith("*"))) return undefined;
+  return "it denies no topic, because the matcher compares names literally";
+}
+
+/** The index of the column whose only use is a comparison with the request's `field` by `==`; -1 if there is none. */
+function literalColumnOf(model: Model, field = ""): number {
+  const matcher = assertionOf(model, "m")?.value ?? "";
+  const comparisons = [...matcher.matchAll(/(\w+)\s*==\s*(\w+)/g)];
+  return columnsOf(model).findIndex(
+    (column) =>
+      wordsOf(matcher).filter((word) => word === column).length === 1 &&
+      comparisons.some(([, ...sides]) => sides.includes(field) && sides.includes(column)),
+  );
+}
+
+/** A column that nothing evaluates, such as `key`, would look like a restriction and be none. @throws {RangeError} */
+function checkColumnsAreUsed(model: Model): void {
+  const matcher = assertionOf(model, "m")?.value ?? "";
+  // With `eval`, rules contain expressions of their own.
+  const expressions = wordsOf(matcher).includes("eval") ? rulesOf(model, "p").flat() : [];
+  const inRules = expressions.flatMap((text) => wordsOf(text.replaceAll(/\bp\./g, "p_")));
+  const used = new Set([...BUILT_IN_COLUMNS, ...wordsOf(matcher), ...inRules]);
+  const unused = columnsOf(model).find((column) => !used.has(column));
+  if (unused === undefined || rulesOf(model, "p").length === 0) return;
+  throw new RangeError(
+    `the matcher of the model does not use ${shownColumn(unused)}, so that column of the policy would restrict nothing`,
+  );
+}
+
+/** As Casbin names them: `p_sub`. */
+function columnsOf(model: Model): readonly string[] {
+  return assertionOf(model, "p")?.tokens ?? [];
+}
+
+function shownColumn(column: string): string {
+  return column.replace("_", ".");
+}
+
+function wordsOf(expression: string): readonly string[] {
+  return expression.match(/\w+/g) ?? [];
+}
+
+/** A definition of the model without spaces, and with `r.sub` where Casbin has substituted `r_sub`. */
+function definitionOf(model: Model, kind: string): string {
+  const { value = "" } = assertionOf(model, kind) ?? {};
+  return value.replaceAll(/\s/g, "").replaceAll(/\b([rp])_/g, "$1.");
 }
 
 function unreadable(at: number, line: string, why: string, cause?: unknown): RangeError {
@@ -94,12 +173,10 @@ function countRules(model: Model): number {
 
 function isPlain(model: Model): boolean {
   if (model.model.get("g") !== undefined) return false;
-  return Object.entries(PLAIN_MODEL).every(([section, wanted]) => {
-    const definitions = [...(model.model.get(section)?.values() ?? [])];
-    // Casbin has written `r_sub` for `r.sub` by then.
-    const text = definitions[0]?.value.replaceAll(/\s/g, "").replaceAll(/\b([rp])_/g, "$1.");
-    return definitions.length === 1 && text === wanted;
-  });
+  return Object.entries(PLAIN_MODEL).every(
+    ([section, wanted]) =>
+      model.model.get(section)?.size === 1 && definitionOf(model, section) === wanted,
+  );
 }
 
 /** The plain model as a set: Casbin would go through all rules for each decision. */
@@ -114,13 +191,15 @@ function plainPolicy(rules: readonly (readonly string[])[]): Policy {
 /**
  * Any other model: Casbin decides, once for each question. What the rules say of the topic's name, be it yes or
  * no, counts before what they say of `*`.
+ * @param allowsByDefault the model allows whatever no rule denies
  */
-function cachedPolicy(enforcer: Enforcer): Policy {
+function cachedPolicy(enforcer: Enforcer, allowsByDefault: boolean): Policy {
   const decisions = new Map<string, boolean>();
   const decide = (name: string, action: Action, topic: string) => {
     // The rule that decided; empty when none has.
     const [isAllowed, rule] = enforcer.enforceExSync(name, topic, action);
-    if (isAllowed || rule.length > 0 || topic === ALL_TOPICS) return isAllowed;
+    const isDecided = rule.length > 0 || isAllowed !== allowsByDefault;
+    if (isDecided || topic === ALL_TOPICS) return isAllowed;
     return enforcer.enforceSync(name, ALL_TOPICS, action);
   };
   return {

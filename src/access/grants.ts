@@ -26,6 +26,10 @@ export function isTopicPattern(text: string): boolean {
   return name.test(text);
 }
 
+export function isAction(name: unknown): name is Action {
+  return typeof name === "string" && Object.hasOwn(ACTIONS, name);
+}
+
 /** True for actions on the whole server, which need a grant on all topics. */
 export function isServerWide(action: Action): boolean {
   return action === "admin" || action === "monitor";

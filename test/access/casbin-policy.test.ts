@@ -89,3 +89,65 @@ test("a slip is told with its place, and lets nobody in", async () => {
     message: /^the model cannot be read: missing required sections/,
   });
 });
+
+const ALLOW = "some(where (p.eft == allow))";
+const DENY = "!some(where (p.eft == deny))";
+
+function withEffect(effect: string): string {
+  return MODEL.replace("p = sub, obj, act", "p = sub, obj, act, eft").replace(ALLOW, effect);
+}
+
+test("a column or a rule that looks like a restriction and would be ignored is refused", async () => {
+  const both = withEffect(`${ALLOW} && ${DENY}`);
+  const withKey = MODEL.replace("p = sub, obj, act", "p = sub, obj, act, key");
+  const withSecond = both.replace("[policy_effect]", "p2 = sub, obj, act, eft\n[policy_effect]");
+  const byPattern = MODEL.replace("r.obj == p.obj", "regexMatch(r.obj, p.obj)");
+  const refused: readonly (readonly [string, string, RegExp])[] = [
+    [withKey, "p, ann, orders, consume, user-17", /does not use p\.key/],
+    [MODEL.replace("r.obj == p.obj && ", ""), "p, ann, orders, consume", /does not use p\.obj/],
+    [byPattern, "p, ann, , consume", /^line 1 .* its value for p\.obj is empty/],
+    [both, "p, ann, salaries, consume, ", /its value for p\.eft is empty/],
+    [both, "p, ann, salaries, consume, Deny", /its effect must be allow or deny/],
+    [both, "p, ann, salaries, comsume, deny", /it denies an unknown action/],
+    [both, "p, ann, salaries*, consume, deny", /it denies no topic/],
+    [both, "p, ann, Salaries, consume, deny", /it denies no topic/],
+    [withEffect(ALLOW), "p, ann, salaries, consume, deny", /ignores rules that deny/],
+    [withSecond, "p2, ann, salaries, consume, deny", /only rules of the kind p are evaluated/],
+  ];
+  for (const [model, rules, message] of refused) {
+    await assert.rejects(readCasbinPolicy(model, rules), { name: "RangeError", message });
+  }
+});
+
+test("rules may deny by patterns, priorities and expressions if the model evaluates them", async () => {
+  const both = withEffect(`${ALLOW} && ${DENY}`);
+  const models: readonly (readonly [string, string])[] = [
+    [
+      both
+        .replace("r.obj == p.obj", "keyMatch(r.obj, p.obj)")
+        .replace("r.act == p.act", '(r.act == p.act || p.act == "*")'),
+      "p, ann, *, *, allow\np, ann, sal*, *, deny",
+    ],
+    [
+      withEffect("priority(p.eft) || deny").replace("p = sub", "p = priority, sub"),
+      "p, 2, ann, *, consume, allow\np, 1, ann, salaries, consume, deny",
+    ],
+    [
+      both.replace("p = sub", "p = rule, sub").replace("r.sub == p.sub", "eval(p.rule)"),
+      "p, r.sub == p.sub, ann, *, consume, allow\np, r.sub == p.sub, ann, salaries, consume, deny",
+    ],
+  ];
+  for (const [model, rules] of models) {
+    const policy = await readCasbinPolicy(model, rules);
+    assert.equal(policy.allows("ann", "consume", "orders"), true, rules);
+    assert.equal(policy.allows("ann", "consume", "salaries"), false, rules);
+  }
+});
+
+test("a rule that denies all topics applies in a model that allows by default", async () => {
+  const rules = "p, guest, *, consume, deny\np, ann, salaries, consume, deny";
+  const policy = await readCasbinPolicy(withEffect(DENY), rules);
+  assert.equal(policy.allows("guest", "consume", "orders"), false);
+  assert.equal(policy.allows("ann", "consume", "salaries"), false);
+  assert.equal(policy.allows("ann", "consume", "orders"), true);
+});
