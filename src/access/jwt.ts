@@ -9,18 +9,11 @@ import {
   jwtVerify,
 } from "jose";
 import type { Clock, Logger } from "../base/environment.ts";
-import { messageOf, ProglogError, shortened } from "../base/errors.ts";
+import { messageOf, ProglogError } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import { whenNamesResolve } from "../platform/lookup.ts";
-import { isCallerName } from "./caller.ts";
-import {
-  ACTIONS,
-  type Action,
-  actionsOf,
-  type Grant,
-  isServerWide,
-  isTopicPattern,
-} from "./grants.ts";
+import type { Grant } from "./grants.ts";
+import { readGrants, readGroups, readName } from "./jwt-claims.ts";
 
 /** Older keys are fetched again, so that withdrawn ones stop to count. */
 const AGE_MS_MAX = 5 * 60_000;
@@ -124,13 +117,11 @@ const ALGORITHMS = [
   ...["ES256", "ES384", "ES512", "EdDSA", "Ed25519"],
 ];
 
-const SHOWN_CHARACTERS_MAX = 100;
-const GROUPS_MAX = 1_000;
-
 export interface JwtRules {
   readonly issuer: string | undefined;
   readonly audience: string;
   readonly skewMs: number;
+  /** The name of a claim, or the path to a nested one: `realm_access.roles`. */
   readonly groupsClaim: string;
   /** Claim with grants: `[{"may": ["consume"], "topic": "orders-*"}]`. */
   readonly grantsClaim: string;
@@ -160,12 +151,17 @@ export function jwtVerifier(keys: JWTVerifyGetKey, rules: JwtRules, clock: Clock
     const claims = await verify(token, keys, options).catch((cause: unknown) => {
       throw toCredentialsError(cause);
     });
-    return {
-      name: readName(claims.sub),
-      groups: readGroups(claims[groupsClaim], groupsClaim),
-      grants: readGrantsClaim(claims[grantsClaim], grantsClaim),
-      expireTimeUs: Math.min(((claims.exp ?? 0) * 1_000 + skewMs) * 1_000, Number.MAX_SAFE_INTEGER),
-    };
+    const expireTimeUs = Math.ceil(((claims.exp ?? 0) * 1_000 + skewMs) * 1_000);
+    try {
+      return {
+        name: readName(claims),
+        groups: readGroups(claims, groupsClaim),
+        grants: readGrants(claims, grantsClaim),
+        expireTimeUs: Math.min(expireTimeUs, Number.MAX_SAFE_INTEGER),
+      };
+    } catch (cause) {
+      throw cause instanceof RangeError ? invalid(cause.message, cause) : cause;
+    }
   };
 }
 
@@ -261,40 +257,4 @@ function toCredentialsError(cause: unknown): ProglogError {
 
 function invalid(why: string, cause?: unknown): ProglogError {
   return new ProglogError("CREDENTIALS_INVALID", `The JWT is not accepted: ${why}`, { cause });
-}
-
-function readName(subject: string | undefined): string {
-  if (subject !== undefined && isCallerName(subject)) return subject;
-  throw invalid('its claim "sub" is no name of 1 to 256 characters without control characters');
-}
-
-function readGroups(value: unknown, claim: string): readonly string[] {
-  if (value === undefined) return [];
-  const groups = typeof value === "string" ? [value] : value;
-  const isList = Array.isArray(groups) && groups.length <= GROUPS_MAX;
-  if (isList && groups.every((group) => typeof group === "string")) return groups;
-  throw invalid(`its claim "${claim}" is no list of at most ${GROUPS_MAX} names`);
-}
-
-function readGrantsClaim(value: unknown, claim: string): readonly Grant[] {
-  if (value === undefined) return [];
-  const listed: readonly unknown[] = Array.isArray(value) ? value : [value];
-  return listed.map((item) => {
-    const { may, topic } = (item ?? {}) as { readonly may?: unknown; readonly topic?: unknown };
-    const actions = typeof may === "string" ? [may] : may;
-    const isRight =
-      Array.isArray(actions) &&
-      actions.length > 0 &&
-      actions.every(
-        (name): name is Action => typeof name === "string" && Object.hasOwn(ACTIONS, name),
-      ) &&
-      typeof topic === "string" &&
-      isTopicPattern(topic) &&
-      (topic === "*" || !actions.some(isServerWide));
-    if (isRight) return { actions: actionsOf(actions), topic };
-    const shown = shortened(JSON.stringify(item), SHOWN_CHARACTERS_MAX);
-    throw invalid(
-      `${shown} in its claim "${claim}" is no grant, wanted such as {"may": ["consume"], "topic": "orders-*"}`,
-    );
-  });
 }

@@ -117,7 +117,7 @@ const SETTINGS = {
   ]),
   "tls-client-auth": setting("Security", choice("require", "request"), "require", [
     "Whether clients must present a certificate of `--tls-client-ca`.",
-    "With `request` those without one are served too, as far as their token or JWT allows.",
+    "With `request` those without one are served too, as far as their token or JWT allows, and every caller needs a grant from the start, as with `--access closed`.",
   ]),
   access: setting("Security", choice("auto", "closed"), "auto", [
     "Whether callers without a grant are kept out from the start.",
@@ -138,9 +138,11 @@ const SETTINGS = {
   ]),
   "jwt-groups-claim": setting("Security", word("NAME"), "groups", [
     "Claim of a JWT with the groups of its holder: what is granted to `group:NAME` is theirs.",
+    "Dots lead to a nested claim, such as `realm_access.roles`, unless a claim has the whole name.",
   ]),
   "jwt-grants-claim": setting("Security", word("NAME"), "proglog", [
     'Claim of a JWT with grants of its own: `[{"may": ["consume"], "topic": "orders-*"}]`.',
+    "It can be nested, as that of `--jwt-groups-claim` can.",
   ]),
   "acl-model": setting("Security", FILE, "", [
     "Model of a Casbin policy for names in certificates and JWTs.",

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { createHmac, generateKeyPairSync, type KeyObject } from "node:crypto";
 import { test } from "node:test";
-import { type JWTPayload, SignJWT } from "jose";
+import { CompactSign, type JWTPayload, SignJWT } from "jose";
 import { type JwtRules, jwtVerifier, localKeys, type VerifyJwt } from "../../src/access/jwt.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 
@@ -114,4 +114,85 @@ test("files that hold no public keys are refused with the reason", () => {
   for (const [text, message] of bad) {
     assert.throws(() => localKeys(text), { name: "RangeError", message });
   }
+});
+
+/** Verifies a JWT whose claims may have any type. */
+async function identityOf(claims: object, more: Partial<JwtRules> = {}) {
+  const verifier = jwtVerifier(localKeys(pem(ec.publicKey)), { ...rules, ...more }, clock);
+  const payload = Buffer.from(JSON.stringify({ ...CLAIMS, ...claims }));
+  const signer = new CompactSign(payload).setProtectedHeader({ alg: "ES256" });
+  return await verifier(await signer.sign(ec.privateKey));
+}
+
+test("a grant with an unknown field or without a valid topic invalidates the JWT", async () => {
+  const may = ["consume"];
+  const refused: readonly (readonly [unknown, RegExp])[] = [
+    [{ may, topic: "orders", key: "user-17" }, /the field "key" is unknown/],
+    [{ may, topic: "orders", key: null }, /the field "key" is unknown/],
+    [JSON.parse('{"may":"consume","topic":"*","__proto__":1}'), /the field "__proto__" is unknown/],
+    [{ may, topics: ["orders"] }, /the field "topics" is unknown/],
+    [{ may, topic: "*", Topic: "orders" }, /the field "Topic" is unknown/],
+    [{ may }, /"topic" must be the name/],
+    [{ may, topic: null }, /"topic" must be the name/],
+    [{ may, topic: "" }, /"topic" must be the name/],
+    [{ may, topic: ["orders"] }, /"topic" must be the name/],
+    [{ may, topic: "*-eu" }, /"topic" must be the name/],
+    [{ may: "monitor", topic: "orders" }, /"topic" must be "\*" for monitor/],
+    [{ topic: "orders" }, /"may" must list/],
+    [{ may: null, topic: "orders" }, /"may" must list/],
+    [{ may: ["constructor"], topic: "orders" }, /"may" must list/],
+    [null, /it is not an object/],
+    ["consume", /it is not an object/],
+  ];
+  for (const [grant, message] of refused) {
+    const proglog = [{ may, topic: "news" }, grant];
+    await assert.rejects(identityOf({ proglog }), { reason: "CREDENTIALS_INVALID", message });
+  }
+});
+
+test("null or absent groups and grants mean none", async () => {
+  for (const none of [null, undefined, []]) {
+    const { groups, grants } = await identityOf({ groups: none, proglog: none });
+    assert.deepEqual({ groups, grants }, { groups: [], grants: [] });
+  }
+  // Every JavaScript object has a property of this name.
+  assert.deepEqual((await identityOf({}, { groupsClaim: "constructor" })).groups, []);
+});
+
+test("a claim of the wrong type is invalid credentials, and the error names it", async () => {
+  for (const claim of ["sub", "iss", "aud", "exp", "nbf", "iat", "groups", "proglog"]) {
+    for (const value of [true, {}, { length: 1 }, [7], [null], [["u"]]]) {
+      const expected = { reason: "CREDENTIALS_INVALID", message: new RegExp(`claim "${claim}"`) };
+      await assert.rejects(identityOf({ [claim]: value }), expected);
+    }
+  }
+  for (const sub of [null, 17, ["u"], ""]) {
+    await assert.rejects(identityOf({ sub }), { reason: "CREDENTIALS_INVALID", message: /"sub"/ });
+  }
+});
+
+test("an expiry with a fraction becomes whole microseconds", async () => {
+  const { expireTimeUs } = await identityOf({ exp: nowS + 600 + 2 ** -21 });
+  assert.equal(expireTimeUs, (nowS + 630) * 1_000_000 + 1);
+});
+
+test("claims are found in nested objects, and by names that contain dots", async () => {
+  const url = "https://app.example.com/claims";
+  const found: readonly (readonly [string, object, readonly string[]])[] = [
+    ["realm_access.roles", { realm_access: { roles: ["staff"] } }, ["staff"]],
+    [url, { [url]: ["staff"] }, ["staff"]],
+    [`${url}.roles`, { [url]: { roles: "staff" } }, ["staff"]],
+    ["clients.my.app.roles", { clients: { "my.app": { roles: ["staff"] } } }, ["staff"]],
+    ["a.b", { "a.b": ["whole"], a: { b: ["nested"] } }, ["whole"]],
+    ["a.b", { "a.b": null, a: { b: ["nested"] } }, []],
+    ["realm_access.roles", { realm_access: null }, []],
+    ["realm_access.roles", { realm_access: {}, roles: ["staff"] }, []],
+    ["sub.length", {}, []],
+  ];
+  for (const [groupsClaim, claims, groups] of found) {
+    assert.deepEqual((await identityOf(claims, { groupsClaim })).groups, groups, groupsClaim);
+  }
+  const nested = { app: { grants: { may: "produce", topic: "news" } } };
+  const { grants } = await identityOf(nested, { grantsClaim: "app.grants" });
+  assert.deepEqual(grants, [{ actions: 1, topic: "news" }]);
 });
