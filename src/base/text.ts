@@ -37,8 +37,31 @@ const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/
  * True for base64 as an encoder writes it, in either alphabet, padded or not. Decoders take more, and
  * skip what they do not know: a plain text that was meant as it is would become other bytes. Bits
  * that stand for nothing must be 0, which refuses most words that only look like base64.
+ *
+ * Line ends are allowed anywhere, because `base64`, PEM and MIME wrap lines. Spaces and tabs are
+ * allowed only around such lines: elsewhere they indicate plain text, or a `+` that was decoded
+ * as part of a URL.
  */
 export function isBase64(text: string): boolean {
+  if (isUnwrappedBase64(text)) return true;
+  const joined = text.replaceAll(WHITE_SPACE, "");
+  if (!isUnwrappedBase64(joined)) return false;
+  return !/[\t ]/.test(text) || (joined.length % 4 === 0 && hasWrappedLines(text));
+}
+
+/** What the decoders of protobuf-es and `Buffer` skip. */
+const WHITE_SPACE = /[\t\n\r ]+/g;
+/** Ruby wraps base64 after 60 characters, PEM after 64 and MIME after 76. */
+const WRAPPED_LINE_LENGTH_MIN = 60;
+
+/** True if white space only separates long lines of one length, as in `echo $(base64 FILE)`. */
+function hasWrappedLines(text: string): boolean {
+  const lines = text.trim().split(WHITE_SPACE).slice(0, -1);
+  const width = Math.max(lines[0]?.length ?? 0, WRAPPED_LINE_LENGTH_MIN);
+  return lines.every((line) => line.length === width);
+}
+
+function isUnwrappedBase64(text: string): boolean {
   const padding = text.endsWith("==") ? 2 : Number(text.endsWith("="));
   const digits = text.slice(0, text.length - padding);
   // Looks for what is wrong, not for a long match: texts may have megabytes.

@@ -18,11 +18,38 @@ test("what an encoder writes is base64, in either alphabet, padded or not", () =
 
 test("what a decoder would only skip or guess is no base64", () => {
   for (const text of [
-    ...["hello world", "order 1", "hello", "YQ==\n", " YQ==", "YQ==YQ==", "YQ=", "YQ===", "="],
+    ...[
+      "hello world",
+      "order 1",
+      "hello",
+      "user name",
+      "abc ",
+      " abc",
+      "YQ==YQ==",
+      "YQ=",
+      "YQ===",
+      "=",
+    ],
     ...["====", "Y=Q=", "status", "id", "no", "straße", "YR", "YR==", "YWI9="],
   ]) {
     assert.equal(isBase64(text), false, text);
   }
+});
+
+test("base64 may be wrapped, but a space in place of a plus sign is refused", () => {
+  fc.assert(
+    fc.property(fc.uint8Array({ maxLength: 300, size: "max" }), (bytes) => {
+      const text = Buffer.from(bytes).toString("base64");
+      for (const width of [60, 64, 76]) {
+        const lines = text.match(new RegExp(`.{1,${width}}`, "g")) ?? [];
+        for (const gap of ["\n", "\r\n", "\r", " ", "\n\t", "\n    "]) {
+          assert.ok(isBase64(lines.join(gap)), JSON.stringify(lines.join(gap)));
+          assert.ok(isBase64(`${gap}${lines.join(gap)}${gap}`), JSON.stringify(lines.join(gap)));
+        }
+      }
+      assert.equal(isBase64(text.replaceAll("+", " ")), !text.includes("+"), text);
+    }),
+  );
 });
 
 const TEXT = 'zone = "Zürich 😀"\n';

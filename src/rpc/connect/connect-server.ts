@@ -262,8 +262,7 @@ function queryError({ method, target }: HttpStream): ProglogError | undefined {
   if (method !== "GET") return undefined;
   const query = new URLSearchParams(target.slice(target.indexOf("?") + 1));
   const text = query.get("message") ?? "";
-  // Some encoders break lines.
-  if (query.get("base64") !== "1" || isBase64(text.replaceAll(/[\r\n]/g, ""))) return undefined;
+  if (query.get("base64") !== "1" || isBase64(text)) return undefined;
   const hint = text.includes(" ") ? ": write + as - or %2B" : "";
   return new ProglogError(
     "MESSAGE_INVALID",
