@@ -4,6 +4,7 @@ import { createInterface } from "node:readline/promises";
 import { isatty } from "node:tty";
 import { promisify } from "node:util";
 import { platformCode } from "../base/errors.ts";
+import { visibleText } from "../base/visible-text.ts";
 import { stateOf } from "../platform/platform-errors.ts";
 import { watchPipeReader } from "../platform/process.ts";
 import { CommandError, EXIT, InterruptedError, OutputClosedError, UsageError } from "./errors.ts";
@@ -110,17 +111,6 @@ const DELETE = 0x7f;
 const TAB = 0x09;
 const LINE_FEED = 0x0a;
 
-/** Control characters, also of 8 bits, and marks that change the direction of text. */
-const OBEYED = /[^\P{Cc}\t\n]|[\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]/gu;
-
-/**
- * Escapes control characters as in JSON, `\u001b`, but for tabs and line feeds: an escape sequence could move the
- * cursor, hide lines or rename the window of a terminal.
- */
-export function visibleText(text: string): string {
-  return text.replaceAll(OBEYED, (char) => escaped("\\u", char.charCodeAt(0), 4));
-}
-
 /** As {@link visibleText}. Of bytes that are no UTF-8, all that are not ASCII are written as `\xff`. */
 export function visibleBytes(bytes: Uint8Array): Uint8Array {
   if (bytes.every((byte) => (byte >= SPACE && byte < DELETE) || byte === TAB || byte === LINE_FEED))
@@ -130,13 +120,13 @@ export function visibleBytes(bytes: Uint8Array): Uint8Array {
     return Buffer.from(visibleText(text));
   } catch {
     const text = Buffer.from(bytes).toString("latin1");
-    const shown = text.replaceAll(/[^\t\n -~]/g, (char) => escaped("\\x", char.charCodeAt(0), 2));
+    const shown = text.replaceAll(/[^\t\n -~]/g, toByteEscape);
     return Buffer.from(shown);
   }
 }
 
-function escaped(mark: string, code: number, digits: number): string {
-  return mark + code.toString(16).padStart(digits, "0");
+function toByteEscape(char: string): string {
+  return `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`;
 }
 
 const CLEAR_LINE = "\r\u001b[K";
@@ -200,13 +190,12 @@ export class CommandContext {
    */
   print(json: string, text = ""): void {
     if (!this.isJson) this.stdout.appendForeignText(text);
-    else if (json !== "") this.stdout.appendLine(json);
+    else if (json !== "") this.stdout.appendLine(visibleText(json));
   }
 
-  /** Writes a message to standard error. Control characters in it are escaped for a terminal. */
+  /** Writes a message to standard error. Control characters are escaped, also for a file, which a terminal may show later. */
   say(text: string): void {
-    const shown = this.isStderrTerminal ? visibleText(text) : text;
-    this.sayRaw(`proglog: ${shown.replaceAll("\n", "\n  ")}\n`);
+    this.sayRaw(`proglog: ${visibleText(text).replaceAll("\n", "\n  ")}\n`);
   }
 
   /** Writes a text to standard error as it is, without the program's name. */

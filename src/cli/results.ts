@@ -1,4 +1,5 @@
 import { type DescMessage, type MessageShape, toJsonString } from "@bufbuild/protobuf";
+import { visibleLine } from "../base/visible-text.ts";
 import { printRoughly } from "./time.ts";
 
 /** Spaces between two columns of a table. */
@@ -54,8 +55,9 @@ export function fittedTable(
   return table(head, fitted);
 }
 
+/** Cells may hold text of other callers, which must not add rows or control the terminal. */
 function print(cell: Cell): string {
-  return String(cell ?? "-");
+  return visibleLine(String(cell ?? "-"));
 }
 
 /** A size at a glance: `512B`, `1.5MiB`, `20GiB`. */

@@ -1,5 +1,6 @@
 import { type Logger as Pino, pino } from "pino";
 import type { LogFields, Logger } from "../base/environment.ts";
+import { visibleLine, visibleText } from "../base/visible-text.ts";
 
 export type LogLevel = "debug" | "info" | "warn" | "error";
 
@@ -16,6 +17,8 @@ const TRIES_MAX = 3;
  *
  * A line that cannot be written, because the disk is full or the reader has ended, is tried again with the next
  * one: a log never ends the server.
+ *
+ * Messages, fields and errors may contain text of callers, so both formats escape control characters.
  */
 export class ProcessLogger implements Logger {
   readonly #pino: Pino;
@@ -33,6 +36,8 @@ export class ProcessLogger implements Logger {
       },
     });
     target.on("error", () => {});
+    // JSON itself escapes only the control characters below U+0020.
+    const toLine = format === "json" ? visibleText : formatLogLine;
     this.#pino = pino(
       {
         level,
@@ -42,7 +47,7 @@ export class ProcessLogger implements Logger {
         timestamp: pino.stdTimeFunctions.isoTime,
         formatters: { level: (name) => ({ level: name }) },
       },
-      format === "json" ? target : { write: (line) => target.write(formatLogLine(line)) },
+      { write: (line) => target.write(toLine(line)) },
     );
   }
 
@@ -85,7 +90,7 @@ export function formatLogLine(line: string): string {
   try {
     entry = JSON.parse(line) as Record<string, unknown>;
   } catch {
-    return line;
+    return visibleText(line);
   }
   const time = String(entry["time"]);
   const level = String(entry["level"]).toUpperCase().padEnd(5);
@@ -93,17 +98,32 @@ export function formatLogLine(line: string): string {
   const fields = Object.entries(entry).filter(([key]) => !KNOWN_KEYS.has(key));
   if (fields.length > 0) text += `  ${fields.map(formatField).join(" ")}`;
   const error = entry["error"];
-  if (error !== undefined) text += `\n${formatError(error)}`;
-  return `${text}\n`;
+  const lines = [text, ...(error === undefined ? [] : formatError(error))];
+  return `${lines.map(visibleLine).join("\n")}\n`;
 }
 
 function formatField([key, value]: [string, unknown]): string {
   const text = typeof value === "string" ? value : JSON.stringify(value);
-  return `${key}=${/^[^\s"=]+$/.test(text) ? text : JSON.stringify(text)}`;
+  return `${quoteIfNeeded(key)}=${quoteIfNeeded(text)}`;
 }
 
-function formatError(error: unknown): string {
-  const { stack, message } = error as { readonly stack?: unknown; readonly message?: unknown };
-  const text = typeof stack === "string" ? stack : String(message ?? JSON.stringify(error));
-  return text.replaceAll(/^/gm, "    ");
+/** Escapes appear only between quotes, so a backslash outside of them is a backslash. */
+function quoteIfNeeded(text: string): string {
+  return /^[^\s"=]+$/.test(text) && visibleLine(text) === text ? text : JSON.stringify(text);
+}
+
+/** The line breaks of a stack: before a frame or a cause. Any other one is part of an error's message. */
+const STACK_BREAK = /\n(?= +at |caused by: )/;
+
+/** Indented lines, so that none can be mistaken for an entry of the log. */
+function formatError(error: unknown): string[] {
+  const { stack, message } = (error ?? {}) as {
+    readonly stack?: unknown;
+    readonly message?: unknown;
+  };
+  const lines =
+    typeof stack === "string" && stack !== ""
+      ? stack.split(STACK_BREAK)
+      : [typeof message === "string" ? message : JSON.stringify(error)];
+  return lines.map((line) => `    ${line}`);
 }

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { visibleBytes, visibleText } from "../../src/cli/context.ts";
-import { fittedTable, printSizeRoughly, progressOf } from "../../src/cli/results.ts";
+import { visibleText } from "../../src/base/visible-text.ts";
+import { visibleBytes } from "../../src/cli/context.ts";
+import { fittedTable, printSizeRoughly, progressOf, table } from "../../src/cli/results.ts";
 import { printRoughly } from "../../src/cli/time.ts";
 
 test("what a terminal would obey is shown, and everything else stays", () => {
@@ -15,6 +16,14 @@ test("what a terminal would obey is shown, and everything else stays", () => {
   // No UTF-8: a terminal of 8 bits would obey the byte 9b.
   const broken = Uint8Array.of(0x41, 0x9b, 0xff, 0x1b, 0x0a);
   assert.equal(Buffer.from(visibleBytes(broken)).toString(), "A\\x9b\\xff\\x1b\n");
+});
+
+test("a cell stays in its row and its column, whatever characters it has", () => {
+  const rows = [["a\nb", "\u001b[2J\u009b\u202e\u2028"]];
+  assert.equal(
+    table(["NAME", "REASON"], rows),
+    "NAME      REASON\na\\u000ab  \\u001b[2J\\u009b\\u202e\\u2028\n",
+  );
 });
 
 test("progress tells the rate of the last seconds, the share and what is left", () => {

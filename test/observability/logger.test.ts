@@ -52,6 +52,36 @@ test("lines for people have the message first, then the fields, then the stack",
   assert.match(rest[1] ?? "", /^ {4}Error: planted/);
 });
 
+/** C0, DEL, C1, line breaks and bidirectional controls. */
+const CONTROLS = "\u0000\u0007\t\n\r\u001b\u007f\u0085\u009b\u2028\u2029\u061c\u200f\u202e\u2066";
+
+for (const format of ["text", "json"] as const) {
+  test(`control characters are escaped wherever they are: ${format}`, () => {
+    for (const char of CONTROLS) {
+      const foreign = `<${char}>`;
+      const text = logged(format, (logger) => {
+        const nested = { [foreign]: [foreign] } as unknown as string;
+        logger.info(foreign, { [foreign]: foreign, nested });
+        logger.warn("Thrown", {}, foreign);
+        logger.warn("Thrown", {}, { message: foreign });
+        logger.error("Broke", {}, new Error(foreign, { cause: new Error(foreign) }));
+      });
+      assert.equal(text.replaceAll("\n", "").includes(char), false, JSON.stringify(text));
+      // Five in the first entry, one in each of the next two, and at least two in the last.
+      assert.ok((text.match(/<\\+(?:u[0-9a-f]{4}|[tnr])>/g) ?? []).length >= 9, text);
+      assert.doesNotMatch(text, /<$/m);
+      if (format === "text") continue;
+      const entry = JSON.parse(text.split("\n")[0] ?? "");
+      assert.deepEqual([entry.message, entry[foreign]], [foreign, foreign]);
+    }
+  });
+}
+
+test("text without control characters is logged as it is, and so is a thrown null", () => {
+  const text = logged("text", (logger) => logger.warn("Grüße", { name: "世界🙂\\n" }, null));
+  assert.match(text, /Z WARN {2}Grüße {2}name=世界🙂\\n\n {4}null\n$/);
+});
+
 test("the level can be changed while it runs", () => {
   const text = logged("text", (logger) => {
     logger.setLevel("error");
