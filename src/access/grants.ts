@@ -30,9 +30,11 @@ export function isAction(name: unknown): name is Action {
   return typeof name === "string" && Object.hasOwn(ACTIONS, name);
 }
 
-/** True for actions on the whole server, which need a grant on all topics. */
-export function isServerWide(action: Action): boolean {
-  return action === "admin" || action === "monitor";
+/** The first action that cannot be granted on `topic`, because it concerns the whole server. */
+export function misplacedAction(actions: readonly Action[], topic: string): Action | undefined {
+  return topic === "*"
+    ? undefined
+    : actions.find((action) => action === "admin" || action === "monitor");
 }
 
 export function actionsOf(names: readonly Action[]): number {

@@ -5,8 +5,8 @@ import {
   actionsOf,
   type Grant,
   isAction,
-  isServerWide,
   isTopicPattern,
+  misplacedAction,
 } from "./grants.ts";
 
 /*
@@ -53,7 +53,7 @@ export function readGrants(claims: JsonObject, claim: string): readonly Grant[] 
     if (typeof topic !== "string" || !isTopicPattern(topic)) {
       throw invalid('"topic" must be the name of a topic, a prefix followed by "*", or "*"');
     }
-    const wide = topic === "*" ? undefined : actions.find(isServerWide);
+    const wide = misplacedAction(actions, topic);
     if (wide !== undefined) throw invalid(`"topic" must be "*" for ${wide}`);
     return { actions: actionsOf(actions), topic };
   });

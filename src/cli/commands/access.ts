@@ -62,9 +62,9 @@ const CALLER_ARGUMENT = {
   help: "As a certificate or a JWT says it, `group:NAME` for a group in JWTs, or `anonymous`.",
 };
 
-const EXPIRES_FLAG = flag("--expires DURATION", "How long it is accepted.", {
-  fallback: "until it is revoked",
-});
+function expiresFlag(fallback: string) {
+  return flag("--expires DURATION", "How long it is accepted.", { fallback });
+}
 
 export const ACCESS_COMMANDS: readonly Command[] = [
   serverCommand({
@@ -77,7 +77,7 @@ export const ACCESS_COMMANDS: readonly Command[] = [
         "Into a file: programs read it with --token-file or PROGLOG_TOKEN.",
     },
     arguments: [{ name: "NAME", help: "Name of the new token: whom it is for." }],
-    flags: [...GRANT_FLAGS, EXPIRES_FLAG, ...LIMIT_FLAGS, OUTPUT_FLAG],
+    flags: [...GRANT_FLAGS, expiresFlag("until it is revoked"), ...LIMIT_FLAGS, OUTPUT_FLAG],
     details: [
       "The token alone goes to standard output. It is shown only now: the server keeps no more than what is needed to know it again.",
       "With the first token or grant the server begins to keep others out. Whoever may read the data folder is let in by the token there, which this command line finds by itself.",
@@ -128,8 +128,11 @@ export const ACCESS_COMMANDS: readonly Command[] = [
     arguments: [TOKEN_ARGUMENT],
     flags: [
       flag("--keep-old DURATION", "How long the old one is still accepted.", { fallback: "1h" }),
-      EXPIRES_FLAG,
+      expiresFlag("until the old one would have expired"),
       OUTPUT_FLAG,
+    ],
+    details: [
+      "The token keeps its grants, its limits and its expiry. `--expires` sets a new expiry, and is required for a token that has expired.",
     ],
     async call({ access }, input, context) {
       const name = input.argument("NAME");
@@ -258,15 +261,33 @@ const KINDS: Readonly<Record<CallerKind, string>> = {
 
 /** Grants each action on the topics; actions on the whole server have none. @throws {UsageError} */
 function readGrants(input: CommandInput): Pick<Grant, "actions" | "topic">[] {
-  const actions = input.values("may").flatMap(splitList).map(toAction);
-  const named = input.values("topic").flatMap(splitList);
+  const actions = readList(input, "may").map(toAction);
+  const named = readList(input, "topic");
   const topics = named.length === 0 ? ["*"] : named;
   const ofTopics = actions.filter((action) => !SERVER_ACTIONS.includes(action));
   const ofServer = actions.filter((action) => SERVER_ACTIONS.includes(action));
+  // Beside actions on topics, monitor adds none. But admin allows every action on every topic.
+  const isTopicIgnored =
+    ofServer.includes(Action.ADMIN) || (ofServer.length > 0 && ofTopics.length === 0);
+  if (isTopicIgnored && !topics.includes("*")) {
+    const action = ofServer.includes(Action.ADMIN) ? "admin" : "monitor";
+    throw new UsageError(
+      `Cannot limit ${action} to --topic ${topics.join(",")}: it applies to the whole cluster`,
+    );
+  }
   return [
     ...(ofTopics.length === 0 ? [] : topics.map((topic) => ({ actions: ofTopics, topic }))),
     ...(ofServer.length === 0 ? [] : [{ actions: ofServer, topic: "*" }]),
   ];
+}
+
+/** An empty value, as an unset shell variable gives, must not mean the default: that is everything. @throws {UsageError} */
+function readList(input: CommandInput, name: string): string[] {
+  return input.values(name).flatMap((value) => {
+    const items = splitList(value);
+    if (items.length === 0) throw new UsageError(`Cannot read --${name}: "${value}" names nothing`);
+    return items;
+  });
 }
 
 function toAction(text: string): Action {

@@ -5,23 +5,25 @@ import {
   type AccessOutcome,
   AccessState,
   type CallerLimits,
+  isPast,
   type NamedGrants,
   NO_LIMITS,
   newSecret,
   type Token,
 } from "../../access/access-state.ts";
-import type { CallerKind as Kind } from "../../access/caller.ts";
+import { ANONYMOUS, type CallerKind as Kind, quoted } from "../../access/caller.ts";
 import {
   ACTION_NAMES,
   type Action,
   actionsOf,
   type Grant,
-  isServerWide,
+  misplacedAction,
   namesOf,
 } from "../../access/grants.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../base/bytes.ts";
 import type { Clock, Random } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { Serial } from "../../base/serial.ts";
 import {
   AccessService,
   Action as ActionEnum,
@@ -29,6 +31,8 @@ import {
   type CallerLimits as CallerLimitsMessage,
   type Grant as GrantMessage,
 } from "../../gen/proglog/v1/access_service_pb.ts";
+import { refusalError } from "../../topics/errors.ts";
+import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
 import type { PeerTrust } from "../access/call-guard.ts";
 import type { Call } from "../calls/call.ts";
 import { fieldError, pageOf, toMilliseconds, toTimestamp } from "../fields.ts";
@@ -81,6 +85,28 @@ export function accessService(
     if (ttlMs < TTL_MS_MIN) throw fieldError("ttl", "it is shorter than a second");
     return endAfter(ttlMs);
   };
+  /** When the present secret of a token expires; 0: never. @throws TOKEN_NOT_FOUND, FIELD_INVALID when it has expired */
+  const presentEndOf = async (name: string, call: Call): Promise<number> => {
+    const state = await stateOf(call);
+    // A new leader may not have applied the last change of the token yet.
+    await topics.view.confirmCatalogue({ caller: call });
+    const secret = state.token(name)?.secrets.at(-1);
+    if (secret === undefined) {
+      const metadata = { token: name };
+      throw refusalError(
+        { kind: "refused", reason: "TOKEN_NOT_FOUND", metadata },
+        CLUSTER_TOPIC_NAME,
+      );
+    }
+    if (!isPast(secret.expireTimeUs, clock.wallUs())) return secret.expireTimeUs;
+    const time = new Date(secret.expireTimeUs / 1_000).toISOString();
+    throw fieldError(
+      "ttl",
+      `it is not set, and token "${name}" expired at ${time}: give it a new expiry`,
+    );
+  };
+  /** A replacement that keeps the expiry must not undo a concurrent one that changes it. */
+  const replacements = new Serial();
 
   return {
     whoAmI: messages(method.whoAmI, ANYWHERE, async (_request, call) => {
@@ -115,8 +141,11 @@ export function accessService(
       const { name, ttl, oldTtl } = request;
       const { secret, hash } = newSecret(random);
       const oldMs = oldTtl === undefined ? OLD_TTL_MS : toMilliseconds(oldTtl, "old_ttl");
-      const command = { name, hash, expireTimeUs: endOf(ttl), oldExpireTimeUs: endAfter(oldMs) };
-      const { token } = await change({ kind: "replaceToken", ...command }, "token", call);
+      const { token } = await replacements.run(async () => {
+        const expireTimeUs = ttl === undefined ? await presentEndOf(name, call) : endOf(ttl);
+        const command = { name, hash, expireTimeUs, oldExpireTimeUs: endAfter(oldMs) };
+        return await change({ kind: "replaceToken", ...command }, "token", call);
+      });
       return { token: toTokenMessage(token), secret };
     }),
 
@@ -166,10 +195,17 @@ export function accessService(
       const tokens = archived.tokens().filter(({ name }) => present.token(name) === undefined);
       const names = archived.named().filter(({ name }) => present.grantsOf(name) === undefined);
       for (const token of tokens) {
-        for (const command of commandsFor(token)) await change(command, "token", call);
+        const commands = commandsFor(token, clock.wallUs());
+        for (const command of commands) await change(command, "token", call);
       }
       for (const { name, grants, limits } of names) {
         await change({ kind: "grant", name, grants, limits }, "named", call);
+      }
+      if (archived.isGuarded && !present.isGuarded) {
+        // All tokens and grants had been revoked. Access stays restricted then, and any grant records that.
+        const nothing = { name: ANONYMOUS, grants: [] };
+        await change({ kind: "grant", ...nothing }, "named", call);
+        await change({ kind: "revoke", ...nothing }, "named", call);
       }
       return { tokens: tokens.length, names: names.length };
     }),
@@ -178,16 +214,36 @@ export function accessService(
 
 /** @throws FIELD_INVALID */
 function readArchived(bytes: Uint8Array): AccessState {
+  const invalid = (why: string) =>
+    fieldError("state", `it is not what CaptureAccess returns: ${why}`);
+  const reader = new ByteReader(bytes);
+  let state: AccessState;
   try {
-    return AccessState.read(new ByteReader(bytes));
+    state = AccessState.read(reader);
   } catch (cause) {
-    if (!(cause instanceof MalformedBytesError)) throw cause;
-    throw fieldError("state", `it is not what CaptureAccess returns: ${cause.message}`);
+    throw cause instanceof MalformedBytesError ? invalid(cause.message) : cause;
   }
+  // A newer version may have appended restrictions.
+  if (reader.remaining > 0) throw invalid(`${reader.remaining} unknown bytes follow its end`);
+  for (const { name, grants } of [...state.tokens(), ...state.named()]) {
+    for (const { actions, topic } of grants) {
+      const wide = misplacedAction(namesOf(actions), topic);
+      if (wide !== undefined)
+        throw invalid(`${quoted(name)} has ${wide} on "${topic}", must be "*"`);
+    }
+  }
+  return state;
 }
 
 /** Creates a token with several secrets: with the oldest one, which the others then replace. */
-function commandsFor({ name, grants, limits, secrets }: Token): AccessCommand[] {
+function commandsFor(
+  { name, grants, limits, secrets: all }: Token,
+  nowUs: number,
+): AccessCommand[] {
+  // A token that is created with a long-expired secret is deleted before that can be replaced.
+  const secrets = all.filter(
+    ({ expireTimeUs }, at) => at === all.length - 1 || !isPast(expireTimeUs, nowUs),
+  );
   return secrets.map(({ hash, expireTimeUs }, at) => {
     const before = secrets[at - 1];
     if (before === undefined) {
@@ -211,7 +267,7 @@ function toGrants(grants: readonly GrantMessage[], mayBeEmpty = false): Grant[] 
   return grants.map(({ actions, topic }, at) => {
     const names = actions.map((action) => toAction(action, at));
     if (names.length === 0) throw fieldError(`grants[${at}].actions`, "there is none");
-    const wide = topic === "*" ? undefined : names.find(isServerWide);
+    const wide = misplacedAction(names, topic);
     if (wide !== undefined) {
       throw fieldError(`grants[${at}].topic`, `it is "${topic}", must be "*" for ${wide}`);
     }

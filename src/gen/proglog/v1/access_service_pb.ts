@@ -344,8 +344,8 @@ export type ReplaceTokenRequest = Message<"proglog.v1.ReplaceTokenRequest"> & {
   name: string;
 
   /**
-   * How long the new secret is accepted, from 1 s on. Not set: until the token is
-   * revoked.
+   * How long the new secret is accepted, from 1 s on. Not set: it expires when the
+   * present secret would have. Required if that has expired.
    *
    * @generated from field: google.protobuf.Duration ttl = 2;
    */
@@ -898,7 +898,8 @@ export const AccessService: GenService<{
   },
   /**
    * ReplaceToken gives a token another secret, so that programs can change to it
-   * one after the other: the present one is accepted for a while.
+   * one after the other: the present one is accepted for a while. The token keeps
+   * its grants, its limits and, unless `ttl` is set, its expiry.
    *
    * Errors:
    * - NOT_FOUND (TOKEN_NOT_FOUND): there is none of that name.
