@@ -24,11 +24,17 @@ const FIRST_PAUSE_MS = 1_000;
 const TIMEOUT_MS = 5_000;
 const RESPONSE_BYTES_MAX = MIB;
 
+/** Finds the key that a JWT names. */
+export interface JwtKeys extends JWTVerifyGetKey {
+  /** Only for keys that are fetched: the next JWT fetches them again. If that fails, they stay in force. */
+  readonly markStale?: () => void;
+}
+
 /**
  * The JSON Web Key Set that an identity provider publishes. While it cannot be fetched, the last one stays in force.
  * @returns finds the key that a JWT names. @throws ACCESS_UNKNOWN when there are none yet; as `createLocalJWKSet`
  */
-export function remoteKeys(url: URL, clock: Clock, logger: Logger): JWTVerifyGetKey {
+export function remoteKeys(url: URL, clock: Clock, logger: Logger): JwtKeys {
   let keys: JWTVerifyGetKey | undefined;
   let fetchedMs = Number.NEGATIVE_INFINITY;
   let triedMs = Number.NEGATIVE_INFINITY;
@@ -62,7 +68,7 @@ export function remoteKeys(url: URL, clock: Clock, logger: Logger): JWTVerifyGet
       `Cannot check the JWT: the keys of its issuer cannot be fetched: ${problem}`,
     );
   };
-  return async (header, token) => {
+  const findFresh: JWTVerifyGetKey = async (header, token) => {
     if (clock.monotonicMs() - fetchedMs >= AGE_MS_MAX) await refresh();
     try {
       return await find(header, token);
@@ -73,6 +79,11 @@ export function remoteKeys(url: URL, clock: Clock, logger: Logger): JWTVerifyGet
       return await find(header, token);
     }
   };
+  const markStale = () => {
+    fetchedMs = Number.NEGATIVE_INFINITY;
+    triedMs = Number.NEGATIVE_INFINITY;
+  };
+  return Object.assign(findFresh, { markStale });
 }
 
 async function fetchKeySet(url: URL): Promise<JSONWebKeySet> {

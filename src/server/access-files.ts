@@ -3,15 +3,17 @@ import { join } from "node:path";
 import type { AccessRules } from "../access/access-control.ts";
 import { newSecret, readSecret } from "../access/access-state.ts";
 import type { ClusterProofs } from "../access/cluster-proofs.ts";
+import type { JwtKeys } from "../access/jwt.ts";
 import type { Clock, Logger, Random } from "../base/environment.ts";
 import { platformCode } from "../base/errors.ts";
 import { decodeTextFile } from "../base/text.ts";
 import { DiskFileSystem } from "../platform/disk-file-system.ts";
 import { describeUnreadable } from "../platform/platform-errors.ts";
 import { writeAtomically } from "../storage/atomic-file.ts";
+import { READ_ONCE, type ReadSetting } from "./last-usable.ts";
 import { SettingError } from "./load-settings.ts";
 import type { SettingName, Settings } from "./settings.ts";
-import { readCertificates } from "./tls-files.ts";
+import { readAuthorities } from "./tls-files.ts";
 
 const FILE_NAME = "admin-token";
 const FOR = "# For the server at ";
@@ -97,10 +99,12 @@ export async function readAccessRules(
   settings: Settings,
   clock: Clock,
   logger: Logger,
+  read: ReadSetting = READ_ONCE,
 ): Promise<AccessRules> {
+  const { "jwt-keys": keys, "acl-policy": policy } = settings;
   return {
-    jwt: settings["jwt-keys"] === "" ? undefined : await readJwtRules(settings, clock, logger),
-    policy: settings["acl-policy"] === "" ? undefined : await readPolicy(settings),
+    jwt: keys === "" ? undefined : await readJwtRules(settings, clock, logger, read),
+    policy: policy === "" ? undefined : await read("acl-policy", () => readPolicy(settings)),
   };
 }
 
@@ -110,14 +114,20 @@ async function readJwtRules(
   settings: Settings,
   clock: Clock,
   logger: Logger,
+  read: ReadSetting,
 ): Promise<AccessRules["jwt"]> {
   const { jwtVerifier, localKeys, remoteKeys } = await import("../access/jwt.ts");
   const source = settings["jwt-keys"];
   const issuer = settings["jwt-issuer"];
-  const text = isUrl(source) ? undefined : await readText(source, "--jwt-keys");
-  const keys = await using(`${source} for --jwt-keys`, async () =>
-    text === undefined ? remoteKeys(new URL(source), clock, logger) : localKeys(text),
-  );
+  const keys = await read<JwtKeys>("jwt-keys", async (last) => {
+    if (!isUrl(source)) {
+      const text = await readText(source, "--jwt-keys");
+      return await using(`${source} for --jwt-keys`, async () => localKeys(text));
+    }
+    // Fetched keys survive a reload, because their issuer may be unreachable now.
+    last?.markStale?.();
+    return last ?? remoteKeys(new URL(source), clock, logger);
+  });
   const rules = {
     issuer: issuer === "" ? undefined : issuer,
     audience: settings["jwt-audience"],
@@ -140,12 +150,14 @@ async function readPolicy(settings: Settings): Promise<AccessRules["policy"]> {
  * How this server and others of its cluster authenticate each other.
  * @throws {SettingError} when a file cannot be used
  */
-export async function readClusterProofs(settings: Settings): Promise<ClusterProofs> {
-  const [secretFile, caFile] = [settings["cluster-secret-file"], settings["cluster-ca"]];
-  const ca = { path: caFile, flag: "--cluster-ca" };
+export async function readClusterProofs(
+  settings: Settings,
+  read: ReadSetting = READ_ONCE,
+): Promise<ClusterProofs> {
+  const path = settings["cluster-secret-file"];
   return {
-    secrets: secretFile === "" ? [] : await readSecrets(secretFile),
-    authorities: caFile === "" ? [] : (await readCertificates(ca)).map(String),
+    secrets: path === "" ? [] : await read("cluster-secret-file", () => readSecrets(path)),
+    authorities: await readAuthorities(settings, "cluster-ca", read),
     isOptional: settings["cluster-auth"] === "optional",
   };
 }
@@ -194,14 +206,14 @@ export function isUrl(source: string): boolean {
 
 /**
  * A text that changes with the files, by their times and sizes. File system events are not reliable, and there are none
- * for a folder that is mounted over another.
+ * for a folder that is mounted over another. The time of the last status change reveals corrected permissions.
  */
 export async function markOfFiles(settings: Settings): Promise<string> {
   const marks = FILE_SETTINGS.map(async (name) => {
     const path: string = settings[name];
     if (path === "" || isUrl(path)) return "";
     const found = await stat(path).catch(() => undefined);
-    return `${found?.ino} ${found?.mtimeMs} ${found?.size}`;
+    return `${found?.ino} ${found?.mtimeMs} ${found?.ctimeMs} ${found?.size}`;
   });
   return (await Promise.all(marks)).join("\n");
 }

@@ -198,15 +198,16 @@ function faultTogether(settings: Settings): string | undefined {
 
 /** True when callers need credentials from the start. */
 export function isGuarded(settings: Settings): boolean {
-  return (
-    (settings["tls-client-ca"] !== "" && settings["tls-client-auth"] === "require") ||
-    guardOf(settings) !== undefined
-  );
+  return settings["tls-client-ca"] !== "" || guardOf(settings) !== undefined;
 }
 
-/** The setting that enforces grants, if there is one. */
-function guardOf(settings: Settings): string | undefined {
+/** The setting that enforces grants from the start, if there is one. */
+export function guardOf(settings: Settings): string | undefined {
   if (settings.access === "closed") return "--access closed";
+  // The handshake admits clients without a certificate, so only grants keep them out.
+  if (settings["tls-client-ca"] !== "" && settings["tls-client-auth"] === "request") {
+    return "--tls-client-auth request";
+  }
   if (settings["jwt-keys"] !== "") return "--jwt-keys";
   return settings["acl-policy"] === "" ? undefined : "--acl-policy";
 }

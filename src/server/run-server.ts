@@ -124,8 +124,9 @@ async function reload(
   try {
     const { settings } = await load();
     const logLevel = (await takeLogLevel(settings["data-dir"])) ?? settings["log-level"];
-    await server.reloadFiles();
+    // Before the files, which may be unusable: the request for the level has been consumed.
     logger.setLevel(logLevel);
+    await server.reloadFiles();
     logger.info("Read the files that say who may call, and the log level again", { logLevel });
   } catch (error) {
     logger.error("Cannot read everything again: what cannot be used stays as it was", {}, error);

@@ -1,6 +1,7 @@
 import { AccessControl, type AccessRules } from "../access/access-control.ts";
 import { type ClusterProofs, NO_PROOFS } from "../access/cluster-proofs.ts";
 import type { Clock, Logger, Random } from "../base/environment.ts";
+import { Serial } from "../base/serial.ts";
 import { DAY_MS } from "../base/units.ts";
 import type { Node } from "../cluster/node.ts";
 import type { ClientTls } from "../http/client.ts";
@@ -15,7 +16,8 @@ import {
   readClusterProofs,
   storeAdministrator,
 } from "./access-files.ts";
-import { SettingError } from "./load-settings.ts";
+import { LastUsable } from "./last-usable.ts";
+import { guardOf } from "./load-settings.ts";
 import type { Settings } from "./settings.ts";
 import { readTlsFiles, warnOfDates, warnOfUsage } from "./tls-files.ts";
 
@@ -38,6 +40,9 @@ export class ServerAccess {
   readonly #logger: Logger;
   readonly #node: () => Node | undefined;
   readonly #timers = new Set<() => void>();
+  readonly #files = new LastUsable();
+  /** A read that began earlier must not finish later, and bring back what the files no longer say. */
+  readonly #reads = new Serial();
   /** Certificate, key and client CA of the port; undefined: it speaks plaintext. */
   tls: TlsMaterial | undefined;
   #proofs: ClusterProofs = NO_PROOFS;
@@ -64,11 +69,12 @@ export class ServerAccess {
     this.#random = random;
     this.#logger = logger;
     this.#node = node;
+    const isClosed = guardOf(settings) !== undefined;
     this.control = new AccessControl({
       clock,
       cluster: () => node()?.cluster.access,
       administrator: () => this.#administrator?.hash,
-      isClosed: () => settings.access === "closed" || this.#administrator?.isGuarded === true,
+      isClosed: () => isClosed || this.#administrator?.isGuarded === true,
     });
     this.trust = new ServerTrust({
       proofs: () => this.#proofs,
@@ -90,34 +96,25 @@ export class ServerAccess {
    * Reads all files for authentication and authorization.
    * @throws {SettingError} when some cannot be used: their last content stays in force
    */
-  async read(): Promise<void> {
-    const settings = this.#settings;
-    this.#mark = await markOfFiles(settings);
-    const problems: SettingError[] = [];
-    const using = async <T>(files: Promise<T>, use: (found: T) => void) => {
-      try {
-        use(await files);
-      } catch (error) {
-        if (!(error instanceof SettingError)) throw error;
-        problems.push(error);
-      }
-    };
-    // Each by itself: a slip in a policy must not keep a renewed certificate from being used.
-    await using(readTlsFiles(settings), (tls) => {
-      this.tls = tls;
-      this.#warnOfCertificates();
+  read(): Promise<void> {
+    return this.#reads.run(async () => {
+      const [settings, files] = [this.#settings, this.#files];
+      this.#mark = await markOfFiles(settings);
+      await files.readAll([
+        async () => {
+          this.tls = await readTlsFiles(settings, files.read);
+          this.#warnOfCertificates();
+        },
+        async () => {
+          this.#proofs = await readClusterProofs(settings, files.read);
+        },
+        async () => {
+          const [clock, logger] = [this.#clock, this.#logger];
+          this.#rules = await readAccessRules(settings, clock, logger, files.read);
+          this.control.setRules(this.#rules);
+        },
+      ]);
     });
-    await using(readClusterProofs(settings), (proofs) => {
-      this.#proofs = proofs;
-    });
-    await using(readAccessRules(settings, this.#clock, this.#logger), (rules) => {
-      this.#rules = rules;
-      this.control.setRules(rules);
-    });
-    const [first, ...others] = problems;
-    if (first === undefined) return;
-    if (others.length === 0) throw first;
-    throw new SettingError(problems.map(({ message }) => message).join("; "));
   }
 
   /**

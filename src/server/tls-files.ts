@@ -1,12 +1,13 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
-import { createSecureContext } from "node:tls";
+import { createSecureContext, type SecureContextOptions } from "node:tls";
 import type { MetricSource, MetricTable } from "../base/environment.ts";
 import { messageOf } from "../base/errors.ts";
 import { encodingOf } from "../base/text.ts";
 import { EXPIRES_SOON_MS } from "../cluster/problems.ts";
 import type { TlsMaterial } from "../http/port.ts";
 import { describeUnreadable } from "../platform/platform-errors.ts";
+import { READ_ONCE, type ReadSetting } from "./last-usable.ts";
 import { SettingError } from "./load-settings.ts";
 import type { Settings } from "./settings.ts";
 
@@ -25,27 +26,51 @@ const PEM_IN_BASE64 = /^\s*LS0tLS1CRUdJTi/;
  *
  * @throws {SettingError} when one cannot be read, or they do not fit together
  */
-export async function readTlsFiles(settings: Settings): Promise<TlsMaterial | undefined> {
+export async function readTlsFiles(
+  settings: Settings,
+  read: ReadSetting = READ_ONCE,
+): Promise<TlsMaterial | undefined> {
   if (settings["tls-cert"] === "") return undefined;
-  const certFile = { path: settings["tls-cert"], flag: "--tls-cert" };
-  const keyFile = { path: settings["tls-key"], flag: "--tls-key" };
-  const { cert, key } = await readKeyPair(certFile, keyFile);
-  const authorities = ["tls-client-ca", "cluster-ca"] as const;
-  const found: X509Certificate[] = [];
-  for (const name of authorities) {
-    const path = settings[name];
-    if (path !== "") found.push(...(await readCertificates({ path, flag: `--${name}` })));
-  }
+  const { cert, key } = await read("tls-cert", () => readServerKeyPair(settings));
+  const found = [
+    ...(await readAuthorities(settings, "tls-client-ca", read)),
+    ...(await readAuthorities(settings, "cluster-ca", read)),
+  ];
   const clientCa = found.length === 0 ? undefined : found.join("");
-  try {
-    createSecureContext({ cert, key, ...(clientCa === undefined ? {} : { ca: clientCa }) });
-  } catch (cause) {
-    const files = `${certFile.path} and ${keyFile.path}`;
-    throw new SettingError(`Cannot use ${files} for TLS: ${messageOf(cause)}`, { cause });
-  }
   const isClientOptional =
     settings["tls-client-auth"] === "request" || settings["tls-client-ca"] === "";
   return { cert, key, ...(clientCa === undefined ? {} : { clientCa, isClientOptional }) };
+}
+
+async function readServerKeyPair(settings: Settings) {
+  const certFile = { path: settings["tls-cert"], flag: "--tls-cert" };
+  const keyFile = { path: settings["tls-key"], flag: "--tls-key" };
+  const pair = await readKeyPair(certFile, keyFile);
+  checkUsable(pair, `${certFile.path} and ${keyFile.path}`);
+  return pair;
+}
+
+/** The certificates of a CA as PEM; none when the setting is not set. @throws {SettingError} */
+export async function readAuthorities(
+  settings: Settings,
+  name: "tls-client-ca" | "cluster-ca",
+  read: ReadSetting,
+): Promise<readonly string[]> {
+  const path = settings[name];
+  if (path === "") return [];
+  return await read(name, async () => {
+    const found = (await readCertificates({ path, flag: `--${name}` })).map(String);
+    checkUsable({ ca: found.join("") }, path);
+    return found;
+  });
+}
+
+function checkUsable(options: SecureContextOptions, files: string): void {
+  try {
+    createSecureContext(options);
+  } catch (cause) {
+    throw new SettingError(`Cannot use ${files} for TLS: ${messageOf(cause)}`, { cause });
+  }
 }
 
 /**
