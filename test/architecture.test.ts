@@ -10,7 +10,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
   platform: ["base"],
   storage: ["base", "platform"],
   journal: ["base", "platform", "storage"],
-  archive: ["base", "platform", "storage"],
+  archive: ["base", "platform", "storage", "topics"],
   raft: ["base", "platform", "storage", "journal"],
   topics: ["base", "platform", "storage", "raft"],
   access: ["base", "platform"],

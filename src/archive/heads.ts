@@ -2,6 +2,7 @@ import { createHash } from "node:crypto";
 import { ByteReader, ByteWriter, concat, MalformedBytesError } from "../base/bytes.ts";
 import { hasReason, madeByNewer, ProglogError } from "../base/errors.ts";
 import { HOUR_MS, MIB } from "../base/units.ts";
+import type { CompactedRange } from "./compacted-ranges.ts";
 import type { ArchiveStore, StoredObject } from "./store.ts";
 
 /**
@@ -69,6 +70,8 @@ export interface ArchivedRecords {
   readonly marksBefore: number;
   /** How often the topic had lost archived records at its end, and got others in their place. */
   readonly life: number;
+  /** In order. They decide up to which offsets the records can be restored exactly. */
+  readonly compacted: readonly CompactedRange[];
 }
 
 /** The complete description of a topic's archive. */
@@ -78,9 +81,11 @@ export interface ArchiveHead extends ArchivedRecords {
   readonly name: string;
   /** The last one; the parts may go further. Undefined: the first backup has not ended. */
   readonly state: ArchivedState | undefined;
+  /** Of the first complete backup, whose own head may be deleted. Missing in archives that release 0.2.0 began. */
+  readonly origin?: Pick<ArchivedState, "timeUs" | "startOffset"> | undefined;
   /** A new upload of all records, which replaces the others when it is complete. */
   readonly renewal: ArchivedRecords | undefined;
-  /** Archived records from before the topic lost its end, by rising times: for restores of an earlier time. */
+  /** Records that renewals have replaced, oldest first: for restores of an earlier time. */
   readonly earlier: readonly EarlierRecords[];
   /** Start offsets of the topic with their times: removed records stay in the archive for a while. Offsets rise. */
   readonly trims: readonly { readonly offset: number; readonly timeUs: number }[];
@@ -96,18 +101,22 @@ export interface StoredRecords {
   readonly lists?: readonly (readonly StoredPart[])[];
   readonly marksBefore: number;
   readonly life?: number;
+  /** Missing in heads of release 0.2.0. */
+  readonly compacted?: readonly CompactedRange[];
 }
 
 interface EarlierRecords extends StoredRecords {
   /** End offset of the last state with these records. */
   readonly nextOffset: number;
   readonly timeUs: number;
+  /** Time of the first state with the records that replaced these. Missing in heads of release 0.2.0. */
+  readonly replacedUs?: number;
 }
 
 /** A head in JSON; bytes are base64. */
 export interface StoredHead
   extends StoredRecords,
-    Pick<ArchiveHead, "clusterId" | "topicId" | "name" | "trims"> {
+    Pick<ArchiveHead, "clusterId" | "topicId" | "name" | "trims" | "origin"> {
   readonly state?: Omit<ArchivedState, "bytes"> & { readonly bytes: string };
   readonly renewal?: StoredRecords;
   readonly earlier?: readonly EarlierRecords[];
@@ -161,6 +170,11 @@ export class Heads<T extends object> {
     this.#folder = folder;
   }
 
+  /** That of {@link newest}. */
+  get sequence(): number {
+    return this.#sequence;
+  }
+
   /**
    * Reads the newest one.
    * @param known there is one with this sequence, whatever the store's list says, which may be older
@@ -210,7 +224,7 @@ export class Heads<T extends object> {
   }
 
   /**
-   * Deletes heads, but for the newest ones, and for `keepMs` the last one of each hour.
+   * Deletes heads, but for the newest ones, and the last one of each hour if it was still valid `keepMs` ago.
    * @param nowMs by the clock here, which may be wrong
    * @returns the time by the store's clock, or an earlier one
    */
@@ -220,7 +234,7 @@ export class Heads<T extends object> {
     for (const [at, { key, modifiedMs }] of found.slice(0, -KEPT_MIN).entries()) {
       const next = found[at + 1]?.modifiedMs ?? 0;
       const isLastOfHour = hourOf(modifiedMs) !== hourOf(next);
-      if (!isLastOfHour || modifiedMs < storeMs - keepMs) await this.#store.delete(key);
+      if (!isLastOfHour || next < storeMs - keepMs) await this.#store.delete(key);
     }
     return storeMs;
   }

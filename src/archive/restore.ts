@@ -1,7 +1,8 @@
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
-import { decodeBlock, encodeBlock, type RecordBlock } from "../storage/record-block.ts";
-import type { ArchivedPart, ArchivedState } from "./heads.ts";
+import { encodeBlock } from "../storage/record-block.ts";
+import type { ArchivedState } from "./heads.ts";
+import { RestorePlanner, readSlices, type SlicedBlock } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";
 import { type ArchivedTopic, TopicArchive } from "./topic-archive.ts";
 
@@ -23,11 +24,17 @@ export interface RestoreTarget {
 export interface RestoredTopic {
   readonly name: string;
   readonly startOffset: number;
-  /** Where the topic began when it was saved. The archive does not have the records before `startOffset` any more. */
+  /** Where the topic began at that time. It is below `startOffset` only in an inexact restore. */
   readonly savedStartOffset: number;
   readonly nextOffset: number;
   /** An earlier run has restored it: nothing was changed. */
   readonly wasRestored: boolean;
+  /** When the backup was captured that gave the consumer groups and settings. */
+  readonly stateTimeUs: number;
+  /** When the last backup was captured. */
+  readonly newestTimeUs: number;
+  /** Why the topic may differ from what it was at that time; only with `mayBeInexact`. */
+  readonly flaw: string | undefined;
   readonly restoredRecords: number;
   readonly restoredBytes: number;
 }
@@ -78,7 +85,9 @@ async function firstKeys(store: ArchiveStore, parent: string): Promise<readonly 
  *
  * @param options.name of the new topic; default: the archived one
  * @param options.untilUs only records that were appended up to this time, in microseconds since 1970
- * @throws ARCHIVE_INCOMPLETE when the first backup has not ended; ARCHIVE_DAMAGED; what store and target throw
+ * @param options.mayBeInexact restores what there is when the archive lacks records of that time
+ * @throws ARCHIVE_INCOMPLETE when the first backup has not ended; ARCHIVE_INEXACT, before the target is changed;
+ *   ARCHIVE_DAMAGED; what store and target throw
  */
 export async function restoreTopic(
   store: ArchiveStore,
@@ -87,14 +96,17 @@ export async function restoreTopic(
   options: {
     readonly name?: string | undefined;
     readonly untilUs?: number | undefined;
+    readonly mayBeInexact?: boolean;
     readonly onProgress?: (progress: RestoredTopic) => void;
   } = {},
 ): Promise<RestoredTopic> {
-  const { name = topic.name, untilUs, onProgress = () => {} } = options;
+  const { name = topic.name, untilUs, mayBeInexact = false, onProgress = () => {} } = options;
   const archive = await TopicArchive.open(store, topic.clusterId, topic.topicId);
-  const plan = await planOf(archive, untilUs);
-  if (plan === undefined) throw incomplete(store, topic.name);
-  const { source, state, startOffset } = plan;
+  const planner = RestorePlanner.of(archive);
+  if (planner === undefined) throw incomplete(store, topic.name);
+  const plan = await planner.plan(untilUs);
+  const { source, state, savedStartOffset, startOffset, endOffset, flaw } = plan;
+  if (flaw !== undefined && !mayBeInexact) throw await planner.refusal(flaw, untilUs);
   await target.begin(name, state);
   // Says where the topic begins, and asks how far an earlier attempt has come.
   const begun = await target.restore(source, emptyBlock(startOffset));
@@ -102,8 +114,8 @@ export async function restoreTopic(
   let restoredRecords = 0;
   let restoredBytes = 0;
   const wasRestored = begun.isDone;
-  const savedStartOffset = Math.min(state.startOffset, startOffset);
-  const place = { name, startOffset, savedStartOffset, wasRestored };
+  const times = { stateTimeUs: state.timeUs, newestTimeUs: planner.newestUs };
+  const place = { name, startOffset, savedStartOffset, wasRestored, flaw, ...times };
   const progress = () => ({ ...place, nextOffset, restoredRecords, restoredBytes });
   if (wasRestored) return progress();
 
@@ -120,14 +132,13 @@ export async function restoreTopic(
     onProgress(progress());
     return true;
   };
-  let endOffset = nextOffset;
   for (let from = -1; from < nextOffset; ) {
     from = nextOffset;
-    for await (const block of blocksFrom(archive, plan, nextOffset)) {
+    for await (const sliced of readSlices(archive, plan.slices, nextOffset, endOffset)) {
+      const block = cut(sliced);
       const taken = target.restore(source, block.bytes);
       taken.catch(() => {}); // it is thrown when its turn comes
       sent.push({ block, taken });
-      endOffset = block.endOffset;
       if (sent.length === SENT_MAX && !(await settleOldest())) break;
     }
     while (sent.length > 0) await settleOldest();
@@ -145,127 +156,13 @@ function incomplete({ name }: ArchiveStore, topic: string): ProglogError {
   );
 }
 
-interface RestorePlan {
-  /** Names it, so that two restores are not mixed. */
-  readonly source: string;
-  readonly parts: readonly ArchivedPart[];
-  readonly state: ArchivedState;
-  readonly startOffset: number;
-  /** The records before it belong to the newest state. */
-  readonly endOffset: number;
-  readonly untilUs: number | undefined;
-}
-
-/** @returns undefined when the topic's first backup has not ended */
-async function planOf(
-  archive: TopicArchive,
-  untilUs: number | undefined,
-): Promise<RestorePlan | undefined> {
-  const { head } = archive;
-  if (head?.state === undefined) return undefined;
-  const isThen = (timeUs: number) => untilUs !== undefined && untilUs <= timeUs;
-  const earlier = head.earlier.find(({ timeUs }) => isThen(timeUs));
-  const { parts, marksBefore, life } =
-    earlier === undefined ? head : await archive.partsOf(earlier);
-  const { nextOffset: endOffset } = earlier ?? head.state;
-  const state =
-    (untilUs === undefined ? undefined : await stateAt(archive, life, untilUs)) ?? head.state;
-  // Records that were archived before and after deletion marks went do not fit together: deleted ones would come back.
-  const marks = marksBefore > 0 ? `~${marksBefore}` : "";
-  // Nor do those of before and after the topic lost its end.
-  const lives = life > 0 ? `!${life}` : "";
-  const until = untilUs === undefined ? "" : `@${untilUs}`;
-  const source = `${head.clusterId}/${head.topicId}${marks}${lives}${until}`;
-  const startOffset = Math.max(state.startOffset, wholeFrom(parts, endOffset));
-  return { source, parts, state, startOffset, endOffset, untilUs };
-}
-
-/** The last state that was captured up to that time, or else the first one; undefined when none is left. */
-async function stateAt(
-  archive: TopicArchive,
-  life: number,
-  untilUs: number,
-): Promise<ArchivedState | undefined> {
-  const sequences = [...(await archive.heads.sequences())];
-  let found: ArchivedState | undefined;
-  let [low, high] = [0, sequences.length];
-  while (low < high) {
-    const middle = Math.floor((low + high) / 2);
-    const topic = await archive.describeAt(sequences[middle] ?? 0);
-    if (topic === undefined) {
-      // A backup deletes old heads meanwhile.
-      sequences.splice(middle, 1);
-      high -= 1;
-      continue;
-    }
-    const { state } = topic;
-    const isOfLife = topic.life === life;
-    const isEarly =
-      state === undefined || topic.life < life || (isOfLife && state.timeUs <= untilUs);
-    if (state !== undefined && isOfLife && (isEarly || (found?.timeUs ?? untilUs + 1) > untilUs)) {
-      found = state;
-    }
-    if (isEarly) low = middle + 1;
-    else high = middle;
-  }
-  return found;
-}
-
-/** No record from here on to `endOffset` was removed before it could be archived. */
-function wholeFrom(parts: readonly ArchivedPart[], endOffset: number): number {
-  let from = endOffset;
-  for (const { first, end } of parts.toReversed()) {
-    if (end < from) break;
-    from = Math.min(from, first);
-  }
-  return from;
-}
-
 interface RestoredBlock {
   readonly bytes: Uint8Array;
   readonly endOffset: number;
   readonly count: number;
 }
 
-/** The blocks of a plan from `firstOffset` on. The next part is read while the blocks of one are used. */
-async function* blocksFrom(
-  archive: TopicArchive,
-  { parts, state, endOffset, untilUs = Number.POSITIVE_INFINITY }: RestorePlan,
-  firstOffset: number,
-): AsyncGenerator<RestoredBlock, void, void> {
-  // Records before the end of that state were appended by then, whatever their times say.
-  const timedFrom = state.timeUs <= untilUs ? state.nextOffset : 0;
-  const needed = parts.filter(({ first, end }) => end > firstOffset && first < endOffset);
-  const read = (part: ArchivedPart) => {
-    const blocks = archive.readPart(part);
-    blocks.catch(() => {}); // whoever waits for it gets the error
-    return blocks;
-  };
-  let ahead = needed[0] && read(needed[0]);
-  for (const next of [...needed.slice(1), undefined]) {
-    const blocks = (await ahead) ?? [];
-    ahead = next && read(next);
-    for (const bytes of blocks) {
-      const block = decodeBlock(bytes);
-      if (block.endOffset <= firstOffset) continue;
-      const from = Math.max(firstOffset, block.firstOffset);
-      const late = block.offsets.findIndex((offset, at) => {
-        return offset >= timedFrom && (block.appendTimesUs[at] ?? 0) > untilUs;
-      });
-      const end = late < 0 ? block.endOffset : (block.offsets[late] ?? 0);
-      const before = Math.min(end, endOffset);
-      if (before > from) yield cut(bytes, block, from, before);
-      if (late >= 0) return;
-    }
-  }
-}
-
-function cut(
-  bytes: Uint8Array,
-  block: RecordBlock,
-  firstOffset: number,
-  endOffset: number,
-): RestoredBlock {
+function cut({ bytes, block, first: firstOffset, end: endOffset }: SlicedBlock): RestoredBlock {
   const { offsets, count } = block;
   if (firstOffset === block.firstOffset && endOffset === block.endOffset) {
     return { bytes, endOffset, count };

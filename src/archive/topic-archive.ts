@@ -1,6 +1,7 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
 import { DAY_MS } from "../base/units.ts";
+import { assumedRanges, orderOf } from "./compacted-ranges.ts";
 import {
   type ArchivedPart,
   type ArchivedRecords,
@@ -98,24 +99,27 @@ export class TopicArchive {
     return heads.newest && describe(heads.newest);
   }
 
-  /** The topic as a head describes it; undefined: that was deleted since it was listed. */
-  async describeAt(sequence: number): Promise<ArchivedTopic | undefined> {
-    const found = await this.heads.find(sequence);
-    return found && describe(found);
+  /** The records that a head of this topic lists. */
+  recordsOf(head: StoredHead): Promise<ArchivedRecords> {
+    return this.partsOf(head, () => compactedTo(head));
   }
 
-  /** The parts of records as a head has them. */
-  partsOf(records: StoredRecords): Promise<ArchivedRecords> {
-    return this.#lists.load(records);
+  /** @param compactedTo for records that release 0.2.0 archived: how far compaction may have been then */
+  async partsOf(records: StoredRecords, compactedTo: () => number): Promise<ArchivedRecords> {
+    const { marksBefore, life = 0, compacted = assumedRanges(compactedTo()) } = records;
+    return { parts: await this.#lists.load(records), marksBefore, life, compacted };
   }
 
-  /** See {@link Heads.commit}. */
-  async commit(head: ArchiveHead): Promise<boolean> {
-    const { state, renewal, clusterId, topicId, name, trims } = head;
-    const earlier = [...head.earlier, ...this.#replacedBy(head)];
+  /**
+   * See {@link Heads.commit}.
+   * @param isRenewed the records of `head` replace the present ones, which are kept for restores of an earlier time
+   */
+  async commit(head: ArchiveHead, isRenewed = false): Promise<boolean> {
+    const { state, renewal, clusterId, topicId, name, trims, origin } = head;
+    const earlier = [...head.earlier, ...(isRenewed ? this.#replacedBy(head) : [])];
     const save = (records: ArchivedRecords) => this.#lists.save(records, this.#hasLists);
     const stored: StoredHead = {
-      ...{ clusterId, topicId, name, trims },
+      ...{ clusterId, topicId, name, trims, origin },
       ...(await save(head)),
       ...(state && { state: { ...state, bytes: Buffer.from(state.bytes).toString("base64") } }),
       ...(renewal && { renewal: await save(renewal) }),
@@ -128,15 +132,15 @@ export class TopicArchive {
     return isFirst;
   }
 
-  /** The present records, when the topic has lost their end and `head` has the others. */
-  #replacedBy({ life }: ArchiveHead): ArchiveHead["earlier"] {
+  /** The present records as an entry of `earlier`; none when they never were complete. */
+  #replacedBy({ state: next }: ArchiveHead): ArchiveHead["earlier"] {
     const { newest } = this.heads;
-    if (newest?.state === undefined || this.head === undefined) return [];
-    if (this.head.life === life) return [];
-    const { parts, lists, marksBefore, state } = newest;
+    if (newest?.state === undefined || this.head === undefined || next === undefined) return [];
+    const { parts, lists, state } = newest;
+    const { marksBefore, life, compacted } = this.head;
+    const records = { parts, ...(lists && { lists }), marksBefore, life, compacted };
     const { nextOffset, timeUs } = state;
-    const records = { parts, ...(lists && { lists }), marksBefore, life: this.head.life };
-    return [{ ...records, nextOffset, timeUs }];
+    return [{ ...records, nextOffset, timeUs, replacedUs: next.timeUs }];
   }
 
   /** @param blocks of the offsets from `first` to `end` */
@@ -170,8 +174,8 @@ export class TopicArchive {
     }
   }
 
-  /** Says which one of the parts is not there, or cut off, if there is one. Their bytes are not read. */
-  async missingPart({ parts }: ArchivedRecords): Promise<string | undefined> {
+  /** Throws ARCHIVE_DAMAGED when one of the parts is missing or cut off. Their bytes are not read. */
+  async checkParts(parts: readonly ArchivedPart[]): Promise<void> {
     const sizes = new Map<string, number>();
     for await (const { key, bytes } of this.#store.list(`${this.#folder}parts/`)) {
       sizes.set(key, bytes);
@@ -182,9 +186,8 @@ export class TopicArchive {
       // The list may be older than the part.
       const last = await this.#store.get(key, { start: part.bytes - 1, end: part.bytes + 1 });
       if (last?.length === 1) continue;
-      return damagedObject(this.#store, key, "it is missing or cut off").message;
+      throw damagedObject(this.#store, key, "it is missing or cut off");
     }
-    return undefined;
   }
 
   /**
@@ -214,21 +217,21 @@ export class TopicArchive {
   async #load(): Promise<void> {
     const { newest } = this.heads;
     if (newest === undefined) return;
-    const { clusterId, topicId, name, trims, earlier = [] } = newest;
-    const renewal = newest.renewal && (await this.#renewalOf(newest.renewal));
-    const records = await this.partsOf(newest);
+    const { clusterId, topicId, name, trims, origin, earlier = [] } = newest;
+    const renewal = newest.renewal && (await this.#renewalOf(newest.renewal, newest));
+    const records = await this.recordsOf(newest);
     this.#hasLists ||= recordsIn(newest).some(({ lists }) => lists !== undefined);
     const state = stateOf(newest);
-    this.head = { clusterId, topicId, name, trims, ...records, state, renewal, earlier };
+    this.head = { clusterId, topicId, name, trims, origin, ...records, state, renewal, earlier };
   }
 
   /** Starts anew when one of its lists is lost: the present records are complete without it. */
-  async #renewalOf(records: StoredRecords): Promise<ArchivedRecords> {
+  async #renewalOf(records: StoredRecords, head: StoredHead): Promise<ArchivedRecords> {
     try {
-      return await this.partsOf(records);
+      return await this.partsOf(records, () => compactedTo(head));
     } catch (error) {
       if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
-      return { parts: [], marksBefore: 0, life: records.life ?? 0 };
+      return { parts: [], marksBefore: 0, life: records.life ?? 0, compacted: [] };
     }
   }
 
@@ -238,7 +241,7 @@ export class TopicArchive {
     const { newest } = this.heads;
     for (const records of newest === undefined ? [] : recordsIn(newest)) {
       try {
-        (await this.#lists.load(records, use)).parts.forEach(use);
+        (await this.#lists.load(records, use)).forEach(use);
       } catch (error) {
         // Earlier records whose list is lost cannot be restored anyway. The present ones were just read.
         if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
@@ -255,6 +258,11 @@ export class TopicArchive {
 function describe(head: StoredHead): ArchivedTopic {
   const { clusterId, topicId, name, life = 0 } = head;
   return { clusterId, topicId, name, state: stateOf(head), life };
+}
+
+function compactedTo(head: StoredHead): number {
+  const state = stateOf(head);
+  return state === undefined ? 0 : orderOf(state.bytes, state.nextOffset).compactedTo;
 }
 
 function recordsIn(head: StoredHead): readonly StoredRecords[] {
@@ -307,8 +315,9 @@ class PartLists {
       items = made;
     }
     const [parts = [], ...lists] = levels;
-    const { marksBefore, life } = records;
-    return { parts, ...(lists.length > 0 && { lists }), marksBefore, ...(life > 0 && { life }) };
+    const { marksBefore, life, compacted } = records;
+    const listed = { parts, ...(lists.length > 0 && { lists }) };
+    return { ...listed, marksBefore, ...(life > 0 && { life }), compacted };
   }
 
   /**
@@ -316,9 +325,9 @@ class PartLists {
    * @throws ARCHIVE_DAMAGED, and what the store throws
    */
   async load(
-    { parts, lists = [], marksBefore, life = 0 }: StoredRecords,
+    { parts, lists = [] }: StoredRecords,
     onList: (list: ArchivedPart) => void = () => {},
-  ): Promise<ArchivedRecords> {
+  ): Promise<readonly ArchivedPart[]> {
     let items: ArchivedPart[] = [];
     for (const level of [parts, ...lists].toReversed()) {
       const found: ArchivedPart[] = [];
@@ -329,7 +338,7 @@ class PartLists {
       }
       items = [...found, ...level.map(fromStored)];
     }
-    return { parts: items, marksBefore, life };
+    return items;
   }
 
   async #put(parts: readonly ArchivedPart[]): Promise<ArchivedPart> {

@@ -6,8 +6,10 @@ import {
   BLOCK_BYTES_MAX,
   type CapturedTopic,
   decodeBlock,
+  hasRemovedRecords,
   type RecordBlock,
 } from "../storage/record-block.ts";
+import { firstRemoved, orderOf, withRange } from "./compacted-ranges.ts";
 import {
   type ArchivedPart,
   type ArchivedRecords,
@@ -87,13 +89,16 @@ export async function backUpTopic(
 }
 
 function alwaysChanged({ name }: ArchiveStore, topic: string): ProglogError {
-  const message = `Cannot save topic "${topic}" in ${name}: others write it all the time`;
+  const message = `Cannot save topic "${topic}" in ${name}: others write it all the time, or compaction removes its records faster than they are read`;
   return new ProglogError("ARCHIVE_UNAVAILABLE", message, { metadata: { topic } });
 }
 
 /** An archive is made anew when it is so many times larger than its topic, which was compacted or trimmed. */
 const SIZE_RATIO_MAX = 4;
 const RENEWED_BYTES_MIN = 4 * PART_BYTES;
+
+/** Replaced records stay for the retention, and each head lists them: so size causes this many renewals in it at most. */
+const RENEWALS_MAX = 8;
 
 /** Small parts at the end that are merged into one. */
 const MERGED_MIN = 8;
@@ -103,7 +108,7 @@ const MERGED_MIN = 8;
  */
 const SIZES = [PART_BYTES / 512, PART_BYTES / 64, PART_BYTES / 8, PART_BYTES];
 
-const NO_RECORDS: ArchivedRecords = { parts: [], marksBefore: 0, life: 0 };
+const NO_RECORDS: ArchivedRecords = { parts: [], marksBefore: 0, life: 0, compacted: [] };
 
 /** Brings an archive from its end to what was captured. */
 export class Upload {
@@ -152,28 +157,31 @@ export class Upload {
       isNew ||= more === undefined;
       records = more ?? { ...NO_RECORDS, life };
       if (more === undefined) continue;
-      if (endOf(records) === nextOffset) break;
+      if (endOf(records) === nextOffset && !isCompactedPast(records, nextOffset)) break;
       // So that a run that is interrupted goes on here.
       const begun = isNew ? { ...head, renewal: records } : { ...head, ...onlyRecords(records) };
       if (!(await this.#archive.commit(begun))) return false;
       parts += 1;
       if (parts >= partsMax) return false;
     }
+    // The captured state lacks the records that superseded some of its own: a later one has to be saved.
+    if (isCompactedPast(records, nextOffset)) return false;
     if (this.#isSaved(records)) return true;
     const parts = await mergedParts(this.#archive, records.parts);
     const { timeUs, topicsMade, state: bytes } = this.#captured;
     const state = { timeUs, startOffset, nextOffset, topicsMade, bytes };
-    const present = { ...onlyRecords(records), parts, state, renewal: undefined };
-    return await this.#archive.commit({ ...head, ...present });
+    const origin = head.state === undefined ? { timeUs, startOffset } : head.origin;
+    const present = { ...onlyRecords(records), parts, state, origin, renewal: undefined };
+    return await this.#archive.commit({ ...head, ...present }, isNew);
   }
 
-  /** True when the newest head says the same. */
+  /** True when the newest head says the same. A later time is news: it proves that nothing was appended until then. */
   #isSaved(records: ArchivedRecords): boolean {
     const { head } = this.#archive;
-    const { state, nextOffset } = this.#captured;
+    const { state, nextOffset, timeUs } = this.#captured;
     const isComplete = head?.state?.nextOffset === nextOffset && head.renewal === undefined;
     if (!isComplete || endOf(records) !== endOf(head)) return false;
-    return bytesEqual(head.state.bytes, state);
+    return head.state.timeUs >= timeUs && bytesEqual(head.state.bytes, state);
   }
 
   /** The present head, without what was removed from the topic long ago. */
@@ -186,7 +194,9 @@ export class Upload {
     }
     // Not by the clock alone: one that is ahead would remove what was trimmed just now.
     const storeUs = this.#archive.heads.storeMs * 1_000;
-    const oldestUs = Math.min(timeUs, storeUs) - this.#retentionMs * 1_000;
+    // A restore begins at the first offset of the last head by its time, and only one head of each hour is kept.
+    const keptMs = this.#retentionMs > 0 ? this.#retentionMs + HOUR_MS : 0;
+    const oldestUs = Math.min(timeUs, storeUs) - keptMs * 1_000;
     const known = head.trims.map((trim) => ({ ...trim, timeUs: Math.min(trim.timeUs, storeUs) }));
     const gone = known.findLast((trim) => trim.timeUs <= oldestUs);
     const trims = known.filter((trim) => trim.timeUs > oldestUs);
@@ -196,12 +206,16 @@ export class Upload {
       trims.push({ offset: startOffset, timeUs });
     }
     const parts = head.parts.filter(({ end }) => end > (gone?.offset ?? 0));
-    const earlier = head.earlier.filter((records) => records.timeUs > oldestUs);
+    const earlier = head.earlier.filter((records) => {
+      return (records.replacedUs ?? records.timeUs) > oldestUs;
+    });
     return { ...head, name, parts, trims, earlier };
   }
 
-  #isTooLarge({ parts }: ArchiveHead): boolean {
-    const { startOffset, diskBytes } = this.#captured;
+  #isTooLarge({ parts, earlier }: ArchiveHead): boolean {
+    const { startOffset, diskBytes, timeUs } = this.#captured;
+    const renewedUs = earlier.at(-1)?.replacedUs ?? Number.NEGATIVE_INFINITY;
+    if (timeUs - renewedUs < (this.#retentionMs * 1_000) / RENEWALS_MAX) return false;
     const kept = parts.filter(({ end }) => end > startOffset);
     const bytes = kept.reduce((sum, part) => sum + part.bytes, 0);
     return bytes > RENEWED_BYTES_MIN && bytes > SIZE_RATIO_MAX * diskBytes;
@@ -215,7 +229,7 @@ export class Upload {
     const { nextOffset } = this.#captured;
     const offsets = nextOffset - first + this.#doneOffsets;
     const blocks: Uint8Array[] = [];
-    let { marksBefore, life } = records;
+    let { marksBefore, life, compacted } = records;
     let bytes = 0;
     let end = first;
     while (end < nextOffset && bytes <= PART_BYTES - BLOCK_BYTES_MAX) {
@@ -227,15 +241,28 @@ export class Upload {
       this.#doneOffsets += read.endOffset - end;
       end = read.endOffset;
     }
+    const sparse = blocks.find(hasRemovedRecords);
+    if (sparse !== undefined) {
+      // After the blocks were read: compaction may have advanced since this upload began.
+      const now = await this.#source.capture();
+      const { compactedTo } = orderOf(now.state, now.nextOffset);
+      const removed = firstRemoved(decodeBlock(sparse));
+      if (removed < compactedTo) compacted = withRange(compacted, [removed, compactedTo]);
+    }
     const part = await this.#archive.putPart(blocks, { first, end });
     this.uploadedBytes += part.bytes;
     this.#onProgress({ offsets, doneOffsets: this.#doneOffsets });
-    return { parts: [...records.parts, part], marksBefore, life };
+    return { parts: [...records.parts, part], marksBefore, life, compacted };
   }
 }
 
-function onlyRecords({ parts, marksBefore, life }: ArchivedRecords): ArchivedRecords {
-  return { parts, marksBefore, life };
+function onlyRecords({ parts, marksBefore, life, compacted }: ArchivedRecords): ArchivedRecords {
+  return { parts, marksBefore, life, compacted };
+}
+
+/** True when records from `offset` on may have superseded earlier ones before those were read. */
+function isCompactedPast({ compacted }: ArchivedRecords, offset: number): boolean {
+  return (compacted.at(-1)?.[1] ?? 0) > offset;
 }
 
 /**
@@ -294,10 +321,11 @@ export async function findFault(
   const { head } = archive;
   if (head === undefined) return archive.damage;
   const records = head.renewal ?? head;
-  let why = archive.damage ?? (await archive.missingPart(records));
+  let why = archive.damage;
   let { life } = records;
   try {
     if (why === undefined) {
+      await archive.checkParts(records.parts);
       why = await findLostEnd(archive, records, source);
       if (why !== undefined) life = head.life + 1;
     }
@@ -306,7 +334,7 @@ export async function findFault(
     why = error.message;
   }
   if (why === undefined) return undefined;
-  const renewal = { parts: [], marksBefore: 0, life };
+  const renewal = { ...NO_RECORDS, life };
   // Otherwise another writer was faster, and has compared them too.
   return (await archive.commit({ ...head, renewal })) ? why : undefined;
 }

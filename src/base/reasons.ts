@@ -138,6 +138,12 @@ const TABLE = {
     fix: "Run `proglog backup` again: it goes on where it was.",
     metadata: ["topic"],
   },
+  ARCHIVE_INEXACT: {
+    code: "failed_precondition",
+    when: "An archive cannot give a topic exactly as it was at the requested time: records of that time were removed before a backup read them, or have expired in the archive. Nothing was restored.",
+    fix: "Use one of the times that the message names, or restore what there is with `--inexact`.",
+    metadata: ["topic", "earlierTime", "laterTime"],
+  },
   TOPIC_LIMIT: {
     code: "resource_exhausted",
     when: "The server holds as many topics as it may.",

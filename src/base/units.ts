@@ -128,3 +128,10 @@ export function printDuration(ms: number): string {
   const unit = PRINTED_DURATION_UNITS.find((one) => ms % one.ms === 0);
   return unit === undefined ? `${ms}ms` : `${ms / unit.ms}${unit.names[0]}`;
 }
+
+/** RFC 3339 in UTC with microseconds. */
+export function printTime(timeUs: number): string {
+  const seconds = Math.floor(timeUs / 1_000_000);
+  const iso = new Date(seconds * 1_000).toISOString().slice(0, 19);
+  return `${iso}.${String(timeUs - seconds * 1_000_000).padStart(6, "0")}Z`;
+}

@@ -1,5 +1,7 @@
-import { parseDuration } from "../base/units.ts";
+import { parseDuration, printTime } from "../base/units.ts";
 import type { SettingType } from "../server/setting-types.ts";
+
+export { printTime };
 
 const US_PER_MS = 1_000;
 const US_PER_SECOND = 1_000_000;
@@ -86,13 +88,6 @@ function calendarTime(text: string, [, ...parts]: readonly (string | undefined)[
   const utcMs = Date.UTC(at(year), at(month) - 1, at(day), at(hour), at(minute), at(second));
   if (at(year) < 1970 || utcMs < zoneMs) throw new RangeError(`"${text}" is before 1970`);
   return (utcMs - zoneMs) * US_PER_MS + microseconds(fraction);
-}
-
-/** RFC 3339 in UTC with microseconds. */
-export function printTime(timeUs: number): string {
-  const seconds = Math.floor(timeUs / US_PER_SECOND);
-  const iso = new Date(seconds * 1_000).toISOString().slice(0, 19);
-  return `${iso}.${String(timeUs - seconds * US_PER_SECOND).padStart(6, "0")}Z`;
 }
 
 /** Digits after the point as microseconds. */

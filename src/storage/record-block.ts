@@ -1,4 +1,5 @@
 import {
+  ByteReader,
   ByteWriter,
   concat,
   MalformedBytesError,
@@ -176,6 +177,14 @@ export function decodeBlock(bytes: Uint8Array): RecordBlock {
     throw new MalformedBytesError("A block of records does not end where it says");
   }
   return { bytes: bodies, starts, ends, offsets, appendTimesUs, count, firstOffset, endOffset };
+}
+
+/** True when an offset of the block has no record. Reads only the header, and does not verify the checksum. */
+export function hasRemovedRecords(bytes: Uint8Array): boolean {
+  const reader = new ByteReader(bytes.subarray(CRC_BYTES + 1));
+  reader.varint();
+  const offsetCount = reader.varint();
+  return reader.varint() < offsetCount;
 }
 
 /** The frames of a block that a topic's log takes as one batch: of removed records too. */

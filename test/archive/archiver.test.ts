@@ -144,7 +144,7 @@ test("a topic that is archived anew does not keep the others from the archive", 
   const archive = await TopicArchive.open(store, clusterId, topicId);
   const { head } = archive;
   assert.deepEqual([head?.state?.nextOffset, head?.parts[0]?.first], [60, 0]);
-  assert.equal(await archive.missingPart(head ?? assert.fail()), undefined);
+  await archive.checkParts(head?.parts ?? assert.fail());
   await next.node.close();
 });
 

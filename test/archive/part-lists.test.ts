@@ -21,7 +21,7 @@ function partsUpTo(count: number, from = 0): ArchivedPart[] {
 }
 
 function headOf(parts: readonly ArchivedPart[]): ArchiveHead {
-  const place = { clusterId: "c", topicId: 1, name: "t", trims: [], earlier: [] };
+  const place = { clusterId: "c", topicId: 1, name: "t", trims: [], earlier: [], compacted: [] };
   return { ...place, parts, marksBefore: 0, life: 0, state: undefined, renewal: undefined };
 }
 
@@ -113,13 +113,13 @@ test("an archive that has lost a list is made anew, and cannot be restored until
 test("an archive that has lost a list of its renewal is whole without it", async () => {
   const store = new MemoryStore();
   const parts = partsUpTo(10);
-  const renewal = { parts: partsUpTo(2_000), marksBefore: 7, life: 1 };
+  const renewal = { parts: partsUpTo(2_000), marksBefore: 7, life: 1, compacted: [] };
   await (await openToWrite(store)).commit({ ...headOf(parts), renewal });
   const [list = ""] = [...store.objects.keys()].filter((key) => key.includes("/parts/"));
   store.objects.delete(list);
   for (const archive of [await TopicArchive.open(store, "c", 1), await openToWrite(store)]) {
     assert.deepEqual(archive.head?.parts, parts);
-    assert.deepEqual(archive.head.renewal, { parts: [], marksBefore: 0, life: 1 });
+    assert.deepEqual(archive.head.renewal, { parts: [], marksBefore: 0, life: 1, compacted: [] });
     assert.equal(archive.damage, undefined);
   }
 });

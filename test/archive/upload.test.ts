@@ -68,7 +68,7 @@ test("a renewal that is interrupted goes on, and the archive stays as it was unt
   const old = await topic.save(store, { nextOffset: 40 });
   const archive = await TopicArchive.open(store, "c", 1);
   const parts = [await archive.putPart([], { first: 0, end: 30 })];
-  const renewal = { parts, marksBefore: 50, life: 0 };
+  const renewal = { parts, marksBefore: 50, life: 0, compacted: [] };
   await archive.commit({ ...old, renewal });
   const head = await topic.save(store, { nextOffset: 60 });
   assert.deepEqual(topic.reads, [30, 40, 50]);
@@ -130,17 +130,22 @@ test("a restore up to a time before a topic lost its end has what it had then, a
   }
   const restored = async (until?: number) => {
     const { node: third } = await startNode({ seed: 3 });
-    await restoreAll(store, third, until);
-    const content = await contentOf(third, "default");
-    await third.close();
-    return content;
+    try {
+      await restoreAll(store, third, until);
+      return await contentOf(third, "default");
+    } finally {
+      await third.close();
+    }
   };
   assert.deepEqual(await restored(untilUs), had);
   assert.deepEqual(await restored(untilUs - 1), had.slice(0, 1));
+  // The archive cannot tell whether the topic had lost its end by then.
+  await assert.rejects(restored(untilUs + 1), { reason: "ARCHIVE_INEXACT" });
   const now = await contentOf(other, "default");
   assert.deepEqual(await restored(), now);
   assert.deepEqual(await restored(later.wallUs()), now);
   // What the topic had is kept as long as what it has removed.
+  later.jumpWall(2 * 60 * MINUTE_MS * 1_000);
   store.nowMs = later.wallUs() / 1_000;
   for (const text of ["1", "2"]) {
     await other.topics.topic("default").produce({ records: texts(text) });
@@ -216,8 +221,8 @@ test("what a topic has removed stays in its archive for a while", async () => {
     const timeUs = 1_000 * store.nowMs;
     const changes = { nextOffset: 10 * day + 10, startOffset: 10 * day, timeUs };
     const { parts } = await topic.save(store, changes, 3 * DAY_MS);
-    // By the time of the backup before.
-    assert.equal(parts[0]?.first, Math.max(0, 10 * (day - 4)), `day ${day}`);
+    // For an hour more than the retention, by the time of the backup before.
+    assert.equal(parts[0]?.first, Math.max(0, 10 * (day - 5)), `day ${day}`);
   }
 });
 
@@ -276,8 +281,8 @@ test("a clock that is a year ahead neither removes records early, nor keeps late
   };
   for (const day of [0, 1, 2]) await save(day);
   assert.equal((await save(3, 365 * DAY_MS)).parts[0]?.first, 0);
-  for (const day of [4, 5, 6, 7]) await save(day);
-  assert.equal((await save(8)).parts[0]?.first, 40);
+  for (const day of [4, 5, 6, 7, 8]) await save(day);
+  assert.equal((await save(9)).parts[0]?.first, 40);
 });
 
 test("a clock that is a year ahead deletes nothing that is new", async () => {

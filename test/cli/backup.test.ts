@@ -134,24 +134,30 @@ test("a restore says what it has left out", async () => {
   await run(server, "topic", "create", "trimmed", "--max-segment-records", "1");
   await server.run(["produce", "trimmed"], "a\nb\n");
   await run(server, "backup", archive, "trimmed");
-  const until = new Date().toISOString();
   await server.run(["produce", "trimmed"], "c\n");
+  const until = new Date().toISOString();
   const restore = ["restore", archive, "trimmed", "--as", "trimmed-2"];
   assert.equal((await server.run(restore)).stderr, "");
   const again = await server.run(restore);
   assert.match(again.stderr, /Topic trimmed-2 was restored from this archive before/);
   assert.equal(again.code, 0);
-  await run(server, "topic", "trim", "trimmed", "--before", "2", "--yes");
+  await run(server, "topic", "trim", "trimmed", "--before", "3", "--yes");
   for (const record of ["d\n", "e\n"]) {
     await server.run(["produce", "trimmed"], record);
     await run(server, "backup", archive, "trimmed", "--retention", "0s");
   }
   const early = ["restore", archive, "trimmed", "--as", "trimmed-3", "--until", until];
-  const { stderr } = await server.run(early);
-  assert.match(
-    stderr,
-    /began at offset 0: the archive does not have the records before 2 any more/,
-  );
+  const refused = await server.run(early);
+  assert.equal(refused.code, 4);
+  const [, offered = ""] = /can be restored exactly with --until (\S+)/.exec(refused.stderr) ?? [];
+  assert.doesNotMatch(await run(server, "topic", "list"), /trimmed-3/);
+  await run(server, ...restore.slice(0, -1), "trimmed-4", "--until", offered);
+  assert.equal(await run(server, "consume", "trimmed-4", "--offset", "start"), "a\nb\n");
+  const { code, stderr } = await server.run([...early, "--inexact"]);
+  assert.equal(code, 0);
+  assert.match(stderr, /may differ .* the records from offset 2 to 2 may have been appended/);
+  const late = await server.run([...restore.slice(0, -1), "trimmed-5", "--until", "2100-01-01"]);
+  assert.match(late.stderr, /restored as it was last saved, at 20.*no later change/);
 });
 
 test("a topic's state may be larger than a request", async () => {

@@ -1,9 +1,5 @@
 import { createClient, type Transport } from "@connectrpc/connect";
-import {
-  type ArchivedCluster,
-  archivedCluster,
-  backUpCluster,
-} from "../../archive/cluster-archive.ts";
+import { archivedCluster, backUpCluster } from "../../archive/cluster-archive.ts";
 import { hashOf } from "../../archive/heads.ts";
 import {
   archivedClusters,
@@ -13,7 +9,7 @@ import {
   restoreTopic,
 } from "../../archive/restore.ts";
 import { type ArchiveStore, openStore } from "../../archive/store.ts";
-import type { ArchivedTopic } from "../../archive/topic-archive.ts";
+import { TopicChoice } from "../../archive/topic-choice.ts";
 import { backUpTopic, type TopicSource } from "../../archive/upload.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
@@ -156,6 +152,10 @@ export const restoreCommand: Command = {
   ],
   flags: [
     flag("--until TIME", "Leave out what was appended later."),
+    flag(
+      "--inexact",
+      "Restore what the archive has when it cannot give a topic exactly as it was. Default: fail.",
+    ),
     flag("--as NAME", "Name of the new topic. With one TOPIC only."),
     flag(
       "--cluster ID",
@@ -173,6 +173,8 @@ export const restoreCommand: Command = {
   details: [
     "Restored topics have the same offsets, append times and records, and a new id. Groups go on where they were. " +
       "Producers have to be opened again.",
+    "When the archive lacks records that a topic had at --until, the topic is not restored, and the error names " +
+      "the nearest times that can be restored exactly.",
     "Until all of it is there, nobody can use a topic. A restore that is interrupted goes on where it was when it " +
       "is run again; proglog topic delete gives it up.",
   ],
@@ -182,36 +184,29 @@ export const restoreCommand: Command = {
     if (name !== undefined && given.length !== 1) throw new UsageError("--as needs one TOPIC");
     const untilUs = input.read("until", time());
     const keepsRecords = input.has("keep-records");
+    const mayBeInexact = input.has("inexact");
     await withStore(input.argument("SOURCE"), context, async (store) => {
       const wanted = input.value("cluster");
       if (input.has("list")) return await list(store, wanted, context);
       const clusterId = await chosenCluster(store, wanted);
       const cluster = await archivedCluster(store, clusterId, untilUs);
       const topics = await archivedTopics(store, clusterId);
-      const known = cluster?.topics ?? topics;
-      const names = given.length > 0 ? given : known.map(({ name: topic }) => topic);
+      const choice = new TopicChoice(store, topics, cluster, untilUs);
+      const names = given.length > 0 ? given : await choice.names();
       await withServer(input, context, async (server) => {
         await each([...new Set(names)], context, async (named) => {
-          const topic = chosenTopic(topics, named, given.length === 0, cluster, untilUs);
+          const topic = await choice.topicNamed(named, given.length === 0);
           if (topic === undefined) throw notArchived(named, store);
           const target = remoteTarget(server.transport, keepsRecords, server.callOptions);
           const done = await withProgress(named, "records restored", context, (show) => {
             const onProgress = (progress: RestoredTopic) => show(progress.restoredRecords);
-            return restoreTopic(store, topic, target, { name, untilUs, onProgress });
+            return restoreTopic(store, topic, target, { name, untilUs, mayBeInexact, onProgress });
           });
-          const { name: restored, wasRestored, savedStartOffset, ...fields } = done;
-          const { startOffset, nextOffset, restoredRecords } = fields;
-          if (wasRestored) {
-            context.say(
-              `Topic ${restored} was restored from this archive before, and is left as it is: --as restores it once more, under another name`,
-            );
-          } else if (savedStartOffset < startOffset) {
-            context.say(
-              `Topic ${restored} began at offset ${savedStartOffset}: the archive does not have the records before ${startOffset} any more`,
-            );
-          }
+          const { name: restored, startOffset, nextOffset, restoredRecords, restoredBytes } = done;
+          sayDifferences(done, untilUs, context);
           if (!keepsRecords) await warnOfRetention(restored, server, context);
           const text = `${restored}  offsets ${startOffset} to ${nextOffset}  ${countRecords(restoredRecords)} restored\n`;
+          const fields = { startOffset, nextOffset, restoredRecords, restoredBytes };
           context.print(toJson({ topic: restored, ...fields }), text);
         });
         // Last, since the caller may not exist in the restored access. Always the newest one, whatever --until
@@ -239,6 +234,31 @@ async function withProgress<T>(
     });
   } finally {
     endProgress();
+  }
+}
+
+/** Says how a restored topic differs, or may differ, from what was asked for. */
+function sayDifferences(
+  { name, wasRestored, flaw, stateTimeUs, newestTimeUs }: RestoredTopic,
+  untilUs: number | undefined,
+  context: CommandContext,
+): void {
+  if (wasRestored) {
+    context.say(
+      `Topic ${name} was restored from this archive before, and is left as it is: --as restores it once more, under another name`,
+    );
+    return;
+  }
+  if (flaw !== undefined) context.say(`Topic ${name} may differ from what it was: ${flaw}`);
+  if (untilUs === undefined) return;
+  if (untilUs > newestTimeUs) {
+    context.say(
+      `Topic ${name} is restored as it was last saved, at ${printTime(newestTimeUs)}: the archive has no later change`,
+    );
+  } else if (untilUs < stateTimeUs) {
+    context.say(
+      `Topic ${name} has the settings and consumer groups of ${printTime(stateTimeUs)}: the archive has no earlier ones`,
+    );
   }
 }
 
@@ -314,26 +334,6 @@ async function each(
       context.exitCode = context.exitCode === EXIT.fine ? ending.exitCode : EXIT.failed;
     }
   }
-}
-
-/**
- * Of several topics of the same name: the one of that time, or of the newest list when all are restored. Otherwise the
- * last one.
- */
-function chosenTopic(
-  topics: readonly ArchivedTopic[],
-  name: string,
-  isOneOfAll: boolean,
-  cluster: ArchivedCluster | undefined,
-  untilUs: number | undefined,
-): ArchivedTopic | undefined {
-  const named = topics.filter((topic) => topic.name === name);
-  const id = cluster?.topics.find((topic) => topic.name === name)?.topicId;
-  const listed = named.find(({ topicId }) => topicId === id);
-  if (listed !== undefined && (isOneOfAll || untilUs !== undefined)) return listed;
-  if (untilUs === undefined) return named.at(-1);
-  // There is no list of that time: the first one that still existed then.
-  return named.find(({ state }) => (state?.timeUs ?? 0) >= untilUs) ?? named.at(-1);
 }
 
 async function chosenCluster(store: ArchiveStore, wanted: string | undefined): Promise<string> {

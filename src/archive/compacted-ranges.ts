@@ -1,0 +1,64 @@
+import { MalformedBytesError } from "../base/bytes.ts";
+import type { RecordBlock } from "../storage/record-block.ts";
+import { TopicState } from "../topics/topic-state.ts";
+
+/**
+ * Compaction had removed records from `first` on before the archive read them. The records that superseded them are
+ * below `end`. So the archived records below an offset between the two may lack the latest record of a key.
+ */
+export type CompactedRange = readonly [first: number, end: number];
+
+/** Each head has all ranges. Beyond this count the oldest ones are merged, which only makes restores stricter. */
+const RANGES_MAX = 1_024;
+
+/** Adds a range that begins after all others begin. */
+export function withRange(
+  ranges: readonly CompactedRange[],
+  range: CompactedRange,
+): readonly CompactedRange[] {
+  const last = ranges.at(-1);
+  if (last !== undefined && range[0] < last[1]) {
+    return [...ranges.slice(0, -1), [last[0], Math.max(last[1], range[1])]];
+  }
+  const [oldest, second, ...others] = ranges;
+  if (oldest === undefined || second === undefined || ranges.length < RANGES_MAX) {
+    return [...ranges, range];
+  }
+  return [[oldest[0], second[1]], ...others, range];
+}
+
+/** The ranges to assume for records that an earlier release archived: it did not record any. */
+export function assumedRanges(compactedTo: number): readonly CompactedRange[] {
+  return compactedTo > 0 ? [[0, compactedTo]] : [];
+}
+
+/** The first offset of a block, from `from` on, whose record was removed; the block's end if there is none. */
+export function firstRemoved({ offsets, firstOffset, endOffset }: RecordBlock, from = 0): number {
+  let next = Math.max(from, firstOffset);
+  for (const offset of offsets) {
+    if (offset > next) break;
+    if (offset === next) next += 1;
+  }
+  return Math.min(next, endOffset);
+}
+
+/** What a captured state says about the order of a topic's records. */
+interface RecordOrder {
+  /** Only records below this offset have superseded others. */
+  readonly compactedTo: number;
+  /** Offsets at which append times were set back. Between them they never fall. */
+  readonly timeResets: readonly number[];
+  /** The topic was restored: its records may be older than the topic itself. */
+  readonly isRestored: boolean;
+}
+
+/** Assumes the worst for a state that only a newer version can read, so that its topic can still be backed up. */
+export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
+  try {
+    const { compaction, timeResets, restore } = TopicState.decode(state);
+    return { compactedTo: compaction.endOffset, timeResets, isRestored: restore !== undefined };
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    return { compactedTo: nextOffset, timeResets: [], isRestored: true };
+  }
+}

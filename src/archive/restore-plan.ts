@@ -1,0 +1,457 @@
+import { hasReason, ProglogError } from "../base/errors.ts";
+import { printTime } from "../base/units.ts";
+import { decodeBlock, type RecordBlock } from "../storage/record-block.ts";
+import { type CompactedRange, firstRemoved, orderOf } from "./compacted-ranges.ts";
+import {
+  type ArchivedPart,
+  type ArchivedRecords,
+  type ArchivedState,
+  type ArchiveHead,
+  type StoredHead,
+  stateOf,
+} from "./heads.ts";
+import type { TopicArchive } from "./topic-archive.ts";
+
+/** The offsets from `first` to before `end` of a part. */
+interface Slice {
+  readonly part: ArchivedPart;
+  readonly first: number;
+  readonly end: number;
+}
+
+/** Which records and which state a restore gives to the new topic. */
+export interface RestorePlan {
+  /** Names the plan, so that two restores are not mixed. */
+  readonly source: string;
+  readonly slices: readonly Slice[];
+  readonly state: ArchivedState;
+  /** Where the topic began at that time. */
+  readonly savedStartOffset: number;
+  readonly startOffset: number;
+  readonly endOffset: number;
+  /** Why the result may differ from the topic at that time; undefined: it is exact. */
+  readonly flaw: string | undefined;
+}
+
+/** One way to read a topic's records from the archive. */
+interface RecordView {
+  readonly slices: readonly Slice[];
+  readonly compacted: readonly CompactedRange[];
+  readonly marksBefore: number;
+  readonly endOffset: number;
+}
+
+/** A complete backup, and the head that describes it. */
+interface Backup {
+  readonly head: StoredHead;
+  readonly state: ArchivedState;
+  readonly life: number;
+}
+
+/** The backups next to a time, as far as their heads are still there. */
+interface Neighbours {
+  /** The life of the topic that is restored. */
+  readonly life: number;
+  /** The last one up to that time, which may be of an earlier life. */
+  readonly before: Backup | undefined;
+  /** The first later one of that life. */
+  readonly after: Backup | undefined;
+}
+
+/**
+ * Finds the records that a topic had at a time, and proves that the archive has all of them.
+ *
+ * A topic is restored exactly when the result has every record from the topic's first offset at the last backup by then
+ * to the last one that was appended by then, except for records that other restored ones supersede. That is impossible
+ * when retention, a trim or compaction removed such records before a backup read them, or when they have expired in the
+ * archive.
+ */
+export class RestorePlanner {
+  readonly #archive: TopicArchive;
+  readonly #head: ArchiveHead;
+  readonly #newest: Backup;
+
+  private constructor(archive: TopicArchive, head: ArchiveHead, newest: Backup) {
+    this.#archive = archive;
+    this.#head = head;
+    this.#newest = newest;
+  }
+
+  /** @returns undefined when the topic's first backup is incomplete */
+  static of(archive: TopicArchive): RestorePlanner | undefined {
+    const { head, heads } = archive;
+    const newest = heads.newest && backupOf(heads.newest);
+    return head && newest && new RestorePlanner(archive, head, newest);
+  }
+
+  /** When the last backup was captured. The archive knows nothing of later times. */
+  get newestUs(): number {
+    return this.#newest.state.timeUs;
+  }
+
+  /**
+   * An exact plan if there is one, otherwise the nearest one, with its flaw.
+   * @param untilUs undefined: the last backup
+   * @throws ARCHIVE_DAMAGED, and what the store throws, as all methods
+   */
+  async plan(untilUs: number | undefined): Promise<RestorePlan> {
+    const neighbours = await this.#neighbours(untilUs ?? Number.POSITIVE_INFINITY);
+    let nearest: RestorePlan | undefined;
+    let damage: unknown;
+    for (const load of this.#views(neighbours)) {
+      try {
+        const view = await load();
+        if (view === undefined) continue;
+        const plan = await this.#planWith(view, neighbours, untilUs);
+        if (plan.flaw === undefined) return plan;
+        if (nearest === undefined || offsetsOf(plan) > offsetsOf(nearest)) nearest = plan;
+      } catch (error) {
+        if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+        damage ??= error;
+      }
+    }
+    if (nearest === undefined || damage !== undefined) throw damage;
+    return nearest;
+  }
+
+  /** The error for a plan with a flaw. It names the nearest backups that can be restored exactly. */
+  async refusal(flaw: string, untilUs: number | undefined): Promise<ProglogError> {
+    const { name: topic } = this.#head;
+    const atUs = untilUs ?? this.newestUs;
+    const earlierUs = await this.#nearestExact(atUs, -1);
+    const laterUs = await this.#nearestExact(atUs, 1);
+    const [earlierTime, laterTime] = [earlierUs, laterUs].map((timeUs) => {
+      return timeUs === undefined ? undefined : printTime(timeUs);
+    });
+    const times = [earlierTime, laterTime].filter((time) => time !== undefined);
+    const offer =
+      times.length === 0
+        ? "No backup in the archive can be restored exactly"
+        : `It can be restored exactly with --until ${times.join(" or --until ")}`;
+    return new ProglogError(
+      "ARCHIVE_INEXACT",
+      `Cannot restore topic "${topic}" as it was at ${printTime(atUs)}: ${flaw}. ${offer}`,
+      { metadata: { topic, earlierTime, laterTime } },
+    );
+  }
+
+  /** True when the archive proves that the topic existed at that time. */
+  async existedAt(timeUs: number): Promise<boolean> {
+    const { before, after } = await this.#neighbours(timeUs);
+    if (before !== undefined) return true;
+    const { bytes, startOffset, nextOffset } = (after ?? this.#newest).state;
+    if (orderOf(bytes, nextOffset).isRestored) return false;
+    const { slices } = viewOf(this.#head, nextOffset);
+    return (await this.#firstTime(slices, startOffset, nextOffset)) <= timeUs;
+  }
+
+  /** The time of the nearest backup in that direction that can be restored exactly. */
+  async #nearestExact(atUs: number, direction: -1 | 1): Promise<number | undefined> {
+    const sequences = await this.#sequences();
+    const { later } = await this.#bisect(sequences, ({ state }) => state.timeUs <= atUs);
+    const found = direction < 0 ? sequences.slice(0, later).reverse() : sequences.slice(later);
+    // Every step doubles the distance: each attempt may have to read parts.
+    for (let at = 0; at < found.length; at = 2 * at + 1) {
+      const timeUs = (await this.#archive.heads.find(found[at] ?? 0))?.state?.timeUs;
+      if (timeUs !== undefined && (await this.#isExact(timeUs))) return timeUs;
+    }
+    const isLeft = direction > 0 && this.newestUs > atUs;
+    return isLeft && (await this.#isExact(this.newestUs)) ? this.newestUs : undefined;
+  }
+
+  async #isExact(untilUs: number): Promise<boolean> {
+    try {
+      return (await this.plan(untilUs)).flaw === undefined;
+    } catch (error) {
+      if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+      return false;
+    }
+  }
+
+  async #neighbours(untilUs: number): Promise<Neighbours> {
+    const newest = this.#newest;
+    if (newest.state.timeUs <= untilUs) {
+      return { life: newest.life, before: newest, after: undefined };
+    }
+    const { life = 0 } = this.#head.earlier.find(({ timeUs }) => untilUs <= timeUs) ?? newest;
+    const { before, after } = await this.#bisect(await this.#sequences(), (backup) => {
+      return backup.life < life || (backup.life === life && backup.state.timeUs <= untilUs);
+    });
+    return { life, before, after: [after, newest].find((backup) => backup?.life === life) };
+  }
+
+  /** Without the heads that were written since the archive was opened: their records are unknown here. */
+  async #sequences(): Promise<number[]> {
+    const { heads } = this.#archive;
+    return (await heads.sequences()).filter((sequence) => sequence <= heads.sequence);
+  }
+
+  /**
+   * Finds the last early backup and the first other one, which is at the index `later`.
+   * @param sequences those of heads that were deleted meanwhile are removed from it
+   */
+  async #bisect(sequences: number[], isEarly: (backup: Backup) => boolean) {
+    let before: Backup | undefined;
+    let after: Backup | undefined;
+    let [low, high] = [0, sequences.length];
+    while (low < high) {
+      const middle = Math.floor((low + high) / 2);
+      const head = await this.#archive.heads.find(sequences[middle] ?? 0);
+      const backup = head && backupOf(head);
+      if (head === undefined) {
+        sequences.splice(middle, 1);
+        high -= 1;
+      } else if (backup === undefined || isEarly(backup)) {
+        before = backup ?? before;
+        low = middle + 1;
+      } else {
+        after = backup;
+        high = middle;
+      }
+    }
+    return { before, after, later: low };
+  }
+
+  /** The views that may have the records of that time, the most promising one first. */
+  #views({ life, before, after }: Neighbours): (() => Promise<RecordView | undefined>)[] {
+    const archive = this.#archive;
+    const head = this.#head;
+    const present = async () => viewOf(head, this.#newest.state.nextOffset);
+    const replaced = head.earlier
+      .filter((records) => (records.life ?? 0) === life)
+      .filter(({ timeUs }) => timeUs >= (before?.state.timeUs ?? 0))
+      .map((records) => async () => {
+        const { nextOffset } = records;
+        return viewOf(await archive.partsOf(records, () => nextOffset), nextOffset);
+      });
+    const generations = head.life === life ? [...replaced, present] : replaced;
+    const views = generations.map((load, at) => async () => {
+      if (load === present) return await load();
+      const view = continued(await load(), await generations[at + 1]?.());
+      await archive.checkParts(view.slices.map(({ part }) => part));
+      return view;
+    });
+    // Nothing but a trim can be missing from records that were not compacted.
+    if (head.life === life && head.compacted.length === 0) views.unshift(...views.splice(-1));
+    if (before === this.#newest) return views;
+    // Release 0.2.0 did not keep replaced records, but the parts that older heads list may still be there.
+    const ofHeads = [[after], [before, after]].map(([older, newer]) => async () => {
+      if (older?.life !== life) return undefined;
+      try {
+        const view = continued(await this.#viewAt(older), newer && (await this.#viewAt(newer)));
+        await archive.checkParts(view.slices.map(({ part }) => part));
+        return view;
+      } catch (error) {
+        if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+        return undefined;
+      }
+    });
+    return [...views, ...ofHeads];
+  }
+
+  async #viewAt({ head, state }: Backup): Promise<RecordView> {
+    return viewOf(await this.#archive.recordsOf(head), state.nextOffset);
+  }
+
+  async #planWith(
+    view: RecordView,
+    neighbours: Neighbours,
+    untilUs: number | undefined,
+  ): Promise<RestorePlan> {
+    const { life, before, after } = neighbours;
+    const known = before?.life === life ? before.state : undefined;
+    const { state } = (known === undefined ? (after ?? before) : before) ?? this.#newest;
+    const { origin } = this.#head;
+    const isAfterOrigin = origin !== undefined && origin.timeUs <= (untilUs ?? origin.timeUs);
+    const began = before?.state ?? (isAfterOrigin ? origin : undefined);
+    const planUpTo = async (endOffset: number, doubt?: string): Promise<RestorePlan> => {
+      const savedStartOffset = Math.min(began?.startOffset ?? 0, endOffset);
+      const startOffset = Math.max(savedStartOffset, wholeFrom(view.slices, endOffset));
+      const flaw =
+        startOffset > savedStartOffset
+          ? `the archive does not have the records before offset ${startOffset}, and the topic may have begun at ${savedStartOffset}`
+          : (doubt ?? (await this.#findCompacted(view, startOffset, endOffset)));
+      const source = sourceOf(this.#head, view.marksBefore, life, untilUs, flaw);
+      const { slices } = view;
+      return { source, slices, state, savedStartOffset, startOffset, endOffset, flaw };
+    };
+    if (untilUs === undefined || before === this.#newest) return await planUpTo(state.nextOffset);
+    const { endOffset, doubt } = await this.#findEnd(view, neighbours, untilUs);
+    const plan = await planUpTo(endOffset, this.#findLostEnd(neighbours, untilUs) ?? doubt);
+    // At the very time of a backup its end is known, whatever happened to the records after it.
+    const isBackup = plan.flaw !== undefined && known?.timeUs === untilUs;
+    return isBackup ? await planUpTo(known.nextOffset) : plan;
+  }
+
+  /** Between the last backup of one life and the first one of the next, the topic may have had the records of either. */
+  #findLostEnd({ life, before }: Neighbours, untilUs: number): string | undefined {
+    if (life === 0 || before?.life === life) return undefined;
+    const { replacedUs = Number.POSITIVE_INFINITY } =
+      this.#head.earlier.findLast((records) => (records.life ?? 0) < life) ?? {};
+    if (replacedUs <= untilUs) return undefined;
+    return "the topic lost records at its end after that time or shortly before it";
+  }
+
+  /** The offset after the last record that was appended by then, and why there may have been more. */
+  async #findEnd(view: RecordView, { life, before, after }: Neighbours, untilUs: number) {
+    const { slices } = view;
+    // The records of a backup were appended by the time of its capture, whatever their times say.
+    let from = before?.life === life ? before.state.nextOffset : 0;
+    let limit = after?.state.nextOffset ?? view.endOffset;
+    // Records before a reset have times in the future. They were appended before those that follow it.
+    const states = [after, this.#newest].flatMap((one) => (one?.life === life ? [one.state] : []));
+    const resets = states.flatMap(({ bytes, nextOffset }) => orderOf(bytes, nextOffset).timeResets);
+    for (const reset of new Set(resets)) {
+      if (reset <= from || (await this.#firstTime(slices, reset, view.endOffset)) > untilUs)
+        continue;
+      from = reset;
+      if (reset >= limit) limit = view.endOffset;
+    }
+    let endOffset = from;
+    let lateOffset = limit;
+    const skipped = await this.#skipEarly(slices, from, limit, untilUs);
+    for await (const { block, first, end } of readSlices(this.#archive, slices, skipped, limit)) {
+      for (const [at, offset] of block.offsets.entries()) {
+        if (offset < first || offset >= Math.min(end, lateOffset)) continue;
+        if ((block.appendTimesUs[at] ?? 0) > untilUs) lateOffset = offset;
+        else endOffset = offset + 1;
+      }
+      if (lateOffset < limit) break;
+    }
+    if (endOffset >= lateOffset) return { endOffset, doubt: undefined };
+    const doubt = `the records from offset ${endOffset} to ${lateOffset - 1} may have been appended by then, and are not in the archive`;
+    return { endOffset, doubt };
+  }
+
+  /** Where the search for the end can begin: at the last slice whose first record was appended by then. */
+  async #skipEarly(slices: readonly Slice[], from: number, limit: number, untilUs: number) {
+    const later = slices.filter(({ first }) => first > from && first < limit);
+    let [low, high] = [0, later.length];
+    while (low < high) {
+      const middle = Math.floor((low + high) / 2);
+      const slice = later.slice(middle, middle + 1);
+      if ((await this.#firstTime(slice, from, limit)) <= untilUs) low = middle + 1;
+      else high = middle;
+    }
+    return later[low - 1]?.first ?? from;
+  }
+
+  /** The append time of the first record between two offsets; infinity if there is none. */
+  async #firstTime(slices: readonly Slice[], from: number, to: number): Promise<number> {
+    for await (const { block, first, end } of readSlices(this.#archive, slices, from, to)) {
+      const at = block.offsets.findIndex((offset) => offset >= first && offset < end);
+      if (at >= 0) return block.appendTimesUs[at] ?? 0;
+    }
+    return Number.POSITIVE_INFINITY;
+  }
+
+  /** Looks for a removed record that a record from `endOffset` on may have superseded. */
+  async #findCompacted(view: RecordView, startOffset: number, endOffset: number) {
+    for (const [rangeFirst, rangeEnd] of view.compacted) {
+      if (endOffset >= rangeEnd) continue;
+      const from = Math.max(rangeFirst, startOffset);
+      const blocks = readSlices(this.#archive, view.slices, from, endOffset);
+      for await (const { block, first, end } of blocks) {
+        const offset = firstRemoved(block, first);
+        if (offset >= end) continue;
+        return `compaction removed records that the topic may still have had then, such as the one at offset ${offset}, and they are not in the archive`;
+      }
+    }
+    return undefined;
+  }
+}
+
+function backupOf(head: StoredHead): Backup | undefined {
+  const state = stateOf(head);
+  return state && { head, state, life: head.life ?? 0 };
+}
+
+function offsetsOf({ startOffset, endOffset }: RestorePlan): number {
+  return endOffset - startOffset;
+}
+
+function sourceOf(
+  { clusterId, topicId }: ArchiveHead,
+  marksBefore: number,
+  life: number,
+  untilUs: number | undefined,
+  flaw: string | undefined,
+): string {
+  // Records that were archived before and after tombstones were removed do not fit together: deleted keys would return.
+  const marks = marksBefore > 0 ? `~${marksBefore}` : "";
+  // Nor do those from before and after the topic lost its end.
+  const lives = life > 0 ? `!${life}` : "";
+  const until = untilUs === undefined ? "" : `@${untilUs}`;
+  return `${clusterId}/${topicId}${marks}${lives}${until}${flaw === undefined ? "" : "?"}`;
+}
+
+function viewOf({ parts, compacted, marksBefore }: ArchivedRecords, endOffset: number): RecordView {
+  const slices = parts.map((part) => ({ part, first: part.first, end: part.end }));
+  return { slices: within(slices, 0, endOffset), compacted, marksBefore, endOffset };
+}
+
+/**
+ * Continues a view with the later records of another one. They fit only as long as none of them was removed: it may be
+ * the tombstone of a key that the older view has.
+ */
+function continued(older: RecordView, newer: RecordView | undefined): RecordView {
+  if (newer === undefined) return older;
+  const { endOffset } = newer;
+  return {
+    slices: [...older.slices, ...within(newer.slices, older.endOffset, endOffset)],
+    compacted: [...older.compacted, [older.endOffset, Number.POSITIVE_INFINITY]],
+    marksBefore: older.marksBefore,
+    endOffset,
+  };
+}
+
+function within(slices: readonly Slice[], from: number, to: number): Slice[] {
+  return slices
+    .map(({ part, first, end }) => ({ part, first: Math.max(first, from), end: Math.min(end, to) }))
+    .filter(({ first, end }) => first < end);
+}
+
+/** The slices have no gap from the returned offset to `endOffset`. */
+function wholeFrom(slices: readonly Slice[], endOffset: number): number {
+  let from = endOffset;
+  for (const { first, end } of slices.toReversed()) {
+    if (end < from) break;
+    from = Math.min(from, first);
+  }
+  return from;
+}
+
+/** A block, of which the offsets from `first` to before `end` were asked for. */
+export interface SlicedBlock {
+  readonly bytes: Uint8Array;
+  readonly block: RecordBlock;
+  readonly first: number;
+  readonly end: number;
+}
+
+/** The blocks with the offsets from `from` to before `to`. The next part is read while the blocks of one are used. */
+export async function* readSlices(
+  archive: TopicArchive,
+  slices: readonly Slice[],
+  from: number,
+  to: number,
+): AsyncGenerator<SlicedBlock, void, void> {
+  const needed = within(slices, from, to);
+  const read = ({ part }: Slice) => {
+    const blocks = archive.readPart(part);
+    blocks.catch(() => {}); // the error is thrown where the blocks are awaited
+    return blocks;
+  };
+  let ahead: ReturnType<typeof read> | undefined;
+  for (const [at, slice] of needed.entries()) {
+    const blocks = await (ahead ?? read(slice));
+    const next = needed[at + 1];
+    ahead = next && read(next);
+    for (const bytes of blocks) {
+      const block = decodeBlock(bytes);
+      const first = Math.max(slice.first, block.firstOffset);
+      const end = Math.min(slice.end, block.endOffset);
+      if (first < end) yield { bytes, block, first, end };
+    }
+  }
+}
