@@ -1,12 +1,27 @@
 #!/usr/bin/env node
-// The command of the npm package. Old versions of Node.js must be able to read this file.
-const [major = 0, minor = 0] = process.versions.node.split(".").map(Number);
+// The command of the npm package. Old versions of Node.js must be able to parse this file and what it imports.
+import { existsSync } from "node:fs";
+import { createRequire } from "node:module";
+import { fileURLToPath } from "node:url";
 
-if (major > 22 || (major === 22 && minor >= 18)) {
-  void import("./start.js");
+const [major = 0, minor = 0] = process.versions.node.split(".").map(Number);
+/** Only a checkout has this script. It installs the packages and runs another script. */
+const RUN = fileURLToPath(new URL("../scripts/run.js", import.meta.url));
+
+if (existsSync(RUN) && !hasPackages()) {
+  void import("./launcher.js").then(({ shellCommand }) => {
+    const words = ["node", RUN, fileURLToPath(import.meta.url), ...process.argv.slice(2)];
+    process.stderr.write(
+      "proglog: Cannot run: the packages of this checkout are not installed.\n" +
+        `This command installs them and runs proglog:\n\n  ${shellCommand(words)}\n`,
+    );
+    process.exitCode = 1;
+  });
 } else {
-  process.stderr.write(
-    `proglog: Cannot run on Node.js ${process.versions.node}: install 22.18 or later, or use Bun ("bunx --bun proglog")\n`,
-  );
-  process.exitCode = 1;
+  void import(major > 22 || (major === 22 && minor >= 18) ? "./start.js" : "./start-on-bun.js");
+}
+
+function hasPackages() {
+  const directories = createRequire(import.meta.url).resolve.paths("@bufbuild/protobuf") ?? [];
+  return directories.some((directory) => existsSync(`${directory}/@bufbuild/protobuf`));
 }

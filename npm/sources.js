@@ -20,6 +20,11 @@ export function load(path) {
 }
 
 function stripTypes() {
+  if (module.registerHooks === undefined) {
+    throw new Error(
+      `Cannot load proglog on Node.js ${process.versions.node}: it needs Node.js 22.18 or later, or Bun`,
+    );
+  }
   isReady = true;
   module.registerHooks({
     load(url, context, next) {

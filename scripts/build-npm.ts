@@ -22,7 +22,9 @@ bundle(["src/api/index.ts", "src/api/outbox.ts", "src/api/worker.ts"], `${DIR}/l
 mkdirSync(`${DIR}/lib/raft/wasm`, { recursive: true });
 copyFileSync(`src/${WASM}`, `${DIR}/lib/${WASM}`);
 mkdirSync(`${DIR}/npm`);
-copyFileSync("npm/proglog.js", `${DIR}/npm/proglog.js`);
+for (const name of ["proglog.js", "start-on-bun.js", "launcher.js"]) {
+  copyFileSync(`npm/${name}`, `${DIR}/npm/${name}`);
+}
 writeFileSync(`${DIR}/npm/start.js`, 'import "../lib/bin/main.js";\n');
 writeFileSync(`${DIR}/npm/server-thread.js`, 'import "../lib/bin/server-thread.js";\n');
 for (const entry of ["index", "outbox", "server", "testing", "worker"]) {

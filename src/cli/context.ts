@@ -7,6 +7,7 @@ import { platformCode } from "../base/errors.ts";
 import { visibleText } from "../base/visible-text.ts";
 import { stateOf } from "../platform/platform-errors.ts";
 import { watchPipeReader } from "../platform/process.ts";
+import type { Settings } from "../server/settings.ts";
 import { CommandError, EXIT, InterruptedError, OutputClosedError, UsageError } from "./errors.ts";
 
 const BUFFER_BYTES = 256 * 1024;
@@ -139,6 +140,14 @@ const ROWS = 24;
 /** Descriptors of standard input, output and error. */
 export type StandardStreams = readonly [stdin: number, stdout: number, stderr: number];
 
+/** For a program that runs a command and adds to its output, as `npm start` does. */
+export interface CommandObserver {
+  /** Called when `serve` accepts calls. */
+  readonly onListening?: (address: string, settings: Settings) => void;
+  /** Called before the error that ends the command is printed. */
+  readonly onError?: (error: unknown) => void;
+}
+
 export class CommandContext {
   readonly env: Readonly<Record<string, string | undefined>>;
   /** For data only: everything else goes to standard error. */
@@ -146,6 +155,7 @@ export class CommandContext {
   /** Aborted by the first SIGINT or SIGTERM; the second ends the process. */
   readonly interrupted: AbortSignal;
   readonly streams: StandardStreams;
+  readonly observer: CommandObserver;
   readonly isStderrTerminal: boolean;
   readonly isStdinTerminal: boolean;
   readonly #isStdoutTerminal: boolean;
@@ -160,10 +170,12 @@ export class CommandContext {
     env: Readonly<Record<string, string | undefined>>,
     streams: StandardStreams,
     interrupted: AbortSignal,
+    observer: CommandObserver,
   ) {
     const [stdin, stdout, stderr] = streams;
     this.env = env;
     this.streams = streams;
+    this.observer = observer;
     this.interrupted = interrupted;
     this.#stderr = stderr;
     this.isStdinTerminal = isatty(stdin);

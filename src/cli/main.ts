@@ -24,8 +24,9 @@ import { produceCommand } from "./commands/produce.ts";
 import { configShowCommand, logLevelCommand, serveCommand } from "./commands/serve.ts";
 import { topCommand } from "./commands/top.ts";
 import { TOPIC_COMMANDS } from "./commands/topic.ts";
-import { CommandContext, type StandardStreams } from "./context.ts";
+import { CommandContext, type CommandObserver, type StandardStreams } from "./context.ts";
 import { EXIT, EXIT_MEANINGS, endingOf, UsageError } from "./errors.ts";
+import { followLauncher } from "./launched.ts";
 import { columns } from "./results.ts";
 
 /** Terminals are at least as wide. */
@@ -206,15 +207,20 @@ export async function main(
   args: readonly string[],
   env: Readonly<Record<string, string | undefined>>,
   streams: StandardStreams = [0, 1, 2],
+  observer: CommandObserver = {},
 ): Promise<number> {
+  const duplicateSignalMs = followLauncher();
   const interrupt = new AbortController();
-  const context = new CommandContext(env, streams, interrupt.signal);
+  const context = new CommandContext(env, streams, interrupt.signal, observer);
+  let interruptTimeMs = 0;
   // The first signal asks the command to finish; the second ends the process.
   const onSignal = () => {
     if (interrupt.signal.aborted) {
+      if (performance.now() - interruptTimeMs < duplicateSignalMs) return;
       context.say("Interrupted again: ends at once, without waiting for what is under way");
       process.exit(EXIT.interrupted);
     }
+    interruptTimeMs = performance.now();
     interrupt.abort(new Error("Interrupted"));
   };
   process.on("SIGINT", onSignal);
@@ -224,6 +230,7 @@ export async function main(
     await context.stdout.flush();
     return context.exitCode;
   } catch (thrown) {
+    observer.onError?.(thrown);
     // What was printed before the failure is valid. An error of this flush is less important.
     await context.stdout.flush().catch(() => {});
     const { exitCode, lines } = endingOf(thrown, wordsOf(args, COMMANDS));

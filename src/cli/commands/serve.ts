@@ -4,7 +4,7 @@ import { platformCode } from "../../base/errors.ts";
 import { isAlive } from "../../platform/process.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import { readAccessRules, readClusterProofs } from "../../server/access-files.ts";
-import { loadSettings } from "../../server/load-settings.ts";
+import { type LoadedSettings, loadSettings } from "../../server/load-settings.ts";
 import {
   LOG_LEVEL_FILE,
   LOG_LEVELS,
@@ -108,7 +108,11 @@ export const serveCommand: Command = {
       "it at once. SIGHUP reads the files that say who may call, and the log level again.",
   ],
   async run(input, context) {
-    const load = () => loadSettings(settingsFrom(input), context.env);
+    let loaded: LoadedSettings;
+    const load = async () => {
+      loaded = await loadSettings(settingsFrom(input), context.env);
+      return loaded;
+    };
     if (input.has("check-config")) {
       const { settings, warnings } = await load();
       const tls = await readTlsFiles(settings);
@@ -126,9 +130,10 @@ export const serveCommand: Command = {
     // Half of the program, which other commands do not need.
     const { runServer } = await import("../../server/run-server.ts");
     const { interrupted, isStderrTerminal } = context;
-    const failure = await runServer(load, interrupted, isStderrTerminal, (address) =>
-      context.sayRaw(`listening on ${address}\n`),
-    );
+    const failure = await runServer(load, interrupted, isStderrTerminal, (address) => {
+      context.sayRaw(`listening on ${address}\n`);
+      context.observer.onListening?.(address, loaded.settings);
+    });
     if (failure !== undefined) context.exitCode = endingOf(failure.error).exitCode;
   },
 };
