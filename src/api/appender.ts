@@ -22,9 +22,13 @@ const PRODUCER_ID = 0x12;
 const EPOCH = 0x08;
 const FIRST_OFFSET = 0x08;
 const APPEND_TIME = 0x18;
+const DUPLICATE = 0x28;
 
 /** Reasons for which a condition does not hold. */
 export const REFUSALS: readonly unknown[] = ["OFFSET_MISMATCH", "KEY_CHANGED", "CONDITION_EXPIRED"];
+
+/** The topic does not have the producer's epoch and sequence: it has forgotten them, or another topic has its name. */
+const OUT_OF_STEP: readonly unknown[] = ["PRODUCER_UNKNOWN", "SEQUENCE_GAP", "SEQUENCE_TOO_OLD"];
 
 /** What must be so when a batch is appended. @property topicId 0, or absent: any topic of that name */
 interface Conditions extends AppendConditions {
@@ -45,27 +49,27 @@ export class BatchSender {
   readonly topic: { readonly name: string };
   readonly timeoutMs: number;
   readonly #id: string;
+  /** Others may open a producer with this id, and so fence this one. */
+  readonly #isShared: boolean;
   /** Undefined until a producer is open. */
   #epoch: number | undefined;
   #sequence = 0;
+  /** Append time of the last batch of this epoch. */
+  #timeUs = 0;
   #last: Promise<unknown> = Promise.resolve();
   #waitingCount = 0;
 
   /**
    * @param topic is referred to, and so not forgotten, as long as a batch is under way
    * @param timeoutMs how long a batch is tried
-   * @param id of the producer
+   * @param id of a producer that is shared with others; default: a random one
    */
-  constructor(
-    calls: FetchCalls,
-    topic: { readonly name: string },
-    timeoutMs: number,
-    id = randomId(),
-  ) {
+  constructor(calls: FetchCalls, topic: { readonly name: string }, timeoutMs: number, id?: string) {
     this.calls = calls;
     this.topic = topic;
     this.timeoutMs = timeoutMs;
-    this.#id = id;
+    this.#id = id ?? randomId();
+    this.#isShared = id !== undefined;
   }
 
   get isIdle(): boolean {
@@ -129,8 +133,9 @@ export class BatchSender {
       } catch (thrown) {
         const error = this.calls.failureOf(thrown);
         mayBeDone ||= isSent && error.mayBeDone;
-        // The server forgets producers that are idle for long.
-        const isForgotten = error.reason === "PRODUCER_UNKNOWN" && !mayBeDone;
+        // Only a restored topic has a higher epoch for an id that nobody else uses.
+        const isRestored = error.reason === "PRODUCER_FENCED" && !this.#isShared;
+        const isForgotten = (isRestored || OUT_OF_STEP.includes(error.reason)) && !mayBeDone;
         if (isForgotten) this.#epoch = undefined;
         const isLate = this.calls.clock.monotonicMs() + delayMs > endMs;
         if (isLate || !(error.isRetryable || isForgotten)) throw this.#givenUp(error, mayBeDone);
@@ -139,13 +144,21 @@ export class BatchSender {
     }
   }
 
-  /** Counts the next batch as appended. @param answer the server's, a ProduceResponse */
+  /**
+   * Counts the next batch as appended.
+   * @param answer the server's, a ProduceResponse
+   * @throws PRODUCER_UNKNOWN for a duplicate that is older than the previous batch: below feature level 8, a restored
+   *   topic may know the epoch from an earlier topic of that name
+   */
   appended(answer: Uint8Array): AppendedBatch {
+    const timeUs = numberIn(answer, APPEND_TIME);
+    if (timeUs < this.#timeUs && numberIn(answer, DUPLICATE) === 1) {
+      const failed = { code: "failed_precondition", reason: "PRODUCER_UNKNOWN" };
+      throw new LogError("Cannot append: the topic was replaced", failed);
+    }
+    this.#timeUs = timeUs;
     this.#sequence += 1;
-    return {
-      firstOffset: numberIn(answer, FIRST_OFFSET),
-      time: new Date(numberIn(answer, APPEND_TIME) / 1_000),
-    };
+    return { firstOffset: numberIn(answer, FIRST_OFFSET), time: new Date(timeUs / 1_000) };
   }
 
   /** An attempt without an answer may still arrive. Another epoch ends that, and its number is not used again. */
@@ -165,6 +178,7 @@ export class BatchSender {
       const answer = await this.calls.callOnce(method, request.finish(), leftMs);
       this.#epoch = numberIn(answer, EPOCH);
       this.#sequence = 0;
+      this.#timeUs = 0;
     }
     return { id: this.#id, epoch: this.#epoch, sequence: this.#sequence };
   }

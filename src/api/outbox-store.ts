@@ -230,15 +230,14 @@ export async function openStore(outbox: string) {
     sent: ({ topic, numbers }: Omit<KeptBatch, "records">, endOffset: number) =>
       change(async (records, state) => {
         for (const number of numbers) await resultOf(records.delete(number));
-        const knownEnd = ((await resultOf(state.get(`end ${topic}`))) as number | undefined) ?? 0;
-        await resultOf(state.put(Math.max(knownEnd, endOffset), `end ${topic}`));
+        await resultOf(state.put(endOffset, `end ${topic}`));
         // Another page may have begun the next one.
         if ((await resultOf(state.get("unsure"))) === numbers.at(-1)) {
           await resultOf(state.delete("unsure"));
         }
       }),
     drop: (number: number) => change((records) => resultOf(records.delete(number))),
-    /** All records that are kept are after this offset, if they are in the topic at all. */
+    /** The offset after the last record that is known to be in the topic. */
     endOf: async (topic: string) => ((await get(`end ${topic}`)) as number | undefined) ?? 0,
     position: async (reader: string) => (await get(`reader ${reader}`)) as number | undefined,
     setPositions: (offsets: ReadonlyMap<string, number>) =>

@@ -53,9 +53,11 @@ export function startSending(
   const findEnd = async ({ numbers, records, topic }: KeptBatch, number: number) => {
     const record = records[numbers.indexOf(number)];
     if (record === undefined) return undefined;
-    const start = await store.endOf(topic);
-    for await (const { headers, offset } of readFrom(log, topic, { key: record.key }, start)) {
-      if (new TextDecoder().decode(headers[ID_HEADER]) === idOf(number)) return offset + 1;
+    // The record is before the last known end if the topic was restored or created again since.
+    for (const start of new Set([(await store.endOf(topic)) || undefined, undefined])) {
+      for await (const { headers, offset } of readFrom(log, topic, { key: record.key }, start)) {
+        if (new TextDecoder().decode(headers[ID_HEADER]) === idOf(number)) return offset + 1;
+      }
     }
     return undefined;
   };

@@ -32,6 +32,11 @@ export interface WriterOptions {
   readonly topicId: number;
   /** With a producer a lost batch is sent again, and appended once. */
   readonly producer?: { readonly id: string; readonly epoch: number; readonly inFlightMax: number };
+  /**
+   * Finds the topic and opens the producer again, after the server has refused a batch because the topic was replaced or
+   * has forgotten the producer. Without it, or when a batch may have been appended, writing fails instead.
+   */
+  readonly reopen?: ((failure: Failure) => Promise<WriteTarget>) | undefined;
   /** Condition of every batch: for a writer of one. */
   readonly unchanged?: UnchangedKeys | undefined;
   /** Longest wait for the answer to a batch, besides the time of its bytes on a slow line; 0: for ever. */
@@ -44,6 +49,11 @@ export interface WriterOptions {
   /** Called when writing has failed: the next {@link Writer.send} rejects. */
   readonly onFailed?: () => void;
 }
+
+export type WriteTarget = Pick<WriterOptions, "topicId" | "producer">;
+
+/** Reasons that refuse a batch and all that follow it, until the target is opened again. */
+const STALE_TARGET: readonly unknown[] = ["TOPIC_REPLACED", "PRODUCER_UNKNOWN"];
 
 interface WriteSummary {
   records: number;
@@ -82,7 +92,9 @@ export class WriteError extends Error {
 }
 
 interface Pending {
-  readonly data: Uint8Array;
+  /** The request, which ends with the records. */
+  data: Uint8Array;
+  readonly recordBytes: number;
   readonly first: number;
   readonly count: number;
   /** It was handed to a stream that ended without saying what became of it. */
@@ -94,6 +106,7 @@ export class Writer {
   readonly summary: WriteSummary = { records: 0, firstOffset: undefined, lastOffset: 0 };
   readonly #options: WriterOptions;
   readonly #inFlightMax: number;
+  #target: WriteTarget;
   /** Sent or waiting to be sent, not answered, in order. */
   readonly #pending: Pending[] = [];
   #pendingBytes = 0;
@@ -112,6 +125,7 @@ export class Writer {
 
   constructor(options: WriterOptions) {
     this.#options = options;
+    this.#target = options;
     this.#inFlightMax = Math.min(IN_FLIGHT_MAX, options.producer?.inFlightMax ?? IN_FLIGHT_MAX);
   }
 
@@ -126,19 +140,17 @@ export class Writer {
   /** Takes the batch and resolves when there is room for another. @throws {WriteError} */
   async send(batch: EncodedBatch): Promise<void> {
     this.#throwIfFailed();
-    const { topic, topicId, producer, unchanged } = this.#options;
-    const stamp = producer && { ...producer, sequence: this.#batchCount };
-    const data = encodeRequest(batch, topic, topicId, stamp, { unchanged });
+    const data = this.#encodeNext(batch);
     this.#pending.push({
       data,
+      recordBytes: batch.bytes.length,
       first: this.#recordCount,
       count: batch.recordCount,
       mayBeAppended: false,
     });
     if (this.#pending.length === 1) this.#watchAnswer();
-    this.#pendingBytes += data.length;
+    this.#pendingBytes += batch.bytes.length;
     this.#recordCount += batch.recordCount;
-    this.#batchCount += 1;
     this.#running ??= this.#run();
     this.#wake();
     while (!this.#hasRoom()) await this.#changed.promise;
@@ -154,6 +166,36 @@ export class Writer {
     return this.summary;
   }
 
+  #encodeNext(batch: EncodedBatch): Uint8Array {
+    const { topic, unchanged } = this.#options;
+    const { topicId, producer } = this.#target;
+    const stamp = producer && { ...producer, sequence: this.#batchCount };
+    this.#batchCount += 1;
+    return encodeRequest(batch, topic, topicId, stamp, { unchanged });
+  }
+
+  /**
+   * Opens the target again if `failure` calls for that, and numbers the pending batches from 0.
+   * @returns whether they can be sent again
+   */
+  async #reopen(failure: Failure): Promise<boolean> {
+    const { reopen } = this.#options;
+    if (reopen === undefined || !STALE_TARGET.includes(failure.reason)) return false;
+    if (failure.mayBeDone || this.#pending.some((batch) => batch.mayBeAppended)) return false;
+    try {
+      this.#target = await reopen(failure);
+    } catch (thrown) {
+      // With the old target the next stream is refused, too, and leads here again.
+      return failureOf(thrown).isRetryable;
+    }
+    this.#batchCount = 0;
+    for (const batch of this.#pending) {
+      const bytes = batch.data.subarray(batch.data.length - batch.recordBytes);
+      batch.data = this.#encodeNext({ bytes, recordCount: batch.count });
+    }
+    return true;
+  }
+
   #hasRoom(): boolean {
     if (this.#failure !== undefined || this.#pending.length === 0) return true;
     return this.#pending.length < this.#inFlightMax && this.#pendingBytes < IN_FLIGHT_BYTES_MAX;
@@ -167,28 +209,31 @@ export class Writer {
   async #run(): Promise<void> {
     const { clock, producer, signal } = this.#options;
     let lostAt: number | undefined;
+    let isLost = false;
     let delayMs = RETRY_MS_MIN;
     for (;;) {
       const answeredBefore = this.summary.records;
-      const thrown = await this.#runStream(lostAt !== undefined);
+      const thrown = await this.#runStream(isLost);
       if (thrown === undefined) return;
       const now = clock.monotonicMs();
       if (this.summary.records > answeredBefore) {
         lostAt = undefined;
+        isLost = false;
         delayMs = RETRY_MS_MIN;
       }
       const failure = failureOf(thrown);
-      this.#noteOutcome(failure);
+      const isLate = lostAt !== undefined && now - lostAt > this.#options.retryMs;
+      const isReopened = !isLate && (await this.#reopen(failure));
+      if (!isReopened) this.#noteOutcome(failure);
       if (this.#pending.length === 0 && (this.#isFinishing || failure.isRetryable)) {
         // Nothing was lost: the next send opens another stream.
         this.#running = undefined;
         return;
       }
-      const isLate = lostAt !== undefined && now - lostAt > this.#options.retryMs;
-      if (producer === undefined || !failure.isRetryable || isLate || signal.aborted) {
-        return this.#fail(failure, thrown);
-      }
-      if (lostAt === undefined) this.#options.onLost?.(failure);
+      const canRetry = isReopened || (producer !== undefined && failure.isRetryable && !isLate);
+      if (!canRetry || signal.aborted) return this.#fail(failure, thrown);
+      if (!isReopened && !isLost) this.#options.onLost?.(failure);
+      isLost ||= !isReopened;
       lostAt ??= now;
       try {
         await pause(clock, delayMs, signal);
@@ -267,7 +312,7 @@ export class Writer {
     const batch = this.#pending.shift();
     if (batch === undefined) return;
     this.#sentCount -= 1;
-    this.#pendingBytes -= batch.data.length;
+    this.#pendingBytes -= batch.recordBytes;
     this.summary.records += batch.count;
     this.summary.firstOffset ??= Number(acknowledgement.firstOffset);
     this.summary.lastOffset = Number(acknowledgement.lastOffset);

@@ -1,6 +1,7 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
 import {
+  ID_BASE_LEVEL,
   needLevel,
   PART_LISTS_LEVEL,
   RESTORE_LEVEL,
@@ -129,7 +130,10 @@ export class ClusterBackups implements TopicBackups {
     if (point?.isDone !== true) readState(isInPieces ? wholeState(point) : end.state);
     const topicsBefore = open.entry.id - this.#node.catalogue.state.firstTopicId;
     const stateIndex = isInPieces ? point.partialState?.index : undefined;
-    const command = { kind: "end-restore", source, topicsBefore, ...end, stateIndex } as const;
+    const fields = { source, topicsBefore, ...end, stateIndex };
+    const command: RestoringCommand = this.#node.hasLevel(ID_BASE_LEVEL)
+      ? { kind: "end-restore-above", ...fields, idBase: open.handle.idBase }
+      : { kind: "end-restore", ...fields };
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);
     // Leases may run in its groups.
     open.handle.groups.leaderChanged();
@@ -167,7 +171,7 @@ type RestoringCommand = Extract<ProposedCommand, { readonly source: string }>;
 
 function bytesOf(command: RestoringCommand): Uint8Array {
   if (command.kind === "restore") return command.block;
-  return command.kind === "end-restore" ? command.state : command.piece;
+  return command.kind === "restore-state" ? command.piece : command.state;
 }
 
 /** See `TopicBackups.read`. */

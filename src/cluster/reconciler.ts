@@ -1,7 +1,12 @@
 import { hasReason, isFatal, ProglogError } from "../base/errors.ts";
 import { Serial } from "../base/serial.ts";
 import { CATALOGUE_TOPIC_ID } from "../metadata/catalogue-state.ts";
-import { KEYS_LEVEL, LEAVE_BEHIND_LEVEL, needLevel } from "../metadata/feature-levels.ts";
+import {
+  ID_BASE_LEVEL,
+  KEYS_LEVEL,
+  LEAVE_BEHIND_LEVEL,
+  needLevel,
+} from "../metadata/feature-levels.ts";
 import { placeOn, type ReplicaPlace } from "../metadata/members.ts";
 import { topicNotFound, topicReplaced } from "../topics/errors.ts";
 import { checkKnownTopicName } from "../topics/names.ts";
@@ -352,6 +357,7 @@ export class Reconciler {
     const levels = {
       needKeys: (what: string) => needLevel(hasLevel, KEYS_LEVEL, what),
       mayLeaveBehind: () => hasLevel(LEAVE_BEHIND_LEVEL),
+      mayUseIdBase: () => hasLevel(ID_BASE_LEVEL),
     };
     const { machine, raft } = group;
     const before = entry.id - this.#catalogue.state.firstTopicId;

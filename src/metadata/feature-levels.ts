@@ -14,6 +14,7 @@ import { ProglogError } from "../base/errors.ts";
  *     level 5  topics: the commands and the section of restores. The catalogue: command `skip`
  *     level 6  topics: the command for pieces of a restored state. Archives: lists of parts
  *     level 7  topics: the command `leave-behind` of groups
+ *     level 8  topics: the commands that open a producer, create a group and end a restore with an id base
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -28,19 +29,20 @@ import { ProglogError } from "../base/errors.ts";
  * when an entry is applied: that depends on the entry and the state alone. Only `raise` comes before its
  * level is in force: it is proposed when every member knows that.
  */
-export const FEATURE_LEVEL = 7;
+export const FEATURE_LEVEL = 8;
 
 /** Clusters below this level admit servers of every version. */
 export const FIRST_GUARDED_LEVEL = 2;
 
 // The levels of access control, keys with groups and compaction, restores, restored states in pieces, lists of parts,
-// and records that a group leaves behind.
+// records that a group leaves behind, and id bases.
 export const ACCESS_LEVEL = 3;
 export const KEYS_LEVEL = 4;
 export const RESTORE_LEVEL = 5;
 export const STATE_PIECES_LEVEL = 6;
 export const PART_LISTS_LEVEL = 6;
 export const LEAVE_BEHIND_LEVEL = 7;
+export const ID_BASE_LEVEL = 8;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

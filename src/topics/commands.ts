@@ -101,6 +101,11 @@ const END_RESTORE: Codec<
   },
 };
 
+const END_RESTORE_ABOVE: Codec<Decoded<typeof END_RESTORE> & { readonly idBase: number }> = {
+  write: (writer, end) => END_RESTORE.write(writer.varint(end.idBase), end),
+  read: (reader) => ({ idBase: reader.varint(), ...END_RESTORE.read(reader) }),
+};
+
 /** Commands that have an entry of their own: the tag of each, and its fields. */
 const SINGLE_COMMANDS = {
   open: [2, struct({ producerId: TEXT })],
@@ -125,6 +130,10 @@ const SINGLE_COMMANDS = {
     12,
     struct({ source: TEXT, stateId: TEXT, totalBytes: INTEGER, position: INTEGER, piece: REST }),
   ],
+  /** As `open`, with an epoch above `idBase`: see `id-base.ts`. Of feature level 8. */
+  "open-above": [13, struct({ producerId: TEXT, idBase: INTEGER })],
+  /** As `end-restore`; epochs and delivery ids continue above `idBase`. Of feature level 8. */
+  "end-restore-above": [14, END_RESTORE_ABOVE],
 } as const;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;

@@ -50,6 +50,13 @@ export class ProducerTable {
     return this.#producers.size;
   }
 
+  /** 0 when there is no producer. */
+  get highestEpoch(): number {
+    let highest = 0;
+    for (const { epoch } of this.#producers.values()) if (epoch > highest) highest = epoch;
+    return highest;
+  }
+
   /**
    * Judges a batch and changes nothing.
    * @param epochFloor a restore has ended the epochs below it: only answers that were given are given again

@@ -6,7 +6,7 @@ import { Log } from "../storage/log.ts";
 import type { LogExtent, SegmentExtent, SegmentInfo } from "../storage/log-types.ts";
 import { HEADER_BYTES } from "../storage/scan.ts";
 import type { TopicCommand } from "./commands.ts";
-import { EPOCH_FLOOR_MIN } from "./restore.ts";
+import { ID_BASE_MIN } from "./id-base.ts";
 
 /** What a topic's files say without a checkpoint. */
 interface Rebuilt {
@@ -161,7 +161,7 @@ export class ForgottenState {
    */
   decided(command: TopicCommand): Forgotten | undefined {
     if ("source" in command) return "restore";
-    if (command.kind === "open") this.#opened.add(command.producerId);
+    if ("producerId" in command) this.#opened.add(command.producerId);
     if (command.kind !== "append") return undefined;
     const { producer, fencingToken, unchanged } = command;
     if (fencingToken !== undefined) return "fencing token";
@@ -169,7 +169,7 @@ export class ForgottenState {
     if (producer === undefined) return undefined;
     // Of a producer opened since then everything is known, also when the table forgets it: it does so
     // when 4,096 others were used later, and those were opened since then too, or this had ended before.
-    const isLater = producer.epoch > this.#appliedIndex && producer.epoch < EPOCH_FLOOR_MIN;
+    const isLater = producer.epoch > this.#appliedIndex && producer.epoch < ID_BASE_MIN;
     const isKnown = isLater || this.#opened.has(producer.id);
     return isKnown ? undefined : "producers";
   }

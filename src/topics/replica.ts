@@ -27,6 +27,7 @@ import { inTopic, outOfRange } from "./errors.ts";
 import type { KeyFiles } from "./keys/key-files.ts";
 import { KeyIndex } from "./keys/key-index.ts";
 import { type StoredTopic, TopicReader } from "./reader.ts";
+import { restoredMarksBefore } from "./restore.ts";
 import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "./retention.ts";
 import { type EffectiveSettings, effectiveSettings } from "./settings.ts";
 import type { Tail } from "./tail.ts";
@@ -129,7 +130,8 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   }
 
   get marks(): DeletionMarks {
-    const { marksBefore } = this.state.compaction;
+    const { compaction, restore } = this.state;
+    const marksBefore = Math.max(compaction.marksBefore, restoredMarksBefore(restore));
     return { cleanOffset: Math.max(marksBefore, this.compactor.done.cleanOffset), marksBefore };
   }
 

@@ -4,11 +4,7 @@ import { MIB } from "../base/units.ts";
 import { LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
 import type { RecordBlock } from "../storage/record-block.ts";
 import type { CommandOf } from "./commands.ts";
-
-/** Epochs that were given out before a restore are below this, and below the floor of every restore. */
-export const EPOCH_FLOOR_MIN = 2 ** 50;
-/** What is given out after a state was archived, and lost with the topic, is within these distances of it. */
-const EPOCHS_LOST_MAX = 2 ** 32;
+import { ID_BASE_MIN, IDS_LOST_MAX } from "./id-base.ts";
 
 const POINT = struct({
   /** Names the archived topic, and up to when: a restore that is begun again must be of the same one. */
@@ -76,9 +72,19 @@ export function wholeState({ partialState }: RestorePoint): Uint8Array {
   return bytes === totalBytes ? concat(pieces) : EMPTY_BYTES;
 }
 
-/** The floor for epochs after a restore: above all that were given out for the archived topic. */
+/**
+ * The offset below which the restored records may lack tombstones. The source of a restore names it after a `~`. It is
+ * not the archived state's `marksBefore`: an archive keeps tombstones that its topic removes later, together with the
+ * records that they delete. A removed tombstone leaves a gap, so none is missing after the last gap.
+ */
+export function restoredMarksBefore(point: RestorePoint | undefined): number {
+  if (point === undefined || point.gapEnd === 0) return 0;
+  return Math.min(Number(/~(\d+)/.exec(point.source)?.[1] ?? 0), point.gapEnd);
+}
+
+/** The floor for epochs after a restore below feature level 8: above all that the archived topic has issued. */
 export function epochFloorAfter(archived: RestorePoint | undefined, clockUs: number): number {
-  return Math.max(clockUs, EPOCH_FLOOR_MIN, (archived?.epochFloor ?? 0) + EPOCHS_LOST_MAX);
+  return Math.max(clockUs, ID_BASE_MIN, (archived?.epochFloor ?? 0) + IDS_LOST_MAX);
 }
 
 /**

@@ -4,6 +4,7 @@ import type { AppendCommand, UnchangedHashes } from "./batches.ts";
 import type { CommandOf, TopicCommand } from "./commands.ts";
 import { type Refusal, refuse } from "./errors.ts";
 import { type GroupOutcome, GroupTable } from "./groups/table.ts";
+import { idBaseAfter } from "./id-base.ts";
 import type { KeyHash } from "./keys/hash.ts";
 import { type AppendedBatch, ProducerTable, ScopedTokens } from "./producers.ts";
 import {
@@ -66,6 +67,8 @@ interface AppendedOutcome extends AppendedBatch {
   readonly kind: "appended";
   readonly duplicate: boolean;
 }
+
+type EndRestoreCommand = CommandOf<"end-restore" | "end-restore-above">;
 
 const SNAPSHOT_VERSION = 1;
 /** Version of states with time resets, which exist since feature level 2. */
@@ -195,6 +198,11 @@ export class TopicState {
     return this.#producers.count;
   }
 
+  /** The highest epoch of a known producer; 0 when there is none. */
+  get highestEpoch(): number {
+    return this.#producers.highestEpoch;
+  }
+
   get groups(): GroupTable {
     return this.#groups;
   }
@@ -230,17 +238,15 @@ export class TopicState {
   ): TopicOutcome {
     if (command.kind === "restore") return this.#restoreBlock(command);
     if (command.kind === "restore-state") return this.#restoreState(command, raftIndex);
-    if (command.kind === "end-restore") return this.#endRestore(command);
+    if ("source" in command) return this.#endRestore(command);
     if (this.isRestoring) return refuse("TOPIC_RESTORING", {});
     switch (command.kind) {
       case "append":
         return this.#append(command, keys);
-      case "open": {
-        // The entry's index is above that of every epoch before, also of forgotten producers.
-        const epoch = (this.#restore?.epochFloor ?? 0) + raftIndex;
-        this.#producers.open(command.producerId, epoch);
-        return { kind: "opened", epoch };
-      }
+      case "open":
+        return this.#open(command.producerId, 0, raftIndex);
+      case "open-above":
+        return this.#open(command.producerId, command.idBase, raftIndex);
       case "trim":
         return this.#trim(command.beforeOffset);
       case "settings":
@@ -263,6 +269,13 @@ export class TopicState {
       case "compact":
         return this.#compact(command);
     }
+  }
+
+  /** The entry's index makes the epoch higher than all earlier ones, also those of forgotten producers. */
+  #open(producerId: string, idBase: number, raftIndex: number): TopicOutcome {
+    const epoch = Math.max(idBase, this.#restore?.epochFloor ?? 0) + raftIndex;
+    this.#producers.open(producerId, epoch);
+    return { kind: "opened", epoch };
   }
 
   /**
@@ -411,7 +424,7 @@ export class TopicState {
     return { kind: "restored", nextOffset: this.#nextOffset, isDone, stateBytes };
   }
 
-  #endRestore(command: CommandOf<"end-restore">): TopicOutcome {
+  #endRestore(command: EndRestoreCommand): TopicOutcome {
     const { source, endOffset, clockUs } = command;
     const point = this.#restore;
     if (point?.source !== source) return refuse("TOPIC_NOT_EMPTY", {});
@@ -426,8 +439,13 @@ export class TopicState {
       return refuse("TOPIC_NOT_EMPTY", {});
     }
     const archived = TopicState.decode(isInPieces ? wholeState(point) : command.state);
-    const epochFloor = epochFloorAfter(archived.restore, clockUs);
-    this.#takeOver(archived, command);
+    const idBase = "idBase" in command ? Math.max(command.idBase, clockUs) : undefined;
+    const archivedEpoch = Math.max(archived.highestEpoch, archived.restore?.epochFloor ?? 0);
+    const epochFloor =
+      idBase === undefined
+        ? epochFloorAfter(archived.restore, clockUs)
+        : idBaseAfter(archivedEpoch, idBase);
+    this.#takeOver(archived, command, idBase);
     this.#restore = { ...point, isDone: true, epochFloor, partialState: undefined };
     return { kind: "restored", nextOffset, isDone: true };
   }
@@ -436,7 +454,11 @@ export class TopicState {
    * Takes from an archived state what is not in the records. It may be older than the last ones, or newer when the
    * restore ends at an earlier time: then what it knows of later records is left out.
    */
-  #takeOver(archived: TopicState, { topicsBefore, keepsRecords }: CommandOf<"end-restore">): void {
+  #takeOver(
+    archived: TopicState,
+    { topicsBefore, keepsRecords }: EndRestoreCommand,
+    idBase: number | undefined,
+  ): void {
     const nextOffset = this.#nextOffset;
     this.#settings = keepsRecords
       ? { ...archived.#settings, retentionAgeMs: 0, retentionBytes: 0 }
@@ -458,7 +480,7 @@ export class TopicState {
       this.#compaction = { ...NOT_COMPACTED, endOffset: compactedTo, endTimeUs };
     }
     this.#groups = archived.#groups;
-    this.#groups.restored(topicsBefore, nextOffset);
+    this.#groups.restored(topicsBefore, nextOffset, idBase);
     this.#groups.trim(this.#startOffset);
   }
 

@@ -8,12 +8,14 @@ import type { UnchangedHashes } from "./batches.ts";
 import type { CommandOf, ProposedCommand } from "./commands.ts";
 import { cannotLookBack, refusalError } from "./errors.ts";
 import { GroupsHandle } from "./groups/groups.ts";
+import { idBaseOf } from "./id-base.ts";
 import { hashOfKey, toNumber } from "./keys/hash.ts";
 import { TopicKeyedRecords } from "./keys/keyed-records.ts";
 import { checkProducerId } from "./names.ts";
 import { IN_FLIGHT_MAX } from "./producers.ts";
 import type { TopicReader } from "./reader.ts";
 import type { TopicReplica } from "./replica.ts";
+import { confirmRetry } from "./restored-retries.ts";
 import type { TopicSettingName, TopicSettings } from "./settings.ts";
 import type { TopicOutcome } from "./topic-state.ts";
 import {
@@ -47,6 +49,8 @@ const RECORD_OVERHEAD_BYTES = 64;
 export class TopicHandle implements Topic {
   readonly usage: TopicUsage;
   readonly groups: GroupsHandle;
+  /** See `id-base.ts`. */
+  readonly idBase: number;
   readonly #entry: Pick<TopicInfo, "name" | "id" | "createTimeUs">;
   readonly #replica: TopicReplica;
   readonly #raft: Replica<TopicOutcome, ProposedCommand>;
@@ -79,7 +83,9 @@ export class TopicHandle implements Topic {
     this.#replica = replica;
     this.#raft = raft;
     this.#isSynced = isSynced;
-    this.groups = new GroupsHandle(entry.name, replica, raft, clock, levels, topicsBefore);
+    const idBase = idBaseOf(entry.createTimeUs, topicsBefore);
+    this.idBase = idBase;
+    this.groups = new GroupsHandle(entry.name, replica, raft, clock, levels, topicsBefore, idBase);
   }
 
   get info(): TopicInfo {
@@ -139,7 +145,7 @@ export class TopicHandle implements Topic {
     const startMs = this.#clock.monotonicMs();
     const proposed = this.#raft.propose(command, { bytes, caller, span });
     this.groups.appending(records);
-    return proposed.then((outcome) => {
+    const acknowledge = (outcome: TopicOutcome): Acknowledgement => {
       if (outcome.kind !== "appended") throw this.#refused(outcome);
       const { firstOffset, recordCount, appendTimeUs, duplicate } = outcome;
       if (!duplicate) {
@@ -150,6 +156,11 @@ export class TopicHandle implements Topic {
       const durability = this.#isSynced ? synced : "not-synced";
       const lastOffset = firstOffset + recordCount - 1;
       return { firstOffset, lastOffset, appendTimeUs, durability, duplicate };
+    };
+    return proposed.then((outcome) => {
+      const epochFloor = this.#replica.state.restore?.epochFloor ?? 0;
+      if (producer === undefined || producer.epoch >= epochFloor) return acknowledge(outcome);
+      return confirmRetry(this, producer, records, outcome).then(acknowledge);
     });
   }
 
@@ -194,8 +205,19 @@ export class TopicHandle implements Topic {
 
   async openProducer(producerId: string, { caller }: Waiting = {}) {
     checkProducerId(producerId);
-    const { epoch } = await this.#propose({ kind: "open", producerId }, "opened", { caller });
+    const { epoch } = await this.#propose(this.#opening(producerId), "opened", { caller });
     return { epoch, maxInFlight: IN_FLIGHT_MAX };
+  }
+
+  #opening(producerId: string): ProposedCommand {
+    const { state } = this.#replica;
+    const floor = state.restore?.epochFloor ?? 0;
+    // A new leader may not know the feature level yet, and its epochs must not be lower than its predecessor's.
+    const hasLevel =
+      this.#levels.mayUseIdBase() || (floor === 0 && state.highestEpoch > this.idBase);
+    if (!hasLevel) return { kind: "open", producerId };
+    // With the floor in it, the entry gives the same epoch when it is replayed without a checkpoint.
+    return { kind: "open-above", producerId, idBase: Math.max(this.idBase, floor) };
   }
 
   async confirm({ caller }: Waiting = {}): Promise<void> {

@@ -564,4 +564,6 @@ export interface TopicLevels {
   needKeys(what: string): void;
   /** See `GroupState.leaveBehind`. */
   mayLeaveBehind(): boolean;
+  /** See `id-base.ts`. */
+  mayUseIdBase(): boolean;
 }

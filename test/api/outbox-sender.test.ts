@@ -63,3 +63,36 @@ test("a refusal says nothing of what was sent before", async () => {
   await sender.close();
   assert.deepEqual(lines, ["ACCESS_DENIED", "found before 5"]);
 });
+
+test("a record is found before the last known end, in a topic that was restored since", async () => {
+  const record = { topic: "t", key: new Uint8Array(1), value: new Uint8Array(1), headers: {} };
+  const outcome = Promise.withResolvers<string>();
+  let kept: KeptBatch | undefined = { topic: "t", numbers: [7], records: [record] };
+  const end = (text: string) => {
+    kept = undefined;
+    outcome.resolve(text);
+  };
+  const store = {
+    id: "box",
+    oldest: async () => kept,
+    lease: async () => "mine",
+    unsure: async () => 7,
+    setUnsure: async () => end("not found"),
+    endOf: async () => 10,
+    sent: async (_: KeptBatch, offset: number) => end(`found before ${offset}`),
+    release: async () => {},
+  };
+  const log = {
+    producer: () => ({ fence: async () => {} }),
+    topic: () => ({
+      async *read({ from = 0 }) {
+        const headers = { "outbox-id": new TextEncoder().encode("box-7") };
+        if (from <= 4) yield { offset: 4, headers };
+      },
+    }),
+  };
+  const [connected, outbox] = [log as unknown as Connected, store as unknown as OutboxStore];
+  const sender = startSending(connected, outbox, "page", () => false);
+  assert.equal(await outcome.promise, "found before 5");
+  await sender.close();
+});

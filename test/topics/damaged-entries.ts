@@ -50,6 +50,12 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     ...{ kind: "end-restore", source: "c/1", endOffset: 2, topicsBefore: 1, keepsRecords: true },
     state: TopicState.empty({}).encode(),
   },
+  "open-above": { kind: "open-above", producerId: "p", idBase: 2 ** 50 },
+  "end-restore-above": {
+    ...{ kind: "end-restore-above", source: "c/1", endOffset: 2, topicsBefore: 1, idBase: 2 ** 50 },
+    keepsRecords: false,
+    state: TopicState.empty({}).encode(),
+  },
 };
 
 /** Commands by entry; of the shared ones there is one more. */

@@ -31,8 +31,11 @@ export class TopicTwin {
       case "append":
         return this.#append(command);
       case "open":
-        this.opens.push({ id: command.producerId, epoch: raftIndex });
-        return { kind: "opened", epoch: raftIndex };
+      case "open-above": {
+        const epoch = raftIndex + (command.kind === "open" ? 0 : command.idBase);
+        this.opens.push({ id: command.producerId, epoch });
+        return { kind: "opened", epoch };
+      }
       case "trim":
         if (command.beforeOffset > this.next) return "refused";
         if (command.beforeOffset > this.start) this.start = command.beforeOffset;
@@ -47,6 +50,7 @@ export class TopicTwin {
       case "restore":
       case "restore-state":
       case "end-restore":
+      case "end-restore-above":
         throw new Error("The twin is not compacted, and not restored");
     }
   }

@@ -8,7 +8,7 @@ import {
   type RecordFrame,
   type UnchangedKeys,
 } from "../../client/records.ts";
-import { type RecordSpan, WriteError, Writer, type WriterOptions } from "../../client/writer.ts";
+import { type RecordSpan, WriteError, Writer, type WriteTarget } from "../../client/writer.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import { choice, integer, size } from "../../server/setting-types.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
@@ -107,6 +107,8 @@ export const produceCommand = serverCommand({
       "was appended: read again.",
     "A --producer-id is for one process at a time: who opens it fences the one before. With several " +
       "servers each run has one of its own, so that what is sent again to the next server is not appended twice.",
+    "When the topic is restored, or deleted and created again, while standard input is read, the next lines go to " +
+      "the new topic, and standard error says so. With FILE or --unchanged-since the command exits with 3 instead.",
   ],
   async call(server, input, context) {
     const flags = readFlags(input);
@@ -206,7 +208,7 @@ function toBytes(text: string, flag: string): Uint8Array {
 }
 
 /** The topic as the server knows it, and the producer that appends to it. */
-interface Target extends Pick<WriterOptions, "topicId" | "producer"> {
+interface Target extends WriteTarget {
   /** Largest encoded record that the topic takes. */
   readonly recordBytesMax: number;
 }
@@ -250,7 +252,20 @@ async function produce(
   const isOneBatch = unchanged !== undefined;
   const lines = new LineNumbers();
   const encoder = new BatchEncoder(flags.limits);
-  const writer = new Writer({
+  const isStdin = input !== undefined && (path ?? "-") === "-";
+  let { topicId } = target;
+  const reopen = async () => {
+    const next = await openTopic(server, flags);
+    if (next.topicId !== topicId) {
+      context.say(`Topic ${topic} was restored or created again: appending to the new one`);
+    }
+    topicId = next.topicId;
+    return next;
+  };
+  const appended = () => describeAppended(topic, writer, topicId !== target.topicId);
+  const writer: Writer = new Writer({
+    // A file belongs in one topic as a whole, and a condition is about the offsets of one.
+    reopen: isStdin && !isOneBatch ? reopen : undefined,
     ...{ transport: server.transport, clock: new SystemClock(), topic, ...target, unchanged },
     ...{ answerMs: server.callOptions.timeoutMs, retryMs },
     // An interrupt ends the input; what was read is still sent and acknowledged.
@@ -343,7 +358,7 @@ async function produce(
       await sendGathered();
       await writer.finish();
     }
-    const end = isOneBatch ? "Nothing was appended" : describeAppended(topic, writer);
+    const end = isOneBatch ? "Nothing was appended" : appended();
     throw new CommandError([...message, end].join("\n"), { cause: thrown });
   };
   const explain = (thrown: WriteError) => {
@@ -365,12 +380,11 @@ async function produce(
     if (failure.reason === "BATCH_TOO_LARGE" || failure.reason === "REQUEST_TOO_LARGE") {
       told.push("Try a smaller --batch-records or --batch-bytes");
     }
-    told.push(describeAppended(topic, writer));
+    told.push(appended());
     return new CommandError(told.join("\n"), { exitCode: exitCodeOf(failure), cause: thrown });
   };
 
   // When a file is read, the terminal is free for the progress.
-  const isStdin = input !== undefined && (path ?? "-") === "-";
   if (isStdin && context.isStdinTerminal) {
     context.say("Type records, a line each; Ctrl-D at the beginning of a line ends");
   }
@@ -386,7 +400,7 @@ async function produce(
     endProgress();
     input?.close();
   }
-  context.say(describeAppended(topic, writer));
+  context.say(appended());
 }
 
 /** Why --unchanged-since has refused the input, without the names of the API; undefined for other failures. */
@@ -404,9 +418,10 @@ function describeCondition(
   return `Cannot append to topic "${topic}": key ${printKey(key)} has a record at offset ${offset}, wanted none since ${unchangedSince}`;
 }
 
-function describeAppended(topic: string, { summary }: Writer): string {
+function describeAppended(topic: string, { summary }: Writer, wasReplaced: boolean): string {
   const { records, firstOffset, lastOffset } = summary;
   const what = `Produced ${countRecords(records)} to ${topic}`;
+  if (wasReplaced) return `${what}, which was replaced meanwhile`;
   if (firstOffset === undefined) return what;
   if (records === 1) return `${what}, offset ${firstOffset}`;
   const isDense = lastOffset - firstOffset + 1 === records;

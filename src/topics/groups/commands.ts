@@ -23,6 +23,9 @@ export const TOTAL_LANE: Lane = 1;
 
 const LANE_BYTES = 6;
 
+/** The kind of `create-group` when it has an id base. */
+const KIND_CREATE_ABOVE = 10;
+
 /** Shared by all calls, which are synchronous. */
 const varint: Varint = { value: 0, next: -1 };
 const scratch = new Uint8Array(2 ** 14);
@@ -106,6 +109,8 @@ export interface CreateGroupCommand {
   readonly group: string;
   /** Topics that the cluster made before this one. */
   readonly topicsBefore: number;
+  /** Delivery ids continue above it: see `id-base.ts`. Of feature level 8. */
+  readonly idBase?: number | undefined;
   /** Where it begins. */
   readonly offset: number;
   readonly settings: GroupSettings;
@@ -166,13 +171,16 @@ const KINDS = [
  *     7 retry   [group][offsets]
  *     8 skip    [group][offsets]
  *     9 leave   [group]. Since feature level 7
+ *     10 create [id base], then the fields of kind 1. Since feature level 8
  *
  *     offsets   [count][first one][differences]
  *
  * Texts have their length before them; numbers are varints.
  */
 export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): void {
-  writer.u8(KINDS.indexOf(command.kind));
+  if (command.kind === "create-group" && command.idBase !== undefined) {
+    writer.u8(KIND_CREATE_ABOVE).varint(command.idBase);
+  } else writer.u8(KINDS.indexOf(command.kind));
   if (command.kind === "tick") return;
   writer.text(command.group);
   switch (command.kind) {
@@ -216,9 +224,21 @@ export function encodeGroupCommand(command: GroupCommand): Uint8Array {
   return encodingWriter.finish();
 }
 
+function readCreateAbove(reader: ByteReader): CreateGroupCommand {
+  const idBase = reader.varint();
+  return { ...readCreate(reader, reader.text()), idBase };
+}
+
+function readCreate(reader: ByteReader, group: string): CreateGroupCommand {
+  const [topicsBefore, offset] = [reader.varint(), reader.varint()];
+  const settings = GROUP_SETTING_TABLE.read(reader);
+  return { kind: "create-group", group, topicsBefore, offset, settings };
+}
+
 /** Reads what {@link writeGroupCommand} wrote. @throws NewerFormatError for an unknown kind or setting */
 export function readGroupCommand(reader: ByteReader): GroupCommand {
   const number = reader.u8();
+  if (number === KIND_CREATE_ABOVE) return readCreateAbove(reader);
   const kind = KINDS[number];
   if (kind === undefined) {
     throw new NewerFormatError(`A command of a group has the unknown kind ${number}`);
@@ -226,10 +246,8 @@ export function readGroupCommand(reader: ByteReader): GroupCommand {
   if (kind === "tick") return { kind };
   const group = reader.text();
   switch (kind) {
-    case "create-group": {
-      const [topicsBefore, offset] = [reader.varint(), reader.varint()];
-      return { kind, group, topicsBefore, offset, settings: GROUP_SETTING_TABLE.read(reader) };
-    }
+    case "create-group":
+      return readCreate(reader, group);
     case "update-group": {
       const changes = GROUP_SETTING_TABLE.read(reader);
       return { kind, group, changes, cleared: GROUP_SETTING_TABLE.readNames(reader) };

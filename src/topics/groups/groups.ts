@@ -41,10 +41,11 @@ export class GroupsHandle implements TopicGroups {
   readonly #dispatchers = new Map<string, Dispatcher>();
   readonly #ticker: Ticker;
   readonly #topicsBefore: number;
+  readonly #idBase: number;
   /** Signals that end the calls that wait, each with a function that removes its listener. */
   readonly #watched = new Map<AbortSignal, () => void>();
 
-  /** The last two are as in `TopicHandle`. */
+  /** @param idBase see `id-base.ts`; the two parameters before it are as in `TopicHandle` */
   constructor(
     topic: string,
     replica: TopicReplica,
@@ -52,7 +53,9 @@ export class GroupsHandle implements TopicGroups {
     clock: Clock,
     levels: TopicLevels,
     topicsBefore: number,
+    idBase: number,
   ) {
+    this.#idBase = idBase;
     this.#topicsBefore = topicsBefore;
     this.#led = new LedGroups(topic, replica, raft, clock, levels);
     this.#ticker = new Ticker(this.#led, () => this.#pokeAll());
@@ -62,7 +65,15 @@ export class GroupsHandle implements TopicGroups {
     this.#led.levels.needKeys("create a group");
     GROUP_SETTING_TABLE.check(settings);
     const topicsBefore = this.#topicsBefore;
-    const command = { kind: "create-group", group, topicsBefore, offset, settings } as const;
+    const idBase = this.#led.levels.mayUseIdBase() ? this.#idBase : undefined;
+    const command = {
+      kind: "create-group",
+      group,
+      topicsBefore,
+      idBase,
+      offset,
+      settings,
+    } as const;
     const outcome = await this.#led.propose(command, "group-changed");
     return await this.#describe(outcome.group);
   }

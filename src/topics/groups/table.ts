@@ -5,6 +5,7 @@ import {
   NewerFormatError,
 } from "../../base/bytes.ts";
 import { type Refusal, refuse } from "../errors.ts";
+import { IDS_LOST_MAX, idBaseAfter } from "../id-base.ts";
 import { effectiveGroupSettings, GROUP_SETTING_TABLE, type GroupSettings } from "../settings.ts";
 import {
   type CreateGroupCommand,
@@ -167,8 +168,7 @@ const GROUPS_MAX = 100;
 export const ASIDE_SUM_MAX = 100_000;
 const KEYS_BEHIND_SUM_MAX = 1_000_000;
 
-/** Deliveries and fencing tokens after a state was archived, which are lost with the topic, are fewer. */
-const DELIVERIES_LOST_MAX = 2 ** 32;
+/** A topic issues fewer fencing tokens between its last backup and its loss. */
 const TOKENS_LOST_MAX = 2 ** 24;
 
 /** Fencing tokens that a topic can give out before it comes to those of the next topic, for the first million topics. */
@@ -219,7 +219,8 @@ export class GroupTable {
 
   /** No command of a group was ever applied: then nothing is stored. */
   get isUnused(): boolean {
-    return this.isEmpty && this.#clock.term === 0;
+    // A restore resets the clock, and keeps the counters of groups that were deleted.
+    return this.isEmpty && this.#clock.term === 0 && this.#counters.lastDeliveryId === 0;
   }
 
   get(name: string): Group | undefined {
@@ -339,12 +340,14 @@ export class GroupTable {
     }
   }
 
-  #create({ group: name, topicsBefore, offset, settings }: CreateGroupCommand, clockUs: number) {
+  #create(command: CreateGroupCommand, clockUs: number) {
+    const { group: name, topicsBefore, offset, settings, idBase = 0 } = command;
     if (this.#groups.has(name)) return refuse("GROUP_EXISTS", { group: name });
     const refusal = this.#refusalOf(name, settings);
     if (refusal !== undefined) return refusal;
     const counters = this.#counters;
     counters.lastFencingToken = Math.max(counters.lastFencingToken, tokensBefore(topicsBefore));
+    counters.lastDeliveryId = Math.max(counters.lastDeliveryId, idBase);
     const state = new GroupState(effectiveGroupSettings(settings), offset, counters);
     const group: Group = { name, createTimeUs: clockUs, settings, state };
     const all = [...this.#groups.values(), group];
@@ -385,11 +388,13 @@ export class GroupTable {
    *
    * @param topicsBefore see `CreateGroupCommand`
    * @param nextOffset of the topic; a group that was further goes on with its first unfinished record, or there
+   * @param idBase see `id-base.ts`; undefined below feature level 8
    */
-  restored(topicsBefore: number, nextOffset: number): void {
+  restored(topicsBefore: number, nextOffset: number, idBase?: number): void {
     if (this.isUnused) return;
     const counters = this.#counters;
-    counters.lastDeliveryId += DELIVERIES_LOST_MAX;
+    if (idBase === undefined) counters.lastDeliveryId += IDS_LOST_MAX;
+    else counters.lastDeliveryId = idBaseAfter(counters.lastDeliveryId, idBase);
     const lastToken = counters.lastFencingToken + TOKENS_LOST_MAX;
     counters.lastFencingToken = Math.max(lastToken, tokensBefore(topicsBefore));
     // Readings of another cluster's clocks mean nothing here.

@@ -280,7 +280,8 @@ export type RestoreBlockRequest = Message<"proglog.v1.RestoreBlockRequest"> & {
 
   /**
    * Names the archived topic, 1 to 200 characters: all blocks of a topic have the
-   * same.
+   * same. If deletion marks may be missing, it contains `~` and then the
+   * `marks_before` of the first block that was read, in decimal.
    *
    * @generated from field: string source = 3;
    */

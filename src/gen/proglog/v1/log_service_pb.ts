@@ -283,7 +283,8 @@ export const OpenProducerRequestSchema: GenMessage<OpenProducerRequest> = /*@__P
 export type OpenProducerResponse = Message<"proglog.v1.OpenProducerResponse"> & {
   /**
    * Epoch for Producer. Higher than any other given out on this topic, so that
-   * a forgotten producer is refused, not taken for a new one.
+   * a forgotten producer is refused, not taken for a new one. From feature level 8
+   * on it also differs from those of other topics of this name. It is below 2^53.
    *
    * @generated from field: uint64 epoch = 1;
    */

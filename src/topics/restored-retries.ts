@@ -1,0 +1,60 @@
+import { bytesEqual, type RecordSpans } from "../base/bytes.ts";
+import { hasReason } from "../base/errors.ts";
+import { MIB } from "../base/units.ts";
+import { refuse } from "./errors.ts";
+import { ID_BASE_MIN } from "./id-base.ts";
+import type { AppendedBatch } from "./producers.ts";
+import type { TopicOutcome } from "./topic-state.ts";
+import type { ProducerBatch, Topic } from "./topics.ts";
+
+type Records = Pick<Topic, "readRun">;
+
+/**
+ * Checks the outcome of a batch whose epoch was issued before the topic was restored.
+ *
+ * An epoch without an id base (`id-base.ts`) may come from another topic of the same name, so that a new batch has the
+ * id, epoch and sequence of an archived one. It is therefore acknowledged as a duplicate only if the topic has its
+ * records. Neither outcome changes the state, so the leader decides this alone, at every feature level.
+ *
+ * @returns `outcome`, or PRODUCER_UNKNOWN, upon which a client opens its producer again
+ */
+export async function confirmRetry(
+  topic: Records,
+  { id, epoch }: ProducerBatch,
+  records: RecordSpans,
+  outcome: TopicOutcome,
+): Promise<TopicOutcome> {
+  const unknown = refuse("PRODUCER_UNKNOWN", { producerId: id });
+  const withoutEvidence = epoch < ID_BASE_MIN ? unknown : outcome;
+  if (outcome.kind === "refused" && outcome.reason === "SEQUENCE_TOO_OLD") return withoutEvidence;
+  if (outcome.kind !== "appended" || !outcome.duplicate) return outcome;
+  const stored = await compare(topic, records, outcome);
+  if (stored === "removed") return withoutEvidence;
+  return stored === "equal" ? outcome : unknown;
+}
+
+/** Compares `records` with those of `batch` that the topic still has. */
+async function compare(
+  topic: Records,
+  { bytes, starts, ends, count }: RecordSpans,
+  { firstOffset, recordCount }: AppendedBatch,
+): Promise<"equal" | "different" | "removed"> {
+  if (count !== recordCount) return "different";
+  const limits = { recordsMax: count, bytesMax: MIB, endOffset: firstOffset + count };
+  let equalCount = 0;
+  try {
+    for (let offset = firstOffset; offset < limits.endOffset; ) {
+      const run = await topic.readRun(offset, limits);
+      for (let at = 0; at < run.count; at += 1) {
+        const number = (run.offsets[at] ?? 0) - firstOffset;
+        const stored = run.bytes.subarray(run.starts[at], run.ends[at]);
+        if (!bytesEqual(stored, bytes.subarray(starts[number], ends[number]))) return "different";
+      }
+      equalCount += run.count;
+      offset = run.resumeOffset;
+    }
+  } catch (error) {
+    if (!hasReason(error, "OFFSET_OUT_OF_RANGE")) throw error;
+  }
+  return equalCount === count ? "equal" : "removed";
+}
