@@ -51,9 +51,10 @@ export async function archivedCluster(
   untilUs = Number.POSITIVE_INFINITY,
 ): Promise<ArchivedCluster | undefined> {
   const heads = headsOf(store, clusterId);
-  for (const sequence of (await heads.sequences()).toReversed()) {
-    const cluster = await heads.at(sequence);
-    if (cluster.timeUs <= untilUs) return cluster;
+  for (const [age, sequence] of (await heads.sequences()).toReversed().entries()) {
+    // A backup may delete old heads meanwhile, but never the newest one.
+    const cluster = await (age === 0 ? heads.at(sequence) : heads.find(sequence));
+    if (cluster !== undefined && cluster.timeUs <= untilUs) return cluster;
   }
   return undefined;
 }

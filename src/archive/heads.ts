@@ -144,6 +144,10 @@ function hourOf(timeMs: number): number {
   return Math.floor(timeMs / HOUR_MS);
 }
 
+function sequenceOf({ key }: StoredObject): number {
+  return Number(key.slice(-DIGITS));
+}
+
 export function padded(number: number): string {
   return `${number}`.padStart(DIGITS, "0");
 }
@@ -209,7 +213,7 @@ export class Heads<T extends object> {
 
   /** Sequences of all heads in the archive, rising. */
   async sequences(): Promise<readonly number[]> {
-    return (await this.#objects()).map(({ key }) => Number(key.slice(-DIGITS)));
+    return (await this.#objects()).map(sequenceOf);
   }
 
   async #objects(): Promise<readonly StoredObject[]> {
@@ -237,6 +241,12 @@ export class Heads<T extends object> {
       if (!isLastOfHour || next < storeMs - keepMs) await this.#store.delete(key);
     }
     return storeMs;
+  }
+
+  /** Sequences of the heads that were the newest one at some time since then, by the store's clock. */
+  async validSince(timeMs: number): Promise<readonly number[]> {
+    const found = await this.#objects();
+    return found.filter((_, at) => (found[at + 1]?.modifiedMs ?? timeMs) >= timeMs).map(sequenceOf);
   }
 
   async at(sequence: number): Promise<T> {

@@ -1,6 +1,6 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
-import { DAY_MS } from "../base/units.ts";
+import { DAY_MS, HOUR_MS } from "../base/units.ts";
 import { assumedRanges, orderOf } from "./compacted-ranges.ts";
 import {
   type ArchivedPart,
@@ -20,8 +20,17 @@ import {
 } from "./heads.ts";
 import type { ArchiveStore } from "./store.ts";
 
-/** How long parts stay that the newest head does not have. */
-const UNUSED_MS_MAX = DAY_MS;
+/** How long parts and lists stay after the last head that lists them was replaced: a restore may be reading them. */
+const UNUSED_MS = DAY_MS;
+
+/**
+ * Of the heads of an hour only the last one is kept. A part that none of these lists was merged in the hour of its
+ * first head, and so within this time after it was written.
+ */
+const THINNED_MS = 2 * HOUR_MS;
+
+/** Others may have put something among the parts. */
+const PART_NAME = /\/parts\/\d{16}-\d{16}-[0-9a-f]{64}$/;
 
 /** A topic in an archive, without its records. */
 export interface ArchivedTopic {
@@ -191,22 +200,28 @@ export class TopicArchive {
   }
 
   /**
-   * Deletes old heads, but for some that `--until` needs, and parts that the newest one does not have. They stay for a day:
-   * somebody may be restoring them, or another writer may have just written them.
+   * Deletes old heads, but for some that `--until` needs, and the parts and lists that no head has listed for a day. Newer
+   * ones stay in any case: another writer may be about to list them.
    *
    * @param nowMs by the clock here, which may be wrong
    * @param keepMs how long heads are kept
    */
   async tidy(nowMs: number, keepMs: number): Promise<void> {
-    const storeMs = await this.heads.thin(nowMs, keepMs);
-    const old: string[] = [];
+    const usedMs = (await this.heads.thin(nowMs, Math.max(keepMs, UNUSED_MS))) - UNUSED_MS;
+    const unused = new Set<string>();
     for await (const { key, modifiedMs } of this.#store.list(`${this.#folder}parts/`)) {
-      if (modifiedMs < storeMs - UNUSED_MS_MAX) old.push(key);
+      if (PART_NAME.test(key) && modifiedMs < usedMs - THINNED_MS) unused.add(key);
     }
     // After the parts were listed: this writer may have slept while another one has used them.
     await this.#refresh();
-    const used = await this.#usedKeys();
-    for (const key of old) if (!used.has(key)) await this.#store.delete(key);
+    await this.#spare(unused, this.heads.newest);
+    const sequences = unused.size === 0 ? [] : await this.heads.validSince(usedMs);
+    for (let at = 0; at < sequences.length && unused.size > 0; at += READS_MAX) {
+      const some = sequences.slice(at, at + READS_MAX);
+      const heads = await Promise.all(some.map((one) => unlessDamaged(this.heads.find(one))));
+      for (const head of heads) await this.#spare(unused, head);
+    }
+    for (const key of unused) await this.#store.delete(key);
   }
 
   async #refresh(): Promise<void> {
@@ -235,19 +250,12 @@ export class TopicArchive {
     }
   }
 
-  async #usedKeys(): Promise<ReadonlySet<string>> {
-    const used = new Set<string>();
-    const use = (part: ArchivedPart) => used.add(this.#keyOf(part));
-    const { newest } = this.heads;
-    for (const records of newest === undefined ? [] : recordsIn(newest)) {
-      try {
-        (await this.#lists.load(records, use)).forEach(use);
-      } catch (error) {
-        // Earlier records whose list is lost cannot be restored anyway. The present ones were just read.
-        if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
-      }
+  /** Removes from `keys` those of the parts and lists of a head. */
+  async #spare(keys: Set<string>, head: StoredHead | undefined): Promise<void> {
+    const spare = (part: ArchivedPart) => keys.delete(this.#keyOf(part));
+    for (const records of head === undefined ? [] : recordsIn(head)) {
+      (await unlessDamaged(this.#lists.load(records, spare)))?.forEach(spare);
     }
-    return used;
   }
 
   #keyOf({ first, end, sha256 }: ArchivedPart): string {
@@ -258,6 +266,16 @@ export class TopicArchive {
 function describe(head: StoredHead): ArchivedTopic {
   const { clusterId, topicId, name, life = 0 } = head;
   return { clusterId, topicId, name, state: stateOf(head), life };
+}
+
+/** What a damaged head or list names cannot be restored from it anyway. */
+async function unlessDamaged<T>(reading: Promise<T>): Promise<T | undefined> {
+  try {
+    return await reading;
+  } catch (error) {
+    if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+    return undefined;
+  }
 }
 
 function compactedTo(head: StoredHead): number {
@@ -280,7 +298,7 @@ const LISTED_MAX = 256;
 /** The last parts stay out of lists, since they will be merged. */
 const OPEN_MIN = 32;
 
-/** Lists are read side by side. */
+/** Lists and heads are read side by side. */
 const READS_MAX = 8;
 
 /**

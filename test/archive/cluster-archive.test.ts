@@ -33,6 +33,19 @@ test("lists of topics do not grow without end", async () => {
   assert.equal((await archivedCluster(store, "c"))?.topics[0]?.name, "t100");
 });
 
+test("a list of topics that is deleted while a restore looks for an earlier one is skipped", async () => {
+  const store = new MemoryStore();
+  for (const timeUs of [1, 2, 3]) {
+    await backUpCluster(store, "c", 0, async () => clusterOf(timeUs, `t${timeUs}`));
+  }
+  const get = store.get.bind(store);
+  store.get = (key) => {
+    store.objects.delete("c/cluster/heads/0000000000000002");
+    return get(key);
+  };
+  assert.equal((await archivedCluster(store, "c", 1))?.timeUs, 1);
+});
+
 test("a damaged list of topics is replaced by the next backup", async () => {
   const store = new MemoryStore();
   const save = (timeUs: number) =>

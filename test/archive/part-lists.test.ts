@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { type ArchivedPart, type ArchiveHead, hashOf } from "../../src/archive/heads.ts";
 import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { findFault, type TopicSource } from "../../src/archive/upload.ts";
-import { MIB } from "../../src/base/units.ts";
+import { DAY_MS, MIB } from "../../src/base/units.ts";
 import { MemoryStore } from "./memory-store.ts";
 
 const NOT_CALLED: TopicSource = {
@@ -95,6 +95,18 @@ test("lists that are used stay, others go after a day", async () => {
   await archive.tidy(store.nowMs, 0);
   assert.ok(store.objects.size < before);
   assert.equal((await TopicArchive.open(store, "c", 1)).head?.parts.length, 1_400);
+});
+
+test("old lists stay for a day after the last head that names them", async () => {
+  const store = new MemoryStore();
+  const archive = await openToWrite(store);
+  await archive.commit(headOf(partsUpTo(2_000)));
+  const restoring = archive.heads.newest ?? assert.fail();
+  store.nowMs = 3 * DAY_MS;
+  await archive.commit(headOf([]));
+  await archive.tidy(store.nowMs, 0);
+  const { parts } = await (await openToWrite(store)).recordsOf(restoring);
+  assert.equal(parts.length, 2_000);
 });
 
 test("an archive that has lost a list is made anew, and cannot be restored until then", async () => {

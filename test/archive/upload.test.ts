@@ -253,6 +253,36 @@ test("old heads go, but for the last ones and one of each hour, and so do parts 
   assert.equal(storedParts(store).length, parts.length);
 });
 
+test("a part stays for a day after the last head that lists it, however old it is", async () => {
+  const topic = new EmptyTopic();
+  const store = new MemoryStore();
+  const backUp = async (atMs: number) => {
+    store.nowMs = atMs;
+    const nextOffset = topic.captured.nextOffset + 1;
+    topic.captured = { ...topic.captured, nextOffset, timeUs: 1_000 * atMs };
+    await backUpTopic(store, topic, 0);
+  };
+  for (let day = 1; day <= 7; day += 1) await backUp(day * DAY_MS);
+  const old = storedParts(store);
+  const left = () => old.filter((key) => store.objects.has(key)).length;
+  const foreign = "c/topics/1/parts/readme";
+  await store.put(foreign, EMPTY_BYTES);
+  // The first of these backups merges the old parts, and the others cause the heads of that hour to be deleted.
+  for (let minute = 0; minute < 40; minute += 1) await backUp(10 * DAY_MS + minute * MINUTE_MS);
+  const ofFirstHour = storedParts(store);
+  await backUp(11 * DAY_MS - MINUTE_MS);
+  assert.deepEqual([old.length, left()], [7, 7]);
+  await backUp(11 * DAY_MS + 30 * MINUTE_MS);
+  const merged = ofFirstHour.filter((key) => !old.includes(key));
+  assert.deepEqual(
+    merged.filter((key) => !store.objects.has(key)),
+    [],
+  );
+  await backUp(11 * DAY_MS + 120 * MINUTE_MS);
+  assert.equal(left(), 0);
+  assert.ok(store.objects.has(foreign));
+});
+
 test("a writer that has slept deletes nothing that another one uses", async () => {
   const { topic, store, sleeper } = await oldArchive();
   const present = await TopicArchive.open(store, "c", 1);
