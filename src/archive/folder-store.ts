@@ -79,15 +79,15 @@ export class FolderStore implements ArchiveStore {
     });
   }
 
-  async *list(prefix: string, after = ""): AsyncGenerator<StoredObject, void, void> {
-    yield* this.#walk(prefix.slice(0, prefix.lastIndexOf("/") + 1), prefix, after);
+  async *list(prefix: string, isShallow = false): AsyncGenerator<StoredObject, void, void> {
+    yield* this.#walk(prefix.slice(0, prefix.lastIndexOf("/") + 1), prefix, isShallow);
   }
 
   /** @param folder empty, or ends with "/" */
   async *#walk(
     folder: string,
     prefix: string,
-    after: string,
+    isShallow: boolean,
   ): AsyncGenerator<StoredObject, void, void> {
     const dir = folder === "" ? "" : checkKey(folder.slice(0, -1));
     const entries = await this.#do("list", dir, () =>
@@ -101,8 +101,11 @@ export class FolderStore implements ArchiveStore {
     for (const key of keys) {
       if (!key.startsWith(prefix) && !prefix.startsWith(key)) continue;
       if (key.endsWith("/")) {
-        if (key > after || after.startsWith(key)) yield* this.#walk(key, prefix, after);
-      } else if (key > after) {
+        for await (const object of this.#walk(key, prefix, false)) {
+          yield isShallow ? { key, bytes: 0, modifiedMs: 0 } : object;
+          if (isShallow) break;
+        }
+      } else {
         const found = await this.#do("read", key, () => ifThere(stat(join(this.name, key))));
         if (found !== undefined) yield { key, bytes: found.size, modifiedMs: found.mtimeMs };
       }

@@ -216,6 +216,7 @@ export class Heads<T extends object> {
     return (await this.#objects()).map(sequenceOf);
   }
 
+  /** By rising sequence, whatever the order of the store's listing. */
   async #objects(): Promise<readonly StoredObject[]> {
     const found: StoredObject[] = [];
     for await (const object of this.#store.list(this.#folder)) {
@@ -224,7 +225,7 @@ export class Heads<T extends object> {
       found.push(object);
       this.storeMs = Math.max(this.storeMs, object.modifiedMs);
     }
-    return found;
+    return found.sort((left, right) => sequenceOf(left) - sequenceOf(right));
   }
 
   /**

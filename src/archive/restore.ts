@@ -44,8 +44,12 @@ const SENT_MAX = 4;
 
 /** Ids of the clusters whose topics are in an archive. Others may keep something beside them. */
 export async function archivedClusters(store: ArchiveStore): Promise<readonly string[]> {
-  const keys = await firstKeys(store, "");
-  return keys.flatMap((key) => /^([^/]+)\/(?:cluster|topics)\//.exec(key)?.[1] ?? []);
+  const clusters: string[] = [];
+  for (const name of await directoriesIn(store, "")) {
+    const below = await directoriesIn(store, `${name}/`);
+    if (below.includes("cluster") || below.includes("topics")) clusters.push(name);
+  }
+  return clusters;
 }
 
 /** The topics of a cluster, by their ids, also those that were deleted since. */
@@ -53,8 +57,8 @@ export async function archivedTopics(
   store: ArchiveStore,
   clusterId: string,
 ): Promise<readonly ArchivedTopic[]> {
-  const keys = await firstKeys(store, `${clusterId}/topics/`);
-  const ids = keys.flatMap((key) => /\/topics\/(\d{1,16})\//.exec(key)?.[1] ?? []);
+  const names = await directoriesIn(store, `${clusterId}/topics/`);
+  const ids = names.filter((name) => /^\d{1,16}$/.test(name));
   const found: ArchivedTopic[] = [];
   for (const topicId of ids.map(Number).sort((left, right) => left - right)) {
     const topic = await TopicArchive.describe(store, clusterId, topicId);
@@ -63,20 +67,14 @@ export async function archivedTopics(
   return found;
 }
 
-/** The first key of each folder in a folder: no others are looked at. */
-async function firstKeys(store: ArchiveStore, parent: string): Promise<readonly string[]> {
-  const keys: string[] = [];
-  for (let after: string | undefined; ; ) {
-    let first: string | undefined;
-    for await (const { key } of store.list(parent, after)) {
-      first = key;
-      break;
-    }
-    if (first === undefined) return keys;
-    keys.push(first);
-    // Sorts after all keys of the folder, which do not have this character.
-    after = `${parent}${first.slice(parent.length).split("/")[0]}/~`;
+/** The names of the directories directly below `parent`, sorted. */
+async function directoriesIn(store: ArchiveStore, parent: string): Promise<readonly string[]> {
+  const names = new Set<string>();
+  for await (const { key } of store.list(parent, true)) {
+    const end = key.indexOf("/", parent.length);
+    if (end >= 0) names.add(key.slice(parent.length, end));
   }
+  return [...names].sort();
 }
 
 /**

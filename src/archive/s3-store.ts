@@ -204,11 +204,11 @@ export class S3Store implements ArchiveStore {
     }
   }
 
-  async *list(prefix: string, after = ""): AsyncGenerator<StoredObject, void, void> {
+  async *list(prefix: string, isShallow = false): AsyncGenerator<StoredObject, void, void> {
     const command = {
       Bucket: this.#bucket,
       Prefix: this.#prefix + prefix,
-      ...(after === "" ? {} : { StartAfter: this.#prefix + after }),
+      ...(isShallow && { Delimiter: "/" }),
     };
     let ContinuationToken: string | undefined;
     do {
@@ -218,6 +218,10 @@ export class S3Store implements ArchiveStore {
         const key = Key.slice(this.#prefix.length);
         const modifiedMs = LastModified?.getTime() ?? 0;
         if (isKey(key)) yield { key, bytes: Size, modifiedMs };
+      }
+      for (const { Prefix = "" } of page.CommonPrefixes ?? []) {
+        const key = Prefix.slice(this.#prefix.length);
+        if (isKey(key.slice(0, -1))) yield { key, bytes: 0, modifiedMs: 0 };
       }
       ContinuationToken = page.IsTruncated === true ? page.NextContinuationToken : undefined;
     } while (ContinuationToken !== undefined);

@@ -104,8 +104,11 @@ export interface ArchiveStore {
    * @returns undefined when there is no such key
    */
   get(key: string, range?: ByteRange): Promise<Uint8Array | undefined>;
-  /** Objects whose keys begin with `prefix`, in the order of their keys; `after`: only those behind this key. */
-  list(prefix: string, after?: string): AsyncIterable<StoredObject>;
+  /**
+   * Objects whose keys begin with `prefix`, in any order: directory buckets of Amazon S3 do not sort them.
+   * @param isShallow all objects of a directory below `prefix` may be listed as one entry, whose key ends with "/"
+   */
+  list(prefix: string, isShallow?: boolean): AsyncIterable<StoredObject>;
   /** No error when there is none. */
   delete(key: string): Promise<void>;
   close(): Promise<void>;

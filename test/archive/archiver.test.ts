@@ -198,11 +198,11 @@ test("a topic that is deleted during its upload is no failure of the archive", a
   const { info } = node.topics.topic("short");
   await node.topics.topic("short").produce({ records: texts("x") });
   const list = store.list.bind(store);
-  store.list = async function* (prefix, after) {
+  store.list = async function* (prefix, isShallow) {
     if (prefix.includes(`/topics/${info.id}/`)) {
       await node.topics.delete("short", info.id).catch(() => {});
     }
-    yield* list(prefix, after);
+    yield* list(prefix, isShallow);
   };
   await clock.advance(3 * INTERVAL_MS);
   assert.throws(() => node.topics.topic("short"), { reason: "TOPIC_NOT_FOUND" });

@@ -1,5 +1,6 @@
 import type { ArchiveStore, ByteRange, StoredObject } from "../../src/archive/store.ts";
-import { concat } from "../../src/base/bytes.ts";
+import { concat, encodeText } from "../../src/base/bytes.ts";
+import { crc32 } from "../../src/platform/crc32.ts";
 
 /** An archive in memory, of which tests can change every byte. */
 export class MemoryStore implements ArchiveStore {
@@ -29,9 +30,11 @@ export class MemoryStore implements ArchiveStore {
     return this.objects.get(key)?.slice(range?.start, range?.end);
   }
 
-  async *list(prefix: string, after = ""): AsyncGenerator<StoredObject, void, void> {
-    const keys = [...this.objects.keys()].filter((key) => key.startsWith(prefix) && key > after);
-    for (const key of keys.toSorted()) {
+  /** In an order that has nothing to do with the names, and always with all objects, as the contract allows. */
+  async *list(prefix: string, _isShallow = false): AsyncGenerator<StoredObject, void, void> {
+    const keys = [...this.objects.keys()].filter((key) => key.startsWith(prefix));
+    const ranked = keys.map((key) => ({ key, rank: crc32(encodeText(key)) }));
+    for (const { key } of ranked.sort((left, right) => left.rank - right.rank)) {
       const bytes = this.objects.get(key)?.length ?? 0;
       yield { key, bytes, modifiedMs: this.times.get(key) ?? 0 };
     }

@@ -85,7 +85,6 @@ describe("a bucket with faults", () => {
     assert.deepEqual(await keysOf(store), keys);
     bucket.faults.push(undefined, refusal(500, "InternalError"));
     assert.deepEqual(await keysOf(store, "b/"), keys.slice(1, 6));
-    assert.deepEqual(await keysOf(store, "b/", "b/2"), keys.slice(3, 6));
   });
 
   test("gives up after as many attempts as AWS_MAX_ATTEMPTS says", async () => {

@@ -45,7 +45,7 @@ describe("a real service", { skip }, () => {
     await store.put("a/x", text("one"));
     assert.ok(await store.putIfAbsent("a/y", text("two")));
     assert.deepEqual(await keysOf(store), ["a/x", "a/y"]);
-    assert.deepEqual(await keysOf(store, "a/", "a/x"), ["a/y"]);
+    assert.deepEqual(await keysOf(store, "", true), ["a/"]);
     assert.equal(textOf(await store.get("a/x")), "one");
     await store.delete("a/x");
     assert.deepEqual(await keysOf(store), ["a/y"]);

@@ -22,9 +22,9 @@ class StaleStore extends MemoryStore {
     this.listed = found;
   }
 
-  override async *list(prefix: string, after = ""): AsyncGenerator<StoredObject, void, void> {
-    if (this.listed === undefined) return yield* super.list(prefix, after);
-    yield* this.listed.filter(({ key }) => key.startsWith(prefix) && key > after);
+  override async *list(prefix: string): AsyncGenerator<StoredObject, void, void> {
+    if (this.listed === undefined) return yield* super.list(prefix);
+    yield* this.listed.filter(({ key }) => key.startsWith(prefix));
   }
 }
 
@@ -58,6 +58,36 @@ test("lists of names that are old neither lose a backup nor begin one anew", asy
     await other.close();
   }
   await node.close();
+});
+
+test("the order of a listing decides neither what is restored nor what is deleted", async () => {
+  const { node } = await startNode({ seed: 1 });
+  const store = new MemoryStore();
+  const names = Array.from({ length: 12 }, (_, at) => `t${at}`);
+  for (const name of names) {
+    await node.topics.create(name, {});
+    await backUpTopic(store, sourceOf(node, name), 0);
+  }
+  for (let round = 0; round < 40; round += 1) {
+    await node.topics.topic("t0").produce({ records: texts(`${round}`) });
+    assert.equal((await backUpTopic(store, sourceOf(node, "t0"), 0)).fault, undefined);
+  }
+  const listed: string[] = [];
+  for await (const { key } of store.list("")) listed.push(key);
+  assert.notDeepEqual(listed, listed.toSorted());
+  const { clusterId, topicId } = await sourceOf(node, "t0").capture();
+  const { heads } = await TopicArchive.open(store, clusterId, topicId);
+  const last32 = Array.from({ length: 32 }, (_, at) => 11 + at);
+  assert.deepEqual(await heads.sequences(), last32);
+  const { node: other } = await startNode({ seed: 2 });
+  const restored = await restoreAll(store, other);
+  assert.deepEqual(
+    restored.map(({ name }) => name),
+    names,
+  );
+  assert.equal((await contentOf(other, "t0")).length, 40);
+  await node.close();
+  await other.close();
 });
 
 test("two clusters and other files in one place do not disturb each other", async () => {

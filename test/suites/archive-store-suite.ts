@@ -9,10 +9,14 @@ export function textOf(bytes: Uint8Array | undefined): string | undefined {
   return bytes === undefined ? undefined : new TextDecoder().decode(bytes);
 }
 
-export async function keysOf(store: ArchiveStore, prefix = "", after?: string): Promise<string[]> {
+export async function keysOf(
+  store: ArchiveStore,
+  prefix = "",
+  isShallow = false,
+): Promise<string[]> {
   const keys: string[] = [];
-  for await (const { key } of store.list(prefix, after)) keys.push(key);
-  return keys;
+  for await (const { key } of store.list(prefix, isShallow)) keys.push(key);
+  return keys.sort();
 }
 
 /**
@@ -85,15 +89,15 @@ export function archiveStoreSuite(
     if (isExclusive) assert.equal(winners.length, 1);
   });
 
-  inStore("lists keys in the order of their bytes, with sizes and times", async (store) => {
+  inStore("lists keys and directories, with sizes and times", async (store) => {
     const keys = ["a-b", "a/1", "a/2", "a/b/c", "a0", "b/1", "b/2"];
     for (const key of keys.toReversed()) await store.put(key, text(key));
     assert.deepEqual(await keysOf(store), keys);
     assert.deepEqual(await keysOf(store, "a/"), ["a/1", "a/2", "a/b/c"]);
     assert.deepEqual(await keysOf(store, "a"), ["a-b", "a/1", "a/2", "a/b/c", "a0"]);
     assert.deepEqual(await keysOf(store, "a/b"), ["a/b/c"]);
-    assert.deepEqual(await keysOf(store, "", "a/2"), ["a/b/c", "a0", "b/1", "b/2"]);
-    assert.deepEqual(await keysOf(store, "b/", "b/1"), ["b/2"]);
+    assert.deepEqual(await keysOf(store, "", true), ["a-b", "a/", "a0", "b/"]);
+    assert.deepEqual(await keysOf(store, "a/", true), ["a/1", "a/2", "a/b/"]);
     assert.deepEqual(await keysOf(store, "c/"), []);
     for await (const { key, bytes, modifiedMs } of store.list("a/b")) {
       assert.equal(bytes, key.length);
@@ -108,6 +112,7 @@ export function archiveStoreSuite(
     await store.delete("never/there");
     assert.equal(await store.get("a/1"), undefined);
     assert.deepEqual(await keysOf(store), []);
+    assert.deepEqual(await keysOf(store, "", true), []);
   });
 
   inStore("takes no key that could name another file", async (store) => {

@@ -125,7 +125,7 @@ export class FakeBucket {
 
   /** Two keys a page. */
   #list(query: URLSearchParams, response: ServerResponse): void {
-    const after = query.get("continuation-token") ?? query.get("start-after") ?? "";
+    const after = query.get("continuation-token") ?? "";
     const keys = [...this.objects.keys()].toSorted().filter((key) => key > after);
     const wanted = keys.filter((key) => key.startsWith(query.get("prefix") ?? ""));
     const page = wanted.slice(0, 2);
