@@ -13,6 +13,7 @@ import type { LeaderPlace, TopicNeed } from "../cluster/cluster-view.ts";
 import { ProduceResponseSchema } from "../gen/proglog/v1/log_service_pb.ts";
 import type { LeaderHintSchema, ReadConsistency } from "../gen/proglog/v1/record_pb.ts";
 import { CLUSTER_TOPIC_NAME, DEFAULT_TOPIC_NAME } from "../topics/names.ts";
+import { NO_TOPIC, type Resource, topicResource } from "./access/method-access.ts";
 import type { Call } from "./calls/call.ts";
 import { encodedOf } from "./calls/envelope.ts";
 import { checkKnownFields, readRequest } from "./check-request.ts";
@@ -30,10 +31,10 @@ import type {
 
 /* Methods that get decoded messages, for those that are not called so often that the cost matters. */
 
-/** @param rule which server serves its calls */
+/** @param rule what its requests are about, and which server serves them */
 export function messages<Input extends DescMessage, Output extends DescMessage>(
   { input, output }: DescMethodUnary<Input, Output>,
-  { isWrite, targetOf }: Rule<MessageShape<Input>>,
+  { isWrite, resourceOf, targetOf }: Rule<MessageShape<Input>>,
   serve: (
     request: MessageShape<Input>,
     call: Call,
@@ -48,6 +49,7 @@ export function messages<Input extends DescMessage, Output extends DescMessage>(
       if (isWrite) checkKnownFields(input, request);
       return request;
     },
+    resourceOf,
     targetOf,
     serve: async (request, call, need) => encode(output, await serve(request, call, need)),
   };
@@ -65,6 +67,7 @@ export function serverStream<Input extends DescMessage, Output extends DescMessa
     kind: "server_streaming",
     isWrite: false,
     read: (body) => readRequest(input, body),
+    resourceOf: () => NO_TOPIC,
     targetOf: () => undefined,
     serve: async (request, call) => generated(output, serve(request, call)),
   };
@@ -126,10 +129,10 @@ export function generatedBy<T>(
   };
 }
 
-/** Which server serves the calls of a method. */
-interface Rule<Request> {
+/** What the requests of a method are about, and which server serves them. `SingleRequestMethod` describes the fields. */
+export interface Rule<Request> {
   readonly isWrite: boolean;
-  /** As `SingleRequestMethod` has it. */
+  readonly resourceOf: (request: Request) => Resource;
   readonly targetOf: (request: Request) => Target | undefined;
 }
 
@@ -139,12 +142,17 @@ interface NamesTopic {
 
 /** For requests that name a topic. */
 function ofTopic(need: TopicNeed, isWrite: boolean): Rule<NamesTopic> {
-  return { isWrite, targetOf: ({ topic }) => ({ topic, need }) };
+  return { isWrite, resourceOf: topicResource, targetOf: ({ topic }) => ({ topic, need }) };
 }
 
 /** For requests that are about one and the same topic. */
 function ofOne(topic: string, need: TopicNeed, isWrite: boolean): Rule<unknown> {
-  return { isWrite, targetOf: () => ({ topic, need }) };
+  return { isWrite, resourceOf: () => topicResource({ topic }), targetOf: () => ({ topic, need }) };
+}
+
+/** For requests that the leader of the catalogue serves. */
+function ofCatalogue(isWrite: boolean): Rule<unknown> {
+  return { ...ofOne(CLUSTER_TOPIC_NAME, "leader", isWrite), resourceOf: () => NO_TOPIC };
 }
 
 /** Changes of a topic. */
@@ -153,24 +161,31 @@ export const TO_LEADER = ofTopic("leader", true);
 export const FROM_LEADER = ofTopic("leader", false);
 /** Reads that every replica of a topic can serve. */
 export const FROM_REPLICA = ofTopic("replica", false);
-/** Changes of the catalogue: topics, servers, access. */
-export const TO_CATALOGUE = ofOne(CLUSTER_TOPIC_NAME, "leader", true);
+/** Changes of servers and of access. */
+export const TO_CATALOGUE = ofCatalogue(true);
+/** Changes of the catalogue that create or delete the named topic. */
+export const TOPIC_TO_CATALOGUE: Rule<NamesTopic> = { ...TO_CATALOGUE, resourceOf: topicResource };
 /** Reads of the catalogue that must be up to date. */
-export const FROM_CATALOGUE = ofOne(CLUSTER_TOPIC_NAME, "leader", false);
+export const FROM_CATALOGUE = ofCatalogue(false);
 export const PROGLOG_RS_WRITE = ofOne(DEFAULT_TOPIC_NAME, "leader", true);
 export const PROGLOG_RS_READ = ofOne(DEFAULT_TOPIC_NAME, "replica", false);
 
 export const OF_END: Rule<NamesTopic & { readonly consistency: ReadConsistency }> = {
   isWrite: false,
+  resourceOf: topicResource,
   targetOf: ({ topic, consistency }) => ({ topic, need: needOfRead(consistency, "leader") }),
 };
 
 /** Reads that every server can serve. */
-export const ANYWHERE: Rule<unknown> = { isWrite: false, targetOf: () => undefined };
+export const ANYWHERE: Rule<unknown> = {
+  isWrite: false,
+  resourceOf: () => NO_TOPIC,
+  targetOf: () => undefined,
+};
 
 /** The same, but the leader of the named topic knows more. */
 export const BEST_BY_LEADER: Rule<NamesTopic> = {
-  isWrite: false,
+  ...ANYWHERE,
   targetOf: ({ topic }) => (topic === "" ? undefined : { topic, need: "leader", orHere: true }),
 };
 

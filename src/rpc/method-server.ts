@@ -1,6 +1,7 @@
 import { onAbort } from "../base/abortable.ts";
 import type { LeaderPlace } from "../cluster/cluster-view.ts";
 import type { CallerMeter } from "./access/caller-meter.ts";
+import { NO_TOPIC, topicResource } from "./access/method-access.ts";
 import type { Call } from "./calls/call.ts";
 import { bytesOf, encodedOf } from "./calls/envelope.ts";
 import {
@@ -21,6 +22,9 @@ import type {
 } from "./method.ts";
 import { GROUP_DEPTH_MAX, WireReader } from "./protobuf.ts";
 import type { TopicsSource } from "./topics-source.ts";
+
+/** The response to a stream without requests. */
+const NO_MESSAGES: MessageSource = { next: () => undefined, close() {} };
 
 /** A method with one request, and what depends on the kind of its response. */
 interface RoutedMethod<Response> {
@@ -97,7 +101,8 @@ export class MethodServer {
   async #serveFirst<R>(routed: RoutedMethod<R>, body: Uint8Array, call: Call): Promise<R> {
     const { method } = routed;
     const request = method.read(body);
-    call.context.guard?.allow(call, request as object, method.isWrite);
+    const change = method.isWrite ? (request as object) : undefined;
+    call.context.guard?.allow(call, method.resourceOf(request), change);
     const target = method.targetOf(request);
     if (target === undefined) return await method.serve(request, call, "replica");
     const { cluster } = this.topics;
@@ -137,13 +142,17 @@ export class MethodServer {
     input: AsyncIterable<Messages>,
     call: Call,
   ): Promise<MessageSource> {
-    if (method.topicIn === undefined) return method.serve(input, call);
+    const { guard } = call.context;
+    if (method.topicIn === undefined) {
+      guard?.allow(call, NO_TOPIC);
+      return method.serve(input, call);
+    }
     await this.topics.get(call);
     const requests = new RequestStream(input);
     const topic = await requests.findTopic((some) => method.topicIn?.(some));
-    if (topic === undefined) return method.serve(requests, call);
+    if (topic === undefined) return NO_MESSAGES;
+    guard?.allow(call, topicResource({ topic }));
     const { isWrite } = method;
-    call.context.guard?.allow(call, { topic }, isWrite);
     const search = new LeaderSearch({ topic, need: "leader" }, isWrite, call, this.topics.view);
     return await search.run(async (leader) => {
       if (leader === undefined) return method.serve(requests, call);

@@ -1,6 +1,7 @@
 import type { DescMethod, DescService, JsonWriteOptions, Registry } from "@bufbuild/protobuf";
 import type { ProglogError } from "../base/errors.ts";
 import type { LeaderPlace, TopicNeed } from "../cluster/cluster-view.ts";
+import type { Resource } from "./access/method-access.ts";
 import type { Call, CallRoute } from "./calls/call.ts";
 import type { CallStats } from "./calls/call-stats.ts";
 import { JSON_OPTIONS } from "./calls/protocol.ts";
@@ -28,6 +29,8 @@ export interface SingleRequestMethod<Request, Response> {
    * @throws MESSAGE_INVALID, FIELD_INVALID, FIELD_UNKNOWN
    */
   read(body: Uint8Array): Request;
+  /** What the request reads or changes. The caller is authorized for it before the request is served or forwarded. */
+  resourceOf(request: Request): Resource;
   /** Undefined: every server can serve it. */
   targetOf(request: Request): Target | undefined;
   /**
@@ -57,8 +60,9 @@ export interface BidiStreamingMethod {
   readonly kind: "bidi_streaming";
   readonly isWrite: boolean;
   /**
-   * The topic of the requests, which its leader must serve. Undefined: these name none, but later ones may; "": later
-   * ones will not either. Absent: every server can serve the call.
+   * The topic of all requests of the call: the caller is authorized for it, and its leader serves them. Undefined: these
+   * requests are empty. Absent: the method is about no topic, and every server can serve it.
+   * @throws MESSAGE_INVALID, FIELD_UNKNOWN
    */
   topicIn?(requests: Messages): string | undefined;
   /** @param input gives messages that arrived together as one item, which is processed when the next is requested */

@@ -87,6 +87,7 @@ const METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 const STATUSES: Readonly<Partial<Record<ErrorCode, number>>> = {
   unauthenticated: 401,
   permission_denied: 403,
+  resource_exhausted: 429,
   unavailable: 503,
 };
 
@@ -254,7 +255,7 @@ export class Cors {
     // Caches may keep responses to GET: they must know that the origin matters.
     if (this.#origins.size === 0) return undefined;
     const { origin } = headers;
-    if (origin === undefined || !this.#allows(origin)) return { vary: "Origin" };
+    if (origin === undefined || !this.allows(origin)) return { vary: "Origin" };
     return {
       vary: "Origin",
       "access-control-allow-origin": this.#origins.has("*") ? "*" : origin,
@@ -287,7 +288,8 @@ export class Cors {
     );
   }
 
-  #allows(origin: string): boolean {
+  /** Whether pages of the origin may call. */
+  allows(origin: string): boolean {
     return this.#origins.has("*") || this.#origins.has(origin.toLowerCase());
   }
 }

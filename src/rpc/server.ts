@@ -12,6 +12,7 @@ import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
 import { type ClientTls, type HttpCalls, HttpClient } from "../http/client.ts";
 import type { HttpStream } from "../http/stream.ts";
+import { BrowserHosts } from "./access/browser-hosts.ts";
 import { CallGuard, type PeerTrust } from "./access/call-guard.ts";
 import type { Call } from "./calls/call.ts";
 import { CallServer } from "./calls/call-server.ts";
@@ -55,6 +56,8 @@ export interface RpcServerOptions {
   readonly limits?: Partial<RpcLimits>;
   /** Origins whose web pages may call; `*` for all. Default none. */
   readonly corsOrigins?: readonly string[];
+  /** Host names that browsers may use while access is open, beside localhost and IP addresses. Absent: all. */
+  readonly allowedHosts?: readonly string[] | undefined;
   /** Default true. */
   readonly reflection?: boolean;
   /** Whether hot calls take the direct path. Default true. */
@@ -103,7 +106,10 @@ export class RpcServer {
       access && ((connection) => access.trust.introduce(connection)),
     );
     const topics = new TopicsSource(options.node, clock, limits.startWaitMs);
-    const guard = access && new CallGuard(access.control, access.trust, logger, clock, topics);
+    const { allowedHosts } = options;
+    const hosts =
+      allowedHosts && new BrowserHosts(allowedHosts, (origin) => this.#cors.allows(origin));
+    const guard = access && new CallGuard({ ...access, clock, hosts, logger, topics });
     this.#guard = guard;
     this.#pages = { ...options, guard };
     this.#probes = { ...options, metrics: options.probeMetrics };

@@ -33,7 +33,7 @@ import { tracingHook } from "../rpc/calls/call-tracing.ts";
 import { PeerNetwork } from "../rpc/peer/network.ts";
 import { isFromServer, RpcServer } from "../rpc/server.ts";
 import { ServingState } from "../rpc/topics-source.ts";
-import { isGuarded } from "./load-settings.ts";
+import { isGuarded, isLoopback } from "./load-settings.ts";
 import { openRaftCore } from "./raft-core.ts";
 import { ServerAccess } from "./server-access.ts";
 import { printSeed } from "./setting-types.ts";
@@ -172,6 +172,7 @@ export class Server {
       metrics: prometheusPage(this.#metrics),
       ...(settings["probe-metrics"] && { probeMetrics: prometheusPage(probeMetrics) }),
       corsOrigins: settings["cors-origins"],
+      allowedHosts: allowedHostsOf(settings),
       reflection: settings.reflection,
       direct: settings["lean-path"],
       onFatal: onFailure,
@@ -358,6 +359,13 @@ export class Server {
     const { advertise } = this.#settings;
     return advertise === undefined ? this.address : printHostPort(advertise);
   }
+}
+
+/** Undefined when DNS rebinding is no concern: other machines can reach the port anyway, or TLS checks the name. */
+function allowedHostsOf(settings: Settings): readonly string[] | undefined {
+  const { advertise, listen } = settings;
+  if (!isLoopback(listen.host) || settings["tls-cert"] !== "") return undefined;
+  return [...settings["allowed-hosts"], (advertise ?? listen).host];
 }
 
 function archiveOf(settings: Settings): ArchiveOptions | undefined {

@@ -184,6 +184,20 @@ export const ORIGINS: SettingType<readonly string[]> = {
   print: (value) => value.join(","),
 };
 
+export const HOST_NAMES: SettingType<readonly string[]> = {
+  placeholder: "NAME,...",
+  holds: "list",
+  parse(value) {
+    const found = splitList(value);
+    const bad = found.find((item) => !/^(?:\*|[\w-]+(?:\.[\w-]+)*\.?)$/.test(item));
+    if (bad === undefined) return found;
+    throw new RangeError(
+      `"${bad}" is not a host name; write one without a scheme or a port, such as log.example.com, or *`,
+    );
+  },
+  print: (value) => value.join(","),
+};
+
 /** Base address of a collector for telemetry. */
 export const HTTP_URL = text("URL", (raw) => {
   const value = raw.trim();

@@ -10,6 +10,7 @@ import {
   FILE,
   FILE_OR_URL,
   FOLDER,
+  HOST_NAMES,
   HOST_PORT,
   HTTP_URL,
   integer,
@@ -169,6 +170,10 @@ const SETTINGS = {
   ]),
   "cors-origins": setting("Security", ORIGINS, NONE, [
     "Origins whose web pages may call this server, such as `https://example.com`; `*` for all.",
+  ]),
+  "allowed-hosts": setting("Security", HOST_NAMES, NONE, [
+    "Host names by which browsers may call an open server on loopback, such as the name of a proxy; `*` for all.",
+    "`localhost` and IP addresses are always allowed. Other names are refused, because a web page could point its own name at this machine.",
   ]),
 
   "log-level": setting("Logging", choice("debug", "info", "warn", "error"), "info", [

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { LogFields } from "../../src/base/environment.ts";
 import { ProglogError } from "../../src/base/errors.ts";
-import { type AuditedCall, AuditLog } from "../../src/rpc/access/call-guard.ts";
+import { type AuditedCall, AuditLog } from "../../src/rpc/access/audit-log.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 
 test("whoever is refused again and again does not fill the log, and is counted to the last call", async () => {

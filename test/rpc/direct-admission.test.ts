@@ -63,7 +63,7 @@ const refuse = () => {
 };
 
 const guardOf = (enter: Guard["enter"]): Guard => {
-  return { enter, allow() {}, appends() {}, isShared: false };
+  return { enter, allow() {}, refused() {}, appends() {}, isShared: false };
 };
 
 for (const { name, direct } of WAYS) {

@@ -3,21 +3,27 @@ import { NO_LIMITS } from "../../access/access-state.ts";
 import { type Caller, denied, deniedSight, mayKnow, refusalOf } from "../../access/caller.ts";
 import { type Abortable, AbortSource } from "../../base/abortable.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
-import { hasReason, ProglogError, shortened } from "../../base/errors.ts";
-import { Action, type Grant } from "../../gen/proglog/v1/access_service_pb.ts";
+import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
 import type { ClientConnection } from "../../http/http2/client-connection.ts";
-import type { HttpConnection, HttpStream } from "../../http/stream.ts";
+import type { HttpConnection, HttpHeaders, HttpStream } from "../../http/stream.ts";
 import { checkTopicName, TOPIC_NAME_LENGTH } from "../../topics/names.ts";
 import type { Call, Guard } from "../calls/call.ts";
 import { FORWARDED_HEADER } from "../forward/errors.ts";
 import type { TopicsSource } from "../topics-source.ts";
-import { CallerMeter } from "./caller-meter.ts";
-import { isAudited, METHOD_ACCESS, type MethodAccess } from "./method-access.ts";
-
-/** Open streams are looked at so often: what a caller has lost ends within it. */
-const CHECK_MS = 500;
-/** Callers with limits that are remembered while they do nothing. */
-const IDLE_METERS_MAX = 10_000;
+import { type AuditedCall, AuditLog } from "./audit-log.ts";
+import type { BrowserHosts } from "./browser-hosts.ts";
+import { CallerMeters } from "./caller-meter.ts";
+import { FairTurns } from "./fair-turns.ts";
+import {
+  isAboutTopic,
+  isAudited,
+  METHOD_ACCESS,
+  type MethodAccess,
+  PEER,
+  type Resource,
+  type TopicResource,
+} from "./method-access.ts";
+import { OpenCalls } from "./open-calls.ts";
 
 /** Knows which connections are those of servers of the cluster. */
 export interface PeerTrust {
@@ -31,95 +37,109 @@ export interface PeerTrust {
   introduce(connection: ClientConnection): Promise<void>;
 }
 
+interface CallGuardOptions {
+  readonly control: AccessControl;
+  readonly trust: PeerTrust;
+  /** Undefined: browsers may use any host name. */
+  readonly hosts: BrowserHosts | undefined;
+  /** Grants are not known until the topics are open. */
+  readonly topics: TopicsSource;
+  readonly logger: Logger;
+  readonly clock: Clock;
+}
+
 /**
- * Keeps callers to what they may do. Who calls is found out before a byte of the body is read, and whether one may do
- * that at all; the topic is decided when its name is known. A call that another server passes on was
- * decided there.
+ * Authenticates and authorizes calls, in two steps. {@link enter} identifies the caller before a byte of the body is
+ * read, and refuses one that may not use the method at all. {@link allow} decides about the resource that the request
+ * names. Both fail closed: a call is refused when its method has no rule, when the first step was skipped, or when a
+ * method that needs a topic names none.
  */
 export class CallGuard implements Guard {
   readonly #control: AccessControl;
   readonly #trust: PeerTrust;
-  readonly #audit: AuditLog;
-  readonly #clock: Clock;
+  readonly #hosts: BrowserHosts | undefined;
   readonly #topics: TopicsSource;
-  /** Open ones, which are looked at again. */
-  readonly #streams = new Set<Call>();
-  readonly #meters = new Map<string, CallerMeter>();
+  readonly #audit: AuditLog;
+  readonly #open: OpenCalls;
+  readonly #meters: CallerMeters;
+  /** Anonymous readers that exhaust their limits must not make the health checks of a load balancer fail. */
+  readonly #publicMeters: CallerMeters;
   readonly #turns: FairTurns;
-  /** As of which access was looked at last. */
-  #version = 0;
-  #isCurrent = true;
-  #isWatching = false;
+  /** Connections that have carried a call with valid credentials. */
+  readonly #authenticated = new WeakSet<HttpConnection>();
 
-  /** @param topics until they are open, grants are not known */
-  constructor(
-    control: AccessControl,
-    trust: PeerTrust,
-    logger: Logger,
-    clock: Clock,
-    topics: TopicsSource,
-  ) {
+  constructor({ clock, control, hosts, logger, topics, trust }: CallGuardOptions) {
     this.#control = control;
     this.#trust = trust;
-    this.#audit = new AuditLog(logger, clock);
-    this.#clock = clock;
+    this.#hosts = hosts;
     this.#topics = topics;
+    this.#audit = new AuditLog(logger, clock);
+    this.#open = new OpenCalls(control, clock, (call) => void this.#checkAgain(call));
+    this.#meters = new CallerMeters(clock);
+    this.#publicMeters = new CallerMeters(clock);
     this.#turns = new FairTurns(clock);
   }
 
   enter(call: Call): Promise<void> | undefined {
-    const needs = METHOD_ACCESS[call.method];
-    if (needs?.needs === "nothing") return undefined;
     try {
-      if (needs === undefined || needs.needs === "peer") {
-        const refusal = this.#trust.refusalOf(call.connection);
-        if (refusal !== undefined) throw refusal;
-        return undefined;
-      }
-      if (call.headers[FORWARDED_HEADER] !== undefined && this.#trust.isProven(call.connection)) {
-        return undefined;
-      }
+      const needs = METHOD_ACCESS[call.method];
+      if (needs === undefined) throw undecided(call.method);
+      if (needs.needs === "nothing") return this.#enterPublic(call, needs);
+      if (needs.needs === "peer" || this.#isForwarded(call)) return this.#enterPeer(call);
       const caller = this.#identify(call, call);
-      if (caller instanceof Promise) {
-        return caller
-          .then((found) => this.#admit(call, found, needs))
-          .catch((thrown: unknown) => this.#refuse(call, thrown));
-      }
-      return this.#admit(call, caller, needs);
+      if (!(caller instanceof Promise)) return this.#admit(call, caller, needs);
+      return caller
+        .then((found) => this.#admit(call, found, needs))
+        .catch((thrown: unknown) => this.#refuse(call, thrown));
     } catch (thrown) {
       return this.#refuse(call, thrown);
     }
   }
 
-  /** Decides about a page of the port. @throws why one may not see it */
+  /** Authorizes a request for a page of the port. @throws why the caller may not see it */
   async enterPage(path: string, stream: HttpStream): Promise<void> {
-    const needs = METHOD_ACCESS[path];
-    if (needs === undefined || needs.needs === "nothing") return;
     const { connection, headers } = stream;
     try {
+      const needs = METHOD_ACCESS[path];
+      if (needs === undefined) throw undecided(path);
       const caller = await this.#identify(stream, new AbortSource());
-      const refusal = refusalFor(caller, needs, undefined);
-      if (refusal !== undefined) throw refusal;
+      this.#check(headers, caller, needs, undefined);
+      this.#noteCaller(connection, caller);
+      if (caller.limits !== NO_LIMITS) this.#meters.of(caller).begin();
     } catch (thrown) {
       this.#refuse({ method: path, connection, headers }, thrown);
     }
   }
 
-  allow(call: Call, request: object, isChange: boolean): void {
-    const { caller, needs } = call;
-    if (caller === undefined || needs === undefined) return;
-    if (needs.needs === "topic" || needs.needs === "sight") {
-      const fixed = needs.needs === "topic" ? needs.topic : undefined;
-      const topic = fixed ?? (request as { readonly topic?: string }).topic ?? "";
-      // It goes into the error, the log, and what is remembered of decisions.
-      if (topic.length > TOPIC_NAME_LENGTH.max) checkTopicName(topic);
-      // No topic has no name: the method says so.
-      const refusal =
-        topic === "" ? undefined : refusalFor(caller, neededFor(needs, request), topic);
+  allow(call: Call, resource: Resource, change?: object): void {
+    const { caller, needs, reason } = call;
+    if (reason !== undefined) throw withOutcome(reason, "none");
+    if (needs === undefined) this.#refuse(call, undecided(call.method));
+    if (needs.needs === "nothing" || needs.needs === "peer") return;
+    if (caller === undefined) this.#refuse(call, undecided(call.method));
+    if (isAboutTopic(needs)) {
+      if (resource.kind !== "topic") this.#refuse(call, undecided(call.method));
+      const { topic } = resource;
+      // An overlong name would go into the error, the log, and the cache of decisions.
+      if (topic === "" || topic.length > TOPIC_NAME_LENGTH.max) checkTopicName(topic);
+      const refusal = refusalFor(caller, needs, resource);
       if (refusal !== undefined) this.#refuse(call, refusal);
-      if (topic !== "") call.topic = topic;
+      call.resource = resource;
     }
-    if (isChange && isAudited(needs)) this.#audit.changes(call, request);
+    if (change === undefined || !isAudited(needs)) return;
+    this.#audit.changes(call, change);
+    // The first token or grant closes the server. The call that creates it must still complete.
+    if (needs.needs === "server" && !this.#control.isGuarded) this.#open.delete(call);
+  }
+
+  refused(call: Call, error: ProglogError): void {
+    this.#audit.refused(call, error);
+  }
+
+  /** Whether access control is enforced and no call on the connection has had valid credentials. */
+  isAnonymous(connection: HttpConnection): boolean {
+    if (!this.#control.isGuarded || this.#authenticated.has(connection)) return false;
+    return !this.#trust.isProven(connection);
   }
 
   get isShared(): boolean {
@@ -128,6 +148,41 @@ export class CallGuard implements Guard {
 
   appends({ caller }: Call): void {
     if (caller !== undefined) this.#turns.touch(caller);
+  }
+
+  /** A server of the cluster has authorized the call before it forwarded it. */
+  #isForwarded({ connection, headers }: Call): boolean {
+    return headers[FORWARDED_HEADER] !== undefined && this.#trust.isProven(connection);
+  }
+
+  #enterPeer(call: Call): undefined {
+    const refusal = this.#trust.refusalOf(call.connection) ?? this.#hostRefusal(call.headers);
+    if (refusal !== undefined) throw refusal;
+    call.needs = PEER;
+    this.#authenticated.add(call.connection);
+  }
+
+  /** A public method never waits for credentials or refuses them. They only select the limits that apply. */
+  #enterPublic(call: Call, needs: MethodAccess): undefined {
+    call.needs = needs;
+    // The handshake of servers has a limit of its own.
+    if (call.route.isPeer) return;
+    const caller = this.#knownCaller(call) ?? this.#knownCaller(NO_CREDENTIALS);
+    call.isAnonymous = caller === undefined || this.#noteCaller(call.connection, caller);
+    if (caller === undefined || caller.limits === NO_LIMITS) return;
+    (call.isAnonymous ? this.#publicMeters : this.#meters).begin(call, caller);
+  }
+
+  /** The caller, if its credentials are valid and that is known without waiting. */
+  #knownCaller(credentials: Credentials): Caller | undefined {
+    try {
+      const caller = this.#control.identify(credentials);
+      if (!(caller instanceof Promise)) return caller;
+      caller.catch(() => {});
+    } catch (thrown) {
+      if (!(thrown instanceof ProglogError)) throw thrown;
+    }
+    return undefined;
   }
 
   /** Waits for a server that is starting. */
@@ -139,15 +194,36 @@ export class CallGuard implements Guard {
   /** @returns a promise when the caller has to wait for calls of its own */
   #admit(call: Call, caller: Caller, needs: MethodAccess): Promise<void> | undefined {
     call.caller = caller;
+    this.#check(call.headers, caller, needs, undefined);
     call.needs = needs;
-    const refusal = refusalFor(caller, needs, undefined);
+    call.isAnonymous = this.#noteCaller(call.connection, caller);
+    if (caller.limits !== NO_LIMITS) this.#meters.begin(call, caller);
+    this.#open.add(call);
+    const isAppend = needs.needs === "topic" && needs.action === "produce";
+    return isAppend && !call.route.isStreaming ? this.#turns.enter(call, caller) : undefined;
+  }
+
+  /** @returns whether the caller is anonymous although access control is enforced */
+  #noteCaller(connection: HttpConnection, caller: Caller): boolean {
+    if (caller.kind === "anonymous") return this.#control.isGuarded;
+    this.#authenticated.add(connection);
+    return false;
+  }
+
+  /** @throws as {@link refusalFor}; ACCESS_DENIED for a browser's request for an unknown host */
+  #check(
+    headers: HttpHeaders,
+    caller: Caller,
+    needs: MethodAccess,
+    resource: TopicResource | undefined,
+  ): void {
+    const refusal = this.#hostRefusal(headers) ?? refusalFor(caller, needs, resource);
     if (refusal !== undefined) throw refusal;
-    if (caller.limits !== NO_LIMITS) this.#measure(call, caller);
-    if (call.route.isStreaming) this.#watch(call);
-    else if (needs.needs === "topic" && needs.action === "produce") {
-      return this.#turns.enter(call, caller);
-    }
-    return undefined;
+  }
+
+  #hostRefusal(headers: HttpHeaders): ProglogError | undefined {
+    const refusal = this.#hosts?.refusalOf(headers);
+    return refusal === undefined || this.#control.isGuarded ? undefined : refusal;
   }
 
   /** Logs the refusal, and throws it. */
@@ -158,291 +234,66 @@ export class CallGuard implements Guard {
     throw thrown;
   }
 
-  /** @throws RATE_LIMITED */
-  #measure(call: Call, { kind, name, limits }: Caller): void {
-    const key = `${kind} ${name}`;
-    let meter = this.#meters.get(key);
-    if (meter === undefined) {
-      if (this.#meters.size >= IDLE_METERS_MAX) this.#forgetMeters();
-      meter = new CallerMeter(name, this.#clock);
-      this.#meters.set(key, meter);
-    }
-    meter.limits = limits;
-    meter.begin();
-    if (call.route.isStreaming) call.whenOver(meter.openStream());
-    call.meter = meter;
-  }
-
-  #forgetMeters(): void {
-    for (const [key, meter] of this.#meters) if (meter.isIdle) this.#meters.delete(key);
-  }
-
-  #watch(call: Call): void {
-    this.#streams.add(call);
-    call.whenOver(() => this.#streams.delete(call));
-    if (!this.#isWatching) this.#scheduleCheck();
-  }
-
-  #scheduleCheck(): void {
-    this.#isWatching = true;
-    this.#clock.schedule(CHECK_MS, () => {
-      this.#isWatching = false;
-      if (this.#streams.size === 0) return;
-      const { isCurrent, version } = this.#control;
-      const hasChanged = version !== this.#version || isCurrent !== this.#isCurrent;
-      this.#version = version;
-      this.#isCurrent = isCurrent;
-      const nowUs = this.#clock.wallUs();
-      for (const call of this.#streams) {
-        const expireTimeUs = call.caller?.expireTimeUs ?? 0;
-        if (hasChanged || (expireTimeUs !== 0 && expireTimeUs <= nowUs)) void this.#check(call);
-      }
-      this.#scheduleCheck();
-    });
-  }
-
-  /** Asks again what was decided when the stream began, and ends it when the answer is another one. */
-  async #check(call: Call): Promise<void> {
-    const { needs, topic } = call;
-    if (needs === undefined) return;
+  /** Repeats the authorization of an open call, and ends the call when it fails for any reason. */
+  async #checkAgain(call: Call): Promise<void> {
     try {
       call.caller = await this.#control.identify(call);
-      const refusal = refusalFor(call.caller, needs, topic);
-      if (refusal !== undefined) throw refusal;
+      if (call.needs === undefined) throw undecided(call.method);
+      this.#check(call.headers, call.caller, call.needs, call.resource);
     } catch (thrown) {
-      if (!(thrown instanceof ProglogError) || call.isOver) return;
-      this.#audit.refused(call, thrown);
-      call.failed(thrown);
-      call.abort(thrown);
+      this.#open.delete(call);
+      if (call.isOver || call.isAnswered) return;
+      const error = call.context.errors.toProglogError(thrown, call.method);
+      this.#audit.refused(call, error);
+      call.failed(error);
+      call.abort(error);
     }
   }
 }
 
-function neededFor(needs: MethodAccess, request: object): MethodAccess {
-  if (needs.needs !== "topic" || needs.actionFor === undefined) return needs;
-  return { ...needs, action: needs.actionFor(request) };
+const NO_CREDENTIALS: Credentials = { headers: {}, connection: {} };
+
+/** The error for a call that a bug has left without a decision. */
+function undecided(method: string): ProglogError {
+  return new ProglogError(
+    "ACCESS_DENIED",
+    `Cannot call ${method}: the server did not authorize the call. This is a bug; please report it`,
+    { metadata: { caller: "unknown" } },
+  );
 }
 
 /**
- * Why the caller may not make a call that needs this.
- * @param topic undefined: it is not known yet, and only who may do that with no topic at all is refused
+ * Why the caller may not make a call that needs this; undefined when it may.
+ * @param resource undefined: the topic is not known yet, so only a caller that may use no topic at all is refused
  */
 function refusalFor(
   caller: Caller,
   needs: MethodAccess,
-  topic: string | undefined,
+  resource: TopicResource | undefined,
 ): ProglogError | undefined {
   switch (needs.needs) {
     case "nothing":
     case "identity":
-    case "peer":
       return undefined;
+    case "peer":
+      return undecided("a method of servers");
     case "server":
       return refusalOf(caller, needs.action);
-    case "topic": {
+    case "topic":
+    case "some topic": {
       const { action } = needs;
-      if (topic !== undefined) return refusalOf(caller, action, topic);
+      if (resource !== undefined)
+        return refusalOf(caller, resource.action ?? action, resource.topic);
       const mayBe = caller.policy !== undefined || caller.grants.allowsSomewhere(action);
       return mayBe ? undefined : denied(caller, action);
     }
-    case "sight": {
+    case "sight":
+    case "some sight": {
       const isSeen =
-        topic === undefined
+        resource === undefined
           ? caller.policy !== undefined || !caller.grants.isEmpty
-          : mayKnow(caller, topic);
-      return isSeen ? undefined : deniedSight(caller, topic);
+          : mayKnow(caller, resource.topic);
+      return isSeen ? undefined : deniedSight(caller, resource?.topic);
     }
   }
-}
-
-/** So many calls of one caller are served at a time, while others call too: as many as one sync is worth. */
-const CALLS_AT_A_TIME = 16;
-/** A caller counts among the others until it has made no call for so long. */
-const REMEMBERED_MS = 1_000;
-/** Nobody waits longer: calls may be stuck because of a topic that has no leader. */
-const WAIT_MS_MAX = 1_000;
-const LOOK_MS = 100;
-
-type Turn = Pick<Call, "isOver" | "whenOver">;
-
-interface Turns {
-  underWay: number;
-  lastMs: number;
-  readonly waiting: { readonly call: Turn; readonly sinceMs: number; begin(): void }[];
-}
-
-/** Makes a caller with very many short calls wait for its own calls, unless it is alone. */
-export class FairTurns {
-  readonly #clock: Clock;
-  readonly #callers = new Map<Caller, Turns>();
-  #isLooking = false;
-
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
-
-  /** Several callers are active. */
-  get isShared(): boolean {
-    return this.#callers.size > 1;
-  }
-
-  /** The caller counts among the active ones: it has done something. */
-  touch(caller: Caller): Turns {
-    const nowMs = this.#clock.monotonicMs();
-    let turns = this.#callers.get(caller);
-    if (turns === undefined) {
-      turns = { underWay: 0, lastMs: nowMs, waiting: [] };
-      this.#callers.set(caller, turns);
-    }
-    turns.lastMs = nowMs;
-    if (!this.#isLooking) this.#lookLater();
-    return turns;
-  }
-
-  /** Resolves when the call's turn has come, or the call is over; undefined: at once. */
-  enter(call: Turn, caller: Caller): Promise<void> | undefined {
-    const own = this.touch(caller);
-    if (own.underWay < CALLS_AT_A_TIME || !this.isShared) {
-      this.#begin(call, own);
-      return undefined;
-    }
-    return new Promise((resolve) => {
-      const begin = () => {
-        this.#begin(call, own);
-        resolve();
-      };
-      own.waiting.push({ call, sinceMs: own.lastMs, begin });
-    });
-  }
-
-  #begin(call: Turn, turns: Turns): void {
-    turns.underWay += 1;
-    call.whenOver(() => {
-      turns.underWay -= 1;
-      if (turns.underWay < CALLS_AT_A_TIME) beginNext(turns);
-    });
-  }
-
-  #lookLater(): void {
-    this.#isLooking = true;
-    this.#clock.schedule(LOOK_MS, () => {
-      this.#isLooking = false;
-      const nowMs = this.#clock.monotonicMs();
-      for (const [caller, turns] of this.#callers) {
-        const { underWay, lastMs, waiting } = turns;
-        if (underWay === 0 && nowMs - lastMs > REMEMBERED_MS) this.#callers.delete(caller);
-        const isFree = () => this.#callers.size === 1;
-        while (waiting[0] !== undefined && (isFree() || nowMs - waiting[0].sinceMs > WAIT_MS_MAX)) {
-          beginNext(turns);
-        }
-      }
-      if (this.#callers.size > 0) this.#lookLater();
-    });
-  }
-}
-
-/** Begins the next call whose caller still waits. */
-function beginNext({ waiting }: Turns): void {
-  let next = waiting.shift();
-  while (next?.call.isOver === true) next = waiting.shift();
-  next?.begin();
-}
-
-/** Further refusals within a second share one line: refused callers must not fill the disk. */
-const REFUSALS_PER_SECOND_MAX = 20;
-const SHOWN_CHARACTERS_MAX = 200;
-
-/** Fields that name the subject of a change, the most specific first. */
-const SUBJECT_FIELDS = ["topic", "name", "serverId", "address"] as const;
-
-/** What is logged of a call, or of a request for a page. */
-export interface AuditedCall {
-  /** Or the path of a page. */
-  readonly method: string;
-  readonly connection: Call["connection"];
-  readonly headers: Call["headers"];
-  readonly caller?: Call["caller"];
-}
-
-/** Logs refused callers, and changes of topics, the cluster or access. Never logs secrets or records. */
-export class AuditLog {
-  readonly #logger: Logger;
-  readonly #clock: Clock;
-  /** Within this second. */
-  #refusals = 0;
-
-  constructor(logger: Logger, clock: Clock) {
-    this.#logger = logger;
-    this.#clock = clock;
-  }
-
-  refused(call: AuditedCall, { reason, metadata }: ProglogError): void {
-    if (this.#refusals === 0) this.#clock.schedule(1_000, () => this.#endSecond());
-    this.#refusals += 1;
-    if (this.#refusals > REFUSALS_PER_SECOND_MAX) return;
-    this.#logger.warn("Refused a call", {
-      ...fieldsOf(call),
-      caller: metadata["caller"] ?? call.caller?.name,
-      topic: metadata["topic"],
-      reason,
-    });
-  }
-
-  #endSecond(): void {
-    const count = this.#refusals - REFUSALS_PER_SECOND_MAX;
-    if (count > 0) this.#logger.warn("Refused more calls", { count });
-    this.#refusals = 0;
-  }
-
-  /** Logs a change when its call has ended. Call it when the change was allowed. */
-  changes(call: Call, request: object): void {
-    call.whenOver(() => {
-      const error = call.outcome?.reason;
-      // After some errors the result of the change is not known.
-      const message = error === undefined ? "Made a change" : "A change ended with an error";
-      this.#logger.info(message, {
-        ...fieldsOf(call),
-        caller: call.caller?.name,
-        callerKind: call.caller?.kind,
-        subject: subjectOf(request),
-        grants: grantsOf(request),
-        outcome: error ?? "done",
-      });
-    });
-  }
-}
-
-function fieldsOf({ method, connection, headers }: AuditedCall) {
-  const requestId = headers["x-request-id"];
-  return {
-    method,
-    from: connection.remoteAddress,
-    requestId:
-      typeof requestId === "string" ? shortened(requestId, SHOWN_CHARACTERS_MAX) : undefined,
-  };
-}
-
-const ACTION_NAMES: ReadonlyMap<unknown, string> = new Map(
-  Object.entries(Action).map(([name, value]) => [value, name.toLowerCase()]),
-);
-
-/** The grants in a request about access: `consume on orders*`. */
-function grantsOf(request: object): string | undefined {
-  const { grants = [] } = request as { readonly grants?: readonly Grant[] };
-  if (grants.length === 0) return undefined;
-  const shown = grants.map(({ actions, topic }) => {
-    const names = actions.map((action) => ACTION_NAMES.get(action));
-    return `${names.join(", ")} on ${topic}`;
-  });
-  return shortened(shown.join("; "), SHOWN_CHARACTERS_MAX);
-}
-
-function subjectOf(request: object): string | undefined {
-  const fields = request as Readonly<Record<string, unknown>>;
-  for (const name of SUBJECT_FIELDS) {
-    const value = fields[name];
-    if (typeof value === "string" && value !== "") return shortened(value, SHOWN_CHARACTERS_MAX);
-  }
-  const { server } = fields as { readonly server?: { readonly id?: string } };
-  return server?.id;
 }

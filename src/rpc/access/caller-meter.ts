@@ -1,11 +1,50 @@
 import type { CallerLimits } from "../../access/access-state.ts";
+import type { Caller } from "../../access/caller.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
+import type { Call } from "../calls/call.ts";
 
 /** A caller may use so many seconds' worth at once after a pause. */
 const BURST_SECONDS = 1;
+
+/** Idle meters are dropped when there are this many. */
+const IDLE_METERS_MAX = 10_000;
+
+/** The meters of the callers that have limits. */
+export class CallerMeters {
+  readonly #clock: Clock;
+  readonly #meters = new Map<string, CallerMeter>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  of({ kind, name, limits }: Caller): CallerMeter {
+    const key = `${kind} ${name}`;
+    let meter = this.#meters.get(key);
+    if (meter === undefined) {
+      if (this.#meters.size >= IDLE_METERS_MAX) this.#dropIdle();
+      meter = new CallerMeter(name, this.#clock);
+      this.#meters.set(key, meter);
+    }
+    meter.limits = limits;
+    return meter;
+  }
+
+  /** Counts a new call, and gives it the caller's meter. @throws RATE_LIMITED */
+  begin(call: Call, caller: Caller): void {
+    const meter = this.of(caller);
+    meter.begin();
+    if (call.route.isStreaming) call.whenOver(meter.openStream());
+    call.meter = meter;
+  }
+
+  #dropIdle(): void {
+    for (const [key, meter] of this.#meters) if (meter.isIdle) this.#meters.delete(key);
+  }
+}
 
 type Measure = "calls" | "records" | "bytes";
 

@@ -1,33 +1,54 @@
 import type { Action } from "../../access/grants.ts";
-import type { CreateGroupRequest } from "../../gen/proglog/v1/group_service_pb.ts";
-import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
+
+/** What a request reads or changes. Every method declares it, so the guard never inspects the shape of a request. */
+export type Resource = TopicResource | typeof NO_TOPIC;
+
+export interface TopicResource {
+  readonly kind: "topic";
+  readonly topic: string;
+  /** The action that this request needs in place of its method's. */
+  readonly action?: Action | undefined;
+}
+
+/** The resource of a request that is about no single topic. A method that needs a topic is refused with it. */
+export const NO_TOPIC = { kind: "no topic" } as const;
+
+export function topicResource({ topic }: { readonly topic: string }): TopicResource {
+  return { kind: "topic", topic };
+}
 
 export type MethodAccess =
-  /** Nothing. The caller is not even identified. */
+  /** Nothing: the method is public. */
   | { readonly needs: "nothing" }
   /** Any caller without invalid credentials. */
   | { readonly needs: "identity" }
-  /** The action on the topic that the request names, or on this one. */
+  /** The action on the topic of the request. */
   | {
       readonly needs: "topic";
       readonly action: Action;
-      readonly topic?: string;
-      /** The action that this request needs instead. */
-      readonly actionFor?: (request: object) => Action;
-      /** One of many calls that together make a change, which is logged with the first and the last one. */
-      readonly isStep?: true;
+      /** Whether the method's changes are logged. Default: those that need `manage`. */
+      readonly isAudited?: boolean;
     }
-  /** Any action on the topic that the request names. Where it names none, on any topic. */
+  /** Any action on the topic of the request. */
   | { readonly needs: "sight" }
+  /** The action on at least one topic. The method authorizes each topic that it touches. */
+  | { readonly needs: "some topic"; readonly action: Action }
+  /** Any action on at least one topic. The method omits the topics that the caller may not see. */
+  | { readonly needs: "some sight" }
   /** The action on the whole server. */
   | { readonly needs: "server"; readonly action: Action }
   /** Only servers of the cluster. */
   | { readonly needs: "peer" };
 
-/** True for changes of topics, the cluster or access, which are logged with their caller. */
+/** Whether the method's requests must name a topic, on which the decision depends. */
+export function isAboutTopic({ needs }: MethodAccess): boolean {
+  return needs === "topic" || needs === "sight";
+}
+
+/** Whether the method's changes are logged with their caller: those of topics, groups, the cluster and access. */
 export function isAudited(needs: MethodAccess): boolean {
-  if ("isStep" in needs) return false;
-  return "action" in needs && (needs.action === "manage" || needs.action === "admin");
+  if (needs.needs === "topic") return needs.isAudited ?? needs.action === "manage";
+  return needs.needs === "server";
 }
 
 const NOTHING = { needs: "nothing" } as const;
@@ -38,16 +59,11 @@ const CONSUME = { needs: "topic", action: "consume" } as const;
 const MANAGE = { needs: "topic", action: "manage" } as const;
 const MONITOR = { needs: "server", action: "monitor" } as const;
 const ADMIN = { needs: "server", action: "admin" } as const;
-const PEER = { needs: "peer" } as const;
+export const PEER = { needs: "peer" } as const;
 
-/** A caller that may only read a topic must not stop its retention. */
-const CREATE_GROUP = {
-  ...CONSUME,
-  actionFor: (request: object) => {
-    const { settings } = request as CreateGroupRequest;
-    return settings?.holdsRetention === true ? "manage" : "consume";
-  },
-} as const;
+const CHANGE_GROUP = { ...CONSUME, isAudited: true } as const;
+/** One of the many calls of a restore, which is logged with its first and its last call. */
+const RESTORE_STEP = { ...MANAGE, isAudited: false } as const;
 
 /** The access that each method and page of the port needs. One that is missing here cannot be served. */
 export const METHOD_ACCESS: Readonly<Record<string, MethodAccess>> = {
@@ -59,29 +75,28 @@ export const METHOD_ACCESS: Readonly<Record<string, MethodAccess>> = {
   "proglog.v1.LogService/GetLatest": CONSUME,
 
   // Each subscription is checked as a ConsumeStream.
-  "proglog.v1.FollowService/Follow": CONSUME,
-  "proglog.v1.FollowService/ChangeSubscriptions": CONSUME,
+  "proglog.v1.FollowService/Follow": { needs: "some topic", action: "consume" },
+  "proglog.v1.FollowService/ChangeSubscriptions": { needs: "some topic", action: "consume" },
 
   "proglog.v1.TopicService/CreateTopic": MANAGE,
   "proglog.v1.TopicService/GetTopic": SIGHT,
-  // Lists what the caller may see.
-  "proglog.v1.TopicService/ListTopics": SIGHT,
+  "proglog.v1.TopicService/ListTopics": { needs: "some sight" },
   "proglog.v1.TopicService/UpdateTopic": MANAGE,
   "proglog.v1.TopicService/DeleteTopic": MANAGE,
   "proglog.v1.TopicService/TrimTopic": MANAGE,
   "proglog.v1.TopicService/FindOffset": CONSUME,
 
-  "proglog.v1.GroupService/CreateGroup": CREATE_GROUP,
+  "proglog.v1.GroupService/CreateGroup": CHANGE_GROUP,
   "proglog.v1.GroupService/GetGroup": SIGHT,
   "proglog.v1.GroupService/ListGroups": SIGHT,
   "proglog.v1.GroupService/UpdateGroup": MANAGE,
   "proglog.v1.GroupService/DeleteGroup": MANAGE,
   "proglog.v1.GroupService/Receive": CONSUME,
   "proglog.v1.GroupService/Settle": CONSUME,
-  "proglog.v1.GroupService/MoveGroup": CONSUME,
+  "proglog.v1.GroupService/MoveGroup": CHANGE_GROUP,
   "proglog.v1.GroupService/ListAside": CONSUME,
-  "proglog.v1.GroupService/RetryAside": CONSUME,
-  "proglog.v1.GroupService/SkipAside": CONSUME,
+  "proglog.v1.GroupService/RetryAside": CHANGE_GROUP,
+  "proglog.v1.GroupService/SkipAside": CHANGE_GROUP,
 
   "proglog.v1.ClusterService/GetStatus": MONITOR,
   "proglog.v1.ClusterService/ListServers": MONITOR,
@@ -108,8 +123,8 @@ export const METHOD_ACCESS: Readonly<Record<string, MethodAccess>> = {
   "proglog.v1.BackupService/CaptureTopic": CONSUME,
   "proglog.v1.BackupService/ReadBlock": CONSUME,
   "proglog.v1.BackupService/BeginRestore": MANAGE,
-  "proglog.v1.BackupService/RestoreBlock": { ...MANAGE, isStep: true },
-  "proglog.v1.BackupService/RestoreState": { ...MANAGE, isStep: true },
+  "proglog.v1.BackupService/RestoreBlock": RESTORE_STEP,
+  "proglog.v1.BackupService/RestoreState": RESTORE_STEP,
   "proglog.v1.BackupService/EndRestore": MANAGE,
 
   // Requests for streams, whose topic is in their path.
@@ -117,8 +132,8 @@ export const METHOD_ACCESS: Readonly<Record<string, MethodAccess>> = {
   "streams/Read": CONSUME,
   "streams/Follow": CONSUME,
 
-  "log.v1.Log/Produce": { ...PRODUCE, topic: DEFAULT_TOPIC_NAME },
-  "log.v1.Log/Consume": { ...CONSUME, topic: DEFAULT_TOPIC_NAME },
+  "log.v1.Log/Produce": PRODUCE,
+  "log.v1.Log/Consume": CONSUME,
 
   // Load balancers and tools have no credentials. The responses contain nothing that is not in the program itself.
   "grpc.health.v1.Health/Check": NOTHING,

@@ -41,7 +41,7 @@ export function tracingHook(tracer: Tracer): (call: Call) => void {
     call.whenOver(() => {
       const { outcome } = call;
       const code = outcome === undefined ? "ok" : REASONS[outcome.reason].code;
-      const topic = call.topic === undefined ? {} : { "messaging.destination.name": call.topic };
+      const topic = call.resource && { "messaging.destination.name": call.resource.topic };
       const failure = FAULTS.has(code) ? outcome?.reason : undefined;
       const method = { "rpc.system.name": SYSTEMS[call.protocol], "rpc.method": call.method };
       const status = { "rpc.status_code": code.toUpperCase() };

@@ -12,7 +12,7 @@ import type {
   HttpStream,
 } from "../../http/stream.ts";
 import type { CallerMeter } from "../access/caller-meter.ts";
-import type { MethodAccess } from "../access/method-access.ts";
+import type { MethodAccess, Resource, TopicResource } from "../access/method-access.ts";
 import type { RpcLimits } from "../limits.ts";
 import type { BodyBudget, ResponseShare } from "./budgets.ts";
 import type { MethodStats } from "./call-stats.ts";
@@ -57,11 +57,13 @@ export interface Guard {
   /** Decides whether the caller may call the method. @throws a refusal, at once or by the promise */
   enter(call: Call): Promise<void> | undefined;
   /**
-   * Checks the access to the topic of a request, when that has been read.
-   * @param isChange true for a method that changes something
-   * @throws CREDENTIALS_MISSING, ACCESS_DENIED
+   * Authorizes a request that has been read. Call it before the request is served or forwarded.
+   * @param change the request, if it changes something: it may be logged
+   * @throws CREDENTIALS_MISSING, ACCESS_DENIED, TOPIC_NAME_INVALID; the reason of an aborted call
    */
-  allow(call: Call, request: object, isChange: boolean): void;
+  allow(call: Call, resource: Resource, change?: object): void;
+  /** Logs a refusal that was decided elsewhere. */
+  refused(call: Call, error: ProglogError): void;
   /** Several callers append at present: none of them may have much under way. */
   readonly isShared: boolean;
   /** Called when a stream has sent records to append. */
@@ -88,13 +90,16 @@ export class Call implements Abortable, Deadlined, CloseListener {
   budget: BodyBudget | undefined;
   /** A stream's share of the memory for responses; undefined for other calls. */
   share: ResponseShare | undefined;
-  /** The caller. Undefined: the method needs no access. */
+  /** Undefined for public methods and for calls of other servers. */
   caller: Caller | undefined;
+  /** The rule by which the guard has admitted the call; undefined as long as it has not. */
   needs: MethodAccess | undefined;
+  /** The caller has no valid credentials, and access control is enforced: the budgets of anonymous callers apply. */
+  isAnonymous = false;
   /** Its step in a trace; undefined when that is not recorded. */
   span: Span | undefined;
   /** The topic that the caller was allowed to use. */
-  topic: string | undefined;
+  resource: TopicResource | undefined;
   /** Counts what the call uses; undefined when the caller has no limits of its own. */
   meter: CallerMeter | undefined;
   /**

@@ -28,8 +28,8 @@ import {
 } from "./envelope.ts";
 import { type Framing, putFields, type SentFields, setStatus } from "./protocol.ts";
 
-/** Time between the deadline and the end of the call, in which the handler can still report the outcome. */
-const DEADLINE_GRACE_MS = 5;
+/** Time between an abort and the end of the call, in which the handler can still report the outcome. */
+const ABORT_GRACE_MS = 5;
 
 const encoder = new TextEncoder();
 const GRPC_OK = new FieldSection(undefined, { "grpc-status": "0" });
@@ -92,10 +92,10 @@ export abstract class DirectCall<M extends Route["method"] = Route["method"]> ex
     this.start();
   }
 
-  /** The handler knows of the deadline. If it reports no outcome in time, the call ends without it. */
+  /** The handler knows of the abort. If it reports no outcome in time, or has not been called, the call ends without it. */
   protected override onAborted(): void {
-    if (!this.#isAdmitted || this.deadlineMs === undefined || this.hasEnded) return;
-    this.context.clock.schedule(DEADLINE_GRACE_MS, () => {
+    if (!this.#isAdmitted || this.hasEnded) return;
+    this.context.clock.schedule(ABORT_GRACE_MS, () => {
       if (this.hasEnded) return;
       // The handler of a write may still continue.
       const { reason } = this;

@@ -210,8 +210,8 @@ export class RequestStream implements AsyncIterableIterator<Messages> {
 
   /**
    * @param topicIn as {@link BidiStreamingMethod} has it
-   * @returns undefined when the stream names none, because it has ended or cannot be read
-   * @throws the error of the stream
+   * @returns undefined when the stream has ended with empty requests only
+   * @throws the error of the stream, or of `topicIn`
    */
   async findTopic(
     topicIn: (messages: Messages) => string | undefined,
@@ -219,9 +219,11 @@ export class RequestStream implements AsyncIterableIterator<Messages> {
     for (;;) {
       const next = await this.#rest.next();
       if (next.done === true) return undefined;
-      this.first.push(next.value);
       const topic = topicIn(next.value);
-      if (topic !== undefined) return topic || undefined;
+      // Empty requests are dropped: no budget would count them any more.
+      if (topic === undefined) continue;
+      this.first.push(next.value);
+      return topic;
     }
   }
 

@@ -15,6 +15,7 @@ import {
 import { ReadDirection } from "../../gen/proglog/v1/record_pb.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
 import type { KeyedRecords, RecordRun, RecordSource, Topic } from "../../topics/topics.ts";
+import { topicResource } from "../access/method-access.ts";
 import type { Call } from "../calls/call.ts";
 import { traceDelivery } from "../calls/call-tracing.ts";
 import { encodedOf } from "../calls/envelope.ts";
@@ -97,6 +98,7 @@ function produce(topics: TopicsSource, limits: RpcLimits): UnaryMethod<ScannedBa
     kind: "unary",
     isWrite: true,
     read: (body) => scanner.scanRequest(body),
+    resourceOf: topicResource,
     targetOf: ({ topic }) => ({ topic, need: "leader" }),
     addLeader: withLeaderHint,
     serve(request, call) {
@@ -114,6 +116,7 @@ function consume(topics: TopicsSource): UnaryMethod<ConsumeRequest> {
     kind: "unary",
     isWrite: false,
     read: (body) => readRequest(ConsumeRequestSchema, body),
+    resourceOf: topicResource,
     targetOf: (request) => ({ topic: request.topic, need: needOfStart(request) }),
     toForward: (body, { maxBytes }, call) => limitForJson(body, maxBytes, call),
     async serve(request, call, need) {
@@ -151,6 +154,7 @@ function consumeStream(topics: TopicsSource): ServerStreamingMethod<ConsumeStrea
     kind: "server_streaming",
     isWrite: false,
     read: (body) => readRequest(ConsumeStreamRequestSchema, body),
+    resourceOf: topicResource,
     targetOf: (request) => ({ topic: request.topic, need: needOfStart(request) }),
 
     /** Finds the first offset, which may need the leader. The records are then read here. */
@@ -370,6 +374,7 @@ function getLatest(topics: TopicsSource): UnaryMethod<GetLatestRequest> {
       return request;
     },
 
+    resourceOf: topicResource,
     targetOf: ({ topic, consistency }) => ({ topic, need: needOfRead(consistency, "leader") }),
     toForward: (body, { maxBytes }, call) => limitForJson(body, maxBytes, call),
 

@@ -24,16 +24,12 @@ export function produceStream(topics: TopicsSource, limits: RpcLimits): BidiStre
     serve: (input, call) => new ProducePipeline(input, topics, limits, call),
     topicIn(requests) {
       const scanner = new ProduceScanner(limits);
-      try {
-        for (const request of requests) {
-          scanner.openStreamRequest(request);
-          const first = scanner.nextBatch();
-          if (first !== undefined) return first.topic;
-        }
-        return undefined;
-      } catch {
-        return ""; // what cannot be read is refused where it came in
+      for (const request of requests) {
+        scanner.openStreamRequest(request);
+        const first = scanner.nextBatch();
+        if (first !== undefined) return first.topic;
       }
+      return undefined;
     },
   };
 }
@@ -53,8 +49,8 @@ class ProducePipeline implements MessageSource {
   readonly #topics: TopicsSource;
   readonly #limits: RpcLimits;
   readonly #call: Call;
-  /** The first batch names it, later ones repeat it or say nothing. */
-  #topicName = "";
+  /** The first batch names it, and the caller was authorized for it. Later batches repeat it or omit it. */
+  #topicName: string | undefined;
   readonly #entries: Entry[] = [];
   #bytes = 0;
   /** Batches that were answered: the number of the first entry. */
@@ -182,12 +178,9 @@ class ProducePipeline implements MessageSource {
     }
   }
 
-  /** @throws FIELD_INVALID when the batch names another than the first one; ACCESS_DENIED; as `TopicsSource.topicOf` */
+  /** @throws FIELD_INVALID when the batch names another than the first one; as `TopicsSource.topicOf` */
   #topicOf({ topic: named, topicId }: ScannedBatch): Topic {
-    if (this.#topicName === "") {
-      this.#call.context.guard?.allow(this.#call, { topic: named }, true);
-      this.#topicName = named;
-    }
+    this.#topicName ??= named;
     const topic = this.#topicName;
     if (named === "" || named === topic) return this.#topics.topicOf({ topic, topicId });
     throw fieldError("batches.topic", `it is "${named}", must be "${topic}" as in the first batch`);

@@ -1,6 +1,12 @@
 import { BackupService } from "../../gen/proglog/v1/backup_service_pb.ts";
 import { fieldError } from "../fields.ts";
-import { FROM_LEADER, FROM_REPLICA, messages, TO_CATALOGUE, TO_LEADER } from "../message-method.ts";
+import {
+  FROM_LEADER,
+  FROM_REPLICA,
+  messages,
+  TO_LEADER,
+  TOPIC_TO_CATALOGUE,
+} from "../message-method.ts";
 import type { Method } from "../method.ts";
 import type { TopicsSource } from "../topics-source.ts";
 
@@ -37,7 +43,7 @@ export function backupService(topics: TopicsSource): Readonly<Record<string, Met
       return { block, endOffset: BigInt(read.endOffset), marksBefore: BigInt(marksBefore) };
     }),
 
-    beginRestore: messages(method.beginRestore, TO_CATALOGUE, async (request, caller) => {
+    beginRestore: messages(method.beginRestore, TOPIC_TO_CATALOGUE, async (request, caller) => {
       const { topic, state } = request;
       const topicsMade = Number(request.topicsMade);
       const begun = await topics.present.backups.begin(topic, state, topicsMade, { caller });

@@ -16,6 +16,7 @@ import {
 } from "../../gen/proglog/v1/follow_service_pb.ts";
 import { ConsumeStreamRequestSchema } from "../../gen/proglog/v1/log_service_pb.ts";
 import type { HttpHeaders } from "../../http/stream.ts";
+import { NO_TOPIC } from "../access/method-access.ts";
 import { ResponseBudget, ResponseShare } from "../calls/budgets.ts";
 import { Call, type CallRoute } from "../calls/call.ts";
 import type { CallStats } from "../calls/call-stats.ts";
@@ -98,6 +99,7 @@ export function followService(
     kind: "server_streaming",
     isWrite: false,
     read: (body) => readRequest(FollowRequestSchema, body),
+    resourceOf: () => NO_TOPIC,
     targetOf: () => undefined,
     async serve(request, call) {
       const heartbeatMs = toHeartbeatMs(request.heartbeatInterval);

@@ -2,6 +2,7 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import { encodeText } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import {
+  type CreateGroupRequest,
   GroupOrder,
   type GroupSchema,
   GroupService,
@@ -18,6 +19,7 @@ import type { Settlement } from "../../topics/groups/commands.ts";
 import type { Halt } from "../../topics/groups/state.ts";
 import type { GroupSettingName, GroupSettings } from "../../topics/settings.ts";
 import type { GroupInfo } from "../../topics/topics.ts";
+import { type Resource, topicResource } from "../access/method-access.ts";
 import type { Call } from "../calls/call.ts";
 import { checkKnownFields, readRequest } from "../check-request.ts";
 import {
@@ -39,7 +41,7 @@ import {
   SETTLED_OFFSETS_MAX,
 } from "../limits.ts";
 import { resolveStart } from "../log/topic-tail.ts";
-import { FROM_LEADER, limitForJson, messages, TO_LEADER } from "../message-method.ts";
+import { FROM_LEADER, limitForJson, messages, type Rule, TO_LEADER } from "../message-method.ts";
 import type { Encoded, Method, Target, UnaryMethod } from "../method.ts";
 import type { TopicsSource } from "../topics-source.ts";
 import { encodeReceiveResponse, takeSettlements } from "./receive-messages.ts";
@@ -51,6 +53,14 @@ const REASON_BYTES_MAX = 200;
 /** Longest delay that a settlement may ask for. */
 const DELAY_MS_MAX = 7 * 86_400_000;
 
+/** A caller that may only read a topic must not stop its retention. */
+const CREATE_GROUP: Rule<CreateGroupRequest> = {
+  ...TO_LEADER,
+  resourceOf: ({ topic, settings }) => {
+    return { kind: "topic", topic, action: settings?.holdsRetention ? "manage" : undefined };
+  },
+};
+
 /** `proglog.v1.GroupService`, by the local names of its methods. @param draining ends the waits */
 export function groupService(
   topics: TopicsSource,
@@ -58,7 +68,7 @@ export function groupService(
 ): Readonly<Record<string, Method>> {
   const { method } = GroupService;
   return {
-    createGroup: messages(method.createGroup, TO_LEADER, async (request, call, need) => {
+    createGroup: messages(method.createGroup, CREATE_GROUP, async (request, call, need) => {
       const topic = topics.topicOf(request);
       const settings = toSettings(request.settings);
       const offset = await resolveStart(topic, request, { need, caller: call });
@@ -173,6 +183,10 @@ class Receive implements UnaryMethod<ReadReceive> {
     const request = readRequest(ReceiveRequestSchema, rest);
     checkKnownFields(ReceiveRequestSchema, request);
     return { request, settlements };
+  }
+
+  resourceOf({ request }: ReadReceive): Resource {
+    return topicResource(request);
   }
 
   targetOf({ request }: ReadReceive): Target {

@@ -23,8 +23,8 @@ import {
   ANYWHERE,
   messages,
   OF_END,
-  TO_CATALOGUE,
   TO_LEADER,
+  TOPIC_TO_CATALOGUE,
   toLeaderHint,
 } from "../message-method.ts";
 import type { Method } from "../method.ts";
@@ -46,7 +46,7 @@ export function topicService(
 ): Readonly<Record<string, Method>> {
   const { method } = TopicService;
   return {
-    createTopic: messages(method.createTopic, TO_CATALOGUE, async ({ topic, settings }) => {
+    createTopic: messages(method.createTopic, TOPIC_TO_CATALOGUE, async ({ topic, settings }) => {
       const wanted = toSettings(settings);
       const info = await withFieldNames(FIELDS, () => topics.present.create(topic, wanted));
       return { topic: toTopicMessage(info) };
@@ -103,7 +103,7 @@ export function topicService(
       return { topic: toTopicMessage(info) };
     }),
 
-    deleteTopic: messages(method.deleteTopic, TO_CATALOGUE, async ({ topic, topicId }) => {
+    deleteTopic: messages(method.deleteTopic, TOPIC_TO_CATALOGUE, async ({ topic, topicId }) => {
       await topics.present.delete(topic, Number(topicId) || undefined);
       return {};
     }),

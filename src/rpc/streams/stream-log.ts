@@ -159,7 +159,6 @@ export class StreamLog {
     assert(route.method.kind === "server_streaming", `${name} is a stream of responses`);
     const part = new PartCall(route, call, true);
     const source = await route.method.serve(request, part);
-    call.topic = part.topic; // the guard ends the call when the caller may not read the topic any more
     try {
       for (let found = await source.next(); found !== undefined; found = await source.next()) {
         yield fromBinary(output, bytesOf(found));
@@ -184,7 +183,6 @@ export class StreamLog {
       const response = await route.method.serve(toBinary(input, create(input, request)), part);
       return fromBinary(output, bytesOf(response));
     } finally {
-      call.topic = part.topic;
       part.done();
     }
   }

@@ -4,6 +4,7 @@ import { EMPTY_BYTES, encodeText } from "../../base/bytes.ts";
 import { ProglogError, shortened } from "../../base/errors.ts";
 import { type ErrorCode, REASONS, type Reason } from "../../base/reasons.ts";
 import type { Fields, HttpStream } from "../../http/stream.ts";
+import { topicResource } from "../access/method-access.ts";
 import type { CallRoute } from "../calls/call.ts";
 import type { CallServer } from "../calls/call-server.ts";
 import type { CallStats } from "../calls/call-stats.ts";
@@ -84,7 +85,9 @@ export class StreamServer {
     try {
       await call.admitted();
       checkPage(call);
-      await this.#answer(call, readPlace(path), query);
+      const place = readPlace(path);
+      call.context.guard?.allow(call, topicResource(place));
+      await this.#answer(call, place, query);
     } catch (thrown) {
       const error = errorOf(thrown, call);
       call.failed(error);
@@ -213,16 +216,20 @@ export class StreamServer {
  * must not write, either.
  * @throws ACCESS_DENIED
  */
-function checkPage({ addedFields, headers, route }: HttpCall): void {
+function checkPage(call: HttpCall): void {
+  const { addedFields, context, headers, route } = call;
   const { host, origin } = headers;
   const mayCall = addedFields?.["access-control-allow-origin"] !== undefined;
   if (origin === undefined || mayCall || route.name !== "streams/Write") return;
   if (URL.canParse(origin) && new URL(origin).host === (host ?? headers[":authority"])) return;
-  throw new ProglogError(
+  const shown = shortened(origin, 200);
+  const error = new ProglogError(
     "ACCESS_DENIED",
-    `Pages of ${shortened(origin, 200)} may not write here: add their origin to --cors-origins`,
-    { metadata: { caller: "a web page", action: "produce" } },
+    `Pages of ${shown} may not write here: add their origin to --cors-origins`,
+    { metadata: { caller: "a web page", action: "produce", origin: shown } },
   );
+  context.guard?.refused(call, error);
+  throw error;
 }
 
 function pieceFields({ isEnd, isUpToDate, nextOffset }: Piece): Fields {
