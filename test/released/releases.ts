@@ -15,3 +15,9 @@ export const FOLDERS: readonly ReleasedFolder[] = [
   ...AT_B06A3A58,
   ...AT_E487D249,
 ];
+
+/** Every release, oldest first, with the highest feature level that it knows. */
+export const RELEASES = [
+  { version: "0.1.0", revision: "4b59b1a", featureLevel: 1 },
+  { version: "0.2.0", revision: "ed8a2095", featureLevel: 7 },
+] as const;
