@@ -199,13 +199,17 @@ test("--until does not bring back a token that was revoked since", async () => {
   const archive = join(dir, "revoked");
   const grants = ["--may", "consume", "--topic", "orders"];
   for (const name of ["kept", "leaked"]) await run(server, "token", "create", name, ...grants);
+  await run(server, "access", "grant", "cert:billing", ...grants);
   await run(server, "backup", archive);
   const until = new Date().toISOString();
   await run(server, "token", "revoke", "leaked");
   await run(server, "backup", archive);
   const fourth = await LocalServer.start(join(dir, "fourth"));
   try {
-    await run(fourth, "restore", archive, "--until", until);
+    const first = await fourth.run(["restore", archive, "--until", until]);
+    assert.equal(first.code, 0, first.stderr);
+    assert.match(first.stderr, /Restoring tokens "kept", "one-topic", "reader"\n/);
+    assert.match(first.stderr, /Restoring the grants of "cert:billing"\n.*valid again/);
     const tokens = await run(fourth, "token", "list");
     assert.match(tokens, /^kept /m);
     assert.doesNotMatch(tokens, /leaked/);
@@ -214,7 +218,8 @@ test("--until does not bring back a token that was revoked since", async () => {
     const left = await fourth.run(["restore", archive, "--until", until]);
     assert.match(left.stderr, /this cluster has its own; --access adds/);
     assert.doesNotMatch(await run(fourth, "token", "list"), /^kept /m);
-    await run(fourth, "restore", archive, "--until", until, "--access");
+    const added = await fourth.run(["restore", archive, "--until", until, "--access"]);
+    assert.match(added.stderr, /Restoring tokens "kept"\n.*valid again/);
     assert.match(await run(fourth, "token", "list"), /^kept /m);
   } finally {
     await fourth.stop();

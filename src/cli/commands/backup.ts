@@ -1,4 +1,5 @@
 import { createClient, type Transport } from "@connectrpc/connect";
+import { AccessState } from "../../access/access-state.ts";
 import { archivedCluster, backUpCluster } from "../../archive/cluster-archive.ts";
 import { hashOf } from "../../archive/heads.ts";
 import {
@@ -11,7 +12,7 @@ import {
 import { type ArchiveStore, openStore } from "../../archive/store.ts";
 import { TopicChoice } from "../../archive/topic-choice.ts";
 import { backUpTopic, type TopicSource } from "../../archive/upload.ts";
-import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { ByteReader, EMPTY_BYTES, MalformedBytesError } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { DAY_MS } from "../../base/units.ts";
 import { failureOf } from "../../client/failure.ts";
@@ -297,8 +298,38 @@ async function restoreAccess(
     return;
   }
   const state = new Uint8Array(Buffer.from(archived, "base64"));
+  // Before the call: one that is interrupted has restored some of them, and the next one does not name these.
+  const present = await access.captureAccess({});
+  for (const line of describeRestored(state, present.state)) context.say(line);
   const { tokens, names } = await access.restoreAccess({ state });
   context.say(`Restored access: ${tokens} tokens, ${names} names with grants`);
+}
+
+/** Names the tokens and the grants' subjects that `archived` adds to `present`. Both are as CaptureAccess returns them. */
+function describeRestored(archived: Uint8Array, present: Uint8Array): readonly string[] {
+  const warning =
+    "What was revoked after the backup is valid again: check proglog token list and proglog access list";
+  const [before, added] = [readAccess(present), readAccess(archived)];
+  if (before === undefined || added === undefined) return [warning];
+  const restored = {
+    tokens: added.tokens().filter(({ name }) => before.token(name) === undefined),
+    "the grants of": added.named().filter(({ name }) => before.grantsOf(name) === undefined),
+  };
+  const lines = Object.entries(restored).flatMap(([what, items]) => {
+    const names = items.map(({ name }) => JSON.stringify(name));
+    return names.length === 0 ? [] : [`Restoring ${what} ${names.join(", ")}`];
+  });
+  return lines.length === 0 ? [] : [...lines, warning];
+}
+
+/** @returns undefined for a state that this version cannot read: the server may be newer, and decides on it */
+function readAccess(bytes: Uint8Array): AccessState | undefined {
+  try {
+    return bytes.length === 0 ? new AccessState() : AccessState.read(new ByteReader(bytes));
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    return undefined;
+  }
 }
 
 /** @throws {UsageError} when `target` names no place for an archive */
