@@ -58,6 +58,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
     "metadata",
     "cluster",
     "observability",
+    "rpc",
     "client",
     "server",
   ],

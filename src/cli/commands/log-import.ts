@@ -1,26 +1,28 @@
 import { join } from "node:path";
+import { MalformedBytesError } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { toOffset } from "../../base/units.ts";
-import { BatchEncoder, encodeFrame } from "../../client/records.ts";
-import { WriteError, Writer } from "../../client/writer.ts";
+import { WriteError } from "../../client/writer.ts";
 import { CATALOGUE_TOPIC_ID } from "../../metadata/catalogue-state.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
-import { SystemClock } from "../../platform/runtime.ts";
 import { type Checkpoint, readCheckpoint } from "../../storage/checkpoint.ts";
 import type { FolderLock } from "../../storage/folder-lock.ts";
 import { checkFrame, decodeRecord } from "../../storage/frame.ts";
 import { TOPICS_DIR } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
 import type { LogRecord } from "../../storage/log-types.ts";
+import { TopicState } from "../../topics/topic-state.ts";
 import { type Command, type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { type DataFolder, dataFolderOf, openFolder, takeFolder, topicIds } from "../data-folder.ts";
 import { CommandError, exitCodeOf, InterruptedError, withFix } from "../errors.ts";
+import { type ImportedRecord, ImportTarget } from "../import-target.ts";
 import { progressOf } from "../results.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
 import { readJournal } from "../verify-folder.ts";
 
-const BATCH_LIMITS = { recordsMax: 10_000, bytesMax: 256 * 1024 };
+/** Most streams that a message names. */
+const NAMED_MAX = 10;
 
 /** Frames that are read to find out which program has written the log. */
 const PROBED_FRAMES = 100;
@@ -59,7 +61,10 @@ export const logImportCommand: Command = {
       "records at the end that the index does not vouch for: proglog-rs extends its files with zeros, " +
       "which look like empty records. Damage ends it, after what came before was appended, unless " +
       "--skip-damaged is given.",
-    "Offsets and append times are given anew.",
+    "Offsets and append times are given anew. Settings, consumer groups, producers and fencing tokens are not " +
+      "imported: proglog restore keeps all of these.",
+    "HTTP streams keep their data, their end and their producers, at new offsets. Nothing else may append to " +
+      "TOPIC while streams are imported.",
     "A damaged topic can be imported while its server runs. Exits with 1 when the server has appended to the " +
       "folder meanwhile: a topic that is served is copied with proglog consume and proglog produce.",
   ],
@@ -162,12 +167,13 @@ interface ImportSource {
   readonly syncedStart: number;
   /** Offset at which the log must end at least; it is damaged when it ends before. */
   readonly syncedEnd: number;
+  /** The topic's state at its checkpoint; undefined when there is none that can be read. */
+  readonly state: TopicState | undefined;
   /**
-   * Puts a record of the log into the batch.
-   * @returns "full": the batch must be taken first. "skipped": it was removed long ago
+   * @returns undefined for a record that was removed
    * @throws STORE_CORRUPT
    */
-  add(encoder: BatchEncoder, record: LogRecord): "added" | "skipped" | "full";
+  decode(record: LogRecord): ImportedRecord | undefined;
 }
 
 /**
@@ -184,7 +190,6 @@ async function openSource(fs: FileSystem, isRaw: boolean): Promise<ImportSource>
 
 async function openValues(fs: FileSystem): Promise<ImportSource> {
   const log = await Log.openReadOnly({ fs, dir: "" });
-  const frame = encodeFrame({ key: new Uint8Array(0), headers: [] });
   return {
     log,
     kind: "values",
@@ -192,7 +197,8 @@ async function openValues(fs: FileSystem): Promise<ImportSource> {
     end: log.recovery.unvouchedFrom?.offset ?? log.nextOffset,
     syncedStart: log.firstOffset,
     syncedEnd: 0,
-    add: (encoder, { data }) => (encoder.add(frame, data, 0, data.length) ? "added" : "full"),
+    state: undefined,
+    decode: ({ data }) => ({ value: data }),
   };
 }
 
@@ -200,8 +206,8 @@ async function openTopicLog(
   fs: FileSystem,
   checkpoint: Checkpoint | undefined | "damaged",
 ): Promise<ImportSource> {
-  const log = await Log.openReadOnly({ fs, dir: "", check: checkFrame });
   const known = typeof checkpoint === "object" ? checkpoint : undefined;
+  const log = await openPastDamage(fs, known?.nextOffset ?? 0);
   return {
     log,
     kind: "records",
@@ -209,12 +215,35 @@ async function openTopicLog(
     end: log.nextOffset,
     syncedStart: known?.startOffset ?? log.firstOffset,
     syncedEnd: known?.nextOffset ?? 0,
-    add: (encoder, { offset, data }) => {
-      const { kind, body } = decodeRecord(data, offset);
-      if (kind === "removed") return "skipped";
-      return encoder.addEncoded(body) ? "added" : "full";
+    state: known && readState(known.state),
+    decode: ({ offset, data }) => {
+      const record = decodeRecord(data, offset);
+      return record.kind === "removed" ? undefined : record;
     },
   };
+}
+
+/**
+ * The newest segment of a log ends at its first damaged frame, as after an interrupted write. Frames that were synced are
+ * not the end, though: those behind them can be imported. Each frame is verified when it is decoded.
+ */
+async function openPastDamage(fs: FileSystem, syncedEnd: number): Promise<Log> {
+  const log = await Log.openReadOnly({ fs, dir: "", check: checkFrame });
+  const damagedOffset = log.nextOffset;
+  if (damagedOffset >= syncedEnd) return log;
+  await log.close();
+  const check: typeof checkFrame = (data, offset) =>
+    offset >= damagedOffset && offset < syncedEnd ? "valid" : checkFrame(data, offset);
+  return await Log.openReadOnly({ fs, dir: "", check });
+}
+
+function readState(bytes: Uint8Array): TopicState | undefined {
+  try {
+    return TopicState.decode(bytes);
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    return undefined;
+  }
 }
 
 async function hasEnvelopes(fs: FileSystem): Promise<boolean> {
@@ -235,32 +264,22 @@ async function hasEnvelopes(fs: FileSystem): Promise<boolean> {
 }
 
 async function importTo(
-  { transport, topics, callOptions }: ServerConnection,
+  server: ServerConnection,
   source: ImportSource,
   input: CommandInput,
   context: CommandContext,
 ): Promise<void> {
-  const topic = input.argument("TOPIC");
-  const found = await topics.getTopic({ topic });
   const abandoned = new AbortController();
-  const writer = new Writer({
-    transport,
-    clock: new SystemClock(),
-    topic,
-    topicId: Number(found.topic?.id ?? 0n),
-    answerMs: callOptions.timeoutMs,
-    retryMs: 0,
-    signal: abandoned.signal,
-  });
+  const target = await ImportTarget.open(server, input.argument("TOPIC"), abandoned.signal);
   const progress = progressOf("records appended");
   const endProgress = context.showProgress("none", () => {
-    const { records } = writer.summary;
+    const { records } = target.writer.summary;
     return progress(records, records / Math.max(1, source.end - source.start));
   });
   try {
-    await copy(source, writer, topic, input.has("skip-damaged"), context);
+    await copy(source, target, input.has("skip-damaged"), context);
   } catch (thrown) {
-    throw thrown instanceof WriteError ? explain(thrown, source, writer) : thrown;
+    throw thrown instanceof WriteError ? explain(thrown, target) : thrown;
   } finally {
     endProgress();
     abandoned.abort();
@@ -270,46 +289,92 @@ async function importTo(
 /** Appends what can be read, then says what could not. @throws {WriteError}, {@link CommandError} */
 async function copy(
   source: ImportSource,
-  writer: Writer,
-  topic: string,
+  target: ImportTarget,
   skipsDamaged: boolean,
   context: CommandContext,
 ): Promise<void> {
   const { log, end } = source;
-  const encoder = new BatchEncoder(BATCH_LIMITS);
   const missing: { readonly from: number; readonly to: number }[] = [];
   let fault: unknown;
   let at = source.start;
   while (at < end && fault === undefined && !context.interrupted.aborted) {
     try {
-      for await (const record of log.scan(toOffset(at))) {
-        if (record.offset >= end || context.interrupted.aborted) break;
-        at = record.offset;
-        while (source.add(encoder, record) === "full") await writer.send(encoder.take());
-        at = record.offset + 1;
+      for await (const frame of log.scan(toOffset(at))) {
+        if (frame.offset >= end || context.interrupted.aborted) break;
+        at = frame.offset;
+        const record = source.decode(frame);
+        while (record !== undefined && !target.add(at, record)) await target.send();
+        at = frame.offset + 1;
       }
       break;
     } catch (thrown) {
       if (thrown instanceof WriteError) throw thrown;
       if (skipsDamaged && hasReason(thrown, "STORE_CORRUPT")) {
         const next = await nextReadable(log, at + 1, end);
-        missing.push({ from: at, to: next - 1 });
+        const from = missing.at(-1)?.to === at - 1 ? (missing.pop()?.from ?? at) : at;
+        missing.push({ from, to: next - 1 });
         at = next;
       } else fault = thrown;
     }
   }
-  if (encoder.recordCount > 0) await writer.send(encoder.take());
-  const { records, firstOffset, lastOffset } = await writer.finish();
+  const isRead = fault === undefined && !context.interrupted.aborted;
+  const expiredCount = await target.finish(isRead ? Date.now() * 1_000 : undefined);
+  const { records, firstOffset, lastOffset } = target.writer.summary;
   const offsets = firstOffset === undefined ? "" : `, offsets ${firstOffset}-${lastOffset}`;
-  context.say(`Imported ${records} records to ${topic}${offsets}`);
-  if (fault !== undefined) throw fault;
+  context.say(`Imported ${records - expiredCount} records to ${target.topic}${offsets}`);
+  if (expiredCount > 0) context.say(`Added ${expiredCount} records that delete expired streams`);
+  for (const warning of warningsOf(source, target)) context.say(`Warning: ${warning}`);
   for (const { from, to } of missing) {
     context.say(`Missing: the records from offset ${from} to ${to} are damaged`);
   }
   const count = missing.reduce((sum, { from, to }) => sum + to - from + 1, 0);
-  if (count > 0) throw new CommandError(`Cannot import ${count} records: they are damaged`);
+  const failures = count > 0 ? [`Cannot import ${count} records: they are damaged`] : [];
+  if (isRead) failures.push(...leftOut(source, context));
+  if (target.streams.hasAny && (failures.length > 0 || !isRead)) {
+    context.say("Streams may lack data, or have an earlier state: not all records were imported");
+  }
+  if (target.streams.hasAny && target.isInterleaved) {
+    failures.push(
+      `Cannot import the streams: others appended to ${target.topic} meanwhile, so the streams may lack data; ` +
+        "import them again while nothing else appends",
+    );
+  }
+  if (fault !== undefined) throw fault;
+  if (failures.length > 0) throw new CommandError(failures.join("\n"));
   if (context.interrupted.aborted) throw new InterruptedError();
-  sayLeftOut(source, context);
+}
+
+/** How the target differs from the imported topic, besides offsets and append times. */
+function warningsOf({ kind, state }: ImportSource, target: ImportTarget): readonly string[] {
+  const { topic, isCompacted, replacedStreams, lookupFailure } = target;
+  const warnings: string[] = [];
+  if (kind === "records" && state === undefined) {
+    warnings.push("the topic's checkpoint cannot be read, so trimmed records may have returned");
+  }
+  if (state?.isRestoring === true) {
+    warnings.push("the topic was being restored, and has only some of its records");
+  }
+  if (state?.groups.isEmpty === false) warnings.push("consumer groups are not imported");
+  const wasCompacted = state === undefined ? isCompacted : state.settings.compaction === 1;
+  if (wasCompacted && !isCompacted) {
+    warnings.push(
+      `the topic had compaction and ${topic} has none: tombstones remove nothing there`,
+    );
+  } else if (isCompacted && !wasCompacted) {
+    warnings.push(`${topic} has compaction: of each key or stream only the last record will stay`);
+  }
+  if (replacedStreams.size > 0) {
+    const names = [...replacedStreams].slice(0, NAMED_MAX).map((name) => JSON.stringify(name));
+    const others = replacedStreams.size - names.length;
+    const list = `${names.join(", ")}${others > 0 ? ` and ${others} more` : ""}`;
+    warnings.push(`imported streams have replaced those of the same name in ${topic}: ${list}`);
+  }
+  if (lookupFailure !== undefined) {
+    warnings.push(
+      `imported streams may have replaced those of the same name in ${topic}: ${lookupFailure}`,
+    );
+  }
+  return warnings;
 }
 
 /** Where reading can go on behind damage; `end` when nothing before it can be read. */
@@ -334,36 +399,37 @@ async function isReadable(log: Log, offset: number): Promise<boolean> {
   }
 }
 
-/** Reports bytes that were not imported. @throws {CommandError} when they are missing records */
-function sayLeftOut(source: ImportSource, context: CommandContext): void {
+/** Reports bytes that were not imported. @returns a message for each range of records that the log lacks */
+function leftOut(source: ImportSource, context: CommandContext): readonly string[] {
   const { log, start, end, syncedStart, syncedEnd } = source;
+  const failures: string[] = [];
   if (start > syncedStart) {
-    throw new CommandError(
+    failures.push(
       `Cannot import the records from offset ${syncedStart} to ${start - 1}: their files are missing`,
     );
   }
   const { cutBytes } = log.recovery;
   if (cutBytes > 0) context.say(`Left out ${cutBytes} bytes after the last whole record`);
   if (end < syncedEnd) {
-    throw new CommandError(
+    failures.push(
       `Cannot import the records from offset ${end} to ${syncedEnd - 1}: they are damaged, see proglog log verify`,
     );
-  }
-  if (end < log.nextOffset) {
+  } else if (end < log.nextOffset) {
     context.say(
       `Left out ${log.nextOffset - end} empty records from offset ${end} on: the index does not ` +
         "vouch for them, so they are most likely zeros that the file was extended with",
     );
   }
+  return failures;
 }
 
-function explain(thrown: WriteError, source: ImportSource, writer: Writer): CommandError {
+function explain(thrown: WriteError, { writer, positions }: ImportTarget): CommandError {
   const { failure, refused } = thrown;
-  // Wrong when removed records were left out before.
-  const next = source.start + writer.summary.records;
-  const place = refused === undefined ? "" : ` the records from offset ${next} on`;
+  const { records } = writer.summary;
+  const place =
+    refused === undefined ? "" : ` the records from offset ${positions.offsetAt(records)} on`;
   const lines = withFix(`Cannot append${place}: ${failure.message}`, failure.reason);
-  const done = `Imported ${writer.summary.records} records, up to offset ${next - 1} of the old log`;
-  const message = [...lines, writer.summary.records === 0 ? "Imported nothing" : done].join("\n");
+  const done = `Imported ${records} records, up to offset ${positions.offsetAt(records - 1)} of the old log`;
+  const message = [...lines, records === 0 ? "Imported nothing" : done].join("\n");
   return new CommandError(message, { exitCode: exitCodeOf(failure), cause: thrown });
 }

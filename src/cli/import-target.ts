@@ -1,0 +1,137 @@
+import { createClient } from "@connectrpc/connect";
+import { EMPTY_BYTES } from "../base/bytes.ts";
+import { failureOf } from "../client/failure.ts";
+import { BatchEncoder, encodeFrame } from "../client/records.ts";
+import { Writer } from "../client/writer.ts";
+import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
+import { SystemClock } from "../platform/runtime.ts";
+import { ImportedStreams, ImportPositions, isLiveState, stateKeyOf } from "./imported-streams.ts";
+import { type ServerConnection, withLimits } from "./server-connection.ts";
+
+const BATCH_LIMITS = { recordsMax: 10_000, bytesMax: 256 * 1024 };
+
+/** Of one call of GetLatest. */
+const KEYS_MAX = 1_000;
+
+/** A record of the imported log: a serialized `proglog.v1.Record`, or only the value of one. */
+export type ImportedRecord =
+  | { readonly body: Uint8Array; readonly appendTimeUs: number }
+  | { readonly value: Uint8Array };
+
+const NO_KEY = encodeFrame({ key: EMPTY_BYTES, headers: [] });
+
+/** The topic that an import appends to. Its methods throw what {@link Writer} throws. */
+export class ImportTarget {
+  readonly topic: string;
+  readonly isCompacted: boolean;
+  readonly positions = new ImportPositions();
+  readonly streams: ImportedStreams;
+  readonly writer: Writer;
+  /** The topic had streams with these names, and imported ones have replaced them. */
+  readonly replacedStreams = new Set<string>();
+  /** Why it is unknown whether imported streams have replaced others. */
+  lookupFailure: string | undefined;
+  readonly #server: ServerConnection;
+  readonly #topicId: bigint;
+  readonly #firstOffset: number;
+  readonly #encoder = new BatchEncoder(BATCH_LIMITS);
+
+  private constructor(
+    server: ServerConnection,
+    topic: string,
+    found: Awaited<ReturnType<ServerConnection["topics"]["getTopic"]>>,
+    signal: AbortSignal,
+  ) {
+    this.#server = server;
+    this.topic = topic;
+    this.#topicId = found.topic?.id ?? 0n;
+    this.isCompacted = found.topic?.effectiveSettings?.compaction === true;
+    this.#firstOffset = Number(found.status?.nextOffset ?? 0n);
+    this.streams = new ImportedStreams(this.positions, this.#firstOffset);
+    this.writer = new Writer({
+      transport: server.transport,
+      clock: new SystemClock(),
+      topic,
+      topicId: Number(this.#topicId),
+      answerMs: server.callOptions.timeoutMs,
+      retryMs: 0,
+      signal,
+    });
+  }
+
+  /** @param signal abandons the batches in flight @throws TOPIC_NOT_FOUND */
+  static async open(
+    server: ServerConnection,
+    topic: string,
+    signal: AbortSignal,
+  ): Promise<ImportTarget> {
+    return new ImportTarget(server, topic, await server.topics.getTopic({ topic }), signal);
+  }
+
+  /** True when others have appended meanwhile, so that the records did not get the offsets that streams refer to. */
+  get isInterleaved(): boolean {
+    const { records, lastOffset } = this.writer.summary;
+    return records > 0 && lastOffset !== this.#firstOffset + records - 1;
+  }
+
+  /**
+   * Adds the record that has `offset` in the imported log to the batch.
+   * @returns false when the batch is full: {@link send} it, and add the record again
+   */
+  add(offset: number, record: ImportedRecord): boolean {
+    const isAdded =
+      "value" in record
+        ? this.#encoder.add(NO_KEY, record.value, 0, record.value.length)
+        : this.#encoder.addEncoded(
+            this.streams.translate(record.body, offset, record.appendTimeUs),
+          );
+    if (isAdded) this.positions.add(offset);
+    return isAdded;
+  }
+
+  /**
+   * Resolves when all records are acknowledged.
+   * @param nowUs undefined: the log was not read to its end, so the last use of a stream is unknown
+   * @returns the number of records that were added to delete expired streams
+   */
+  async finish(nowUs: number | undefined): Promise<number> {
+    const expirations = nowUs === undefined ? [] : this.streams.expirations(nowUs);
+    for (const record of expirations) {
+      while (!this.#encoder.addEncoded(record)) await this.send();
+    }
+    if (this.#encoder.recordCount > 0) await this.send();
+    await this.writer.finish();
+    return expirations.length;
+  }
+
+  /** Sends the batch, and resolves when there is room for another one. */
+  async send(): Promise<void> {
+    const names = this.streams.takeNames();
+    if (this.#firstOffset > 0 && this.lookupFailure === undefined) {
+      // The caller may have the right to append only. The records are imported in any case.
+      await this.#findReplaced(names).catch((thrown) => {
+        this.lookupFailure = failureOf(thrown).message;
+      });
+    }
+    await this.writer.send(this.#encoder.take());
+  }
+
+  async #findReplaced(names: readonly string[]): Promise<void> {
+    const { transport, callOptions } = this.#server;
+    const log = createClient(LogService, withLimits(transport, callOptions));
+    const before = {
+      topic: this.topic,
+      topicId: this.#topicId,
+      readOffset: BigInt(this.#firstOffset),
+    };
+    for (let from = 0; from < names.length; ) {
+      const asked = names.slice(from, from + KEYS_MAX);
+      const { results } = await log.getLatest({ ...before, keys: asked.map(stateKeyOf) });
+      for (const [at, { record }] of results.entries()) {
+        if (!isLiveState(record?.record?.value, Number(record?.offset ?? 0n))) continue;
+        this.replacedStreams.add(asked[at] ?? "");
+      }
+      from += Math.max(1, results.length);
+    }
+  }
+}

@@ -1,0 +1,141 @@
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { bytesEqual, encodeText } from "../base/bytes.ts";
+import { firstNotBefore } from "../base/search.ts";
+import { RecordSchema } from "../gen/proglog/v1/record_pb.ts";
+import {
+  decodeState,
+  encodeState,
+  STATE_PREFIX,
+  type StreamState,
+  standingOf,
+} from "../rpc/streams/stream-log.ts";
+import { findKey, type RecordKey } from "../topics/keys/hash.ts";
+
+/** The positions of the records of a log in an import, which leaves out removed and damaged ones. */
+export class ImportPositions {
+  /** The number of imported records. */
+  count = 0;
+  /** For each run of consecutive records, the offset of its first one in the log and its position. */
+  readonly #offsets: number[] = [];
+  readonly #positions: number[] = [];
+  #nextOffset = -1;
+
+  /** The record at `offset` is the next one that is imported. Offsets rise. */
+  add(offset: number): void {
+    if (offset !== this.#nextOffset) {
+      this.#offsets.push(offset);
+      this.#positions.push(this.count);
+    }
+    this.#nextOffset = offset + 1;
+    this.count += 1;
+  }
+
+  /** The number of imported records before `offset`. */
+  positionOf(offset: number): number {
+    const run = lastUpTo(this.#offsets, offset);
+    if (run < 0) return 0;
+    const position = (this.#positions[run] ?? 0) + offset - (this.#offsets[run] ?? 0);
+    return Math.min(position, this.#positions[run + 1] ?? this.count);
+  }
+
+  /** The offset in the log of the record at `position`. */
+  offsetAt(position: number): number {
+    const run = lastUpTo(this.#positions, position);
+    return (this.#offsets[run] ?? 0) + position - (this.#positions[run] ?? 0);
+  }
+}
+
+function lastUpTo(rising: readonly number[], value: number): number {
+  return firstNotBefore(0, rising.length, (at) => (rising[at] ?? 0) <= value) - 1;
+}
+
+const PREFIX = encodeText(STATE_PREFIX);
+const decoder = new TextDecoder();
+
+/** Shared by all calls, which are synchronous. */
+const place: RecordKey = { start: 0, end: 0, isDeletion: false };
+
+/**
+ * Keeps the HTTP streams of an imported topic as they were. The state of a stream names offsets of its topic, and its
+ * time-to-live counts from an append time; an import assigns both anew.
+ */
+export class ImportedStreams {
+  /** The state of a stream was imported. */
+  hasAny = false;
+  readonly #positions: ImportPositions;
+  readonly #firstOffset: number;
+  readonly #newNames = new Set<string>();
+  /** The streams with a time-to-live, by name. */
+  readonly #expiring = new Map<string, { readonly state: StreamState; writeTimeUs: number }>();
+
+  /** @param firstOffset that the first imported record gets in the target topic */
+  constructor(positions: ImportPositions, firstOffset: number) {
+    this.#positions = positions;
+    this.#firstOffset = firstOffset;
+  }
+
+  /**
+   * The record to append in place of one of the log; all records before it must be in the positions.
+   * @param body a serialized `proglog.v1.Record`
+   */
+  translate(body: Uint8Array, offset: number, appendTimeUs: number): Uint8Array {
+    if (!findKey(body, 0, body.length, place)) return body;
+    const isState = body[place.start] === PREFIX[0] && hasPrefix(body, place);
+    if (!isState && this.#expiring.size === 0) return body;
+    const key = decoder.decode(body.subarray(place.start, place.end));
+    if (!isState) {
+      const expiring = this.#expiring.get(key);
+      if (expiring !== undefined) expiring.writeTimeUs = appendTimeUs;
+      return body;
+    }
+    const name = key.slice(STATE_PREFIX.length);
+    this.#expiring.delete(name);
+    const record = fromBinary(RecordSchema, body);
+    const old = decodeState(record.value, offset);
+    if (old === undefined) return body;
+    const tail = old.tail === undefined ? undefined : this.#newOffset(old.tail);
+    const state = { ...old, start: this.#newOffset(old.start), tail };
+    this.hasAny = true;
+    this.#newNames.add(name);
+    if (state.ttl !== undefined) this.#expiring.set(name, { state, writeTimeUs: appendTimeUs });
+    const unchanged = decodeState(record.value, this.#newOffset(offset));
+    if (unchanged?.start === state.start && unchanged.tail === tail) return body;
+    record.value = encodeState(state);
+    return toBinary(RecordSchema, record);
+  }
+
+  /** The names of the streams whose states were translated since the last call. */
+  takeNames(): readonly string[] {
+    const names = [...this.#newNames];
+    this.#newNames.clear();
+    return names;
+  }
+
+  /** States that delete the streams whose time-to-live is over. With new append times they would be readable again. */
+  expirations(nowUs: number): readonly Uint8Array[] {
+    const unused = { topicId: 0n, readOffset: 0, stateOffset: 0, stateTimeUs: 0, last: undefined };
+    return [...this.#expiring]
+      .filter(([, known]) => standingOf({ ...unused, ...known }, nowUs) === "ended")
+      .map(([name, { state }]) => {
+        const value = encodeState({ type: "", start: state.start, isDeleted: true });
+        return toBinary(RecordSchema, create(RecordSchema, { key: stateKeyOf(name), value }));
+      });
+  }
+
+  #newOffset(offset: number): number {
+    return this.#firstOffset + this.#positions.positionOf(offset);
+  }
+}
+
+export function stateKeyOf(name: string): Uint8Array {
+  return encodeText(STATE_PREFIX + name);
+}
+
+/** True when the value of a state record at `offset` is that of a stream that was not deleted. */
+export function isLiveState(value: Uint8Array | undefined, offset: number): boolean {
+  return value !== undefined && decodeState(value, offset)?.isDeleted === false;
+}
+
+function hasPrefix(body: Uint8Array, { start, end }: RecordKey): boolean {
+  return bytesEqual(body.subarray(start, Math.min(end, start + PREFIX.length)), PREFIX);
+}

@@ -1,0 +1,215 @@
+import assert from "node:assert/strict";
+import { readdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { createClient } from "@connectrpc/connect";
+import { createGrpcTransport } from "@connectrpc/connect-node";
+import { ImportTarget } from "../../src/cli/import-target.ts";
+import { ImportPositions } from "../../src/cli/imported-streams.ts";
+import type { ServerConnection } from "../../src/cli/server-connection.ts";
+import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
+import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
+import { killLeftovers } from "./support/run-cli.ts";
+
+// Goal: HTTP streams read after `log import` as they did before. Method: the topics of a stopped server are imported into
+// another one, and the same requests are sent to both.
+
+const TEXT = { "content-type": "text/plain" };
+const CLOSED = { "stream-closed": "true" };
+const NAMES = [
+  "open",
+  "closed",
+  "late",
+  "born",
+  "again",
+  "gone",
+  "plain",
+  "adopted",
+  "old",
+  "lives",
+];
+
+let dir = "";
+let server: LocalServer;
+let ids: ReadonlyMap<string, string>;
+const expected = new Map<string, unknown>();
+
+async function run(on: LocalServer, ...args: string[]): Promise<string> {
+  const { code, stdout, stderr } = await on.run(args);
+  assert.equal(code, 0, `${args.join(" ")}: ${stderr}`);
+  return stdout.toString();
+}
+
+async function send(on: LocalServer, method: string, path: string, body = "", headers = {}) {
+  const init = { method, headers: { ...TEXT, ...headers }, ...(body !== "" && { body }) };
+  const response = await fetch(`http://${on.address}/streams/${path}`, init);
+  await response.arrayBuffer();
+  return response.status;
+}
+
+/** What a reader gets of each stream. */
+async function readAll(on: LocalServer, topic: string) {
+  const found: Record<string, string> = {};
+  for (const name of NAMES) {
+    const response = await fetch(`http://${on.address}/streams/${topic}/${name}`);
+    const [text, { status, headers }] = [await response.text(), response];
+    const closed = headers.get("stream-closed") === "true" ? " closed" : "";
+    found[name] = status === 200 ? `${headers.get("content-type")} ${text}${closed}` : `${status}`;
+  }
+  return found;
+}
+
+function producer(seq: number) {
+  return { "producer-id": "p", "producer-epoch": "3", "producer-seq": `${seq}` };
+}
+
+async function writeStreams(on: LocalServer, topic: string): Promise<void> {
+  const requests: Parameters<typeof send> extends [unknown, ...infer Rest] ? Rest[] : never = [
+    ["PUT", "old", "expired", { "stream-ttl": "0" }],
+    ["PUT", "lives", "alive", { "stream-ttl": "3600" }],
+    ["POST", "plain", "no state"],
+    ["POST", "adopted", "before "],
+    ["PUT", "again", "first life"],
+    ["PUT", "open", "a "],
+    ["PUT", "closed"],
+    ["PUT", "late", "one "],
+    ["PUT", "adopted", "after"],
+    ["POST", "closed", "Once upon "],
+    ["POST", "open", "b ", producer(0)],
+    ["DELETE", "again"],
+    ["PUT", "again", "second "],
+    ["POST", "late", "two"],
+    ["POST", "closed", "a time", CLOSED],
+    ["POST", "again", "life", { "stream-seq": "5" }],
+    ["PUT", "born", "at once", CLOSED],
+    ["PUT", "gone", "x"],
+    ["DELETE", "gone"],
+    ["POST", "late", "", CLOSED],
+    ["POST", "open", "c", producer(1)],
+  ];
+  for (const [method, name, body, headers] of requests) {
+    const status = await send(on, method, `${topic}/${name}`, body, headers);
+    assert.ok(status < 300, `${method} ${name}: ${status}`);
+  }
+}
+
+before(async () => {
+  dir = makeFolder();
+  const old = await LocalServer.start(join(dir, "old"), { "retention-interval": "1s" });
+  await run(old, "topic", "create", "trimmed");
+  await old.run(["produce", "trimmed"], "1\n2\n3\n");
+  await run(old, "topic", "trim", "trimmed", "--before", "end", "--yes");
+  await run(old, "group", "create", "trimmed", "workers");
+  const compaction = ["--compaction", "on", "--compaction-max-lag", "1s"];
+  await run(old, "topic", "create", "compacted", ...compaction, "--conflict-window-records", "30");
+  await run(old, "topic", "create", "damaged");
+  for (const topic of ["trimmed", "compacted", "damaged"]) await writeStreams(old, topic);
+  await old.run(["produce", "compacted"], "filler\n".repeat(30));
+  const lastRemoved = async () => (await readAll(old, "compacted"))["open"] === "text/plain c";
+  while (!(await lastRemoved())) await new Promise((resolve) => setTimeout(resolve, 100));
+  for (const topic of ["trimmed", "compacted"]) expected.set(topic, await readAll(old, topic));
+  ids = await old.topicIds();
+  await old.stop();
+  server = await LocalServer.start(join(dir, "new"));
+});
+after(async () => {
+  killLeftovers();
+  await server.stop();
+  removeFolder(dir);
+});
+
+function folderOf(topic: string): string {
+  return join(dir, "old", "topics", ids.get(topic) ?? assert.fail());
+}
+
+const WHOLE = {
+  open: "text/plain a b c",
+  closed: "text/plain Once upon a time closed",
+  late: "text/plain one two closed",
+  born: "text/plain at once closed",
+  again: "text/plain second life",
+  gone: "404",
+  plain: "application/octet-stream no state",
+  adopted: "text/plain before after",
+  old: "404",
+  lives: "text/plain alive",
+};
+
+test("the streams of a trimmed topic keep their data, end, sequence and producers", async () => {
+  await run(server, "topic", "create", "empty");
+  const { code, stderr } = await server.run(["log", "import", folderOf("trimmed"), "empty"]);
+  assert.equal(code, 0, stderr);
+  assert.match(stderr, /Added 1 records that delete expired streams\n.*consumer groups are not/);
+  assert.deepEqual(expected.get("trimmed"), WHOLE);
+  assert.deepEqual(await readAll(server, "empty"), WHOLE);
+  const statuses = [
+    await send(server, "POST", "empty/open", "c", producer(1)),
+    await send(server, "POST", "empty/open", " d", producer(2)),
+    await send(server, "POST", "empty/again", "x", { "stream-seq": "5" }),
+    await send(server, "POST", "empty/closed", "x"),
+  ];
+  assert.deepEqual(statuses, [204, 200, 409, 409]);
+  assert.deepEqual(await readAll(server, "empty"), { ...WHOLE, open: "text/plain a b c d" });
+});
+
+test("streams are imported behind other records, and those that they replace are named", async () => {
+  await run(server, "topic", "create", "used");
+  await server.run(["produce", "used"], "x\n".repeat(50));
+  await send(server, "PUT", "used/adopted", "of the target");
+  await send(server, "PUT", "used/other", "stays");
+  const { code, stderr } = await server.run(["log", "import", folderOf("trimmed"), "used"]);
+  assert.equal(code, 0, stderr);
+  assert.match(stderr, /have replaced those of the same name in used: "adopted"\n/);
+  assert.deepEqual(await readAll(server, "used"), WHOLE);
+});
+
+test("the streams of a compacted topic read as before", async () => {
+  await run(server, "topic", "create", "whole");
+  const { code, stderr } = await server.run(["log", "import", folderOf("compacted"), "whole"]);
+  assert.equal(code, 0, stderr);
+  assert.match(stderr, /the topic had compaction and whole has none/);
+  assert.deepEqual(await readAll(server, "whole"), expected.get("compacted"));
+});
+
+test("a damaged record is missing from its own stream only, and the import says so", async () => {
+  const [name = ""] = (await readdir(folderOf("damaged"))).filter((one) => one.endsWith(".log"));
+  const path = join(folderOf("damaged"), name);
+  const bytes = await readFile(path);
+  bytes[bytes.indexOf("Once upon")] = 0;
+  await writeFile(path, bytes);
+  await run(server, "topic", "create", "saved");
+  const args = ["log", "import", folderOf("damaged"), "saved", "--skip-damaged"];
+  const { code, stderr } = await server.run(args);
+  assert.equal(code, 1);
+  assert.match(stderr, /Missing: the records from offset (\d+) to \1 .*\n.*Streams may lack data/);
+  const closed = "text/plain a time closed";
+  assert.deepEqual(await readAll(server, "saved"), { ...WHOLE, closed });
+});
+
+test("an import notices that others have appended to its topic", async () => {
+  await run(server, "topic", "create", "busy");
+  const transport = createGrpcTransport({ baseUrl: `http://${server.address}` });
+  const { signal } = new AbortController();
+  const topics = createClient(TopicService, transport);
+  const connection = { transport, topics, callOptions: { timeoutMs: 10_000, signal } };
+  for (const isBusy of [false, true]) {
+    const target = await ImportTarget.open(connection as ServerConnection, "busy", signal);
+    if (isBusy) await send(server, "POST", "busy", "other");
+    assert.ok(target.add(0, { value: Uint8Array.of(1) }));
+    await target.finish(undefined);
+    assert.equal(target.isInterleaved, isBusy);
+  }
+});
+
+test("positions count the imported records before an offset", () => {
+  const offsets = [3, 4, 5, 9, 11, 12];
+  const positions = new ImportPositions();
+  for (const offset of offsets) positions.add(offset);
+  for (let offset = 0; offset <= 15; offset += 1) {
+    assert.equal(positions.positionOf(offset), offsets.filter((one) => one < offset).length);
+  }
+  assert.deepEqual(
+    offsets.map((_, position) => positions.offsetAt(position)),
+    offsets,
+  );
+});
