@@ -29,7 +29,12 @@ export function runOnBun(bun, script, args) {
  * @param {NodeJS.ProcessEnv} [env]
  */
 export function runInPlace(program, args, env = process.env) {
-  waitFor(spawn(program, args, { stdio: "inherit", env })).then(exitAs, (error) => {
+  const child = spawn(program, args, { stdio: "inherit", env });
+  // On Windows the console sends Ctrl-C to the child, and `kill` would terminate it.
+  const forward = (/** @type {NodeJS.Signals} */ signal) => {
+    if (process.platform !== "win32") child.kill(signal);
+  };
+  waitFor(child, forward).then(exitAs, (error) => {
     process.stderr.write(`proglog: Cannot run ${program}: ${error.message}\n`);
     process.exitCode = 1;
   });
@@ -38,24 +43,21 @@ export function runInPlace(program, args, env = process.env) {
 /** @typedef {{ code: number | null, signal: NodeJS.Signals | null }} ExitStatus */
 
 /**
- * Forwards signals to a child process until it exits. Rejects if it could not be started.
+ * Waits until a child process exits, and handles signals meanwhile. Rejects if it could not be started.
  *
  * @param {import("node:child_process").ChildProcess} child
+ * @param {(signal: NodeJS.Signals) => void} onSignal
  * @returns {Promise<ExitStatus>}
  */
-export async function waitFor(child) {
-  // On Windows the console sends Ctrl-C to the child, and `kill` would terminate it.
-  const forward = (/** @type {NodeJS.Signals} */ signal) => {
-    if (process.platform !== "win32") child.kill(signal);
-  };
-  for (const signal of SIGNALS) process.on(signal, forward);
+export async function waitFor(child, onSignal) {
+  for (const signal of SIGNALS) process.on(signal, onSignal);
   try {
     return await new Promise((resolve, reject) => {
       child.on("error", reject);
       child.on("exit", (code, signal) => resolve({ code, signal }));
     });
   } finally {
-    for (const signal of SIGNALS) process.off(signal, forward);
+    for (const signal of SIGNALS) process.off(signal, onSignal);
   }
 }
 

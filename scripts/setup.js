@@ -46,19 +46,19 @@ export async function setUp() {
   }
 }
 
-/** @returns the exit status of npm if a signal interrupted it */
+/** @returns how to exit if a signal interrupted the installation */
 async function installUnlessCurrent() {
   const problem = findProblem();
   if (problem === undefined) return undefined;
   say(`Running "npm ci", because ${problem}. This takes about a minute.`);
   // If npm is interrupted, the list must not describe the previous installation.
   rmSync(INSTALLED, { force: true });
-  const status = await runNpm();
-  if (status.signal !== null) return status;
-  if (status.code !== 0) {
+  const { code, signal, received } = await runNpm();
+  if (received !== undefined) return { code: null, signal: received };
+  if (code !== 0) {
     const lines = readFileSync(LOG, "utf8").trimEnd().split("\n").slice(-LOG_LINES_SHOWN);
     throw new Error(
-      `"npm ci" exited with ${status.code}. The end of ${LOG}:\n\n${lines.join("\n")}`,
+      `"npm ci" exited with ${code ?? signal}. The end of ${LOG}:\n\n${lines.join("\n")}`,
     );
   }
   const remaining = findProblem();
@@ -69,7 +69,7 @@ async function installUnlessCurrent() {
   );
 }
 
-function runNpm() {
+async function runNpm() {
   // npm must not run on the Node.js in node_modules, which it is about to delete.
   const PATH = (process.env["PATH"] ?? "")
     .split(delimiter)
@@ -90,7 +90,14 @@ function runNpm() {
   closeSync(log);
   // npm continues if this process is killed.
   if (npm.pid !== undefined) appendFileSync(LOCK, `${npm.pid}\n`);
-  return waitFor(npm);
+  /** @type {NodeJS.Signals | undefined} */
+  let received;
+  // npm would finish its downloads before it handles the signal. The next run repairs what it leaves.
+  const status = await waitFor(npm, (signal) => {
+    received = signal;
+    npm.kill("SIGKILL");
+  });
+  return { ...status, received };
 }
 
 /** @typedef {{ version?: string, integrity?: string, optional?: boolean }} LockedPackage */

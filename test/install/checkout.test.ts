@@ -125,6 +125,18 @@ describe("a fresh checkout on Node.js 20", { skip, timeout: 600_000 }, () => {
     assert.equal(existsSync(join(dir, "dist/setup.lock")), false);
   });
 
+  test("Ctrl-C stops an installation, although npm defers the signal", async (t) => {
+    const { dir, run } = createCheckout(t);
+    const npm = "#!/bin/sh\ntrap '' INT\necho ready >ready\nexec sleep 3600\n";
+    writeFileSync(join(dir, "bin/npm"), npm, { mode: 0o755 });
+    const job = run('PATH="$PWD/bin:$PATH" exec node scripts/start.js');
+    await run("until test -s ready; do sleep 0.1; done").output();
+    job.signalGroup("SIGINT");
+    assert.equal(await job.status, "SIGINT");
+    assert.doesNotMatch(job.stderr, /Cannot install/);
+    assert.equal(existsSync(join(dir, "dist/setup.lock")), false);
+  });
+
   test("the command prints how to install the packages and run it", async (t) => {
     const { run } = createCheckout(t);
     const refused = run("bin/proglog version");
