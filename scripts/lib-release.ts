@@ -120,7 +120,7 @@ export function licenceTexts({ packages }: SpdxDocument): string {
 /** The section of this version in the changelog. */
 export function changes(): string {
   const sections = readFileSync("CHANGELOG.md", "utf8").split(/^(?=## )/m);
-  const section = sections.find((text) => text.startsWith(`## ${VERSION} `));
+  const section = sections.find((text) => text.split(/\s/, 2)[1] === VERSION);
   if (section === undefined) throw new Error(`CHANGELOG.md has no section "## ${VERSION}"`);
   return section;
 }

@@ -138,7 +138,7 @@ test("the release names its changes, its parts and the checksum of each file", {
   }
   assert.match(
     readFileSync(join(RELEASE, "CHANGES.md"), "utf8"),
-    /^## \d+\.\d+\.\d+ .*\n(?:(?!## ).*\n)+$/,
+    /^## \d+\.\d+\.\d+\b.*\n(?:(?!## ).*\n)+$/,
   );
   const sbom = [...sums.keys()].find((name) => name.endsWith(".spdx.json")) ?? "";
   const { packages } = JSON.parse(readFileSync(join(RELEASE, sbom), "utf8"));
