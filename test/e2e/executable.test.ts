@@ -4,6 +4,7 @@ import { createHash, randomBytes } from "node:crypto";
 import { readdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { skipWithout } from "../clients/support/test-client.ts";
 import { Collector } from "../observability/collector.ts";
 import { findProgram, installProgram } from "../support/conda-forge.ts";
 import { until } from "./cluster-processes.ts";
@@ -208,7 +209,7 @@ test("metrics are there, though nothing of them is loaded before", async () => {
   assert.equal(await server.stop(), 0, server.errors);
 });
 
-test("curl gets JSON answers as the README shows", async () => {
+test("curl gets JSON answers as the README shows", { skip: skipWithout(["curl"]) }, async () => {
   const server = await ServerProcess.start(join(dir, "curl"));
   try {
     const call = async (method: string, body: unknown): Promise<unknown> => {

@@ -1,3 +1,4 @@
+import { spawnSync } from "node:child_process";
 import { accessSync, constants } from "node:fs";
 import { delimiter, join } from "node:path";
 import { test } from "node:test";
@@ -70,7 +71,11 @@ export async function runBuildStep(
 /** @returns why a test that needs these executables is skipped, or false when all are there. */
 export function skipWithout(tools: readonly string[]): string | false {
   const missing = tools.filter((name) => !isOnPath(name));
-  return missing.length > 0 && `needs ${missing.join(", ")}, not on this machine's PATH`;
+  if (missing.length > 0) return `needs ${missing.join(", ")}, not on this machine's PATH`;
+  // The tests install Python packages, and Debian's python3 comes without pip.
+  const lacksPip =
+    tools.includes("python3") && spawnSync("python3", ["-c", "import pip"]).status !== 0;
+  return lacksPip && "needs pip for python3";
 }
 
 function isOnPath(name: string): boolean {
