@@ -18,6 +18,7 @@ import {
 import type { ProposedCommand } from "../topics/commands.ts";
 import { outOfRange, refusalError, topicRestoring } from "../topics/errors.ts";
 import { type RestoredOutcome, STATE_BYTES_MAX, wholeState } from "../topics/restore.ts";
+import { checkRestoredBlock, checkRestoredState } from "../topics/restore-limits.ts";
 import type { TopicSettings } from "../topics/settings.ts";
 import { TopicState } from "../topics/topic-state.ts";
 import type {
@@ -38,6 +39,12 @@ const PROPOSAL_BYTES = 1_024;
 
 /** A cluster makes fewer topics between its last backup and its end. */
 const TOPICS_LOST_MAX = 1_024;
+
+/**
+ * A restore raises the cluster's count of topics to this at most. The manager of any topic chooses the number, and up to
+ * here it takes nothing from the others: the next 2^19 topics still get the full range of fencing tokens.
+ */
+const SKIPPED_TO_MAX = 2 ** 19;
 
 export class ClusterBackups implements TopicBackups {
   readonly #node: LocalNode;
@@ -72,7 +79,7 @@ export class ClusterBackups implements TopicBackups {
     needLevel(hasLevel, RESTORE_LEVEL, "restore a topic");
     const takesPieces = hasLevel(STATE_PIECES_LEVEL);
     const { settings } = readState(state);
-    const topicsBefore = topicsMade + TOPICS_LOST_MAX;
+    const topicsBefore = Math.min(topicsMade + TOPICS_LOST_MAX, SKIPPED_TO_MAX);
     if (this.#node.catalogue.state.topicsMade < topicsBefore) {
       await this.#node.catalogue.propose({ kind: "skip", topicsBefore }, { topic, caller });
     }
@@ -93,7 +100,7 @@ export class ClusterBackups implements TopicBackups {
     block: Uint8Array,
     waiting: Waiting,
   ): Promise<RestoreProgress> {
-    reading("block", () => decodeBlock(block));
+    reading("block", () => checkRestoredBlock(decodeBlock(block)));
     const command = { kind: "restore", source, block } as const;
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);
     return { nextOffset, isDone };
@@ -128,7 +135,7 @@ export class ClusterBackups implements TopicBackups {
     const { restore: point } = open.group.machine.state;
     const isInPieces = end.state.length === 0 && point?.isDone === false;
     if (point?.isDone !== true) readState(isInPieces ? wholeState(point) : end.state);
-    const topicsBefore = open.entry.id - this.#node.catalogue.state.firstTopicId;
+    const topicsBefore = this.#node.catalogue.state.topicsBefore(open.entry.id);
     const stateIndex = isInPieces ? point.partialState?.index : undefined;
     const fields = { source, topicsBefore, ...end, stateIndex };
     const command: RestoringCommand = this.#node.hasLevel(ID_BASE_LEVEL)
@@ -216,9 +223,13 @@ export function captureTopic(
   };
 }
 
-/** @throws FIELD_INVALID */
+/** @throws FIELD_INVALID; SETTING_INVALID */
 function readState(bytes: Uint8Array): TopicState {
-  return reading("state", () => TopicState.decode(bytes));
+  return reading("state", () => {
+    const state = TopicState.decode(bytes);
+    checkRestoredState(state);
+    return state;
+  });
 }
 
 function reading<T>(field: string, read: () => T): T {

@@ -360,7 +360,7 @@ export class Reconciler {
       mayUseIdBase: () => hasLevel(ID_BASE_LEVEL),
     };
     const { machine, raft } = group;
-    const before = entry.id - this.#catalogue.state.firstTopicId;
+    const before = this.#catalogue.state.topicsBefore(entry.id);
     const handle = new TopicHandle(entry, machine, raft, isSynced, usage, clock, levels, before);
     this.#topics.set(entry.id, { entry, group, handle });
     // Calls that wait for the topic continue now.

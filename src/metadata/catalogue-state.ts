@@ -185,6 +185,10 @@ const REPLICA_COUNT_MAX = TOPIC_SETTINGS.replicationFactor.max;
 /** No cluster makes so many topics, and ids remain for those of the next thousand years. */
 const TOPICS_SKIPPED_MAX = 2 ** 40;
 
+/** See {@link CatalogueState.topicsBefore}. */
+const WRAPPED_COUNT_MIN = 2 ** 31;
+const WRAPPED_COUNTS = 2 ** 30;
+
 const NOWHERE: GroupPlacement = { initial: [], replicas: [], leaving: [], placementVersion: 0 };
 
 /**
@@ -273,7 +277,16 @@ export class CatalogueState {
 
   /** How many topics were made, or skipped, so far. */
   get topicsMade(): number {
-    return this.#nextTopicId - this.firstTopicId;
+    return this.topicsBefore(this.#nextTopicId);
+  }
+
+  /**
+   * How many topics were created, or skipped, before the one with this id. Fencing tokens are derived from it. Version
+   * 0.2.0 let a restore skip more topics than there are tokens for: such a count wraps around within a range that has them.
+   */
+  topicsBefore(topicId: number): number {
+    const count = topicId - this.firstTopicId;
+    return count < WRAPPED_COUNT_MIN ? count : WRAPPED_COUNT_MIN + (count % WRAPPED_COUNTS);
   }
 
   get nextTopicId(): number {

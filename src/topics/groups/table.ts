@@ -223,6 +223,10 @@ export class GroupTable {
     return this.isEmpty && this.#clock.term === 0 && this.#counters.lastDeliveryId === 0;
   }
 
+  get counters(): Readonly<GroupCounters> {
+    return this.#counters;
+  }
+
   get(name: string): Group | undefined {
     return this.#groups.get(name);
   }

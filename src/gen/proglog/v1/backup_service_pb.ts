@@ -216,7 +216,8 @@ export type BeginRestoreRequest = Message<"proglog.v1.BeginRestoreRequest"> & {
   state: Uint8Array;
 
   /**
-   * `topics_made` of the archived cluster.
+   * `topics_made` of the archived cluster, so that fencing tokens of later topics
+   * are above those of that cluster. Counts above 523,264 are taken as that.
    *
    * @generated from field: uint64 topics_made = 3;
    */

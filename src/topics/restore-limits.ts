@@ -1,0 +1,63 @@
+import { MalformedBytesError } from "../base/bytes.ts";
+import { BLOCK_OFFSETS_MAX, type RecordBlock } from "../storage/record-block.ts";
+import { IN_FLIGHT } from "./groups/state.ts";
+import type { Group } from "./groups/table.ts";
+import { GROUP_SETTING_TABLE, TOPIC_SETTING_TABLE } from "./settings.ts";
+import type { TopicState } from "./topic-state.ts";
+
+/*
+ * Whoever manages a topic can send any block and any state to be restored. The leader checks them before it proposes
+ * them: an entry that cannot be applied, or a state that cannot be written to a checkpoint, would stop every server that
+ * has a replica. No topic that was backed up comes near these limits.
+ */
+
+/** Of a number that continues to rise in the restored topic, and must stay below 2^53. */
+const COUNTER_MAX = 2 ** 53 - 2 ** 49;
+/** A block stores twice the difference of two times. */
+const TIME_US_MAX = 2 ** 52 - 1;
+
+/** @throws MalformedBytesError */
+function checkRange(what: string, value: number, max = COUNTER_MAX): void {
+  if (value >= 0 && value <= max) return;
+  throw new MalformedBytesError(`Its ${what} is ${value}, must be 0 to ${max}`);
+}
+
+/** @throws MalformedBytesError */
+export function checkRestoredBlock({ firstOffset, endOffset, appendTimesUs }: RecordBlock): void {
+  // Each offset gets a frame, also one without a record.
+  checkRange("number of offsets", endOffset - firstOffset, BLOCK_OFFSETS_MAX);
+  checkRange("end offset", endOffset);
+  for (const timeUs of appendTimesUs) checkRange("append time", timeUs, TIME_US_MAX);
+}
+
+/** @throws MalformedBytesError; SETTING_INVALID */
+export function checkRestoredState(state: TopicState): void {
+  TOPIC_SETTING_TABLE.check(state.settings);
+  checkRange("last append time", state.lastAppendTimeUs ?? 0, TIME_US_MAX);
+  checkRange("highest epoch", Math.max(state.highestEpoch, state.restore?.epochFloor ?? 0));
+  const { nowMs, lastDeliveryId, lastFencingToken } = state.groups.counters;
+  checkRange("clock of groups", nowMs);
+  checkRange("last delivery id", lastDeliveryId);
+  checkRange("last fencing token", lastFencingToken);
+  for (const group of state.groups.all()) checkGroup(group, lastDeliveryId);
+}
+
+function checkGroup({ settings, state }: Group, lastDeliveryId: number): void {
+  GROUP_SETTING_TABLE.check(settings);
+  const { position, revision, overtaken, records, deliveries } = state.save();
+  checkRange("group's revision", revision);
+  checkRange("count of overtaken records", overtaken);
+  for (const { offset, attempts, deliveryId } of records) {
+    checkRange("offset of an open record", offset, position - 1);
+    checkRange("count of attempts", attempts);
+    checkRange("delivery id of an open record", deliveryId, lastDeliveryId);
+  }
+  // The lease of a delivery without records would never be removed, and the leader would try without a pause.
+  const held = records.filter(({ status }) => status === IN_FLIGHT);
+  const heldIds = new Set(held.map(({ deliveryId }) => deliveryId));
+  if (held.length !== state.inFlight || heldIds.size !== deliveries.length) {
+    throw new MalformedBytesError(
+      `A group's ${deliveries.length} deliveries do not fit its ${state.inFlight} records in flight`,
+    );
+  }
+}
