@@ -3,7 +3,7 @@ import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { after, before, type TestContext, test } from "node:test";
 import { connect } from "proglog";
-import { ServerForTests, withFetch } from "./support.ts";
+import { ServerForTests, textsOf, withFetch } from "./support.ts";
 
 // Goal: large bodies go out on Node.js without the copies of `fetch`, and nobody sees a difference. Method: what a program
 // may have set for `fetch`, and servers that do not answer as ours do.
@@ -59,7 +59,7 @@ test("what a program has set for fetch holds for large bodies", { skip: !isNode 
   }
   const names = paths.map((path) => path.replace(/.*\//, ""));
   assert.deepEqual(names, ["OpenProducer", "Produce"]);
-  for await (const record of topic.read()) assert.equal(record.text(), LARGE);
+  assert.deepEqual(await textsOf(topic.read()), [LARGE]);
   await log.close();
 });
 

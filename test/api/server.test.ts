@@ -6,6 +6,7 @@ import { dirname, join, resolve } from "node:path";
 import { after, test } from "node:test";
 import { connect } from "proglog";
 import { startInThread } from "../../src/server/start-server.ts";
+import { textsOf } from "./support.ts";
 
 // Goal: a server in a program never ends it, and leaves its folder free. Method: stop it, and have its thread fail.
 
@@ -38,7 +39,7 @@ test("a server keeps its records, and one at a time uses a folder", async () => 
   const again = await startServer({ dataDir, listen });
   assert.equal(again.address, server.address);
   const reading = connect(again.address);
-  for await (const record of reading.topic("default").read()) assert.equal(record.text(), "kept");
+  assert.deepEqual(await textsOf(reading.topic("default").read()), ["kept"]);
   await reading.close();
   await again.close();
 });
@@ -69,7 +70,7 @@ test("an exception that nobody caught in the server does not end the program, an
   rmSync(join(dataDir, "defect"));
   const again = await startServer({ dataDir });
   const reading = connect([server.address, again.address]);
-  for await (const record of reading.topic("default").read()) assert.equal(record.text(), "kept");
+  assert.deepEqual(await textsOf(reading.topic("default").read()), ["kept"]);
   await Promise.all([log.close(), reading.close()]);
   await again.close();
 });

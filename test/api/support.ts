@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before } from "node:test";
-import { connect, type Log } from "proglog";
+import { connect, type Log, type LogRecord } from "proglog";
 import { LocalServer } from "../cli/support/real-server.ts";
 
 /** A server in this process, with a new folder that goes with it. */
@@ -42,6 +42,12 @@ export function useServer(take: (log: Log, server: ServerForTests) => void): voi
     await log.close();
     await server.stop();
   });
+}
+
+export async function textsOf(records: AsyncIterable<LogRecord>): Promise<string[]> {
+  const texts: string[] = [];
+  for await (const record of records) texts.push(record.text());
+  return texts;
 }
 
 type Fetch = typeof globalThis.fetch;

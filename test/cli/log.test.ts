@@ -256,12 +256,13 @@ test("quarantine gives up exactly the damaged records of a topic, and keeps thei
   }
   const repaired = await topic.open();
   assert.equal(repaired.nextOffset, NUMBERED.length);
+  const found: string[] = [];
   for await (const { offset, data } of repaired.scan(toOffset(0))) {
     const record = decodeRecord(data, offset);
-    assert.equal(record.kind, damaged.includes(offset) ? "removed" : "record");
-    if (record.kind === "record")
-      assert.equal(Buffer.from(record.body).toString(), NUMBERED[offset]);
+    found.push(record.kind === "record" ? Buffer.from(record.body).toString() : record.kind);
   }
+  const wanted = NUMBERED.map((text, offset) => (damaged.includes(offset) ? "removed" : text));
+  assert.deepEqual(found, wanted);
   await repaired.close();
 });
 

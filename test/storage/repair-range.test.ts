@@ -142,9 +142,12 @@ test("frames that are not those of the place are refused, and nothing is changed
   await put(fs, STORE_0, (startsOf(frames)[5] ?? 0) + 9, new Uint8Array(3));
   const before = await readFile(fs, STORE_0);
   // Of another log: sound, but of other lengths.
+  let pieceCount = 0;
   for await (const { frames: wrong } of other.stored({ firstOffset: 5, endOffset: 6 })) {
     await assert.rejects(log.repair({ firstOffset: 5, frames: wrong }), isCorrupt);
+    pieceCount += 1;
   }
+  assert.equal(pieceCount, 1);
   const isInvalid = (error: unknown) => hasReason(error, "MESSAGE_INVALID");
   await assert.rejects(log.repair({ firstOffset: 4, frames: frames.slice(5, 7) }), isInvalid);
   const cut = frames.slice(5, 7).map((frame) => frame.subarray(1));
