@@ -3,23 +3,63 @@
  * docs/typescript.md has examples.
  */
 
-/** Text is stored as UTF-8, bytes as they are, and any other value as JSON. */
-export type Value = string | Uint8Array | object | number | boolean | null;
+/**
+ * Text is stored as UTF-8, bytes as they are, and any other value as JSON. A value that JSON cannot hold in full is
+ * rejected with a TypeError.
+ */
+export type Value =
+  | string
+  | ArrayBuffer
+  | ArrayBufferView
+  | number
+  | boolean
+  | null
+  | { readonly [name: string]: unknown }
+  | (object & JsonObject);
+
+/** Excludes maps, sets, promises, functions, streams, and bodies such as a Blob. */
+interface JsonObject {
+  readonly [Symbol.toStringTag]?: never;
+  readonly [Symbol.hasInstance]?: never;
+  readonly [Symbol.asyncIterator]?: never;
+  readonly getReader?: never;
+  readonly arrayBuffer?: never;
+}
+
+/** Names with their values. A list of pairs may repeat a name; a Map and the Headers of `fetch` are such lists. */
+export type RecordHeaders =
+  | Readonly<Record<string, string | Uint8Array>>
+  | Iterable<readonly [name: string, value: string | Uint8Array]>;
 
 /** A record to append. */
-export interface NewRecord {
+export interface NewRecord<
+  Headers extends RecordHeaders = Readonly<Record<string, string | Uint8Array>>,
+> {
   readonly value: Value;
   /** Records with the same key can be read together, and members of a group get them in order. */
   readonly key?: string | Uint8Array;
-  readonly headers?: Readonly<Record<string, string | Uint8Array>>;
+  readonly headers?: Headers;
 }
 
 /** Deletes a key: compaction then removes the key's records. */
-export interface DeletionMark {
+export interface DeletionMark<
+  Headers extends RecordHeaders = Readonly<Record<string, string | Uint8Array>>,
+> {
   readonly key: string | Uint8Array;
   readonly isDeletion: true;
-  readonly headers?: NewRecord["headers"];
+  readonly headers?: Headers;
 }
+
+/**
+ * Anything that can be appended. A record that was read is appended in full, with its repeated headers and the time that
+ * its producer has set; it gets a new `offset` and `time`.
+ */
+export type AnyRecord =
+  | string
+  | Uint8Array
+  | NewRecord<RecordHeaders>
+  | DeletionMark<RecordHeaders>
+  | LogRecord;
 
 /** A record that was read. Its bytes are views of a larger buffer: copy what you keep for long. */
 export interface LogRecord {
@@ -107,7 +147,7 @@ export interface Group {
 }
 
 /** Records to append together; undefined or none: nothing is appended. */
-export type Decision = readonly (string | Uint8Array | NewRecord | DeletionMark)[] | undefined;
+export type Decision = readonly AnyRecord[] | undefined;
 
 export interface TransactOptions {
   /** Stops waiting. What is being appended may be appended all the same: see `mayBeDone` of the error. */
@@ -120,12 +160,9 @@ export interface Topic {
    * Appends a record, and resolves when it is safe. Records that are appended meanwhile travel together. After a lost
    * connection it is sent again, and appended once.
    *
-   * @throws {LogError}
+   * @throws {LogError}; TypeError for a record that cannot be stored in full
    */
-  append(
-    record: string | Uint8Array | NewRecord | DeletionMark,
-    options?: AppendOptions,
-  ): Promise<Appended>;
+  append(record: AnyRecord, options?: AppendOptions): Promise<Appended>;
   /**
    * Appends many records in order, at full speed: it takes the next ones from `records` as fast as the server stores
    * them. If it fails, `appendedCount` of the error says how many were appended before.
@@ -133,9 +170,7 @@ export interface Topic {
    * @throws {LogError}, or what `records` throws
    */
   appendAll(
-    records:
-      | Iterable<string | Uint8Array | NewRecord | DeletionMark>
-      | AsyncIterable<string | Uint8Array | NewRecord | DeletionMark>,
+    records: Iterable<AnyRecord> | AsyncIterable<AnyRecord>,
     options?: { readonly signal?: AbortSignal },
   ): Promise<AppendedAll>;
   /**

@@ -2,13 +2,24 @@
  * Appends of a page that outlive it: they are kept in the browser (IndexedDB) until the log has them. For pages that work
  * offline. docs/offline.md has examples.
  */
-import type { Log, LogError, LogRecord, ReadOptions } from "proglog";
+import type {
+  DeletionMark,
+  Log,
+  LogError,
+  LogRecord,
+  NewRecord,
+  ReadOptions,
+  RecordHeaders,
+  Value,
+} from "proglog";
 
 /** A record to append. It needs a key, by which it can be found again. */
 export interface OutboxRecord {
   readonly key: string | Uint8Array;
-  readonly value: string | Uint8Array | object | number | boolean | null;
+  readonly value: Value;
   readonly headers?: Readonly<Record<string, string | Uint8Array>>;
+  /** True for a deletion mark, whose value is empty. */
+  readonly isDeletion?: boolean;
 }
 
 export interface OutboxOptions {
@@ -35,9 +46,16 @@ export interface Outbox {
    * Keeps a record, and resolves when the browser has it on disk. It is appended as soon as the log can be reached: once,
    * and in the order of the calls.
    *
-   * @throws Error when the browser cannot keep it, for example because its storage is full
+   * @throws Error when the browser cannot keep it, for example because its storage is full; TypeError as
+   *   `Topic.append` does
    */
-  append(topic: string, record: OutboxRecord): Promise<void>;
+  append(
+    topic: string,
+    record:
+      | OutboxRecord
+      | (NewRecord<RecordHeaders> & Pick<OutboxRecord, "key">)
+      | DeletionMark<RecordHeaders>,
+  ): Promise<void>;
   /** So many records wait, of all pages that share the outbox. */
   count(): Promise<number>;
   /** Reads as `Topic.read` does, and remembers the position: a record counts as read when the next one is asked for. */

@@ -1,4 +1,4 @@
-import type { Appended, AppendOptions } from "proglog";
+import type { AnyRecord, Appended, AppendOptions } from "proglog";
 import { onAbort } from "../base/abortable.ts";
 import { ByteWriter, concat } from "../base/bytes.ts";
 import { pause } from "../base/pause.ts";
@@ -11,7 +11,7 @@ import {
 } from "../client/records.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
 import { canceled, LogError, withMore } from "./log-error.ts";
-import { type Appendable, encodeOne } from "./values.ts";
+import { encodeOne } from "./values.ts";
 
 const RETRY_MS_MIN = 100;
 const RETRY_MS_MAX = 2_000;
@@ -232,8 +232,12 @@ export class Appender {
     await this.#running;
   }
 
-  append(record: Appendable, { ifNextOffset, signal }: AppendOptions): Promise<Appended> {
+  append(record: AnyRecord, options: AppendOptions): Promise<Appended> {
+    const { ifNextOffset, signal } = options;
     const bytes = encodeOne(record);
+    if ("key" in options || "headers" in options) {
+      throw new TypeError("Cannot use key or headers as options: append { key, value, headers }");
+    }
     if (ifNextOffset !== undefined && !(Number.isSafeInteger(ifNextOffset) && ifNextOffset >= 0)) {
       throw new TypeError(`Cannot use ${ifNextOffset} as ifNextOffset: write an offset`);
     }

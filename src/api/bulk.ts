@@ -1,6 +1,6 @@
-import type { AppendedAll, DeletionMark, NewRecord } from "proglog";
+import type { AnyRecord, AppendedAll } from "proglog";
 import { onAbort } from "../base/abortable.ts";
-import { concat, encodeText, varintSize, viewOf, writeVarint } from "../base/bytes.ts";
+import { concat, varintSize, viewOf, writeVarint } from "../base/bytes.ts";
 import {
   type EncodedBatch,
   encodeRequestHead,
@@ -11,7 +11,7 @@ import {
 import type { AppendedBatch, BatchSender } from "./appender.ts";
 import { messagesIn } from "./fetch-calls.ts";
 import { canceled, type LogError, withMore } from "./log-error.ts";
-import { type Appendable, contentOf, toText } from "./values.ts";
+import { partsOf, type RecordParts, toContent } from "./values.ts";
 
 const RECORDS_MAX = 10_000;
 const BYTES_MAX = 2 ** 20;
@@ -40,14 +40,14 @@ export class BatchWriter {
    * @returns false when the batch must be taken first; nothing was added then
    * @throws {TypeError} for what is no record
    */
-  add(record: Appendable): boolean {
+  add(record: AnyRecord): boolean {
     if (this.#count === RECORDS_MAX) return false;
     const before = this.#size;
     try {
       const start = this.#begin(RECORDS_TAG);
       if (typeof record === "string" || record instanceof Uint8Array)
         this.#write(TAG.value, record);
-      else this.#writeFields(record);
+      else this.#writeFields(partsOf(record));
       this.#end(start);
     } catch (thrown) {
       this.#size = before;
@@ -85,23 +85,24 @@ export class BatchWriter {
     return batch;
   }
 
-  #writeFields(record: NewRecord | DeletionMark): void {
-    const value = contentOf(record);
-    const { headers, isDeletion, key } = record as Partial<NewRecord & DeletionMark>;
-    if (key !== undefined) this.#write(TAG.key, toText(key, "key"));
+  #writeFields({ key, value, headers, isDeletion, otherFields }: RecordParts): void {
+    this.#write(TAG.key, key);
     this.#write(TAG.value, value);
-    for (const name in headers) {
-      if (!Object.hasOwn(headers, name)) continue;
+    for (const [name, content] of headers) {
       const start = this.#begin(TAG.header);
       this.#write(TAG.headerName, name);
-      this.#write(TAG.headerValue, toText(headers[name], `header "${name}"`));
+      this.#write(TAG.headerValue, content);
       this.#end(start);
     }
-    if (isDeletion === true) {
+    if (isDeletion) {
       // In place of a length. The field may need new memory, so it comes first.
       const end = this.#begin(TAG.deletion);
       this.#bytes[end - 1] = 1;
     }
+    if (otherFields.length === 0) return;
+    this.#reserve(otherFields.length);
+    this.#bytes.set(otherFields, this.#size);
+    this.#size += otherFields.length;
   }
 
   /** Begins a field whose length is known at its end. @returns where its content begins */
@@ -133,7 +134,7 @@ export class BatchWriter {
     this.#putLength(start, this.#size - start, lengthBytes);
   }
 
-  /** @returns its bytes @throws {UnfitValueError} for half a surrogate pair */
+  /** @returns its bytes @throws {TypeError} for a lone surrogate */
   #writeText(text: string, start: number): number {
     const { length } = text;
     const bytes = this.#bytes;
@@ -147,7 +148,7 @@ export class BatchWriter {
       if (at === length) return length;
     }
     const { written } = UTF8.encodeInto(text, bytes.subarray(start));
-    if (written !== length && !text.isWellFormed()) encodeText(text);
+    if (written !== length) toContent(text, "value");
     return written;
   }
 
@@ -294,7 +295,7 @@ const CALL_BYTES_MAX = 4 * 2 ** 20;
  */
 export async function appendAll(
   sender: BatchSender,
-  records: Iterable<Appendable> | AsyncIterable<Appendable>,
+  records: Iterable<AnyRecord> | AsyncIterable<AnyRecord>,
   signal: AbortSignal,
 ): Promise<AppendedAll> {
   const bulk = new Bulk(sender);
@@ -309,7 +310,7 @@ export async function appendAll(
 }
 
 async function take(
-  records: Iterable<Appendable> | AsyncIterable<Appendable>,
+  records: Iterable<AnyRecord> | AsyncIterable<AnyRecord>,
   bulk: Bulk,
 ): Promise<AppendedAll> {
   try {
@@ -358,7 +359,7 @@ class Bulk {
   }
 
   /** @returns undefined when it was taken, else when it will be: the next one must wait for that */
-  add(record: Appendable): Promise<void> | undefined {
+  add(record: AnyRecord): Promise<void> | undefined {
     if (this.#isJoining && typeof record === "string" && record !== "") {
       const before = BEFORE_TEXT[record.length];
       if (before !== undefined) {
@@ -390,7 +391,7 @@ class Bulk {
   }
 
   /** As {@link add}, at once. */
-  addOne(record: Appendable): Promise<void> | undefined {
+  addOne(record: AnyRecord): Promise<void> | undefined {
     if (this.#error !== undefined) throw this.#error;
     if (this.#writer.add(record)) {
       // The batch that is under way needs the event loop, and so does the rest of the program.

@@ -1,4 +1,5 @@
 import type {
+  AnyRecord,
   Appended,
   AppendedAll,
   AppendOptions,
@@ -18,7 +19,7 @@ import { ConsumedRecord } from "../client/records.ts";
 import { Appender, BatchSender } from "./appender.ts";
 import { FetchCalls, type Platform } from "./fetch-calls.ts";
 import { LogError } from "./log-error.ts";
-import { type Appendable, Received, toBytes } from "./values.ts";
+import { Received, toBytes } from "./values.ts";
 
 export { LogError };
 
@@ -144,7 +145,7 @@ class OpenTopic implements Topic {
     await this.#sender.whenIdle();
   }
 
-  append(record: Appendable, options: AppendOptions = {}): Promise<Appended> {
+  append(record: AnyRecord, options: AppendOptions = {}): Promise<Appended> {
     return handled(async () => {
       this.#log.closing.throwIfAborted();
       return await this.#appender.append(record, options);
@@ -152,7 +153,7 @@ class OpenTopic implements Topic {
   }
 
   appendAll(
-    records: Iterable<Appendable> | AsyncIterable<Appendable>,
+    records: Iterable<AnyRecord> | AsyncIterable<AnyRecord>,
     { signal }: { readonly signal?: AbortSignal } = {},
   ): Promise<AppendedAll> {
     return handled(async () => {

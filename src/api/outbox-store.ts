@@ -134,11 +134,14 @@ function toStorageError(cause: unknown): Error {
 }
 
 /** A record as it is kept. Its number, the key in the store, grows with each one. */
-interface KeptRecord {
+export interface KeptRecord {
   readonly topic: string;
   readonly key: Uint8Array;
   readonly value: Uint8Array;
   readonly headers: Readonly<Record<string, Uint8Array>>;
+  /** The encoded fields after the value, with all headers. Version 0.2.0 has kept records without it. */
+  readonly after?: Uint8Array;
+  readonly isDeletion?: boolean;
 }
 
 /** The oldest records, all of one topic. */

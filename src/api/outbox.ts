@@ -1,12 +1,12 @@
-import type { Log, LogRecord, ReadOptions } from "proglog";
-import type { Outbox, OutboxOptions, OutboxRecord } from "proglog/outbox";
+import type { AnyRecord, Log, LogRecord, ReadOptions, Topic } from "proglog";
+import type { Outbox, OutboxOptions } from "proglog/outbox";
 import { concat } from "../base/bytes.ts";
-import { randomId } from "../client/records.ts";
+import { encodeRecord, randomId } from "../client/records.ts";
 import type { BatchSender } from "./appender.ts";
 import type { Connected } from "./index.ts";
 import { LogError } from "./log-error.ts";
-import { type KeptBatch, type OutboxStore, openStore } from "./outbox-store.ts";
-import { encodeOne, encodeValue, toBytes } from "./values.ts";
+import { type KeptBatch, type KeptRecord, type OutboxStore, openStore } from "./outbox-store.ts";
+import { bytesOf, frameOf, partsOf } from "./values.ts";
 
 const ID_HEADER = "outbox-id";
 
@@ -21,6 +21,25 @@ const RENEW_MS = 1_000;
 const IDLE_MS = 2_000;
 const RETRY_MS = 500;
 const REFUSED_MS = 30_000;
+
+/** @throws {TypeError} for what cannot be stored in full, or has no key */
+export function toKept(topic: string, record: AnyRecord): KeptRecord {
+  const parts = partsOf(record);
+  if (parts.key.length === 0) throw new TypeError("Cannot keep a record without a key: set one");
+  // The browser would keep the whole buffer of a view.
+  const copy = (content: string | Uint8Array) => new Uint8Array(bytesOf(content));
+  const headers = Object.fromEntries(parts.headers.map(([name, value]) => [name, copy(value)]));
+  const { key, value, isDeletion } = parts;
+  const { after } = frameOf(parts);
+  return { topic, key: copy(key), value: copy(value), headers, after, isDeletion };
+}
+
+/** A batch of one record, whose last header is `id`. */
+export function encodeKept({ key, value, headers, after }: KeptRecord, id: string): Uint8Array {
+  const kept = after ?? frameOf(partsOf({ value, headers })).after;
+  const frame = frameOf(partsOf({ key, value, headers: { [ID_HEADER]: id } }));
+  return encodeRecord({ before: frame.before, after: concat([kept, frame.after]) }, value);
+}
 
 /**
  * Sends what an outbox keeps. One page at a time does so, which a lease in the browser's database decides. If two of
@@ -42,13 +61,8 @@ export function startSending(
   let endPause = () => {};
   const idOf = (number: number) => `${store.id}-${number}`;
 
-  const encode = ({ numbers, records }: KeptBatch) => {
-    const encoded = records.map(({ headers, key, value }, at) => {
-      const id = idOf(numbers[at] ?? 0);
-      return encodeOne({ key, value, headers: { ...headers, [ID_HEADER]: id } });
-    });
-    return concat(encoded);
-  };
+  const encode = ({ numbers, records }: KeptBatch) =>
+    concat(records.map((record, at) => encodeKept(record, idOf(numbers[at] ?? 0))));
   /** Looks for the record of a number in the topic. @returns the offset after it; undefined: it is not there */
   const findEnd = async ({ numbers, records, topic }: KeptBatch, number: number) => {
     const record = records[numbers.indexOf(number)];
@@ -97,7 +111,9 @@ export function startSending(
     }
     const [number, record] = [numbers[0], records[0]];
     if (number === undefined || record === undefined) return 0;
-    const isDropped = onRefused(error, topic, record) === true;
+    const { key, value, headers, isDeletion } = record;
+    const refused = { key, value, headers, ...(isDeletion && { isDeletion }) };
+    const isDropped = onRefused(error, topic, refused) === true;
     // Of a batch that may be in the topic nothing is dropped: then the rest could not be found.
     if (!isDropped || isUnsure) return REFUSED_MS;
     await store.drop(number);
@@ -153,22 +169,49 @@ export function startSending(
   };
 }
 
-/** Reads on from an offset. If the topic has nothing there any more, begins at its first record. */
+/** Reads on from an offset or a time. If the topic has nothing there any more, begins at its first record. */
 export async function* readFrom(
   log: Log,
   topic: string,
   options: ReadOptions,
-  offset: number | undefined,
+  from: number | Date | undefined,
 ): AsyncGenerator<LogRecord> {
-  if (offset !== undefined) {
+  if (from !== undefined) {
     try {
-      yield* log.topic(topic).read({ ...options, from: offset });
+      yield* log.topic(topic).read({ ...options, from });
       return;
     } catch (thrown) {
       if ((thrown as { reason?: unknown }).reason !== "OFFSET_OUT_OF_RANGE") throw thrown;
     }
   }
   yield* log.topic(topic).read(options);
+}
+
+/**
+ * Where a reader continues. Its offset means nothing if the topic has another record before it than the reader got, as after
+ * a restore of an earlier time, or when the topic was created again: then it continues by time.
+ *
+ * @param timeMs append time of the record before `offset`; version 0.2.0 has not saved it
+ */
+export async function resumePoint(
+  topic: Topic,
+  offset: number,
+  timeMs: number | undefined,
+  signal?: AbortSignal,
+): Promise<number | Date> {
+  if (timeMs === undefined) return offset;
+  try {
+    for await (const record of topic.read({ from: offset - 1, ...(signal && { signal }) })) {
+      // Compaction may have removed the record.
+      if (record.offset >= offset || record.time.getTime() === timeMs) return offset;
+      break;
+    }
+    return new Date(timeMs + 1);
+  } catch (thrown) {
+    // The read that follows meets the same error, unless it concerned only the record before the offset.
+    if (!(thrown instanceof LogError) || thrown.code !== "out_of_range") throw thrown;
+    return offset;
+  }
 }
 
 export async function openOutbox(log: Log, options: OutboxOptions = {}): Promise<Outbox> {
@@ -178,7 +221,7 @@ export async function openOutbox(log: Log, options: OutboxOptions = {}): Promise
   }
   const store = await openStore(name);
   const sender = startSending(log as Connected, store, randomId(), onRefused);
-  /** Positions of readers that are not saved yet: the next time they are, all together. */
+  /** Offsets and append times of readers that are not saved yet: the next time they are, all together. */
   let positions = new Map<string, number>();
   let saving: Promise<void> | undefined;
 
@@ -193,29 +236,20 @@ export async function openOutbox(log: Log, options: OutboxOptions = {}): Promise
   };
   return {
     async append(topic, record) {
-      const { key = "", value, headers = {} } = (record ?? {}) as Partial<OutboxRecord>;
-      // Copies: the browser would keep the whole buffer of a view.
-      const keyBytes = toBytes(key, "key").slice();
-      if (keyBytes.length === 0) throw new TypeError("Cannot keep a record without a key: set one");
-      const kept = Object.entries(headers).map(([name, content]) => {
-        return [name, toBytes(content, `header "${name}"`).slice()] as const;
-      });
-      await store.add({
-        topic: log.topic(topic).name,
-        key: keyBytes,
-        value: encodeValue(value).slice(),
-        headers: Object.fromEntries(kept),
-      });
+      await store.add(toKept(log.topic(topic).name, record));
       sender.wake();
     },
     count: () => store.count(),
     async *read(topic, { reader, ...options }) {
       const name = `${topic} ${reader}`;
-      const from = positions.get(name) ?? (await store.position(name));
+      const timeName = `@${name}`;
+      const saved = async (key: string) => positions.get(key) ?? (await store.position(key));
+      const [offset, timeMs] = await Promise.all([saved(name), saved(timeName)]);
+      const from = offset && (await resumePoint(log.topic(topic), offset, timeMs, options.signal));
       try {
         for await (const record of readFrom(log, topic, options, from)) {
           yield record;
-          positions.set(name, record.offset + 1);
+          positions.set(name, record.offset + 1).set(timeName, record.time.getTime());
           saving ??= save();
         }
       } finally {

@@ -1,75 +1,141 @@
-import type { DeletionMark, LogRecord, NewRecord } from "proglog";
-import { EMPTY_BYTES, encodeText } from "../base/bytes.ts";
+import type { AnyRecord, DeletionMark, LogRecord, NewRecord } from "proglog";
+import { concat, EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import {
   type ConsumedRecord,
   encodeFrame,
   encodeRecord,
   type RecordFrame,
+  type RecordHeader,
 } from "../client/records.ts";
+import { lossOf, toJson } from "./json.ts";
 
-export type Appendable = string | Uint8Array | NewRecord | DeletionMark;
+/** Bytes, or well-formed text. */
+type Content = string | Uint8Array;
+
+/** A record that was checked: all of it can be stored. */
+export interface RecordParts {
+  readonly key: Content;
+  readonly value: Content;
+  readonly headers: readonly (readonly [name: string, value: Content])[];
+  readonly isDeletion: boolean;
+  /** See {@link Remainder}. */
+  readonly otherFields: Uint8Array;
+}
+
+/** What a record that was read has beyond its properties. */
+interface Remainder {
+  /** In order, with repeated names. */
+  readonly headers: readonly RecordHeader[];
+  /** The client time, and fields of newer versions, encoded. */
+  readonly otherFields: Uint8Array;
+}
+
+/** A symbol, so that `{ ...record }` keeps the remainder and JSON does not show it. */
+const REMAINDER = Symbol.for("proglog.remainder");
+
+const PROPERTIES: readonly string[] = ["key", "value", "headers", "isDeletion"];
+/** A record that was read gets another offset and append time when it is appended. */
+const READ_PROPERTIES: readonly string[] = [...PROPERTIES, "offset", "time", "text", "json"];
 
 /** Of a record that has only a value. */
 const NO_FRAME: RecordFrame = { before: EMPTY_BYTES, after: EMPTY_BYTES };
 
-/** A batch of one record. Others may follow it. @throws {TypeError} for what is no record */
-export function encodeOne(record: Appendable): Uint8Array {
-  const value = bytesOf(contentOf(record));
-  const { key, headers, isDeletion } = record as Partial<NewRecord & DeletionMark>;
-  if (key === undefined && headers === undefined) return encodeRecord(NO_FRAME, value);
-  const frame = encodeFrame({
-    key: key === undefined ? EMPTY_BYTES : toBytes(key, "key"),
-    headers: Object.entries(headers ?? {}).map(([name, content]) => ({
-      ...{ name, value: toBytes(content, `header "${name}"`) },
-    })),
-    isDeletion: isDeletion === true,
+/** A batch of one record. Others may follow it. @throws {TypeError} for what cannot be stored in full */
+export function encodeOne(record: AnyRecord): Uint8Array {
+  if (typeof record === "string") return encodeRecord(NO_FRAME, toBytes(record, "value"));
+  const parts = partsOf(record);
+  return encodeRecord(frameOf(parts), bytesOf(parts.value));
+}
+
+export function frameOf({ key, headers, isDeletion, otherFields }: RecordParts): RecordFrame {
+  const { before, after } = encodeFrame({
+    key: bytesOf(key),
+    headers: headers.map(([name, value]) => ({ name, value: bytesOf(value) })),
+    isDeletion,
   });
-  return encodeRecord(frame, value);
+  return { before, after: otherFields.length === 0 ? after : concat([after, otherFields]) };
 }
 
-/** @throws {TypeError} for what is no record */
-export function contentOf(record: Appendable): string | Uint8Array {
-  if (typeof record === "string" || record instanceof Uint8Array) return record;
-  const { key, value, isDeletion } = (record ?? {}) as Partial<NewRecord & DeletionMark>;
-  if (isDeletion) {
-    if (key?.length && value === undefined) return EMPTY_BYTES;
-    throw new TypeError("Cannot append this: a deletion mark has a key, and no value");
+/** @throws {TypeError} for what cannot be stored in full */
+export function partsOf(given: AnyRecord): RecordParts {
+  const content = textOrBytes(given, "value");
+  const record: Partial<Omit<NewRecord & LogRecord, "value">> &
+    Partial<Pick<NewRecord, "value">> & { readonly [REMAINDER]?: Remainder } =
+    content === undefined ? Object(given) : { value: content };
+  const { key = "", value, headers, isDeletion = false, [REMAINDER]: remainder } = record;
+  if (value === undefined && !isDeletion) {
+    throw new TypeError("Cannot append this: write a string, bytes, or an object with a value");
   }
-  if (value !== undefined) return toContent(value);
-  throw new TypeError("Cannot append this: write a string, bytes, or an object with a value");
+  const wasRead = record.offset !== undefined && record.time !== undefined;
+  for (const name in record) {
+    if ((wasRead ? READ_PROPERTIES : PROPERTIES).includes(name)) continue;
+    if (record[name as keyof DeletionMark] === undefined) continue;
+    throw new TypeError(`Cannot append a record with "${name}": put it into value or headers`);
+  }
+  const parts = {
+    key: toContent(key, "key"),
+    value: value === undefined ? "" : (textOrBytes(value, "value") ?? toJson(value)),
+    headers: headersOf(headers, remainder),
+    isDeletion: Boolean(isDeletion),
+    otherFields: remainder?.otherFields ?? EMPTY_BYTES,
+  };
+  // Other clients can append a tombstone with a value, or without a key.
+  const isTombstone = wasRead || (parts.key.length > 0 && parts.value.length === 0);
+  if (!isDeletion || isTombstone) return parts;
+  throw new TypeError("Cannot append this: a deletion mark has a key, and no value");
 }
 
-/** Text and bytes as they are, others as JSON. @throws {TypeError} */
-export function encodeValue(value: unknown): Uint8Array {
-  return bytesOf(toContent(value));
-}
-
-function toContent(value: unknown): string | Uint8Array {
-  const content = textOrBytes(value) ?? JSON.stringify(value);
-  if (content !== undefined) return content;
-  throw new TypeError(`Cannot append a ${typeof value} as the value: JSON has nothing for it`);
+function headersOf(headers: unknown, remainder: Remainder | undefined): RecordParts["headers"] {
+  if (headers === undefined || headers === null) return [];
+  const isList = typeof headers === "object" && Symbol.iterator in headers;
+  const isObject = typeof headers === "object" && !isList && lossOf(headers) === undefined;
+  const pairs = isObject
+    ? Object.entries(headers)
+    : isList
+      ? [...(headers as unknown[])]
+      : [headers];
+  const found = pairs.map((pair) => {
+    if (Array.isArray(pair) && pair.length === 2 && typeof pair[0] === "string") {
+      const name = toContent(pair[0], "name of a header") as string;
+      return [name, toContent(pair[1], `header "${name}"`)] as const;
+    }
+    throw new TypeError("Cannot use these headers: write an object, or pairs of name and value");
+  });
+  if (remainder === undefined || isList) return found;
+  // A name that still has the value that was read gets all of its values back, in their places.
+  const all = remainder.headers.map(({ name, value }) => [name, value] as const);
+  const [read, given] = [new Map<string, Content>(all), new Map(found)];
+  const isUnchanged = (name: string) => read.get(name) === given.get(name);
+  return [
+    ...all.filter(([name]) => isUnchanged(name)),
+    ...found.filter(([name]) => !isUnchanged(name)),
+  ];
 }
 
 /** @param what names the value, for the message @throws {TypeError} */
 export function toBytes(value: unknown, what: string): Uint8Array {
-  return bytesOf(toText(value, what));
+  return bytesOf(toContent(value, what));
 }
 
 /** As {@link toBytes}, without encoding a text. */
-export function toText(value: unknown, what: string): string | Uint8Array {
-  const found = textOrBytes(value);
+export function toContent(value: unknown, what: string): Content {
+  const found = textOrBytes(value, what);
   if (found !== undefined) return found;
   throw new TypeError(`Cannot use ${typeof value} as the ${what}: write a string or bytes`);
 }
 
-function textOrBytes(value: unknown): string | Uint8Array | undefined {
-  if (typeof value === "string" || value instanceof Uint8Array) return value;
+function textOrBytes(value: unknown, what: string): Content | undefined {
+  if (typeof value === "string") {
+    if (value.isWellFormed()) return value;
+    throw new TypeError(`Cannot use half a surrogate pair in the ${what}: call toWellFormed()`);
+  }
+  if (value instanceof Uint8Array) return value;
   if (value instanceof ArrayBuffer) return new Uint8Array(value);
   if (!ArrayBuffer.isView(value)) return undefined;
   return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
 }
 
-function bytesOf(content: string | Uint8Array): Uint8Array {
+export function bytesOf(content: Content): Uint8Array {
   return typeof content === "string" ? encodeText(content) : content;
 }
 
@@ -82,6 +148,8 @@ export class Received implements LogRecord {
   readonly value: Uint8Array;
   readonly headers: Readonly<Record<string, Uint8Array>>;
   readonly isDeletion: boolean;
+  /** Only of a record that has one. */
+  declare readonly [REMAINDER]?: Remainder;
 
   /** @param record is not kept: the next one is read into it */
   constructor(record: ConsumedRecord) {
@@ -90,8 +158,14 @@ export class Received implements LogRecord {
     this.key = record.key;
     this.value = record.value;
     this.isDeletion = record.isDeletion();
+    const [headers, otherFields] = [record.headers(), record.otherFields()];
     // A header may have any name, also "__proto__".
-    this.headers = Object.fromEntries(record.headers().map(({ name, value }) => [name, value]));
+    this.headers = Object.fromEntries(headers.map(({ name, value }) => [name, value]));
+    // An object has each name once, and names that are numbers first.
+    const names = Object.keys(this.headers);
+    const isComplete =
+      otherFields.length === 0 && headers.every(({ name }, at) => name === names[at]);
+    if (!isComplete) this[REMAINDER] = { headers, otherFields };
   }
 
   text(): string {

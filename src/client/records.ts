@@ -1,4 +1,11 @@
-import { ByteWriter, MalformedBytesError, varintSize, writeVarint } from "../base/bytes.ts";
+import {
+  ByteWriter,
+  concat,
+  EMPTY_BYTES,
+  MalformedBytesError,
+  varintSize,
+  writeVarint,
+} from "../base/bytes.ts";
 
 /** Field numbers and wire types of proglog.v1.Record and Header, as they stand on the wire. */
 export const TAG = {
@@ -387,6 +394,8 @@ const OFFSET_TAG = 0x08;
 const APPEND_TIME_TAG = 0x10;
 const RECORD_TAG = 0x1a;
 
+const MAIN_TAGS: readonly number[] = [TAG.key, TAG.value, TAG.header, TAG.deletion];
+
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /**
@@ -467,6 +476,16 @@ export class ConsumedRecord {
 
   isDeletion(): boolean {
     return (this.#integer(TAG.deletion) ?? 0n) !== 0n;
+  }
+
+  /** The encoded fields besides key, value, headers and deletion: the client time, and those of newer versions. */
+  otherFields(): Uint8Array {
+    const parts: Uint8Array[] = [];
+    const cursor = this.#recordCursor();
+    for (let start = this.#recordStart; cursor.next(); start = cursor.end) {
+      if (!MAIN_TAGS.includes(cursor.tag)) parts.push(this.bytes.subarray(start, cursor.end));
+    }
+    return parts.length === 0 ? EMPTY_BYTES : concat(parts);
   }
 
   #integer(tag: number): bigint | undefined {

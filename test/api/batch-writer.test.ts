@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { AnyRecord } from "proglog";
 import { BatchWriter } from "../../src/api/bulk.ts";
-import { type Appendable, encodeOne } from "../../src/api/values.ts";
+import { encodeOne } from "../../src/api/values.ts";
 
 // Goal: records that are written straight into a batch are those that were given. Method: the same records by the other
 // encoder, which makes each part by itself; lengths around those where a length takes another byte.
@@ -13,7 +14,7 @@ const LENGTHS = [
 const TEXTS = LENGTHS.flatMap((length) => ["a", "ü", "一", "💥"].map((one) => one.repeat(length)));
 const bytes = (text: string) => new TextEncoder().encode(text);
 
-const RECORDS: readonly Appendable[] = [
+const RECORDS: readonly AnyRecord[] = [
   ...TEXTS,
   ...TEXTS.map(bytes),
   ...TEXTS.map((value) => ({ value })),

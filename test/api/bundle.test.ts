@@ -7,12 +7,12 @@ import { after, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { bundle } from "../../scripts/lib-build.ts";
 
-const BYTES_MAX = 10_000;
+const BYTES_MAX = 11_500;
 
 const dir = mkdtempSync(join(tmpdir(), "proglog-bundle-"));
 after(() => rmSync(dir, { recursive: true, force: true }));
 
-test("append and read are less than 10 KB in a page", () => {
+test("append and read are about 11 KB in a page", () => {
   bundle(["src/api/index.ts", "src/api/outbox.ts"], dir);
   // What a page loads at once: groups, following, and the appending of many records come when they are used.
   const later = ["./group*", "./bulk*", "./follow*", "./dispatch*", "./keys*"].map(

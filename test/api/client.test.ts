@@ -439,7 +439,10 @@ test("a token that no header can hold is refused at once, and stays secret", asy
 test("a closed log, and a value that JSON cannot have, are errors that say so", async () => {
   const log = connect("http://127.0.0.1:1");
   const topic = log.topic("default");
-  await assert.rejects(topic.append({ value: () => 1 }), /Cannot append a function as the value/);
+  await assert.rejects(
+    topic.append({ value: (() => 1) as never }),
+    /Cannot append a function as JSON/,
+  );
   await log.close();
   await assert.rejects(topic.append("x"), {
     name: "LogError",

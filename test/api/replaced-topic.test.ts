@@ -7,6 +7,7 @@ import { connect, type Log } from "proglog";
 import { BatchSender } from "../../src/api/appender.ts";
 import type { FetchCalls } from "../../src/api/fetch-calls.ts";
 import { LogError } from "../../src/api/log-error.ts";
+import { resumePoint } from "../../src/api/outbox.ts";
 import {
   OpenProducerResponseSchema,
   ProduceResponseSchema,
@@ -14,6 +15,7 @@ import {
 import { SystemClock } from "../../src/platform/runtime.ts";
 import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
 import { CliProcess, killLeftovers } from "../cli/support/run-cli.ts";
+import { textsOf } from "./support.ts";
 
 let dir = "";
 let server: LocalServer;
@@ -35,12 +37,6 @@ async function run(...args: string[]): Promise<void> {
   assert.equal(code, 0, stderr);
 }
 
-async function textsOf(name: string): Promise<string[]> {
-  const texts: string[] = [];
-  for await (const record of log.topic(name).read()) texts.push(record.text());
-  return texts;
-}
-
 test("the client appends to a topic that was created again, and then restored", async () => {
   const topic = await log.createTopic("client");
   for (let at = 0; at < 3; at += 1) await topic.append("same");
@@ -51,7 +47,19 @@ test("the client appends to a topic that was created again, and then restored", 
   await run("topic", "delete", "client", "--yes");
   await run("restore", join(dir, "client"), "client");
   assert.equal((await topic.append("same")).offset, 3);
-  assert.deepEqual(await textsOf("client"), ["same", "same", "same", "same"]);
+  assert.deepEqual(await textsOf(topic.read()), ["same", "same", "same", "same"]);
+});
+
+test("a reader of an outbox continues by time when the topic has other records", async () => {
+  const topic = await log.createTopic("reader");
+  const timeMs = (await topic.append("seen")).time.getTime();
+  assert.equal(await resumePoint(topic, 1, timeMs), 1);
+  await run("topic", "delete", "reader", "--yes");
+  await log.createTopic("reader");
+  await topic.appendAll(["a", "b"]);
+  const from = await resumePoint(topic, 1, timeMs);
+  assert.deepEqual(await textsOf(topic.read({ from })), ["a", "b"]);
+  assert.equal(await resumePoint(topic, 1, undefined), 1);
 });
 
 test("produce continues with standard input in a topic that was created again", async () => {
@@ -65,7 +73,7 @@ test("produce continues with standard input in a topic that was created again", 
   const { code, stderr } = await producing.end("a\nb\n");
   assert.equal(code, 0, stderr);
   assert.match(stderr, /Topic lines was restored or created again/);
-  assert.deepEqual(await textsOf("lines"), ["a", "b"]);
+  assert.deepEqual(await textsOf(topic.read()), ["a", "b"]);
 });
 
 /** A sender whose second batch gets `second`, as from a server of 0.2.0 after a restore. */
