@@ -72,6 +72,7 @@ interface CertificateClaim {
   readonly key: string;
   readonly identity: Pick<Caller, "kind" | "name">;
   readonly problem?: string;
+  readonly expireTimeUs?: number;
 }
 
 const NO_CERTIFICATE: CertificateClaim = { key: "", identity: NOBODY };
@@ -147,14 +148,14 @@ export class AccessControl {
     if (known !== undefined) return this.#stillGood(known, cluster);
     try {
       if (authorization !== undefined) return this.#identifyHeader(authorization, cluster);
-      const { key, identity, problem } = this.#claimOf(connection);
-      if (problem !== undefined) throw invalid(problem);
-      const caller = this.#named(identity, cluster);
-      keep(this.#byCertificate, key, caller);
-      return this.#stillGood(caller, cluster);
     } catch (error) {
       return this.#unlessOpen(error, cluster);
     }
+    const { key, identity, problem, expireTimeUs = 0 } = this.#claimOf(connection);
+    if (problem !== undefined) return this.#unlessOpen(invalid(problem), cluster);
+    const caller = { ...this.#named(identity, cluster), expireTimeUs };
+    keep(this.#byCertificate, key, caller);
+    return this.#stillGood(caller, cluster);
   }
 
   #identifyHeader(authorization: string, cluster: ClusterAccess): Caller | Promise<Caller> {
@@ -325,7 +326,10 @@ function readClaim(connection: ClientConnection): CertificateClaim {
   }
   const name = nameInCertificate(certificate);
   if (name !== undefined && isCallerName(name)) {
-    return { key: `certificate ${name}`, identity: { kind: "certificate", name } };
+    // The last second of a certificate is part of its validity (RFC 5280, section 4.1.2.5).
+    const expireTimeUs = (Date.parse(certificate.valid_to) + 1_000) * 1_000;
+    const identity = { kind: "certificate", name } as const;
+    return { key: `certificate ${expireTimeUs} ${name}`, identity, expireTimeUs };
   }
   return refused(
     "The client certificate names nobody: wanted a URI or a common name of 1 to 256 characters",

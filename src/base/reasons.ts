@@ -314,8 +314,8 @@ const TABLE = {
   },
   REQUEST_TOO_LARGE: {
     code: "resource_exhausted",
-    when: "A request message is over the server's limit.",
-    fix: "Send smaller batches, or raise `--request-bytes-max`.",
+    when: "A request message, after decompression, is larger than its method allows.",
+    fix: "Send smaller batches, or raise `--request-bytes-max`. Methods without records have fixed limits that fit every valid request.",
     metadata: ["requestBytesMax"],
   },
   STARTING: {

@@ -111,6 +111,8 @@ export class Port {
   readonly #unknown = new Map<Socket, number>();
   /** Connections over the limit, oldest first. Each may stay if its first request is another server's. */
   readonly #candidates = new Set<Socket>();
+  /** Connections that may be anonymous, oldest first: the accepted socket, and the one that carries its requests. */
+  readonly #unverified = new Map<Socket, Socket>();
   /** Sockets with a TLS handshake in progress, by peer: a secure socket does not tell which plain one it uses. */
   readonly #bareSockets = new Map<string, Socket>();
   /** The port that was bound, also if 0 was asked for. */
@@ -267,6 +269,7 @@ export class Port {
   /** @param bare the socket that was accepted: with TLS another one, which may be closed already */
   #dispatch(socket: Socket, bare: Socket | undefined, isHttp2: boolean): void {
     if (bare !== undefined) this.#unknown.delete(bare);
+    if (bare !== undefined && this.#unverified.has(bare)) this.#unverified.set(bare, socket);
     const isCandidate = bare !== undefined && this.#candidates.has(bare);
     if (isHttp2) {
       this.#http2.accept(socket, isCandidate ? () => this.#candidates.delete(bare) : undefined);
@@ -277,21 +280,43 @@ export class Port {
   /** @returns false when there are too many connections; then it is closed already. */
   #track(socket: Socket): boolean {
     socket.on("error", () => {}); // "close" follows
-    if (this.#sockets.size >= this.#limits.connectionsMax && !this.#isCandidate(socket)) {
+    const isFull = this.#sockets.size >= this.#limits.connectionsMax && !this.#dropAnonymous();
+    if (isFull && !this.#isCandidate(socket)) {
       this.#countRefusal();
       socket.destroy();
       return false;
     }
     const closed = Promise.withResolvers<void>();
     this.#sockets.set(socket, closed.promise);
+    if (!isFull) this.#unverified.set(socket, socket);
     socket.setKeepAlive(true, TCP_KEEP_ALIVE_MS);
     socket.once("close", () => {
       this.#sockets.delete(socket);
       this.#unknown.delete(socket);
+      this.#unverified.delete(socket);
       if (this.#candidates.delete(socket)) this.#countRefusal();
       closed.resolve();
     });
     return true;
+  }
+
+  /**
+   * Closes the oldest anonymous connection, so that anonymous callers cannot keep the others out. As many as half the
+   * limit always stay: a new connection is anonymous until its first call.
+   * @returns false when none was closed
+   */
+  #dropAnonymous(): boolean {
+    for (const [bare, socket] of this.#unverified) {
+      if (this.#unverified.size <= this.#limits.connectionsMax / 2) break;
+      this.#unverified.delete(bare);
+      if (this.#options.isAnonymous?.(socket) !== true) continue;
+      this.#sockets.delete(bare);
+      this.#countRefusal();
+      socket.destroy();
+      bare.destroy();
+      return true;
+    }
+    return false;
   }
 
   /**

@@ -68,6 +68,11 @@ export interface HttpStream {
   /** Holds the body back: the reader gets nothing until {@link resume}, and the client is slowed down. */
   pause(): void;
   resume(): void;
+  /**
+   * Tells `listener` how many bytes of the body wait in memory for the reader, now and after each change; `undefined`
+   * ends that. Absent: the body waits in the socket.
+   */
+  watchQueue?(listener: ((queuedBytes: number) => void) | undefined): void;
 
   /** False when the stream is closed. Later writes are dropped. */
   readonly isOpen: boolean;
@@ -112,6 +117,8 @@ export interface PortContext {
   readonly onStream: StreamHandler;
   /** True for requests of other servers, for which connections are reserved. Absent: none are reserved. */
   readonly isFromServer?: (request: Pick<HttpStream, "target" | "headers">) => boolean;
+  /** True for a connection that may be closed to make room for a new one. Absent: none may. */
+  readonly isAnonymous?: (connection: HttpConnection) => boolean;
   /** Several callers are active: many requests on one connection must not keep others waiting. Absent: never. */
   readonly isShared?: () => boolean;
   readonly limits: HttpLimits;

@@ -24,8 +24,9 @@ import {
 } from "../topics/names.ts";
 import { GROUP_SETTINGS, TOPIC_SETTINGS } from "../topics/settings.ts";
 import { fieldError, toMilliseconds, unknownFieldError } from "./fields.ts";
-import { RPC_LIMITS, SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX } from "./limits.ts";
+import { RPC_LIMITS, SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX, VALUES_MAX } from "./limits.ts";
 import { decodeRequest } from "./protobuf.ts";
+import { hasTooManyFields, tooManyValues } from "./value-count.ts";
 
 /*
  * The limits of all fields of requests, for every protocol and encoding. `test/rpc/request-limits.test.ts` compares
@@ -272,6 +273,8 @@ export function checkRequest(desc: DescMessage, request: object, path = ""): voi
 
 /** Decodes a request and checks it. @throws MESSAGE_INVALID, and as {@link checkRequest} */
 export function readRequest<D extends DescMessage>(desc: D, body: Uint8Array): MessageShape<D> {
+  const valuesMax = valuesMaxOf(desc);
+  if (hasTooManyFields(desc, body, valuesMax)) throw tooManyValues(valuesMax);
   const request = decodeRequest(desc, body);
   checkRequest(desc, request);
   return request;
@@ -296,6 +299,28 @@ export function checkKnownFields(desc: DescMessage, request: object, path = ""):
   }
 }
 
+/** Values that every request may have: unknown fields of newer clients, or a list that is too long. */
+const SPARE_VALUES = 256;
+
+const valueLimits = new WeakMap<DescMessage, number>();
+
+/** The most fields and list items that a request may have: twice as many as the largest valid one, and some more. */
+export function valuesMaxOf(desc: DescMessage): number {
+  let valuesMax = valueLimits.get(desc);
+  if (valuesMax === undefined) {
+    valuesMax = Math.min(2 * mostValuesOf(desc) + SPARE_VALUES, VALUES_MAX);
+    valueLimits.set(desc, valuesMax);
+  }
+  return valuesMax;
+}
+
+function mostValuesOf({ fields }: DescMessage): number {
+  return fields.reduce((count, field) => {
+    const items = field.fieldKind === "list" ? (limitOf(field) ?? TYPE_LIMITS.list).max : 1;
+    return count + items * (1 + (field.message === undefined ? 0 : mostValuesOf(field.message)));
+  }, 0);
+}
+
 /** The limit of a field; undefined when every value of its type is valid. */
 export function limitOf(field: DescField): FieldLimit | undefined {
   const own = FIELD_LIMITS[field.parent.typeName]?.[field.name];
@@ -303,7 +328,8 @@ export function limitOf(field: DescField): FieldLimit | undefined {
   return field.fieldKind === "list" ? TYPE_LIMITS.list : scalarLimitOf(field.scalar);
 }
 
-function scalarLimitOf(type: ScalarType | undefined): FieldLimit | undefined {
+/** The limit of a value of that type in a list, or in a field that has no limit of its own. */
+export function scalarLimitOf(type: ScalarType | undefined): FieldLimit | undefined {
   switch (type) {
     case ScalarType.STRING:
       return TYPE_LIMITS.text;

@@ -12,6 +12,8 @@ export const RPC_LIMITS = {
   callsMax: 20_000,
   /** Calls of other servers open at once, which are counted separately. */
   peerCallsMax: 1_000,
+  /** Requests open at once that are not admitted calls: pages, refused calls, and calls whose caller is not known yet. */
+  unadmittedMax: 5_000,
   /** Longest silence within a request. There is no limit between the messages of a stream. */
   bodyTimeoutMs: 60_000,
   /** Bytes of requests that were received and are not processed yet, of all calls. */
@@ -33,10 +35,14 @@ export type RpcLimits = Readonly<typeof RPC_LIMITS>;
 /** The limits with changes. The limit for all requests has room for one of the largest size. */
 export function toLimits(changed: Partial<RpcLimits>): RpcLimits {
   const limits = { ...RPC_LIMITS, ...changed };
-  const { connectionBodyPart, bodyBytesMax } = limits;
+  const bodyBytesMax = Math.max(limits.bodyBytesMax, bodyBytesMin(limits));
+  return { ...limits, bodyBytesMax: changed.bodyBytesMax ?? bodyBytesMax };
+}
+
+/** The smallest budget for requests in which a connection can send one of the largest size. */
+export function bodyBytesMin(limits: RpcLimits): number {
   // One connection may only use a part of what it leaves free itself.
-  const neededBytes = Math.ceil(messageBytesMax(limits, true) * (1 + 1 / connectionBodyPart));
-  return { ...limits, bodyBytesMax: changed.bodyBytesMax ?? Math.max(bodyBytesMax, neededBytes) };
+  return Math.ceil(messageBytesMax(limits, true) * (1 + 1 / limits.connectionBodyPart));
 }
 
 /** Bytes of one request message, in JSON or binary. */
@@ -44,6 +50,31 @@ export function messageBytesMax({ requestBytesMax }: RpcLimits, isJson: boolean)
   const binaryBytes = requestBytesMax + REQUEST_SLACK_BYTES;
   return isJson ? Math.ceil(binaryBytes * JSON_GROWTH) : binaryBytes;
 }
+
+/** The size limit of a request message. */
+export interface SizeLimit {
+  readonly bytesMax: number;
+  /** The limit that an error names: the setting, without {@link REQUEST_SLACK_BYTES}. */
+  readonly statedBytesMax: number;
+}
+
+/** The limit of messages that may hold `bytesMax` bytes of records. */
+export function withSlack(bytesMax: number): SizeLimit {
+  return { bytesMax: bytesMax + REQUEST_SLACK_BYTES, statedBytesMax: bytesMax };
+}
+
+/**
+ * While access control is enforced, anonymous callers may open this part of all calls and streams. They also have
+ * memory budgets of their own, each a part of the size of the others'.
+ */
+export const ANONYMOUS_CALLS_PART = 0.75;
+export const ANONYMOUS_BYTES_PART = 0.25;
+
+/** Fields and list items of any message that is decoded into objects. Most methods allow fewer. */
+export const VALUES_MAX = 32_768;
+
+/** JSON values that a record may add to that: enough for 20 headers on each record of the largest batch. */
+export const VALUES_PER_RECORD = 64;
 
 /** Bytes for everything except records, so that the largest batch fits into the largest request. */
 export const REQUEST_SLACK_BYTES = 256 * KIB;

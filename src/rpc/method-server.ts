@@ -1,9 +1,15 @@
 import { onAbort } from "../base/abortable.ts";
 import type { LeaderPlace } from "../cluster/cluster-view.ts";
 import type { CallerMeter } from "./access/caller-meter.ts";
+import {
+  countRequest,
+  countResponse,
+  meteredRequests,
+  meteredResponses,
+} from "./access/metering.ts";
 import { NO_TOPIC, topicResource } from "./access/method-access.ts";
 import type { Call } from "./calls/call.ts";
-import { bytesOf, encodedOf } from "./calls/envelope.ts";
+import { encodedOf } from "./calls/envelope.ts";
 import {
   type ForwardedCall,
   type ForwardingClient,
@@ -20,7 +26,6 @@ import type {
   SingleRequestMethod,
   Target,
 } from "./method.ts";
-import { GROUP_DEPTH_MAX, WireReader } from "./protobuf.ts";
 import type { TopicsSource } from "./topics-source.ts";
 
 /** The response to a stream without requests. */
@@ -68,7 +73,11 @@ export class MethodServer {
           return method.addLeader?.(response, forwarded.leader) ?? encodedOf(response);
         };
         const routed = { method, forward, metered: countResponse };
-        return { kind: "unary", isWrite, serve: (body, call) => this.#serve(routed, body, call) };
+        const serve = (body: Uint8Array, call: Call) => {
+          const serving = this.#serve(routed, body, call);
+          return call.isAnonymous ? serving.then((response) => held(response, call)) : serving;
+        };
+        return { kind: "unary", isWrite, serve };
       }
       case "server_streaming": {
         const forward = (forwarded: ForwardedCall, body: Uint8Array) =>
@@ -80,8 +89,10 @@ export class MethodServer {
       case "bidi_streaming": {
         const serve = (input: AsyncIterable<Messages>, call: Call) => {
           const { meter } = call;
-          const metered = meter === undefined ? input : meteredRequests(meter, input, call);
-          return this.#serveStream(method, metered, call);
+          if (meter === undefined) return this.#serveStream(method, input, call);
+          return this.#serveStream(method, meteredRequests(meter, input, call), call).then(
+            (responses) => meteredResponses(meter, responses, call),
+          );
         };
         return { kind: "bidi_streaming", isWrite, serve };
       }
@@ -161,88 +172,8 @@ export class MethodServer {
   }
 }
 
-/*
- * Counts the messages of callers that have limits of their own. Messages of forwarded calls count, too, so they are
- * counted as they pass.
- */
-
-/** Field numbers that lead to the records in the messages of a method. */
-const REQUEST_RECORDS: Readonly<Record<string, readonly number[]>> = {
-  "proglog.v1.LogService/Produce": [2],
-  "proglog.v1.LogService/ProduceStream": [1, 2],
-};
-const RESPONSE_RECORDS: Readonly<Record<string, readonly number[]>> = {
-  "proglog.v1.LogService/Consume": [1],
-  "proglog.v1.LogService/ConsumeStream": [1],
-  "proglog.v1.LogService/GetLatest": [1, 1],
-  "proglog.v1.GroupService/Receive": [1],
-};
-
-/** Its subscriptions are calls of their own, which have counted its messages already. */
-const COUNTED_IN_PARTS = "proglog.v1.FollowService/Follow";
-
-function countRequest(meter: CallerMeter, { method }: Call, body: Uint8Array): void {
-  count(meter, body, REQUEST_RECORDS[method]);
-}
-
-function countResponse(meter: CallerMeter, message: Encoded, { method }: Call): Encoded {
-  const path = RESPONSE_RECORDS[method];
-  if (path === undefined) meter.use("bytes", message.byteLength);
-  else count(meter, bytesOf(message), path);
-  return message;
-}
-
-/** Passes on the messages of a request as fast as the caller's limits allow. */
-async function* meteredRequests(
-  meter: CallerMeter,
-  input: AsyncIterable<Messages>,
-  call: Call,
-): AsyncGenerator<Messages> {
-  for await (const messages of input) {
-    for (const body of messages) countRequest(meter, call, body);
-    yield messages;
-    await meter.whenFree(call);
-  }
-}
-
-/** Returns the messages of a response as fast as the caller's limits allow. */
-function meteredResponses(meter: CallerMeter, source: MessageSource, call: Call): MessageSource {
-  if (call.method === COUNTED_IN_PARTS) return source;
-  return {
-    async next() {
-      await meter.whenFree(call);
-      const message = await source.next();
-      return message && countResponse(meter, message, call);
-    },
-    pause: () => source.pause?.(),
-    close: () => source.close(),
-  };
-}
-
-function count(meter: CallerMeter, bytes: Uint8Array, path: readonly number[] | undefined): void {
-  meter.use("bytes", bytes.length);
-  if (path === undefined) return;
-  try {
-    meter.use("records", countFields(bytes, path));
-  } catch {
-    // It cannot be read: the method reports the error.
-  }
-}
-
-/** The number of fields at the end of `path`. */
-export function countFields(bytes: Uint8Array, [number, ...rest]: readonly number[]): number {
-  const reader = new WireReader();
-  reader.open(bytes);
-  let found = 0;
-  while (reader.at < bytes.length) {
-    reader.readTag();
-    if (reader.number !== number) {
-      reader.skip(GROUP_DEPTH_MAX);
-      continue;
-    }
-    const end = reader.enterSized();
-    found += rest.length === 0 ? 1 : countFields(bytes.subarray(reader.at, end), rest);
-    reader.at = end;
-  }
-  return found;
+/** @throws RATE_LIMITED */
+function held(response: Encoded, call: Call): Encoded {
+  call.holdResponse(response.byteLength);
+  return response;
 }

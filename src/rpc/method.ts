@@ -1,10 +1,12 @@
 import type { DescMethod, DescService, JsonWriteOptions, Registry } from "@bufbuild/protobuf";
 import type { ProglogError } from "../base/errors.ts";
 import type { LeaderPlace, TopicNeed } from "../cluster/cluster-view.ts";
-import type { Resource } from "./access/method-access.ts";
+import { isPublic, type Resource } from "./access/method-access.ts";
 import type { Call, CallRoute } from "./calls/call.ts";
 import type { CallStats } from "./calls/call-stats.ts";
 import { JSON_OPTIONS } from "./calls/protocol.ts";
+import type { RpcLimits } from "./limits.ts";
+import { fullSize, sizeOf } from "./request-size.ts";
 
 /**
  * Methods as the services implement them: once for all protocols and encodings, on the bytes of messages, and without
@@ -163,6 +165,8 @@ export interface ServedService {
   readonly endsWithDrain: boolean;
   /** Called by other servers of the cluster, with gRPC and without compression. Has its own limits. */
   readonly isPeer?: boolean;
+  /** Its methods do not enforce field limits, so every request may be as large as the server's limit. */
+  readonly hasNoFieldLimits?: boolean;
 }
 
 export interface Route extends CallRoute {
@@ -176,9 +180,11 @@ export interface Route extends CallRoute {
 export function routesOf(
   services: readonly ServedService[],
   stats: CallStats,
+  limits: RpcLimits,
 ): ReadonlyMap<string, Route> {
   const routes = new Map<string, Route>();
-  for (const { desc: service, endsWithDrain, isPeer = false, jsonRegistry, methods } of services) {
+  for (const { desc: service, hasNoFieldLimits, jsonRegistry, methods, ...kind } of services) {
+    const { endsWithDrain, isPeer = false } = kind;
     const jsonOptions = { ...JSON_OPTIONS, ...(jsonRegistry && { registry: jsonRegistry }) };
     for (const desc of service.methods) {
       const method = methods[desc.localName];
@@ -186,8 +192,8 @@ export function routesOf(
       const name = `${service.typeName}/${desc.name}`;
       const isStreaming = desc.methodKind !== "unary";
       const served = { name, desc, method, isStreaming, endsWithDrain, isPeer, jsonOptions };
-      const route = { ...served, stats: stats.of(name) };
-      routes.set(`/${name}`, route);
+      const size = hasNoFieldLimits ? fullSize(limits) : sizeOf(desc.input, limits, isPublic(name));
+      routes.set(`/${name}`, { ...served, size, stats: stats.of(name) });
     }
   }
   return routes;

@@ -10,6 +10,7 @@ import {
   reply,
 } from "../http/stream.ts";
 import type { CallGuard } from "./access/call-guard.ts";
+import { isPublic } from "./access/method-access.ts";
 import type { ServingState } from "./topics-source.ts";
 
 /** Files of the console, as `src/gen/console.ts` names them. */
@@ -37,7 +38,7 @@ const POLICY = [
 export function answerConsole(stream: HttpStream, path: string): boolean {
   const { headers, method } = stream;
   const [file, type] = FILES[path] ?? [];
-  if (file === undefined || type === undefined) return false;
+  if (file === undefined || type === undefined || !isPublic(path)) return false;
   if (method !== "GET" && method !== "HEAD") return false;
   if (path === "/" && headers.accept?.includes("text/html") !== true) return false;
   void answer(stream, file, type);
@@ -61,19 +62,22 @@ async function answer(stream: HttpStream, file: string, type: string): Promise<v
     reply(stream, 304, fields, new Uint8Array());
     return;
   }
-  const text = files[file] ?? "";
-  reply(stream, 200, fields, isZipped ? await zipped(text) : new TextEncoder().encode(text));
+  reply(stream, 200, fields, await bytesOf(file, files[file] ?? "", isZipped));
 }
 
 const known = new Map<string, Promise<Uint8Array>>();
 
-/** Zips each file once. */
-function zipped(text: string): Promise<Uint8Array> {
-  const found = known.get(text);
-  if (found !== undefined) return found;
-  const stream = new Response(text).body?.pipeThrough(new CompressionStream("gzip"));
-  const bytes = new Response(stream ?? null).bytes();
-  known.set(text, bytes);
+/** Encodes each file once: all responses share its bytes, however slowly they are read. */
+function bytesOf(file: string, text: string, isZipped: boolean): Promise<Uint8Array> {
+  const key = `${file} ${isZipped}`;
+  let bytes = known.get(key);
+  if (bytes === undefined) {
+    const { body } = new Response(text);
+    bytes = new Response(
+      isZipped ? body?.pipeThrough(new CompressionStream("gzip")) : body,
+    ).bytes();
+    known.set(key, bytes);
+  }
   return bytes;
 }
 
@@ -140,7 +144,7 @@ export function answerPage(
 
 function pageOf(stream: HttpStream, path: string, context: PageContext): Page | Promise<Page> {
   const { metrics, state, version } = context;
-  const isPage = path === "/" || path === "/livez" || path === "/readyz";
+  const isPage = isPublic(path) && (path === "/" || path === "/livez" || path === "/readyz");
   if (!isPage && (path !== "/metrics" || metrics === undefined)) {
     const shown = shortened(path, SHOWN_CHARACTERS_MAX);
     return { status: 404, text: `No method or page "${shown}" here. GET / says what there is.\n` };

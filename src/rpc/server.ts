@@ -11,7 +11,7 @@ import { GroupService } from "../gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
 import { type ClientTls, type HttpCalls, HttpClient } from "../http/client.ts";
-import type { HttpStream } from "../http/stream.ts";
+import type { HttpConnection, HttpStream } from "../http/stream.ts";
 import { BrowserHosts } from "./access/browser-hosts.ts";
 import { CallGuard, type PeerTrust } from "./access/call-guard.ts";
 import type { Call } from "./calls/call.ts";
@@ -127,15 +127,24 @@ export class RpcServer {
   /** Several callers append at present. */
   readonly isShared = (): boolean => this.#guard?.isShared === true;
 
+  /** Access control is enforced, and no call on the connection has had valid credentials. */
+  readonly isAnonymous = (connection: HttpConnection): boolean =>
+    this.#guard?.isAnonymous(connection) === true;
+
   /** Serves a request of the port. */
   readonly onStream = (stream: HttpStream): void => {
-    if (stream.method === "OPTIONS" && this.#cors.answerPreflight(stream)) return;
+    const { admission } = this.#calls;
+    if (stream.method === "OPTIONS" && this.#cors.answerPreflight(stream)) {
+      admission.enterOther(stream);
+      return;
+    }
     const added = this.#cors.fieldsFor(stream.headers);
     // Nearly all requests have the path of a method, and nothing else.
     if (this.#calls.handle(stream, stream.target, added)) return;
     const path = pathOf(stream);
     if (path !== stream.target && this.#calls.handle(stream, path, added)) return;
     if (this.#streams.handle(stream, path, added)) return;
+    admission.enterOther(stream);
     if (answerUnknownMethod(stream, path, this.#errors, added)) return;
     if (answerConsole(stream, path)) return;
     answerPage(stream, path, this.#pages, added);
@@ -143,6 +152,7 @@ export class RpcServer {
 
   /** Serves a request of the port for probes, whose callers have no credentials. */
   readonly onProbe = (stream: HttpStream): void => {
+    this.#calls.admission.enterOther(stream);
     answerPage(stream, pathOf(stream), this.#probes, undefined);
   };
 

@@ -194,6 +194,7 @@ export class Server {
     this.#warnOfFewFiles();
     this.#port = await this.#listen(listen, this.#api.onStream, {
       isFromServer,
+      isAnonymous: this.#api.isAnonymous,
       isShared: this.#api.isShared,
       ...(tls && { tls }),
       limits: { connectionsMax, serverConnectionsMax },

@@ -120,6 +120,14 @@ export function encodeBlock(block: RecordBlock): Uint8Array {
 /** Shared by all calls, which are synchronous. */
 const varint: Varint = { value: 0, next: -1 };
 
+/** The number of records that a block declares, without checking the block; 0 when its header is cut off. */
+export function blockRecordCount(bytes: Uint8Array): number {
+  varint.next = CRC_BYTES + 1;
+  for (let field = 0; field < 3 && varint.next >= 0; field += 1)
+    readVarint(bytes, varint.next, varint);
+  return varint.next < 0 ? 0 : Math.min(varint.value, bytes.length);
+}
+
 /**
  * Reads a block; the records are places in `bytes`, not copies.
  * @throws MalformedBytesError when it is damaged; NewerFormatError for an unknown version

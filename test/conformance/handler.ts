@@ -44,6 +44,7 @@ export function makeHandler(
         methods: methods.all(),
         jsonRegistry: protos.registry,
         endsWithDrain: true,
+        hasNoFieldLimits: true,
       },
     ],
     { state: new ServingState(), clock: early(clock), logger, limits, errors, direct: isDirect },

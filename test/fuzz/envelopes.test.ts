@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { concat } from "../../src/base/bytes.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { EnvelopeReader } from "../../src/rpc/calls/envelope.ts";
-import { REQUEST_SLACK_BYTES } from "../../src/rpc/limits.ts";
+import { REQUEST_SLACK_BYTES, withSlack } from "../../src/rpc/limits.ts";
 import { envelope } from "../rpc/raw-calls.ts";
 import fc from "../support/fast-check.ts";
 import { changes, cuts, mutate, split } from "./support/mutations.ts";
@@ -26,7 +26,7 @@ const compressed = () => new ProglogError("INTERNAL", "compressed");
 
 function readByPieces(pieces: readonly Uint8Array[], endFlag: number): Reading {
   const requestBytesMax = BYTES_MAX - REQUEST_SLACK_BYTES;
-  const reader = new EnvelopeReader(endFlag, requestBytesMax, compressed);
+  const reader = new EnvelopeReader(endFlag, withSlack(requestBytesMax), compressed);
   const messages: Uint8Array[] = [];
   for (const piece of pieces) {
     const error = reader.read(piece, messages);

@@ -1,79 +1,17 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { createClient } from "@connectrpc/connect";
-import { AccessControl } from "../../src/access/access-control.ts";
-import { type AccessCommand, NO_LIMITS, newSecret } from "../../src/access/access-state.ts";
-import { type Action, actionsOf } from "../../src/access/grants.ts";
-import type { LogFields, Logger } from "../../src/base/environment.ts";
+import { NO_LIMITS, newSecret } from "../../src/access/access-state.ts";
+import { actionsOf } from "../../src/access/grants.ts";
 import { AccessService } from "../../src/gen/proglog/v1/access_service_pb.ts";
 import { ClusterService } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
 import { FollowService } from "../../src/gen/proglog/v1/follow_service_pb.ts";
-import { SystemClock, SystemRandom } from "../../src/platform/runtime.ts";
-import { METHOD_ACCESS } from "../../src/rpc/access/method-access.ts";
-import { FakeCluster } from "../support/fake-cluster.ts";
-import { SERVICES } from "./all-services.ts";
-import { clientsOf, failsWith, GRPC, startApi, WAYS, type Way } from "./api.ts";
+import { SystemRandom } from "../../src/platform/runtime.ts";
+import { METHOD_ACCESS, type MethodAccess } from "../../src/rpc/access/method-access.ts";
+import { clientsOf, failsWith, GRPC, WAYS, type Way } from "./api.ts";
+import { startGuarded } from "./guarded-api.ts";
 
-const clock = new SystemClock();
 const random = new SystemRandom();
-
-test("every method that can be served says what it needs, and no other is listed", () => {
-  const methods = SERVICES.flatMap(({ typeName, methods }) =>
-    methods.map(({ name }) => `${typeName}/${name}`),
-  );
-  const pages = ["/", "/console/app.css", "/console/app.js", "/livez", "/readyz", "/metrics"];
-  const streams = ["streams/Write", "streams/Read", "streams/Follow"];
-  const all = [...methods, ...pages, ...streams];
-  assert.deepEqual(Object.keys(METHOD_ACCESS).toSorted(), all.toSorted());
-});
-
-interface GuardedApi {
-  readonly port: number;
-  readonly cluster: FakeCluster;
-  readonly lines: { readonly message: string; readonly fields: LogFields }[];
-  /** Makes a token. @returns what its holder sends */
-  token(name: string, topic: string, ...actions: Action[]): Promise<Record<string, string>>;
-  change(command: AccessCommand): Promise<unknown>;
-}
-
-async function startGuarded(t: TestContext): Promise<GuardedApi> {
-  const cluster = new FakeCluster("n1");
-  const control = new AccessControl({
-    clock,
-    cluster: () => cluster.access,
-    administrator: () => undefined,
-  });
-  const trust = {
-    isConfigured: true,
-    refusalOf: () => undefined,
-    isProven: () => false,
-    introduce: async () => {},
-  };
-  const lines: { message: string; fields: LogFields }[] = [];
-  const note = (message: string, fields: LogFields = {}) => lines.push({ message, fields });
-  const logger: Logger = { debug() {}, info: note, warn: note, error: note };
-  const api = await startApi(t, {
-    cluster,
-    access: { control, trust, random },
-    logger,
-    metrics: async () => "up 1\n",
-  });
-  for (const name of ["orders", "orders-eu", "payments"]) await api.topics.create(name, {});
-  return {
-    port: api.port,
-    cluster,
-    lines,
-    change: (command) => cluster.changeAccess(command),
-    async token(name, topic, ...actions) {
-      const { secret, hash } = newSecret(random);
-      await cluster.changeAccess({
-        ...{ kind: "createToken", name, hash, expireTimeUs: 0, limits: NO_LIMITS },
-        grants: [{ actions: actionsOf(actions), topic }],
-      });
-      return { authorization: `Bearer ${secret}` };
-    },
-  };
-}
 
 const records = [{ value: new TextEncoder().encode("x") }];
 
@@ -305,4 +243,24 @@ test("a caller that has used what it may is told when to come back, others are n
     await failsWith(Promise.reject(reason), "RATE_LIMITED");
   }
   await log.produce({ topic: "orders", records }, { headers: other });
+});
+
+test("a method without a rule, or one whose request names no topic, is refused", async (t) => {
+  const api = await startGuarded(t);
+  const headers = await api.token("boss", "*", "admin");
+  const { topics } = clientsOf(api.port);
+  const table = METHOD_ACCESS as Record<string, MethodAccess | undefined>;
+  const name = "proglog.v1.TopicService/ListTopics";
+  const original = table[name];
+  t.after(() => {
+    table[name] = original;
+  });
+  for (const rule of [
+    undefined,
+    { needs: "sight" },
+    { needs: "topic", action: "consume" },
+  ] as const) {
+    table[name] = rule;
+    await assert.rejects(topics.listTopics({}, { headers }), /did not authorize the call/);
+  }
 });

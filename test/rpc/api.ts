@@ -68,7 +68,10 @@ export async function startApi(
     direct: LEAN,
     ...options,
   });
-  const listener = await openPort(t, handler.onStream, listenOptions);
+  const listener = await openPort(t, handler.onStream, {
+    isAnonymous: handler.isAnonymous,
+    ...listenOptions,
+  });
   t.after(() => handler.close());
   return { port: listener.port, listener, topics, state };
 }

@@ -6,7 +6,7 @@ import { AbortSource } from "../../src/base/abortable.ts";
 import { concat } from "../../src/base/bytes.ts";
 import { ProduceStreamRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { CallerMeter } from "../../src/rpc/access/caller-meter.ts";
-import { countFields } from "../../src/rpc/method-server.ts";
+import { countFields } from "../../src/rpc/access/metering.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 
 function meterOf(limits: Partial<typeof NO_LIMITS>) {

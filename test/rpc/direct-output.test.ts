@@ -11,6 +11,7 @@ import { framingOf } from "../../src/rpc/calls/protocol.ts";
 import { SingleRequestCall } from "../../src/rpc/calls/single-request-call.ts";
 import { RPC_LIMITS } from "../../src/rpc/limits.ts";
 import type { Route } from "../../src/rpc/method.ts";
+import { fullSize } from "../../src/rpc/request-size.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { envelope } from "./raw-calls.ts";
 
@@ -84,7 +85,8 @@ function open() {
   const serve = () => new Promise<never>(() => {});
   const method = { kind: "server_streaming", isWrite: false, serve } as const;
   const stats = new MethodStats(new Map());
-  const route = { name: "a.B/C", method, jsonOptions: {}, stats } as unknown as Route;
+  const size = fullSize(RPC_LIMITS);
+  const route = { name: "a.B/C", method, jsonOptions: {}, size, stats } as unknown as Route;
   const call = new SingleRequestCall(route, framing, stream, context, undefined);
   call.begin();
   const { output } = call;

@@ -4,21 +4,10 @@ import type { ClientHttp2Session, OutgoingHttpHeaders } from "node:http2";
 import { join } from "node:path";
 import { after, before, type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import {
-  create,
-  type DescMethod,
-  fromBinary,
-  type MessageInitShape,
-  toBinary,
-} from "@bufbuild/protobuf";
+import type { DescMethod } from "@bufbuild/protobuf";
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import { Code, type ConnectError } from "@connectrpc/connect";
-import { newNonce, proofOf } from "../../src/access/cluster-proofs.ts";
-import {
-  AuthenticateRequestSchema,
-  AuthenticateResponseSchema,
-  PeerService,
-} from "../../src/gen/proglog/internal/v1/peer_service_pb.ts";
+import { PeerService } from "../../src/gen/proglog/internal/v1/peer_service_pb.ts";
 import { ClusterService } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
 import { IS_BUN } from "../../src/platform/runtime.ts";
 import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
@@ -26,6 +15,7 @@ import { runCli } from "../cli/support/run-cli.ts";
 import { SERVICES } from "./all-services.ts";
 import { infoOf, MemoryLogger } from "./api.ts";
 import { connect2 } from "./ports.ts";
+import { proveServer } from "./prove-server.ts";
 import { callOn, envelope, type RawAnswer } from "./raw-calls.ts";
 import { casesOf, type RequestCase, type Samples } from "./request-cases.ts";
 
@@ -40,7 +30,6 @@ const ONLY = process.env["ONLY"] ?? "";
 const isTried = (index: number) => ONLY !== "" || (index % 3 === 0) !== IS_BUN;
 const PARALLEL = 24;
 const SECRET = "the secret of a cluster of tests";
-const ENVELOPE_BYTES = 5;
 const TIMEOUT_MS = 300_000;
 const TRIES_MAX = 20;
 const PAUSE_MS = 500;
@@ -77,24 +66,6 @@ async function startCluster(): Promise<void> {
   const first = await LocalServer.start(dataDir(0), proof, logger);
   const joining = { ...proof, join: first.address };
   servers = [first, await LocalServer.start(dataDir(1), joining, logger)];
-}
-
-/** Makes a connection one of a server: nobody else's requests to servers are read. */
-async function proveServer(session: ClientHttp2Session, secret: string): Promise<void> {
-  const nonce = newNonce();
-  const ask = async (request: MessageInitShape<typeof AuthenticateRequestSchema>) => {
-    const { error, body } = await callOn(session, {
-      path: `/${PeerService.typeName}/${PeerService.method.authenticate.name}`,
-      type: "application/grpc",
-      body: envelope(
-        toBinary(AuthenticateRequestSchema, create(AuthenticateRequestSchema, request)),
-      ),
-    });
-    assert.ifError(error);
-    return fromBinary(AuthenticateResponseSchema, body.subarray(ENVELOPE_BYTES));
-  };
-  const answer = await ask({ nonce });
-  await ask({ proof: proofOf(secret, "caller", answer.nonce, nonce) });
 }
 
 /** Ways of a request to its handler. */
@@ -188,6 +159,7 @@ function verdictOf({ error, httpStatus }: RawAnswer, where: string): string {
   assert.ok(!DEFECTS.includes(error.code), `${where}: ${error.message}`);
   const { reason, metadata } = infoOf(error);
   if (reason === "FIELD_UNKNOWN") return reason; // JSON has a name for it, binary a number
+  if (reason === "REQUEST_TOO_LARGE") return reason;
   return ABOUT_REQUEST.test(reason) ? `${reason} ${metadata["field"] ?? ""}` : "taken";
 }
 
@@ -209,7 +181,13 @@ async function tryCase(
     ),
   );
   const found = Object.fromEntries(usable.map(({ name }, index) => [name, verdicts[index]]));
-  assert.equal(new Set(verdicts).size, 1, `${where}: ${JSON.stringify(found)}`);
+  // JSON may be larger than binary, so one encoding may be refused for its size and the other for its field.
+  const precise = new Set(verdicts.filter((verdict) => verdict !== "REQUEST_TOO_LARGE"));
+  const isAlike = precise.size <= 1 && (!precise.has("taken") || new Set(verdicts).size === 1);
+  assert.ok(isAlike, `${where}: ${JSON.stringify(found)}`);
+  // A case without JSON repeats fields, so it is larger than any request that a client would encode.
+  if (!tried.isBeyond && tried.json !== undefined)
+    assert.notEqual(verdicts[0], "REQUEST_TOO_LARGE", where);
   // Streams of servers begin with a greeting, and end when it does not fit.
   if (isPeers && tried.method.methodKind === "bidi_streaming") return;
   if (tried.isBeyond) assert.notEqual(verdicts[0], "taken", where);

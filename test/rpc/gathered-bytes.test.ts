@@ -3,15 +3,16 @@ import { test } from "node:test";
 import { ProglogError } from "../../src/base/errors.ts";
 import { EnvelopeReader, GatheredBytes } from "../../src/rpc/calls/envelope.ts";
 import { BareMessage, EnvelopedMessage } from "../../src/rpc/calls/single-request-call.ts";
+import { withSlack } from "../../src/rpc/limits.ts";
 import { envelope } from "./raw-calls.ts";
 
 const BYTES = Uint8Array.from({ length: 5_000 }, (_, at) => at % 251);
 
-const bare = (headers: Record<string, string>) => new BareMessage(headers, 10_000);
+const bare = (headers: Record<string, string>) => new BareMessage(headers, withSlack(10_000));
 
 function enveloped(): EnvelopedMessage {
   const compressed = () => new ProglogError("INTERNAL", "compressed");
-  return new EnvelopedMessage(new EnvelopeReader(0, 10_000, compressed), "unary");
+  return new EnvelopedMessage(new EnvelopeReader(0, withSlack(10_000), compressed), "unary");
 }
 
 /** Reads `body` byte by byte, all in the same piece of memory: what is not copied is lost. */

@@ -118,7 +118,7 @@ export async function callOn(session: ClientHttp2Session, call: RawCall): Promis
   };
 }
 
-function toHeaders(found: Readonly<Record<string, string | string[] | number | undefined>>) {
+export function toHeaders(found: Readonly<Record<string, string | string[] | number | undefined>>) {
   const headers = new Headers();
   for (const [name, value] of Object.entries(found)) {
     if (value === undefined) continue;
@@ -127,7 +127,7 @@ function toHeaders(found: Readonly<Record<string, string | string[] | number | u
   return headers;
 }
 
-function errorOf(
+export function errorOf(
   type: string,
   headers: Headers,
   trailers: Headers,

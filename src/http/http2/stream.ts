@@ -40,6 +40,8 @@ export class Http2Stream extends StreamState implements HttpStream {
   #isDropped = false;
   #isPaused = false;
   #queue: BodyQueue | undefined;
+  #queuedBytes = 0;
+  #queueListener: ((queuedBytes: number) => void) | undefined;
   #isDeliveryDue = false;
   #closeListeners: CloseListener | CloseListener[] | undefined;
   #drainListener: DrainListener | undefined;
@@ -90,6 +92,17 @@ export class Http2Stream extends StreamState implements HttpStream {
     this.#deliverSoon();
   }
 
+  watchQueue(listener: ((queuedBytes: number) => void) | undefined): void {
+    this.#queueListener = listener;
+    listener?.(this.#queuedBytes);
+  }
+
+  #onQueued(bytes: number): void {
+    this.#queuedBytes += bytes;
+    this.#owner.onQueued(this, bytes);
+    this.#queueListener?.(this.#queuedBytes);
+  }
+
   /** The body is passed on as it arrives. */
   get isFlowing(): boolean {
     if (this.#isDropped) return true;
@@ -104,7 +117,7 @@ export class Http2Stream extends StreamState implements HttpStream {
     }
     this.#queue ??= new BodyQueue();
     this.#queue.add(bytes);
-    this.#owner.onQueued(this, bytes.length);
+    this.#onQueued(bytes.length);
   }
 
   /** The whole request has arrived. */
@@ -124,7 +137,7 @@ export class Http2Stream extends StreamState implements HttpStream {
     const queue = this.#queue;
     this.#queue = undefined;
     for (let next = queue?.take(); next !== undefined; next = queue?.take()) {
-      this.#owner.onQueued(this, -next.length);
+      this.#onQueued(-next.length);
     }
   }
 
@@ -141,11 +154,11 @@ export class Http2Stream extends StreamState implements HttpStream {
       const bytes = this.#queue?.take();
       if (bytes === undefined) {
         this.#queue = undefined;
-        this.#owner.onQueued(this, 0);
+        this.#onQueued(0);
         if (this.isRequestWhole) this.endBody();
         return;
       }
-      this.#owner.onQueued(this, -bytes.length);
+      this.#onQueued(-bytes.length);
       this.#reader.onData(bytes);
     }
   }

@@ -229,9 +229,16 @@ export class CallGuard implements Guard {
   /** Logs the refusal, and throws it. */
   #refuse(call: AuditedCall, thrown: unknown): never {
     if (thrown instanceof ProglogError && !hasReason(thrown, "STARTING")) {
-      this.#audit.refused(call, thrown);
+      this.#noteRefusal(call, thrown);
     }
     throw thrown;
+  }
+
+  #noteRefusal(call: AuditedCall, error: ProglogError): void {
+    this.#audit.refused(call, error);
+    // A client presents its certificate only when it connects, so it must reconnect to use a renewed one.
+    const isOfCertificate = call.headers.authorization === undefined;
+    if (error.reason === "CREDENTIALS_EXPIRED" && isOfCertificate) call.connection.destroy();
   }
 
   /** Repeats the authorization of an open call, and ends the call when it fails for any reason. */
@@ -244,9 +251,9 @@ export class CallGuard implements Guard {
       this.#open.delete(call);
       if (call.isOver || call.isAnswered) return;
       const error = call.context.errors.toProglogError(thrown, call.method);
-      this.#audit.refused(call, error);
       call.failed(error);
       call.abort(error);
+      this.#noteRefusal(call, error);
     }
   }
 }

@@ -4,13 +4,18 @@ import type { Abortable } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
-import type { Call } from "../calls/call.ts";
 
 /** A caller may use so many seconds' worth at once after a pause. */
 const BURST_SECONDS = 1;
 
 /** Idle meters are dropped when there are this many. */
 const IDLE_METERS_MAX = 10_000;
+
+interface MeteredCall {
+  readonly route: { readonly isStreaming: boolean };
+  meter: CallerMeter | undefined;
+  whenOver(ending: () => void): void;
+}
 
 /** The meters of the callers that have limits. */
 export class CallerMeters {
@@ -34,7 +39,7 @@ export class CallerMeters {
   }
 
   /** Counts a new call, and gives it the caller's meter. @throws RATE_LIMITED */
-  begin(call: Call, caller: Caller): void {
+  begin(call: MeteredCall, caller: Caller): void {
     const meter = this.of(caller);
     meter.begin();
     if (call.route.isStreaming) call.whenOver(meter.openStream());

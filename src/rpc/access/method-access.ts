@@ -40,6 +40,11 @@ export type MethodAccess =
   /** Only servers of the cluster. */
   | { readonly needs: "peer" };
 
+/** Whether anybody may use the method, or the page with that path. */
+export function isPublic(name: string): boolean {
+  return METHOD_ACCESS[name]?.needs === "nothing";
+}
+
 /** Whether the method's requests must name a topic, on which the decision depends. */
 export function isAboutTopic({ needs }: MethodAccess): boolean {
   return needs === "topic" || needs === "sight";

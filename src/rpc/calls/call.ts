@@ -4,6 +4,7 @@ import type { Abortable } from "../../base/abortable.ts";
 import type { Clock, Logger, Span } from "../../base/environment.ts";
 import { assert, ProglogError } from "../../base/errors.ts";
 import type { Reason } from "../../base/reasons.ts";
+import { KIB } from "../../base/units.ts";
 import type {
   CloseListener,
   Fields,
@@ -13,7 +14,8 @@ import type {
 } from "../../http/stream.ts";
 import type { CallerMeter } from "../access/caller-meter.ts";
 import type { MethodAccess, Resource, TopicResource } from "../access/method-access.ts";
-import type { RpcLimits } from "../limits.ts";
+import { type RpcLimits, STREAM_RESERVE_BYTES } from "../limits.ts";
+import type { RequestSize } from "../request-size.ts";
 import type { BodyBudget, ResponseShare } from "./budgets.ts";
 import type { MethodStats } from "./call-stats.ts";
 import type { Deadlined, DeadlineWatch } from "./deadlines.ts";
@@ -31,6 +33,7 @@ export interface CallRoute {
    * Called by other servers: it has its own limits, so that clients cannot keep servers from talking to each other.
    */
   readonly isPeer: boolean;
+  readonly size: RequestSize;
   /** Counts its calls. */
   readonly stats: MethodStats;
 }
@@ -70,6 +73,11 @@ export interface Guard {
   appends(call: Call): void;
 }
 
+/** A response of this size is covered by the limit on the number of calls. */
+const SMALL_RESPONSE_BYTES = 4 * KIB;
+const NO_ROOM =
+  "Cannot send the response: the memory for responses that anonymous callers have not read yet is used up";
+
 /** One call from its header to its end, for all protocols. Methods get it with their request. */
 export class Call implements Abortable, Deadlined, CloseListener {
   readonly route: CallRoute;
@@ -88,7 +96,7 @@ export class Call implements Abortable, Deadlined, CloseListener {
   giveUpMs = Number.POSITIVE_INFINITY;
   /** The budget for the bytes of its body; undefined: not counted. */
   budget: BodyBudget | undefined;
-  /** A stream's share of the memory for responses; undefined for other calls. */
+  /** Its share of the memory for responses. Streams and the calls of anonymous callers have one. */
   share: ResponseShare | undefined;
   /** Undefined for public methods and for calls of other servers. */
   caller: Caller | undefined;
@@ -275,6 +283,26 @@ export class Call implements Abortable, Deadlined, CloseListener {
     const released = Math.min(byteCount, this.#bodyBytes);
     this.#bodyBytes -= released;
     if (released > 0) this.budget?.release(released);
+  }
+
+  /** Runs a read of records for one response, when the call's share of the memory has room for it. */
+  async reserving<T>(read: () => Promise<T>): Promise<T> {
+    const { share } = this;
+    if (share === undefined) return await read();
+    await share.take(STREAM_RESERVE_BYTES);
+    try {
+      return await read();
+    } finally {
+      share.giveBack();
+    }
+  }
+
+  /** Counts the whole response of an anonymous caller until it has been read. @throws RATE_LIMITED */
+  holdResponse(byteCount: number): void {
+    const { share } = this;
+    if (!this.isAnonymous || share === undefined || byteCount <= SMALL_RESPONSE_BYTES) return;
+    if (share.tryHold(byteCount)) share.wait();
+    else throw new ProglogError("RATE_LIMITED", NO_ROOM);
   }
 
   /** From now on more of the body must arrive in time. Call it again when some has. */

@@ -16,6 +16,7 @@ import {
   WAITING_BYTES_MAX,
 } from "../../http/stream.ts";
 import { atEndOfTurn } from "../../platform/runtime.ts";
+import type { SizeLimit } from "../limits.ts";
 import type { DuplexOutput, Encoded, MessageSource, ResponseOutput, Route } from "../method.ts";
 import { Call, type CallContext, compressedError, toWireError } from "./call.ts";
 import {
@@ -64,8 +65,8 @@ export abstract class DirectCall<M extends Route["method"] = Route["method"]> ex
   }
 
   /** Splits the request into messages. */
-  protected makeReader(messageBytesMax: number): EnvelopeReader {
-    return new EnvelopeReader(this.framing.endFlag, messageBytesMax, () => compressedError(this));
+  protected makeReader(limit: SizeLimit): EnvelopeReader {
+    return new EnvelopeReader(this.framing.endFlag, limit, () => compressedError(this));
   }
 
   /** Reads the request and serves it. */

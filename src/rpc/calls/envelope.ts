@@ -2,7 +2,7 @@ import { concat, EMPTY_BYTES } from "../../base/bytes.ts";
 import type { ProglogError } from "../../base/errors.ts";
 import { socketBytes } from "../../platform/runtime.ts";
 import { tooLargeError } from "../fields.ts";
-import { REQUEST_SLACK_BYTES } from "../limits.ts";
+import type { SizeLimit } from "../limits.ts";
 import type { Encoded } from "../method.ts";
 
 /**
@@ -198,7 +198,7 @@ export class EnvelopeReader {
   /** The peer is a server of the cluster: memory for a message is allocated before it has arrived. */
   isTrusted = false;
   readonly #endFlag: number;
-  readonly #messageBytesMax: number;
+  readonly #limit: SizeLimit;
   readonly #compressed: () => ProglogError;
   /** The beginning of an incomplete envelope. */
   readonly #rest = new GatheredBytes();
@@ -207,12 +207,11 @@ export class EnvelopeReader {
 
   /**
    * @param endFlag marks envelopes that hold no message of the client; 0: there are none
-   * @param messageBytesMax {@link REQUEST_SLACK_BYTES} are added to it
    * @param compressed makes the error for a compressed message
    */
-  constructor(endFlag: number, messageBytesMax: number, compressed: () => ProglogError) {
+  constructor(endFlag: number, limit: SizeLimit, compressed: () => ProglogError) {
     this.#endFlag = endFlag;
-    this.#messageBytesMax = messageBytesMax;
+    this.#limit = limit;
     this.#compressed = compressed;
   }
 
@@ -283,8 +282,7 @@ export class EnvelopeReader {
   }
 
   #check(flags: number, byteLength: number): ProglogError | undefined {
-    const bytesMax = this.#messageBytesMax;
-    if (byteLength > bytesMax + REQUEST_SLACK_BYTES) return tooLargeError(bytesMax);
+    if (byteLength > this.#limit.bytesMax) return tooLargeError(this.#limit.statedBytesMax);
     return (flags & COMPRESSED_FLAG) === 0 ? undefined : this.#compressed();
   }
 }

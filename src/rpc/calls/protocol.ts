@@ -17,9 +17,15 @@ export function hasEnvelopes({ headers }: { readonly headers: HttpHeaders }): bo
 }
 
 /** True for messages in JSON, in the body or, with GET, in the address. */
-export function isJson({ headers, method, target }: HttpStream): boolean {
-  if (method === "GET") return /[?&]encoding=json(&|$)/.test(target);
+export function isJson(stream: HttpStream): boolean {
+  const { headers, method } = stream;
+  if (method === "GET") return queryOf(stream).get("encoding") === "json";
   return /^application\/(?:grpc(?:-web)?\+|connect\+)?json\b/i.test(headers["content-type"] ?? "");
+}
+
+/** The query of a request, as Connect's library reads it. */
+export function queryOf({ target }: HttpStream): URLSearchParams {
+  return new URLSearchParams(/\?[^#]*/.exec(target)?.[0]);
 }
 
 // gRPC-Web as text: see connect-body.ts.

@@ -1,7 +1,7 @@
 import { ProglogError } from "../../base/errors.ts";
 import type { BodyReader, HttpHeaders } from "../../http/stream.ts";
 import { silentError, tooLargeError, unreadableError } from "../fields.ts";
-import { REQUEST_SLACK_BYTES } from "../limits.ts";
+import type { SizeLimit } from "../limits.ts";
 import type { Encoded, ServedServerStreaming, ServedUnary } from "../method.ts";
 import { DirectCall, StreamOutput, sendAll } from "./direct-call.ts";
 import {
@@ -27,7 +27,7 @@ export class SingleRequestCall
 
   protected start(): void {
     if (!this.framing.hasEnvelopes) {
-      const message = new BareMessage(this.headers, this.context.limits.requestBytesMax);
+      const message = new BareMessage(this.headers, this.route.size.binary);
       const error = message.check();
       if (error !== undefined) {
         this.fail(error);
@@ -48,7 +48,7 @@ export class SingleRequestCall
       const length = bytes.length - ENVELOPE_HEADER_BYTES;
       const isFirst = this.#gathered === undefined && this.#whole === undefined;
       const isWhole = isFirst && bytes[0] === 0 && readLength(bytes, 0) === length;
-      if (isWhole && length <= this.context.limits.requestBytesMax + REQUEST_SLACK_BYTES) {
+      if (isWhole && length <= this.route.size.binary.bytesMax) {
         this.#whole = bytes.subarray(ENVELOPE_HEADER_BYTES);
         return;
       }
@@ -105,7 +105,7 @@ export class SingleRequestCall
   #gather(): EnvelopedMessage | BareMessage {
     if (this.#gathered !== undefined) return this.#gathered;
     this.#gathered = new EnvelopedMessage(
-      this.makeReader(this.context.limits.requestBytesMax),
+      this.makeReader(this.route.size.binary),
       this.route.method.kind === "unary" ? "unary" : "server-streaming",
       this.#whole,
     );
@@ -158,32 +158,32 @@ export class EnvelopedMessage {
 
 /** A message that is the body. */
 export class BareMessage {
-  readonly #requestBytesMax: number;
+  readonly #limit: SizeLimit;
   /** Bytes of it by the header, when that says something. */
   readonly #promised: number | undefined;
   /** The message, when it came in one piece. */
   #whole: Uint8Array | undefined;
   readonly #gathered = new GatheredBytes();
 
-  constructor(headers: HttpHeaders, requestBytesMax: number) {
-    this.#requestBytesMax = requestBytesMax;
+  constructor(headers: HttpHeaders, limit: SizeLimit) {
+    this.#limit = limit;
     const { "content-length": text = "" } = headers;
     this.#promised = /^\d{1,15}$/.test(text) ? Number(text) : undefined;
   }
 
   /** @returns why the body need not even be read */
   check(): ProglogError | undefined {
-    return (this.#promised ?? 0) > this.#bytesMax
-      ? tooLargeError(this.#requestBytesMax)
-      : undefined;
+    const { bytesMax, statedBytesMax } = this.#limit;
+    return (this.#promised ?? 0) > bytesMax ? tooLargeError(statedBytesMax) : undefined;
   }
 
   read(chunk: Uint8Array): ProglogError | undefined {
     const byteCount = this.#byteCount + chunk.length;
-    if (byteCount > this.#bytesMax) return tooLargeError(this.#requestBytesMax);
+    const { bytesMax, statedBytesMax } = this.#limit;
+    if (byteCount > bytesMax) return tooLargeError(statedBytesMax);
     if (byteCount > (this.#promised ?? byteCount)) return this.#broken(byteCount);
     if (chunk.length === this.#promised) this.#whole = chunk;
-    else this.#gathered.add(chunk, this.#promised ?? this.#bytesMax);
+    else this.#gathered.add(chunk, this.#promised ?? bytesMax);
     return undefined;
   }
 
@@ -195,10 +195,6 @@ export class BareMessage {
 
   get #byteCount(): number {
     return this.#whole?.length ?? this.#gathered.length;
-  }
-
-  get #bytesMax(): number {
-    return this.#requestBytesMax + REQUEST_SLACK_BYTES;
   }
 
   #broken(byteCount: number): ProglogError {

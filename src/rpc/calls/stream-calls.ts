@@ -1,7 +1,7 @@
 import type { ProglogError } from "../../base/errors.ts";
 import type { BodyReader } from "../../http/stream.ts";
 import { silentError, unreadableError } from "../fields.ts";
-import { MESSAGE_COST_BYTES } from "../limits.ts";
+import { MESSAGE_COST_BYTES, withSlack } from "../limits.ts";
 import type { DuplexMethod, DuplexReceiver, Messages, ServedBidiStreaming } from "../method.ts";
 import { DirectCall, StreamOutput, sendAll } from "./direct-call.ts";
 
@@ -17,7 +17,7 @@ export class BidiCall
   extends DirectCall<ServedBidiStreaming>
   implements BodyReader, AsyncIterableIterator<Messages>
 {
-  readonly #reader = this.makeReader(this.context.limits.requestBytesMax);
+  readonly #reader = this.makeReader(this.route.size.binary);
   #waiting: Uint8Array[] = [];
   /** What was counted and not given out; what the reader holds of the next message is in it. */
   #waitingBytes = 0;
@@ -161,7 +161,7 @@ export class BidiCall
 
 /** A call on which both sides send: see {@link DuplexMethod}. */
 export class DuplexCall extends DirectCall<DuplexMethod> implements BodyReader {
-  readonly #reader = this.makeReader(this.route.method.messageBytesMax);
+  readonly #reader = this.makeReader(withSlack(this.route.method.messageBytesMax));
   #receiver: DuplexReceiver | undefined;
   #isReading = false;
 

@@ -18,8 +18,7 @@ import {
   createConnectRouter,
   type HandlerContext,
 } from "@connectrpc/connect";
-import type { UniversalHandler } from "@connectrpc/connect/protocol";
-import { compressionBrotli, compressionGzip } from "@connectrpc/connect-node";
+import type { Compression, UniversalHandler } from "@connectrpc/connect/protocol";
 import { assert, ProglogError } from "../../base/errors.ts";
 import { isBase64 } from "../../base/text.ts";
 import { type Call, callOf, toWireError } from "../calls/call.ts";
@@ -27,13 +26,9 @@ import { bytesOf } from "../calls/envelope.ts";
 import type { ErrorMap } from "../calls/error-map.ts";
 import { JSON_OPTIONS } from "../calls/protocol.ts";
 import { fieldError, unknownFieldError } from "../fields.ts";
-import { messageBytesMax, type RpcLimits } from "../limits.ts";
 import { toShownMessage } from "../log/records.ts";
 import type { MessageSource, Messages, Route } from "../method.ts";
-
-const ACCEPTED_COMPRESSIONS = [compressionGzip, compressionBrotli];
-/** Their names, for a header. */
-export const COMPRESSIONS = ACCEPTED_COMPRESSIONS.map(({ name }) => name).join(",");
+import type { MessageCheck } from "./message-check.ts";
 
 /**
  * Makes our methods handlers of Connect's library, which reads and writes JSON, compressed messages and GET requests.
@@ -41,30 +36,35 @@ export const COMPRESSIONS = ACCEPTED_COMPRESSIONS.map(({ name }) => name).join("
  */
 export class ConnectHandlers {
   readonly #errors: ErrorMap;
-  readonly #binaryRouter: ConnectRouter;
-  readonly #jsonRouter: ConnectRouter;
   readonly #binary = new Map<Route, UniversalHandler>();
   readonly #json = new Map<Route, UniversalHandler>();
 
-  constructor(limits: RpcLimits, errors: ErrorMap) {
+  constructor(errors: ErrorMap) {
     this.#errors = errors;
-    this.#binaryRouter = makeRouter(messageBytesMax(limits, false), errors);
-    this.#jsonRouter = makeRouter(messageBytesMax(limits, true), errors);
   }
 
-  /** Made for a method's first call in that form: most methods never get one, and a server starts sooner. */
-  of(route: Route, isJson: boolean): UniversalHandler {
-    const handlers = isJson ? this.#json : this.#binary;
+  /**
+   * The handler for a call. It is created at a method's first call in that encoding, since most methods never get one.
+   * A compressed call has a handler of its own, because the library does not tell a decompressor which call it serves.
+   */
+  of(route: Route, check: MessageCheck, isCompressed: boolean): UniversalHandler {
+    if (isCompressed) return this.#create(route, check, check.compressions);
+    const handlers = check.isJson ? this.#json : this.#binary;
     let handler = handlers.get(route);
     if (handler === undefined) {
-      handler = isJson ? this.#addJson(route) : this.#addBinary(route);
+      handler = this.#create(route, check, []);
       handlers.set(route, handler);
     }
     return handler;
   }
 
+  #create(route: Route, check: MessageCheck, compressions: Compression[]): UniversalHandler {
+    const router = makeRouter(check.size.bytesMax, compressions, this.#errors);
+    return check.isJson ? this.#addJson(router, route) : this.#addBinary(router, route);
+  }
+
   /** For calls in JSON: the library decodes messages, and they are converted to binary for the method. */
-  #addJson(route: Route): UniversalHandler {
+  #addJson(router: ConnectRouter, route: Route): UniversalHandler {
     const { desc, isPeer, jsonOptions: options, method } = route;
     const { input, output } = desc;
     // An unknown field could be a misspelt condition.
@@ -80,13 +80,13 @@ export class ConnectHandlers {
       read: (message) => toBinary(input, message),
       write: (bytes) => toShownMessage(output, bytes),
     };
-    return add(this.#jsonRouter, desc, this.#implement(route, codec), { jsonOptions });
+    return add(router, desc, this.#implement(route, codec), { jsonOptions });
   }
 
   /** For binary calls: to a message without fields, all fields are unknown ones, which keep their bytes. */
-  #addBinary(route: Route): UniversalHandler {
+  #addBinary(router: ConnectRouter, route: Route): UniversalHandler {
     const raw = { ...route.desc, input: EmptySchema, output: EmptySchema } as DescMethod;
-    return add(this.#binaryRouter, raw, this.#implement(route, RAW), {});
+    return add(router, raw, this.#implement(route, RAW), {});
   }
 
   #implement({ desc, isPeer, method }: Route, codec: Codec): Implementation {
@@ -146,9 +146,13 @@ function toHandlerError(thrown: unknown, call: Call): ConnectError {
   return toWireError(thrown, call);
 }
 
-function makeRouter(readMaxBytes: number, errors: ErrorMap): ConnectRouter {
+function makeRouter(
+  readMaxBytes: number,
+  acceptCompression: Compression[],
+  errors: ErrorMap,
+): ConnectRouter {
   return createConnectRouter({
-    acceptCompression: ACCEPTED_COMPRESSIONS,
+    acceptCompression,
     readMaxBytes,
     jsonOptions: JSON_OPTIONS,
     // Runs before the body is read. The error is sent in the call's own protocol.

@@ -17,6 +17,7 @@ import { trailerFlag, trailerParse, trailerSerialize } from "@connectrpc/connect
 import { ProglogError } from "../../base/errors.ts";
 import { isBase64 } from "../../base/text.ts";
 import { FieldSection, type Fields, type HttpStream, reply } from "../../http/stream.ts";
+import { COMPRESSION_NAMES } from "../../platform/compression.ts";
 import { CALL_KEY, type Call, compressedError } from "../calls/call.ts";
 import { DEADLINE_HEADERS } from "../calls/deadlines.ts";
 import { COMPRESSED_FLAG, ENVELOPE_HEADER_BYTES } from "../calls/envelope.ts";
@@ -28,16 +29,17 @@ import {
   plainMessage,
   protocolOf,
   putFields,
+  queryOf,
   type SentFields,
   setStatus,
   toHeaders,
 } from "../calls/protocol.ts";
 import { fieldError, tooLargeError, unreadableError } from "../fields.ts";
 import { toOutcome } from "../forward/errors.ts";
-import { messageBytesMax } from "../limits.ts";
 import type { Route } from "../method.ts";
 import { BodySource, decodeWebText, encodeWebText, joined } from "./connect-body.ts";
-import { COMPRESSIONS, type ConnectHandlers } from "./connect-handlers.ts";
+import type { ConnectHandlers } from "./connect-handlers.ts";
+import { MessageCheck } from "./message-check.ts";
 
 /** The origin that HTTP/1.1 requests may have before the path, as for a proxy. It is ignored. */
 export const ORIGIN = /^https?:\/\/[^/]*/i;
@@ -58,7 +60,10 @@ export async function serveWithLibrary(
 ): Promise<void> {
   try {
     if (call.admission !== undefined) await call.admission;
-    await serve(call, route, handlers.of(route, isJson(call.stream)));
+    const { stream } = call;
+    const check = new MessageCheck(call, route);
+    const mayBeCompressed = isCompressed(stream) || hasCompressedQuery(stream);
+    await serve(call, route, check, handlers.of(route, check, mayBeCompressed));
   } catch (thrown) {
     const { context, method, stream } = call;
     context.logger.warn("An answer could not be written", { method }, thrown);
@@ -66,7 +71,12 @@ export async function serveWithLibrary(
   }
 }
 
-async function serve(call: Call, route: Route, handler: UniversalHandler): Promise<void> {
+async function serve(
+  call: Call,
+  route: Route,
+  check: MessageCheck,
+  handler: UniversalHandler,
+): Promise<void> {
   const { addedFields, stream } = call;
   const refusal = grpcNeedsHttp2(stream) ?? queryError(stream);
   if (refusal !== undefined) {
@@ -75,7 +85,7 @@ async function serve(call: Call, route: Route, handler: UniversalHandler): Promi
   }
   let response: UniversalServerResponse;
   try {
-    response = await handler(toUniversal(call, route));
+    response = await handler(toUniversal(call, route, check));
   } catch (thrown) {
     // The library cannot encode an error that quotes half of a pair of surrogates from JSON: no header can hold it.
     const isQuote = thrown instanceof URIError;
@@ -90,7 +100,7 @@ async function serve(call: Call, route: Route, handler: UniversalHandler): Promi
     answerStatus(call, status, route, handler.allowedMethods.join(", "));
     return;
   }
-  if (isCompressed(stream)) header?.set(acceptHeaderOf(stream), COMPRESSIONS);
+  if (isCompressed(stream)) header?.set(acceptHeaderOf(stream), COMPRESSION_NAMES.join(","));
   await respond(call, response);
 }
 
@@ -102,22 +112,22 @@ function ended(call: Call, error: ProglogError): ConnectError {
 }
 
 /** Without the deadline, which is checked here: the library would abort the call without a reason of our table. */
-function toUniversal(call: Call, { desc }: Route): UniversalServerRequest {
-  const { context, protocol, stream } = call;
+function toUniversal(call: Call, { desc }: Route, check: MessageCheck): UniversalServerRequest {
+  const { protocol, stream } = call;
   const without = [DEADLINE_HEADERS[protocol], ...(isCompressed(stream) ? [] : ACCEPT_HEADERS)];
   const header = toHeaders(stream.headers, new Set(without));
   const source = new BodySource(call);
   const pieces = decodeWebText(call, header, source);
-  const bytesMax = messageBytesMax(context.limits, isJson(stream));
   const sendsMany = desc.methodKind === "client_streaming" || desc.methodKind === "bidi_streaming";
+  const messages = joined(pieces, hasEnvelopes(stream), check.size.bytesMax, (isBegun) => {
+    source.mayBeSilent = sendsMany && !isBegun;
+  });
   return {
     httpVersion: stream.isHttp2 ? "2.0" : "1.1",
     method: stream.method,
     url: new URL(stream.target.replace(ORIGIN, ""), "http://localhost").toString(),
     header,
-    body: joined(pieces, hasEnvelopes(stream), bytesMax, (isBegun) => {
-      source.mayBeSilent = sendsMany && !isBegun;
-    }),
+    body: check.uncompressed(messages),
     signal: call.signal,
     contextValues: createContextValues().set(CALL_KEY, call),
   };
@@ -178,6 +188,10 @@ function sectionOf(
  */
 function isCompressed(stream: HttpStream): boolean {
   return ENCODING_HEADERS.some((name) => (stream.headers[name] ?? "identity") !== "identity");
+}
+
+function hasCompressedQuery(stream: HttpStream): boolean {
+  return stream.method === "GET" && queryOf(stream).has("compression");
 }
 
 /** The header of a response with the accepted compressions. */
@@ -258,9 +272,9 @@ function grpcNeedsHttp2(stream: HttpStream): ProglogError | undefined {
 }
 
 /** Checks the message of a GET: the library takes invalid base64 for a defect, or skips characters. */
-function queryError({ method, target }: HttpStream): ProglogError | undefined {
-  if (method !== "GET") return undefined;
-  const query = new URLSearchParams(target.slice(target.indexOf("?") + 1));
+function queryError(stream: HttpStream): ProglogError | undefined {
+  if (stream.method !== "GET") return undefined;
+  const query = queryOf(stream);
   const text = query.get("message") ?? "";
   if (query.get("base64") !== "1" || isBase64(text)) return undefined;
   const hint = text.includes(" ") ? ": write + as - or %2B" : "";
@@ -379,9 +393,12 @@ function explained(call: Call, found: ConnectError | undefined): ConnectError | 
 
 function toProglogError(call: Call, found: ConnectError): ProglogError {
   const { code, rawMessage } = found;
-  const { errors, limits } = call.context;
+  const { errors } = call.context;
   if (call.reason !== undefined) return call.reason;
-  if (code === Code.ResourceExhausted) return tooLargeError(limits.requestBytesMax);
+  if (code === Code.ResourceExhausted) {
+    const { binary, json } = call.route.size;
+    return tooLargeError((isJson(call.stream) ? json : binary).statedBytesMax);
+  }
   if (code === Code.Unimplemented) return new ProglogError("UNIMPLEMENTED", rawMessage);
   if (code === Code.InvalidArgument || UNREADABLE.test(rawMessage)) {
     return unreadableError(rawMessage);

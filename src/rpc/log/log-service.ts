@@ -136,9 +136,18 @@ function consume(topics: TopicsSource): UnaryMethod<ConsumeRequest> {
       const isFiltered = isSelective(request);
       let slice: RecordSlice;
       if (request.direction === ReadDirection.NEWEST_FIRST) {
-        slice = await readNewestFirst(topic.ofKey(request.key), offset, limits);
+        slice = await call.reserving(() =>
+          readNewestFirst(topic.ofKey(request.key), offset, limits),
+        );
       } else {
-        slice = await longPoll(source, offset, { limits, waitMs, call, isSearch: isFiltered });
+        const { share } = call;
+        slice = await longPoll(source, offset, {
+          limits,
+          waitMs,
+          call,
+          share,
+          isSearch: isFiltered,
+        });
         deletions.check(offset);
       }
       traceDelivery(call, slice);
@@ -393,7 +402,8 @@ function getLatest(topics: TopicsSource): UnaryMethod<GetLatestRequest> {
         readLast(topic.ofKey(key), readOffset, { recordsMax: 1, bytesMax, measure }, call);
       let byteLength = 0;
       for (let at = 0; at < request.keys.length && byteLength < bytesMax; at += KEYS_AT_ONCE) {
-        const slices = await Promise.all(request.keys.slice(at, at + KEYS_AT_ONCE).map(look));
+        const keys = request.keys.slice(at, at + KEYS_AT_ONCE);
+        const slices = await call.reserving(() => Promise.all(keys.map(look)));
         for (const slice of slices) {
           byteLength += slice.byteLength;
           if (byteLength > bytesMax && results.length > 0) break;
@@ -452,7 +462,7 @@ export function proglogRsService(
     consume: messages(Log.method.consume, PROGLOG_RS_READ, async ({ offset }, call, need) => {
       const topic = topics.present.topic(DEFAULT_TOPIC_NAME);
       if (need === "leader") await topic.confirm({ caller: call });
-      return { record: await readValue(topic, offset), offset };
+      return { record: await call.reserving(() => readValue(topic, offset)), offset };
     }),
   };
 }

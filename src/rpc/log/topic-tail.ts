@@ -264,7 +264,7 @@ export class TopicTail implements WaitingReader {
   }
 }
 
-interface LongPollOptions extends Pick<TailOptions, "limits" | "call"> {
+interface LongPollOptions extends Pick<TailOptions, "limits" | "call" | "share"> {
   /** How long to wait for a first record when there is none. */
   readonly waitMs: number;
   /** The topic is searched for a key, which may take several calls. */

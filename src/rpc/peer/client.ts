@@ -8,6 +8,7 @@ import { ConnectionError } from "../../http/http2/frames.ts";
 import { EnvelopeReader, encodedOf, piecesOf } from "../calls/envelope.ts";
 import { toHeaders } from "../calls/protocol.ts";
 import { AttemptError, toOutcome } from "../forward/errors.ts";
+import { withSlack } from "../limits.ts";
 
 /* gRPC between servers: forwarded calls, calls between nodes, copies, and Raft's streams. */
 
@@ -80,7 +81,7 @@ export class GrpcStream implements ResponseReader {
     this.#caller = caller;
     const compressed = "Cannot read an answer that is compressed";
     const refuse = () => new ProglogError("PROTOCOL_UNKNOWN", compressed);
-    this.#reader = new EnvelopeReader(0, messageBytesMax, refuse);
+    this.#reader = new EnvelopeReader(0, withSlack(messageBytesMax), refuse);
     this.#reader.isTrusted = true;
     http.read(this);
     if (!this.isOver) this.#leave = caller.whenAborted(() => this.cancel());

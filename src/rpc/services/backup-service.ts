@@ -38,7 +38,8 @@ export function backupService(topics: TopicsSource): Readonly<Record<string, Met
       const topic = topics.topicOf(request);
       // This replica may be behind the leader, which has said where the topic ends.
       if (topic.status().nextOffset < endOffset) await topic.confirm({ caller });
-      const read = await topics.present.backups.read(topic, firstOffset, endOffset);
+      const { backups } = topics.present;
+      const read = await caller.reserving(() => backups.read(topic, firstOffset, endOffset));
       const { block, marksBefore } = read;
       return { block, endOffset: BigInt(read.endOffset), marksBefore: BigInt(marksBefore) };
     }),

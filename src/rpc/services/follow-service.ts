@@ -25,6 +25,7 @@ import { readRequest } from "../check-request.ts";
 import { toDuration, toHeartbeatMs } from "../fields.ts";
 import { FORWARDED_HEADER } from "../forward/errors.ts";
 import {
+  ANONYMOUS_CALLS_PART,
   HEARTBEAT_MS_MAX,
   type RpcLimits,
   SUBSCRIPTIONS_BYTES_MAX,
@@ -42,6 +43,7 @@ import type {
 } from "../method.ts";
 import type { MethodServer } from "../method-server.ts";
 import { toCallError } from "../peer/client.ts";
+import { sizeOf } from "../request-size.ts";
 import { errorOf } from "../streams/http-call.ts";
 
 /**
@@ -52,14 +54,15 @@ export function followService(
   { forwarding, topics }: MethodServer,
   log: Readonly<Record<string, ServedMethod>>,
   stats: CallStats,
-  { streamsMax }: RpcLimits,
+  limits: RpcLimits,
 ): Readonly<Record<string, Method>> {
   const method = log["consumeStream"];
   assert(method?.kind === "server_streaming", "ConsumeStream is a stream of responses");
   const name = "proglog.v1.LogService/ConsumeStream";
   const kind = { isStreaming: true, endsWithDrain: true, isPeer: false };
-  const route = { ...kind, name, method, stats: stats.of(name) };
-  const subscriptionsMax = streamsMax * SUBSCRIPTIONS_PER_STREAM_MAX;
+  const size = sizeOf(ConsumeStreamRequestSchema, limits);
+  const route = { ...kind, name, method, size, stats: stats.of(name) };
+  const subscriptionsMax = limits.streamsMax * SUBSCRIPTIONS_PER_STREAM_MAX;
   /** The open streams of this server. The id of each begins with that of the server, so that any server finds it. */
   const streams = new Map<string, FollowStream>();
 
@@ -68,9 +71,8 @@ export function followService(
     if (stream.subscriptions.size + added.length > SUBSCRIPTIONS_MAX) {
       throw tooMany("a stream", SUBSCRIPTIONS_MAX);
     }
-    if (route.stats.activeCount + added.length > subscriptionsMax) {
-      throw tooMany("this server", subscriptionsMax);
-    }
+    const countMax = Math.floor(subscriptionsMax * (stream.isAnonymous ? ANONYMOUS_CALLS_PART : 1));
+    if (route.stats.activeCount + added.length > countMax) throw tooMany("this server", countMax);
     for (const subscription of added)
       if (!stream.subscriptions.has(subscription.id)) stream.add(subscription);
   };
@@ -191,6 +193,10 @@ export class FollowStream implements MessageSource {
     this.#budget = new ResponseBudget(SUBSCRIPTIONS_BYTES_MAX, limits.stuckMs, clock);
     const wake = () => this.#wake();
     this.#leave = [call.whenAborted(wake), onAbort(draining, wake)];
+  }
+
+  get isAnonymous(): boolean {
+    return this.#call.isAnonymous;
   }
 
   /** Begins to read. What goes wrong is said in the stream. */

@@ -9,6 +9,7 @@ import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
 import { onAbort } from "../../base/abortable.ts";
 import { ProglogError, shortened } from "../../base/errors.ts";
+import { KIB } from "../../base/units.ts";
 import { file_google_rpc_error_details } from "../../gen/google/rpc/error_details_pb.ts";
 import {
   ServerReflection,
@@ -97,11 +98,15 @@ export function reflectionServices(
   });
 }
 
+/** Memory that is reserved for a response: the descriptors of a file and its imports. */
+const RESPONSE_BYTES_MAX = 64 * KIB;
+
 /** Responds with the descriptors of the generated code. */
 class ReflectionAnswers {
   readonly #services: readonly string[];
   readonly #files = new Map<string, DescFile>();
   readonly #symbols = new Map<string, DescFile>();
+  readonly #encoded = new Map<DescFile, Uint8Array>();
 
   constructor(services: readonly DescService[]) {
     const all = [...services, ...REFLECTION];
@@ -114,14 +119,17 @@ class ReflectionAnswers {
   /** Clients leave the stream open: a drain ends it. */
   async *to(
     requests: AsyncIterable<ServerReflectionRequest>,
-    { context }: Call,
+    { context, share }: Call,
   ): AsyncGenerator<MessageInitShape<typeof ServerReflectionResponseSchema>, void> {
     for await (const request of untilAborted(requests, context.draining)) {
+      // A request of a few bytes can have a response of many kilobytes.
+      await share?.take(RESPONSE_BYTES_MAX);
       yield {
         validHost: request.host,
         originalRequest: request,
         messageResponse: this.#answer(request.messageRequest),
       };
+      share?.giveBack();
     }
   }
 
@@ -156,9 +164,15 @@ class ReflectionAnswers {
     return {
       case: "fileDescriptorResponse",
       value: {
-        fileDescriptorProto: files.map(({ proto }) => toBinary(FileDescriptorProtoSchema, proto)),
+        fileDescriptorProto: files.map((one) => this.#encode(one)),
       },
     };
+  }
+
+  #encode(file: DescFile): Uint8Array {
+    const bytes = this.#encoded.get(file) ?? toBinary(FileDescriptorProtoSchema, file.proto);
+    this.#encoded.set(file, bytes);
+    return bytes;
   }
 
   #findSymbol(name: string): DescFile | undefined {

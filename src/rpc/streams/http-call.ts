@@ -43,7 +43,7 @@ export class HttpCall extends Call implements BodyReader {
     }
     const whole = Promise.withResolvers<Uint8Array>();
     this.#whole = whole;
-    this.#body = new BareMessage(this.headers, this.context.limits.requestBytesMax);
+    this.#body = new BareMessage(this.headers, this.route.size.binary);
     const error = this.#body.check() ?? this.reason;
     if (error === undefined) {
       this.awaitBody();

@@ -9,6 +9,7 @@ import type { CallRoute } from "../calls/call.ts";
 import type { CallServer } from "../calls/call-server.ts";
 import type { CallStats } from "../calls/call-stats.ts";
 import { fieldError } from "../fields.ts";
+import { fullSize } from "../request-size.ts";
 import { errorOf, HttpCall } from "./http-call.ts";
 import {
   bodyOf,
@@ -30,7 +31,10 @@ import {
 import { isClosed, needsTouch, StreamLog, type StreamPlace, tailOf } from "./stream-log.ts";
 import { StreamWriter, type Written } from "./writer.ts";
 
-const ALLOWED = "GET, HEAD, PUT, POST, DELETE, OPTIONS";
+/** The HTTP methods that streams support. The access matrix tests each of them. */
+export const STREAM_VERBS = ["GET", "HEAD", "PUT", "POST", "DELETE"] as const;
+
+const ALLOWED = [...STREAM_VERBS, "OPTIONS"].join(", ");
 
 /** HTTP statuses for which the protocol differs from Connect. */
 const STATUSES: Readonly<Partial<Record<ErrorCode | Reason, number>>> = {
@@ -58,8 +62,9 @@ export class StreamServer {
     const log = new StreamLog((method) => calls.route(`/proglog.v1.LogService/${method}`));
     this.#reader = new StreamReader(log);
     this.#writer = new StreamWriter(log, calls.context);
+    const size = fullSize(calls.context.limits);
     const routeOf = (name: string, isStreaming: boolean): CallRoute => {
-      return { name, isStreaming, endsWithDrain: true, isPeer: false, stats: stats.of(name) };
+      return { name, isStreaming, endsWithDrain: true, isPeer: false, size, stats: stats.of(name) };
     };
     this.#routes = {
       Follow: routeOf("streams/Follow", true),
@@ -189,7 +194,9 @@ export class StreamServer {
     const known = call.headers["if-none-match"];
     if (etag !== undefined && known?.includes(etag) === true) return call.respond(304, fields);
     const { type } = stream;
-    call.respond(200, { "content-type": type, ...fields }, bodyOf(type, piece.values));
+    const body = bodyOf(type, piece.values);
+    call.holdResponse(body.length);
+    call.respond(200, { "content-type": type, ...fields }, body);
   }
 
   async #follow(

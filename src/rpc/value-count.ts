@@ -1,0 +1,89 @@
+import { type DescField, type DescMessage, ScalarType } from "@bufbuild/protobuf";
+import { ProglogError } from "../base/errors.ts";
+import { GROUP_DEPTH_MAX, malformed, WireReader } from "./protobuf.ts";
+
+/*
+ * A decoder makes an object of each field, and a field can take as little as two bytes. A message within the size
+ * limit could therefore cost a hundred times its size in memory, and seconds of CPU time. These functions count the
+ * values of a message without decoding it, and stop at the limit.
+ */
+
+export function tooManyValues(valuesMax: number): ProglogError {
+  return new ProglogError(
+    "MESSAGE_INVALID",
+    `Cannot read the request: it has more than ${valuesMax} fields and list items`,
+    { metadata: { valueCountMax: valuesMax } },
+  );
+}
+
+/**
+ * Whether a binary message has more than `valuesMax` fields and list items, including those of nested messages.
+ * @throws MESSAGE_INVALID when a message that is large enough for that is malformed
+ */
+export function hasTooManyFields(desc: DescMessage, bytes: Uint8Array, valuesMax: number): boolean {
+  if (bytes.length <= valuesMax) return false;
+  const reader = new WireReader();
+  reader.open(bytes);
+  return countFields(desc, reader, bytes.length, valuesMax) > valuesMax;
+}
+
+const LENGTH_DELIMITED = 2;
+
+function countFields(desc: DescMessage, reader: WireReader, end: number, max: number): number {
+  let count = 0;
+  while (reader.at < end && count <= max) {
+    reader.readTag();
+    count += 1;
+    const field = desc.fields.find(({ number }) => number === reader.number);
+    if (field === undefined) {
+      reader.skip(GROUP_DEPTH_MAX);
+      continue;
+    }
+    const wireType = wireTypeOf(field);
+    const isPacked = field.fieldKind === "list" && wireType !== LENGTH_DELIMITED;
+    if (isPacked && reader.wireType === LENGTH_DELIMITED) {
+      count += countVarints(reader.readBytes());
+    } else if (reader.wireType !== wireType) {
+      // The decoder goes by the type of the field, so it would read other values than those counted here.
+      throw malformed(`field ${field.name} has the wire type ${reader.wireType}`);
+    } else if (field.message === undefined) {
+      reader.skip(0);
+    } else {
+      count += countFields(field.message, reader, reader.enterSized(), max - count);
+    }
+  }
+  return count;
+}
+
+const WIRE_TYPES: Readonly<Partial<Record<ScalarType, number>>> = {
+  ...{ [ScalarType.DOUBLE]: 1, [ScalarType.FIXED64]: 1, [ScalarType.SFIXED64]: 1 },
+  ...{ [ScalarType.STRING]: LENGTH_DELIMITED, [ScalarType.BYTES]: LENGTH_DELIMITED },
+  ...{ [ScalarType.FLOAT]: 5, [ScalarType.FIXED32]: 5, [ScalarType.SFIXED32]: 5 },
+};
+
+function wireTypeOf({ message, scalar }: DescField): number {
+  if (message !== undefined) return LENGTH_DELIMITED;
+  return scalar === undefined ? 0 : (WIRE_TYPES[scalar] ?? 0);
+}
+
+function countVarints(bytes: Uint8Array): number {
+  let count = 0;
+  for (let at = 0; at < bytes.length; at += 1) if ((bytes[at] ?? 0) < 0x80) count += 1;
+  return count;
+}
+
+const [QUOTE, COMMA, OPEN_ARRAY, BACKSLASH, OPEN_OBJECT] = [0x22, 0x2c, 0x5b, 0x5c, 0x7b];
+
+/** Whether a JSON text has more than `valuesMax` values. Each one follows a comma or an opening bracket. */
+export function hasTooManyJsonValues(bytes: Uint8Array, valuesMax: number): boolean {
+  if (bytes.length <= valuesMax) return false;
+  let count = 0;
+  let isInString = false;
+  for (let at = 0; at < bytes.length && count <= valuesMax; at += 1) {
+    const byte = bytes[at];
+    if (byte === QUOTE) isInString = !isInString;
+    else if (isInString) at += byte === BACKSLASH ? 1 : 0;
+    else if (byte === COMMA || byte === OPEN_ARRAY || byte === OPEN_OBJECT) count += 1;
+  }
+  return count > valuesMax;
+}

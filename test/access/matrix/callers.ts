@@ -1,0 +1,100 @@
+import { generateKeyPairSync } from "node:crypto";
+import { SignJWT } from "jose";
+import { ACTION_NAMES, type Action } from "../../../src/access/grants.ts";
+import { DAY_MS } from "../../../src/base/units.ts";
+import {
+  type KeyPair,
+  makeAuthority,
+  makeCertificate,
+  validFor,
+} from "../../../src/cli/commands/cert.ts";
+
+/** How a caller authenticates and where its grants are. A "policy" caller has a JWT and lines in a Casbin policy. */
+export const KINDS = ["token", "jwt", "certificate", "policy"] as const;
+export type Kind = (typeof KINDS)[number];
+
+export interface Grant {
+  readonly may: readonly Action[];
+  readonly topic: string;
+}
+
+/** What a request presents. */
+export interface Credential {
+  readonly name: string;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly certificate?: KeyPair;
+  /** Its connection is not shared with other credentials, as for one that has proved to be a server's. */
+  readonly hasOwnConnection?: boolean;
+}
+
+export const TOPIC_ACTIONS: readonly Action[] = ["produce", "consume", "manage"];
+
+/** The topics of the requests: `log.v1.Log` always uses `default`. */
+const GUARDED = ["guarded*", "default"];
+
+/** The grants of each caller, by its name. Every kind of credential exists for each of them. */
+export const HOLDERS: ReadonlyMap<string, readonly Grant[]> = new Map([
+  ["other-topic", [{ may: TOPIC_ACTIONS, topic: "other" }]],
+  ["expired", [{ may: ["admin"], topic: "*" }]],
+  ...ACTION_NAMES.flatMap((action): [string, readonly Grant[]][] => {
+    const topics = TOPIC_ACTIONS.includes(action) ? GUARDED : ["*"];
+    const others = ACTION_NAMES.filter((other) => other !== action && other !== "admin");
+    return [
+      [`only-${action}`, topics.map((topic) => ({ may: [action], topic }))],
+      [`all-but-${action}`, [{ may: others, topic: "*" }]],
+    ];
+  }),
+]);
+
+export const CASBIN_MODEL = `[request_definition]
+r = sub, obj, act
+[policy_definition]
+p = sub, obj, act
+[policy_effect]
+e = some(where (p.eft == allow))
+[matchers]
+m = r.sub == p.sub && keyMatch(r.obj, p.obj) && r.act == p.act
+`;
+
+export const CASBIN_POLICY = [...HOLDERS]
+  .flatMap(([name, grants]) =>
+    grants.flatMap(({ may, topic }) => may.map((one) => `p, policy-${name}, ${topic}, ${one}\n`)),
+  )
+  .join("");
+
+/** Signs the JWTs and certificates of a test. */
+export class Issuer {
+  readonly authority: KeyPair;
+  readonly #keys = generateKeyPairSync("ed25519");
+
+  private constructor(authority: KeyPair) {
+    this.authority = authority;
+  }
+
+  static async create(): Promise<Issuer> {
+    return new Issuer(await makeAuthority("ca", validFor(Date.now(), DAY_MS)));
+  }
+
+  get publicKey(): string {
+    return this.#keys.publicKey.export({ type: "spki", format: "pem" }).toString();
+  }
+
+  /** @param lifeMs negative: it has expired */
+  jwt(name: string, grants: readonly Grant[], lifeMs = DAY_MS): Promise<string> {
+    return new SignJWT({ sub: name, aud: "proglog", proglog: grants })
+      .setProtectedHeader({ alg: "EdDSA" })
+      .setExpirationTime(Math.ceil((Date.now() + lifeMs) / 1_000))
+      .sign(this.#keys.privateKey);
+  }
+
+  /** @param lifeMs negative: it has expired */
+  certificate(name: string, lifeMs = DAY_MS, hosts: readonly string[] = []): Promise<KeyPair> {
+    const notAfter = new Date(Date.now() + lifeMs);
+    const validity = { notBefore: new Date(Date.now() - 2 * DAY_MS), notAfter };
+    return makeCertificate(name, hosts, this.authority, validity);
+  }
+}
+
+export function bearer(name: string, secret: string): Credential {
+  return { name, headers: { authorization: `Bearer ${secret}` } };
+}
