@@ -1,0 +1,123 @@
+import type { DescMethod } from "@bufbuild/protobuf";
+import { encodeText } from "../../../src/base/bytes.ts";
+import { METHOD_ACCESS } from "../../../src/rpc/access/method-access.ts";
+import { STREAM_VERBS } from "../../../src/rpc/streams/stream-server.ts";
+import { SERVICES } from "../../rpc/all-services.ts";
+import { ENCODINGS, GRPC } from "./encodings.ts";
+import { HARMLESS_ERRORS, KEY, newName, requestOf, type Scene, SECRET } from "./requests.ts";
+import { type Rule, ruleOf, ruleOfPage, ruleOfStreamVerb } from "./rules.ts";
+import type { HttpRequest, HttpResponse, IsEnough } from "./sender.ts";
+
+/** A method, a route of `/streams` or a page: one row of the matrix. */
+export interface Entrance {
+  readonly name: string;
+  /** Its key in the server's table of rules. */
+  readonly guardName: string;
+  readonly rule: Rule;
+  /** The outcomes of an authorized request. */
+  readonly allowed: RegExp;
+  readonly isEnough?: IsEnough | undefined;
+  /** Finds a refusal in a response that has succeeded as a whole. */
+  readonly refusalIn?: ((response: HttpResponse) => string | undefined) | undefined;
+  /** Creates the state for one valid request. @returns that request in each encoding, and the topic that it names */
+  prepare(scene: Scene): Promise<{ readonly topic: string; readonly requests: readonly Encoded[] }>;
+}
+
+export type Encoded = readonly [encoding: string, request: HttpRequest];
+
+export function hasSecret(body: Buffer): boolean {
+  return body.includes(SECRET) || body.includes(Buffer.from(SECRET).toString("base64"));
+}
+
+const REFUSAL = /ACCESS_DENIED|CREDENTIALS_/;
+
+const REFUSALS_WITHIN: Readonly<Record<string, Entrance["refusalIn"]>> = {
+  // The subscription ends, and its stream continues. Invalid credentials must not even open the stream.
+  Follow: ({ body }) => /ACCESS_DENIED|CREDENTIALS_MISSING/.exec(body.toString("latin1"))?.[0],
+  // The list omits what the caller may not see.
+  ListTopics: ({ body }) => (body.includes("guarded") ? undefined : "omitted"),
+};
+
+function isEnoughOf({ methodKind, name, parent }: DescMethod): IsEnough | undefined {
+  if (methodKind !== "server_streaming" || parent.typeName.includes(".internal.")) return undefined;
+  if (name === "Watch") return hasMessage;
+  const isRefused = (body: Buffer) =>
+    name === "Follow" && hasMessage(body) && REFUSAL.test(body.toString("latin1"));
+  return (body) => hasSecret(body) || isRefused(body);
+}
+
+/** The first envelope is a message, and not the end of the response. */
+function hasMessage(body: Buffer): boolean {
+  return body[0] === 0;
+}
+
+function ofMethod(method: DescMethod): Entrance {
+  const name = `${method.parent.typeName}/${method.name}`;
+  const rule = ruleOf(method);
+  // Servers speak gRPC only, and their own tests cover what follows the guard.
+  const isOfServers = name.startsWith("proglog.internal.");
+  const usual = rule === "server" ? /^(?!SERVER_UNPROVEN|ACCESS_|CREDENTIALS_|INTERNAL)/ : /^ok$/;
+  return {
+    ...{ name, guardName: name, rule },
+    allowed: HARMLESS_ERRORS[method.name] ?? usual,
+    isEnough: isEnoughOf(method),
+    refusalIn: REFUSALS_WITHIN[method.name],
+    async prepare(scene) {
+      const { message, topic } = await requestOf(method, scene);
+      const requests = (isOfServers ? [GRPC] : ENCODINGS).flatMap((encoding): Encoded[] => {
+        const request = encoding.encode(method, message);
+        return request === undefined ? [] : [[encoding.name, request]];
+      });
+      return { topic, requests };
+    },
+  };
+}
+
+function overBothVersions(request: Omit<HttpRequest, "isHttp1">): readonly Encoded[] {
+  return [
+    ["HTTP/1.1", { ...request, isHttp1: true }],
+    ["HTTP/2", { ...request, isHttp1: false }],
+  ];
+}
+
+/** @param suffix what follows the topic in the path; `NEW` stands for a new stream */
+function ofStream(verb: string, suffix: string): Entrance {
+  const rule = ruleOfStreamVerb(verb);
+  const isSse = suffix.includes("sse");
+  return {
+    name: `${verb} /streams/TOPIC${suffix}`,
+    guardName: `streams/${isSse ? "Follow" : rule === "consume" ? "Read" : "Write"}`,
+    rule,
+    allowed: /^ok$/,
+    isEnough: isSse ? hasSecret : undefined,
+    async prepare(scene) {
+      const { topic } = scene;
+      const key = newName();
+      if (verb === "DELETE") await scene.append(key);
+      const path = `/streams/${topic}${suffix.replace("NEW", key)}`;
+      const body = verb === "PUT" || verb === "POST" ? { body: encodeText("data") } : {};
+      return { topic, requests: overBothVersions({ verb, path, headers: {}, ...body }) };
+    },
+  };
+}
+
+function ofPage(path: string): Entrance {
+  return {
+    ...{ name: `GET ${path}`, guardName: path, rule: ruleOfPage(path), allowed: /^ok$/ },
+    prepare: async ({ topic }) => {
+      return { topic, requests: overBothVersions({ verb: "GET", path, headers: {} }) };
+    },
+  };
+}
+
+/** Every method of every generated service, every verb of `/streams`, and every page that the server can serve. */
+export const ENTRANCES: readonly Entrance[] = [
+  ...SERVICES.flatMap(({ methods }) => methods.map(ofMethod)),
+  ...STREAM_VERBS.map((verb) => ofStream(verb, /PUT|DELETE/.test(verb) ? "/NEW" : `/${KEY}`)),
+  ofStream("POST", ""),
+  ofStream("GET", `/${KEY}?offset=-1&live=long-poll`),
+  ofStream("GET", `/${KEY}?offset=-1&live=sse`),
+  ...Object.keys(METHOD_ACCESS)
+    .filter((name) => name.startsWith("/"))
+    .map(ofPage),
+];

@@ -1,0 +1,156 @@
+import assert from "node:assert/strict";
+import type { Action } from "../../../src/access/grants.ts";
+import { FORWARDED_HEADER } from "../../../src/rpc/forward/errors.ts";
+import { proveServer } from "../../rpc/prove-server.ts";
+import { type Credential, KINDS, type Kind, TOPIC_ACTIONS } from "./callers.ts";
+import { CLUSTER_SECRET, GuardedCluster } from "./cluster.ts";
+import { type Encoded, type Entrance, hasSecret } from "./entrances.ts";
+import { Scene } from "./requests.ts";
+import type { Rule } from "./rules.ts";
+import { Sender } from "./sender.ts";
+
+const NOBODY: Credential = { name: "no credential", headers: {} };
+const FALSE_SERVER: Credential = { name: "a false server", headers: { [FORWARDED_HEADER]: "x" } };
+const SERVER: Credential = { name: "a server", headers: {}, hasOwnConnection: true };
+
+/** Pages and responses to HEAD have a status only. A list may omit a topic in place of a refusal. */
+const MISSING = /^(?:CREDENTIALS_MISSING|HTTP 401|omitted)$/;
+const DENIED = /^(?:ACCESS_DENIED|HTTP 403|omitted)$/;
+const EXPIRED = /^(?:CREDENTIALS_EXPIRED|HTTP 401)$/;
+/** The TLS handshake does not accept an expired certificate. */
+const NOT_ACCEPTED = /^(?:CREDENTIALS_INVALID|HTTP 401)$/;
+
+/** A caller, and the outcome that it must get. */
+type Column = readonly [Credential, RegExp];
+
+/** Sends requests through both servers of a cluster, and reports each outcome that differs from the rule. */
+export class Matrix {
+  readonly cluster: GuardedCluster;
+  readonly #sender: Sender;
+  requestCount = 0;
+
+  private constructor(cluster: GuardedCluster) {
+    this.cluster = cluster;
+    this.#sender = new Sender(cluster.issuer.authority.cert);
+  }
+
+  static async start(): Promise<Matrix> {
+    const matrix = new Matrix(await GuardedCluster.start());
+    for (const { address } of matrix.cluster.servers) {
+      await proveServer(matrix.#sender.session(address, SERVER), CLUSTER_SECRET);
+    }
+    // Every caller now has each action on some topic, so only the check of the request's own topic can refuse it.
+    await matrix.cluster.grant("anonymous", [{ may: TOPIC_ACTIONS, topic: "public" }]);
+    return matrix;
+  }
+
+  async stop(): Promise<void> {
+    this.#sender.close();
+    await this.cluster.stop();
+  }
+
+  /**
+   * Sends one valid request with every credential that must be refused, and checks that nothing was shown or changed.
+   * @param encodingCount how many of the encodings are used
+   * @returns the faults
+   */
+  async checkRefusals(entrance: Entrance, scene: Scene, encodingCount?: number): Promise<string[]> {
+    const columns = this.#refusedColumns(entrance.rule);
+    if (columns.length === 0) return [];
+    const { topic, requests } = await entrance.prepare(scene);
+    await this.cluster.settle();
+    const before = await this.cluster.snapshot(topic);
+    const faults: string[] = [];
+    for (const encoded of requests.slice(0, encodingCount)) {
+      const cells = columns.flatMap((column) =>
+        [0, 1].map((server) => this.#checkCell(entrance, encoded, column, server, true)),
+      );
+      faults.push(...(await Promise.all(cells)).flat());
+    }
+    await this.cluster.settle();
+    const hasChanged = (await this.cluster.snapshot(topic)) !== before;
+    return hasChanged
+      ? [...faults, `${entrance.name}: refused requests changed the state`]
+      : faults;
+  }
+
+  /**
+   * Sends a new request in every encoding to both servers, with the least access that the rule needs. The kinds of
+   * credentials take turns.
+   * @returns the faults, and whether the requests have changed the state
+   */
+  async checkAllowed(entrance: Entrance, scene: Scene) {
+    const faults: string[] = [];
+    let hasChanged = false;
+    for (let turn = 0, turnCount = 1; turn < turnCount; turn += 1) {
+      const { topic, requests } = await entrance.prepare(scene);
+      turnCount = Math.max(2 * requests.length, KINDS.length);
+      const encoded = requests[Math.floor(turn / 2) % requests.length] ?? assert.fail();
+      const kind = KINDS[(turn + Math.floor(turn / KINDS.length)) % KINDS.length] ?? assert.fail();
+      const column = [this.#rightCredential(entrance.rule, kind, turn), entrance.allowed] as const;
+      if (turn === 0) await this.cluster.settle();
+      const before = turn === 0 ? await this.cluster.snapshot(topic) : undefined;
+      faults.push(...(await this.#checkCell(entrance, encoded, column, turn % 2, false)));
+      if (before === undefined) continue;
+      await this.cluster.settle();
+      hasChanged = (await this.cluster.snapshot(topic)) !== before;
+    }
+    return { faults, hasChanged };
+  }
+
+  newScene(): Promise<Scene> {
+    return Scene.create(this.cluster);
+  }
+
+  async #checkCell(
+    { isEnough, name, refusalIn }: Entrance,
+    [encoding, request]: Encoded,
+    [credential, expected]: Column,
+    server: number,
+    isRefused: boolean,
+  ): Promise<string[]> {
+    this.requestCount += 1;
+    const { address } = this.cluster.servers[server] ?? assert.fail();
+    const response = await this.#sender.send(address, credential, request, isEnough);
+    const within = response.outcome === "ok" ? refusalIn?.(response) : undefined;
+    const outcome = within ?? response.outcome;
+    const where = `${name} by ${encoding} at server ${server + 1} with ${credential.name}`;
+    return [
+      ...(expected.test(outcome) ? [] : [`${where}: ${outcome}, expected ${expected}`]),
+      ...(isRefused && hasSecret(response.body) ? [`${where}: the response has a record`] : []),
+    ];
+  }
+
+  #refusedColumns(rule: Rule): readonly Column[] {
+    if (rule === "public") return [];
+    const all = (holder: string, expected: RegExp) =>
+      KINDS.map((kind): Column => [this.cluster.credential(kind, holder), expected]);
+    if (rule === "server") {
+      const unproven = /^SERVER_UNPROVEN$/;
+      return [[NOBODY, unproven], [FALSE_SERVER, unproven], ...all("only-admin", unproven)];
+    }
+    const expired = KINDS.map(
+      (kind): Column => [
+        this.cluster.credential(kind, "expired"),
+        kind === "certificate" ? NOT_ACCEPTED : EXPIRED,
+      ],
+    );
+    if (rule === "identity") return expired;
+    const anonymous: Column[] = [
+      [NOBODY, MISSING],
+      [FALSE_SERVER, MISSING],
+    ];
+    const otherAction = rule === "sight" ? [] : all(`all-but-${rule}`, DENIED);
+    return [...anonymous, ...expired, ...all("other-topic", DENIED), ...otherAction];
+  }
+
+  #rightCredential(rule: Rule, kind: Kind, turn: number): Credential {
+    if (rule === "server") return SERVER;
+    if (rule === "public")
+      return turn % 2 === 0 ? NOBODY : this.cluster.credential(kind, "expired");
+    if (rule === "identity") return this.cluster.credential(kind, "other-topic");
+    const action: Action | undefined =
+      rule === "sight" ? TOPIC_ACTIONS[turn % TOPIC_ACTIONS.length] : rule;
+    return this.cluster.credential(kind, `only-${action}`);
+  }
+}

@@ -1,0 +1,54 @@
+import type { DescMethod } from "@bufbuild/protobuf";
+import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
+import type { Action } from "../../../src/access/grants.ts";
+
+/*
+ * The access that each entrance must need, as docs/security.md describes it. This is deliberately not derived from the
+ * server's own table.
+ */
+
+export type Rule =
+  /** On the topic of the request; `monitor` and `admin` on the server. */
+  | Action
+  /** Any action on the topic of the request. */
+  | "sight"
+  /** No invalid credentials. */
+  | "identity"
+  | "public"
+  | "server";
+
+/** Exceptions from the default of {@link ruleOf}, by a pattern of the method's full name. */
+const EXCEPTIONS: readonly (readonly [RegExp, Rule])[] = [
+  [/^grpc\.health\.v1\.Health\/(?:Check|List|Watch)$/, "public"],
+  [/^grpc\.reflection\.v1(?:alpha)?\.ServerReflection\/ServerReflectionInfo$/, "public"],
+  [/\.PeerService\/Authenticate$/, "public"],
+  [/^proglog\.internal\./, "server"],
+  [/\/(?:Produce|ProduceStream|OpenProducer)$/, "produce"],
+  [/\/(?:Consume|ConsumeStream|Follow)$/, "consume"],
+  [/\/(?:CreateGroup|Receive|Settle|MoveGroup|RetryAside|SkipAside)$/, "consume"],
+  // It needs the secret id of a stream, and each subscription is authorized as in Follow.
+  [/\/ChangeSubscriptions$/, "identity"],
+  [/\/(?:GetTopic|ListTopics|GetGroup|ListGroups)$/, "sight"],
+  [/\.ClusterService\/(?:GetStatus|ListServers|ListReplicas)$/, "monitor"],
+  [/\.ClusterService\//, "admin"],
+  [/\/WhoAmI$/, "identity"],
+];
+
+/** A method that nobody has listed must be as strict as its shape allows. */
+export function ruleOf({ idempotency, input, name, parent }: DescMethod): Rule {
+  const exception = EXCEPTIONS.find(([pattern]) => pattern.test(`${parent.typeName}/${name}`));
+  if (exception !== undefined) return exception[1];
+  if (!input.fields.some((field) => field.name === "topic")) return "admin";
+  return idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS ? "consume" : "manage";
+}
+
+const PUBLIC_PAGES = ["/", "/console/app.css", "/console/app.js", "/livez", "/readyz"];
+
+export function ruleOfPage(path: string): Rule {
+  if (path === "/metrics") return "monitor";
+  return PUBLIC_PAGES.includes(path) ? "public" : "admin";
+}
+
+export function ruleOfStreamVerb(verb: string): Rule {
+  return verb === "GET" || verb === "HEAD" ? "consume" : "produce";
+}
