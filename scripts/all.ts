@@ -75,6 +75,8 @@ const OF_RUNTIME =
  */
 const BUN_ALONE = [
   /^test\/cli\/(?:access-cluster|cluster-proof|completion|operations-recipes|security-recipes)\.test\.ts$/,
+  // Who may do what does not depend on the runtime. `test/access/revocation` and others have real servers on both.
+  /^test\/access\/matrix\.test\.ts$/,
   // What commands ask for and print. `test/cli/streams`, `groups` and others in `e2e/` call servers on both runtimes.
   /^test\/cli\/(?:backup|cluster|conditions|keys|log|record-formats|top)\.test\.ts$/,
   /^test\/cli\/e2e\/(?:commands|compaction|keys|offline|on-call)\.test\.ts$/,
