@@ -186,7 +186,11 @@ export class Retention {
     const { machine: replica } = topic.group;
     const { compaction: point } = replica.state;
     const nowUs = this.#node.clock.wallUs();
-    const endOffset = await nextEnd(replica, nowUs, this.#isClockTrusted);
+    const dueOffset = await nextEnd(replica, nowUs, this.#isClockTrusted);
+    // A record that is removed before it is archived takes the points in time with it at which it was the latest one.
+    const isDiskFull = replica.isDiskFull || this.#node.journal.isDiskFull;
+    const heldFrom = isDiskFull ? dueOffset : this.#archiver.heldFrom(topic.entry.id);
+    const endOffset = Math.max(point.endOffset, Math.min(dueOffset, heldFrom));
     const marks = await this.#nextMarks(topic, reports, nowUs);
     const isRaised =
       endOffset > point.endOffset ||

@@ -7,6 +7,7 @@ import { SimClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { nodeOptions, SMALL, startNode, texts } from "../cluster/harness.ts";
 import { makeRandom } from "../support/prng.ts";
+import { toBody } from "../topics/compaction/mirror.ts";
 import { contentOf, restoreAll, sourceOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 
@@ -73,6 +74,27 @@ test("retention waits for the archive", async () => {
   await clock.advance(2 * INTERVAL_MS);
   assert.ok(topic.status().firstOffset > 10);
   await node.close();
+});
+
+test("compaction waits for the archive, so that every time can be restored", async () => {
+  const store = new MemoryStore();
+  const { node, clock } = await startArchived(store);
+  const settings = { compaction: 1, compactionMaxLagMs: 1_000, conflictWindowRecords: 1 };
+  await node.topics.create("keys", settings);
+  const topic = node.topics.topic("keys");
+  const times: number[] = [];
+  for (let round = 0; round < 30; round += 1) {
+    const records = [toBody({ key: "a", value: `${round}` })];
+    times.push((await topic.produce({ records })).appendTimeUs);
+    await clock.advance(1_000);
+  }
+  await clock.advance(INTERVAL_MS + 1);
+  assert.ok((topic.compaction?.removedRecords ?? 0) > 10);
+  const { node: other } = await startNode({ seed: 2 });
+  await restoreAll(store, other, times[14]);
+  assert.equal((await contentOf(other, "keys")).length, 15);
+  await node.close();
+  await other.close();
 });
 
 test("a large topic does not keep the others from the archive", async () => {
