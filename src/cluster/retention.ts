@@ -187,7 +187,7 @@ export class Retention {
     const { compaction: point } = replica.state;
     const nowUs = this.#node.clock.wallUs();
     const dueOffset = await nextEnd(replica, nowUs, this.#isClockTrusted);
-    // A record that is removed before it is archived takes the points in time with it at which it was the latest one.
+    // If a record is removed before it is archived, the times at which it was the latest one cannot be restored.
     const isDiskFull = replica.isDiskFull || this.#node.journal.isDiskFull;
     const heldFrom = isDiskFull ? dueOffset : this.#archiver.heldFrom(topic.entry.id);
     const endOffset = Math.max(point.endOffset, Math.min(dueOffset, heldFrom));

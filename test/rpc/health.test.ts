@@ -33,10 +33,12 @@ for (const way of WAYS) {
     await assert.rejects(unknown, (thrown) => ConnectError.from(thrown).code === Code.NotFound);
     const { statuses } = await health.list({});
     assert.deepEqual(Object.keys(statuses).toSorted(), SERVICES.toSorted());
+    let first: Status | undefined;
     for await (const { status } of health.watch({ service: "no.such.Service" })) {
-      assert.equal(status, Status.SERVICE_UNKNOWN);
+      first = status;
       break;
     }
+    assert.equal(first, Status.SERVICE_UNKNOWN);
     const seen: Status[] = [];
     for await (const { status } of health.watch({ service: "log.v1.Log" })) {
       seen.push(status);

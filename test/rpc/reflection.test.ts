@@ -7,7 +7,7 @@ import * as grpc from "@grpc/grpc-js";
 import { loadFileDescriptorSetFromBuffer } from "@grpc/proto-loader";
 import { ServerReflection } from "../../src/gen/grpc/reflection/v1/reflection_pb.ts";
 import { ServerReflection as ServerReflectionAlpha } from "../../src/gen/grpc/reflection/v1alpha/reflection_pb.ts";
-import { clientsOf, failsWith, GRPC, startApi, text } from "./api.ts";
+import { clientsOf, collect, failsWith, GRPC, startApi, text } from "./api.ts";
 
 type Question =
   Parameters<ReturnType<typeof v1Client>["serverReflectionInfo"]>[0] extends AsyncIterable<
@@ -65,9 +65,11 @@ test("reflection lists every service, in both versions", async (t) => {
   async function* requests() {
     yield list;
   }
-  for await (const { messageResponse } of alpha.serverReflectionInfo(requests())) {
-    assert.equal(messageResponse.case, "listServicesResponse");
-  }
+  const responses = await collect(alpha.serverReflectionInfo(requests()));
+  assert.deepEqual(
+    responses.map(({ messageResponse }) => messageResponse.case),
+    ["listServicesResponse"],
+  );
 });
 
 test("a file comes with what it imports, by its name or by what it declares", async (t) => {
@@ -79,7 +81,9 @@ test("a file comes with what it imports, by its name or by what it declares", as
     symbol("proglog.v1.ProduceRequest.topic"),
     symbol(".proglog.v1.ProduceRequest"),
   ];
-  for (const answer of await ask(port, ...questions)) {
+  const answers = await ask(port, ...questions);
+  assert.equal(answers.length, questions.length);
+  for (const answer of answers) {
     assert.equal(answer.case, "fileDescriptorResponse");
     if (answer.case !== "fileDescriptorResponse") continue;
     const files = answer.value.fileDescriptorProto.map((bytes) =>

@@ -99,10 +99,11 @@ export function archiveStoreSuite(
     assert.deepEqual(await keysOf(store, "", true), ["a-b", "a/", "a0", "b/"]);
     assert.deepEqual(await keysOf(store, "a/", true), ["a/1", "a/2", "a/b/"]);
     assert.deepEqual(await keysOf(store, "c/"), []);
-    for await (const { key, bytes, modifiedMs } of store.list("a/b")) {
-      assert.equal(bytes, key.length);
-      assert.ok(Math.abs(Date.now() - modifiedMs) < 60_000);
+    const listed: [number, boolean][] = [];
+    for await (const { bytes, modifiedMs } of store.list("a/b")) {
+      listed.push([bytes, Math.abs(Date.now() - modifiedMs) < 60_000]);
     }
+    assert.deepEqual(listed, [["a/b/c".length, true]]);
   });
 
   inStore("deletes, also what is not there", async (store) => {
