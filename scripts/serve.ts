@@ -36,7 +36,7 @@ async function printNextSteps(listening: string, settings: Settings): Promise<vo
       : [proglog("topic", "list", "--token-file", resolve(settings["data-dir"], "admin-token"))];
   const lines = [
     ...["", `The console is at ${url}/`],
-    `Try this in another terminal${hasTls ? ", with --tls-ca and any client certificate" : ""}:`,
+    `Try this in another terminal${hasTls ? ", adding --tls-ca FILE, and --client-cert FILE --client-key FILE if the server requires them" : ""}:`,
     ...["", ...commands.map((command) => `  ${command}`), ""],
     ...["Ctrl-C stops the server.", "", ""],
   ];

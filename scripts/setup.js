@@ -50,7 +50,7 @@ export async function setUp() {
 async function installUnlessCurrent() {
   const problem = findProblem();
   if (problem === undefined) return undefined;
-  say(`Running "npm ci", because ${problem}. This takes about a minute.`);
+  say(`Running "npm ci", because ${problem}. This takes one to a few minutes.`);
   // If npm is interrupted, the list must not describe the previous installation.
   rmSync(INSTALLED, { force: true });
   const { code, signal, received } = await runNpm();

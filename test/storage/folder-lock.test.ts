@@ -23,7 +23,8 @@ onDisks("a folder has one user, also when processes cannot see each other", asyn
   const other = { ...self, startTime: "9", host: "b" };
   await assert.rejects(lockFolder(fs, other, nobodyIsAlive), {
     reason: "DATA_DIR_LOCKED",
-    message: "Cannot use the data folder: process 1 uses it (on host a), wanted it free",
+    message:
+      "Cannot use the data folder: process 1 uses it (on host a). Stop that process, or use another directory",
     metadata: { pid: "1" },
   });
   await lock.release();

@@ -34,7 +34,8 @@ onDisks("a folder that a living process has is refused, and says which one", asy
   for (const pid of [12, 11]) {
     await assert.rejects(machine.lock(fs, pid), {
       reason: "DATA_DIR_LOCKED",
-      message: "Cannot use the data folder: process 11 uses it, wanted it free",
+      message:
+        "Cannot use the data folder: process 11 uses it. Stop that process, or use another directory",
       metadata: { pid: "11" },
     });
   }
