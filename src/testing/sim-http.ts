@@ -17,6 +17,7 @@ import { SimPort } from "./sim-port.ts";
 const WINDOW_BYTES = 2 ** 20;
 const HEADER_BYTES = 100;
 const OK = 200;
+const NO_CONTENT = 204;
 
 /** HTTP from one simulated machine to others. */
 export class SimHttp implements HttpCalls {
@@ -55,6 +56,8 @@ class SimExchange implements HttpCall {
   readonly #target: SimPort;
   readonly #served: ServedStream;
   readonly #forget: readonly (() => void)[];
+  readonly #requestParts = { sent: 0, arrived: 0 };
+  readonly #responseParts = { sent: 0, arrived: 0 };
   #reader: ResponseReader | undefined;
   #isPaused = false;
   #isOver = false;
@@ -189,8 +192,17 @@ class SimExchange implements HttpCall {
 
   #carry(from: NetworkPort, to: NetworkPort, bytes: number, arrive: () => void): void {
     const broken = () => this.#fail();
-    const isTaken =
-      from.isOver || this.#from.network.transit(from, to, { bytes, label: "http", arrive, broken });
+    const parts = from === this.#from ? this.#requestParts : this.#responseParts;
+    const number = parts.sent;
+    parts.sent += 1;
+    // A link that was cut for a moment has dropped parts without breaking the connection.
+    const arriveInOrder = () => {
+      if (number !== parts.arrived) return broken();
+      parts.arrived += 1;
+      arrive();
+    };
+    const part = { bytes, label: "http", arrive: arriveInOrder, broken };
+    const isTaken = from.isOver || this.#from.network.transit(from, to, part);
     if (!isTaken) this.#fail();
   }
 }
@@ -340,10 +352,10 @@ export async function simFetch(
   { body, headers, method = "GET", signal }: RequestInit,
 ): Promise<Response> {
   signal?.throwIfAborted();
-  const { host, pathname } = new URL(url);
+  const { host, pathname, search } = new URL(url);
   const fields = {
     ":method": method,
-    ":path": pathname,
+    ":path": pathname + search,
     ...Object.fromEntries(new Headers(headers)),
   };
   const call = await http.open(host, fields).catch((cause) => {
@@ -369,7 +381,7 @@ export async function simFetch(
       cancel: () => call.cancel(),
     });
     const options = { status, headers: received as Record<string, string> };
-    response.resolve(new Response(content, options));
+    response.resolve(new Response(status === NO_CONTENT ? null : content, options));
   };
   call.read({
     onData: (bytes) => {
@@ -382,7 +394,7 @@ export async function simFetch(
       else fail(new TypeError("fetch failed", { cause }));
     },
   });
-  call.write(body as Uint8Array);
+  if (body instanceof Uint8Array) call.write(body);
   call.end();
   return await response.promise;
 }

@@ -23,6 +23,29 @@ test("an append whose answer is lost, or whose leader is killed, is there once",
   assert.deepEqual(texts, ["first", "second"]);
 });
 
+test("a reader that is disconnected for a moment misses no record", async () => {
+  const texts = await simulate({ servers: 1 }, async (simulation) => {
+    const orders = await simulation.connect().createTopic("orders");
+    const reader = simulation.connect();
+    const followed: string[] = [];
+    const following = (async () => {
+      for await (const record of reader.topic("orders").read({ follow: true })) {
+        followed.push(record.text());
+        if (record.text() === "second") return;
+      }
+    })();
+    await simulation.sleep(1_000);
+    reader.disconnect();
+    await orders.append("first");
+    await simulation.sleep(100);
+    reader.reconnect();
+    await orders.append("second");
+    await following;
+    return followed;
+  });
+  assert.deepEqual(texts, ["first", "second"]);
+});
+
 test("when a worker is cut off, its lease runs out, and another one gets the record", async () => {
   await simulate({ servers: 1 }, async (simulation) => {
     const orders = await simulation.connect().createTopic("orders");
