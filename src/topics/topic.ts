@@ -6,7 +6,7 @@ import type { Replica } from "../raft/replica.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
 import type { UnchangedHashes } from "./batches.ts";
 import type { CommandOf, ProposedCommand } from "./commands.ts";
-import { cannotLookBack, refusalError } from "./errors.ts";
+import { cannotLookBack, refusalError, topicRestoring } from "./errors.ts";
 import { GroupsHandle } from "./groups/groups.ts";
 import { idBaseOf } from "./id-base.ts";
 import { hashOfKey, toNumber } from "./keys/hash.ts";
@@ -107,7 +107,7 @@ export class TopicHandle implements Topic {
   }
 
   status(): TopicStatus {
-    if (this.#gone !== undefined) throw this.#gone;
+    this.#checkReadable();
     return this.#replica.status;
   }
 
@@ -265,7 +265,7 @@ export class TopicHandle implements Topic {
   }
 
   readTail(offset: number, limits: ReadLimits): RecordRun | undefined {
-    if (this.#gone !== undefined) throw this.#gone;
+    this.#checkReadable();
     return this.#replica.reader.readTail(offset, limits);
   }
 
@@ -315,11 +315,17 @@ export class TopicHandle implements Topic {
     return bytes;
   }
 
+  /** A reader may have found the topic while it was empty, before a restore into it began. */
+  #checkReadable(): void {
+    if (this.#gone !== undefined) throw this.#gone;
+    if (this.#replica.state.isRestoring) throw topicRestoring(this.#entry.name);
+  }
+
   async #reading<T>(
     offset: number | undefined,
     read: (reader: TopicReader) => Promise<T>,
   ): Promise<T> {
-    if (this.#gone !== undefined) throw this.#gone;
+    this.#checkReadable();
     // The record may have been acknowledged before a restart, and not be applied again yet: then it is not out of
     // range.
     if (this.#raft.isRecovering && (offset ?? 0) > this.#replica.state.nextOffset) {

@@ -15,7 +15,7 @@ import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
 import type { Topic } from "../../src/topics/topics.ts";
-import { sourceOf, targetOf, topicsIn } from "../archive/local-topics.ts";
+import { endingAt, sourceOf, targetOf, topicsIn } from "../archive/local-topics.ts";
 import { MemoryStore } from "../archive/memory-store.ts";
 import { readAll, startNode, texts } from "../cluster/harness.ts";
 import { toBody } from "./compaction/mirror.ts";
@@ -231,4 +231,24 @@ test("a reader gets the tombstones that an archive has kept longer than its topi
   await backUp(node, store);
   resume(await restore(node, store, untilUs));
   assert.equal((await readAll(node, "t")).length, 4);
+});
+
+test("a reader that found the empty topic gets no records of an unfinished restore", async (t) => {
+  const { node } = await start(t);
+  await (await create(node)).produce({ records: texts("a", "b") });
+  const store = await backUp(node);
+  const [archived] = await topicsIn(store);
+  assert.ok(archived !== undefined);
+  const found = await create(node);
+  const limits = { recordsMax: 9, bytesMax: 1_000 };
+
+  // The restore stops after its records, before its last call.
+  await assert.rejects(restoreTopic(store, archived, endingAt(3, targetOf(node))), /has ended/);
+  const restoring = { reason: "TOPIC_RESTORING" };
+  await assert.rejects(found.readRun(0, limits), restoring);
+  await assert.rejects(async () => found.ofKey(Uint8Array.of(1)).readRun(0, limits), restoring);
+  assert.throws(() => found.readTail(0, limits), restoring);
+
+  await restoreTopic(store, archived, targetOf(node));
+  assert.equal((await found.readRun(0, limits)).count, 2);
 });
