@@ -7,7 +7,9 @@
  *   npm run sim -- --seed 17 --trace /tmp/17.txt --log
  *   npm run sim -- --seeds 200
  *   npm run sim -- --minutes 30
+ *   npm run sim -- --product --minutes 30
  *
+ *   --product     runs the model of the whole product (test/sim/product/) instead of that of replication
  *   --seed N      the first seed; default: one that nobody had before
  *   --seeds K     so many, one after the other; default 1
  *   --minutes M   as many as begin within that time
@@ -18,6 +20,7 @@
 import { parseArgs } from "node:util";
 import type { LogFields, Logger } from "../src/base/environment.ts";
 import { MUTANTS } from "../test/sim/mutants.ts";
+import { runProduct, serverCountOf } from "../test/sim/product/run.ts";
 import { describeScenario } from "../test/sim/scenario.ts";
 import { runSeed, type SeedOptions, type SeedResult } from "../test/sim/sim.ts";
 
@@ -25,6 +28,7 @@ const VIOLATIONS_SHOWN = 10;
 
 const { values: options } = parseArgs({
   options: {
+    product: { type: "boolean" },
     seed: { type: "string" },
     seeds: { type: "string" },
     minutes: { type: "string" },
@@ -71,6 +75,33 @@ function show(result: SeedResult, seconds: string): void {
   if (more > 0) process.stdout.write(`  ... and ${more} more\n`);
 }
 
+/** Sums of what the runs of the product have done. */
+const totals = new Map<string, number>();
+
+/** Runs one seed and prints the result. @returns the violations */
+async function runAndShow(seed: number): Promise<readonly string[]> {
+  const began = performance.now();
+  const seconds = () => ((performance.now() - began) / 1000).toFixed(1);
+  if (options.product !== true) {
+    const result = await runSeed(seed, run);
+    show(result, seconds());
+    return result.violations;
+  }
+  const { violations, counts, digest } = await runProduct(seed, run);
+  for (const [name, times] of counts) totals.set(name, (totals.get(name) ?? 0) + times);
+  const verdict = violations.length === 0 ? "ok" : "FAILED";
+  const facts = `${seconds()} s, ${digest.slice(0, 12)}; servers ${serverCountOf(seed)}`;
+  process.stdout.write(`seed ${seed}: ${verdict} (${facts})\n`);
+  for (const text of violations.slice(0, VIOLATIONS_SHOWN)) process.stdout.write(`  ${text}\n`);
+  return violations;
+}
+
+if (options.product === true && options.mutant !== undefined) {
+  process.stderr.write(
+    "Cannot use --mutant with --product: mutants belong to the model of replication\n",
+  );
+  process.exit(2);
+}
 const first =
   options.seed === undefined ? Date.now() % 1_000_000_000 : integer(options.seed, "seed");
 const count = integer(options.seeds ?? (options.minutes === undefined ? "1" : "1000000"), "seeds");
@@ -83,11 +114,9 @@ const run: SeedOptions = {
 let passed = 0;
 let failed = 0;
 for (let seed = first; seed < first + count && performance.now() < endMs; seed += 1) {
-  const began = performance.now();
-  const result = await runSeed(seed, run);
-  show(result, ((performance.now() - began) / 1000).toFixed(1));
-  if (result.violations.length === 0) passed += 1;
+  if ((await runAndShow(seed)).length === 0) passed += 1;
   else failed += 1;
 }
+for (const name of [...totals.keys()].sort()) process.stdout.write(`${totals.get(name)} ${name}\n`);
 process.stdout.write(`${passed} passed, ${failed} failed\n`);
 process.exitCode = failed === 0 ? 0 : 1;

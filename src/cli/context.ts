@@ -5,6 +5,7 @@ import { isatty } from "node:tty";
 import { promisify } from "node:util";
 import { platformCode } from "../base/errors.ts";
 import { visibleText } from "../base/visible-text.ts";
+import { connect } from "../client/transport.ts";
 import { stateOf } from "../platform/platform-errors.ts";
 import { watchPipeReader } from "../platform/process.ts";
 import type { Settings } from "../server/settings.ts";
@@ -156,6 +157,8 @@ export class CommandContext {
   readonly interrupted: AbortSignal;
   readonly streams: StandardStreams;
   readonly observer: CommandObserver;
+  /** Opens the connection to a server. A simulation replaces it. */
+  readonly connect: typeof connect = connect;
   readonly isStderrTerminal: boolean;
   readonly isStdinTerminal: boolean;
   readonly #isStdoutTerminal: boolean;

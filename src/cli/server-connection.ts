@@ -2,7 +2,7 @@ import { Code, ConnectError, createClient, type Transport } from "@connectrpc/co
 import { parseHostPort, splitList } from "../base/text.ts";
 import { CONNECTION_LOST, failureOf } from "../client/failure.ts";
 import type { CallFailure } from "../client/servers.ts";
-import { connect, failover, type Place, type TransportTls } from "../client/transport.ts";
+import { failover, type Place, type TransportTls } from "../client/transport.ts";
 import { AccessService } from "../gen/proglog/v1/access_service_pb.ts";
 import { ClusterService } from "../gen/proglog/v1/cluster_service_pb.ts";
 import { GroupService } from "../gen/proglog/v1/group_service_pb.ts";
@@ -57,7 +57,7 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
   }
   const places = urls.map((url, at) => ({
     name: names[at] ?? url,
-    connection: connect(url, tls, token ?? ownToken(url, tls, context)),
+    connection: context.connect(url, tls, token ?? ownToken(url, tls, context)),
   }));
   const timeoutMs = input.read("timeout", DURATION) ?? TIMEOUT_MS;
   const isTls = urls.some((url) => url.startsWith("https:"));

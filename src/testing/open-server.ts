@@ -1,8 +1,9 @@
 import { MIB } from "../base/units.ts";
 import { Node } from "../cluster/node.ts";
+import type { ArchiveOptions } from "../cluster/node-options.ts";
 import type { RaftCore } from "../raft/core.ts";
 import { WasmCore } from "../raft/wasm-core.ts";
-import { RpcServer } from "../rpc/server.ts";
+import { RpcServer, type RpcServerOptions } from "../rpc/server.ts";
 import { ServingState } from "../rpc/topics-source.ts";
 import { loadRaftModule } from "../server/raft-core.ts";
 import { integerFrom, makeRandom } from "./random.ts";
@@ -35,8 +36,18 @@ const SMALL = {
   journalBytesMax: 16 * MIB,
 } as const;
 
+/** Features that a simulated server has only on request. */
+interface ServerFeatures {
+  readonly archive?: ArchiveOptions;
+  /** Creates the access control. `node` returns undefined until the node is open. */
+  readonly access?: (node: () => Node | undefined) => NonNullable<RpcServerOptions["access"]>;
+}
+
 /** Opens a whole server on a simulated machine: the API that answers clients, and the node that has the topics. */
-export async function openSimulatedServer(parts: ServerParts): Promise<SimulatedServer> {
+export async function openSimulatedServer(
+  parts: ServerParts,
+  { archive, access }: ServerFeatures = {},
+): Promise<SimulatedServer & { readonly node: Node }> {
   const { clock, cluster, core, fs, logger, network, onFailure, port, random } = parts;
   const state = new ServingState();
   const opened = Promise.withResolvers<Node>();
@@ -46,16 +57,17 @@ export async function openSimulatedServer(parts: ServerParts): Promise<Simulated
     forwarding: new SimHttp(port),
     self: () => node && { serverId: node.identity.nodeId, address: port.address },
     version: cluster.version,
+    ...(access && { access: access(() => node) }),
     ...{ state, clock, logger, onFatal: onFailure },
   });
   port.onStream = api.onStream;
   node = await Node.open({
-    ...{ fs, clock, random, logger, core, network, cluster, onFailure },
+    ...{ fs, clock, random, logger, core, network, cluster, archive, onFailure },
     settings: { ...SMALL, ...parts.settings },
     identity: { bootId: parts.bootId, pid: parts.pid, startTime: `${parts.pid}` },
     isAlive: () => false,
   });
   opened.resolve(node);
   const { topics, cluster: view } = node;
-  return { topics, cluster: view, close: () => node.close() };
+  return { node, topics, cluster: view, close: () => node.close() };
 }

@@ -1,0 +1,82 @@
+import type { Topic } from "proglog";
+import { latestByKey } from "../compare.ts";
+import { describe, type Entry, fromClient, type TopicHistory } from "../history.ts";
+import type { Sent } from "../ledger.ts";
+import { KEYS, RECORD_TOPICS } from "../topics.ts";
+import type { Feature, World } from "../world.ts";
+
+/** Appends under conditions, which are checked against the history at the offset that the record gets. */
+export const CONDITIONS: Feature = {
+  counts: [
+    "transact committed",
+    "transact retried after a conflict",
+    "ifNextOffset held",
+    "ifNextOffset refused",
+  ],
+  create(world) {
+    const host = world.cluster.addHost("conditions");
+    return {
+      async run() {
+        const log = host.connect(world.applicationToken);
+        const topics = RECORD_TOPICS.map((name) => log.topic(name));
+        await world.repeat(100, 1_200, () =>
+          world.pick([transact, appendAt])(world, world.pick(topics)),
+        );
+      },
+    };
+  },
+};
+
+async function transact(world: World, topic: Topic): Promise<void> {
+  const keys = [...new Set([world.pick(KEYS), world.pick(KEYS)])];
+  let decided: Sent[] = [];
+  const { value, failure } = await world.attempt(() =>
+    topic.transact(keys, async (records) => {
+      // The client asks again only when the decision before was refused.
+      for (const sent of decided) world.ledger.refuse(sent);
+      if (decided.length > 0) world.count("transact retried after a conflict");
+      decided = keys.map((key, at) => {
+        const [sent, record] = [world.ledger.add(topic.name, key), records[at]];
+        sent.condition = (history, offset) =>
+          findChange(history, offset, key, record && fromClient(record));
+        return sent;
+      });
+      await world.sleep(0, 300);
+      return decided.map(({ key, id }) => ({ key, value: id }));
+    }),
+  );
+  for (const [at, sent] of decided.entries()) {
+    if (value !== undefined) world.ledger.acknowledge(sent, (value.firstOffset ?? 0) + at);
+    else if (!failure.mayBeDone) world.ledger.refuse(sent);
+  }
+  if (value !== undefined) world.count("transact committed");
+}
+
+/** Checks that `read` was still the latest record of the key at `offset`. */
+function findChange(
+  topic: TopicHistory,
+  offset: number,
+  key: string,
+  read: Entry | undefined,
+): string | undefined {
+  const latest = latestByKey(topic.between(topic.now.firstOffset, offset)).get(key);
+  if (latest === undefined || latest.content === read?.content) return undefined;
+  if (read === undefined && latest.isDeletion && topic.isCompacted) return undefined;
+  return `although its decision was made from ${read ? describe(read) : "no record"} and the latest is ${describe(latest)}`;
+}
+
+async function appendAt(world: World, topic: Topic): Promise<void> {
+  const ifNextOffset = world.witness.named(topic.name).at(-1)?.now.nextOffset ?? 0;
+  await world.sleep(0, 300);
+  const sent = world.ledger.add(topic.name);
+  sent.condition = (_, offset) =>
+    offset === ifNextOffset ? undefined : `although ifNextOffset was ${ifNextOffset}`;
+  const { value, failure } = await world.attempt(() => topic.append(sent.id, { ifNextOffset }));
+  if (value !== undefined) {
+    world.ledger.acknowledge(sent, value.offset);
+    world.count("ifNextOffset held");
+  } else if (!failure.mayBeDone) {
+    world.ledger.refuse(sent);
+    if (failure.reason === "OFFSET_MISMATCH") world.count("ifNextOffset refused");
+  }
+}

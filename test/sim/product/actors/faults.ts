@@ -1,0 +1,83 @@
+import { isRunning } from "../../../../src/testing/sim-machine.ts";
+import type { Feature, World } from "../world.ts";
+
+/** Starts a fault. @returns what repairs it */
+type Fault = (world: World) => () => void;
+
+const SERVER_FAULTS: Readonly<Record<string, Fault>> = {
+  "fault: kill -9"(world) {
+    const machine = world.pick(world.cluster.machines);
+    machine.kill();
+    return () => machine.start();
+  },
+  "fault: power cut"(world) {
+    const machine = world.pick(world.cluster.machines);
+    machine.crashWithin(world.integer(1, 40));
+    return () => {
+      machine.crash();
+      machine.start();
+    };
+  },
+  "fault: power cut of all servers"({ cluster: { machines } }) {
+    for (const machine of machines) machine.crash();
+    return () => {
+      for (const machine of machines) machine.start();
+    };
+  },
+  "fault: server partitioned from its peers"(world) {
+    const { machines, network } = world.cluster;
+    const { name } = world.pick(machines);
+    const others = machines.map((machine) => machine.name).filter((other) => other !== name);
+    network.partition([[name], others]);
+    return () => network.heal();
+  },
+};
+
+const OTHER_FAULTS: Readonly<Record<string, Fault>> = {
+  "fault: client disconnected"(world) {
+    const { machines, network, hosts } = world.cluster;
+    network.partition([[world.pick(hosts).port.name], machines.map(({ name }) => name)]);
+    return () => network.heal();
+  },
+  "fault: archive unavailable"({ cluster: { archives } }) {
+    archives.isDown = true;
+    return () => {
+      archives.isDown = false;
+    };
+  },
+};
+
+/** Breaks servers, the network and the archive's storage, and repairs each fault after a while. */
+export const FAULTS: Feature = {
+  counts: [...Object.keys({ ...SERVER_FAULTS, ...OTHER_FAULTS }), "fault: response lost"],
+  create(world) {
+    const { hosts, machines } = world.cluster;
+    const inject = async (faults: Readonly<Record<string, Fault>>) => {
+      const [name, start] = world.pick(Object.entries(faults));
+      world.trace(name);
+      const repair = start(world);
+      await world.sleep(100, world.chance(0.2) ? 7_000 : 2_000);
+      repair();
+      world.trace(`repaired ${name}`);
+      world.count(name);
+    };
+    return {
+      async run() {
+        await Promise.all([
+          world.repeat(2_000, 10_000, () => inject(SERVER_FAULTS)),
+          world.repeat(4_000, 14_000, () => inject(OTHER_FAULTS)),
+          world.repeat(50, 600, async () => {
+            const { http } = world.pick(hosts);
+            if (http.lossCount === 0) world.count("fault: response lost");
+            http.lossCount = 1;
+          }),
+        ]);
+        for (const { http } of hosts) http.lossCount = 0;
+      },
+      finish: () =>
+        world.insist("start all servers", async () => {
+          return machines.find((machine) => !isRunning(machine))?.name;
+        }),
+    };
+  },
+};

@@ -1,0 +1,74 @@
+import type { LogRecord } from "proglog";
+import { isSame } from "../compare.ts";
+import { describe, fromClient, type TopicHistory } from "../history.ts";
+import type { Feature } from "../world.ts";
+
+export const GROUP = "workers";
+export const GROUP_TOPICS = ["orders", "accounts"];
+
+/** Members of a consumer group that keep running. The group finishes a record only after a member has handled it. */
+export const GROUPS: Feature = {
+  counts: ["group record handled", "group record handled again", "group caught up"],
+  create(world) {
+    const host = world.cluster.addHost("worker");
+    const handled = new Set<string>();
+    const stop = new AbortController();
+
+    const handle = async (name: string, record: LogRecord) => {
+      const entry = fromClient(record);
+      if (!world.witness.named(name).some(({ entries }) => isSame(entry, entries[entry.offset]))) {
+        world.report(`Group ${GROUP} got ${describe(entry)}, which topic ${name} never had`);
+      }
+      await world.sleep(0, 30);
+      world.count(
+        handled.has(entry.content) ? "group record handled again" : "group record handled",
+      );
+      handled.add(entry.content);
+    };
+
+    const checkFinished = (topic: TopicHistory) => {
+      const { firstOffset, nextOffset, groups } = topic.now;
+      const skipped = topic
+        .between(firstOffset, groups.get(GROUP) ?? 0)
+        .find((entry) => !handled.has(entry.content) && !topic.mayBeCompacted(entry, nextOffset));
+      if (skipped === undefined) return;
+      world.report(
+        `Group ${GROUP} of ${topic} has finished ${describe(skipped)}, which no member has handled`,
+      );
+    };
+
+    /** `run` fails when its topic is deleted. The application then calls it again. */
+    const work = async (name: string) => {
+      const group = host.connect(world.applicationToken).topic(name).group(GROUP);
+      const options = { from: "start", concurrency: 2, signal: stop.signal } as const;
+      while (!stop.signal.aborted) {
+        await world.attempt(() => group.run((record) => handle(name, record), options));
+        await world.sleep(100, 1_000);
+      }
+    };
+
+    let working: Promise<unknown> | undefined;
+    return {
+      async run() {
+        working = Promise.all(GROUP_TOPICS.map(work));
+      },
+      async finish() {
+        for (const topic of world.witness.usable.filter(({ name }) =>
+          GROUP_TOPICS.includes(name),
+        )) {
+          await world.insist(`finish the records of ${topic} in group ${GROUP}`, async () => {
+            const { groups, nextOffset } = topic.now;
+            const finished = groups.get(GROUP);
+            return finished === nextOffset
+              ? undefined
+              : `it is at offset ${finished} of ${nextOffset}`;
+          });
+          world.count("group caught up");
+        }
+        stop.abort();
+        await working;
+        for (const topic of world.witness.topics) checkFinished(topic);
+      },
+    };
+  },
+};

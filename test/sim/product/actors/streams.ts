@@ -1,0 +1,144 @@
+import type { PlainRequest, PlainResponse } from "../cluster.ts";
+import { RECORD_IDS, type TopicHistory } from "../history.ts";
+import { STREAM_TOPIC } from "../topics.ts";
+import type { Feature } from "../world.ts";
+
+/** Begins the keys of the records in which servers keep the state of streams. */
+export const STATE_PREFIX = "$stream/";
+
+const NAMES = ["one", "two", "three"];
+const TEXT = { "content-type": "text/plain" };
+const ATTEMPTS_MAX = 4;
+
+/** Creates, appends to, closes, deletes and reads HTTP streams. */
+export const STREAMS: Feature = {
+  counts: [
+    ...["stream created", "stream append acknowledged", "stream append retried"],
+    ...["stream closed", "stream deleted", "stream read"],
+  ],
+  create(world) {
+    const host = world.cluster.addHost("browser");
+    const request = (path: string, init?: PlainRequest, token = world.applicationToken) =>
+      host.request(`${world.pick(host.urls)}/streams/${path}`, token, init);
+    /** The producer of each stream. It begins a new epoch after each failure. */
+    const producers = new Map(NAMES.map((name) => [name, { epoch: 0, seq: 0 }]));
+
+    const change = async (name: string, what: string, init: PlainRequest) => {
+      if (isSuccess(await request(`${STREAM_TOPIC}/${name}`, init))) world.count(what);
+    };
+
+    const append = async (name: string) => {
+      const sent = world.ledger.add(STREAM_TOPIC, name);
+      // Only a request with a producer may be repeated.
+      const producer = world.chance(0.7) ? producers.get(name) : undefined;
+      const stamp = producer && {
+        ...{ "producer-id": "browser", "producer-epoch": `${producer.epoch}` },
+        "producer-seq": `${producer.seq}`,
+      };
+      const init = { method: "POST", headers: { ...TEXT, ...stamp }, body: sent.id };
+      for (let attempt = 1; attempt <= (producer ? ATTEMPTS_MAX : 1); attempt += 1) {
+        const response = await request(`${STREAM_TOPIC}/${name}`, init);
+        world.trace(
+          `append ${sent.id} to stream ${name} ${JSON.stringify(stamp)}: ${response?.status} ${response?.text}`,
+        );
+        if (isSuccess(response)) {
+          world.ledger.acknowledge(sent);
+          world.count(attempt === 1 ? "stream append acknowledged" : "stream append retried");
+          if (producer) producer.seq += 1;
+          return;
+        }
+        if (response !== undefined && response.status < 500 && response.status !== 499) {
+          if (attempt === 1 && !response.text.includes('"unknown"')) world.ledger.refuse(sent);
+          break;
+        }
+        await world.sleep(100, 500);
+      }
+      if (producer) producers.set(name, { epoch: producer.epoch + 1, seq: 0 });
+    };
+
+    /** Reads a stream up to its end. @returns undefined when a request fails */
+    const download = async (path: string): Promise<string | undefined> => {
+      let [text, offset] = ["", "-1"];
+      for (;;) {
+        const response = await request(
+          `${path}?offset=${offset}`,
+          {},
+          world.cluster.administratorToken,
+        );
+        if (response?.text.includes("STREAM_NOT_FOUND") === true) return "";
+        if (response === undefined || !isSuccess(response)) return undefined;
+        const { headers } = response;
+        text += response.text;
+        offset = headers.get("stream-next-offset") ?? "";
+        if (headers.get("stream-up-to-date") !== "true") continue;
+        return printStream(text.match(RECORD_IDS) ?? [], headers.get("stream-closed") === "true");
+      }
+    };
+
+    /** @returns why the read could not be judged */
+    const read = async (topic: TopicHistory, name: string): Promise<string | undefined> => {
+      const { firstOffset, nextOffset } = topic.now;
+      const got = await world.whileStable(topic, () => download(`${topic.name}/${name}`));
+      if (got === undefined) return "a request fails, or the topic has changed";
+      for (let end = nextOffset; end <= topic.now.nextOffset; end += 1) {
+        if (got !== streamIn(topic, name, firstOffset, end)) continue;
+        if (got !== "") world.count("stream read");
+        return undefined;
+      }
+      const expected = streamIn(topic, name, firstOffset, nextOffset);
+      world.report(`Stream ${name} of ${topic} has "${got}", expected "${expected}"`);
+      return undefined;
+    };
+
+    const step = async () => {
+      const name = world.pick(NAMES);
+      const dice = world.integer(1, 100);
+      const topic = world.witness.usable.find((one) => one.name === STREAM_TOPIC);
+      if (dice <= 20) await change(name, "stream created", { method: "PUT", headers: TEXT });
+      else if (dice <= 23)
+        await change(name, "stream closed", {
+          method: "POST",
+          headers: { "stream-closed": "true" },
+        });
+      else if (dice <= 29) await change(name, "stream deleted", { method: "DELETE" });
+      else if (dice <= 85) await append(name);
+      else if (topic !== undefined) await read(topic, name);
+    };
+
+    return {
+      run: () => world.repeat(20, 400, step),
+      async inspect(topic) {
+        for (const name of NAMES.filter((key) =>
+          topic.entries.some((entry) => entry?.key === key),
+        )) {
+          if (world.isEnding)
+            await world.insist(`read stream ${name} of ${topic}`, () => read(topic, name));
+          else await read(topic, name);
+        }
+      },
+    };
+  },
+};
+
+function isSuccess(response: PlainResponse | undefined): boolean {
+  return response !== undefined && response.status < 300;
+}
+
+/** A stream is the data of its key since it was last deleted. One that does not exist counts as empty. */
+function streamIn(
+  topic: TopicHistory,
+  name: string,
+  firstOffset: number,
+  endOffset: number,
+): string {
+  const kept = topic.between(firstOffset, endOffset);
+  const state = kept.findLast(({ key }) => key === STATE_PREFIX + name);
+  const records = kept.filter(({ key }) => key === name);
+  const current = records.slice(records.findLastIndex(({ isDeletion }) => isDeletion) + 1);
+  const ids = current.flatMap(({ content }) => content.match(RECORD_IDS) ?? []);
+  return printStream(ids, state !== undefined && JSON.parse(state.content).closed === true);
+}
+
+function printStream(ids: readonly string[], isClosed: boolean): string {
+  return ids.join("") + (isClosed ? " (closed)" : "");
+}

@@ -1,0 +1,255 @@
+import type { Log } from "proglog";
+import { EXIT } from "../../../../src/cli/errors.ts";
+import type { ServerConnection } from "../../../../src/cli/server-connection.ts";
+import { Action } from "../../../../src/gen/proglog/v1/access_service_pb.ts";
+import type { Host, PlainResponse } from "../cluster.ts";
+import { collect } from "../collect.ts";
+import { proglog } from "../command-line.ts";
+import { KEYS, STANDING_TOPICS } from "../topics.ts";
+import type { Feature, World } from "../world.ts";
+import { GROUP } from "./groups.ts";
+
+const { PRODUCE, CONSUME, MANAGE } = Action;
+
+/** A revocation takes effect within a second, or on a server without a majority after 10 seconds more. */
+const revocationUs = ({ cluster }: World) => (cluster.machines.length === 1 ? 1e6 : 11e6);
+
+interface Grant {
+  readonly actions: Action[];
+  /** A name, or a prefix and `*`. */
+  readonly topic: string;
+}
+
+/** The holder of a token. */
+interface Holder {
+  readonly name: string;
+  readonly secret: string;
+  readonly grants: readonly Grant[];
+  readonly host: Host;
+  readonly log: Log;
+  readonly services: ServerConnection;
+  /** Its revocation has been requested, so servers may refuse it. */
+  isRevoking: boolean;
+  /** From this time on every server must refuse the token. */
+  refusedFromUs: number;
+}
+
+interface Operation {
+  readonly needs: Action;
+  /** It would disturb other actors, so it is tried only where it must be refused. */
+  readonly isHarmful?: boolean;
+  /** @returns an {@link Unsuccessful}, or throws the call's error, when it has not succeeded */
+  call(world: World, holder: Holder, topic: string, isAllowed: boolean): Promise<unknown>;
+}
+
+/** The failure of an operation that does not throw. */
+class Unsuccessful {
+  /** The server has refused the caller. */
+  readonly isDenied: boolean;
+
+  constructor(isDenied: boolean) {
+    this.isDenied = isDenied;
+  }
+}
+
+const DENIALS: readonly unknown[] = ["ACCESS_DENIED", "CREDENTIALS_INVALID"];
+
+function failureOf(response: PlainResponse | undefined): Unsuccessful | undefined {
+  if (response !== undefined && response.status < 300) return undefined;
+  return new Unsuccessful(response?.status === 401 || response?.status === 403);
+}
+
+const OPERATIONS: Readonly<Record<string, Operation>> = {
+  append: {
+    needs: PRODUCE,
+    async call({ ledger }, { services }, topic, isAllowed) {
+      const sent = ledger.add(topic);
+      if (!isAllowed) ledger.refuse(sent);
+      const { firstOffset } = await services.log.produce({
+        topic,
+        records: [{ value: Buffer.from(sent.id) }],
+      });
+      ledger.acknowledge(sent, Number(firstOffset));
+    },
+  },
+  "append over HTTP": {
+    needs: PRODUCE,
+    async call(world, { host, secret }, topic, isAllowed) {
+      const sent = world.ledger.add(topic);
+      if (!isAllowed) world.ledger.refuse(sent);
+      const url = `${world.pick(host.urls)}/streams/${topic}`;
+      const response = await host.request(url, secret, { method: "POST", body: sent.id });
+      return failureOf(response) ?? world.ledger.acknowledge(sent);
+    },
+  },
+  read: {
+    needs: CONSUME,
+    call: (_, { log }, topic) => collect(log.topic(topic).read({ from: -1 })),
+  },
+  "read by key": { needs: CONSUME, call: (_, { log }, topic) => log.topic(topic).latest(KEYS) },
+  "read over HTTP": {
+    needs: CONSUME,
+    async call(world, { host, secret }, topic) {
+      const url = `${world.pick(host.urls)}/streams/${topic}/${world.pick([...KEYS, "one"])}`;
+      return failureOf(await host.request(url, secret));
+    },
+  },
+  "receive from a group": {
+    needs: CONSUME,
+    isHarmful: true,
+    call: (_, { services, name }, topic) =>
+      services.groups.receive({ topic, group: GROUP, member: name }),
+  },
+  "back up": {
+    needs: CONSUME,
+    async call(world, { host, secret, name }, topic) {
+      const words = ["backup", `/${name}`, topic];
+      const { exitCode } = await proglog(world, host, words, { token: secret });
+      return exitCode === EXIT.fine ? undefined : new Unsuccessful(exitCode === EXIT.notAllowed);
+    },
+  },
+  trim: { needs: MANAGE, call: (_, { services }, topic) => services.topics.trimTopic({ topic }) },
+  delete: {
+    needs: MANAGE,
+    isHarmful: true,
+    call: (_, { services }, topic) => services.topics.deleteTopic({ topic }),
+  },
+};
+
+/** Creates and revokes tokens with grants on some topics. Their holders try every operation on every topic. */
+export const TOKENS: Feature = {
+  counts: [
+    ...["token created", "token revoked", "revoked token refused", "record followed with a token"],
+    ...Object.keys(OPERATIONS).map((name) => `token may not ${name}`),
+    ...Object.entries(OPERATIONS).flatMap(([name, { isHarmful }]) =>
+      isHarmful ? [] : [`token may ${name}`],
+    ),
+  ],
+  create(world) {
+    const admin = world.cluster.addHost("security").services(world.cluster.administratorToken);
+    const host = world.cluster.addHost("guest");
+    const holders: Holder[] = [];
+    let tokenCount = 0;
+
+    /** @returns the secret */
+    const createToken = async (grants: Grant[]) => {
+      tokenCount += 1;
+      const name = `token-${tokenCount}`;
+      const { value } = await world.attempt(() => admin.access.createToken({ name, grants }));
+      return value && { name, secret: value.secret };
+    };
+
+    const randomGrants = () =>
+      Array.from({ length: world.integer(1, 3) }, () => ({
+        actions: [world.pick([PRODUCE, CONSUME, CONSUME, MANAGE])],
+        topic: world.pick([...STANDING_TOPICS, "acc*", "c*"]),
+      }));
+
+    const addHolder = async (grants: Grant[]) => {
+      const token = await createToken(grants);
+      if (token === undefined) return;
+      const clients = {
+        host,
+        log: host.connect(token.secret),
+        services: host.services(token.secret),
+      };
+      const holder = {
+        ...token,
+        ...clients,
+        grants,
+        isRevoking: false,
+        refusedFromUs: Number.POSITIVE_INFINITY,
+      };
+      holders.push(holder);
+      world.count("token created");
+      void follow(world, holder, world.pick(STANDING_TOPICS));
+      void follow(
+        world,
+        holder,
+        world.pick(STANDING_TOPICS.filter((name) => name.startsWith(grants[0]?.topic[0] ?? ""))),
+      );
+    };
+
+    const revoke = async () => {
+      const holder = holders.find(({ isRevoking }) => !isRevoking);
+      if (holder === undefined) return;
+      holder.isRevoking = true;
+      await world.insist(`revoke ${holder.name}`, async () => {
+        const { failure } = await world.attempt(() =>
+          admin.access.revokeToken({ name: holder.name }),
+        );
+        return failure?.reason === "TOKEN_NOT_FOUND" ? undefined : failure?.message;
+      });
+      holder.refusedFromUs = world.nowUs + revocationUs(world);
+      world.count("token revoked");
+    };
+
+    return {
+      async prepare() {
+        const grants = STANDING_TOPICS.map((topic) => ({ topic, actions: [PRODUCE, CONSUME] }));
+        await world.insist("create a token", async () => {
+          world.applicationToken = (await createToken(grants))?.secret ?? "";
+          return world.applicationToken === "" ? "the call fails" : undefined;
+        });
+        await addHolder([{ topic: "acc*", actions: [PRODUCE, CONSUME, MANAGE] }]);
+      },
+      async run() {
+        await Promise.all([
+          world.repeat(3_000, 10_000, () => addHolder(randomGrants())),
+          world.repeat(8_000, 20_000, revoke),
+          world.repeat(50, 500, async () => {
+            if (holders.length > 0) await tryOperation(world, world.pick(holders));
+          }),
+        ]);
+      },
+    };
+  },
+};
+
+function isGranted({ grants }: Holder, action: Action, name: string): boolean {
+  return grants.some(({ actions, topic }) => {
+    const matches = topic.endsWith("*") ? name.startsWith(topic.slice(0, -1)) : name === topic;
+    return matches && actions.includes(action);
+  });
+}
+
+async function tryOperation(world: World, holder: Holder): Promise<void> {
+  const [name, operation] = world.pick(Object.entries(OPERATIONS));
+  const granted = STANDING_TOPICS.filter((one) => isGranted(holder, operation.needs, one));
+  const all = [...STANDING_TOPICS, ...world.witness.usable.map((one) => one.name)];
+  const topic = world.pick(granted.length > 0 && world.chance(0.5) ? granted : all);
+  const isRevoked = world.nowUs > holder.refusedFromUs;
+  const isAllowed = isGranted(holder, operation.needs, topic) && !isRevoked;
+  // Topics other than the standing ones are compared with their sources, so nobody may append to them.
+  if (isAllowed && (operation.isHarmful === true || !granted.includes(topic))) return;
+  const { value, failure } = await world.attempt(() =>
+    operation.call(world, holder, topic, isAllowed),
+  );
+  const hasSucceeded = failure === undefined && !(value instanceof Unsuccessful);
+  const isDenied =
+    value instanceof Unsuccessful ? value.isDenied : DENIALS.includes(failure?.reason);
+  const who = `${isRevoked ? "Revoked" : "The holder of"} ${holder.name} with ${JSON.stringify(holder.grants)}`;
+  if (hasSucceeded && !isAllowed) world.report(`${who} could ${name}, on topic ${topic}`);
+  if (hasSucceeded) world.count(`token may ${name}`);
+  if (isDenied && !isAllowed)
+    world.count(isRevoked ? "revoked token refused" : `token may not ${name}`);
+  if (isDenied && isAllowed && !holder.isRevoking) {
+    world.report(`${who} may not ${name}, on topic ${topic}`);
+  }
+}
+
+/** A read that stays open gets nothing without the grant, and nothing that is appended after the revocation. */
+async function follow(world: World, holder: Holder, topic: string): Promise<void> {
+  await world.attempt(async () => {
+    for await (const { time, offset } of holder.log
+      .topic(topic)
+      .read({ from: "end", follow: true })) {
+      if (!isGranted(holder, CONSUME, topic) || time.getTime() * 1_000 > holder.refusedFromUs) {
+        world.report(
+          `${holder.name} follows topic ${topic} without the right, and got offset ${offset}`,
+        );
+      }
+      world.count("record followed with a token");
+    }
+  });
+}

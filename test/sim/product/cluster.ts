@@ -1,0 +1,201 @@
+import { type ConnectOptions, connect, type Log } from "proglog";
+import { AccessControl } from "../../../src/access/access-control.ts";
+import { newSecret } from "../../../src/access/access-state.ts";
+import type { Platform } from "../../../src/api/fetch-calls.ts";
+import type { Logger } from "../../../src/base/environment.ts";
+import { ProglogError } from "../../../src/base/errors.ts";
+import { type ServerConnection, serverConnection } from "../../../src/cli/server-connection.ts";
+import type { Node } from "../../../src/cluster/node.ts";
+import type { RaftCore } from "../../../src/raft/core.ts";
+import type { PeerTrust } from "../../../src/rpc/access/call-guard.ts";
+import { openSimulatedServer } from "../../../src/testing/open-server.ts";
+import { PassingCore } from "../../../src/testing/passing-core.ts";
+import { integerFrom, makeRandom, SeededRandom } from "../../../src/testing/random.ts";
+import { SimClock } from "../../../src/testing/sim-clock.ts";
+import { SimHttp, simFetch } from "../../../src/testing/sim-http.ts";
+import { Machine, type ServerParts } from "../../../src/testing/sim-machine.ts";
+import { SimNetwork } from "../../../src/testing/sim-network.ts";
+import { SimPort } from "../../../src/testing/sim-port.ts";
+import { ARCHIVE_DIR, Archives } from "./archives.ts";
+import { grpcTransport } from "./grpc.ts";
+
+export const ARCHIVE_INTERVAL_MS = 3_000;
+const ARCHIVE_RETENTION_MS = 7 * 86_400_000;
+const RETENTION_INTERVAL_MS = 500;
+
+/** The timeout of all clients. Some faults last longer, so that some outcomes are unknown. */
+export const TIMEOUT_MS = 5_000;
+
+interface ClusterOptions {
+  readonly serverCount: number;
+  readonly random: () => number;
+  readonly core: RaftCore;
+  /** Called when a server fails without a cause. */
+  readonly report: (text: string) => void;
+  readonly trace: (line: string) => void;
+  readonly logger: (machine: string) => Logger;
+}
+
+/** Whole servers with access control and a continuous archive, and the machines of their clients. */
+export class Cluster {
+  readonly clock = new SimClock();
+  readonly network: SimNetwork;
+  readonly archives: Archives;
+  readonly machines: readonly Machine[];
+  readonly hosts: Host[] = [];
+  readonly #administrator: ReturnType<typeof newSecret>;
+  readonly #nodes = new WeakMap<object, Node>();
+  readonly #random: () => number;
+  readonly #serverConnections = new WeakSet<object>();
+  /** As with a cluster secret, servers recognize each other. The handshake itself is not simulated. */
+  readonly #trust: PeerTrust = {
+    isConfigured: true,
+    isProven: (connection) => this.#serverConnections.has(connection),
+    refusalOf: (connection) =>
+      this.#trust.isProven(connection)
+        ? undefined
+        : new ProglogError("SERVER_UNPROVEN", "The caller is not a server"),
+    introduce: async () => {},
+  };
+
+  constructor({ serverCount, random, core, ...observers }: ClusterOptions) {
+    const { clock } = this;
+    const seed = () => integerFrom(random, 1, 2 ** 31);
+    this.#random = random;
+    this.network = new SimNetwork({ clock, random: makeRandom(seed()) });
+    this.archives = new Archives(makeRandom(seed()));
+    this.#administrator = newSecret(new SeededRandom(seed()));
+    const names = Array.from({ length: serverCount }, (_, at) => `server-${at + 1}`);
+    const join = serverCount === 1 ? [] : names.map((name) => `${name}:7420`);
+    this.machines = names.map((name) => {
+      return new Machine({
+        ...{ name, seed: seed(), clock, network: this.network, ...observers },
+        ...{ join, bootstrapExpect: join.length },
+        makeCore: () => new PassingCore(core),
+        openServer: (parts) => this.#open(parts),
+        networkOf: (port) => port,
+        settings: { retentionIntervalMs: RETENTION_INTERVAL_MS },
+      });
+    });
+  }
+
+  get administratorToken(): string {
+    return this.#administrator.secret;
+  }
+
+  /** Undefined while the machine is down or its server starts. */
+  nodeOf({ server }: Machine): Node | undefined {
+    return server && this.#nodes.get(server);
+  }
+
+  /** Adds a machine for clients. They try the servers in turn, starting at a random one. */
+  addHost(name: string): Host {
+    const port = new SimPort(this.network, { name, address: name, clock: this.clock });
+    const urls = this.machines.map(({ address }) => `http://${address}`);
+    urls.push(...urls.splice(0, integerFrom(this.#random, 0, urls.length - 1)));
+    const host = new Host(port, urls);
+    this.hosts.push(host);
+    return host;
+  }
+
+  /** Connects the parts as `Server` does, without its files. */
+  async #open(parts: ServerParts) {
+    const { clock, port, random } = parts;
+    this.#serverConnections.add(port.connection);
+    const server = await openSimulatedServer(parts, {
+      archive: {
+        name: ARCHIVE_DIR,
+        open: async () => this.archives.open(ARCHIVE_DIR, clock),
+        intervalMs: ARCHIVE_INTERVAL_MS,
+        retentionMs: ARCHIVE_RETENTION_MS,
+      },
+      access: (node) => {
+        const control = new AccessControl({
+          clock,
+          cluster: () => node()?.cluster.access,
+          administrator: () => this.#administrator.hash,
+          isClosed: () => true,
+        });
+        return { control, trust: this.#trust, random };
+      },
+    });
+    this.#nodes.set(server, server.node);
+    return server;
+  }
+}
+
+/** `connect` with its undocumented parameters: a network and a clock. */
+const connectBy = connect as (
+  urls: readonly string[],
+  options: ConnectOptions,
+  ...platform: Platform
+) => Log;
+
+/** A machine on which clients run. */
+export class Host {
+  readonly port: SimPort;
+  readonly http: SimHttp;
+  readonly urls: readonly string[];
+
+  constructor(port: SimPort, urls: readonly string[]) {
+    this.port = port;
+    this.http = new SimHttp(port);
+    this.urls = urls;
+  }
+
+  /** The TypeScript client. */
+  connect(token: string): Log {
+    const options = { token, timeoutMs: TIMEOUT_MS };
+    return connectBy(
+      this.urls,
+      options,
+      (...call) => simFetch(this.http, ...call),
+      this.port.clock,
+    );
+  }
+
+  /** The generated gRPC clients, with the fail-over of the command line. */
+  services(token: string): ServerConnection {
+    const places = this.urls.map((name) => ({ name, connection: this.connection(name, token) }));
+    const limits = { timeoutMs: TIMEOUT_MS, signal: new AbortController().signal };
+    return serverConnection(places, limits, "");
+  }
+
+  connection(url: string, token: string) {
+    return { transport: grpcTransport(this.http, url, token), close() {} };
+  }
+
+  /** A plain HTTP request. @returns undefined when no complete response arrives in time */
+  async request(
+    url: string,
+    token: string,
+    { method = "GET", headers = {}, body }: PlainRequest = {},
+  ): Promise<PlainResponse | undefined> {
+    const late = new AbortController();
+    const cancel = this.port.clock.schedule(TIMEOUT_MS, () => late.abort());
+    try {
+      const response = await simFetch(this.http, url, {
+        ...{ method, signal: late.signal, body: body === undefined ? null : Buffer.from(body) },
+        headers: { ...headers, authorization: `Bearer ${token}` },
+      });
+      return { status: response.status, headers: response.headers, text: await response.text() };
+    } catch (thrown) {
+      if (late.signal.aborted || (thrown as Error).message === "fetch failed") return undefined;
+      throw thrown;
+    } finally {
+      cancel();
+    }
+  }
+}
+
+export interface PlainRequest {
+  readonly method?: string;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: string;
+}
+
+export interface PlainResponse {
+  readonly status: number;
+  readonly headers: Headers;
+  readonly text: string;
+}

@@ -1,0 +1,72 @@
+import { parseCommandLine } from "../../../src/cli/command.ts";
+import { CommandContext } from "../../../src/cli/context.ts";
+import { EXIT, endingOf } from "../../../src/cli/errors.ts";
+import { COMMANDS } from "../../../src/cli/main.ts";
+import { type Host, TIMEOUT_MS } from "./cluster.ts";
+import type { World } from "./world.ts";
+
+export interface CommandResult {
+  readonly exitCode: number;
+  /** What `--output json` prints, line by line. */
+  readonly rows: readonly Readonly<Record<string, string>>[];
+  /** Standard error. */
+  readonly messages: string;
+}
+
+interface CommandOptions {
+  /** Default: the administrator's. */
+  readonly token?: string;
+  /** Called when the command connects to a server. */
+  readonly onConnect?: () => void;
+}
+
+/** Collects the output of a command, and connects it to the simulated network. */
+class SimulatedContext extends CommandContext {
+  readonly printed: Record<string, string>[] = [];
+  messages = "";
+  override readonly connect: CommandContext["connect"];
+
+  constructor(host: Host, token: string, onConnect: () => void) {
+    const env = { PROGLOG_SERVER: host.urls.join(","), PROGLOG_TOKEN: token };
+    super(env, [-1, -1, -1], new AbortController().signal, {});
+    this.connect = (url) => {
+      onConnect();
+      return host.connection(url, token);
+    };
+  }
+
+  override print(json: string): void {
+    for (const line of json.split("\n")) if (line !== "") this.printed.push(JSON.parse(line));
+  }
+
+  override sayRaw(text: string): void {
+    // The simulated network has no TLS, and each command warns of that.
+    if (!text.includes("in plain text")) this.messages += text;
+  }
+}
+
+/** Runs `proglog WORDS...` on a simulated machine. */
+export async function proglog(
+  world: World,
+  host: Host,
+  words: readonly string[],
+  { token = world.cluster.administratorToken, onConnect = () => {} }: CommandOptions = {},
+): Promise<CommandResult> {
+  const request = parseCommandLine([...words, `--timeout=${TIMEOUT_MS}ms`], COMMANDS);
+  const line = `proglog ${words.join(" ")}`;
+  if (request.kind !== "run") throw new Error(`"${line}" runs no command`);
+  const context = new SimulatedContext(host, token, onConnect);
+  world.trace(line);
+  try {
+    await request.command.run(request.input, context);
+  } catch (thrown) {
+    const { exitCode, lines } = endingOf(thrown, request.command.words);
+    context.say(lines.join("\n"));
+    context.exitCode = exitCode;
+  }
+  const { exitCode, printed: rows, messages } = context;
+  const outcome = `${line}: exit code ${exitCode}, ${JSON.stringify(messages)}`;
+  world.trace(`${outcome} ${JSON.stringify(rows)}`);
+  if (exitCode === EXIT.bug) world.report(outcome);
+  return { exitCode, rows, messages };
+}

@@ -1,0 +1,64 @@
+import { describe, type Entry, type TopicHistory } from "./history.ts";
+
+/** The part of a topic that a reader has asked for. */
+export interface Range {
+  readonly firstOffset: number;
+  readonly endOffset: number;
+  /** The reader already has the records from this offset to `firstOffset`. Default: it has none. */
+  readonly heldFrom?: number;
+  /** Records below this offset may have replaced others. Default `endOffset`. */
+  readonly compactedTo?: number;
+}
+
+export function isSame(left: Entry, right: Entry | undefined): boolean {
+  return (
+    right !== undefined &&
+    left.key === right.key &&
+    left.content === right.content &&
+    left.isDeletion === right.isDeletion &&
+    Math.abs(left.timeUs - right.timeUs) < 1_000
+  );
+}
+
+/**
+ * Compares what a reader got with the history: the same records in order, none missing unless compaction may remove it,
+ * and in the end the same latest value for each key.
+ *
+ * @returns the first difference; undefined when there is none
+ */
+export function findDifference(
+  topic: TopicHistory,
+  read: readonly Entry[],
+  { firstOffset, endOffset, heldFrom = firstOffset, compactedTo = endOffset }: Range,
+): string | undefined {
+  let next = firstOffset;
+  for (const entry of read) {
+    if (entry.offset < next || entry.offset >= endOffset) {
+      return `${describe(entry)} is not within offsets ${next} to ${endOffset}`;
+    }
+    const expected = topic.entries[entry.offset];
+    if (!isSame(entry, expected)) {
+      return `it has ${describe(entry)}, expected ${expected ? describe(expected) : "no record"}`;
+    }
+    next = entry.offset + 1;
+  }
+  const offsets = new Set(read.map(({ offset }) => offset));
+  const missing = topic
+    .between(firstOffset, endOffset)
+    .filter(({ offset }) => !offsets.has(offset));
+  const lost = missing.find((entry) => !topic.mayBeCompacted(entry, compactedTo));
+  if (lost !== undefined) return `${describe(lost)} is missing`;
+
+  const latest = latestByKey([...topic.between(heldFrom, firstOffset), ...read]);
+  const expected = latestByKey(topic.between(heldFrom, compactedTo));
+  for (const tombstone of missing.filter((entry) => expected.get(entry.key) === entry)) {
+    const kept = latest.get(tombstone.key);
+    if (kept === undefined || kept.isDeletion) continue;
+    return `${describe(tombstone)} is missing without DELETIONS_MISSED, so the reader keeps ${describe(kept)}`;
+  }
+  return undefined;
+}
+
+export function latestByKey(entries: readonly Entry[]): Map<string, Entry> {
+  return new Map(entries.map((entry) => [entry.key, entry]));
+}

@@ -1,0 +1,29 @@
+import { BACKUPS } from "./actors/backups.ts";
+import { CONDITIONS } from "./actors/conditions.ts";
+import { FAULTS } from "./actors/faults.ts";
+import { GROUPS } from "./actors/groups.ts";
+import { IMPORTS } from "./actors/imports.ts";
+import { OPERATOR } from "./actors/operator.ts";
+import { PRODUCE_COMMAND } from "./actors/produce-command.ts";
+import { PRODUCERS } from "./actors/producers.ts";
+import { READERS } from "./actors/readers.ts";
+import { RESTORES } from "./actors/restores.ts";
+import { STREAMS } from "./actors/streams.ts";
+import { TOKENS } from "./actors/tokens.ts";
+import type { Feature } from "./world.ts";
+
+/** Every run has all of them. They prepare and finish in this order. */
+export const FEATURES: readonly Feature[] = [
+  FAULTS,
+  OPERATOR,
+  TOKENS,
+  PRODUCERS,
+  PRODUCE_COMMAND,
+  CONDITIONS,
+  STREAMS,
+  GROUPS,
+  READERS,
+  BACKUPS,
+  RESTORES,
+  IMPORTS,
+];

@@ -1,0 +1,114 @@
+import { findDifference } from "./compare.ts";
+import type { Entry, TopicHistory } from "./history.ts";
+import type { Saved } from "./world.ts";
+
+/** What an operator has asked `proglog restore` for. */
+export interface RestoreRequest {
+  /** The topic in the archive; undefined: all topics. */
+  readonly name: string | undefined;
+  /** Infinite without `--until`. */
+  readonly untilUs: number;
+  readonly keepsRecords: boolean;
+  /** What the archive was known to contain when the command began. */
+  readonly saved: readonly Saved[];
+}
+
+export interface RestoreVerdict {
+  /** The topic that the restored one is a copy of, or is most like. */
+  readonly source: TopicHistory | undefined;
+  /** The restored topic has the history of the source below this offset. */
+  readonly endOffset: number;
+  /** How it differs from the state that was asked for. */
+  readonly difference: string | undefined;
+}
+
+/**
+ * Compares a topic that has just been restored with the state of its source at the requested time.
+ * @param topics all that have had the archived name
+ */
+export function judgeRestore(
+  restored: TopicHistory,
+  records: readonly Entry[],
+  request: RestoreRequest,
+  topics: readonly TopicHistory[],
+): RestoreVerdict {
+  const verdicts = sourcesOf(request, topics)
+    .filter((source) => source !== restored)
+    .map((source) => compare(restored, records, request, source));
+  const [first] = records;
+  const isOrigin = ({ source }: RestoreVerdict) =>
+    source?.entries[first?.offset ?? -1]?.content === first?.content;
+  return (
+    verdicts.find(({ difference }) => difference === undefined) ??
+    verdicts.find(isOrigin) ??
+    verdicts[0] ?? { source: undefined, endOffset: 0, difference: "there was no such topic" }
+  );
+}
+
+/** Of several topics of one name, the restore takes that of the last backup by its time. Newest first. */
+function sourcesOf(
+  { name, untilUs, saved }: RestoreRequest,
+  topics: readonly TopicHistory[],
+): TopicHistory[] {
+  const backups = saved.filter(({ topic, byUs, isOfAll }) => {
+    return topics.includes(topic) && byUs <= untilUs && (isOfAll || name !== undefined);
+  });
+  const lastId = Math.max(0, ...backups.map(({ topic }) => topic.id));
+  // There may be backups that the model does not know of, since the continuous archive does not announce them.
+  return topics
+    .filter(({ id, createdUs }) => id >= lastId && (lastId === 0 || createdUs <= untilUs))
+    .reverse();
+}
+
+function compare(
+  restored: TopicHistory,
+  records: readonly Entry[],
+  { untilUs, keepsRecords, saved: all }: RestoreRequest,
+  source: TopicHistory,
+): RestoreVerdict {
+  const { firstOffset, nextOffset, groups } = restored.now;
+  const saved = all.filter(({ topic }) => topic === source);
+  const lastUs = (backups: readonly Saved[]) => Math.max(0, ...backups.map(({ fromUs }) => fromUs));
+  const savedByThen = saved.filter(({ byUs }) => byUs <= untilUs);
+  // The restore has the start and the groups of the last backup by its time, or else of the first backup.
+  const earliest = savedByThen.length > 0 ? source.before(lastUs(savedByThen)) : undefined;
+  const then = source.before(untilUs + 1);
+  const latest = savedByThen.length > 0 ? then : source.now;
+  const late = source.between(0, source.now.nextOffset).find(({ timeUs }) => timeUs > untilUs);
+  const endThen = late?.offset ?? source.now.nextOffset;
+  const savedEnd = saved.length > 0 ? source.before(lastUs(saved)).nextOffset : 0;
+  const endOffset = Math.min(nextOffset, endThen);
+
+  const findProblem = (): string | undefined => {
+    const difference = findDifference(source, records, { firstOffset, endOffset });
+    if (difference !== undefined) {
+      return earliest
+        ? `${difference}; a backup by that time had the offsets below ${earliest.nextOffset}`
+        : difference;
+    }
+    if (nextOffset < Math.min(endThen, savedEnd)) {
+      return `it ends at offset ${nextOffset}, and the archive had the records below ${Math.min(endThen, savedEnd)}`;
+    }
+    if (nextOffset > source.now.nextOffset)
+      return `it ends at offset ${nextOffset}, which the source never reached`;
+    const firstMin = earliest?.firstOffset ?? 0;
+    if (firstOffset < firstMin || firstOffset > then.firstOffset) {
+      return `it begins at offset ${firstOffset}, expected ${firstMin} to ${then.firstOffset}`;
+    }
+    if (
+      restored.isCompacted !== source.isCompacted ||
+      restored.retentionMs !== (keepsRecords ? 0 : source.retentionMs)
+    ) {
+      return "it has other settings";
+    }
+    for (const group of new Set([...groups.keys(), ...(earliest?.groups.keys() ?? [])])) {
+      const min = Math.min(earliest?.groups.get(group) ?? 0, nextOffset);
+      const max = Math.max(Math.min(latest.groups.get(group) ?? -1, nextOffset), firstOffset);
+      const position = groups.get(group);
+      if (position !== undefined && position >= min && position <= max) continue;
+      return `group ${group} is at offset ${position}, expected ${min} to ${max}`;
+    }
+    return undefined;
+  };
+  return { source, endOffset, difference: findProblem() };
+}

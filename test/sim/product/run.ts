@@ -1,0 +1,98 @@
+import { type Logger, SILENT_LOGGER } from "../../../src/base/environment.ts";
+import { seededCore } from "../../../src/testing/open-server.ts";
+import { makeRandom, SeededRandom } from "../../../src/testing/random.ts";
+import { settle } from "../../../src/testing/sim-clock.ts";
+import { isRunning } from "../../../src/testing/sim-machine.ts";
+import { Trace } from "../trace.ts";
+import { Violations } from "../violation.ts";
+import { Cluster } from "./cluster.ts";
+import { FEATURES } from "./features.ts";
+import { simulateProcess } from "./process.ts";
+import { World } from "./world.ts";
+
+/** The simulated time for which the actors work under faults. */
+const WORK_MS = 60_000;
+/** A run that takes longer hangs. */
+const RUN_MS_MAX = 900_000;
+
+/** Modules that the product loads on first use. That takes real time, during which the simulated clock would advance. */
+const LAZY_MODULES = ["api/bulk", "api/follow", "api/group", "api/keys", "archive/folder-store"];
+
+export interface ProductOptions {
+  /** A file that gets every command, fault and violation. */
+  readonly tracePath?: string;
+  readonly logger?: (machine: string) => Logger;
+}
+
+export interface ProductResult {
+  readonly violations: readonly string[];
+  /** How often each operation has succeeded and was checked. */
+  readonly counts: ReadonlyMap<string, number>;
+  /** A checksum of the trace and of all histories. Two runs of one seed have the same. */
+  readonly digest: string;
+}
+
+export function serverCountOf(seed: number): number {
+  return seed % 2 === 0 ? 3 : 1;
+}
+
+/** Runs all features of the product together, under the faults that the seed determines. */
+export async function runProduct(
+  seed: number,
+  options: ProductOptions = {},
+): Promise<ProductResult> {
+  await Promise.all(LAZY_MODULES.map((name) => import(`../../../src/${name}.ts`)));
+  const lines = new Trace(options.tracePath);
+  const violations = new Violations(() => clock.monotonicMs());
+  const trace = (line: string) => lines.add(`${clock.monotonicMs().toFixed(3)} ${line}`);
+  const report = (text: string) => {
+    trace(`VIOLATION ${text}`);
+    violations.report(text);
+  };
+  const random = makeRandom(seed);
+  const cluster: Cluster = new Cluster({
+    ...{ serverCount: serverCountOf(seed), random, core: await seededCore(seed), report },
+    trace: (line) => lines.add(line),
+    logger: options.logger ?? (() => SILENT_LOGGER),
+  });
+  const { clock } = cluster;
+  const world = new World(cluster, random, { report, trace });
+  const undo = simulateProcess(clock, new SeededRandom(seed), cluster.archives);
+  try {
+    let isDone = false;
+    void play(world)
+      .catch((error) => report(error instanceof Error ? `${error.stack}` : `${error}`))
+      .then(() => {
+        isDone = true;
+      });
+    // After a violation the histories no longer say what is right, so the run ends at the first one.
+    while (!isDone && violations.found.length === 0) {
+      await settle();
+      await world.realWork;
+      if (world.witness.look()) await settle();
+      clock.next();
+      if (clock.monotonicMs() > RUN_MS_MAX) report("The run does not end");
+    }
+  } finally {
+    for (const machine of cluster.machines) machine.kill();
+    await settle();
+    undo();
+  }
+  for (const { entries } of world.witness.topics) lines.add(JSON.stringify(entries));
+  return { violations: [...violations.found], counts: world.counts, digest: lines.digest() };
+}
+
+async function play(world: World): Promise<void> {
+  const { machines } = world.cluster;
+  for (const machine of machines) machine.start();
+  while (!machines.every(isRunning)) await world.sleep(20);
+  const { actors } = world;
+  actors.push(...FEATURES.map((feature) => feature.create(world)));
+  for (const actor of actors) await actor.prepare?.();
+  world.cluster.clock.schedule(WORK_MS, () => {
+    world.isEnding = true;
+  });
+  await Promise.all(actors.map((actor) => actor.run()));
+  for (const actor of actors) await actor.finish?.();
+  for (const topic of world.witness.usable) await world.inspect(topic);
+}

@@ -1,0 +1,139 @@
+import { fromBinary } from "@bufbuild/protobuf";
+import type { OpenTopic } from "../../../src/cluster/reconciler.ts";
+import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
+import type { Cluster } from "./cluster.ts";
+import { describe, type Entry, fromWire, type Moment, TopicHistory } from "./history.ts";
+
+const READ_LIMITS = { recordsMax: 10_000, bytesMax: 2 ** 24 };
+
+interface Watched {
+  readonly topic: TopicHistory;
+  /** The Raft index of the last command that is in the history. */
+  index: number;
+  isReading: boolean;
+}
+
+/**
+ * Writes the history of every topic. After each step of the clock it reads what any replica has newly applied, so it
+ * has each record before a client hears of it and before compaction or a deletion removes it. It is the only part of the
+ * model that looks inside servers; actors compare what the API tells them with its histories.
+ */
+export class Witness {
+  /** Called for each record that is appended. */
+  onAppended = (_topic: TopicHistory, _entry: Entry): void => {};
+  /** Called when a restore is complete, before any client can use the topic. */
+  onRestored = (_topic: TopicHistory, _records: readonly Entry[]): void => {};
+  readonly #cluster: Cluster;
+  readonly #report: (text: string) => void;
+  readonly #watched = new Map<number, Watched>();
+  /** Ids of the topics that were restored. */
+  readonly #restored = new Set<number>();
+
+  constructor(cluster: Cluster, report: (text: string) => void) {
+    this.#cluster = cluster;
+    this.#report = report;
+  }
+
+  /** All topics that there have been, oldest first. */
+  get topics(): TopicHistory[] {
+    const topics = Array.from(this.#watched.values(), ({ topic }) => topic);
+    return topics.sort((left, right) => left.id - right.id);
+  }
+
+  /** Those that clients can use now. */
+  get usable(): TopicHistory[] {
+    return this.topics.filter(({ isDeleted, isRestoring }) => !isDeleted && !isRestoring);
+  }
+
+  /** The topics of a name that may have existed at some time since `sinceUs`. */
+  named(name: string, sinceUs = 0): TopicHistory[] {
+    return this.topics.filter((topic) => topic.name === name && topic.deletedUs >= sinceUs);
+  }
+
+  /** @returns true when it has begun to read: let pending promises run before the next step */
+  look(): boolean {
+    let isReading = false;
+    for (const machine of this.#cluster.machines) {
+      for (const open of this.#cluster.nodeOf(machine)?.work.replicas.topics() ?? []) {
+        const watched = this.#watched.get(open.entry.id) ?? this.#add(open);
+        if (watched.isReading || open.group.raft.lastCommandIndex <= watched.index) continue;
+        isReading = true;
+        void this.#read(watched, open, () => machine.isStaying && !open.group.isStopped);
+      }
+    }
+    return isReading;
+  }
+
+  #add({ entry: { id, name } }: OpenTopic): Watched {
+    const topic = new TopicHistory(id, name, this.#cluster.clock.wallUs());
+    const watched = { topic, index: -1, isReading: false };
+    this.#watched.set(id, watched);
+    return watched;
+  }
+
+  async #read(watched: Watched, { group }: OpenTopic, isServed: () => boolean): Promise<void> {
+    const { topic } = watched;
+    const { state, effectiveSettings, reader } = group.machine;
+    const index = group.raft.lastCommandIndex;
+    if (state.isRestoring) {
+      topic.isRestoring = true;
+      watched.index = index;
+      return;
+    }
+    const moment = momentOf(state, this.#cluster.clock.wallUs());
+    const isRestored = state.restore !== undefined && !this.#restored.has(topic.id);
+    const records: Entry[] = [];
+    watched.isReading = true;
+    try {
+      let offset = Math.max(topic.now.nextOffset, moment.firstOffset);
+      while (offset < moment.nextOffset) {
+        const run = await reader.readRun(offset, { ...READ_LIMITS, endOffset: moment.nextOffset });
+        for (let at = 0; at < run.count; at += 1) {
+          const record = fromBinary(RecordSchema, run.bytes.subarray(run.starts[at], run.ends[at]));
+          records.push(fromWire(run.offsets[at] ?? 0, run.appendTimesUs[at] ?? 0, record));
+        }
+        offset = run.resumeOffset;
+      }
+    } catch (error) {
+      // If the replica has stopped meanwhile, another one has the same records, or this one after its restart.
+      if (isServed()) this.#report(`A replica cannot read ${topic}: ${error}`);
+      return;
+    } finally {
+      watched.isReading = false;
+    }
+    watched.index = index;
+    topic.isCompacted = effectiveSettings.compaction !== 0;
+    topic.retentionMs = effectiveSettings.retentionAgeMs;
+    for (const entry of records) topic.entries[entry.offset] = entry;
+    if (isRestored) {
+      this.#restored.add(topic.id);
+      topic.isRestoring = false;
+      topic.moments.splice(0, Number.POSITIVE_INFINITY, moment);
+      this.onRestored(topic, records);
+    } else {
+      this.#checkRemoved(topic, moment);
+      topic.moments.push(moment);
+      for (const entry of records) this.onAppended(topic, entry);
+    }
+  }
+
+  /** Only a trim that an operator has requested, or the topic's retention, may move its start. */
+  #checkRemoved(topic: TopicHistory, { firstOffset, nextOffset, timeUs }: Moment): void {
+    const { now, trimmedTo, retentionMs } = topic;
+    if (firstOffset < now.firstOffset || nextOffset < now.nextOffset) {
+      this.#report(`The offsets of ${topic} went back, to ${firstOffset} and ${nextOffset}`);
+    }
+    const early = topic
+      .between(Math.max(now.firstOffset, trimmedTo), firstOffset)
+      .find((entry) => retentionMs === 0 || entry.timeUs > timeUs - retentionMs * 1_000);
+    if (early !== undefined) this.#report(`${topic} has removed ${describe(early)} too early`);
+  }
+}
+
+function momentOf(state: OpenTopic["group"]["machine"]["state"], timeUs: number): Moment {
+  const groups = new Map<string, number>();
+  for (const { name, state: group } of state.groups.all()) {
+    groups.set(name, group.oldestOpen ?? group.position);
+  }
+  return { timeUs, firstOffset: state.startOffset, nextOffset: state.nextOffset, groups };
+}

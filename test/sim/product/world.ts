@@ -1,0 +1,172 @@
+import { ConnectError } from "@connectrpc/connect";
+import { LogError } from "proglog";
+import { pause } from "../../../src/base/pause.ts";
+import { Serial } from "../../../src/base/serial.ts";
+import { failureOf } from "../../../src/client/failure.ts";
+import type { CallFailure } from "../../../src/client/servers.ts";
+import { integerFrom } from "../../../src/testing/random.ts";
+import type { Cluster } from "./cluster.ts";
+import type { TopicHistory } from "./history.ts";
+import { Ledger } from "./ledger.ts";
+import { Witness } from "./witness.ts";
+
+/** One kind of user of the product, with the checks of what it is told. */
+export interface Actor {
+  /** Runs before any actor's `run`, without faults. */
+  prepare?(): Promise<void>;
+  /** Works under faults, and resolves soon after `World.isEnding` has become true. */
+  run(): Promise<void>;
+  /** Checks a topic through the API: after it was restored or imported, and at the end of the run. */
+  inspect?(topic: TopicHistory): Promise<void>;
+  /** Runs after all faults are repaired, and checks that the feature works again. */
+  finish?(): Promise<void>;
+}
+
+export interface Feature {
+  /** What its actor passes to `World.count`. The seeds of `npm test` must reach all of it. */
+  readonly counts: readonly string[];
+  create(world: World): Actor;
+}
+
+/** The result of a call that may fail under faults. */
+export type Attempt<T> =
+  | { readonly value: T; readonly failure?: undefined }
+  | { readonly value?: undefined; readonly failure: CallFailure };
+
+/** No fault of the model may cause these. */
+const BUGS: readonly unknown[] = ["INTERNAL", "STORE_CORRUPT", "ARCHIVE_DAMAGED"];
+
+const RETRY_MS = 300;
+
+/** When all faults are repaired, everything works again within this time. It covers the lease of a consumer group. */
+const RECOVERY_MS = 60_000;
+
+interface Observers {
+  readonly report: (text: string) => void;
+  readonly trace: (line: string) => void;
+}
+
+/** What the actors of one run share. */
+export class World {
+  readonly cluster: Cluster;
+  readonly witness: Witness;
+  readonly ledger: Ledger;
+  /** Reports a violation of a property. */
+  readonly report: (text: string) => void;
+  readonly trace: (line: string) => void;
+  readonly counts = new Map<string, number>();
+  readonly actors: Actor[] = [];
+  /** Operators delete, create, restore and import topics one after the other. */
+  readonly operators = new Serial();
+  /** What the archives are known to contain. */
+  readonly saved: Saved[] = [];
+  /** The token of applications: it may produce to and consume from the standing topics. */
+  applicationToken = "";
+  isEnding = false;
+  /** Real I/O that is in progress. The clock stands until it is done. */
+  realWork: Promise<unknown> | undefined;
+  readonly #random: () => number;
+
+  constructor(cluster: Cluster, random: () => number, { report, trace }: Observers) {
+    this.cluster = cluster;
+    this.#random = random;
+    this.report = report;
+    this.trace = trace;
+    this.witness = new Witness(cluster, report);
+    this.ledger = new Ledger(cluster.clock, this.witness, report);
+  }
+
+  get nowUs(): number {
+    return this.cluster.clock.wallUs();
+  }
+
+  /** Counts something that has happened and was checked. */
+  count(what: string, times = 1): void {
+    this.counts.set(what, (this.counts.get(what) ?? 0) + times);
+  }
+
+  chance(probability: number): boolean {
+    return this.#random() < probability;
+  }
+
+  /** An integer from `min` to `max`, both included. */
+  integer(min: number, max: number): number {
+    return integerFrom(this.#random, min, max);
+  }
+
+  pick<T>(items: readonly T[]): T {
+    const item = items[this.integer(0, items.length - 1)];
+    if (item === undefined) throw new Error("There is nothing to pick from");
+    return item;
+  }
+
+  sleep(minMs: number, maxMs = minMs): Promise<void> {
+    return pause(this.cluster.clock, this.integer(minMs, maxMs));
+  }
+
+  /** Repeats `step` until the run ends, with a random pause before each. */
+  async repeat(minMs: number, maxMs: number, step: () => Promise<void>): Promise<void> {
+    for (await this.sleep(minMs, maxMs); !this.isEnding; await this.sleep(minMs, maxMs))
+      await step();
+  }
+
+  /** Makes a call of a client. @throws what is not an error of a call */
+  async attempt<T>(call: () => Promise<T>): Promise<Attempt<T>> {
+    try {
+      return { value: await call() };
+    } catch (thrown) {
+      if (!(thrown instanceof LogError || thrown instanceof ConnectError)) throw thrown;
+      const failure = thrown instanceof LogError ? thrown : failureOf(thrown);
+      this.trace(`a call fails: ${failure.reason} ${failure.message}`);
+      if (BUGS.includes(failure.reason)) this.report(`${failure.reason}: ${failure.message}`);
+      return { failure };
+    }
+  }
+
+  /**
+   * Repeats `step` until it returns undefined.
+   * @param step returns why it has not succeeded
+   * @throws when it still fails long after the faults have ended
+   */
+  async insist(what: string, step: () => Promise<string | undefined>): Promise<void> {
+    let leftMs = RECOVERY_MS;
+    for (let why = await step(); why !== undefined; why = await step()) {
+      if (this.isEnding) leftMs -= RETRY_MS;
+      if (leftMs < 0) throw new Error(`Cannot ${what} although all faults are repaired: ${why}`);
+      await this.sleep(RETRY_MS);
+    }
+  }
+
+  /** Runs the checks of all actors on a topic. */
+  async inspect(topic: TopicHistory): Promise<void> {
+    for (const actor of this.actors) await actor.inspect?.(topic);
+  }
+
+  /**
+   * Makes a call that reads a topic.
+   * @returns undefined also when the topic was trimmed, deleted or replaced meanwhile: the response cannot be judged
+   */
+  async whileStable<T>(topic: TopicHistory, read: () => Promise<T>): Promise<T | undefined> {
+    const [sinceUs, { firstOffset }] = [this.nowUs, topic.now];
+    const result = await read();
+    const isOnly = this.witness.named(topic.name, sinceUs).every((other) => other === topic);
+    const isStable =
+      !topic.isDeleted && !topic.isRestoring && topic.now.firstOffset === firstOffset;
+    return isOnly &&
+      isStable &&
+      topic.moments[0] !== undefined &&
+      topic.moments[0].timeUs <= sinceUs
+      ? result
+      : undefined;
+  }
+}
+
+/** An archive has a topic as it was at some time from `fromUs` to `byUs`. */
+export interface Saved {
+  readonly dir: string;
+  readonly topic: TopicHistory;
+  readonly fromUs: number;
+  readonly byUs: number;
+  /** The backup was one of all topics. */
+  readonly isOfAll: boolean;
+}
