@@ -369,7 +369,7 @@ export class Log {
    *
    * @param base offset of the first segment's first record
    * @param end offset after the last segment's last record
-   * @returns bytes that it takes less
+   * @returns the bytes that this has freed; 0 when the new files are larger
    * @throws STORE_CORRUPT (metadata `offset`) at a damaged record; DISK_FULL; DRAINING when a segment was trimmed or
    *   the log closed meanwhile: nothing has changed
    */

@@ -239,6 +239,8 @@ export class SegmentReplacer {
     this.#files.folderChanged();
     this.replaced = [...this.replaced, ...old];
     this.#files.touch(made);
-    return old.reduce((sum, segment) => sum + segment.diskBytes, -made.diskBytes);
+    // The new files may be larger: a run of one removed record takes a byte more than the frame that a copy has for it.
+    const oldBytes = old.reduce((sum, segment) => sum + segment.diskBytes, 0);
+    return Math.max(0, oldBytes - made.diskBytes);
   }
 }

@@ -47,6 +47,30 @@ test("the latest record of each key stays, with its offset", async () => {
   assert(freedBytes > 0);
 });
 
+test("a compaction that makes the files of a copy larger frees nothing, and is saved", async () => {
+  const history = new History();
+  for (let count = 0; count < 50; count += 1) {
+    history.append([{ key: `${Math.max(count, 1)}`, value: "x" }]);
+  }
+  history.add({ kind: "compact", endOffset: 49, cleanOffset: 0, marksBefore: 0 });
+  const source = new Mirror(makeRandom(2), SMALL, 1_000);
+  const copy = new Mirror(makeRandom(3), { ...SMALL, segmentBytesMax: 100_000 }, 100_000);
+  await source.open();
+  await copy.open();
+  source.apply(history);
+  await source.compact();
+  await copy.copyFrom(source);
+  const { diskBytes } = copy.log;
+
+  // Its segments are joined, and the one removed record becomes a run, which also stores its length.
+  await copy.compact();
+  assert(copy.log.diskBytes > diskBytes);
+  await copy.restart(true);
+  assert.deepEqual(await copy.read(), await source.read());
+  const { removedRecords, freedBytes } = copy.replica.compactor.done;
+  assert.deepEqual({ removedRecords, freedBytes }, { removedRecords: 1, freedBytes: 0 });
+});
+
 test("a replica and its copy say how much is removed, and how much is left to do until it is done", async () => {
   const history = new History();
   for (let count = 0; count < 40; count += 1) history.append([{ key: "a", value: "x" }]);
