@@ -11,7 +11,7 @@ import {
 } from "../client/records.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
 import { canceled, LogError, withMore } from "./log-error.ts";
-import { encodeOne } from "./values.ts";
+import { checkOptions, encodeOne } from "./values.ts";
 
 const RETRY_MS_MIN = 100;
 const RETRY_MS_MAX = 2_000;
@@ -235,9 +235,7 @@ export class Appender {
   append(record: AnyRecord, options: AppendOptions): Promise<Appended> {
     const { ifNextOffset, signal } = options;
     const bytes = encodeOne(record);
-    if ("key" in options || "headers" in options) {
-      throw new TypeError("Cannot use key or headers as options: append { key, value, headers }");
-    }
+    checkOptions(options);
     if (ifNextOffset !== undefined && !(Number.isSafeInteger(ifNextOffset) && ifNextOffset >= 0)) {
       throw new TypeError(`Cannot use ${ifNextOffset} as ifNextOffset: write an offset`);
     }

@@ -19,7 +19,7 @@ import { ConsumedRecord } from "../client/records.ts";
 import { Appender, BatchSender } from "./appender.ts";
 import { FetchCalls, type Platform } from "./fetch-calls.ts";
 import { LogError } from "./log-error.ts";
-import { Received, toBytes } from "./values.ts";
+import { checkOptions, Received, toBytes } from "./values.ts";
 
 export { LogError };
 
@@ -154,13 +154,14 @@ class OpenTopic implements Topic {
 
   appendAll(
     records: Iterable<AnyRecord> | AsyncIterable<AnyRecord>,
-    { signal }: { readonly signal?: AbortSignal } = {},
+    options: { readonly signal?: AbortSignal } = {},
   ): Promise<AppendedAll> {
     return handled(async () => {
+      checkOptions(options, "ifNextOffset");
       this.#log.closing.throwIfAborted();
       // Few pages append many records, or have groups: so neither is in their first bytes.
       const { appendAll } = await import("./bulk.ts");
-      return await appendAll(this.#sender, records, this.#orClosing(signal));
+      return await appendAll(this.#sender, records, this.#orClosing(options.signal));
     });
   }
 

@@ -46,16 +46,19 @@ function instanceOf(value: object): string {
   return `an instance of ${value.constructor?.name}`;
 }
 
-/** True for an object that inherits data, has private fields, or has accessors in place of properties. */
+/** True for an object that inherits data or has private fields, or that has content but no enumerable property. */
 function hasHiddenState(value: object): boolean {
   const above = Object.getPrototypeOf;
+  const isEmpty = Object.keys(value).length === 0;
+  if (isEmpty && Object.getOwnPropertyNames(value).length > 0) return true;
   for (let from = above(value); from !== null && above(from) !== null; from = above(from)) {
-    // Only the source of a class shows that it has private fields.
-    if (Object.hasOwn(from, "constructor") && /this\.#/.test(from.constructor)) return true;
-    if (Object.values(from).some((member) => typeof member !== "function")) return true;
-    const isAccessor = ({ get }: PropertyDescriptor) => get !== undefined;
-    const isEmpty = Object.keys(value).length === 0;
-    if (isEmpty && Object.values(Object.getOwnPropertyDescriptors(from)).some(isAccessor))
+    if (!Object.hasOwn(from, "constructor")) {
+      if (Object.values(from).some((member) => typeof member !== "function")) return true;
+    } else if (/\.#\w+(?![\w(])/.test(from.constructor)) {
+      return true; // only the source of a class shows that it has private fields
+    }
+    // Its methods or accessors can only get their state from elsewhere.
+    if (isEmpty && Object.getOwnPropertyNames(from).some((name) => name !== "constructor"))
       return true;
   }
   return false;

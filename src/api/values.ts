@@ -28,6 +28,8 @@ interface Remainder {
   readonly headers: readonly RecordHeader[];
   /** The client time, and fields of newer versions, encoded. */
   readonly otherFields: Uint8Array;
+  /** As it was read. */
+  readonly value: Uint8Array;
 }
 
 /** A symbol, so that `{ ...record }` keeps the remainder and JSON does not show it. */
@@ -66,6 +68,8 @@ export function partsOf(given: AnyRecord): RecordParts {
   if (value === undefined && !isDeletion) {
     throw new TypeError("Cannot append this: write a string, bytes, or an object with a value");
   }
+  if (typeof isDeletion === "string")
+    throw new TypeError("Cannot use text as isDeletion: write true or false");
   const wasRead = record.offset !== undefined && record.time !== undefined;
   for (const name in record) {
     if ((wasRead ? READ_PROPERTIES : PROPERTIES).includes(name)) continue;
@@ -79,10 +83,18 @@ export function partsOf(given: AnyRecord): RecordParts {
     isDeletion: Boolean(isDeletion),
     otherFields: remainder?.otherFields ?? EMPTY_BYTES,
   };
-  // Other clients can append a tombstone with a value, or without a key.
-  const isTombstone = wasRead || (parts.key.length > 0 && parts.value.length === 0);
+  // Other clients can append a tombstone with a value, or without a key. It may be copied, but not given a value.
+  const isTombstone =
+    parts.value.length === 0 ? wasRead || parts.key.length > 0 : value === remainder?.value;
   if (!isDeletion || isTombstone) return parts;
   throw new TypeError("Cannot append this: a deletion mark has a key, and no value");
+}
+
+/** @throws {TypeError} for an option that would be ignored, although it says what to store or on what condition */
+export function checkOptions(options: object, ...others: readonly string[]): void {
+  const name = [...PROPERTIES, ...others].find((one) => one in options);
+  if (name === undefined) return;
+  throw new TypeError(`Cannot use ${name} as an option here: append { key, value, headers }`);
 }
 
 function headersOf(headers: unknown, remainder: Remainder | undefined): RecordParts["headers"] {
@@ -165,7 +177,9 @@ export class Received implements LogRecord {
     const names = Object.keys(this.headers);
     const isComplete =
       otherFields.length === 0 && headers.every(({ name }, at) => name === names[at]);
-    if (!isComplete) this[REMAINDER] = { headers, otherFields };
+    const { isDeletion, value } = this;
+    if (!isComplete || (isDeletion && value.length > 0))
+      this[REMAINDER] = { headers, otherFields, value };
   }
 
   text(): string {

@@ -50,7 +50,32 @@ class Accessors {
   }
 }
 
+class Methods {
+  total(): number {
+    return 1;
+  }
+}
+
+class ReadsStatically {
+  id = 1;
+  readonly #amount = 3;
+  static amountOf(one: ReadsStatically): number {
+    return one.#amount;
+  }
+}
+
+class PrivateMethod {
+  id = 1;
+  check(): boolean {
+    return this.#isValid();
+  }
+  #isValid(): boolean {
+    return this.id > 0;
+  }
+}
+
 const UNSTORABLE: readonly unknown[] = [
+  ...[new Methods(), new ReadsStatically(), Object.defineProperty({}, "a", { value: 1 })],
   ...[new Blob(["a"]), new Map([["a", 1]]), new Set([1]), new WeakMap(), new Error("a"), /a/],
   ...[Promise.resolve(1), new ReadableStream(), Readable.from([]), new Response("a")],
   ...[[1].values(), new SharedArrayBuffer(1)],
@@ -78,6 +103,7 @@ const REJECTED: readonly unknown[] = [
     { header: { a: "b" } },
     { time: new Date() },
     { isDeletion: true },
+    { isDeletion: "false", value: undefined },
     { isDeletion: true, key: "", value: undefined },
   ].map((more) => ({ key: "k", value: "v", ...more })),
 ];
@@ -92,6 +118,8 @@ test("what cannot be stored in full is rejected, and nothing is appended", async
     assert.throws(() => toKept("t", record), error, `outbox, record ${at}`);
   }
   await assert.rejects(topic.append("v", { key: "k" } as never), error);
+  await assert.rejects(topic.append("v", { isDeletion: true } as never), error);
+  await assert.rejects(topic.appendAll(["v"], { ifNextOffset: 5 } as never), error);
   await assert.rejects(
     topic.append({ value: { tags: new Set() } }),
     /instance of Set \(at "tags"\)/,
@@ -122,6 +150,7 @@ test("values that JSON or bytes hold in full are stored", async () => {
   const stored: readonly (readonly [AnyRecord, string])[] = [
     [{ value: { a: [1, null, true], b: undefined } }, '{"a":[1,null,true]}'],
     [{ value: new Point() }, '{"x":1}'],
+    [{ value: new PrivateMethod() }, '{"id":1}'],
     [{ value: [new Date(0), new URL("http://a/")] }, '["1970-01-01T00:00:00.000Z","http://a/"]'],
     [{ value: Object.assign(new Money(), { toJSON: () => "3 EUR" }) }, '"3 EUR"'],
     [{ value: { a: Buffer.of(1) } }, '{"a":{"type":"Buffer","data":[1]}}'],
@@ -211,6 +240,15 @@ test("a record that was read is appended in full, also as a copy", async () => {
     for (const record of records) await append(topic, record);
     for (const record of records) await append(topic, { ...record });
     assert.deepEqual(await wireRecordsOf(topic.name), [...ORIGINALS, ...ORIGINALS]);
+  }
+});
+
+test("a copy of a tombstone cannot get a value", async () => {
+  const tombstones = (await readOriginals("tombstones")).filter(({ isDeletion }) => isDeletion);
+  assert.equal(tombstones.length, 3);
+  const topic = await log.createTopic("revived");
+  for (const tombstone of tombstones) {
+    await assert.rejects(topic.append({ ...tombstone, value: "back" }), TypeError);
   }
 });
 
