@@ -301,13 +301,11 @@ export class Port {
   }
 
   /**
-   * Closes the oldest anonymous connection, so that anonymous callers cannot keep the others out. As many as half the
-   * limit always stay: a new connection is anonymous until its first call.
-   * @returns false when none was closed
+   * Closes the oldest anonymous connection, so that anonymous callers cannot keep the others out.
+   * @returns false when there is none
    */
   #dropAnonymous(): boolean {
     for (const [bare, socket] of this.#unverified) {
-      if (this.#unverified.size <= this.#limits.connectionsMax / 2) break;
       this.#unverified.delete(bare);
       if (this.#options.isAnonymous?.(socket) !== true) continue;
       this.#sockets.delete(bare);

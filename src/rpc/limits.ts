@@ -70,6 +70,13 @@ export function withSlack(bytesMax: number): SizeLimit {
 export const ANONYMOUS_CALLS_PART = 0.75;
 export const ANONYMOUS_BYTES_PART = 0.25;
 
+/**
+ * A compressed message of an anonymous caller may grow by this factor, or to the size below: its cost must follow from
+ * the bytes that were sent.
+ */
+export const ANONYMOUS_GROWTH_MAX = 100;
+export const ANONYMOUS_GROWN_BYTES_MIN = 32 * KIB;
+
 /** Fields and list items of any message that is decoded into objects. Most methods allow fewer. */
 export const VALUES_MAX = 32_768;
 

@@ -165,8 +165,10 @@ async function metricsPage(
   { guard, logger }: PageContext,
 ): Promise<Page> {
   try {
-    await guard?.enterPage(path, stream);
-    return { status: 200, text: await metrics(), type: METRICS_TYPE };
+    const meter = await guard?.enterPage(path, stream);
+    const text = await metrics();
+    meter?.use("bytes", text.length);
+    return { status: 200, text, type: METRICS_TYPE };
   } catch (error) {
     const status = error instanceof ProglogError ? STATUSES[REASONS[error.reason].code] : undefined;
     if (status !== undefined) return { status, text: `${(error as Error).message}\n` };

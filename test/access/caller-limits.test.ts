@@ -47,6 +47,13 @@ test("the limits on calls and streams count on public methods and on the metrics
   session.destroy();
 });
 
+test("the limit on bytes counts on the metrics page", async (t) => {
+  const { token, url } = await startServer(t);
+  const headers = await token("scraper", { limits: { bytesPerSecond: 1 } });
+  assert.equal((await fetch(`${url}/metrics`, { headers })).status, 200);
+  assert.equal((await fetch(`${url}/metrics`, { headers })).status, 429);
+});
+
 test("anonymous readers that exhaust their limit do not make health checks fail", async (t) => {
   const { call } = await startServer(t);
   const grants = [{ actions: ["ACTION_CONSUME"], topic: "*" }];

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
+import { Code } from "@connectrpc/connect";
 import { DAY_MS } from "../../src/base/units.ts";
 import { ConsumeRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { infoOf } from "../rpc/api.ts";
@@ -170,4 +171,19 @@ test("a connection is closed when its client certificate expires, so that the cl
   assert.ok(lines.some(({ reason }) => reason === "CREDENTIALS_EXPIRED"));
   assert.ifError((await callOn(renewed, produce)).error);
   assert.ifError((await staying).error);
+});
+
+test("a stream of a public method ends with the token that gave it an authenticated caller's budget", async (t) => {
+  const { call, port, token } = await startServer(t);
+  const headers = {
+    ":method": "POST",
+    ":path": "/grpc.health.v1.Health/Watch",
+    "content-type": "application/grpc",
+  };
+  const stream = (await connect2(t, port)).request({ ...headers, ...(await token("gone")) });
+  stream.end(envelope(new Uint8Array(0)));
+  await once(stream, "data");
+  const ended = once(stream, "trailers");
+  await call("AccessService/RevokeToken", { name: "gone" });
+  assert.equal((await ended)[0]["grpc-status"], `${Code.Unauthenticated}`);
 });

@@ -2,13 +2,18 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import type { ClientHttp2Session, ClientHttp2Stream } from "node:http2";
 import { type TestContext, test } from "node:test";
-import { create, toBinary } from "@bufbuild/protobuf";
+import { gzipSync } from "node:zlib";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { NO_LIMITS } from "../../src/access/access-state.ts";
 import { actionsOf } from "../../src/access/grants.ts";
 import { KIB, MIB } from "../../src/base/units.ts";
 import { ServerReflectionRequestSchema } from "../../src/gen/grpc/reflection/v1/reflection_pb.ts";
-import { ConsumeRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
+import {
+  ConsumeRequestSchema,
+  ConsumeResponseSchema,
+  ProduceStreamRequestSchema,
+} from "../../src/gen/proglog/v1/log_service_pb.ts";
 import type { HttpLimits } from "../../src/http/limits.ts";
 import type { Call } from "../../src/rpc/calls/call.ts";
 import type { RpcLimits } from "../../src/rpc/limits.ts";
@@ -132,7 +137,7 @@ test("responses that anonymous callers do not read are limited, and do not delay
   });
   assert.ok(answer.error === undefined && answer.body.length > 300 * KIB);
   const heldBytes = calls.reduce((sum, { stream }) => sum + stream.pendingBytes, 0);
-  assert.ok(heldBytes > 0 && heldBytes <= 2 * MIB, `${heldBytes} bytes are held`);
+  assert.ok(heldBytes > 0 && heldBytes <= 3 * MIB, `${heldBytes} bytes are held`);
 });
 
 test("pages and refusals that are not read are dropped, the oldest first", async (t) => {
@@ -166,9 +171,59 @@ test("anonymous connections make room for new ones, and authenticated ones stay"
   const call = { path: PRODUCE, type: GRPC, body: envelope(produceRequest(1)), headers };
   const oldest = await connect2(t, port);
   assert.ifError((await callOn(oldest, call)).error);
+  for (let count = 0; count < 3; count += 1) await callOn(await connect2(t, port), call);
   const anonymous: ClientHttp2Session[] = [];
   for (let count = 0; count < 12; count += 1) anonymous.push(await connect2(t, port));
   assert.ifError((await callOn(await connect2(t, port), call)).error);
   assert.ifError((await callOn(oldest, call)).error);
-  await until(() => anonymous.filter(({ destroyed }) => !destroyed).length === 4);
+  await until(() => anonymous.filter(({ destroyed }) => !destroyed).length === 1);
+});
+
+test("many anonymous readers that read their responses all get a page", async (t) => {
+  const { port, topics } = await start(t, { answerBytesMax: 8 * MIB });
+  await topics.topic("default").produce({ records: bodies(40, 100 * KIB) });
+  const body = toBinary(ConsumeRequestSchema, create(ConsumeRequestSchema, { topic: "default" }));
+  const session = await connect2(t, port);
+  const reads = Array.from({ length: 20 }, () =>
+    callOn(session, { path: CONSUME, type: "application/proto", body }),
+  );
+  for (const answer of await Promise.all(reads)) {
+    assert.ifError(answer.error);
+    assert.equal(fromBinary(ConsumeResponseSchema, answer.body).records.length, 10);
+  }
+});
+
+test("a compressed request of an anonymous caller may not grow without bound", async (t) => {
+  const { headers, port } = await start(t, {});
+  const session = await connect2(t, port);
+  const send = (bytes: number, more = {}) =>
+    callOn(session, {
+      path: PRODUCE,
+      type: "application/proto",
+      body: gzipSync(produceRequest(bytes)),
+      headers: { "content-encoding": "gzip", ...more },
+    });
+  assert.ifError((await send(30 * KIB)).error);
+  assertReason(await send(500 * KIB), "REQUEST_TOO_LARGE", Code.ResourceExhausted);
+  assert.ifError((await send(500 * KIB, headers)).error);
+});
+
+test("a forwarded anonymous call counts as anonymous at the leader", async (t) => {
+  const leader = await startGuarded(t, { limits: { streamsMax: 4 } }, {}, true);
+  const other = await start(t, {});
+  const place = { nodeId: "leader", address: `127.0.0.1:${leader.port}`, term: 1 };
+  other.cluster.lead("default", { kind: "there", leader: place });
+  const session = await connect2(t, other.port);
+  const path = "/proglog.v1.LogService/ProduceStream";
+  const batches = [{ topic: "default", records: [{}] }];
+  const body = envelope(
+    toBinary(ProduceStreamRequestSchema, create(ProduceStreamRequestSchema, { batches })),
+  );
+  for (let count = 0; count < 3; count += 1) await once(open(session, path, body), "response");
+  assertReason(
+    await callOn(session, { path, type: GRPC, body }),
+    "RATE_LIMITED",
+    Code.ResourceExhausted,
+  );
+  assert.ifError((await callOn(session, { path, type: GRPC, body, headers: other.headers })).error);
 });

@@ -19,11 +19,15 @@ export interface GuardedApi extends Api {
   change(command: AccessCommand): Promise<unknown>;
 }
 
-/** The API with a guard, over topics in memory. Access is open until the first token or grant. */
+/**
+ * The API with a guard, over topics in memory. Access is open until the first token or grant.
+ * @param isProven every connection counts as one of a server
+ */
 export async function startGuarded(
   t: TestContext,
   options: ApiOptions = {},
   portLimits: Partial<HttpLimits> = {},
+  isProven = false,
 ): Promise<GuardedApi> {
   const cluster = new FakeCluster("n1");
   const control = new AccessControl({
@@ -34,7 +38,7 @@ export async function startGuarded(
   const trust = {
     isConfigured: true,
     refusalOf: () => undefined,
-    isProven: () => false,
+    isProven: () => isProven,
     introduce: async () => {},
   };
   const lines: { message: string; fields: LogFields }[] = [];

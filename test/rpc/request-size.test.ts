@@ -144,3 +144,14 @@ test("a decompressed message is charged to the budget for requests as long as it
   assert.ifError((await held).error);
   assert.ifError((await send()).error);
 });
+
+test("a number of very many digits is refused before it is converted", async (t) => {
+  const { port } = await startApi(t);
+  const body = Buffer.from(JSON.stringify({ topic: "default", offset: "9".repeat(100_000) }));
+  const answer = await callRaw(t, port, {
+    path: "/proglog.v1.LogService/Consume",
+    type: "application/json",
+    body,
+  });
+  assert.equal(assertReason(answer, "FIELD_INVALID", Code.InvalidArgument)["field"], "offset");
+});

@@ -49,9 +49,9 @@ export class AuditLog {
       const error = call.outcome?.reason;
       // Every member of a consumer group may try to create it when it starts.
       if (error === "GROUP_EXISTS") return;
-      // Callers that may only read can repeat a failing change as cheaply as a refused call.
+      // Callers that may only read can repeat a change as cheaply as a refused call, if it fails or they are anonymous.
       const isOfReader = call.needs?.needs === "topic" && call.needs.action === "consume";
-      if (error !== undefined && isOfReader && !this.#countRefusal()) return;
+      if ((error !== undefined || call.isAnonymous) && isOfReader && !this.#countRefusal()) return;
       // After some errors the result of the change is not known.
       const message = error === undefined ? "Made a change" : "A change ended with an error";
       this.#logger.info(message, {
@@ -96,7 +96,7 @@ function grantsOf(request: object): string | undefined {
     const names = actions.map((action) => ACTION_NAMES.get(action));
     return `${names.join(", ")} on ${topic}`;
   });
-  return shortened(shown.join("; "), SHOWN_CHARACTERS_MAX);
+  return shown.join("; ");
 }
 
 function subjectOf(request: object): string | undefined {

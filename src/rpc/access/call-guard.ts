@@ -8,11 +8,11 @@ import type { ClientConnection } from "../../http/http2/client-connection.ts";
 import type { HttpConnection, HttpHeaders, HttpStream } from "../../http/stream.ts";
 import { checkTopicName, TOPIC_NAME_LENGTH } from "../../topics/names.ts";
 import type { Call, Guard } from "../calls/call.ts";
-import { FORWARDED_HEADER } from "../forward/errors.ts";
+import { ANONYMOUS_HEADER, FORWARDED_HEADER } from "../forward/errors.ts";
 import type { TopicsSource } from "../topics-source.ts";
 import { type AuditedCall, AuditLog } from "./audit-log.ts";
 import type { BrowserHosts } from "./browser-hosts.ts";
-import { CallerMeters } from "./caller-meter.ts";
+import { type CallerMeter, CallerMeters } from "./caller-meter.ts";
 import { FairTurns } from "./fair-turns.ts";
 import {
   isAboutTopic,
@@ -96,8 +96,12 @@ export class CallGuard implements Guard {
     }
   }
 
-  /** Authorizes a request for a page of the port. @throws why the caller may not see it */
-  async enterPage(path: string, stream: HttpStream): Promise<void> {
+  /**
+   * Authorizes a request for a page of the port.
+   * @returns the meter of a caller that has limits
+   * @throws why the caller may not see the page
+   */
+  async enterPage(path: string, stream: HttpStream): Promise<CallerMeter | undefined> {
     const { connection, headers } = stream;
     try {
       const needs = METHOD_ACCESS[path];
@@ -105,9 +109,11 @@ export class CallGuard implements Guard {
       const caller = await this.#identify(stream, new AbortSource());
       this.#check(headers, caller, needs, undefined);
       this.#noteCaller(connection, caller);
-      if (caller.limits !== NO_LIMITS) this.#meters.of(caller).begin();
+      const meter = caller.limits === NO_LIMITS ? undefined : this.#meters.of(caller);
+      meter?.begin();
+      return meter;
     } catch (thrown) {
-      this.#refuse({ method: path, connection, headers }, thrown);
+      return this.#refuse({ method: path, connection, headers }, thrown);
     }
   }
 
@@ -159,6 +165,7 @@ export class CallGuard implements Guard {
     const refusal = this.#trust.refusalOf(call.connection) ?? this.#hostRefusal(call.headers);
     if (refusal !== undefined) throw refusal;
     call.needs = PEER;
+    call.isAnonymous = !call.route.isPeer && call.headers[ANONYMOUS_HEADER] !== undefined;
     this.#authenticated.add(call.connection);
   }
 
@@ -169,7 +176,13 @@ export class CallGuard implements Guard {
     if (call.route.isPeer) return;
     const caller = this.#knownCaller(call) ?? this.#knownCaller(NO_CREDENTIALS);
     call.isAnonymous = caller === undefined || this.#noteCaller(call.connection, caller);
-    if (caller === undefined || caller.limits === NO_LIMITS) return;
+    if (caller === undefined) return;
+    if (caller.kind !== "anonymous") {
+      // It uses the budgets of authenticated callers only as long as its credentials are valid.
+      call.caller = caller;
+      this.#open.add(call);
+    }
+    if (caller.limits === NO_LIMITS) return;
     (call.isAnonymous ? this.#publicMeters : this.#meters).begin(call, caller);
   }
 
@@ -291,7 +304,10 @@ function refusalFor(
       const { action } = needs;
       if (resource !== undefined)
         return refusalOf(caller, resource.action ?? action, resource.topic);
-      const mayBe = caller.policy !== undefined || caller.grants.allowsSomewhere(action);
+      const { grants, policy } = caller;
+      const { orAction = action } = needs;
+      const mayBe =
+        policy !== undefined || grants.allowsSomewhere(action) || grants.allowsSomewhere(orAction);
       return mayBe ? undefined : denied(caller, action);
     }
     case "sight":

@@ -26,13 +26,15 @@ export type MethodAccess =
   | {
       readonly needs: "topic";
       readonly action: Action;
+      /** The action that some requests need instead: their resource names it. */
+      readonly orAction?: Action;
       /** Whether the method's changes are logged. Default: those that need `manage`. */
       readonly isAudited?: boolean;
     }
   /** Any action on the topic of the request. */
   | { readonly needs: "sight" }
   /** The action on at least one topic. The method authorizes each topic that it touches. */
-  | { readonly needs: "some topic"; readonly action: Action }
+  | { readonly needs: "some topic"; readonly action: Action; readonly orAction?: undefined }
   /** Any action on at least one topic. The method omits the topics that the caller may not see. */
   | { readonly needs: "some sight" }
   /** The action on the whole server. */
@@ -91,7 +93,7 @@ export const METHOD_ACCESS: Readonly<Record<string, MethodAccess>> = {
   "proglog.v1.TopicService/TrimTopic": MANAGE,
   "proglog.v1.TopicService/FindOffset": CONSUME,
 
-  "proglog.v1.GroupService/CreateGroup": CHANGE_GROUP,
+  "proglog.v1.GroupService/CreateGroup": { ...CHANGE_GROUP, orAction: "manage" },
   "proglog.v1.GroupService/GetGroup": SIGHT,
   "proglog.v1.GroupService/ListGroups": SIGHT,
   "proglog.v1.GroupService/UpdateGroup": MANAGE,

@@ -9,6 +9,9 @@ const SLOW_PART = 0.1;
 /** Slow streams together may hold this part of the budget. */
 const SLOW_BYTES_PART = 0.5;
 
+/** Messages that are in memory already may exceed the budget by this factor before they are refused. */
+const OVERDRAFT = 4;
+
 /**
  * The memory of all streams for messages that their clients have not read yet. When it is used up, a stream waits
  * before it reads its next message.
@@ -46,6 +49,10 @@ export class ResponseBudget {
   /** @param evict ends the stream, at once or later; it then gives its share back by `close` */
   open(evict: () => void): ResponseShare {
     return new ResponseShare(this, evict);
+  }
+
+  get isOverdrawn(): boolean {
+    return this.bytes > OVERDRAFT * this.#bytesMax;
   }
 
   /** Called by shares only, as are the following methods. */
@@ -189,6 +196,11 @@ export class ResponseShare {
   constructor(budget: ResponseBudget, evict: () => void) {
     this.#budget = budget;
     this.#evict = evict;
+  }
+
+  /** The budget holds far more than its limit. */
+  get isOverdrawn(): boolean {
+    return this.#budget.isOverdrawn;
   }
 
   /** Another share for the same stream: for a message that it has beside the others. */

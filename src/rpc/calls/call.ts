@@ -98,7 +98,7 @@ export class Call implements Abortable, Deadlined, CloseListener {
   budget: BodyBudget | undefined;
   /** Its share of the memory for responses. Streams and the calls of anonymous callers have one. */
   share: ResponseShare | undefined;
-  /** Undefined for public methods and for calls of other servers. */
+  /** Undefined for calls of other servers, and for anonymous calls of public methods. */
   caller: Caller | undefined;
   /** The rule by which the guard has admitted the call; undefined as long as it has not. */
   needs: MethodAccess | undefined;
@@ -285,24 +285,39 @@ export class Call implements Abortable, Deadlined, CloseListener {
     if (released > 0) this.budget?.release(released);
   }
 
-  /** Runs a read of records for one response, when the call's share of the memory has room for it. */
-  async reserving<T>(read: () => Promise<T>): Promise<T> {
-    const { share } = this;
+  /**
+   * Runs a read of records for one response, when the call's share of the memory has room for it.
+   * @param holdMs for a read that may wait long: the room is given back after this time
+   */
+  async reserving<T>(read: () => Promise<T>, holdMs?: number): Promise<T> {
+    const { context, share } = this;
     if (share === undefined) return await read();
     await share.take(STREAM_RESERVE_BYTES);
+    const giveBack = () => share.giveBack();
+    const cancel = holdMs === undefined ? undefined : context.clock.schedule(holdMs, giveBack);
     try {
       return await read();
     } finally {
-      share.giveBack();
+      cancel?.();
+      giveBack();
     }
   }
 
-  /** Counts the whole response of an anonymous caller until it has been read. @throws RATE_LIMITED */
+  /** The most bytes of records for one response. That of an anonymous caller must fit into what was reserved. */
+  responseBytesMax(bytesMax: number): number {
+    return this.isAnonymous ? Math.min(bytesMax, STREAM_RESERVE_BYTES) : bytesMax;
+  }
+
+  /**
+   * Counts the whole response of an anonymous caller until it has been read.
+   * @throws RATE_LIMITED when many responses that had no reservation, such as forwarded ones, are not read
+   */
   holdResponse(byteCount: number): void {
     const { share } = this;
     if (!this.isAnonymous || share === undefined || byteCount <= SMALL_RESPONSE_BYTES) return;
-    if (share.tryHold(byteCount)) share.wait();
-    else throw new ProglogError("RATE_LIMITED", NO_ROOM);
+    if (share.isOverdrawn) throw new ProglogError("RATE_LIMITED", NO_ROOM);
+    share.hold(byteCount);
+    share.wait();
   }
 
   /** From now on more of the body must arrive in time. Call it again when some has. */

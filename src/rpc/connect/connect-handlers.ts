@@ -325,10 +325,15 @@ function checkValue(
   else if (typeof value === "number" && INTEGERS_64.has(scalar) && isRounded(value)) {
     const why = "it is a number of 2^53 or more, which JSON rounds: write it in quotes";
     throw fieldError(path, why);
+  } else if (typeof value === "string" && INTEGERS_64.has(scalar) && value.length > DIGITS_MAX) {
+    throw fieldError(path, `it has ${value.length} characters, and is too large for 64 bits`);
   } else if (scalar === ScalarType.BYTES && !(typeof value === "string" && isBase64(value))) {
     throw fieldError(path, `it is ${quote(value)}, must be base64: so JSON writes bytes`);
   }
 }
+
+/** Converting a much longer number takes time that grows with the square of its length. */
+const DIGITS_MAX = 64;
 
 const INTEGERS_64: ReadonlySet<ScalarType | undefined> = new Set([
   ScalarType.INT64,

@@ -12,7 +12,12 @@ import type { Call } from "../calls/call.ts";
 import { COMPRESSED_FLAG, ENVELOPE_HEADER_BYTES, readLength } from "../calls/envelope.ts";
 import { hasEnvelopes, isJson } from "../calls/protocol.ts";
 import { tooLargeError, unreadableError } from "../fields.ts";
-import { type SizeLimit, VALUES_PER_RECORD } from "../limits.ts";
+import {
+  ANONYMOUS_GROWN_BYTES_MIN,
+  ANONYMOUS_GROWTH_MAX,
+  type SizeLimit,
+  VALUES_PER_RECORD,
+} from "../limits.ts";
 import type { Route } from "../method.ts";
 import { hasTooManyFields, hasTooManyJsonValues, tooManyValues } from "../value-count.ts";
 
@@ -70,13 +75,17 @@ export class MessageCheck {
   }
 
   #decompress(name: CompressionName, bytes: Uint8Array): Uint8Array<ArrayBuffer> {
+    const grownBytesMax = this.#call.isAnonymous
+      ? Math.max(ANONYMOUS_GROWN_BYTES_MIN, ANONYMOUS_GROWTH_MAX * bytes.length)
+      : Number.POSITIVE_INFINITY;
     let message: Uint8Array<ArrayBuffer> | undefined;
     try {
-      message = decompress(name, bytes, this.size.bytesMax);
+      message = decompress(name, bytes, Math.min(grownBytesMax, this.size.bytesMax));
     } catch {
       throw unreadableError("decompression failed");
     }
-    if (message === undefined) throw tooLargeError(this.size.statedBytesMax);
+    if (message === undefined)
+      throw tooLargeError(Math.min(grownBytesMax, this.size.statedBytesMax));
     this.#call.releaseBody(bytes.length);
     const overBudget = this.#call.received(message.length);
     if (overBudget !== undefined) throw overBudget;

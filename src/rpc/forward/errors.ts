@@ -7,6 +7,9 @@ import { ErrorInfoSchema } from "../../gen/google/rpc/error_details_pb.ts";
 /** Header of forwarded calls, with the id of the server that forwards. Such a call is not forwarded again. */
 export const FORWARDED_HEADER = "proglog-forwarded-by";
 
+/** Marks a forwarded call whose caller is anonymous, so that the same budgets apply on both servers. */
+export const ANONYMOUS_HEADER = "proglog-anonymous";
+
 /** Another server has sent no response to a call, or not all of it. */
 export class AttemptError extends Error {
   override readonly name = "AttemptError";

@@ -11,6 +11,7 @@ import type { BidiStreamingMethod, Encoded, MessageSource, Messages } from "../m
 import { type GrpcStream, openGrpc } from "../peer/client.ts";
 import type { TopicsSource } from "../topics-source.ts";
 import {
+  ANONYMOUS_HEADER,
   AttemptError,
   FORWARDED_HEADER,
   type Forwarded,
@@ -94,6 +95,7 @@ export class ForwardingClient {
       const value = fieldText(call.headers, name);
       if (value !== undefined) fields[name] = value;
     }
+    if (call.isAnonymous) fields[ANONYMOUS_HEADER] = "true";
     if (call.span !== undefined) fields["traceparent"] = call.span.traceparent;
     const leftMs = call.giveUpMs - call.context.clock.monotonicMs();
     const timeoutMs = Math.ceil(leftMs - marginOf(leftMs, MARGIN));

@@ -121,7 +121,8 @@ function consume(topics: TopicsSource): UnaryMethod<ConsumeRequest> {
     toForward: (body, { maxBytes }, call) => limitForJson(body, maxBytes, call),
     async serve(request, call, need) {
       const topic = topics.topicOf(request);
-      const { measure, answerBytesMax: max } = sizesFor(call);
+      const { measure, answerBytesMax } = sizesFor(call);
+      const max = call.responseBytesMax(answerBytesMax);
       const recordCounts = { fallback: CONSUME_RECORDS_DEFAULT, max: CONSUME_RECORDS_MAX };
       const limits = {
         recordsMax: toCount(request.maxRecords, recordCounts),
@@ -395,7 +396,8 @@ function getLatest(topics: TopicsSource): UnaryMethod<GetLatestRequest> {
         wanted === undefined
           ? topic.status().nextOffset
           : await topic.resolve({ at: "offset", offset: toOffset(topic, wanted) });
-      const { measure, answerBytesMax: max } = sizesFor(call);
+      const { measure, answerBytesMax } = sizesFor(call);
+      const max = call.responseBytesMax(answerBytesMax);
       const bytesMax = toCount(request.maxBytes, { fallback: max, max });
       const results: Uint8Array[] = [];
       const look = (key: Uint8Array) =>

@@ -201,6 +201,8 @@ export class FollowStream implements MessageSource {
 
   /** Begins to read. What goes wrong is said in the stream. */
   add({ id, read = create(ConsumeStreamRequestSchema), token }: Subscription): void {
+    // Verifying a token costs time even if it is refused, so the stream's caller pays for it.
+    if (token !== "") this.#call.meter?.use("calls", 1);
     const share = new SubscriptionShare(this.#budget, this.#call.share?.another());
     const subscription = new SubscriptionCall(id, this, this.#route, this.#call, token, share);
     this.subscriptions.set(id, subscription);

@@ -50,6 +50,9 @@ import { toChanges, withFieldNames } from "./topic-service.ts";
 /** Bytes of a settlement's reason that are kept. */
 const REASON_BYTES_MAX = 200;
 
+/** Records that are ready are delivered within this time. A call that waits longer holds no memory. */
+const RESERVED_MS = 100;
+
 /** Longest delay that a settlement may ask for. */
 const DELAY_MS_MAX = 7 * 86_400_000;
 
@@ -197,21 +200,25 @@ class Receive implements UnaryMethod<ReadReceive> {
     const { group, member, maxRecords, maxBytes, wait } = request;
     const topic = this.#topics.topicOf(request);
     const waitMs = wait === undefined ? 0 : toMilliseconds(wait, "wait");
-    const most = call.copiedAs === "json" ? FORWARDED_JSON_BYTES_MAX : CONSUME_BYTES_MAX;
-    const counts = { fallback: RECEIVE_RECORDS_DEFAULT, max: RECEIVE_RECORDS_MAX };
-    const received = await topic.groups.receive(
-      {
-        group,
-        member,
-        sequence: Number(request.sequence),
-        settlements: settlements ?? toSettlements(request.settlements),
-        recordsMax: toCount(maxRecords, counts),
-        bytesMax: toCount(maxBytes, { fallback: most, max: most }),
-        waitMs: Math.min(waitMs, CONSUME_WAIT_MS_MAX),
-      },
-      call,
-      this.#draining,
+    const most = call.responseBytesMax(
+      call.copiedAs === "json" ? FORWARDED_JSON_BYTES_MAX : CONSUME_BYTES_MAX,
     );
+    const counts = { fallback: RECEIVE_RECORDS_DEFAULT, max: RECEIVE_RECORDS_MAX };
+    const receive = () =>
+      topic.groups.receive(
+        {
+          group,
+          member,
+          sequence: Number(request.sequence),
+          settlements: settlements ?? toSettlements(request.settlements),
+          recordsMax: toCount(maxRecords, counts),
+          bytesMax: toCount(maxBytes, { fallback: most, max: most }),
+          waitMs: Math.min(waitMs, CONSUME_WAIT_MS_MAX),
+        },
+        call,
+        this.#draining,
+      );
+    const received = await call.reserving(receive, RESERVED_MS);
     return encodeReceiveResponse(received, topic.info, group);
   }
 

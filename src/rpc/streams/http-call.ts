@@ -123,12 +123,16 @@ export class PartCall extends Call {
     this.share = whole.share;
     this.caller = whole.caller;
     this.needs = whole.needs;
+    this.isAnonymous = whole.isAnonymous;
     this.span = whole.span;
     if (isMetered) this.meter = whole.meter;
     this.done = whole.whenAborted(() => {
       if (whole.reason !== undefined) this.abort(whole.reason);
     });
   }
+
+  /** Its response is not sent. That of the whole call is counted. */
+  override holdResponse(): void {}
 
   override whenOver(ending: () => void): void {
     this.#whole.whenOver(ending);

@@ -1,10 +1,19 @@
 import type { DescMethod } from "@bufbuild/protobuf";
 import { encodeText } from "../../../src/base/bytes.ts";
+import { GroupService } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { METHOD_ACCESS } from "../../../src/rpc/access/method-access.ts";
 import { STREAM_VERBS } from "../../../src/rpc/streams/stream-server.ts";
 import { SERVICES } from "../../rpc/all-services.ts";
 import { ENCODINGS, GRPC } from "./encodings.ts";
-import { HARMLESS_ERRORS, KEY, newName, requestOf, type Scene, SECRET } from "./requests.ts";
+import {
+  type Fields,
+  HARMLESS_ERRORS,
+  KEY,
+  newName,
+  requestOf,
+  type Scene,
+  SECRET,
+} from "./requests.ts";
 import { type Rule, ruleOf, ruleOfPage, ruleOfStreamVerb } from "./rules.ts";
 import type { HttpRequest, HttpResponse, IsEnough } from "./sender.ts";
 
@@ -51,7 +60,8 @@ function hasMessage(body: Buffer): boolean {
   return body[0] === 0;
 }
 
-function ofMethod(method: DescMethod): Entrance {
+/** @param fields replace those of the usual request */
+function ofMethod(method: DescMethod, fields: Fields = {}): Entrance {
   const name = `${method.parent.typeName}/${method.name}`;
   const rule = ruleOf(method);
   // Servers speak gRPC only, and their own tests cover what follows the guard.
@@ -63,7 +73,7 @@ function ofMethod(method: DescMethod): Entrance {
     isEnough: isEnoughOf(method),
     refusalIn: REFUSALS_WITHIN[method.name],
     async prepare(scene) {
-      const { message, topic } = await requestOf(method, scene);
+      const { message, topic } = await requestOf(method, scene, fields);
       const requests = (isOfServers ? [GRPC] : ENCODINGS).flatMap((encoding): Encoded[] => {
         const request = encoding.encode(method, message);
         return request === undefined ? [] : [[encoding.name, request]];
@@ -112,7 +122,13 @@ function ofPage(path: string): Entrance {
 
 /** Every method of every generated service, every verb of `/streams`, and every page that the server can serve. */
 export const ENTRANCES: readonly Entrance[] = [
-  ...SERVICES.flatMap(({ methods }) => methods.map(ofMethod)),
+  ...SERVICES.flatMap(({ methods }) => methods.map((method) => ofMethod(method))),
+  {
+    // The one rule that depends on a field of the request.
+    ...ofMethod(GroupService.method.createGroup, { settings: { holdsRetention: true } }),
+    name: "proglog.v1.GroupService/CreateGroup with holds_retention",
+    rule: "manage",
+  },
   ...STREAM_VERBS.map((verb) => ofStream(verb, /PUT|DELETE/.test(verb) ? "/NEW" : `/${KEY}`)),
   ofStream("POST", ""),
   ofStream("GET", `/${KEY}?offset=-1&live=long-poll`),

@@ -18,7 +18,7 @@ const RECORDS = [{ key: encodeText(KEY), value: encodeText(SECRET) }];
 const GROUP = "workers";
 const GRANTS = [{ actions: [Action.CONSUME], topic: "guarded*" }];
 
-type Fields = Readonly<Record<string, unknown>>;
+export type Fields = Readonly<Record<string, unknown>>;
 
 let nameCount = 0;
 
@@ -186,7 +186,8 @@ export const HARMLESS_ERRORS: Readonly<Record<string, RegExp>> = {
 export async function requestOf(
   { input, name }: DescMethod,
   scene: Scene,
+  more: Fields,
 ): Promise<{ readonly message: Message; readonly topic: string }> {
-  const fields = { ...samplesOf(scene), ...(await PREPARATIONS[name]?.(scene)) };
+  const fields = { ...samplesOf(scene), ...(await PREPARATIONS[name]?.(scene)), ...more };
   return { message: create(input, fields), topic: `${fields["topic"]}` };
 }
