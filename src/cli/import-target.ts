@@ -1,11 +1,13 @@
 import { createClient } from "@connectrpc/connect";
-import { EMPTY_BYTES } from "../base/bytes.ts";
+import { EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import { failureOf } from "../client/failure.ts";
 import { BatchEncoder, encodeFrame } from "../client/records.ts";
 import { Writer } from "../client/writer.ts";
-import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
+import { type GetLatestResponse, LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { SystemClock } from "../platform/runtime.ts";
-import { ImportedStreams, ImportPositions, isLiveState, stateKeyOf } from "./imported-streams.ts";
+import { KEY_BYTES_MAX } from "../rpc/streams/requests.ts";
+import { decodeState, type StreamState } from "../rpc/streams/stream-log.ts";
+import { hidesRecords, ImportedStreams, ImportPositions, stateKeyOf } from "./imported-streams.ts";
 import { type ServerConnection, withLimits } from "./server-connection.ts";
 
 const BATCH_LIMITS = { recordsMax: 10_000, bytesMax: 256 * 1024 };
@@ -29,8 +31,9 @@ export class ImportTarget {
   readonly writer: Writer;
   /** The topic had streams with these names, and imported ones have replaced them. */
   readonly replacedStreams = new Set<string>();
-  /** Why it is unknown whether imported streams have replaced others. */
+  /** Why it is unknown whether streams were replaced or hide imported records. */
   lookupFailure: string | undefined;
+  readonly #endedKeys = new Set<string>();
   readonly #server: ServerConnection;
   readonly #topicId: bigint;
   readonly #firstOffset: number;
@@ -74,6 +77,11 @@ export class ImportTarget {
     return records > 0 && lastOffset !== this.#firstOffset + records - 1;
   }
 
+  /** Imported keys without a stream state, whose streams in the topic are closed, deleted or expired. */
+  get hiddenKeys(): readonly string[] {
+    return [...this.#endedKeys].filter((key) => !this.streams.has(key));
+  }
+
   /**
    * Adds the record that has `offset` in the imported log to the batch.
    * @returns false when the batch is full: {@link send} it, and add the record again
@@ -106,17 +114,40 @@ export class ImportTarget {
 
   /** Sends the batch, and resolves when there is room for another one. */
   async send(): Promise<void> {
-    const names = this.streams.takeNames();
+    const { names, keys } = this.streams.takeNew();
     if (this.#firstOffset > 0 && this.lookupFailure === undefined) {
       // The caller may have the right to append only. The records are imported in any case.
-      await this.#findReplaced(names).catch((thrown) => {
+      await this.#findConflicts(names, keys).catch((thrown) => {
         this.lookupFailure = failureOf(thrown).message;
       });
     }
     await this.writer.send(this.#encoder.take());
   }
 
-  async #findReplaced(names: readonly string[]): Promise<void> {
+  /** Compares imported streams and keys with the streams that the topic had before the import. */
+  async #findConflicts(names: readonly string[], keys: readonly string[]): Promise<void> {
+    const plain: string[] = [];
+    for await (const [name, stored] of this.#latest(names, stateKeyOf)) {
+      const state = stateIn(stored);
+      if (state === undefined) plain.push(name);
+      else if (state.isDeleted !== true) this.replacedStreams.add(name);
+    }
+    for await (const [name, stored] of this.#latest(plain, encodeText)) {
+      if (stored?.record?.deletion === false) this.replacedStreams.add(name);
+    }
+    // Longer keys cannot be the names of streams.
+    const possible = keys.filter((key) => encodeText(key).length <= KEY_BYTES_MAX);
+    for await (const [key, stored] of this.#latest(possible, stateKeyOf)) {
+      const state = stateIn(stored);
+      if (state !== undefined && hidesRecords(state, Date.now() * 1_000)) this.#endedKeys.add(key);
+    }
+  }
+
+  /** For each name, the last record that its key had before the import. */
+  async *#latest(
+    names: readonly string[],
+    keyOf: (name: string) => Uint8Array,
+  ): AsyncGenerator<readonly [string, Stored], void, void> {
     const { transport, callOptions } = this.#server;
     const log = createClient(LogService, withLimits(transport, callOptions));
     const before = {
@@ -126,12 +157,15 @@ export class ImportTarget {
     };
     for (let from = 0; from < names.length; ) {
       const asked = names.slice(from, from + KEYS_MAX);
-      const { results } = await log.getLatest({ ...before, keys: asked.map(stateKeyOf) });
-      for (const [at, { record }] of results.entries()) {
-        if (!isLiveState(record?.record?.value, Number(record?.offset ?? 0n))) continue;
-        this.replacedStreams.add(asked[at] ?? "");
-      }
+      const { results } = await log.getLatest({ ...before, keys: asked.map(keyOf) });
+      for (const [at, { record }] of results.entries()) yield [asked[at] ?? "", record];
       from += Math.max(1, results.length);
     }
   }
+}
+
+type Stored = GetLatestResponse["results"][number]["record"];
+
+function stateIn(stored: Stored): StreamState | undefined {
+  return stored?.record && decodeState(stored.record.value, Number(stored.offset));
 }

@@ -5,6 +5,7 @@ import { RecordSchema } from "../gen/proglog/v1/record_pb.ts";
 import {
   decodeState,
   encodeState,
+  isClosed,
   STATE_PREFIX,
   type StreamState,
   standingOf,
@@ -50,7 +51,10 @@ function lastUpTo(rising: readonly number[], value: number): number {
 }
 
 const PREFIX = encodeText(STATE_PREFIX);
-const decoder = new TextDecoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
+/** The fields that {@link standingOf} does not need for a stream with a state. */
+const UNUSED = { topicId: 0n, readOffset: 0, stateOffset: 0, stateTimeUs: 0, last: undefined };
 
 /** Shared by all calls, which are synchronous. */
 const place: RecordKey = { start: 0, end: 0, isDeletion: false };
@@ -64,7 +68,9 @@ export class ImportedStreams {
   hasAny = false;
   readonly #positions: ImportPositions;
   readonly #firstOffset: number;
+  readonly #names = new Set<string>();
   readonly #newNames = new Set<string>();
+  readonly #newKeys = new Set<string>();
   /** The streams with a time-to-live, by name. */
   readonly #expiring = new Map<string, { readonly state: StreamState; writeTimeUs: number }>();
 
@@ -81,11 +87,14 @@ export class ImportedStreams {
   translate(body: Uint8Array, offset: number, appendTimeUs: number): Uint8Array {
     if (!findKey(body, 0, body.length, place)) return body;
     const isState = body[place.start] === PREFIX[0] && hasPrefix(body, place);
-    if (!isState && this.#expiring.size === 0) return body;
+    // An empty topic has no streams that could hide records.
+    const mayBeHidden = this.#firstOffset > 0 && !place.isDeletion;
+    if (!isState && !mayBeHidden && this.#expiring.size === 0) return body;
     const key = decoder.decode(body.subarray(place.start, place.end));
     if (!isState) {
       const expiring = this.#expiring.get(key);
       if (expiring !== undefined) expiring.writeTimeUs = appendTimeUs;
+      if (mayBeHidden && !this.#names.has(key)) this.#newKeys.add(key);
       return body;
     }
     const name = key.slice(STATE_PREFIX.length);
@@ -96,7 +105,8 @@ export class ImportedStreams {
     const tail = old.tail === undefined ? undefined : this.#newOffset(old.tail);
     const state = { ...old, start: this.#newOffset(old.start), tail };
     this.hasAny = true;
-    this.#newNames.add(name);
+    if (!this.#names.has(name)) this.#newNames.add(name);
+    this.#names.add(name);
     if (state.ttl !== undefined) this.#expiring.set(name, { state, writeTimeUs: appendTimeUs });
     const unchanged = decodeState(record.value, this.#newOffset(offset));
     if (unchanged?.start === state.start && unchanged.tail === tail) return body;
@@ -104,18 +114,23 @@ export class ImportedStreams {
     return toBinary(RecordSchema, record);
   }
 
-  /** The names of the streams whose states were translated since the last call. */
-  takeNames(): readonly string[] {
-    const names = [...this.#newNames];
+  /** Since the last call: the streams whose first state was translated, and the keys of records without a state so far. */
+  takeNew(): { readonly names: readonly string[]; readonly keys: readonly string[] } {
+    const [names, keys] = [[...this.#newNames], [...this.#newKeys]];
     this.#newNames.clear();
-    return names;
+    this.#newKeys.clear();
+    return { names, keys };
+  }
+
+  /** True when a state of this stream was translated. */
+  has(name: string): boolean {
+    return this.#names.has(name);
   }
 
   /** States that delete the streams whose time-to-live is over. With new append times they would be readable again. */
   expirations(nowUs: number): readonly Uint8Array[] {
-    const unused = { topicId: 0n, readOffset: 0, stateOffset: 0, stateTimeUs: 0, last: undefined };
     return [...this.#expiring]
-      .filter(([, known]) => standingOf({ ...unused, ...known }, nowUs) === "ended")
+      .filter(([, known]) => standingOf({ ...UNUSED, ...known }, nowUs) === "ended")
       .map(([name, { state }]) => {
         const value = encodeState({ type: "", start: state.start, isDeleted: true });
         return toBinary(RecordSchema, create(RecordSchema, { key: stateKeyOf(name), value }));
@@ -131,9 +146,9 @@ export function stateKeyOf(name: string): Uint8Array {
   return encodeText(STATE_PREFIX + name);
 }
 
-/** True when the value of a state record at `offset` is that of a stream that was not deleted. */
-export function isLiveState(value: Uint8Array | undefined, offset: number): boolean {
-  return value !== undefined && decodeState(value, offset)?.isDeleted === false;
+/** True when readers of a stream with this state do not get records that are appended to its key now. */
+export function hidesRecords(state: StreamState, nowUs: number): boolean {
+  return isClosed(state) || standingOf({ ...UNUSED, state, writeTimeUs: nowUs }, nowUs) === "ended";
 }
 
 function hasPrefix(body: Uint8Array, { start, end }: RecordKey): boolean {

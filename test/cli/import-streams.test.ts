@@ -163,6 +163,29 @@ test("streams are imported behind other records, and those that they replace are
   assert.deepEqual(await readAll(server, "used"), WHOLE);
 });
 
+for (const ending of ["closed", "deleted"]) {
+  test(`the import names a plain key that a ${ending} stream of the target hides`, async () => {
+    await run(server, "topic", "create", ending);
+    for (const path of [`${ending}/plain`, `${ending}/adopted`]) {
+      await send(server, "PUT", path, "of the target", ending === "closed" ? CLOSED : {});
+      if (ending === "deleted") await send(server, "DELETE", path);
+    }
+    const { code, stderr } = await server.run(["log", "import", folderOf("trimmed"), ending]);
+    assert.equal(code, 0, stderr);
+    assert.match(stderr, /HTTP does not return their imported records: "plain"\n/);
+  });
+}
+
+test("the import names a plain key of the target that an imported stream replaces", async () => {
+  await run(server, "topic", "create", "keyed");
+  await send(server, "POST", "keyed/gone", "of the target");
+  await send(server, "PUT", "keyed/plain", "stays open");
+  const { code, stderr } = await server.run(["log", "import", folderOf("trimmed"), "keyed"]);
+  assert.equal(code, 0, stderr);
+  assert.match(stderr, /have replaced those of the same name in keyed: "gone"\n/);
+  assert.doesNotMatch(stderr, /HTTP does not return/);
+});
+
 test("the streams of a compacted topic read as before", async () => {
   await run(server, "topic", "create", "whole");
   const { code, stderr } = await server.run(["log", "import", folderOf("compacted"), "whole"]);

@@ -346,7 +346,7 @@ async function copy(
 
 /** How the target differs from the imported topic, besides offsets and append times. */
 function warningsOf({ kind, state }: ImportSource, target: ImportTarget): readonly string[] {
-  const { topic, isCompacted, replacedStreams, lookupFailure } = target;
+  const { topic, isCompacted, replacedStreams, hiddenKeys, lookupFailure } = target;
   const warnings: string[] = [];
   if (kind === "records" && state === undefined) {
     warnings.push("the topic's checkpoint cannot be read, so trimmed records may have returned");
@@ -364,17 +364,26 @@ function warningsOf({ kind, state }: ImportSource, target: ImportTarget): readon
     warnings.push(`${topic} has compaction: of each key or stream only the last record will stay`);
   }
   if (replacedStreams.size > 0) {
-    const names = [...replacedStreams].slice(0, NAMED_MAX).map((name) => JSON.stringify(name));
-    const others = replacedStreams.size - names.length;
-    const list = `${names.join(", ")}${others > 0 ? ` and ${others} more` : ""}`;
+    const list = listOf([...replacedStreams]);
     warnings.push(`imported streams have replaced those of the same name in ${topic}: ${list}`);
+  }
+  if (hiddenKeys.length > 0) {
+    warnings.push(
+      `the streams of these keys are closed, deleted or expired in ${topic}, so HTTP does not return their imported records: ${listOf(hiddenKeys)}`,
+    );
   }
   if (lookupFailure !== undefined) {
     warnings.push(
-      `imported streams may have replaced those of the same name in ${topic}: ${lookupFailure}`,
+      `streams in ${topic} may have been replaced, or may hide imported records of their keys: ${lookupFailure}`,
     );
   }
   return warnings;
+}
+
+function listOf(names: readonly string[]): string {
+  const named = names.slice(0, NAMED_MAX).map((name) => JSON.stringify(name));
+  const others = names.length - named.length;
+  return `${named.join(", ")}${others > 0 ? ` and ${others} more` : ""}`;
 }
 
 /** Where reading can go on behind damage; `end` when nothing before it can be read. */

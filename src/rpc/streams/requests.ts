@@ -150,7 +150,7 @@ function tooMany(countMax: number): ProglogError {
 export const STREAMS_PATH = "/streams/";
 
 /** Keys have up to 1,024 bytes, also those of states. */
-const KEY_BYTES_MAX = 1_000;
+export const KEY_BYTES_MAX = 1_000;
 const PRODUCER_ID_CHARACTERS_MAX = 256;
 const SEQ_CHARACTERS_MAX = 1_024;
 const TYPE_CHARACTERS_MAX = 256;
