@@ -79,6 +79,8 @@ export interface ArchiveHead extends ArchivedRecords {
   readonly clusterId: string;
   readonly topicId: number;
   readonly name: string;
+  /** Missing when release 0.2.0 wrote the head or captured the topic. */
+  readonly createTimeUs?: number | undefined;
   /** The last one; the parts may go further. Undefined: the first backup has not ended. */
   readonly state: ArchivedState | undefined;
   /** Of the first complete backup, whose own head may be deleted. Missing in archives that release 0.2.0 began. */
@@ -116,7 +118,7 @@ interface EarlierRecords extends StoredRecords {
 /** A head in JSON; bytes are base64. */
 export interface StoredHead
   extends StoredRecords,
-    Pick<ArchiveHead, "clusterId" | "topicId" | "name" | "trims" | "origin"> {
+    Pick<ArchiveHead, "clusterId" | "topicId" | "name" | "createTimeUs" | "trims" | "origin"> {
   readonly state?: Omit<ArchivedState, "bytes"> & { readonly bytes: string };
   readonly renewal?: StoredRecords;
   readonly earlier?: readonly EarlierRecords[];

@@ -33,6 +33,12 @@ export interface RestorePlan {
   readonly flaw: string | undefined;
 }
 
+/** When a topic was created, relative to a time; "earlier" includes that time. */
+export type Creation = "earlier" | "later" | "unknown";
+
+/** A creation time that is further after the topic's first backup comes from a wrong clock. */
+const CLOCK_SKEW_US = 60_000_000;
+
 /** One way to read a topic's records from the archive. */
 interface RecordView {
   readonly slices: readonly Slice[];
@@ -135,14 +141,26 @@ export class RestorePlanner {
     );
   }
 
-  /** True when the archive proves that the topic existed at that time. */
-  async existedAt(timeUs: number): Promise<boolean> {
+  /** Whether the topic had been created at that time. */
+  async creationAt(timeUs: number): Promise<Creation> {
+    const { createTimeUs, origin } = this.#head;
+    if (createTimeUs !== undefined && createTimeUs <= timeUs) return "earlier";
+    // Backups and records count even against the creation time, which is by the clock of another server.
     const { before, after } = await this.#neighbours(timeUs);
-    if (before !== undefined) return true;
-    const { bytes, startOffset, nextOffset } = (after ?? this.#newest).state;
-    if (orderOf(bytes, nextOffset).isRestored) return false;
-    const { slices } = viewOf(this.#head, nextOffset);
-    return (await this.#firstTime(slices, startOffset, nextOffset)) <= timeUs;
+    const { bytes, startOffset, nextOffset, timeUs: savedUs } = (after ?? this.#newest).state;
+    const firstSavedUs = origin?.timeUs ?? savedUs;
+    if (before !== undefined || firstSavedUs <= timeUs) return "earlier";
+    if (!orderOf(bytes, nextOffset).isRestored) {
+      const { slices } = viewOf(this.#head, nextOffset);
+      if ((await this.#firstTime(slices, startOffset, nextOffset)) <= timeUs) return "earlier";
+    }
+    const isCredible = createTimeUs !== undefined && createTimeUs <= firstSavedUs + CLOCK_SKEW_US;
+    return isCredible ? "later" : "unknown";
+  }
+
+  /** How many topics the cluster had created at the first backup from that time on; undefined when there is none. */
+  async topicsMadeMax(timeUs: number): Promise<number | undefined> {
+    return (await this.#neighbours(timeUs - 1)).after?.state.topicsMade;
   }
 
   /** The time of the nearest backup in that direction that can be restored exactly. */

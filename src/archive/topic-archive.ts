@@ -37,6 +37,8 @@ export interface ArchivedTopic {
   readonly clusterId: string;
   readonly topicId: number;
   readonly name: string;
+  /** See {@link ArchiveHead}. */
+  readonly createTimeUs?: number | undefined;
   /** Undefined: its first backup has not ended, so that it cannot be restored. */
   readonly state: ArchivedState | undefined;
   /** See {@link ArchivedRecords}. */
@@ -124,11 +126,11 @@ export class TopicArchive {
    * @param isRenewed the records of `head` replace the present ones, which are kept for restores of an earlier time
    */
   async commit(head: ArchiveHead, isRenewed = false): Promise<boolean> {
-    const { state, renewal, clusterId, topicId, name, trims, origin } = head;
+    const { state, renewal, clusterId, topicId, name, createTimeUs, trims, origin } = head;
     const earlier = [...head.earlier, ...(isRenewed ? this.#replacedBy(head) : [])];
     const save = (records: ArchivedRecords) => this.#lists.save(records, this.#hasLists);
     const stored: StoredHead = {
-      ...{ clusterId, topicId, name, trims, origin },
+      ...{ clusterId, topicId, name, createTimeUs, trims, origin },
       ...(await save(head)),
       ...(state && { state: { ...state, bytes: Buffer.from(state.bytes).toString("base64") } }),
       ...(renewal && { renewal: await save(renewal) }),
@@ -232,12 +234,13 @@ export class TopicArchive {
   async #load(): Promise<void> {
     const { newest } = this.heads;
     if (newest === undefined) return;
-    const { clusterId, topicId, name, trims, origin, earlier = [] } = newest;
+    const { clusterId, topicId, name, createTimeUs, trims, origin, earlier = [] } = newest;
     const renewal = newest.renewal && (await this.#renewalOf(newest.renewal, newest));
     const records = await this.recordsOf(newest);
     this.#hasLists ||= recordsIn(newest).some(({ lists }) => lists !== undefined);
     const state = stateOf(newest);
-    this.head = { clusterId, topicId, name, trims, origin, ...records, state, renewal, earlier };
+    const topic = { clusterId, topicId, name, createTimeUs };
+    this.head = { ...topic, trims, origin, ...records, state, renewal, earlier };
   }
 
   /** Starts anew when one of its lists is lost: the present records are complete without it. */
@@ -264,8 +267,8 @@ export class TopicArchive {
 }
 
 function describe(head: StoredHead): ArchivedTopic {
-  const { clusterId, topicId, name, life = 0 } = head;
-  return { clusterId, topicId, name, state: stateOf(head), life };
+  const { clusterId, topicId, name, createTimeUs, life = 0 } = head;
+  return { clusterId, topicId, name, createTimeUs, state: stateOf(head), life };
 }
 
 /** What a damaged head or list names cannot be restored from it anyway. */

@@ -1,7 +1,25 @@
+import { ProglogError } from "../base/errors.ts";
+import { printTime } from "../base/units.ts";
+import { DEFAULT_TOPIC_NAME } from "../topics/names.ts";
 import type { ArchivedCluster } from "./cluster-archive.ts";
-import { RestorePlanner } from "./restore-plan.ts";
+import { type Creation, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";
 import { type ArchivedTopic, TopicArchive } from "./topic-archive.ts";
+
+export interface ChosenTopic extends ArchivedTopic {
+  /** Why it may be the wrong one; only with `mayBeInexact`. */
+  readonly doubt?: string;
+}
+
+/** From here on the count of topics in a backup wraps around. */
+const EXACT_COUNT_MAX = 2 ** 31;
+
+/** What the archive of one topic says about the time of the restore. */
+interface Evidence {
+  readonly creation: Creation;
+  /** The cluster had created at most this many topics by then. */
+  readonly topicsMadeMax: number;
+}
 
 /**
  * Decides which archived topics a restore means. A name may have belonged to several topics, and the cluster's list of
@@ -12,6 +30,7 @@ export class TopicChoice {
   readonly #topics: readonly ArchivedTopic[];
   readonly #cluster: ArchivedCluster | undefined;
   readonly #untilUs: number | undefined;
+  readonly #evidence = new Map<number, Evidence>();
 
   /**
    * @param topics of one cluster, by rising id
@@ -29,17 +48,32 @@ export class TopicChoice {
     this.#untilUs = untilUs;
   }
 
-  /** The names for a restore of all topics. @throws ARCHIVE_DAMAGED, and what the store throws, as all methods */
+  /**
+   * The names for a restore of all topics, including those that may not have existed yet: {@link topicNamed} refuses them.
+   * @throws ARCHIVE_DAMAGED, and what the store throws, as all methods
+   */
   async names(): Promise<readonly string[]> {
-    const names = new Set((this.#cluster?.topics ?? this.#topics).map(({ name }) => name));
+    const untilUs = this.#untilUs;
+    const listed = this.#cluster?.topics ?? (untilUs === undefined ? this.#topics : []);
+    const names = new Set(listed.map(({ name }) => name));
+    if (untilUs === undefined) return [...names];
     for (const topic of this.#topics) {
-      if (!names.has(topic.name) && (await this.#isUnlisted(topic))) names.add(topic.name);
+      if (names.has(topic.name) || !this.#isAfterList(topic)) continue;
+      if ((await this.#creationOf(topic, untilUs)) !== "later") names.add(topic.name);
     }
     return [...names];
   }
 
-  /** The topic that had the name at that time. Without a time: the listed one when all are restored, else the last. */
-  async topicNamed(name: string, isOneOfAll: boolean): Promise<ArchivedTopic | undefined> {
+  /**
+   * The topic that had the name at that time. Without a time: the listed one when all are restored, else the last.
+   * @param mayBeInexact chooses the oldest topic that is possible when the archive does not decide it
+   * @throws ARCHIVE_INEXACT
+   */
+  async topicNamed(
+    name: string,
+    isOneOfAll: boolean,
+    mayBeInexact = false,
+  ): Promise<ChosenTopic | undefined> {
     const untilUs = this.#untilUs;
     const named = this.#topics.filter((topic) => topic.name === name);
     const id = this.#cluster?.topics.find((topic) => topic.name === name)?.topicId;
@@ -47,24 +81,69 @@ export class TopicChoice {
     if (untilUs === undefined) return (isOneOfAll ? listed : undefined) ?? named.at(-1);
     // No topic after this one had the name by then.
     const surviving = named.find(({ state }) => state !== undefined && state.timeUs >= untilUs);
-    const possible = named.filter(({ topicId }) => topicId <= (surviving?.topicId ?? topicId));
-    if (possible.length === 1) return possible[0];
+    const possible = named
+      .filter(({ topicId }) => topicId <= (surviving?.topicId ?? topicId))
+      .filter((topic) => !isOneOfAll || id !== undefined || this.#isAfterList(topic));
+    if (possible.length === 1 && !isOneOfAll) return possible[0];
+    let chosen: ArchivedTopic | undefined;
+    let uncertain: ArchivedTopic | undefined;
     for (const topic of possible.toReversed()) {
-      if (topic === listed || (await this.#existedAt(topic, untilUs))) return topic;
+      const creation = topic === listed ? "earlier" : await this.#creationOf(topic, untilUs);
+      if (creation === "later") continue;
+      chosen = topic;
+      if (creation === "earlier") break;
+      uncertain ??= topic;
     }
-    return possible[0];
+    if (chosen === undefined) return possible[0];
+    // A caller who names a topic means the only one that can have had the name.
+    if (uncertain === undefined || (uncertain === chosen && !isOneOfAll)) return chosen;
+    const doubt = `the archive does not show whether the topic of this name with id ${uncertain.topicId} had been created by then`;
+    if (mayBeInexact) return { ...chosen, doubt };
+    const planner = await this.#plannerOf(uncertain);
+    if (planner !== undefined) throw await planner.refusal(doubt, untilUs);
+    const message = `Cannot restore topic "${name}" as it was at ${printTime(untilUs)}: ${doubt}, and its first backup is incomplete`;
+    throw new ProglogError("ARCHIVE_INEXACT", message, { metadata: { topic: name } });
   }
 
-  /** True for a topic that was created between the list and the time of the restore. */
-  async #isUnlisted(topic: ArchivedTopic): Promise<boolean> {
-    if (this.#untilUs === undefined || this.#cluster === undefined) return false;
-    const isLater = (topic.state?.timeUs ?? 0) > this.#cluster.timeUs;
-    const isNew = this.#cluster.topics.every(({ topicId }) => topicId < topic.topicId);
-    return isLater && isNew && (await this.#existedAt(topic, this.#untilUs));
+  /** True for a topic that is too new for the list of topics, and for all when there is no list. */
+  #isAfterList({ topicId, state, createTimeUs = 0 }: ArchivedTopic): boolean {
+    if (this.#cluster === undefined) return true;
+    const isLater = (state?.timeUs ?? createTimeUs) > this.#cluster.timeUs;
+    return isLater && this.#cluster.topics.every((listed) => listed.topicId < topicId);
   }
 
-  async #existedAt({ clusterId, topicId }: ArchivedTopic, timeUs: number): Promise<boolean> {
-    const archive = await TopicArchive.open(this.#store, clusterId, topicId);
-    return (await RestorePlanner.of(archive)?.existedAt(timeUs)) === true;
+  /** Where a topic's own archive does not decide it, those of the others may: ids count up from that of `default`. */
+  async #creationOf(topic: ArchivedTopic, timeUs: number): Promise<Creation> {
+    const { creation } = await this.#evidenceOf(topic, timeUs);
+    if (creation !== "unknown") return creation;
+    if (topic.name === DEFAULT_TOPIC_NAME) return "earlier";
+    const firstId = this.#topics.find(({ name }) => name === DEFAULT_TOPIC_NAME)?.topicId;
+    const topicsBefore = topic.topicId - (firstId ?? topic.topicId);
+    for (const other of this.#topics) {
+      const evidence = await this.#evidenceOf(other, timeUs);
+      const decisive = other.topicId < topic.topicId ? "later" : "earlier";
+      if (evidence.creation === decisive) return decisive;
+      if (evidence.topicsMadeMax <= topicsBefore && topicsBefore < EXACT_COUNT_MAX) return "later";
+    }
+    return "unknown";
+  }
+
+  async #evidenceOf(topic: ArchivedTopic, timeUs: number): Promise<Evidence> {
+    const known = this.#evidence.get(topic.topicId);
+    if (known !== undefined) return known;
+    const planner = await this.#plannerOf(topic);
+    const { createTimeUs } = topic;
+    const recorded = (createTimeUs ?? 0) <= timeUs ? "earlier" : "later";
+    const evidence: Evidence = {
+      creation:
+        (await planner?.creationAt(timeUs)) ?? (createTimeUs === undefined ? "unknown" : recorded),
+      topicsMadeMax: (await planner?.topicsMadeMax(timeUs)) ?? Number.POSITIVE_INFINITY,
+    };
+    this.#evidence.set(topic.topicId, evidence);
+    return evidence;
+  }
+
+  async #plannerOf({ clusterId, topicId }: ArchivedTopic): Promise<RestorePlanner | undefined> {
+    return RestorePlanner.of(await TopicArchive.open(this.#store, clusterId, topicId));
   }
 }

@@ -188,9 +188,10 @@ export class Upload {
   #begin(): ArchiveHead {
     const { clusterId, topicId, name, startOffset, timeUs } = this.#captured;
     const { head } = this.#archive;
+    const createTimeUs = this.#captured.createTimeUs ?? head?.createTimeUs;
     if (head === undefined) {
       const nothing = { state: undefined, renewal: undefined, earlier: [], trims: [] };
-      return { clusterId, topicId, name, ...NO_RECORDS, ...nothing };
+      return { clusterId, topicId, name, createTimeUs, ...NO_RECORDS, ...nothing };
     }
     // Not by the clock alone: one that is ahead would remove what was trimmed just now.
     const storeUs = this.#archive.heads.storeMs * 1_000;
@@ -209,7 +210,7 @@ export class Upload {
     const earlier = head.earlier.filter((records) => {
       return (records.replacedUs ?? records.timeUs) > oldestUs;
     });
-    return { ...head, name, parts, trims, earlier };
+    return { ...head, name, createTimeUs, parts, trims, earlier };
   }
 
   #isTooLarge({ parts, earlier }: ArchiveHead): boolean {

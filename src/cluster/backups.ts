@@ -215,6 +215,7 @@ export function captureTopic(
     clusterId: catalogue.clusterId,
     topicId: entry.id,
     name: entry.name,
+    createTimeUs: entry.createTimeUs,
     timeUs: Math.max(clock.wallUs(), lastAppendTimeUs),
     ...{ startOffset, nextOffset, diskBytes: group.machine.status.diskBytes },
     topicsMade: catalogue.topicsMade,

@@ -194,9 +194,10 @@ export const restoreCommand: Command = {
       const topics = await archivedTopics(store, clusterId);
       const choice = new TopicChoice(store, topics, cluster, untilUs);
       const names = given.length > 0 ? given : await choice.names();
+      if (names.length === 0 && untilUs !== undefined) throw noTopicYet(untilUs, store);
       await withServer(input, context, async (server) => {
         await each([...new Set(names)], context, async (named) => {
-          const topic = await choice.topicNamed(named, given.length === 0);
+          const topic = await choice.topicNamed(named, given.length === 0, mayBeInexact);
           if (topic === undefined) throw notArchived(named, store);
           const target = remoteTarget(server.transport, keepsRecords, server.callOptions);
           const done = await withProgress(named, "records restored", context, (show) => {
@@ -204,7 +205,8 @@ export const restoreCommand: Command = {
             return restoreTopic(store, topic, target, { name, untilUs, mayBeInexact, onProgress });
           });
           const { name: restored, startOffset, nextOffset, restoredRecords, restoredBytes } = done;
-          sayDifferences(done, untilUs, context);
+          const flaws = [topic.doubt, done.flaw].filter((flaw) => flaw !== undefined);
+          sayDifferences({ ...done, flaw: flaws.join("; ") || undefined }, untilUs, context);
           if (!keepsRecords) await warnOfRetention(restored, server, context);
           const text = `${restored}  offsets ${startOffset} to ${nextOffset}  ${countRecords(restoredRecords)} restored\n`;
           const fields = { startOffset, nextOffset, restoredRecords, restoredBytes };
@@ -388,6 +390,11 @@ function notArchived(topic: string, { name }: ArchiveStore): CommandError {
   return new CommandError(message, { exitCode: EXIT.notFound });
 }
 
+function noTopicYet(untilUs: number, { name }: ArchiveStore): CommandError {
+  const message = `No topic in ${name} had been created by ${printTime(untilUs)}; name a restored topic to get its older records`;
+  return new CommandError(message, { exitCode: EXIT.notFound });
+}
+
 async function list(
   store: ArchiveStore,
   wanted: string | undefined,
@@ -463,6 +470,7 @@ export function remoteTopic(transport: Transport, topic: string, limits: CallLim
         clusterId: captured.clusterId,
         topicId: Number(captured.topicId),
         name: topic,
+        createTimeUs: Number(captured.createTimeUnixUs) || undefined,
         timeUs: Number(captured.captureTimeUnixUs),
         startOffset: Number(captured.firstOffset),
         nextOffset: Number(captured.nextOffset),

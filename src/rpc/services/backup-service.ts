@@ -26,6 +26,7 @@ export function backupService(topics: TopicsSource): Readonly<Record<string, Met
         topicsMade: BigInt(captured.topicsMade),
         state: captured.state,
         partLists: captured.hasPartLists,
+        createTimeUnixUs: BigInt(captured.createTimeUs ?? 0),
       };
     }),
 

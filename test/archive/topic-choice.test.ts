@@ -1,0 +1,144 @@
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { archivedCluster, backUpCluster } from "../../src/archive/cluster-archive.ts";
+import { restoreTopic } from "../../src/archive/restore.ts";
+import { TopicChoice } from "../../src/archive/topic-choice.ts";
+import { backUpTopic } from "../../src/archive/upload.ts";
+import { DAY_MS, printTime } from "../../src/base/units.ts";
+import { startNode, texts } from "../cluster/harness.ts";
+import { sourceOf, targetOf, topicsIn } from "./local-topics.ts";
+import { MemoryStore } from "./memory-store.ts";
+
+// Goal: a restore up to a time chooses the topics of that time, or fails when the archive does not show which they were.
+// Method: topics of a node with a simulated clock are created, deleted and restored between backups.
+
+async function start(t: TestContext) {
+  const { node, clock } = await startNode({ seed: 1 });
+  t.after(() => node.close());
+  const { topics } = node;
+  const store = new MemoryStore();
+  const { clusterId } = await sourceOf(node, "default").capture();
+  const moment = async () => {
+    await clock.advance(1);
+    const timeUs = clock.wallUs();
+    await clock.advance(1);
+    return timeUs;
+  };
+  const create = async (name: string, ...values: string[]) => {
+    const { id } = await topics.create(name, {});
+    if (values.length > 0) await topics.topic(name).produce({ records: texts(...values) });
+    return id;
+  };
+  /** @param options.isOld without creation times, as release 0.2.0 captures topics */
+  const backUp = async ({ isOld = false, hasList = true } = {}) => {
+    const listed = topics.list({ limit: 10 }).topics.map(({ name, id }) => ({ name, topicId: id }));
+    const timeUs = clock.wallUs();
+    for (const { name } of listed) {
+      const source = sourceOf(node, name);
+      const capture = async () => ({ ...(await source.capture()), createTimeUs: undefined });
+      await backUpTopic(store, isOld ? { ...source, capture } : source, DAY_MS);
+    }
+    const cluster = { clusterId, timeUs, topics: listed };
+    if (hasList) await backUpCluster(store, clusterId, DAY_MS, async () => cluster);
+    await moment();
+    return timeUs;
+  };
+  const choiceAt = async (timeUs: number) => {
+    const cluster = await archivedCluster(store, clusterId, timeUs);
+    return new TopicChoice(store, await topicsIn(store), cluster, timeUs);
+  };
+  /** The ids of the topics that a restore of everything chooses, without `default`. */
+  const idsAt = async (timeUs: number) => {
+    const choice = await choiceAt(timeUs);
+    const ids: Record<string, number | undefined> = {};
+    for (const name of await choice.names()) {
+      if (name !== "default") ids[name] = (await choice.topicNamed(name, true))?.topicId;
+    }
+    return ids;
+  };
+  return { node, clock, topics, store, moment, create, backUp, choiceAt, idsAt };
+}
+
+test("a topic that a restore created counts from its creation", async (t) => {
+  const { node, topics, store, moment, create, backUp, choiceAt, idsAt } = await start(t);
+  const oldId = await create("a", "old");
+  await backUp();
+  const earlyUs = await moment();
+  await topics.delete("a");
+  const archived = (await topicsIn(store)).find(({ name }) => name === "a") ?? assert.fail();
+  await restoreTopic(store, archived, targetOf(node));
+  await restoreTopic(store, archived, targetOf(node), { name: "moved" });
+  const [a, moved] = ["a", "moved"].map((name) => topics.topic(name).info.id);
+  const untilUs = await moment();
+  await backUp();
+  assert.deepEqual(await idsAt(earlyUs), { a: oldId });
+  assert.deepEqual(await idsAt(untilUs), { a, moved });
+  assert.equal((await (await choiceAt(untilUs)).topicNamed("a", false))?.topicId, a);
+});
+
+for (const hasList of [true, false]) {
+  const kind = hasList ? "with" : "without";
+  test(`empty and trimmed topics count from their creation, ${kind} lists of topics`, async (t) => {
+    const { topics, moment, create, backUp, idsAt } = await start(t);
+    await create("again", "old");
+    await backUp({ hasList });
+    await topics.delete("again");
+    const again = await create("again");
+    const trimmed = await create("trimmed", "x", "y");
+    const untilUs = await moment();
+    await create("late", "x", "y");
+    await topics.topic("trimmed").trim(2);
+    await topics.topic("late").trim(1);
+    await backUp({ hasList });
+    assert.deepEqual(await idsAt(untilUs), { again, trimmed });
+  });
+}
+
+test("without creation times an undecided topic is refused, until a backup adds them", async (t) => {
+  const { topics, moment, create, backUp, choiceAt, idsAt } = await start(t);
+  const oldId = await create("again", "old");
+  await backUp({ isOld: true });
+  await topics.delete("again");
+  const again = await create("again");
+  const added = await create("added");
+  const untilUs = await moment();
+  const laterTime = printTime(await backUp({ isOld: true }));
+  const choice = await choiceAt(untilUs);
+  const refusal = (topic: string) => ({
+    reason: "ARCHIVE_INEXACT",
+    metadata: { topic, laterTime },
+  });
+  assert.deepEqual(await choice.names(), ["again", "default", "added"]);
+  await assert.rejects(choice.topicNamed("again", false), refusal("again"));
+  await assert.rejects(choice.topicNamed("added", true), refusal("added"));
+  assert.equal((await choice.topicNamed("added", false))?.topicId, added);
+  const guess = await choice.topicNamed("again", false, true);
+  assert.equal(guess?.topicId, oldId);
+  assert.match(guess.doubt ?? "", new RegExp(`id ${again} had been created`));
+  await backUp();
+  await backUp({ isOld: true });
+  assert.deepEqual(await idsAt(untilUs), { again, added });
+});
+
+test("without creation times the backups of other topics decide what they can", async (t) => {
+  const { moment, create, backUp, idsAt } = await start(t);
+  await backUp({ isOld: true });
+  const empty = await create("empty");
+  const written = await create("written", "x");
+  const untilUs = await moment();
+  await backUp({ isOld: true });
+  await create("late");
+  await backUp({ isOld: true });
+  assert.deepEqual(await idsAt(untilUs), { empty, written });
+});
+
+test("a creation time in the future does not leave a topic out", async (t) => {
+  const { clock, moment, create, backUp, idsAt } = await start(t);
+  await backUp();
+  clock.jumpWall(DAY_MS * 1_000);
+  await create("ahead");
+  clock.jumpWall(-DAY_MS * 1_000);
+  const untilUs = await moment();
+  await backUp();
+  await assert.rejects(idsAt(untilUs), { reason: "ARCHIVE_INEXACT" });
+});
