@@ -8,21 +8,20 @@ export const GROUP_TOPICS = ["orders", "accounts"];
 
 /** Members of a consumer group that keep running. The group finishes a record only after a member has handled it. */
 export const GROUPS: Feature = {
-  counts: ["group record handled", "group record handled again", "group caught up"],
+  counts: ["group record handled", "group record retried", "group caught up"],
   create(world) {
     const host = world.cluster.addHost("worker");
     const handled = new Set<string>();
     const stop = new AbortController();
 
-    const handle = async (name: string, record: LogRecord) => {
+    const handle = async (name: string, record: LogRecord, attempt: number) => {
       const entry = fromClient(record);
       if (!world.witness.named(name).some(({ entries }) => isSame(entry, entries[entry.offset]))) {
         world.report(`Group ${GROUP} got ${describe(entry)}, which topic ${name} never had`);
       }
       await world.sleep(0, 30);
-      world.count(
-        handled.has(entry.content) ? "group record handled again" : "group record handled",
-      );
+      if (attempt === 1 && world.chance(0.05)) throw new Error("The handler fails");
+      world.count(attempt === 1 ? "group record handled" : "group record retried");
       handled.add(entry.content);
     };
 
@@ -42,7 +41,9 @@ export const GROUPS: Feature = {
       const group = host.connect(world.applicationToken).topic(name).group(GROUP);
       const options = { from: "start", concurrency: 2, signal: stop.signal } as const;
       while (!stop.signal.aborted) {
-        await world.attempt(() => group.run((record) => handle(name, record), options));
+        await world.attempt(() =>
+          group.run((record, { attempt }) => handle(name, record, attempt), options),
+        );
         await world.sleep(100, 1_000);
       }
     };
