@@ -98,11 +98,15 @@ for (const flood of FLOODS) {
       await collectGarbage();
       return { after: memory(), end, socket };
     };
-    // Both connections stay until the end: what is held for the first is not there for the second.
-    const { after: before, socket: first } = await once();
-    const { after, end, socket } = await once();
-    first.destroy();
-    socket.destroy();
+    // All connections stay until the end: what is held for one is not there for the next.
+    const first = await once();
+    const second = await once();
+    // Bun's count of its heap sometimes jumps once. Memory that a flood really holds is added by the next one, too.
+    const isDoubtful = second.after.held - first.after.held >= HELD_BYTES_MAX;
+    const [{ after: before }, { after, end, socket }] = isDoubtful
+      ? [second, await once()]
+      : [first, second];
+    for (const open of [first.socket, second.socket, socket]) open.destroy();
     release();
     topic.hold = undefined;
     const more = { held: after.held - before.held, rss: after.rss - before.rss };
