@@ -61,6 +61,12 @@ export type AnyRecord =
   | DeletionMark<RecordHeaders>
   | LogRecord;
 
+/**
+ * Bytes that `Response`, `Blob` and `crypto.subtle` accept: `Uint8Array<ArrayBuffer>`, written so that TypeScript before
+ * 5.7 can read it.
+ */
+export type Bytes = ReturnType<Uint8Array["slice"]>;
+
 /** A record that was read. Its bytes are views of a larger buffer: copy what you keep for long. */
 export interface LogRecord {
   /** Its place in the topic. */
@@ -68,10 +74,10 @@ export interface LogRecord {
   /** When it was appended. */
   readonly time: Date;
   /** Empty when it has none. */
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
+  readonly key: Bytes;
+  readonly value: Bytes;
   /** If a name was given several times, its last value. */
-  readonly headers: Readonly<Record<string, Uint8Array>>;
+  readonly headers: Readonly<Record<string, Bytes>>;
   /** True for a mark that deletes the key. It has no value. */
   readonly isDeletion: boolean;
   /** The value as text. */
@@ -208,7 +214,7 @@ export interface Topic {
 export interface ConnectOptions {
   /** Access token or JWT, or a function that returns one: it is asked before each call. */
   readonly token?: string | (() => string | Promise<string>);
-  /** How long an append is tried, in milliseconds. Default 30,000. */
+  /** How long an append may take from its call, in milliseconds. Default 30,000. */
   readonly timeoutMs?: number;
   /**
    * A SharedWorker that calls `serveTabs` of `proglog/worker`: then all tabs that follow topics share one connection.

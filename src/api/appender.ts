@@ -1,6 +1,7 @@
 import type { AnyRecord, Appended, AppendOptions } from "proglog";
 import { onAbort } from "../base/abortable.ts";
 import { ByteWriter, concat } from "../base/bytes.ts";
+import { deferred } from "../base/deferred.ts";
 import { pause } from "../base/pause.ts";
 import {
   type AppendConditions,
@@ -58,10 +59,12 @@ export class BatchSender {
   #timeUs = 0;
   #last: Promise<unknown> = Promise.resolve();
   #waitingCount = 0;
+  /** Why the last attempt failed, if a retry may succeed. */
+  #failure: LogError | undefined;
 
   /**
    * @param topic is referred to, and so not forgotten, as long as a batch is under way
-   * @param timeoutMs how long a batch is tried
+   * @param timeoutMs how long a batch may take, including the wait for its turn
    * @param id of a producer that is shared with others; default: a random one
    */
   constructor(calls: FetchCalls, topic: { readonly name: string }, timeoutMs: number, id?: string) {
@@ -76,6 +79,22 @@ export class BatchSender {
     return this.#waitingCount === 0;
   }
 
+  get isFailing(): boolean {
+    return this.#failure !== undefined;
+  }
+
+  /** The deadline of an operation that begins now, in monotonic time. */
+  deadlineMs(): number {
+    return this.calls.clock.monotonicMs() + this.timeoutMs;
+  }
+
+  /** The error of a batch whose deadline passed before it was sent: that of the batches before it, if they failed. */
+  expired(): LogError {
+    const message = `Cannot append: the record was not sent within ${this.timeoutMs} ms (timeoutMs)`;
+    const error = this.#failure ?? this.calls.error("deadline_exceeded", message);
+    return withMore(error, { mayBeDone: false });
+  }
+
   async whenIdle(): Promise<void> {
     while (!this.isIdle) await this.#last;
   }
@@ -84,15 +103,31 @@ export class BatchSender {
   async fence(): Promise<void> {
     this.#epoch = undefined;
     try {
-      await this.producer(this.calls.clock.monotonicMs() + this.timeoutMs);
+      await this.producer(this.deadlineMs());
     } catch (thrown) {
       throw this.calls.failureOf(thrown);
     }
   }
 
-  /** Takes its turn after the batches before. @throws {LogError} */
-  send(records: Uint8Array, conditions?: Conditions): Promise<AppendedBatch> {
-    return this.inTurn(() => this.deliver(records, false, conditions));
+  /** Takes its turn after the batches before, and fails at `endMs` at the latest. @throws {LogError} */
+  send(
+    records: Uint8Array,
+    conditions?: Conditions,
+    endMs = this.deadlineMs(),
+  ): Promise<AppendedBatch> {
+    const { clock } = this.calls;
+    return new Promise((resolve, reject) => {
+      let isExpired = false;
+      const cancel = clock.schedule(Math.max(0, endMs - clock.monotonicMs()), () => {
+        isExpired = true;
+        reject(this.expired());
+      });
+      this.inTurn(async () => {
+        cancel();
+        if (isExpired || clock.monotonicMs() >= endMs) throw this.expired();
+        return await this.deliver(records, false, conditions, endMs);
+      }).then(resolve, reject);
+    });
   }
 
   /** Does `work` after all that was begun before. The methods below are for use within it. */
@@ -117,8 +152,8 @@ export class BatchSender {
     records: Uint8Array,
     wasSent: boolean,
     conditions: Conditions = {},
+    endMs = this.deadlineMs(),
   ): Promise<AppendedBatch> {
-    const endMs = this.calls.clock.monotonicMs() + this.timeoutMs;
     let mayBeDone = wasSent;
     for (let delayMs = RETRY_MS_MIN; ; delayMs = Math.min(delayMs * 2, RETRY_MS_MAX)) {
       let isSent = false;
@@ -132,6 +167,7 @@ export class BatchSender {
         return this.appended(await this.calls.callOnce("LogService/Produce", request, leftMs));
       } catch (thrown) {
         const error = this.calls.failureOf(thrown);
+        this.#failure = error.isRetryable ? error : undefined;
         mayBeDone ||= isSent && error.mayBeDone;
         // Only a restored topic has a higher epoch for an id that nobody else uses.
         const isRestored = error.reason === "PRODUCER_FENCED" && !this.#isShared;
@@ -156,6 +192,7 @@ export class BatchSender {
       const failed = { code: "failed_precondition", reason: "PRODUCER_UNKNOWN" };
       throw new LogError("Cannot append: the topic was replaced", failed);
     }
+    this.#failure = undefined;
     this.#timeUs = timeUs;
     this.#sequence += 1;
     return { firstOffset: numberIn(answer, FIRST_OFFSET), time: new Date(timeUs / 1_000) };
@@ -198,8 +235,19 @@ const BATCH_LIMITS = { recordsMax: 10_000, bytesMax: 2 ** 20 };
 /** After a batch that was too large, the next ones grow again by this factor each. */
 const GROWTH = 1.1;
 
-/** Of records that wait for their answers. Who gets there does not await appends. */
+/** Memory of the records that wait to be sent to one topic. Only a program that does not await its appends reaches it. */
 const WAITING_BYTES_MAX = 64 * 2 ** 20;
+
+/** Memory of a waiting append besides its encoded record: its buffer's objects, promises and closures, on Node.js 24. */
+const APPEND_OVERHEAD_BYTES = 640;
+/** The same for the listener and the further promises of an append with a signal. */
+const SIGNAL_OVERHEAD_BYTES = 800;
+
+/**
+ * The deadlines within a batch differ by at most this share of the timeout. A batch has the deadline of its last record,
+ * so its first record is overdue by no more than that.
+ */
+const DEADLINE_SPREAD = 0.1;
 
 /** Reasons for which a smaller batch may be appended. */
 const TOO_MUCH: readonly unknown[] = ["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"];
@@ -208,6 +256,9 @@ const TOO_MUCH: readonly unknown[] = ["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"];
 interface Waiting {
   /** Encoded. */
   readonly bytes: Uint8Array;
+  readonly memoryBytes: number;
+  /** The deadline, in monotonic time. */
+  readonly endMs: number;
   readonly nextOffset: number | undefined;
   readonly resolve: (appended: Appended) => void;
   readonly reject: (error: unknown) => void;
@@ -240,16 +291,24 @@ export class Appender {
       throw new TypeError(`Cannot use ${ifNextOffset} as ifNextOffset: write an offset`);
     }
     if (signal?.aborted) throw canceled(signal, false);
-    if (this.#waitingBytes + bytes.length > WAITING_BYTES_MAX && this.#waiting.length > 0) {
-      const message = `Cannot append: ${WAITING_BYTES_MAX} bytes wait for their answers already, await them first`;
+    const memoryBytes = bytes.length + APPEND_OVERHEAD_BYTES + (signal ? SIGNAL_OVERHEAD_BYTES : 0);
+    if (this.#waitingBytes + memoryBytes > WAITING_BYTES_MAX && this.#waiting.length > 0) {
+      const message = `Cannot append: ${this.#waiting.length} appends fill the buffer of ${WAITING_BYTES_MAX} bytes, await them or use appendAll`;
       throw new LogError(message, { code: "resource_exhausted", isRetryable: true });
     }
-    const { promise, resolve, reject } = Promise.withResolvers<Appended>();
+    const { promise, resolve, reject } = deferred<Appended>();
     const one: Waiting = {
-      ...{ bytes, nextOffset: ifNextOffset, resolve, reject, isDropped: false, isSent: false },
+      bytes,
+      memoryBytes,
+      endMs: this.#sender.deadlineMs(),
+      nextOffset: ifNextOffset,
+      resolve,
+      reject,
+      isDropped: false,
+      isSent: false,
     };
     this.#waiting.push(one);
-    this.#waitingBytes += bytes.length;
+    this.#waitingBytes += memoryBytes;
     this.#running ??= this.#run();
     if (signal === undefined) return promise;
     const stop = onAbort(signal, () => {
@@ -274,16 +333,17 @@ export class Appender {
   #take(): Waiting[] {
     let count = 0;
     let bytes = 0;
-    for (const { nextOffset, bytes: encoded } of this.#waiting) {
+    const endMsMax = (this.#waiting[0]?.endMs ?? 0) + this.#sender.timeoutMs * DEADLINE_SPREAD;
+    for (const { nextOffset, bytes: encoded, endMs } of this.#waiting) {
       const isAlone = count > 0 && nextOffset !== undefined;
-      if (isAlone || count === this.#recordsMax) break;
+      if (isAlone || count === this.#recordsMax || endMs > endMsMax) break;
       if (count > 0 && bytes + encoded.length > BATCH_LIMITS.bytesMax) break;
       count += 1;
       bytes += encoded.length;
       if (nextOffset !== undefined) break;
     }
     const taken = this.#waiting.splice(0, count);
-    this.#waitingBytes -= bytes;
+    for (const { memoryBytes } of taken) this.#waitingBytes -= memoryBytes;
     return taken.filter(({ isDropped }) => !isDropped);
   }
 
@@ -292,7 +352,8 @@ export class Appender {
     try {
       const batch = concat(records.map(({ bytes }) => bytes));
       const nextOffset = records[0]?.nextOffset;
-      const { firstOffset, time } = await this.#sender.send(batch, { nextOffset });
+      const endMs = records.at(-1)?.endMs;
+      const { firstOffset, time } = await this.#sender.send(batch, { nextOffset }, endMs);
       // The limit may have been one of bytes, and the next records smaller.
       this.#recordsMax = Math.min(Math.ceil(this.#recordsMax * GROWTH), BATCH_LIMITS.recordsMax);
       for (const [at, { resolve }] of records.entries()) {
@@ -300,10 +361,10 @@ export class Appender {
       }
     } catch (thrown) {
       const error = thrown as LogError;
-      const refused = this.#refusedOf(records, error);
+      const refused = new Set(this.#refusedOf(records, error));
       for (const { reject } of refused) reject(error);
-      const others = records.filter((record) => !refused.includes(record));
-      for (const { bytes } of others) this.#waitingBytes += bytes.length;
+      const others = records.filter((record) => !refused.has(record));
+      for (const { memoryBytes } of others) this.#waitingBytes += memoryBytes;
       this.#waiting.unshift(...others);
     }
   }

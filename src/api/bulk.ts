@@ -1,6 +1,7 @@
 import type { AnyRecord, AppendedAll } from "proglog";
 import { onAbort } from "../base/abortable.ts";
 import { concat, varintSize, viewOf, writeVarint } from "../base/bytes.ts";
+import { deferred } from "../base/deferred.ts";
 import {
   type EncodedBatch,
   encodeRequestHead,
@@ -206,7 +207,10 @@ export class BatchCalls {
       count += 1;
       onAppended(firstOffset, batch);
     };
+    const endMs = sender.deadlineMs();
     return sender.inTurn(async () => {
+      // A slow connection may delay these batches without limit. An outage may not.
+      if (sender.isFailing && sender.calls.clock.monotonicMs() > endMs) throw sender.expired();
       const isStream = batches.length > 1 && !this.#isOneByOne;
       const wereSent = isStream && (await this.#stream(batches, tell));
       for (const batch of batches.slice(count)) tell(await sender.deliver(batch.bytes, wereSent));
@@ -219,8 +223,8 @@ export class BatchCalls {
     tell: (appended: AppendedBatch) => void,
   ): Promise<boolean> {
     const sender = this.#sender;
-    const { calls, timeoutMs } = sender;
-    const endMs = calls.clock.monotonicMs() + timeoutMs;
+    const { calls } = sender;
+    const endMs = sender.deadlineMs();
     let isSent = false;
     try {
       const producer = await sender.producer(endMs);
@@ -299,7 +303,7 @@ export async function appendAll(
   signal: AbortSignal,
 ): Promise<AppendedAll> {
   const bulk = new Bulk(sender);
-  const aborted = Promise.withResolvers<never>();
+  const aborted = deferred<never>();
   const stop = onAbort(signal, () => aborted.reject(bulk.abort(signal)));
   try {
     // The next record may take long to come.
@@ -352,7 +356,7 @@ class Bulk {
   /** After it nothing is sent. */
   #error: LogError | undefined;
   /** Resolves at the next change. */
-  #changed = Promise.withResolvers<void>();
+  #changed = deferred<void>();
 
   constructor(sender: BatchSender) {
     this.#calls = new BatchCalls(sender);
@@ -469,6 +473,6 @@ class Bulk {
 
   #wake(): void {
     this.#changed.resolve();
-    this.#changed = Promise.withResolvers();
+    this.#changed = deferred();
   }
 }

@@ -1,4 +1,5 @@
 import { concat } from "../base/bytes.ts";
+import { deferred } from "../base/deferred.ts";
 
 /** The part of undici's Dispatcher that is used here. */
 interface Dispatcher {
@@ -18,7 +19,7 @@ export function dispatch(
   const { origin, pathname } = new URL(url);
   const headers = Object.fromEntries(new Headers(init.headers));
   const request = { origin, path: pathname, method: "POST", headers, body };
-  const { promise, resolve, reject } = Promise.withResolvers<Response>();
+  const { promise, resolve, reject } = deferred<Response>();
   let end = (_reason: unknown) => {};
   const onAbort = () => {
     end(signal.reason);

@@ -1,6 +1,7 @@
 import type { ConnectOptions } from "proglog";
 import { onAbort } from "../base/abortable.ts";
 import { ByteWriter, concat, readVarint, type Varint } from "../base/bytes.ts";
+import type { Clock } from "../base/environment.ts";
 import { type ReadCalls, ReadMessage } from "../client/reader.ts";
 import { type EncodedField, encodeDuration, splitFields } from "../client/records.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
@@ -17,12 +18,6 @@ export interface Subscription {
   /** It is done with a message of so many bytes. */
   take(byteCount: number): void;
   leave(): void;
-}
-
-/** Where subscriptions are made: the stream itself, or a worker that has it. */
-export interface Feed {
-  /** @param request a ConsumeStreamRequest */
-  subscribe(request: Uint8Array, subscriber: Subscriber): Subscription;
 }
 
 /** Fields of the requests, as they stand on the wire: FollowRequest's, a Subscription's, and of changes. */
@@ -57,7 +52,7 @@ interface Open {
 }
 
 /** One stream of FollowService for all subscriptions, open as long as there are any. */
-export class SharedStream implements Feed {
+export class SharedStream {
   readonly #calls: FetchCalls;
   readonly #open = new Map<number, Open>();
   /** What the server is to be told. */
@@ -75,7 +70,10 @@ export class SharedStream implements Feed {
     this.#calls = calls;
   }
 
-  /** @param token of who reads. Default: that of the stream */
+  /**
+   * @param request a ConsumeStreamRequest
+   * @param token of who reads. Default: that of the stream
+   */
   subscribe(request: Uint8Array, subscriber: Subscriber, token = ""): Subscription {
     if (this.#open.size >= SUBSCRIPTIONS_MAX) {
       this.#more ??= new SharedStream(this.#calls);
@@ -253,26 +251,19 @@ type Worker = NonNullable<ConnectOptions["worker"]>;
 export function followCalls(calls: FetchCalls, worker: Worker | undefined): ReadCalls {
   /** The stream of this tab, or program. */
   const own = new SharedStream(calls);
-  let feed: Feed = own;
-  if (worker !== undefined) {
-    const shared = workerFeed(calls, worker);
-    feed = shared;
-    // Its script cannot be loaded.
-    worker.addEventListener("error", () => {
-      feed = own;
-      shared.fail();
-    });
-  }
+  const link = worker && linkTo(worker, calls.clock);
   /** False: the server is older than FollowService, and each read has a stream of its own. */
   let isShared = true;
 
   /** The messages of a subscription. Ends when the reader has to catch up. */
   async function* follow(request: Uint8Array, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const queue = new Queue();
-    const subscription = feed.subscribe(request, queue);
+    const subscription = link?.isUsable
+      ? link.subscribe(calls, request, queue)
+      : own.subscribe(request, queue);
     const stop = onAbort(signal, () => queue.end(canceled(signal, false)));
     const onSilence = () => {
-      feed = own; // the worker has died
+      link?.fail(); // the worker has died
       queue.end();
     };
     let cancel = () => {};
@@ -369,6 +360,9 @@ export type ToWorker =
   | readonly [id: number]
   | readonly [];
 
+/** No subscription has this id. The worker sends it in response to each subscription, to show that it runs. */
+export const ACKNOWLEDGEMENT = 0;
+
 /** And what it gets: a message, or the end, with the text and properties of the error. */
 export type FromWorker =
   | readonly [id: number, message: Uint8Array]
@@ -381,40 +375,77 @@ export interface Port<Sent, Received> {
   onmessage: ((event: { readonly data: Received }) => void) | null;
 }
 
-/** The stream that a SharedWorker has for all tabs. */
-function workerFeed(calls: FetchCalls, worker: Worker) {
-  const port = worker.port as Port<ToWorker, FromWorker>;
-  const subscribers = new Map<number, Subscriber>();
-  let lastId = 0;
-  port.onmessage = ({ data: [id, message, text, error] }) => {
-    const subscriber = subscribers.get(id);
-    if (message !== undefined) subscriber?.message(message);
-    else subscriber?.end(error && new LogError(text ?? "", error));
-  };
-  const page = globalThis as { addEventListener?(type: string, listener: () => void): void };
-  page.addEventListener?.("pagehide", () => port.postMessage([]));
-  return {
-    subscribe(request: Uint8Array, subscriber: Subscriber): Subscription {
-      lastId += 1;
-      const id = lastId;
-      subscribers.set(id, subscriber);
-      calls.readToken().then(
-        (token) => {
-          if (subscribers.has(id)) port.postMessage([id, request, calls.urls, token]);
-        },
-        (error: LogError) => subscriber.end(error),
-      );
-      return {
-        take: (byteCount) => port.postMessage([id, byteCount]),
-        leave: () => {
-          subscribers.delete(id);
-          port.postMessage([id]);
-        },
-      };
-    },
-    /** The worker does not run: its subscribers go on without it. */
-    fail(): void {
-      for (const subscriber of subscribers.values()) subscriber.end();
-    },
-  };
+/**
+ * A worker that does not acknowledge a subscription in this time counts as failed. Its `error` event does not suffice: that
+ * may fire before anybody listens, and never fires for a script that throws or does not call `serveTabs`.
+ */
+const ACKNOWLEDGEMENT_MS = 3_000;
+
+/** A port has one listener, so all clients that use a worker share the link to it. */
+const links = new WeakMap<Worker["port"], WorkerLink>();
+
+function linkTo(worker: Worker, clock: Clock): WorkerLink {
+  const link = links.get(worker.port) ?? new WorkerLink(worker, clock);
+  links.set(worker.port, link);
+  return link;
+}
+
+/** A tab's subscriptions to the stream that a SharedWorker has for all tabs. */
+class WorkerLink {
+  /** False from a failure of the worker until its next message. */
+  isUsable = true;
+  readonly #port: Port<ToWorker, FromWorker>;
+  readonly #clock: Clock;
+  readonly #subscribers = new Map<number, Subscriber>();
+  #lastId = ACKNOWLEDGEMENT;
+  /** Defined while an acknowledgement is due. */
+  #cancelTimer: (() => void) | undefined;
+
+  constructor(worker: Worker, clock: Clock) {
+    this.#port = worker.port as Port<ToWorker, FromWorker>;
+    this.#clock = clock;
+    this.#port.onmessage = ({ data: [id, message, text, error] }) => {
+      this.#setUsable(true);
+      const subscriber = this.#subscribers.get(id);
+      if (message !== undefined) subscriber?.message(message);
+      else subscriber?.end(error && new LogError(text ?? "", error));
+    };
+    worker.addEventListener("error", () => this.fail());
+    const page = globalThis as { addEventListener?(type: string, listener: () => void): void };
+    page.addEventListener?.("pagehide", () => this.#port.postMessage([]));
+  }
+
+  /** @param request a ConsumeStreamRequest */
+  subscribe(calls: FetchCalls, request: Uint8Array, subscriber: Subscriber): Subscription {
+    this.#lastId += 1;
+    const id = this.#lastId;
+    this.#subscribers.set(id, subscriber);
+    calls.readToken().then(
+      (token) => {
+        if (!this.#subscribers.has(id)) return;
+        this.#cancelTimer ??= this.#clock.schedule(ACKNOWLEDGEMENT_MS, () => this.fail());
+        this.#port.postMessage([id, request, calls.urls, token]);
+      },
+      (error: LogError) => subscriber.end(error),
+    );
+    return {
+      take: (byteCount) => this.#port.postMessage([id, byteCount]),
+      leave: () => {
+        this.#subscribers.delete(id);
+        this.#port.postMessage([id]);
+      },
+    };
+  }
+
+  /** The worker does not run: its subscribers continue without it. */
+  fail(): void {
+    this.#setUsable(false);
+    for (const subscriber of this.#subscribers.values()) subscriber.end();
+  }
+
+  #setUsable(isUsable: boolean): void {
+    this.isUsable = isUsable;
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+  }
 }

@@ -11,6 +11,7 @@ import {
 } from "../client/group-member.ts";
 import type { ReadStart } from "../client/reader.ts";
 import { ConsumedRecord, encodeDuration, FieldCursor } from "../client/records.ts";
+import { failureReason } from "./failure-reason.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
 import { Received } from "./values.ts";
 
@@ -194,13 +195,6 @@ async function createGroup(
   }
 }
 
-/** For people who look at records that were set aside. `fetch` of Node.js tells only in the cause what is wrong. */
-function describe(thrown: unknown): string {
-  const { message, cause } = Object(thrown) as { message?: unknown; cause?: unknown };
-  const text = thrown instanceof Error ? thrown : (message ?? thrown);
-  return cause === undefined ? String(text) : `${String(text)}: ${String(cause)}`;
-}
-
 /**
  * One member: works on one record after the other.
  * @param turns of the members, if only one at a time may wait for records: the others' calls would wait for it
@@ -245,7 +239,7 @@ async function runMember(
         try {
           await handle(received, { attempt, signal: leaseEnded });
         } catch (thrown) {
-          failure = describe(thrown);
+          failure = failureReason(thrown);
         }
         // Others may have the records already.
         if (leaseEnded.aborted) return;

@@ -107,17 +107,15 @@ export class Connected implements Log {
     return this.#following;
   }
 
-  createTopic(name: string): Promise<Topic> {
-    return handled(async () => {
-      const topic = this.topic(name);
-      const request = new ByteWriter().u8(TOPIC_TAG).text(name).finish();
-      try {
-        await this.calls.call("TopicService/CreateTopic", request, this.closing);
-      } catch (thrown) {
-        if (this.calls.failureOf(thrown).reason !== "TOPIC_EXISTS") throw thrown;
-      }
-      return topic;
-    });
+  async createTopic(name: string): Promise<Topic> {
+    const topic = this.topic(name);
+    const request = new ByteWriter().u8(TOPIC_TAG).text(name).finish();
+    try {
+      await this.calls.call("TopicService/CreateTopic", request, this.closing);
+    } catch (thrown) {
+      if (this.calls.failureOf(thrown).reason !== "TOPIC_EXISTS") throw thrown;
+    }
+    return topic;
   }
 
   async close(): Promise<void> {
@@ -146,9 +144,14 @@ class OpenTopic implements Topic {
   }
 
   append(record: AnyRecord, options: AppendOptions = {}): Promise<Appended> {
-    return handled(async () => {
-      this.#log.closing.throwIfAborted();
-      return await this.#appender.append(record, options);
+    // Not an async function, whose frame would take more memory than a short record.
+    return handled(() => {
+      try {
+        this.#log.closing.throwIfAborted();
+        return this.#appender.append(record, options);
+      } catch (thrown) {
+        return Promise.reject(thrown);
+      }
     });
   }
 
@@ -165,30 +168,26 @@ class OpenTopic implements Topic {
     });
   }
 
-  latest(
+  async latest(
     keys: readonly (string | Uint8Array)[],
     { signal }: TransactOptions = {},
   ): Promise<readonly (LogRecord | undefined)[]> {
-    return handled(async () => {
-      this.#log.closing.throwIfAborted();
-      const wanted = keysOf(keys);
-      const { readLatest } = await import("./keys.ts");
-      return (await readLatest(this.#sender, wanted, this.#orClosing(signal))).records;
-    });
+    this.#log.closing.throwIfAborted();
+    const wanted = keysOf(keys);
+    const { readLatest } = await import("./keys.ts");
+    return (await readLatest(this.#sender, wanted, this.#orClosing(signal))).records;
   }
 
-  transact(
+  async transact(
     keys: readonly (string | Uint8Array)[],
     decide: Parameters<Topic["transact"]>[1],
     { signal }: TransactOptions = {},
   ): Promise<AppendedAll> {
-    return handled(async () => {
-      this.#log.closing.throwIfAborted();
-      const wanted = keysOf(keys);
-      if (wanted.length === 0) throw new TypeError("Cannot decide without keys: name one at least");
-      const { transact } = await import("./keys.ts");
-      return await transact(this.#sender, wanted, decide, this.#orClosing(signal));
-    });
+    this.#log.closing.throwIfAborted();
+    const wanted = keysOf(keys);
+    if (wanted.length === 0) throw new TypeError("Cannot decide without keys: name one at least");
+    const { transact } = await import("./keys.ts");
+    return await transact(this.#sender, wanted, decide, this.#orClosing(signal));
   }
 
   async *read(options: ReadOptions = {}): AsyncGenerator<LogRecord, undefined> {
@@ -196,6 +195,7 @@ class OpenTopic implements Topic {
     const [selected] = key === undefined ? [] : keysOf([key]);
     const record = new ConsumedRecord();
     const { calls } = this.#log;
+    const stopping = this.#orClosing(signal);
     const messages = read({
       calls: follow ? await this.#log.following() : calls,
       clock: calls.clock,
@@ -205,13 +205,16 @@ class OpenTopic implements Topic {
       ...(selected && { selection: { key: selected, isNewestFirst: false } }),
       end: follow ? undefined : "end",
       triesMax: TRIES_MAX,
-      signal: this.#orClosing(signal),
+      signal: stopping,
     });
     try {
       for await (const message of messages) {
         const received: LogRecord[] = [];
         message.forEachRecord(record, () => received.push(new Received(record)) > 0);
-        yield* received;
+        for (const one of received) {
+          stopping.throwIfAborted();
+          yield one;
+        }
       }
     } catch (thrown) {
       // What follows a topic has no end that it could miss.
@@ -228,17 +231,16 @@ class OpenTopic implements Topic {
   }
 
   #run(group: string, handle: Handler, options: RunOptions): Promise<void> {
-    const run = handled(async () => {
+    const run = (async () => {
       this.#log.closing.throwIfAborted();
       const start = options.from === undefined ? undefined : readStart(options.from);
       const stopping = this.#orClosing(options.signal);
       const { runGroup } = await import("./group.ts");
       await runGroup(this.#log.calls, this.name, group, start, handle, options, stopping);
-    });
+    })();
     this.#runs.add(run);
-    const forget = () => this.#runs.delete(run);
-    run.then(forget, forget);
-    return run;
+    // The caller's promise has no handler here, so that a failure that nobody awaits is reported.
+    return run.finally(() => this.#runs.delete(run));
   }
 
   #orClosing(signal: AbortSignal | undefined): AbortSignal {
@@ -246,12 +248,14 @@ class OpenTopic implements Topic {
   }
 }
 
-/** A failure that nobody looks at does not end the process. */
+/** For appends: a failure that nobody awaits does not end the process. */
 function handled<T>(work: () => Promise<T>): Promise<T> {
   const result = work();
-  result.catch(() => {});
+  result.catch(ignore);
   return result;
 }
+
+function ignore(): void {}
 
 /** @throws {TypeError} */
 function keysOf(keys: readonly (string | Uint8Array)[]): Uint8Array[] {

@@ -1,4 +1,4 @@
-import type { AnyRecord, DeletionMark, LogRecord, NewRecord } from "proglog";
+import type { AnyRecord, Bytes, DeletionMark, LogRecord, NewRecord } from "proglog";
 import { concat, EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import {
   type ConsumedRecord,
@@ -156,9 +156,9 @@ const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 export class Received implements LogRecord {
   readonly offset: number;
   readonly time: Date;
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
-  readonly headers: Readonly<Record<string, Uint8Array>>;
+  readonly key: Bytes;
+  readonly value: Bytes;
+  readonly headers: Readonly<Record<string, Bytes>>;
   readonly isDeletion: boolean;
   /** Only of a record that has one. */
   declare readonly [REMAINDER]?: Remainder;
@@ -167,12 +167,13 @@ export class Received implements LogRecord {
   constructor(record: ConsumedRecord) {
     this.offset = record.offset;
     this.time = new Date(record.appendTimeUs / 1_000);
-    this.key = record.key;
-    this.value = record.value;
+    // Responses are never in shared memory.
+    this.key = record.key as Bytes;
+    this.value = record.value as Bytes;
     this.isDeletion = record.isDeletion();
     const [headers, otherFields] = [record.headers(), record.otherFields()];
     // A header may have any name, also "__proto__".
-    this.headers = Object.fromEntries(headers.map(({ name, value }) => [name, value]));
+    this.headers = Object.fromEntries(headers.map(({ name, value }) => [name, value as Bytes]));
     // An object has each name once, and names that are numbers first.
     const names = Object.keys(this.headers);
     const isComplete =

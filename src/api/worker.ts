@@ -1,5 +1,6 @@
 import { FetchCalls } from "./fetch-calls.ts";
 import {
+  ACKNOWLEDGEMENT,
   type FromWorker,
   type Port,
   SharedStream,
@@ -52,6 +53,7 @@ function serveTab(
     } else if (typeof what === "number") {
       subscriptions.get(id)?.take(what);
     } else {
+      port.postMessage([ACKNOWLEDGEMENT]);
       const connection = connect(urls);
       connection.token = token;
       const subscriber = {

@@ -590,3 +590,22 @@ test("a decision for nothing appends nothing, and its error is the caller's", as
   });
   assert.deepEqual([firstOffset, lastOffset], [0, 1]);
 });
+
+test("a read yields no record after its signal is aborted or the log is closed", async () => {
+  const topic = await freshTopic();
+  await topic.appendAll(["a", "b", "c"]);
+  for (const follow of [false, true]) {
+    const stop = new AbortController();
+    const aborted = topic.read({ follow, signal: stop.signal });
+    await aborted.next();
+    stop.abort(new Error("enough"));
+    await assert.rejects(aborted.next(), /enough/);
+
+    const other = connect(server.address);
+    const closed = other.topic(topic.name).read({ follow });
+    await closed.next();
+    await other.close();
+    if (follow) assert.equal((await closed.next()).done, true);
+    else await assert.rejects(closed.next(), /closed/);
+  }
+});

@@ -176,3 +176,35 @@ test("eight tabs share the stream that their worker has", async (t) => {
   });
   assert.equal(countOf("Follow"), 1);
 });
+
+test("a tab follows by itself when its worker never responds", async () => {
+  const topic = await freshTopic();
+  const subscribed = Promise.withResolvers<void>();
+  const worker = { port: { postMessage: () => subscribed.resolve() }, addEventListener() {} };
+  const tab = connect(server.address, { worker });
+  const next = take(tab.topic(topic.name).read({ follow: true }), 1);
+  await subscribed.promise;
+  await topic.append("new");
+  assert.deepEqual(await next, ["new"]);
+  await tab.close();
+});
+
+test("two clients of one tab share a worker, and each gets its own records", async (t) => {
+  serveTabs();
+  const { port1, port2 } = new MessageChannel();
+  t.after(() => port1.close());
+  Reflect.get(globalThis, "onconnect")({ ports: [port1] });
+  const worker = { port: port2, addEventListener() {} };
+  const topics = [await freshTopic(), await freshTopic()];
+  const clients = topics.map(() => connect(server.address, { worker }));
+  const loops = topics.map(({ name }, at) => clients[at]?.topic(name).read({ follow: true }));
+  for (const round of [1, 2]) {
+    const next = Promise.all(loops.map((loop) => take(loop ?? assert.fail(), 1)));
+    for (const topic of topics) await topic.append(`${topic.name} ${round}`);
+    assert.deepEqual(
+      await next,
+      topics.map(({ name }) => [`${name} ${round}`]),
+    );
+  }
+  await Promise.all(clients.map((client) => client.close()));
+});

@@ -81,13 +81,24 @@ async function createGroup(topic: string, lease: string): Promise<void> {
   await callGroups("CreateGroup", { topic, settings: { lease } });
 }
 
-test("a record that is set aside has a reason that helps", async () => {
+test("whatever a handler throws, the worker continues and records a short, useful reason", async () => {
   const topic = await log.createTopic("aside");
+  const revoked = Proxy.revocable({}, {});
+  revoked.revoke();
+  const circular = new Error("again");
+  circular.cause = circular;
   const thrown = [
     new TypeError("fetch failed", { cause: new Error("connect ECONNREFUSED") }),
     { code: "23505", message: "duplicate key" },
     "just text",
     undefined,
+    Object.assign(Object.create(null), { status: 503, request: { token: "secret" } }),
+    revoked.proxy,
+    Symbol("stop"),
+    new Response(null, { status: 502 }),
+    new Error("x".repeat(20_000_000), { cause: new Error("disk full") }),
+    new TypeError("fetch failed", { cause: new AggregateError([new Error("ECONNREFUSED")]) }),
+    circular,
   ];
   await topic.appendAll(thrown.map((_, at) => `${at}`));
   await callGroups("CreateGroup", { topic: "aside", settings: { maxAttempts: 1 } });
@@ -111,6 +122,13 @@ test("a record that is set aside has a reason that helps", async () => {
       "duplicate key",
       "just text",
       "undefined",
+      "{status: 503, request: ...}",
+      "a value that cannot be read",
+      "Symbol(stop)",
+      "HTTP 502",
+      `Error: ${"x".repeat(172)}...: Error: disk full`,
+      "TypeError: fetch failed: AggregateError: Error: ECONNREFUSED",
+      "Error: again",
     ],
   );
 });
