@@ -201,7 +201,7 @@ class SimExchange implements HttpCall {
       parts.arrived += 1;
       arrive();
     };
-    const part = { bytes, label: "http", arrive: arriveInOrder, broken };
+    const part = { bytes, label: "http", arrive: arriveInOrder, broken, timedOut: broken };
     const isTaken = from.isOver || this.#from.network.transit(from, to, part);
     if (!isTaken) this.#fail();
   }

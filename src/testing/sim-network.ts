@@ -67,6 +67,8 @@ interface Transit {
    * the stream; not over a cut link.
    */
   readonly broken?: () => void;
+  /** Called some time after a cut link has dropped it, even if the link works again by then. */
+  readonly timedOut?: () => void;
 }
 
 interface Link {
@@ -268,6 +270,7 @@ export class SimNetwork {
   /** Over a cut link: the sender sees after a while that nothing is answered. */
   #lose(from: NetworkPort, target: NetworkPort, item: Transit, link: Link): void {
     this.trace(`cut ${from.name}>${target.name} ${item.label}`);
+    if (item.timedOut !== undefined) this.clock.schedule(SILENCE_MS_MAX, item.timedOut);
     if (link.isSilenceTimed) return;
     link.isSilenceTimed = true;
     this.clock.schedule(integerFrom(this.random, SILENCE_MS_MIN, SILENCE_MS_MAX), () => {
