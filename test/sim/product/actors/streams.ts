@@ -135,8 +135,12 @@ function streamIn(
   const state = kept.findLast(({ key }) => key === STATE_PREFIX + name);
   const records = kept.filter(({ key }) => key === name);
   const current = records.slice(records.findLastIndex(({ isDeletion }) => isDeletion) + 1);
-  const ids = current.flatMap(({ content }) => content.match(RECORD_IDS) ?? []);
-  return printStream(ids, state !== undefined && JSON.parse(state.content).closed === true);
+  // A trim that removes its state opens a closed stream. A restore may bring the state back, which hides the later data.
+  const end = current.findIndex(({ content }) => content === "stream-closed");
+  const isClosed = state !== undefined && JSON.parse(state.content).closed === true;
+  const data = isClosed && end >= 0 ? current.slice(0, end) : current;
+  const ids = data.flatMap(({ content }) => content.match(RECORD_IDS) ?? []);
+  return printStream(ids, isClosed);
 }
 
 function printStream(ids: readonly string[], isClosed: boolean): string {
