@@ -117,7 +117,8 @@ export class LaneIndex {
   }
 
   /**
-   * Takes what a part of the log says about the lanes that were asked for.
+   * Takes what a part of the log says about the lanes that were asked for, and about others whose known records end in
+   * it: each of them would soon have the same part read again.
    *
    * @param run from {@link wantedFrom} on; undefined: there are no records up to the position
    * @param position of the group: when the run reaches it, nothing is missing
@@ -125,12 +126,20 @@ export class LaneIndex {
   learn(run: RecordRun | undefined, position: number, laneAt: LaneReader): void {
     const end = Math.min(run?.resumeOffset ?? position, position);
     const found = new Map<Lane, KnownPart>();
-    for (const [lane, from] of this.#wanted) {
+    const offsetsMax = this.#offsetsMax;
+    const start = this.wantedFrom ?? Number.POSITIVE_INFINITY;
+    const sought = new Map(this.#wanted);
+    for (const [lane, known] of this.#lanes) {
+      const isContinued = known.end >= start && known.end < end;
+      if (isContinued && known.offsets.length <= offsetsMax && !sought.has(lane)) {
+        sought.set(lane, known.end);
+      }
+    }
+    for (const [lane, from] of sought) {
       if (from >= end && end < position) continue;
       found.set(lane, { from, end: end < position ? end : Number.POSITIVE_INFINITY, offsets: [] });
     }
     const count = run?.count ?? 0;
-    const offsetsMax = this.#offsetsMax;
     for (let at = 0; run !== undefined && at < count; at += 1) {
       const offset = run.offsets[at] ?? 0;
       if (offset >= end) break;

@@ -1,3 +1,4 @@
+import { firstNotBefore } from "../../base/search.ts";
 import { MIB } from "../../base/units.ts";
 import type { RecordRun } from "../topics.ts";
 import {
@@ -75,8 +76,12 @@ export class PendingSettlements {
   }
 }
 
-/** After so many records that cannot be delivered now, the position moves past them. */
+/** After so many records that cannot be delivered now, or so many bytes of them, the position moves past them. */
 const PASSED_MAX = 1_000;
+const PASSED_BYTES_MAX = 8 * MIB;
+
+/** For each record that the members want, so many lanes that are behind are compared to find the oldest records. */
+const COMPARED_LANES = 8;
 
 /** Records that are looked at together. */
 const SCAN_RECORDS_MIN = 100;
@@ -151,6 +156,13 @@ interface OpenPick extends LanePick {
   isFull: boolean;
 }
 
+/** A lane that is behind, and has no open record that its next one must wait for. */
+interface FreeLane {
+  readonly lane: Lane;
+  /** As in the state. */
+  readonly next: number;
+}
+
 /**
  * Chooses what the members that wait get next: first what was left behind, then new records. The state is changed
  * when the command is applied. The index is changed at once, and must stay true if the command is never proposed.
@@ -176,6 +188,9 @@ export class Picker {
   #keysRoom: number;
   #count = 0;
   #bytes = 0;
+  /** New records that wait for earlier ones of their lanes. */
+  #passedCount = 0;
+  #passedBytes = 0;
   #isTidying = false;
   /** A record is in flight, or picked, that others have to wait for: see {@link #mayGo}. */
   #hasSuspect = false;
@@ -202,11 +217,7 @@ export class Picker {
     this.#room = state.settings.openMax - state.inFlight - state.waiting + settling.count;
     this.#keysRoom = state.settings.keysBehindMax - state.behind;
     this.#pickUnordered();
-    for (const lane of state.ready) {
-      if (this.#isFull) break;
-      this.#pickReady(lane);
-    }
-    if (!settling.isEmpty && state.behind > 0) this.#pickSettling();
+    if (state.ready.size > 0 || state.behind > 0) this.#pickLanes();
   }
 
   /** The group was moved or trimmed since the picking began: the command would be refused. */
@@ -238,8 +249,13 @@ export class Picker {
   /** True when it makes sense to {@link scan} more records. */
   get wantsMore(): boolean {
     if (this.#room <= 0 || this.#keysRoom <= 0 || this.#isFull) return false;
-    if (this.#bytes >= BYTES_MAX) return false;
+    if (this.#bytes >= BYTES_MAX || this.#hasPassedEnough) return false;
     return this.#count > 0 || this.to - this.#state.position < PASSED_MAX;
+  }
+
+  /** A member that gets nothing must not keep the others waiting while the whole backlog is read for it. */
+  get #hasPassedEnough(): boolean {
+    return this.#passedCount >= PASSED_MAX || this.#passedBytes >= PASSED_BYTES_MAX;
   }
 
   /** How many records to {@link scan} next: most of them can be delivered, so that more would be read in vain. */
@@ -309,13 +325,34 @@ export class Picker {
     }
   }
 
-  /** A lane with records that wait, or that were passed. */
-  #pickReady(lane: Lane): void {
+  /** Picks records below the position: those that wait for another attempt, then those that were passed. */
+  #pickLanes(): void {
+    const free = new Map<Lane, FreeLane>();
+    const freeMax = COMPARED_LANES * this.#waiting.reduce((sum, one) => sum + one.recordsMax, 0);
+    for (const lane of this.#state.ready) {
+      if (this.#isFull || free.size >= freeMax) break;
+      const known = this.#state.laneOf(lane);
+      if (known?.open.length === 0) free.set(lane, known);
+      else this.#pickWaiting(lane);
+    }
+    if (this.#state.behind === 0) return;
+    this.#settling.forEach(({ offset, deliveryId }) => {
+      const lane = this.#state.recordAt(offset, deliveryId)?.lane ?? 0;
+      const isNew = lane !== 0 && !this.#picks.has(lane) && !free.has(lane);
+      const known = isNew ? this.#state.laneOf(lane) : undefined;
+      if (known === undefined || known.next < 0) return;
+      if (this.#isSettling(known.open)) free.set(lane, known);
+    });
+    this.#pickOldest([...free.values()].sort((left, right) => left.next - right.next));
+  }
+
+  /** A lane with open records that wait. */
+  #pickWaiting(lane: Lane): void {
     const known = this.#state.laneOf(lane);
     const [first] = known?.open ?? [];
-    if (known === undefined) return;
-    if (first !== undefined && !(this.#isReady(first) && this.#mayGo(first))) return;
-    const isAlone = first !== undefined && this.#isLastAttempt(first);
+    if (known === undefined || first === undefined) return;
+    if (!this.#isReady(first) || !this.#mayGo(first)) return;
+    const isAlone = this.#isLastAttempt(first);
     const portion = isAlone ? this.#takeWhole() : this.#portion;
     if (portion === undefined) return;
     const run: number[] = [];
@@ -326,22 +363,40 @@ export class Picker {
       this.#add(portion, 0);
     }
     const pick: OpenPick = { lane, run, next: known.next, portion, isFull: true };
-    if (run.length === known.open.length && !isAlone) this.#pickBehind(pick);
+    if (run.length === known.open.length && !isAlone) this.#pickBehind([pick]);
     if (run.length > 0 || pick.next !== known.next) this.#keep(pick);
   }
 
-  /** Lanes of which all open records are being settled. */
-  #pickSettling(): void {
-    this.#settling.forEach(({ offset, deliveryId }) => {
-      const lane = this.#state.recordAt(offset, deliveryId)?.lane ?? 0;
-      const known = lane === 0 || this.#picks.has(lane) ? undefined : this.#state.laneOf(lane);
-      const portion = this.#portion;
-      if (known === undefined || portion === undefined) return;
-      if (known.next < 0 || !this.#isSettling(known.open)) return;
-      const pick: OpenPick = { lane, run: [], next: known.next, portion, isFull: true };
-      this.#pickBehind(pick);
-      if (pick.run.length > 0 || pick.next !== known.next) this.#keep(pick);
-    });
+  /**
+   * Gives each member the oldest records of its share of the lanes. They lie close together in the log, whereas the
+   * records of a single lane are as far apart as there are keys, and would need one read each.
+   * @param free by rising `next`
+   */
+  #pickOldest(free: FreeLane[]): void {
+    for (let portion = this.#portion; portion !== undefined; portion = this.#portion) {
+      const share = free.splice(0, this.#laneShare(portion));
+      if (share.length === 0) return;
+      const picks = share.map(({ lane, next }): OpenPick => {
+        return { lane, run: [], next, portion, isFull: true };
+      });
+      this.#pickBehind(picks);
+      const unserved: FreeLane[] = [];
+      for (const [at, pick] of picks.entries()) {
+        const known = share[at] ?? pick;
+        if (pick.run.length === 0 && pick.next >= 0 && !portion.fits(0)) unserved.push(known);
+        else if (pick.run.length > 0 || pick.next !== known.next) this.#keep(pick);
+      }
+      if (this.#room <= 0) return;
+      free.unshift(...unserved);
+    }
+  }
+
+  /** How many of the lanes that are behind a member may take, so that the other members have work too. */
+  #laneShare({ waiting: { recordsMax } }: Portion): number {
+    const { behind, activeMembers, settings } = this.#state;
+    const busyMax = Math.ceil(settings.openMax / recordsMax);
+    const members = Math.min(activeMembers + this.#waiting.length, busyMax);
+    return Math.min(Math.ceil(behind / members), recordsMax);
   }
 
   #isSettling(records: readonly OpenRecord[]): boolean {
@@ -349,24 +404,35 @@ export class Picker {
     return records.every(({ offset, deliveryId }) => this.#settling.includes(offset, deliveryId));
   }
 
-  /** Adds records that were passed, and finds where the lane goes on. */
-  #pickBehind(pick: OpenPick): void {
-    const { position } = this.#state;
-    const { lane, run, portion } = pick;
-    while (pick.next >= 0) {
-      const next = this.#index.next(lane, pick.next, position);
-      if (next === "unknown") return;
-      pick.next = next;
-      if (next < 0 || this.#room <= 0 || !portion.fits(0)) break;
-      run.push(next);
-      this.#add(portion, 0);
+  /** Adds records that were passed, the oldest first, to picks of one portion, and finds where their lanes continue. */
+  #pickBehind(picks: readonly OpenPick[]): void {
+    // The oldest is last.
+    const queue = picks.filter((pick) => this.#advance(pick));
+    queue.sort((left, right) => right.next - left.next);
+    for (let pick = queue.pop(); pick !== undefined; pick = queue.pop()) {
+      if (this.#room <= 0 || !pick.portion.fits(0)) return;
+      pick.run.push(pick.next);
+      this.#add(pick.portion, 0);
       this.#room -= 1;
       // A lower bound is enough.
-      pick.next = next + 1;
+      pick.next += 1;
+      if (!this.#advance(pick)) continue;
+      const { next } = pick;
+      const place = firstNotBefore(0, queue.length, (at) => (queue[at]?.next ?? 0) > next);
+      queue.splice(place, 0, pick);
     }
-    if (pick.next >= 0) return;
+  }
+
+  /** Moves `next` to the lane's next record below the position. @returns false when there is none, or it is unknown */
+  #advance(pick: OpenPick): boolean {
+    const { lane } = pick;
+    const next = pick.next < 0 ? -1 : this.#index.next(lane, pick.next, this.#state.position);
+    if (next === "unknown") return false;
+    pick.next = next;
+    if (next >= 0) return true;
     this.#index.forget(lane);
     pick.isFull = false;
+    return false;
   }
 
   #keep(pick: OpenPick): void {
@@ -408,7 +474,7 @@ export class Picker {
       const slot = singles.find(lane);
       const known = slot < 0 ? this.#state.laneOf(lane) : undefined;
       if (known !== undefined && known.next >= 0) {
-        this.#index.passed(lane, offset, false);
+        this.#pass(lane, offset, bytes, false);
         return;
       }
       // If it turns out that the lane is not free, it is left behind.
@@ -438,8 +504,15 @@ export class Picker {
       return;
     }
     pick.isFull = true;
-    this.#index.passed(lane, offset, pick.next < 0);
+    this.#pass(lane, offset, bytes, pick.next < 0);
     if (pick.next < 0) pick.next = offset;
+  }
+
+  /** @param isFirst no earlier record of the lane is behind */
+  #pass(lane: Lane, offset: number, bytes: number, isFirst: boolean): void {
+    this.#index.passed(lane, offset, isFirst);
+    this.#passedCount += 1;
+    this.#passedBytes += bytes;
   }
 
   /** What was picked of the lane, of which another record comes now. */
@@ -462,7 +535,8 @@ export class Picker {
   /** The command, and who its recipients are; undefined when it would not be worth an entry. */
   finish(group: string): PickedDelivery | undefined {
     const { position } = this.#state;
-    const hasPassed = this.to - position >= (this.#keysRoom <= 0 ? 1 : PASSED_MAX);
+    const hasPassed =
+      this.#hasPassedEnough || this.to - position >= (this.#keysRoom <= 0 ? 1 : PASSED_MAX);
     const isOptional = this.#count === 0 && !this.#isTidying && !hasPassed;
     if (isOptional && !(this.#state.isQuiet && this.to > position)) return undefined;
     const used = this.#portions.filter(
@@ -493,6 +567,6 @@ export interface PickedDelivery {
   readonly recordCount: number;
   /** One lane has half of what a member takes, and more is left of it: each pause would leave it further behind. */
   readonly isCrowded: boolean;
-  /** It only passes records that wait for those that are set aside. That may take days, and is not the group's lag. */
+  /** It only passes records that wait for those that are set aside. That may take days, and need not succeed. */
   readonly isOptional: boolean;
 }

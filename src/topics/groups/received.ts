@@ -5,9 +5,11 @@ import type { Received, ReceivedRecords, RecordRun, RunPart } from "../topics.ts
 import { OUTCOME_DONE, OUTCOME_FAILED, OUTCOME_RELEASED, type Settlement } from "./commands.ts";
 import type { Delivered } from "./state.ts";
 
-/** Records and bytes that are read at once: the next ones of a delivery are often among them. */
-const READ_RECORDS_MAX = 1_000;
+/** Bytes that are read at once. */
 const READ_BYTES_MAX = 256_000;
+
+/** Two records of a delivery are read together if no more lie between them: skipping these costs less than a read. */
+const GAP_RECORDS_MAX = 128;
 
 export const NO_RECORDS: ReceivedRecords = { parts: [], attempts: [] };
 
@@ -39,7 +41,7 @@ export async function readDelivered(
 ): Promise<ReadRecords> {
   const taken = new TakenRecords(delivered, known, bytesMax);
   for (let missing = taken.take(); missing !== undefined; missing = taken.take()) {
-    const more = await readAt(reader, missing);
+    const more = await readAt(reader, missing, taken.nearbyEnd);
     if (more === "damaged") {
       taken.leave("damaged");
       // When it fails, those behind it of its key are not the member's any more.
@@ -62,7 +64,7 @@ export async function readDeliveredAgain(
 ): Promise<ReadRecords> {
   const taken = new TakenRecords(delivered, [], bytesMax);
   for (let missing = taken.take(); missing !== undefined; missing = taken.take()) {
-    const more = await readAt(reader, missing);
+    const more = await readAt(reader, missing, taken.nearbyEnd);
     if (more === "damaged" || more === undefined || !taken.add(more)) break;
   }
   return taken.finish();
@@ -120,6 +122,18 @@ class TakenRecords {
     return undefined;
   }
 
+  /** The offset after the last record that is worth reading together with the next one. */
+  get nearbyEnd(): number {
+    const { offsets } = this.#delivered;
+    let end = (offsets[this.#at] ?? 0) + 1;
+    for (let at = this.#at + 1; at < offsets.length; at += 1) {
+      const offset = offsets[at] ?? 0;
+      if (offset - end > GAP_RECORDS_MAX) break;
+      end = offset + 1;
+    }
+    return end;
+  }
+
   /** @returns false when the next record is not among these */
   add(more: RecordRun): boolean {
     this.#read = new RecordFinder([more]);
@@ -166,8 +180,9 @@ class TakenRecords {
 async function readAt(
   reader: RecordReader,
   offset: number,
+  endOffset: number,
 ): Promise<RecordRun | "damaged" | undefined> {
-  const limits = { recordsMax: READ_RECORDS_MAX, bytesMax: READ_BYTES_MAX };
+  const limits = { recordsMax: endOffset - offset, bytesMax: READ_BYTES_MAX };
   try {
     return reader.readTail(offset, limits) ?? (await reader.readRun(offset, limits));
   } catch (error) {
