@@ -1,6 +1,6 @@
 import type { Clock, Histogram, MetricInfo, MetricSource, Reading } from "../base/environment.ts";
 import { toOffset } from "../base/units.ts";
-import type { GroupState } from "../topics/groups/state.ts";
+import type { GroupState, Lag } from "../topics/groups/state.ts";
 import type { Archiver } from "./archiver.ts";
 import type { Checkpoints } from "./checkpoints.ts";
 import type { ClusterStatus, ClusterView } from "./cluster-view.ts";
@@ -328,23 +328,27 @@ const TOPICS = labelled<OpenTopic>(["topic"], {
 interface GroupAges {
   /** The first one that is neither done nor skipped. */
   readonly oldestOpen: number;
-  /** The first one that the group has not looked at. */
+  /** The first one that counts in the lag. */
   readonly lag: number;
 }
 
 interface GroupNow {
-  readonly nextOffset: number;
+  readonly lag: Lag;
   readonly state: GroupState;
   readonly ages: GroupAges | undefined;
 }
 
 const GROUPS = labelled<GroupNow>(["topic", "group"], {
   proglog_group_lag_records: gauge(
-    "Records that the group has not looked at yet. Groups are those of the topics that are shown and that this server leads, 200 at most.",
-    ({ nextOffset, state }) => nextOffset - state.position,
+    "Records that the group still has to process, including those in flight and those that wait behind their keys, but not those that are set aside. Absent while the blocked records are counted. Groups are those of the topics that are shown and that this server leads, 200 at most.",
+    ({ lag }) => (lag.blockedRecords === undefined ? undefined : lag.lagRecords),
+  ),
+  proglog_group_blocked_records: gauge(
+    "The part of the lag that waits for earlier records of the same keys. Absent while it is counted, as after a restart.",
+    ({ lag }) => lag.blockedRecords,
   ),
   proglog_group_lag_seconds: gauge(
-    "How long ago the first of these records was appended, at the reading before this one; 0 when there is none.",
+    "How long ago the oldest record of the lag was appended, at the reading before this one; 0 when there is none.",
     ({ ages }) => ages?.lag,
   ),
   proglog_group_in_flight_records: gauge(
@@ -374,15 +378,17 @@ export const TOPIC_METRICS = { ...TOPICS, ...GROUPS };
 async function agesOf(
   { group, handle }: OpenTopic,
   name: string,
+  state: GroupState,
   nowUs: number,
 ): Promise<GroupAges> {
   const { status } = await handle.groups.get(name);
-  const { position, lagRecords, oldestOpenOffset, oldestOpenTimeUs = nowUs } = status;
+  const { lagRecords, oldestOpenOffset, oldestOpenTimeUs = nowUs } = status;
   const secondsSince = (timeUs: number) => Math.max(0, nowUs - timeUs) / 1e6;
   const oldestOpen = secondsSince(oldestOpenTimeUs);
-  if (lagRecords === 0) return { oldestOpen, lag: 0 };
-  if (oldestOpenOffset === position) return { oldestOpen, lag: oldestOpen };
-  const firstUs = await group.machine.reader.appendTimeAt(toOffset(position));
+  const first = state.oldestLagging;
+  if (lagRecords === 0 || first >= group.machine.state.nextOffset) return { oldestOpen, lag: 0 };
+  if (oldestOpenOffset === first) return { oldestOpen, lag: oldestOpen };
+  const firstUs = await group.machine.reader.appendTimeAt(toOffset(first));
   return { oldestOpen, lag: secondsSince(firstUs) };
 }
 
@@ -448,12 +454,12 @@ export class TopicMetrics implements MetricSource<number> {
       const ages = before.get(key);
       // Another reading may come before the answer.
       if (ages !== undefined) next.set(key, ages);
-      agesOf(open, name, nowUs).then(
+      agesOf(open, name, state, nowUs).then(
         (found) => next.set(key, found),
         () => next.delete(key), // another server leads now
       );
       const { nextOffset } = group.machine.state;
-      const now = { nextOffset, state, ages };
+      const now = { lag: state.lag(nextOffset), state, ages };
       return readAll(GROUPS, now, { topic: entry.name, group: name });
     });
   }

@@ -5,7 +5,7 @@ import type { ProglogError } from "../base/errors.ts";
 import type { CompactedExtent } from "../storage/log-types.ts";
 import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
 import type { Settlement } from "./groups/commands.ts";
-import type { Delivered, Halt } from "./groups/state.ts";
+import type { Delivered, Halt, Lag } from "./groups/state.ts";
 import type {
   EffectiveGroupSettings,
   EffectiveSettings,
@@ -402,9 +402,8 @@ export interface GroupInfo {
 }
 
 /** See `GroupStatus` in group_service.proto. */
-export interface GroupProgress {
+export interface GroupProgress extends Lag {
   readonly position: number;
-  readonly lagRecords: number;
   /** The topic's next offset when nothing is open. */
   readonly oldestOpenOffset: number;
   readonly oldestOpenTimeUs: number | undefined;

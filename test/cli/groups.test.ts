@@ -50,7 +50,7 @@ test("members print what is left, each record once, and a group goes on where it
   assert.equal(await run("consume", "printed", "--group", "g", "--count", "2"), "1\n2\n");
   assert.equal(await run("consume", "printed", "--group", "g", "--format", "%o=%v "), "3=3 4=4 ");
   assert.equal(await run("consume", "printed", "--group", "g"), "");
-  const table = /^GROUP +LAG .*\ng +0 +0 +0 +0 +-\n$/m;
+  const table = /^GROUP +LAG .*\ng +0 +0 +0 +0 +0 +-\n$/m;
   assert.match(await run("group", "list", "printed"), table);
   assert.match(await run("topic", "describe", "printed"), table);
 

@@ -104,14 +104,15 @@ for (const level of [LEAVE_BEHIND_LEVEL - 1, FEATURE_LEVEL]) {
   });
 }
 
-test("new records of a closed key are no lag, and come in order after a retry", async (t) => {
+test("new records of a closed key count in the lag as blocked, and come in order after a retry", async (t) => {
   const { life, topic } = await startWithAside(t, 1);
   await work(life, OUTCOME_DONE);
-  for (const _ of range(0, 2)) {
+  for (const added of range(1, 2)) {
     await topic.produce({ records: [keyed("bad-0", "x")] });
     assert.equal(await isAllSettled(life), true);
-    const { lagRecords, keysBehind } = (await topic.groups.get("g")).status;
-    assert.deepEqual([lagRecords, keysBehind], [0, 1]);
+    const { lagRecords, blockedRecords, keysBehind } = (await topic.groups.get("g")).status;
+    const count = RUN - 1 + added;
+    assert.deepEqual([lagRecords, blockedRecords, keysBehind], [count, count, 1]);
   }
   await topic.groups.retryAside("g", []);
   const done = [...(await work(life, OUTCOME_DONE)), ...(await work(life, OUTCOME_DONE))];
@@ -135,6 +136,6 @@ test("on a full disk calls are answered when only records of a closed key are ne
   life.fs.setCapacity(Number.POSITIVE_INFINITY);
   await life.clock.advance(30_000);
   assert.equal(await isAllSettled(life), true);
-  assert.equal((await topic.groups.get("g")).status.lagRecords, 0);
+  assert.equal((await topic.groups.get("g")).status.position, topic.status().nextOffset);
   await stop(life);
 });

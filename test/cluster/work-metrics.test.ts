@@ -4,6 +4,7 @@ import { AbortSource } from "../../src/base/abortable.ts";
 import { Histogram, type MetricSource } from "../../src/base/environment.ts";
 import { nodeMetrics, TopicMetrics } from "../../src/cluster/metrics.ts";
 import { OUTCOME_DONE, OUTCOME_SET_ASIDE } from "../../src/topics/groups/commands.ts";
+import { keyed } from "../support/keyed-records.ts";
 import { Several } from "./several.ts";
 
 /** By name and labels; of histograms how many values they have. */
@@ -103,4 +104,15 @@ test("metrics of a group say how long records have waited for a member, and when
   await take(OUTCOME_DONE);
   await take(OUTCOME_DONE);
   assert.deepEqual(await look(), [120, 0, 0, 1, 2], "only the record that is set aside is old");
+  const blocked = () => read(metrics).get("proglog_group_blocked_records jobs g");
+  assert.equal(blocked(), 0);
+  const records = ["poison", "second", "third"].map((value) => keyed("key", value));
+  await cluster.run(cluster.node("a").topics.topic("jobs").produce({ records }));
+  await cluster.run(groups.update("g", { asideMax: 3 }, []));
+  await take(OUTCOME_SET_ASIDE);
+  const idle = { ...member, settlements: [], recordsMax: 1, bytesMax: 1_000, waitMs: 0 };
+  await cluster.run(groups.receive(idle, new AbortSource(), new AbortController().signal));
+  await cluster.clock.advance(60_000);
+  assert.deepEqual(await look(), [180, 60, 2, 2, 3], "two records wait behind their key");
+  assert.equal(blocked(), 2);
 });

@@ -233,8 +233,9 @@ export const GROUP_COMMANDS: readonly Command[] = [
     flags: [YES_FLAG],
     async call({ groups }, input, context) {
       const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
-      const { lagRecords = 0n } = (await groups.getGroup({ topic, group })).group?.status ?? {};
-      const what = `Delete group ${group} of topic ${topic}, which lags ${countRecords(lagRecords)} behind`;
+      const status = (await groups.getGroup({ topic, group })).group?.status;
+      const lag = `${lagPrefix(status)}${countRecords(status?.lagRecords ?? 0n)}`;
+      const what = `Delete group ${group} of topic ${topic}, which lags ${lag} behind`;
       await context.confirm(what, input.has("yes"));
       await groups.deleteGroup({ topic, group });
       context.say(`Deleted group ${group} of topic ${topic}`);
@@ -257,15 +258,24 @@ function notAside(offsets: readonly bigint[], count: number): string {
   return given <= count ? "" : `: ${given - count} of the offsets given are not set aside`;
 }
 
+/** While the records that wait behind their keys are not counted, the lag is a lower bound. */
+function lagPrefix(status: Group["status"]): string {
+  const isCounted = status?.blockedRecords !== undefined || status?.keysBehind === 0;
+  return isCounted ? "" : "at least ";
+}
+
 export function groupTable(groups: readonly Group[]): string {
   const rows = groups.map(({ name, status }) => {
     const { lagRecords, inFlightRecords, waitingRecords, asideRecords } = status ?? {};
     const oldestUs = status?.oldestOpenTimeUnixUs;
     const ageMs = oldestUs === undefined ? undefined : Date.now() - Number(oldestUs) / 1_000;
     const age = ageMs === undefined ? undefined : printRoughly(ageMs);
-    return [name, lagRecords, inFlightRecords, waitingRecords, asideRecords, age];
+    const prefix = lagPrefix(status);
+    const lag = prefix === "" ? lagRecords : `${prefix}${lagRecords?.toLocaleString("en")}`;
+    const blocked = status?.blockedRecords ?? "unknown";
+    return [name, lag, blocked, inFlightRecords, waitingRecords, asideRecords, age];
   });
-  return table(["GROUP", "LAG", "IN FLIGHT", "WAITING", "ASIDE", "OLDEST"], rows);
+  return table(["GROUP", "LAG", "BLOCKED", "IN FLIGHT", "WAITING", "ASIDE", "OLDEST"], rows);
 }
 
 const LIMITS: Readonly<Record<ReachedLimit, string>> = {
@@ -286,12 +296,15 @@ function describeGroup(group: Group): readonly (readonly [string, Cell])[] {
     const reached = LIMITS[reachedLimit] ?? String(reachedLimit);
     const limit = status.moving ? "its move, until members settle what they have" : reached;
     const blocking = blockingOffset === undefined ? "" : `, because of offset ${blockingOffset}`;
-    const { activeMembers } = status;
+    const { activeMembers, blockedRecords } = status;
+    const blocked =
+      blockedRecords === undefined ? "unknown" : `${countRecords(blockedRecords)} of the lag`;
     const members = `${activeMembers} ${activeMembers === 1 ? "member" : "members"}`;
     const since = oldestUs === undefined ? "" : `, appended ${printTime(Number(oldestUs))}`;
     rows.push(
       ["position", `${status.position}${status.moving ? ", moving" : ""}`],
-      ["lag", countRecords(status.lagRecords)],
+      ["lag", `${lagPrefix(status)}${countRecords(status.lagRecords)}`],
+      ["blocked", blocked],
       ["oldest open", `offset ${status.oldestOpenOffset}${since}`],
       ["in flight", `${countRecords(status.inFlightRecords)} of ${members}`],
       ["waiting", countRecords(status.waitingRecords)],

@@ -346,7 +346,7 @@ const REACHED_LIMITS = {
 
 function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof GroupSchema> {
   const { name, createTimeUs, settings, effectiveSettings, status } = info;
-  const { halt, blockingOffset, oldestOpenTimeUs } = status;
+  const { halt, blockedRecords, blockingOffset, oldestOpenTimeUs } = status;
   return {
     topic,
     name,
@@ -356,6 +356,7 @@ function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof Grou
     status: {
       position: BigInt(status.position),
       lagRecords: BigInt(status.lagRecords),
+      ...(blockedRecords !== undefined && { blockedRecords: BigInt(blockedRecords) }),
       oldestOpenOffset: BigInt(status.oldestOpenOffset),
       ...(oldestOpenTimeUs !== undefined && { oldestOpenTimeUnixUs: BigInt(oldestOpenTimeUs) }),
       inFlightRecords: status.inFlightRecords,

@@ -23,8 +23,9 @@ import type {
 import { OUTCOME_DONE } from "./commands.ts";
 import { Dispatcher, SETTLE_MS_MAX } from "./dispatcher.ts";
 import { LedGroups, Ticker } from "./led-groups.ts";
+import { PassedCounter } from "./passed-counter.ts";
 import { NOTHING_RECEIVED } from "./received.ts";
-import type { Settled } from "./state.ts";
+import type { GroupState, Settled } from "./state.ts";
 import { ASIDE_SUM_MAX, type Group } from "./table.ts";
 
 const NOTHING_LOST: SettleResult = { lost: [], lostCount: 0, leaseEndsAfterMs: undefined };
@@ -39,6 +40,7 @@ interface LaterSettling {
 export class GroupsHandle implements TopicGroups {
   readonly #led: LedGroups;
   readonly #dispatchers = new Map<string, Dispatcher>();
+  readonly #counters = new WeakMap<GroupState, PassedCounter>();
   readonly #ticker: Ticker;
   readonly #topicsBefore: number;
   readonly #idBase: number;
@@ -344,11 +346,14 @@ export class GroupsHandle implements TopicGroups {
   }
 
   async #describe({ name, createTimeUs, settings, state }: Group): Promise<GroupInfo> {
+    const counter = this.#counters.get(state) ?? new PassedCounter(this.#led, name, state);
+    this.#counters.set(state, counter);
+    await counter.refresh();
     const { nextOffset } = this.#led.replica.state;
     const oldest = state.oldestOpen ?? state.position;
     const progress = {
       position: state.position,
-      lagRecords: nextOffset - state.position,
+      ...state.lag(nextOffset),
       oldestOpenOffset: oldest,
       inFlightRecords: state.inFlight,
       waitingRecords: state.waiting,

@@ -154,6 +154,26 @@ export interface SavedRecord extends Readonly<Omit<OpenRecord, "within" | "isOve
   readonly isOrdered: boolean;
 }
 
+/** Where the passed records of a group were at one time, for counting them while the group continues. */
+export interface PassedRange {
+  readonly startOffset: number;
+  readonly endOffset: number;
+  /** Of each lane that is behind: its records from this offset on count. */
+  readonly firstOffsets: ReadonlyMap<Lane, number>;
+  /** False when the count is of no use any more. */
+  isValid(): boolean;
+  /** Takes the count. What was passed and delivered meanwhile is added. */
+  report(count: number): void;
+}
+
+/** The records that a group still has to process. Those that are set aside are not among them. */
+export interface Lag {
+  /** While `blockedRecords` is unknown, each lane that is behind counts as one record. */
+  readonly lagRecords: number;
+  /** Those of them that wait for an earlier record of their lane; undefined until they are counted. */
+  readonly blockedRecords: number | undefined;
+}
+
 /** Why no new records are delivered. */
 export type Halt = "moving" | "aside" | "open" | "keys";
 
@@ -177,6 +197,8 @@ export class GroupState {
   /** Lanes with `next`. */
   behind = 0;
   readonly #counters: GroupCounters;
+  /** See {@link passedRecords}. Not saved, and no command depends on it. Replaced when the count is void. */
+  #passed = { count: 0, isKnown: true };
   /** Records below it were removed. */
   #firstKept = 0;
   #tokenHolder = "";
@@ -240,10 +262,68 @@ export class GroupState {
     return this.behind >= keysBehindMax ? "keys" : undefined;
   }
 
+  /**
+   * Records below the position that were not delivered yet, because their lanes are behind. Undefined after a restore,
+   * and after retention has removed some of them, until they are counted in the log: see {@link passedRange}.
+   */
+  get passedRecords(): number | undefined {
+    return this.#passed.isKnown ? this.#passed.count : undefined;
+  }
+
+  passedRange(): PassedRange {
+    const passed = this.#passed;
+    const countBefore = passed.count;
+    const firstOffsets = new Map<Lane, number>();
+    let startOffset = this.position;
+    for (const { lane, next } of this.#lanes.values()) {
+      if (next < 0) continue;
+      firstOffsets.set(lane, next);
+      startOffset = Math.min(startOffset, next);
+    }
+    return {
+      ...{ startOffset, endOffset: this.position, firstOffsets },
+      isValid: () => this.#passed === passed,
+      report: (count) => {
+        passed.count += count - countBefore;
+        passed.isKnown = true;
+      },
+    };
+  }
+
+  /** Forgets the number of passed records. Without lanes that are behind it is known to be 0. */
+  #resetPassed(): void {
+    this.#passed = { count: 0, isKnown: this.behind === 0 };
+  }
+
+  /** @param nextOffset of the topic */
+  lag(nextOffset: number): Lag {
+    const { passedRecords } = this;
+    const others = nextOffset - this.position + this.inFlight + this.waiting;
+    if (passedRecords === undefined) {
+      return { lagRecords: others + this.behind, blockedRecords: undefined };
+    }
+    let blockedRecords = passedRecords;
+    for (const record of this.#kept.values()) {
+      const isFirst = (record.within?.open[0] ?? record) === record;
+      if (record.status === WAITING && !isFirst) blockedRecords += 1;
+    }
+    return { lagRecords: others + passedRecords, blockedRecords };
+  }
+
   /** The first record that is not finished; undefined when there is none below the position. */
   get oldestOpen(): number | undefined {
+    return this.#oldestOf(this.#all());
+  }
+
+  /** The first record that counts in {@link lag}; the position when there is none below it. */
+  get oldestLagging(): number {
+    return this.#oldestOf(this.#all().filter(({ status }) => status !== ASIDE)) ?? this.position;
+  }
+
+  /** Of these records, and of those that were passed. */
+  #oldestOf(records: readonly OpenRecord[]): number | undefined {
     let oldest = Number.POSITIVE_INFINITY;
-    for (const { offset } of this.#all()) if (offset < oldest) oldest = offset;
+    for (const { offset } of records) if (offset < oldest) oldest = offset;
     for (const { next } of this.#lanes.values()) if (next >= 0 && next < oldest) oldest = next;
     return oldest === Number.POSITIVE_INFINITY ? undefined : oldest;
   }
@@ -535,6 +615,7 @@ export class GroupState {
     }
     if (!this.#fits(recipients)) return undefined;
     const result: Delivered[] = [];
+    const openBefore = this.inFlight + this.waiting;
     for (const { member: name, sequence, picks, singles } of recipients) {
       const id = this.#counters.lastDeliveryId + 1;
       const taken: OpenRecord[] = [];
@@ -551,6 +632,9 @@ export class GroupState {
       }
       result.push(this.#begin(name, sequence, id, alone, taken));
     }
+    const openedCount = this.inFlight + this.waiting - openBefore;
+    if (this.behind === 0) this.#resetPassed();
+    else this.#passed.count += to - this.position - openedCount;
     this.position = to;
     this.revision += 1;
     return result;
@@ -816,6 +900,7 @@ export class GroupState {
     for (const { lane, records } of this.#strandedRuns()) {
       this.#setNext(lane, records[0]?.offset ?? lane.next);
       for (const record of records) this.#finish(record);
+      this.#passed.count += records.length;
     }
     this.revision += 1;
   }
@@ -984,6 +1069,7 @@ export class GroupState {
       if (record.status === WAITING || record.offset >= to) this.#finish(record);
     }
     for (const state of [...this.#lanes.values()]) this.#setNext(state, -1);
+    this.#resetPassed();
   }
 
   /** Records below `before` were removed. */
@@ -1001,6 +1087,7 @@ export class GroupState {
       this.overtaken += 1;
       // Where the lane goes on stands in files: the leader looks, and may find nothing.
       this.#setNext(state, before < this.position ? before : -1);
+      this.#resetPassed();
     }
     if (this.position >= before) return;
     this.overtaken += before - this.position;
@@ -1081,6 +1168,7 @@ export class GroupState {
     for (const { lane, next } of saved.behind) state.#setNext(state.#laneFor(lane), next);
     for (const lane of [...state.#lanes.values()]) state.#updateLane(lane);
     state.#soonestMs = state.#findSoonest();
+    state.#resetPassed();
     return state;
   }
 

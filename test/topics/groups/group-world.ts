@@ -189,6 +189,24 @@ export class GroupWorld {
     return outcome;
   }
 
+  /** The state counts what is below the position, unfinished and not open. A count in the log finds the same. */
+  #checkPassed(): void {
+    const state = this.#state;
+    const range = state.passedRange();
+    const run = this.#log.run(0, state.position);
+    let expected = 0;
+    let counted = 0;
+    for (let offset = this.#firstKept; offset < state.position; offset += 1) {
+      if (!this.#finished.has(offset) && state.recordAt(offset) === undefined) expected += 1;
+      const first = range.firstOffsets.get(this.#log.laneAt(run, offset));
+      if (first !== undefined && offset >= first) counted += 1;
+    }
+    if (state.passedRecords === undefined) range.report(counted);
+    if (state.passedRecords !== expected || counted !== expected) {
+      this.#fail(`${expected} records are passed, not ${state.passedRecords} or ${counted}`);
+    }
+  }
+
   /** Retention removes records: a command of the topic. */
   #trim(before: number): void {
     const wasMoving = this.#state.isMoving;
@@ -210,6 +228,7 @@ export class GroupWorld {
   }
 
   #compare(): void {
+    this.#checkPassed();
     const bytes = encoded(this.#table);
     assert.deepEqual(encoded(this.#replica), bytes, "replicas differ");
     // From now on the follower is one that came from a snapshot.

@@ -1,0 +1,91 @@
+import { pause } from "../../base/pause.ts";
+import { laneReader } from "./lane-index.ts";
+import type { LedGroups } from "./led-groups.ts";
+import type { GroupState, PassedRange } from "./state.ts";
+
+const READ_LIMITS = { recordsMax: 10_000, bytesMax: 1_000_000 };
+
+/** After a count there is a pause of so many times its duration: counting takes a small part of the leader's time. */
+const PAUSE_FACTOR = 10;
+
+/** The same for a count that only corrects a known number for compaction, and its shortest pause. */
+const CORRECTION_PAUSE_FACTOR = 100;
+const CORRECTION_PAUSE_MS_MIN = 10_000;
+
+/**
+ * Counts the passed records of one group in the log, on the topic's leader. The state keeps their number up to date
+ * without reading anything, so this is needed only when the number is not known (see `GroupState.passedRecords`), or
+ * may include records that compaction has removed.
+ */
+export class PassedCounter {
+  readonly #groups: LedGroups;
+  readonly #name: string;
+  readonly #state: GroupState;
+  #isCounting = false;
+  /** Of the last count, by the monotonic clock. */
+  #endedMs = Number.NEGATIVE_INFINITY;
+  #durationMs = 0;
+
+  constructor(groups: LedGroups, name: string, state: GroupState) {
+    this.#groups = groups;
+    this.#name = name;
+    this.#state = state;
+  }
+
+  /** Begins a count if one is due. Resolves after its first read: a longer count continues in the background. */
+  async refresh(): Promise<void> {
+    if (this.#isCounting || !this.#isDue) return;
+    const firstRead = Promise.withResolvers<void>();
+    void this.#count(firstRead.resolve);
+    await firstRead.promise;
+  }
+
+  get #isDue(): boolean {
+    const { clock, replica } = this.#groups;
+    const state = this.#state;
+    const pausedMs = clock.monotonicMs() - this.#endedMs;
+    if (state.passedRecords === undefined) return pausedMs >= PAUSE_FACTOR * this.#durationMs;
+    const pauseMs = Math.max(CORRECTION_PAUSE_MS_MIN, CORRECTION_PAUSE_FACTOR * this.#durationMs);
+    if (state.behind === 0 || pausedMs < pauseMs) return false;
+    return (state.oldestOpen ?? state.position) < replica.state.compaction.endOffset;
+  }
+
+  /** Never rejects. */
+  async #count(onRead: () => void): Promise<void> {
+    const { clock } = this.#groups;
+    const startMs = clock.monotonicMs();
+    this.#isCounting = true;
+    try {
+      await this.#read(this.#state.passedRange(), onRead);
+    } catch {
+      // The number stays unknown. Deliveries and the scrubber report records that cannot be read.
+    }
+    this.#isCounting = false;
+    this.#endedMs = clock.monotonicMs();
+    this.#durationMs = this.#endedMs - startMs;
+    onRead();
+  }
+
+  async #read(range: PassedRange, onRead: () => void): Promise<void> {
+    const { clock, replica } = this.#groups;
+    const { firstOffsets, endOffset } = range;
+    const laneAt = laneReader(this.#state.settings.order);
+    let count = 0;
+    for (let from = range.startOffset; from < endOffset; ) {
+      const run = await replica.reader.readRun(from, { ...READ_LIMITS, endOffset });
+      for (let at = 0; at < run.count; at += 1) {
+        const offset = run.offsets[at] ?? endOffset;
+        const first = firstOffsets.get(laneAt(run, at)) ?? endOffset;
+        if (offset >= first && offset < endOffset) count += 1;
+      }
+      from = run.resumeOffset;
+      if (from >= endOffset) break;
+      onRead();
+      // Reads from memory do not yield.
+      await pause(clock, 0);
+      const isLed = this.#groups.isLed && this.#groups.willReach(this.#name, this.#state);
+      if (!isLed || !range.isValid()) return;
+    }
+    range.report(count);
+  }
+}
