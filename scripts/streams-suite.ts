@@ -1,6 +1,6 @@
 /**
- * Runs the official suite of the Durable Streams protocol against the executable, on one server and on three, each
- * request to the next one, and ends with "N passed, N failed".
+ * Runs the official suite and the official client of the Durable Streams protocol against the executable, on one server
+ * and on three, each request to the next one, and ends with "N passed, N failed".
  *
  *   node scripts/streams-suite.ts
  *   node scripts/streams-suite.ts --servers 1 --run 'Long-Poll'
@@ -10,7 +10,7 @@
  *   --smoke         only on three servers, and without the random tests: for every change
  *   --optional      no failure without the package registry: says that it was skipped
  *
- * The suite is installed once, into dist/.
+ * Both are installed once, into dist/.
  */
 import { execFileSync } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -19,10 +19,13 @@ import { parseArgs } from "node:util";
 import { ClusterProcesses } from "../test/e2e/cluster-processes.ts";
 import { type Count, collect, runAll, skip } from "./lib-suite.ts";
 
-const SUITE = "@durable-streams/server-conformance-tests";
-const SUITE_VERSION = "0.3.6";
+const PACKAGES = {
+  "@durable-streams/server-conformance-tests": "0.3.6",
+  "@durable-streams/client": "0.2.7",
+};
 const SUITE_DIR = "dist/streams-suite";
 const SOURCE_DIR = "test/conformance/streams";
+const FILES = ["suite", "client"];
 
 /** There are no forks: docs/streams.md says so. */
 const WITHOUT = "^(?!Fork )";
@@ -55,9 +58,13 @@ const END = /^Ran \d+ tests? across /m;
 
 /** @returns false when the suite cannot be had */
 function install(): boolean {
-  if (existsSync(join(SUITE_DIR, "node_modules", SUITE))) return true;
+  const isInstalled = Object.entries(PACKAGES).every(([name, version]) => {
+    const path = join(SUITE_DIR, "node_modules", name, "package.json");
+    return existsSync(path) && JSON.parse(readFileSync(path, "utf8")).version === version;
+  });
+  if (isInstalled) return true;
   mkdirSync(SUITE_DIR, { recursive: true });
-  const manifest = { private: true, type: "module", dependencies: { [SUITE]: SUITE_VERSION } };
+  const manifest = { private: true, type: "module", dependencies: PACKAGES };
   writeFileSync(join(SUITE_DIR, "package.json"), JSON.stringify(manifest));
   try {
     execFileSync("bun", ["install", "--no-save", "--silent"], {
@@ -119,8 +126,8 @@ async function runSuite(size: number): Promise<Count> {
  */
 async function runTests(servers: string): Promise<string> {
   const args = ["--concurrent", "--max-concurrency=12", "--timeout=30000", "--retry=2"];
-  const file = `./${join(SUITE_DIR, "suite.test.js")}`;
-  const { output } = await collect("bun", ["test", ...args, "-t", pattern, file], {
+  const files = FILES.map((name) => `./${join(SUITE_DIR, `${name}.test.js`)}`);
+  const { output } = await collect("bun", ["test", ...args, "-t", pattern, ...files], {
     PROGLOG_SERVERS: servers,
   });
   return output;
@@ -132,6 +139,8 @@ function knownFailing(): ReadonlySet<string> {
 }
 
 if (install()) {
-  copyFileSync(join(SOURCE_DIR, "suite.js"), join(SUITE_DIR, "suite.test.js"));
+  for (const name of FILES) {
+    copyFileSync(join(SOURCE_DIR, `${name}.js`), join(SUITE_DIR, `${name}.test.js`));
+  }
   await runAll(sizes.map(Number), runSuite);
 } else skip("the package registry", true);

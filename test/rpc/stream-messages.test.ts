@@ -1,7 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { looksLikeJson, messagesOfJson, messagesOfLines } from "../../src/rpc/streams/requests.ts";
-import { decodeState, encodeState, withProducer } from "../../src/rpc/streams/stream-log.ts";
+import {
+  decodeState,
+  encodeState,
+  evictionOf,
+  type StreamState,
+  withProducer,
+} from "../../src/rpc/streams/stream-log.ts";
+import { EventText } from "../../src/rpc/streams/text.ts";
 import fc from "../support/fast-check.ts";
 import { text } from "./api.ts";
 
@@ -13,13 +20,13 @@ test("an array in JSON is taken apart as JSON.parse sees it, however it is writt
     fc.property(fc.array(fc.jsonValue()), fc.constantFrom("", " ", "\n\t"), (values, space) => {
       const written = values.map((value) => JSON.stringify(value, undefined, space));
       const body = text(`${space}[${written.join(`${space},${space}`)}${space}]${space}`);
-      assert.deepEqual(messagesOfJson(body, MAX).map(decode), written);
+      assert.deepEqual(messagesOfJson(body, MAX).slice().map(decode), written);
     }),
   );
 });
 
 test("what is no array is one message, and what is no JSON is refused", () => {
-  assert.deepEqual(messagesOfJson(text(' "a,b" '), MAX).map(decode), ['"a,b"']);
+  assert.deepEqual(messagesOfJson(text(' "a,b" '), MAX).slice().map(decode), ['"a,b"']);
   assert.throws(() => messagesOfJson(text("[1,]"), MAX), { reason: "MESSAGE_INVALID" });
   assert.throws(() => messagesOfJson(Uint8Array.of(0x22, 0xff, 0x22), MAX), {
     reason: "MESSAGE_INVALID",
@@ -29,9 +36,12 @@ test("what is no array is one message, and what is no JSON is refused", () => {
 });
 
 test("a byte order mark of an editor is no part of the messages", () => {
-  assert.deepEqual(messagesOfJson(text("\ufeff[1, 2]"), MAX).map(decode), ["1", "2"]);
-  assert.deepEqual(messagesOfJson(text("\ufeff{}"), MAX), [text("{}")]);
-  assert.deepEqual(messagesOfLines(text("\ufeff{}\r\n2\r\n"), MAX), [text("{}"), text("2")]);
+  assert.deepEqual(messagesOfJson(text("\ufeff[1, 2]"), MAX).slice().map(decode), ["1", "2"]);
+  assert.deepEqual(messagesOfJson(text("\ufeff{}"), MAX).slice(), [text("{}")]);
+  assert.deepEqual(messagesOfLines(text("\ufeff{}\r\n2\r\n"), MAX).slice(), [
+    text("{}"),
+    text("2"),
+  ]);
 });
 
 test("more messages than a request may have are refused before they are taken apart", () => {
@@ -65,6 +75,7 @@ test("what somebody else has written in the place of a state is none", () => {
     ...[{ tail: 2 ** 53 - 1 }, { tail: 21 }, { start: -5 }, { start: 0.5 }, { made: 21 }],
     ...[{ type: "a\r\nx-evil: 1" }, { type: "☃" }, { type: 5 }, { expires: "\n" }, { expires: 5 }],
     ...[{ producers: 5 }, { producers: [null] }, { closedBy: 5 }, { ttl: "x" }, { seq: 5 }],
+    ...[{ unfinished: 5 }, { unfinished: [["p", 1, 2]] }],
   ];
   assert.deepEqual(
     wrong.filter((one) => read(one) !== undefined),
@@ -73,12 +84,34 @@ test("what somebody else has written in the place of a state is none", () => {
   for (const none of ["null", "5", "[]"]) assert.equal(decodeState(text(none), 20), undefined);
 });
 
-test("a stream remembers the producers that appended last", () => {
-  let producers = withProducer([], { id: "first", epoch: 0, seq: 0 });
-  for (let at = 0; at < 70; at += 1) {
-    producers = withProducer(producers, { id: `${at % 65}`, epoch: 0, seq: at });
+test("a state keeps the producers that appended last, and evicts the oldest into a record", () => {
+  let state: StreamState = { type: "a/b", start: 0 };
+  const evicted: string[] = [];
+  for (const id of [...Array(64).keys(), 0, 64, 65]) {
+    const next = withProducer(state, { id: `${id}`, epoch: 1, seq: 2 });
+    const value = evictionOf({ topic: "t", key: "s" }, next)?.value;
+    if (value !== undefined) evicted.push(decode(value));
+    state = decodeState(encodeState(next), 0) ?? assert.fail();
   }
-  assert.equal(producers.length, 64);
-  assert.deepEqual(producers.at(-1), { id: "4", epoch: 0, seq: 69 });
-  assert.ok(producers.every(({ id }) => id !== "first"));
+  assert.deepEqual(evicted, ['["1",1,2,"s"]', '["2",1,2,"s"]']);
+  assert.deepEqual([state.producers?.length, state.keepsAll], [64, true]);
+});
+
+test("the text of events does not depend on where it is cut, or on reconnects", () => {
+  const piece = fc.constantFrom("a", "é", "€", "😀", "\ufeff", "\r\n", "\n", "\r");
+  const cuts = fc.array(fc.tuple(fc.integer({ min: 1, max: 4 }), fc.boolean()), { size: "large" });
+  const lines = (whole: string) => whole.replaceAll(/\r\n?/g, "\n");
+  fc.assert(
+    fc.property(fc.array(piece), cuts, (pieces, steps) => {
+      const bytes = text(pieces.join(""));
+      let [events, at, read] = [new EventText(), 0, ""];
+      for (const [length, reconnects] of steps) {
+        if (reconnects) events = new EventText(bytes.subarray(0, at).subarray(-3));
+        read += lines(events.decode(bytes.subarray(at, at + length), false));
+        at += length;
+      }
+      read += lines(events.decode(bytes.subarray(at), true));
+      assert.equal(read, lines(pieces.join("")));
+    }),
+  );
 });

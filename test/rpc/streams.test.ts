@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
 import { clientsOf, text } from "./api.ts";
 import { startNode } from "./real-node.ts";
 
@@ -11,8 +12,11 @@ interface Sent {
   readonly body?: string | Uint8Array<ArrayBuffer>;
 }
 
-async function startStreams(t: Parameters<typeof startNode>[0]) {
-  const node = await startNode(t);
+async function startStreams(
+  t: Parameters<typeof startNode>[0],
+  options: Parameters<typeof startNode>[1] = {},
+) {
+  const node = await startNode(t, options);
   const send = async (path: string, { method = "GET", ...init }: Sent = {}) => {
     const response = await fetch(`http://127.0.0.1:${node.port}/streams/${path}`, {
       method,
@@ -258,4 +262,188 @@ test("a reader of events that is slow gets all of a large stream", async (t) => 
     .map((event) => [...event.matchAll(/^data:(.*)$/gm)].map(([, text]) => text).join("\n"));
   assert.ok(data.length >= 3);
   assert.equal(data.join(""), body);
+});
+
+const JSON_TYPE = "application/json";
+const SMALL_BATCHES = { limits: { batchRecordsMax: 10, batchBytesMax: 4_096 } };
+
+function producerFields(id: string, seq: number, epoch = 0) {
+  return { "producer-id": id, "producer-epoch": `${epoch}`, "producer-seq": `${seq}` };
+}
+
+function created(type: string, more = {}): Sent {
+  return { method: "PUT", headers: { "content-type": type, ...more } };
+}
+
+function numbersUpTo(count: number): number[] {
+  return Array.from({ length: count }, (_, at) => at);
+}
+
+/** The text of the data events of a response. */
+function eventText(events: string): string {
+  return events
+    .split("\n\n")
+    .filter((event) => event.startsWith("event: data"))
+    .map((event) => [...event.matchAll(/^data: ?(.*)$/gm)].map(([, line]) => line).join("\n"))
+    .join("");
+}
+
+test("each line of application/jsonlines is a record", async (t) => {
+  const { post, stored } = await startStreams(t);
+  await post("default", "application/jsonlines", "1\n2\n");
+  assert.deepEqual(
+    (await stored()).map(([, value]) => value),
+    ["1", "2"],
+  );
+});
+
+test("messages that exceed the limits of a batch are appended in several", async (t) => {
+  const { post, send, stored } = await startStreams(t, SMALL_BATCHES);
+  await post("default", JSON_TYPE, JSON.stringify(numbersUpTo(25)));
+  assert.deepEqual(
+    (await stored()).map(([, value]) => Number(value)),
+    numbersUpTo(25),
+  );
+  const long = numbersUpTo(8).map((at) => `${at}`.repeat(900));
+  for (const [at, messages] of [numbersUpTo(10), numbersUpTo(35), long].entries()) {
+    const body = JSON.stringify(messages.map((value) => ({ value })));
+    await post(`default/plain${at}`, JSON_TYPE, body);
+    assert.equal((await send(`default/plain${at}`)).text, body);
+    await send(`default/s${at}`, created(JSON_TYPE));
+    const last = { ...producerFields("p", 0), "stream-closed": "true", "stream-seq": "a" };
+    const first = await post(`default/s${at}`, JSON_TYPE, body, last);
+    const again = await post(`default/s${at}`, JSON_TYPE, body, last);
+    assert.deepEqual([first.status, again.status], [200, 204]);
+    const read = await send(`default/s${at}`);
+    assert.deepEqual([read.text, read.next], [body, first.next]);
+    assert.equal(read.headers.get("stream-closed"), "true");
+  }
+});
+
+test("a producer's retry completes an append that failed between its batches", async (t) => {
+  const { node, post, send, stored } = await startStreams(t, SMALL_BATCHES);
+  const body = JSON.stringify(numbersUpTo(20));
+  await send("default/whole", created(JSON_TYPE));
+  await post("default/whole", JSON_TYPE, body, producerFields("p", 0));
+  // Another stream gets what the first of the batches wrote: seven messages and the state.
+  const firstBatch = (await stored()).slice(1, 9).map(([key = "", value = ""]) => {
+    return { key: text(key.replace("whole", "cut")), value: text(value) };
+  });
+  await clientsOf(node.port).log.produce({ topic: "default", records: firstBatch });
+  assert.equal((await send("default/cut")).text, JSON.stringify(numbersUpTo(7)));
+  assert.equal((await post("default/cut", JSON_TYPE, "20", producerFields("p", 1))).status, 409);
+  assert.equal((await post("default/cut", JSON_TYPE, body, producerFields("p", 0))).status, 200);
+  assert.equal((await send("default/cut")).text, body);
+});
+
+test("a message that is too large refuses all batches of its request", async (t) => {
+  const { post, stored } = await startStreams(t);
+  const body = JSON.stringify([...numbersUpTo(10_001), "x".repeat(2 ** 21)]);
+  const { status, text: why } = await post("default/s", JSON_TYPE, body);
+  assert.deepEqual([status, await stored()], [413, []]);
+  assert.match(why, /Cannot append message 10001: /);
+});
+
+/** A stream to which the producers 0 to 65 have appended once each, in epoch 1. */
+async function startCrowded(t: Parameters<typeof startNode>[0]) {
+  const streams = await startStreams(t);
+  const append = (id: string, seq: number, epoch = 1) =>
+    streams.post("default/s", "text/plain", "x", producerFields(id, seq, epoch));
+  const crowd = async (prefix: string) => {
+    await streams.send("default/s", created("text/plain"));
+    for (const at of numbersUpTo(66)) await append(`${prefix}${at}`, 0);
+  };
+  await crowd("");
+  return { ...streams, append, crowd };
+}
+
+test("a stream knows all its producers, but none of a deleted stream of its name", async (t) => {
+  const { append, crowd, node, send } = await startCrowded(t);
+  assert.equal((await append("0", 0)).status, 204);
+  assert.equal((await append("0", 0, 0)).status, 403);
+  const next = await append("0", 1);
+  assert.deepEqual([next.status, next.next], [200, (await send("default/s")).next]);
+  await node.restart();
+  assert.equal((await append("1", 2)).headers.get("producer-expected-seq"), "1");
+  assert.equal((await append("new", 1)).headers.get("producer-expected-seq"), "0");
+  assert.equal((await send("default/s")).text.length, 67);
+  await send("default/s", { method: "DELETE" });
+  await crowd("other");
+  assert.equal((await append("1", 0)).status, 200);
+});
+
+test("a producer that retention has removed is told so, and not of a gap", async (t) => {
+  const { append, node, post } = await startCrowded(t);
+  const { next } = await post("default/s", "text/plain", "x", { "stream-seq": "a" });
+  await clientsOf(node.port).topics.trimTopic({
+    topic: "default",
+    beforeOffset: BigInt(next ?? "") - 1n,
+  });
+  const [forgotten, overtaking, overtaken] = await Promise.all([
+    append("0", 1),
+    append("new", 1),
+    pause(100).then(() => append("new", 0)),
+  ]);
+  assert.deepEqual([forgotten.status, overtaking.status, overtaken.status], [400, 200, 200]);
+  assert.match(forgotten.text, /"PRODUCER_UNKNOWN"/);
+});
+
+test("events have whole characters wherever appends cut them, also after a reconnect", async (t) => {
+  const { node, post, send } = await startStreams(t);
+  await send("default/s", created("text/plain"));
+  const url = `http://127.0.0.1:${node.port}/streams/default/s?offset=-1&live=sse`;
+  const live = await fetch(url);
+  const offsets: string[] = [];
+  for (const byte of text("\ufeffé😀\r\nz")) {
+    offsets.push((await post("default/s", "text/plain", Uint8Array.of(byte))).next ?? "");
+    await post("default/other", "text/plain", "x");
+  }
+  await post("default/s", "text/plain", "", { "stream-closed": "true" });
+  assert.equal(eventText(await live.text()), "\ufeffé😀\nz");
+  const rests: string[] = [];
+  for (const offset of offsets.slice(2)) {
+    rests.push(eventText((await send(`default/s?offset=${offset}&live=sse`)).text));
+  }
+  const expected = ["é😀\nz", "é😀\nz", ...Array(4).fill("😀\nz"), "\nz", "z", "z", ""];
+  assert.deepEqual(rests, expected);
+});
+
+test("each page of a text can be decoded by itself", async (t) => {
+  const { post, send } = await startStreams(t);
+  const whole = "€".repeat(900_000);
+  const bytes = Uint8Array.from(text(whole));
+  await send("default/one", { ...created("text/plain"), body: whole });
+  await send("default/many", created("text/plain"));
+  for (let at = 0; at < bytes.length; at += 230_000) {
+    await post("default/many", "text/plain", bytes.slice(at, at + 230_000));
+  }
+  for (const name of ["one", "many"]) {
+    let [read, next] = ["", "-1"];
+    for (let isAtEnd = false; !isAtEnd; ) {
+      const page = await send(`default/${name}?offset=${next}`);
+      [read, next] = [read + page.text, page.next ?? ""];
+      isAtEnd = page.headers.has("stream-up-to-date");
+    }
+    assert.ok(read === whole, name);
+  }
+});
+
+test("shared caches may store data that was read without credentials", async (t) => {
+  const { send } = await startStreams(t);
+  const body = "x".repeat(1_200_000);
+  await send("default/long", { ...created("text/plain"), body });
+  const { next } = await send("default/short", { ...created("text/plain"), body: "x" });
+  await send("default/brief", { ...created("text/plain", { "stream-ttl": "40" }), body });
+  const cached = async (path: string, headers = {}) =>
+    (await send(`default/${path}`, { headers })).headers.get("cache-control");
+  assert.equal(await cached("long"), "public, max-age=60, stale-while-revalidate=300");
+  assert.equal(await cached("brief"), "public, max-age=20");
+  assert.equal(await cached("short"), "public, max-age=0, s-maxage=60");
+  assert.equal(await cached("short?offset=-1&live=long-poll"), "public, max-age=0, s-maxage=60");
+  assert.equal(await cached(`short?offset=${next}`), "public, no-cache");
+  assert.equal(await cached("short?offset=now"), "no-store");
+  for (const headers of [{ authorization: "Bearer abc" }, { cookie: "session=1" }]) {
+    assert.equal(await cached("long", headers), "private, max-age=60");
+    assert.equal(await cached("short?offset=-1&live=long-poll", headers), "private, no-cache");
+  }
 });

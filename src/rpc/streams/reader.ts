@@ -1,7 +1,11 @@
 import { base64Encode } from "@bufbuild/protobuf/wire";
 import { concat, EMPTY_BYTES, encodeText } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { type ConsumedRecord, ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
+import {
+  type ConsumedRecord,
+  ReadConsistency,
+  ReadDirection,
+} from "../../gen/proglog/v1/record_pb.ts";
 import type { Call } from "../calls/call.ts";
 import { factsOf } from "../forward/errors.ts";
 import { Wakeup } from "../wakeup.ts";
@@ -22,6 +26,7 @@ import {
   standingOf,
   tailOf,
 } from "./stream-log.ts";
+import { EventText, endsWhole, INCOMPLETE_BYTES_MAX, mayContinue } from "./text.ts";
 
 /** Limits of one read, as stored; one record is returned whatever its size. */
 const PIECE_BYTES_MAX = 1_000_000;
@@ -97,7 +102,7 @@ export class StreamReader {
       const found = await this.#consume(place, next, { consistency }, isFromStart, call);
       const records = found.records.filter((record) => record.offset < tail);
       next = Math.max(next, Math.min(Number(found.resumeOffset), tail));
-      const { nextOffset, values } = dataIn(records, tail);
+      const { nextOffset, values } = dataIn(pageOf(stream, records), tail);
       if (values.length > 0) return pieceOf(stream, values, nextOffset);
       // This server does not have all acknowledged records yet: the leader has.
       if (found.highWatermark < tail) consistency = ReadConsistency.LINEARIZABLE;
@@ -136,10 +141,21 @@ export class StreamReader {
     const room = new Wakeup();
     stream.whenDrained({ onDrained: room.wake });
     call.whenOver(room.wake);
+    let text: EventText | undefined;
+    const dataOf = async ({ isEnd, values }: Piece) => {
+      if (values.length === 0) return text?.decode(EMPTY_BYTES, isEnd) ?? "";
+      const body = bodyOf(type, values);
+      if (!isTextType(type)) return base64Encode(body);
+      text ??= new EventText(
+        mayContinue(body) ? await this.#before(opened, offset, call) : undefined,
+      );
+      return text.decode(body, isEnd);
+    };
     /** Resolves when the client can take more. */
     const send = async (piece: Piece) => {
+      const data = await dataOf(piece);
       if (!stream.isOpen) return;
-      const events = eventsOf(type, piece, cursorFor(clock.wallUs(), cursor));
+      const events = eventsOf(data, piece, cursorFor(clock.wallUs(), cursor));
       if (stream.write(encodeText(events))) return;
       share?.pend(stream.pendingBytes);
       await room.wait();
@@ -170,22 +186,48 @@ export class StreamReader {
     }
   }
 
+  /** The last bytes of a stream before `offset`: an earlier connection has withheld those of an incomplete character. */
+  async #before({ place, start }: ReadableStream, offset: number, call: Call): Promise<Uint8Array> {
+    const more = {
+      direction: ReadDirection.NEWEST_FIRST,
+      maxRecords: 1,
+      consistency: ReadConsistency.LINEARIZABLE,
+    };
+    let bytes: Uint8Array = EMPTY_BYTES;
+    try {
+      for (let end = offset; end > start && bytes.length < INCOMPLETE_BYTES_MAX; ) {
+        const { records, resumeOffset } = await this.#consume(place, end, more, false, call);
+        const [found] = records;
+        const value = found && found.offset >= start ? found.record?.value : undefined;
+        bytes = concat([value?.subarray(-INCOMPLETE_BYTES_MAX) ?? EMPTY_BYTES, bytes]);
+        if (resumeOffset >= end) break;
+        end = Number(resumeOffset);
+      }
+    } catch (thrown) {
+      // Retention has removed them.
+      if (factsOf(thrown)?.reason !== "OFFSET_OUT_OF_RANGE") throw thrown;
+    }
+    return bytes;
+  }
+
   async #consume(
     { topic, key }: StreamPlace,
     offset: number,
     more: {
       readonly consistency?: ReadConsistency;
+      readonly direction?: ReadDirection;
+      readonly maxRecords?: number;
       readonly wait?: { seconds: bigint; nanos: number };
     },
     isFromStart: boolean,
     call: Call,
   ) {
     const request = {
-      ...more,
       topic,
       key: encodeText(key),
       maxBytes: PIECE_BYTES_MAX,
       maxRecords: PIECE_RECORDS_MAX,
+      ...more,
     };
     try {
       const start = { case: "offset", value: BigInt(offset) } as const;
@@ -197,6 +239,15 @@ export class StreamReader {
       return await this.#log.read(request, call);
     }
   }
+}
+
+/** The records of a response. Clients decode each response by itself, so a text that goes on ends after a whole character if it can. */
+function pageOf({ tail, type }: ReadableStream, records: readonly ConsumedRecord[]) {
+  const isLast = Number(records.at(-1)?.offset ?? 0) + 1 >= tail;
+  if (isLast || isJsonType(type) || !isTextType(type)) return records;
+  const values = records.map(({ record }) => record?.value ?? EMPTY_BYTES);
+  const last = values.findLastIndex((value, at) => value.length > 0 && endsWhole(values, at + 1));
+  return last < 0 ? records : records.slice(0, last + 1);
 }
 
 /** The data of records, and the offset after it, or else `before`. Records without a value mark an end. */
@@ -246,8 +297,8 @@ export function isTextType(type: string): boolean {
   return isJsonType(type) || mediaTypeOf(type).startsWith("text/");
 }
 
-function eventsOf(type: string, piece: Piece, streamCursor: string): string {
-  const { isEnd, isUpToDate, nextOffset, values } = piece;
+function eventsOf(data: string, piece: Piece, streamCursor: string): string {
+  const { isEnd, isUpToDate, nextOffset } = piece;
   const control = {
     streamNextOffset: printOffset(nextOffset),
     ...(!isEnd && { streamCursor }),
@@ -257,10 +308,7 @@ function eventsOf(type: string, piece: Piece, streamCursor: string): string {
   // Browsers send the last id when they reconnect.
   const id = `id: ${printOffset(nextOffset)}\n`;
   const end = `event: control\ndata:${JSON.stringify(control)}\n${id}\n`;
-  if (values.length === 0) return end;
-  const body = bodyOf(type, values);
-  const text = isTextType(type) ? new TextDecoder().decode(body) : base64Encode(body);
-  return `event: data\n${linesOf(text)}${id}\n${end}`;
+  return data === "" ? end : `event: data\n${linesOf(data)}${id}\n${end}`;
 }
 
 /** Splits a text so that it stays within its event, whatever it contains. Clients drop the first space of a line. */

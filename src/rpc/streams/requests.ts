@@ -3,6 +3,7 @@ import { KIB } from "../../base/units.ts";
 import { fieldText, type HttpHeaders } from "../../http/stream.ts";
 import { fieldError } from "../fields.ts";
 import { type ProducerPlace, STATE_PREFIX, type StreamPlace } from "./stream-log.ts";
+import { incompleteBytes } from "./text.ts";
 
 /** Appended bytes of a stream become records of this size at most: below what every topic takes by default. */
 const PIECE_BYTES = 512 * KIB;
@@ -35,7 +36,7 @@ export function isJsonType(contentType: string): boolean {
 }
 
 export function isLinesType(contentType: string): boolean {
-  return /^application\/(?:x-)?(?:ndjson|jsonl)$/.test(mediaTypeOf(contentType));
+  return /^application\/(?:x-)?(?:ndjson|jsonl|jsonlines)$/.test(mediaTypeOf(contentType));
 }
 
 export function isJson(bytes: Uint8Array): boolean {
@@ -53,16 +54,48 @@ export function looksLikeJson(bytes: Uint8Array): boolean {
   return (first === OBJECT || first === ARRAY) && isJson(bytes);
 }
 
+/** Consecutive parts of a body, each the value of a record. They are kept as positions: a view takes 100 bytes. */
+export class Messages {
+  readonly #body: Uint8Array;
+  /** The start and the end of each message. */
+  readonly #bounds: number[] = [];
+
+  constructor(body: Uint8Array) {
+    this.#body = body;
+  }
+
+  get length(): number {
+    return this.#bounds.length / 2;
+  }
+
+  /** @param message a view of the body */
+  add(message: Uint8Array): this {
+    const start = message.byteOffset - this.#body.byteOffset;
+    this.#bounds.push(start, start + message.length);
+    return this;
+  }
+
+  sizeAt(index: number): number {
+    return (this.#bounds[2 * index + 1] ?? 0) - (this.#bounds[2 * index] ?? 0);
+  }
+
+  slice(from = 0, to = this.length): Uint8Array[] {
+    return Array.from({ length: to - from }, (_, at) =>
+      this.#body.subarray(this.#bounds[2 * (from + at)], this.#bounds[2 * (from + at) + 1]),
+    );
+  }
+}
+
 /**
  * The messages of a body in JSON: the elements of an array, or the whole of it. They keep their text, so that large
  * numbers stay as they are.
  * @param countMax how many there may be
  * @throws MESSAGE_INVALID, BATCH_TOO_LARGE
  */
-export function messagesOfJson(body: Uint8Array, countMax: number): Uint8Array[] {
+export function messagesOfJson(body: Uint8Array, countMax: number): Messages {
   const whole = trimmed(body, startOf(body), body.length);
   if (!isJson(whole)) throw notJson("the body");
-  return whole[0] === ARRAY ? elementsOf(whole, countMax) : [whole];
+  return whole[0] === ARRAY ? elementsOf(whole, countMax) : new Messages(whole).add(whole);
 }
 
 /**
@@ -70,8 +103,8 @@ export function messagesOfJson(body: Uint8Array, countMax: number): Uint8Array[]
  * @param countMax how many there may be
  * @throws MESSAGE_INVALID, BATCH_TOO_LARGE
  */
-export function messagesOfLines(body: Uint8Array, countMax: number): Uint8Array[] {
-  const messages: Uint8Array[] = [];
+export function messagesOfLines(body: Uint8Array, countMax: number): Messages {
+  const messages = new Messages(body);
   let line = 0;
   for (let at = startOf(body); at < body.length; ) {
     const found = body.indexOf(LINE_FEED, at);
@@ -82,22 +115,27 @@ export function messagesOfLines(body: Uint8Array, countMax: number): Uint8Array[
     if (message.length === 0) continue;
     if (!isJson(message)) throw notJson(`line ${line}`);
     if (messages.length === countMax) throw tooMany(countMax);
-    messages.push(message);
+    messages.add(message);
   }
   return messages;
 }
 
-export function piecesOfBytes(body: Uint8Array): Uint8Array[] {
-  const pieces: Uint8Array[] = [];
-  for (let at = 0; at < body.length; at += PIECE_BYTES) {
-    pieces.push(body.subarray(at, at + PIECE_BYTES));
+/** Cuts between UTF-8 characters, so that each record of a text can be decoded by itself. */
+export function piecesOfBytes(body: Uint8Array): Messages {
+  const pieces = new Messages(body);
+  for (let at = 0; at < body.length; ) {
+    const piece = body.subarray(at, at + PIECE_BYTES);
+    const isLast = at + piece.length === body.length;
+    const length = piece.length - (isLast ? 0 : incompleteBytes(piece));
+    pieces.add(piece.subarray(0, length));
+    at += length;
   }
   return pieces;
 }
 
 /** @param array valid JSON, from bracket to bracket */
-function elementsOf(array: Uint8Array, countMax: number): Uint8Array[] {
-  const elements: Uint8Array[] = [];
+function elementsOf(array: Uint8Array, countMax: number): Messages {
+  const elements = new Messages(array);
   let depth = 0;
   let start = 1;
   for (let at = 0; at < array.length; at += 1) {
@@ -111,7 +149,7 @@ function elementsOf(array: Uint8Array, countMax: number): Uint8Array[] {
     start = at + 1;
     if (element.length === 0) continue;
     if (elements.length === countMax) throw tooMany(countMax);
-    elements.push(element);
+    elements.add(element);
   }
   return elements;
 }

@@ -1,6 +1,7 @@
 import {
   create,
   type DescMessage,
+  type DescMethod,
   type DescMethodUnary,
   fromBinary,
   type MessageInitShape,
@@ -17,6 +18,9 @@ import {
   type ProduceResponse,
 } from "../../gen/proglog/v1/log_service_pb.ts";
 import type { RecordSchema } from "../../gen/proglog/v1/record_pb.ts";
+import { TopicService } from "../../gen/proglog/v1/topic_service_pb.ts";
+import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
+import { hashOfKey, toNumber } from "../../topics/keys/hash.ts";
 import type { Call } from "../calls/call.ts";
 import { bytesOf } from "../calls/envelope.ts";
 import type { Route } from "../method.ts";
@@ -45,8 +49,12 @@ export interface StreamState {
   /** The producer's append that closed it. */
   readonly closedBy?: ProducerPlace | undefined;
   readonly seq?: string | undefined;
-  /** The last append of each producer; the one that appended last is the last. */
+  /** The last append of each recent producer, oldest first. Earlier producers have records of their own. */
   readonly producers?: readonly ProducerPlace[] | undefined;
+  /** No producer was dropped without such a record. Version 0.2.0 drops producers, and this field. */
+  readonly keepsAll?: boolean | undefined;
+  /** Appends of producers that take several batches and are not complete. */
+  readonly unfinished?: readonly UnfinishedAppend[] | undefined;
   readonly isDeleted?: boolean | undefined;
 }
 
@@ -54,6 +62,11 @@ export interface ProducerPlace {
   readonly id: string;
   readonly epoch: number;
   readonly seq: number;
+}
+
+export interface UnfinishedAppend extends ProducerPlace {
+  /** The number of its messages that were appended. */
+  readonly count: number;
 }
 
 /** Begins the keys of states. Streams cannot have such names. */
@@ -86,10 +99,9 @@ const { method: METHODS } = LogService;
 
 /** Reads and appends the records of streams with the methods of LogService: here, or at the leader of the topic. */
 export class StreamLog {
-  readonly #routeOf: (method: string) => Route;
+  readonly #routeOf: (method: DescMethod) => Route;
 
-  /** @param routeOf finds a method of LogService by its name */
-  constructor(routeOf: (method: string) => Route) {
+  constructor(routeOf: (method: DescMethod) => Route) {
     this.#routeOf = routeOf;
   }
 
@@ -119,6 +131,31 @@ export class StreamLog {
       },
       writeTimeUs: Math.max(stateTimeUs, Number(last?.appendTimeUnixUs ?? 0n)),
     };
+  }
+
+  /** Adds a producer that was evicted from the state to `known`, as the oldest one. */
+  async recall(place: StreamPlace, known: Known, id: string, call: Call): Promise<Known> {
+    const { readOffset, state, topicId } = known;
+    if (state === undefined || !mayBeEvicted(state, id)) return known;
+    const keys = [producerKeyOf(place, id)];
+    const request = { topic: place.topic, topicId, readOffset: BigInt(readOffset), keys };
+    const { results } = await this.#ask(METHODS.getLatest, request, call, false);
+    const found = results[0]?.record;
+    // An earlier record belongs to a deleted stream of the same name.
+    if (found === undefined || found.offset < state.start) return known;
+    const stored = parseJson(found.record?.value ?? EMPTY_BYTES);
+    const isOwn = Array.isArray(stored) && stored[0] === id && stored[3] === place.key;
+    if (!isOwn || !isStoredPlace(stored)) return known;
+    const producers = [fromStored(stored), ...(state.producers ?? [])];
+    return { ...known, state: { ...state, producers } };
+  }
+
+  /** The first offset that a topic retains, and the size of the largest encoded record that it accepts. */
+  async describe(topic: string, call: Call) {
+    const found = await this.#ask(TopicService.method.getTopic, { topic }, call, false);
+    const max = found.topic?.effectiveSettings?.maxRecordBytes ?? Number.POSITIVE_INFINITY;
+    const firstOffset = Number(found.status?.firstOffset ?? 0n);
+    return { firstOffset, recordBytesMax: max - ENVELOPE_BYTES_MAX };
   }
 
   /**
@@ -155,7 +192,7 @@ export class StreamLog {
     const { input, name, output } = METHODS.consumeStream;
     const start = { case: "offset", value: BigInt(offset) } as const;
     const request = toBinary(input, create(input, { topic, key: encodeText(key), start }));
-    const route = this.#routeOf(name);
+    const route = this.#routeOf(METHODS.consumeStream);
     assert(route.method.kind === "server_streaming", `${name} is a stream of responses`);
     const part = new PartCall(route, call, true);
     const source = await route.method.serve(request, part);
@@ -171,12 +208,13 @@ export class StreamLog {
 
   /** @param isMetered it counts for the limits of the caller */
   async #ask<Input extends DescMessage, Output extends DescMessage>(
-    { input, name, output }: DescMethodUnary<Input, Output>,
+    method: DescMethodUnary<Input, Output>,
     request: MessageInitShape<Input>,
     call: Call,
     isMetered = true,
   ): Promise<MessageShape<Output>> {
-    const route = this.#routeOf(name);
+    const { input, name, output } = method;
+    const route = this.#routeOf(method);
     assert(route.method.kind === "unary", `${name} has one response`);
     const part = new PartCall(route, call, isMetered);
     try {
@@ -228,7 +266,7 @@ export function notFound({ topic, key }: StreamPlace): ProglogError {
   });
 }
 
-/** Producers of one stream that are remembered: all of them are in each state. */
+/** The most producers in a state, which every append of a producer writes again. */
 const PRODUCERS_MAX = 64;
 
 interface StoredState extends Pick<StreamState, "type" | "ttl" | "expires" | "tail" | "seq"> {
@@ -237,6 +275,8 @@ interface StoredState extends Pick<StreamState, "type" | "ttl" | "expires" | "ta
   readonly closed?: true | undefined;
   readonly closedBy?: StoredPlace | undefined;
   readonly producers?: readonly StoredPlace[] | undefined;
+  readonly keepsAll?: true | undefined;
+  readonly unfinished?: readonly (readonly [...StoredPlace, count: number])[] | undefined;
   readonly deleted?: true | undefined;
 }
 
@@ -253,7 +293,7 @@ export interface StateInBatch {
 }
 
 export function encodeState(state: StreamState, { made, endsHere }: StateInBatch = {}): Uint8Array {
-  const { closedBy, producers = [], start, tail } = state;
+  const { closedBy, producers = [], start, tail, unfinished = [] } = state;
   const stored: StoredState = {
     type: state.type,
     ttl: state.ttl,
@@ -263,7 +303,10 @@ export function encodeState(state: StreamState, { made, endsHere }: StateInBatch
     ...(endsHere === true ? { closed: true, tail: undefined } : {}),
     closedBy: closedBy && toStored(closedBy),
     seq: state.seq,
-    producers: producers.length === 0 ? undefined : producers.map(toStored),
+    producers: producers.length === 0 ? undefined : producers.slice(-PRODUCERS_MAX).map(toStored),
+    keepsAll: state.keepsAll === true ? true : undefined,
+    unfinished:
+      unfinished.length === 0 ? undefined : unfinished.map((one) => [...toStored(one), one.count]),
     deleted: state.isDeleted === true ? true : undefined,
   };
   return encodeText(JSON.stringify(stored));
@@ -271,12 +314,7 @@ export function encodeState(state: StreamState, { made, endsHere }: StateInBatch
 
 /** @param offset of the record @returns undefined for a value that is no state: somebody else has written it */
 export function decodeState(value: Uint8Array, offset: number): StreamState | undefined {
-  let stored: unknown;
-  try {
-    stored = JSON.parse(decoder.decode(value));
-  } catch {
-    return undefined;
-  }
+  const stored = parseJson(value);
   if (!isStored(stored, offset)) return undefined;
   const { closed, closedBy, made = 0, producers = [], start = offset - made } = stored;
   return {
@@ -288,13 +326,23 @@ export function decodeState(value: Uint8Array, offset: number): StreamState | un
     closedBy: closedBy && fromStored(closedBy),
     seq: stored.seq,
     producers: producers.map(fromStored),
+    keepsAll: stored.keepsAll === true,
+    unfinished: stored.unfinished?.map(([id, epoch, seq, count]) => ({ id, epoch, seq, count })),
     isDeleted: stored.deleted === true,
   };
 }
 
+function parseJson(value: Uint8Array): unknown {
+  try {
+    return JSON.parse(decoder.decode(value));
+  } catch {
+    return undefined;
+  }
+}
+
 /** Every producer of the topic can write any value there. */
 function isStored(value: unknown, offset: number): value is StoredState {
-  const { closedBy, expires, made, producers, seq, start, tail, ttl, type } = (value ??
+  const { closedBy, expires, made, producers, seq, start, tail, ttl, type, unfinished } = (value ??
     {}) as Readonly<Record<keyof StoredState, unknown>>;
   // A state refers to earlier records only: a read up to a later offset would never end.
   const isPlace = (one: unknown) => one === undefined || isCount(one, offset);
@@ -305,6 +353,7 @@ function isStored(value: unknown, offset: number): value is StoredState {
     (ttl === undefined || isCount(ttl)) &&
     [made, start, tail].every(isPlace) &&
     (closedBy === undefined || isStoredPlace(closedBy)) &&
+    (unfinished === undefined || (Array.isArray(unfinished) && unfinished.every(isUnfinished))) &&
     (producers === undefined || (Array.isArray(producers) && producers.every(isStoredPlace)))
   );
 }
@@ -324,6 +373,10 @@ function isStoredPlace(value: unknown): value is StoredPlace {
   return typeof id === "string" && isCount(epoch) && isCount(seq);
 }
 
+function isUnfinished(value: unknown): boolean {
+  return Array.isArray(value) && isCount(value[3]) && isStoredPlace(value);
+}
+
 function toStored({ id, epoch, seq }: ProducerPlace): StoredPlace {
   return [id, epoch, seq];
 }
@@ -332,10 +385,36 @@ function fromStored([id, epoch, seq]: StoredPlace): ProducerPlace {
   return { id, epoch, seq };
 }
 
-/** The producers after an append of `last`. Of too many, those are forgotten that have not appended for longest. */
-export function withProducer(
-  producers: readonly ProducerPlace[] = [],
-  last: ProducerPlace,
-): readonly ProducerPlace[] {
-  return [...producers.filter(({ id }) => id !== last.id), last].slice(-PRODUCERS_MAX);
+/** The state after an append of `last`. It may have one producer too many: see {@link evictionOf}. */
+export function withProducer(state: StreamState, last: ProducerPlace): StreamState {
+  const { keepsAll, producers: before = [] } = state;
+  const producers = [...before.filter(({ id }) => id !== last.id), last];
+  const becomesFull = before.length < PRODUCERS_MAX && producers.length === PRODUCERS_MAX;
+  const unfinished = state.unfinished?.filter(({ id }) => id !== last.id);
+  return { ...state, producers, keepsAll: keepsAll === true || becomesFull, unfinished };
+}
+
+/** The state after a batch that does not complete the append of a producer. */
+export function withUnfinished(state: StreamState, append: UnfinishedAppend): StreamState {
+  const others = state.unfinished?.filter(({ id }) => id !== append.id) ?? [];
+  return { ...state, unfinished: [...others, append].slice(-PRODUCERS_MAX) };
+}
+
+/** True when a producer is not in the state, but may have been. */
+export function mayBeEvicted({ producers = [] }: StreamState, id: string): boolean {
+  return producers.length >= PRODUCERS_MAX && !producers.some((one) => one.id === id);
+}
+
+/** The record of the producer that {@link encodeState} has no room for. It belongs in the same batch. */
+export function evictionOf(place: StreamPlace, state: StreamState): NewRecord | undefined {
+  const evicted = state.producers?.at(-PRODUCERS_MAX - 1);
+  if (evicted === undefined) return undefined;
+  const value = encodeText(JSON.stringify([...toStored(evicted), place.key]));
+  return { key: producerKeyOf(place, evicted.id), value };
+}
+
+/** No state has the prefix twice. A name and an id together may not fit into a key, so the name is in the value. */
+function producerKeyOf({ key }: StreamPlace, id: string): Uint8Array {
+  const hash = toNumber(hashOfKey(encodeText(key))).toString(16);
+  return encodeText(`${STATE_PREFIX}${STATE_PREFIX}${hash}/${id}`);
 }

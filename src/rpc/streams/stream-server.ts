@@ -3,13 +3,14 @@ import { codeFromString, codeToHttpStatus } from "@connectrpc/connect/protocol-c
 import { EMPTY_BYTES, encodeText } from "../../base/bytes.ts";
 import { ProglogError, shortened } from "../../base/errors.ts";
 import { type ErrorCode, REASONS, type Reason } from "../../base/reasons.ts";
-import type { Fields, HttpStream } from "../../http/stream.ts";
+import { type Fields, fieldText, type HttpStream } from "../../http/stream.ts";
 import { topicResource } from "../access/method-access.ts";
 import type { CallRoute } from "../calls/call.ts";
 import type { CallServer } from "../calls/call-server.ts";
 import type { CallStats } from "../calls/call-stats.ts";
 import { fieldError } from "../fields.ts";
 import { fullSize } from "../request-size.ts";
+import { cacheControlOf, isPublic } from "./caching.ts";
 import { errorOf, HttpCall } from "./http-call.ts";
 import {
   bodyOf,
@@ -43,6 +44,7 @@ const STATUSES: Readonly<Partial<Record<ErrorCode | Reason, number>>> = {
   BATCH_TOO_LARGE: 413,
   DISK_FULL: 507,
   PRODUCER_FENCED: 403,
+  PRODUCER_UNKNOWN: 400,
   RECORD_TOO_LARGE: 413,
   REQUEST_TOO_LARGE: 413,
 };
@@ -59,7 +61,7 @@ export class StreamServer {
 
   constructor(calls: CallServer, stats: CallStats) {
     this.#calls = calls;
-    const log = new StreamLog((method) => calls.route(`/proglog.v1.LogService/${method}`));
+    const log = new StreamLog(({ name, parent }) => calls.route(`/${parent.typeName}/${name}`));
     this.#reader = new StreamReader(log);
     this.#writer = new StreamWriter(log, calls.context);
     const size = fullSize(calls.context.limits);
@@ -181,16 +183,15 @@ export class StreamServer {
     const piece = mustWait
       ? await this.#reader.poll(stream, call)
       : await this.#reader.read(stream, offset, call);
-    const etag = isPoll || request.from === "end" ? undefined : etagOf(stream, offset, piece);
-    // Data with later data after it never changes. The last piece may grow, so a cache has to ask.
-    const cached = piece.isUpToDate ? "private, no-cache" : "private, max-age=60";
+    const isEmptyPoll = isPoll && piece.values.length === 0;
+    const etag = isEmptyPoll || request.from === "end" ? undefined : etagOf(stream, offset, piece);
     const fields = {
       ...pieceFields(piece),
-      "cache-control": etag === undefined ? "no-store" : cached,
+      "cache-control": etag === undefined ? "no-store" : cacheControlOf(call, stream, piece),
       ...(etag !== undefined && { etag }),
       ...(isPoll && { "stream-cursor": cursorFor(call.context.clock.wallUs(), request.cursor) }),
     };
-    if (isPoll && piece.values.length === 0) return call.respond(204, fields);
+    if (isEmptyPoll) return call.respond(204, fields);
     const known = call.headers["if-none-match"];
     if (etag !== undefined && known?.includes(etag) === true) return call.respond(304, fields);
     const { type } = stream;
@@ -209,7 +210,7 @@ export class StreamServer {
     if (isResumed && stream.isClosed && offset === stream.tail) return call.respond(204, {});
     call.beginBody({
       "content-type": "text/event-stream",
-      "cache-control": "no-cache",
+      "cache-control": isPublic(call) ? "no-cache" : "private, no-cache",
       "x-accel-buffering": "no",
       ...(!isTextType(stream.type) && { "stream-sse-data-encoding": "base64" }),
     });
@@ -255,7 +256,8 @@ function endFields({ known }: Written): Fields {
 }
 
 function etagOf({ known, start }: ReadableStream, offset: number, piece: Piece): string {
-  const end = piece.isEnd ? ":c" : "";
+  // A 304 cannot remove a header from a cached response, so the tag differs whenever the headers do.
+  const end = piece.isEnd ? ":c" : piece.isUpToDate ? "" : ":m";
   return `"${known.topicId}:${start}:${offset}:${piece.nextOffset}${end}"`;
 }
 
@@ -278,12 +280,15 @@ function fail(call: HttpCall, error: ProglogError): void {
   const status = STATUSES[reason] ?? STATUSES[code] ?? usual;
   const { currentEpoch, expectedSequence, nextOffset, sequence } = metadata;
   const isGap = reason === "SEQUENCE_GAP";
+  // Without an expected number, the official client takes every 409 for a gap and repeats the request for ever.
+  const producerSeq = status === 409 ? fieldText(call.headers, "producer-seq") : undefined;
   const fields = {
     "content-type": "application/json",
     "cache-control": "no-store",
     ...(status === 401 && { "www-authenticate": "Bearer" }),
     ...((status === 429 || status === 503) && { "retry-after": "1" }),
     ...(reason === "PRODUCER_FENCED" && { "producer-epoch": currentEpoch ?? "" }),
+    ...(producerSeq !== undefined && { "producer-expected-seq": producerSeq }),
     ...(isGap && { "producer-expected-seq": expectedSequence ?? "" }),
     ...(isGap && { "producer-received-seq": sequence ?? "" }),
     ...(reason === "STREAM_CLOSED" && { "stream-closed": "true" }),

@@ -1,13 +1,16 @@
 import { EMPTY_BYTES, encodeText } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { pauseUnlessAborted } from "../../base/pause.ts";
 import type { Call, CallContext } from "../calls/call.ts";
 import { fieldError } from "../fields.ts";
 import { factsOf } from "../forward/errors.ts";
+import type { RpcLimits } from "../limits.ts";
 import {
   type AppendRequest,
   isJsonType,
   isLinesType,
+  Messages,
   mediaTypeOf,
   messagesOfJson,
   messagesOfLines,
@@ -18,8 +21,10 @@ import {
 import {
   decodeState,
   encodeState,
+  evictionOf,
   isClosed,
   type Known,
+  mayBeEvicted,
   type NewRecord,
   notFound,
   type ProducerPlace,
@@ -31,6 +36,7 @@ import {
   standingOf,
   tailOf,
   withProducer,
+  withUnfinished,
 } from "./stream-log.ts";
 
 /** Streams that are remembered as they were after the last write, so that the next one needs no read before it. */
@@ -49,6 +55,22 @@ const CONFLICTS: ReadonlySet<string> = new Set([
   "CONDITION_EXPIRED",
   "TOPIC_REPLACED",
 ]);
+
+/** Errors that mean that a batch was refused for its size. */
+const OVERSIZED: ReadonlySet<string> = new Set(["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"]);
+
+/** Messages of one append. The official client ends a batch at 1 MiB of messages, and each has at least one byte. */
+const MESSAGES_MAX = 2 ** 20;
+
+/** Records of a batch beside its data: the mark of the end, an evicted producer and the state. */
+const OTHER_RECORDS_MAX = 3;
+
+/** The most bytes that the encoding of a record adds to its key and value. */
+const RECORD_OVERHEAD_BYTES = 8;
+
+/** How long an append of a producer that may be forgotten waits for the producer's first append, and how often it looks. */
+const OVERTAKEN_MS = 5_000;
+const OVERTAKEN_LOOK_MS = 250;
 
 const CURLS_TYPE = "application/x-www-form-urlencoded";
 
@@ -72,11 +94,20 @@ interface NewBatch extends StateInBatch {
 /** Decides what to write, from the state of the stream. Undefined: the write was made before. */
 type Decide = (known: Known) => NewBatch | undefined;
 
+/** The messages of an append that are in one batch. */
+interface Span {
+  readonly messages: Messages;
+  readonly from: number;
+  readonly to: number;
+}
+
+/** Chooses the end of the batch that begins with message `from`. */
+type Cut = (messages: Messages, from: number) => number;
+
 export class StreamWriter {
   readonly #log: StreamLog;
   readonly #clock: Clock;
-  /** Of one request. */
-  readonly #recordsMax: number;
+  readonly #limits: RpcLimits;
   readonly #remembered = new Map<string, Known>();
   /** Writes that change the state of one stream wait for each other. */
   readonly #turns = new Map<string, Promise<void>>();
@@ -84,14 +115,17 @@ export class StreamWriter {
   constructor(log: StreamLog, { clock, limits }: CallContext) {
     this.#log = log;
     this.#clock = clock;
-    this.#recordsMax = limits.batchRecordsMax;
+    this.#limits = limits;
   }
 
   /** @throws STREAM_DIFFERS, MESSAGE_INVALID */
   create(place: StreamPlace, wanted: NewStream, body: Uint8Array, call: Call): Promise<Written> {
     const { expires, isClosed: isMadeClosed, ttl, type } = wanted;
     const hasMessages = isJsonType(type) && body.length > 0;
-    const data = hasMessages ? messagesOfJson(body, this.#recordsMax) : piecesOfBytes(body);
+    const { batchRecordsMax } = this.#limits;
+    const data = (
+      hasMessages ? messagesOfJson(body, batchRecordsMax) : piecesOfBytes(body)
+    ).slice();
     return this.#inTurn(place, call, (known) => {
       const standing = this.#standing(known);
       if (standing === "created") {
@@ -114,9 +148,9 @@ export class StreamWriter {
   /**
    * Appends, closes, or does both.
    * @throws STREAM_NOT_FOUND, STREAM_CLOSED, STREAM_DIFFERS, PRODUCER_FENCED, SEQUENCE_GAP, SEQUENCE_TOO_OLD,
-   *   FIELD_INVALID, MESSAGE_INVALID
+   *   PRODUCER_UNKNOWN, FIELD_INVALID, MESSAGE_INVALID
    */
-  append(
+  async append(
     place: StreamPlace,
     request: AppendRequest,
     body: Uint8Array,
@@ -124,9 +158,38 @@ export class StreamWriter {
   ): Promise<Written> {
     const { closes, producer, seq } = request;
     if (body.length === 0 && !closes) throw fieldError("the body", "it is empty");
-    const decide = (known: Known) => this.#appended(place, known, request, body);
     const keepsState = !closes && producer === undefined && seq === undefined;
-    return keepsState ? this.#change(place, call, decide) : this.#inTurn(place, call, decide);
+    const parse = parserOf(place, request.type, body);
+    const write = async (cut: Cut) => {
+      for (let done = 0; ; ) {
+        let [end, count] = [0, 0];
+        const decide = (known: Known) =>
+          this.#appended(place, known, request, body.length === 0, () => {
+            const messages = parse(known.state);
+            count = messages.length;
+            const from = Math.min(count, Math.max(done, appendedCount(known.state, producer)));
+            end = cut(messages, from);
+            return { messages, from, to: end };
+          });
+        const written = await (keepsState
+          ? this.#change(place, call, decide)
+          : this.#inTurn(place, call, decide, producer?.id));
+        if (written.isRepeated || end === count) return written;
+        done = end;
+        await call.meter?.whenFree(call);
+      }
+    };
+    for (const endMs = this.#clock.monotonicMs() + OVERTAKEN_MS; ; ) {
+      try {
+        return await this.#inBatches(place, call, write);
+      } catch (thrown) {
+        if (producer === undefined || !(await this.#mayBeForgotten(place, thrown, call)))
+          throw thrown;
+        // Clients answer a gap by sending the request again, for ever if the earlier ones were acknowledged.
+        if (this.#clock.monotonicMs() >= endMs) throw forgotten(producer);
+        await pauseUnlessAborted(this.#clock, OVERTAKEN_LOOK_MS, call);
+      }
+    }
   }
 
   /** Appends records without a key. @throws MESSAGE_INVALID, and what Produce throws */
@@ -137,8 +200,59 @@ export class StreamWriter {
     call: Call,
   ): Promise<void> {
     if (body.length === 0) throw fieldError("the body", "it is empty");
-    const records = recordsOf(type, body, this.#recordsMax).map((value) => ({ value }));
-    await this.#log.append(topic, records, undefined, [], call);
+    const messages = recordsOf(type, body);
+    await this.#inBatches({ topic, key: "" }, call, async (cut) => {
+      for (let from = 0; from < messages.length; ) {
+        if (from > 0) await call.meter?.whenFree(call);
+        const to = cut(messages, from);
+        const records = messages.slice(from, to).map((value) => ({ value }));
+        await this.#log.append(topic, records, undefined, [], call);
+        from = to;
+      }
+    });
+  }
+
+  /** Runs `write` with all messages in one batch, or, if that is too large, with as many batches as they need. */
+  async #inBatches<T>(place: StreamPlace, call: Call, write: (cut: Cut) => Promise<T>): Promise<T> {
+    const { batchBytesMax, batchRecordsMax, requestBytesMax } = this.#limits;
+    const addedBytes = encodeText(place.key).length + RECORD_OVERHEAD_BYTES;
+    let all: Messages | undefined;
+    try {
+      return await write((messages) => {
+        all = messages;
+        // This spares the encoding of a batch that would be refused.
+        if (messages.length <= batchRecordsMax) return messages.length;
+        throw new ProglogError("BATCH_TOO_LARGE", "Cannot append these messages as one batch");
+      });
+    } catch (thrown) {
+      if (all === undefined || !OVERSIZED.has(factsOf(thrown)?.reason ?? "")) throw thrown;
+    }
+    // A message that the topic refuses must not leave the ones before it appended.
+    const { recordBytesMax } = await this.#log.describe(place.topic, call);
+    checkSizes(all, recordBytesMax - addedBytes);
+    const countMax = Math.max(1, batchRecordsMax - OTHER_RECORDS_MAX);
+    // The other half is for the state.
+    const bytesMax = Math.min(batchBytesMax, requestBytesMax) / 2;
+    return await write((messages, from) => {
+      let to = from;
+      for (let bytes = 0; to < messages.length && to - from < countMax; to += 1) {
+        bytes += messages.sizeAt(to) + addedBytes;
+        if (bytes > bytesMax && to > from) break;
+      }
+      return to;
+    });
+  }
+
+  /** True when `thrown` says that a producer has appended nothing, although its record may have been removed. */
+  async #mayBeForgotten(place: StreamPlace, thrown: unknown, call: Call): Promise<boolean> {
+    if (!(thrown instanceof ProglogError) || thrown.reason !== "SEQUENCE_GAP") return false;
+    const { expectedSequence, producerId = "" } = thrown.metadata;
+    if (expectedSequence !== "0") return false;
+    const { state } = await this.#log.look(place, call);
+    if (state === undefined || !mayBeEvicted(state, producerId)) return false;
+    if (state.unfinished?.some(({ id }) => id === producerId) === true) return false;
+    if (state.keepsAll !== true) return true;
+    return (await this.#log.describe(place.topic, call)).firstOffset > state.start;
   }
 
   /** @throws STREAM_NOT_FOUND */
@@ -167,32 +281,39 @@ export class StreamWriter {
     place: StreamPlace,
     known: Known,
     request: AppendRequest,
-    body: Uint8Array,
+    isEmpty: boolean,
+    nextSpan: () => Span,
   ): NewBatch | undefined {
-    const { closes, producer, seq, type } = request;
+    const { closes, producer, seq } = request;
     const { state } = known;
     const standing = this.#standing(known);
     if (standing === "ended") throw notFound(place);
     if (state === undefined) {
       // Webhooks and log shippers do not create streams: their records belong to the key.
       if (closes || producer !== undefined || seq !== undefined) throw notFound(place);
-      return { data: recordsOf(type, body, this.#recordsMax) };
+      const { messages, from, to } = nextSpan();
+      return { data: messages.slice(from, to) };
     }
     if (producer !== undefined && isAppended(state, producer)) return undefined;
     if (isClosed(state)) {
-      if (closes && body.length === 0 && producer === undefined) return undefined;
+      if (closes && isEmpty && producer === undefined) return undefined;
       const { topic, key: stream } = place;
       const metadata = { topic, stream, nextOffset: printOffset(tailOf(known)) };
       const why = `Cannot append to stream "${stream}": it is closed`;
       throw new ProglogError("STREAM_CLOSED", why, { metadata });
     }
-    const data = body.length === 0 ? [] : dataOf(place, state, type, body, this.#recordsMax);
+    const { messages, from, to } = nextSpan();
+    const data = messages.slice(from, to);
     if (seq !== undefined && state.seq !== undefined && seq <= state.seq) {
       const why = `Stream-Seq "${seq}" is not above the last one, "${state.seq}"`;
       const metadata = { producerId: "", sequence: seq };
       throw new ProglogError("SEQUENCE_TOO_OLD", `Cannot append: ${why}`, { metadata });
     }
-    if (!closes && producer === undefined && seq === undefined) {
+    const isLast = to === messages.length;
+    if (!isLast && producer !== undefined) {
+      return { data, state: withUnfinished(state, { ...producer, count: to }) };
+    }
+    if (!isLast || (!closes && producer === undefined && seq === undefined)) {
       // The topic's retention may soon remove the state, though the stream has newer data.
       const isOld =
         known.readOffset - known.stateOffset > STATE_RECORDS_MAX ||
@@ -200,16 +321,20 @@ export class StreamWriter {
       return isOld ? { data, state } : { data };
     }
     const next: StreamState = {
-      ...state,
+      ...(producer ? withProducer(state, producer) : state),
       seq: seq ?? state.seq,
-      producers: producer ? withProducer(state.producers, producer) : state.producers,
       ...(closes && { tail: tailOf(known), closedBy: producer }),
     };
     const end = { isExclusive: closes, mark: closes ? "closed" : undefined } as const;
     return { ...end, data, state: next, endsHere: closes && data.length > 0 };
   }
 
-  async #inTurn(place: StreamPlace, call: Call, decide: Decide): Promise<Written> {
+  async #inTurn(
+    place: StreamPlace,
+    call: Call,
+    decide: Decide,
+    producerId?: string,
+  ): Promise<Written> {
     const id = idOf(place);
     const before = this.#turns.get(id);
     const turn = Promise.withResolvers<void>();
@@ -217,24 +342,36 @@ export class StreamWriter {
     try {
       await before;
       if (call.reason !== undefined) throw call.reason;
-      return await this.#change(place, call, decide);
+      return await this.#change(place, call, decide, producerId);
     } finally {
       turn.resolve();
       if (this.#turns.get(id) === turn.promise) this.#turns.delete(id);
     }
   }
 
-  /** Reads the state, decides and writes. Repeats this when another write has changed the stream meanwhile. */
-  async #change(place: StreamPlace, call: Call, decide: Decide): Promise<Written> {
+  /**
+   * Reads the state, decides and writes. Repeats this when another write has changed the stream meanwhile.
+   * @param producerId the producer that `decide` has to find in the state, if it has ever appended
+   */
+  async #change(
+    place: StreamPlace,
+    call: Call,
+    decide: Decide,
+    producerId?: string,
+  ): Promise<Written> {
     const id = idOf(place);
     const remembered = this.#remembered.get(id);
-    const early = remembered && attempt(decide, remembered);
+    const { state } = remembered ?? {};
+    const needsRecall = state && producerId !== undefined && mayBeEvicted(state, producerId);
+    const early = remembered && !needsRecall ? attempt(decide, remembered) : undefined;
     // Only a write shows whether the remembered state is current.
     let known = early && remembered;
     let batch = early;
     for (let attempts = 1; ; attempts += 1) {
       if (known === undefined || batch === undefined) {
         known = await this.#log.look(place, call);
+        if (producerId !== undefined)
+          known = await this.#log.recall(place, known, producerId, call);
         batch = decide(known);
         if (batch === undefined) return { known, isRepeated: true };
       }
@@ -256,6 +393,9 @@ export class StreamWriter {
     const key = encodeText(place.key);
     const stateKey = STATE_PREFIX + place.key;
     const records: NewRecord[] = data.map((value) => ({ key, value }));
+    const eviction = state && evictionOf(place, state);
+    // A state locates the start and the end of its stream by counting back: nothing may come between them.
+    if (eviction !== undefined) records.unshift(eviction);
     if (mark !== undefined) {
       const headers = [{ name: `stream-${mark}`, value: EMPTY_BYTES }];
       records.push({ key, headers, deletion: mark === "deleted" });
@@ -266,7 +406,7 @@ export class StreamWriter {
     const done = await this.#log.append(place.topic, records, known, unchanged, call);
     const lastOffset = Number(done.lastOffset);
     const writeTimeUs = Number(done.appendTimeUnixUs);
-    const dataEnd = Number(done.firstOffset) + data.length;
+    const dataEnd = Number(done.firstOffset) + (eviction === undefined ? 0 : 1) + data.length;
     const last = { offset: dataEnd - 1, value: data.at(-1) ?? EMPTY_BYTES, isDeletion: false };
     const written = {
       ...known,
@@ -344,15 +484,54 @@ function isAppended(state: StreamState, { id, epoch, seq }: ProducerPlace): bool
   );
 }
 
+/** The number of messages that earlier attempts at a producer's append have written. */
+function appendedCount(
+  state: StreamState | undefined,
+  producer: ProducerPlace | undefined,
+): number {
+  const found = state?.unfinished?.find(({ id }) => id === producer?.id);
+  return found && found.epoch === producer?.epoch && found.seq === producer.seq ? found.count : 0;
+}
+
+function forgotten({ id, seq }: ProducerPlace): ProglogError {
+  return new ProglogError(
+    "PRODUCER_UNKNOWN",
+    `Cannot append number ${seq} of producer "${id}": the stream has no record of its earlier appends. Begin a new epoch`,
+    { metadata: { producerId: id } },
+  );
+}
+
+/** @throws RECORD_TOO_LARGE */
+function checkSizes(messages: Messages, bytesMax: number): void {
+  for (let at = 0; at < messages.length; at += 1) {
+    const bytes = messages.sizeAt(at);
+    if (bytes <= bytesMax) continue;
+    throw new ProglogError(
+      "RECORD_TOO_LARGE",
+      `Cannot append message ${at}: it has ${bytes} bytes, at most ${bytesMax} are allowed`,
+      { metadata: { recordNumber: at, recordBytes: bytes, recordBytesMax: bytesMax } },
+    );
+  }
+}
+
+/** Returns the messages of a body for a stream with a given state. It parses again only when the type differs. */
+function parserOf(place: StreamPlace, type: string | undefined, body: Uint8Array) {
+  let last: { readonly type: string | undefined; readonly messages: Messages } | undefined;
+  return (state: StreamState | undefined): Messages => {
+    if (body.length === 0) return new Messages(body);
+    if (last === undefined || last.type !== state?.type) {
+      const messages = state ? dataOf(place, state, type, body) : recordsOf(type, body);
+      last = { type: state?.type, messages };
+    }
+    return last.messages;
+  };
+}
+
 /** Values of records for a stream that nobody has created. */
-function recordsOf(
-  type: string | undefined,
-  body: Uint8Array,
-  countMax: number,
-): readonly Uint8Array[] {
-  if (type !== undefined && isJsonType(type)) return filled(messagesOfJson(body, countMax));
-  if (type !== undefined && isLinesType(type)) return filled(messagesOfLines(body, countMax));
-  return [body];
+function recordsOf(type: string | undefined, body: Uint8Array): Messages {
+  if (type !== undefined && isJsonType(type)) return filled(messagesOfJson(body, MESSAGES_MAX));
+  if (type !== undefined && isLinesType(type)) return filled(messagesOfLines(body, MESSAGES_MAX));
+  return new Messages(body).add(body);
 }
 
 /** @throws FIELD_INVALID without a type, STREAM_DIFFERS when it is another one than the stream's, MESSAGE_INVALID */
@@ -361,18 +540,17 @@ function dataOf(
   state: StreamState,
   type: string | undefined,
   body: Uint8Array,
-  countMax: number,
-): readonly Uint8Array[] {
+): Messages {
   if (type === undefined) throw fieldError("Content-Type", "it is missing");
   const isJson = isJsonType(state.type);
-  if (isJson && isLinesType(type)) return filled(messagesOfLines(body, countMax));
+  if (isJson && isLinesType(type)) return filled(messagesOfLines(body, MESSAGES_MAX));
   if (mediaTypeOf(type) !== mediaTypeOf(state.type) && mediaTypeOf(type) !== CURLS_TYPE) {
     throw differs(place, `its type is ${state.type}`);
   }
-  return isJson ? filled(messagesOfJson(body, countMax)) : piecesOfBytes(body);
+  return isJson ? filled(messagesOfJson(body, MESSAGES_MAX)) : piecesOfBytes(body);
 }
 
-function filled(messages: readonly Uint8Array[]): readonly Uint8Array[] {
+function filled(messages: Messages): Messages {
   if (messages.length > 0) return messages;
   throw fieldError("the body", "it has no messages");
 }
