@@ -153,7 +153,7 @@ export class CommandContext {
   readonly env: Readonly<Record<string, string | undefined>>;
   /** For data only: everything else goes to standard error. */
   readonly stdout: Output;
-  /** Aborted by the first SIGINT or SIGTERM; the second ends the process. */
+  /** Aborted by the first SIGINT or SIGTERM, which is the `cause` of the reason; the second ends the process. */
   readonly interrupted: AbortSignal;
   readonly streams: StandardStreams;
   readonly observer: CommandObserver;

@@ -6,6 +6,7 @@ import { encodingOf } from "../base/text.ts";
 import { describeUnreadable, stateOf } from "../platform/platform-errors.ts";
 import type { CommandContext } from "./context.ts";
 import { CommandError } from "./errors.ts";
+import { describePacked, mayBecomePacked } from "./packed-input.ts";
 
 const LINE_FEED = 10;
 
@@ -34,7 +35,7 @@ export class InputEncodingError extends Error {
  * The bytes of `chunks` as lines are cut from them: without the byte-order mark that some programs put
  * before text, and in UTF-8 when the mark says that they are UTF-16.
  *
- * @throws {InputEncodingError} when they are UTF-16 without saying so, since each line would be torn;
+ * @throws {InputEncodingError} when they are compressed; when they are UTF-16 without saying so, since each line would be torn;
  *   and when they say so and break off or hold what is none
  */
 export async function* withoutMark(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
@@ -42,6 +43,8 @@ export async function* withoutMark(chunks: AsyncIterable<Buffer>): AsyncGenerato
   let position = 0;
   let hasLineFeed = false;
   for await (const chunk of withWholeMark(chunks)) {
+    const packed = position === 0 ? describePacked(chunk) : undefined;
+    if (packed !== undefined) throw new InputEncodingError(packed);
     if (position === 0 && isMarkedUtf16(chunk)) {
       decoder = new TextDecoder(encodingOf(chunk), { fatal: true });
     }
@@ -58,7 +61,7 @@ export async function* withoutMark(chunks: AsyncIterable<Buffer>): AsyncGenerato
   if (decoder !== undefined) toUtf8(decoder);
 }
 
-/** The same bytes, the first piece long enough to see whether they begin with a mark: a slow pipe may give less. */
+/** The same bytes, the first piece long enough to see whether they begin with a mark or a signature: a slow pipe may give less. */
 async function* withWholeMark(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   let begin: Buffer | undefined = Buffer.alloc(0);
   for await (const chunk of chunks) {
@@ -67,7 +70,7 @@ async function* withWholeMark(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buf
       continue;
     }
     begin = begin.length === 0 ? chunk : Buffer.concat([begin, chunk]);
-    if (mayBecomeMark(begin)) continue;
+    if (mayBecomeMark(begin) || mayBecomePacked(begin)) continue;
     yield begin;
     begin = undefined;
   }

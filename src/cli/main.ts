@@ -214,14 +214,14 @@ export async function main(
   const context = new CommandContext(env, streams, interrupt.signal, observer);
   let interruptTimeMs = 0;
   // The first signal asks the command to finish; the second ends the process.
-  const onSignal = () => {
+  const onSignal = (signal: NodeJS.Signals) => {
     if (interrupt.signal.aborted) {
       if (performance.now() - interruptTimeMs < duplicateSignalMs) return;
       context.say("Interrupted again: ends at once, without waiting for what is under way");
       process.exit(EXIT.interrupted);
     }
     interruptTimeMs = performance.now();
-    interrupt.abort(new Error("Interrupted"));
+    interrupt.abort(new Error("Interrupted", { cause: signal }));
   };
   process.on("SIGINT", onSignal);
   process.on("SIGTERM", onSignal);

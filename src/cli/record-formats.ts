@@ -161,6 +161,9 @@ const RECORD_KEYS = [
 const IGNORED_KEYS = ["offset", "time"];
 const HEADER_KEYS = ["name", "value", "valueBase64"];
 
+/** For errors that arbitrary JSON causes. */
+const PLAIN_JSON_HINT = "\nTo append each line of NDJSON as a value, leave out --input json";
+
 const INT64_MIN = -(2n ** 63n);
 const INT64_MAX = 2n ** 63n - 1n;
 
@@ -181,8 +184,8 @@ export function parseJsonRecord(line: Uint8Array): JsonRecord {
   if (Array.isArray(parsed) && parsed.length > 0) {
     throw new LineError("it is a list: write each record on a line, as jq -c '.[]' prints them");
   }
-  const fields = toObject(parsed, "a record");
-  checkKeys(fields, [...RECORD_KEYS, ...IGNORED_KEYS]);
+  const fields = toObject(parsed, "a record", PLAIN_JSON_HINT);
+  checkKeys(fields, [...RECORD_KEYS, ...IGNORED_KEYS], PLAIN_JSON_HINT);
   if (countWrittenKeys(text) > countKeys(parsed)) {
     throw new LineError("it has a key twice in one object");
   }
@@ -234,13 +237,15 @@ function readHeaders(value: unknown): readonly RecordHeader[] {
 }
 
 function readBytes(fields: Readonly<Record<string, unknown>>, name: string): Uint8Array {
-  const text = fields[name];
-  const base64 = fields[`${name}Base64`];
+  // jq and databases write null for a missing key. A null value could mean a tombstone or an empty value.
+  const read = (field: string) => (name === "key" ? (fields[field] ?? undefined) : fields[field]);
+  const text = read(name);
+  const base64 = read(`${name}Base64`);
   if (text !== undefined && base64 !== undefined) {
     throw new LineError(`it has both "${name}" and "${name}Base64"`);
   }
   if (typeof text === "string") return Buffer.from(wellFormed(text, name));
-  if (text !== undefined) throw new LineError(`"${name}" is not text`);
+  if (text !== undefined) throw new LineError(`"${name}" is not text${PLAIN_JSON_HINT}`);
   if (base64 === undefined) return EMPTY;
   if (typeof base64 !== "string" || !isBase64(base64)) {
     throw new LineError(`"${name}Base64" is not base64`);
@@ -271,18 +276,22 @@ function readClientTime(value: unknown): bigint | undefined {
   return number;
 }
 
-function toObject(value: unknown, what: string): Readonly<Record<string, unknown>> {
+function toObject(value: unknown, what: string, hint = ""): Readonly<Record<string, unknown>> {
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
     return value as Record<string, unknown>;
   }
-  throw new LineError(`${what} is not an object`);
+  throw new LineError(`${what} is not an object${hint}`);
 }
 
 /** A misspelled key such as `vaule` would otherwise give an empty record. */
-function checkKeys(fields: Readonly<Record<string, unknown>>, known: readonly string[]): void {
+function checkKeys(
+  fields: Readonly<Record<string, unknown>>,
+  known: readonly string[],
+  hint = "",
+): void {
   const unknown = Object.keys(fields).find((key) => !known.includes(key));
   if (unknown !== undefined) {
-    throw new LineError(`"${unknown}" is not a known key${didYouMean(unknown, known)}`);
+    throw new LineError(`"${unknown}" is not a known key${didYouMean(unknown, known)}${hint}`);
   }
 }
 

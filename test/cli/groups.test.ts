@@ -156,6 +156,36 @@ test("an interrupted member gives its record back at once, and ends what it has 
   assert.equal(await run("consume", "interrupted", "--group", "g"), "0\n");
 });
 
+test("SIGTERM lets the running command finish, also beyond its lease, and begins no other", async () => {
+  await fill("terminated", 2);
+  await run("group", "create", "terminated", "g", "--lease", "2s");
+  const script = "echo begun; sleep 2.5; echo finished";
+  const args = ["consume", "terminated", "--group", "g", "--follow", "--exec", script];
+  const member = new CliProcess(args, { PROGLOG_SERVER: server.address });
+  await member.until(() => member.stdout.includes("begun"));
+  member.child.kill("SIGTERM");
+  assert.equal((await member.ended).stdout.toString(), "begun\nfinished\n");
+  assert.equal(await run("consume", "terminated", "--group", "g"), "1\n");
+});
+
+test("a second signal stops the running command, too", async () => {
+  await fill("twice", 1);
+  await run("group", "create", "twice", "g");
+  const args = [
+    "consume",
+    "twice",
+    "--group",
+    "g",
+    "--exec",
+    "echo begun; sleep 20; echo finished",
+  ];
+  const member = new CliProcess(args, { PROGLOG_SERVER: server.address });
+  await member.until(() => member.stdout.includes("begun"));
+  const signals = setInterval(() => member.child.kill("SIGTERM"), 200);
+  const { code, stdout } = await member.ended.finally(() => clearInterval(signals));
+  assert.deepEqual([code, stdout.toString()], [130, "begun\n"]);
+});
+
 test("a member that follows goes on over a restart of the server, with each record once", async () => {
   const data = join(dir, "restarted");
   const settings = { listen: `127.0.0.1:${await freePort()}` };

@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { gzipSync, zstdCompressSync } from "node:zlib";
 import { InputEncodingError, LineSplitter, withoutMark } from "../../src/cli/input.ts";
+import { MultilineWatch } from "../../src/cli/multiline-input.ts";
 import fc from "../support/fast-check.ts";
 
 /** What the splitter makes of `bytes` when they come in pieces cut at `cuts`. */
@@ -187,5 +189,53 @@ test("lines of bytes with zeros are no UTF-16", async () => {
     Buffer.from("gr\u00FC\u00DFe\n\0\n"),
   ]) {
     assert.deepEqual(await through(bytes, 100), bytes);
+  }
+});
+
+async function readByBytes(bytes: Buffer): Promise<Buffer> {
+  async function* chunks() {
+    for (const byte of bytes) yield Buffer.of(byte);
+  }
+  const parts: Buffer[] = [];
+  for await (const part of withoutMark(chunks())) parts.push(part);
+  return Buffer.concat(parts);
+}
+
+test("compressed input is refused by the name of its format, however slowly it comes", async () => {
+  const packed = {
+    gzip: gzipSync("a\n"),
+    zstd: zstdCompressSync("a\n"),
+    xz: Buffer.from("fd377a585a000004e6d6b446", "hex"),
+    bzip2: Buffer.from("425a6839314159265359", "hex"),
+    lz4: Buffer.from("04224d186440a7", "hex"),
+    zip: Buffer.from("504b03040a00", "hex"),
+  };
+  for (const [name, bytes] of Object.entries(packed)) {
+    await assert.rejects(readByBytes(bytes), new RegExp(`it is .*\\b${name}\\b.*Unpack it`));
+  }
+  for (const text of ["BZh9 is a code\n", "PK", "LZIP\n", "]\n", "Rar!\n"]) {
+    assert.equal((await readByBytes(Buffer.from(text))).toString(), text);
+  }
+});
+
+test("values that span lines get one warning, and whole ones none", () => {
+  const warningsOf = (text: string) => {
+    const warnings: string[] = [];
+    const watch = new MultilineWatch("input", (warning) => warnings.push(warning));
+    for (const line of text.split("\n")) watch.add(Buffer.from(line), 0, line.length);
+    return warnings.map((warning) => /JSON,|lines \d+-\d+/.exec(warning)?.[0]);
+  };
+  for (const json of ['{\n  "a": {\n    "b": 1\n  }\n}', "[\r\n1\r\n]", '[{"a":1},\n{"a":2}]']) {
+    assert.deepEqual(warningsOf(json), ["JSON,"], json);
+  }
+  assert.deepEqual(warningsOf('id,note\n1,"a ""b""\n\nc",x\n2,"d\ne"'), ["lines 2-4"]);
+  assert.deepEqual(warningsOf('"a";"b\r\nc"\r\n'), ["lines 1-2"]);
+  for (const whole of [
+    '{"a":"\\"","b":"\\","}\n{"a":","}',
+    '1,"a,""b"""\n2,"c"',
+    '[info] a 5" disk\n[info] a 3" disk',
+    'a,"cut off\nsaid "hello" there',
+  ]) {
+    assert.deepEqual(warningsOf(whole), [], whole);
   }
 });

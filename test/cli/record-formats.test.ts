@@ -62,6 +62,8 @@ function print(format: string, sample: Sample): Buffer {
   return Buffer.concat(collected.parts);
 }
 
+const PLAIN = "\nTo append each line of NDJSON as a value, leave out --input json";
+
 test("a JSON line that is no record says why", () => {
   const why = (line: string) => {
     try {
@@ -80,12 +82,12 @@ test("a JSON line that is no record says why", () => {
   );
   assert.match(why('{"clientTimeUnixUs":["5"]}'), /64 bits$/);
   assert.equal(why(""), "it is not valid JSON");
-  assert.equal(why("[]"), "a record is not an object");
-  assert.equal(why("null"), "a record is not an object");
+  assert.equal(why("[]"), `a record is not an object${PLAIN}`);
+  assert.equal(why("null"), `a record is not an object${PLAIN}`);
   assert.match(why('[{"value":"a"}]'), /^it is a list: write each record on a line, as jq -c /);
-  assert.equal(why('{"vaule":"x"}'), '"vaule" is not a known key. Did you mean "value"?');
-  assert.equal(why('{"value":1}'), '"value" is not text');
-  assert.equal(why('{"value":null}'), '"value" is not text');
+  assert.equal(why('{"vaule":"x"}'), `"vaule" is not a known key. Did you mean "value"?${PLAIN}`);
+  assert.equal(why('{"value":1}'), `"value" is not text${PLAIN}`);
+  assert.equal(why('{"value":null}'), `"value" is not text${PLAIN}`);
   assert.equal(why('{"valueBase64":"a"}'), '"valueBase64" is not base64');
   assert.equal(why('{"valueBase64":"status"}'), '"valueBase64" is not base64');
   for (const twice of [
@@ -283,4 +285,10 @@ test("places to begin are told apart", () => {
   for (const text of ["", "x", "1.5", "--1", "9007199254740993", "@", "@x"]) {
     assert.throws(() => parseStartPlace(text, "--offset"), /^UsageError: Cannot read --offset: /);
   }
+});
+
+test("a key that is null is no key", () => {
+  const read = (line: string) => parseJsonRecord(Buffer.from(line));
+  assert.deepEqual(read('{"key":null,"value":"a"}'), read('{"value":"a"}'));
+  assert.deepEqual(read('{"key":null,"keyBase64":"YQ=="}'), read('{"key":"a","keyBase64":null}'));
 });

@@ -1,9 +1,12 @@
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
+import { gzipSync } from "node:zlib";
 import { create } from "@bufbuild/protobuf";
 import { type Record as LogRecord, RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { IS_BUN } from "../../src/platform/runtime.ts";
+import { makeFolder, removeFolder } from "./support/real-server.ts";
 import { CliProcess, killLeftovers, runCli, runProcess } from "./support/run-cli.ts";
 import { refusal, StubServer } from "./support/stub-server.ts";
 
@@ -412,3 +415,30 @@ test("with several servers that are all gone, they are named, exit code 5", asyn
 function record(text: string): LogRecord {
   return create(RecordSchema, { value: Buffer.from(text) });
 }
+
+test("compressed input appends nothing, and pretty-printed JSON gets a warning", async () => {
+  const packed = await runCli(["produce", "orders"], { env, input: gzipSync("a\nb\n") });
+  assert.deepEqual([packed.code, values()], [1, []]);
+  assert.match(packed.stderr, /standard input: it is compressed with gzip. Unpack it: zcat /);
+  const pretty = await runCli(["produce", "orders"], { env, input: '{\n  "a": 1\n}\n' });
+  assert.deepEqual([pretty.code, values().length], [0, 3]);
+  assert.match(pretty.stderr, /standard input looks like pretty-printed JSON/);
+});
+
+test("a producer that the topic has forgotten is opened again, also for a file", async (t) => {
+  const dir = makeFolder();
+  t.after(() => removeFolder(dir));
+  const file = join(dir, "lines");
+  writeFileSync(file, "a\n");
+  for (const [at, source] of ["-", file].entries()) {
+    server.onBatch = () => {
+      server.onBatch = () => {};
+      const metadata = { producerId: "p" };
+      throw refusal("PRODUCER_UNKNOWN", 'Cannot append: producer "p" is not known', metadata);
+    };
+    const args = ["produce", "orders", source, "--producer-id", `p${at}`];
+    const { code, stderr } = await runCli(args, { env, input: "a\n" });
+    assert.equal(code, 0, stderr);
+  }
+  assert.deepEqual(values(), ["a", "a"]);
+});

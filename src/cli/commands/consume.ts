@@ -103,6 +103,8 @@ export const consumeCommand = serverCommand({
     `The command of --exec has the value as standard input, without a line feed or --format, and ${RECORD_VARIABLES} in ` +
       "its environment. It may take as long as it needs, since the lease is renewed meanwhile. `timeout 5m ./bill` ends " +
       "one that hangs.",
+    "SIGTERM lets the running command finish and settles its record; a second signal stops both at once. SIGINT stops " +
+      "the command and releases its record.",
     "PROGLOG_DELETION is 1 for a deletion mark, and not set for other records. Neither variable of the key is set for a " +
       `record without a key, or with a key of more than ${KEY_BYTES_MAX.toLocaleString("en-US")} bytes; standard error reports the latter.`,
   ],
@@ -286,6 +288,11 @@ export async function consumeGroup(
   const closed = new AbortController();
   const unwatch = stdout.watch(() => closed.abort(new OutputClosedError()));
   const signal = AbortSignal.any([context.interrupted, closed.signal]);
+  // A supervisor sends SIGTERM at every deployment: work that has begun is finished, not repeated.
+  const cancelled = new AbortController();
+  const stopListening = onAbort(signal, () => {
+    if ((signal.reason as Error | undefined)?.cause !== "SIGTERM") cancelled.abort();
+  });
   const { timeoutMs } = server.callOptions;
   const member = groupMember<ReceivedRecord>({
     ...{ groups: server.groups, failureOf, clock: new SystemClock(), topic, group, signal },
@@ -329,7 +336,7 @@ export async function consumeGroup(
       }
       const [failure, wasLeased] = await member.whileLeased(delivery, async (leaseEnded) => {
         const env = variablesOf(record, topic, attempt);
-        const ended = AbortSignal.any([signal, leaseEnded]);
+        const ended = AbortSignal.any([cancelled.signal, leaseEnded]);
         const found = await runCommand(command, record.value, env, context.streams, ended);
         return [found, !leaseEnded.aborted];
       });
@@ -372,6 +379,7 @@ export async function consumeGroup(
     }
   } finally {
     unwatch();
+    stopListening();
     // Even if this fails nothing is lost: the lease ends, and the records are delivered again.
     await member.close().catch((error: unknown) => {
       if (!signal.aborted) throw error;
@@ -419,6 +427,9 @@ function runCommand(
     end("SIGTERM");
     killing = setTimeout(() => end("SIGKILL"), KILL_MS);
   });
+  // A second signal exits at once: the command must not go on without a lease.
+  const onExit = () => end("SIGKILL");
+  process.once("exit", onExit);
   // The command may end without reading its input.
   child.stdin?.on("error", () => {});
   child.stdin?.end(value);
@@ -430,6 +441,7 @@ function runCommand(
   });
   return promise.finally(() => {
     stopListening();
+    process.off("exit", onExit);
     clearTimeout(killing);
   });
 }

@@ -16,6 +16,7 @@ import { COUNT, type CommandInput, DURATION, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, exitCodeOf, InterruptedError, UsageError, withFix } from "../errors.ts";
 import { checkInput, Input, LineError, LineSplitter } from "../input.ts";
+import { MultilineWatch } from "../multiline-input.ts";
 import { parseJsonRecord } from "../record-formats.ts";
 import { countRecords, progressOf } from "../results.ts";
 import { printKey } from "../selection.ts";
@@ -96,12 +97,15 @@ export const produceCommand = serverCommand({
     "Lines are bytes: only the line feed is taken off. A carriage return stays, an empty line is an " +
       "empty record, and the last line needs no line feed. A byte-order mark at the beginning is left out; " +
       "when it says UTF-16, records are in UTF-8.",
+    "Compressed input (gzip, zstd, xz, bzip2, lz4, zip and others) is refused: pipe it through zcat or the like. " +
+      "Pretty-printed JSON, and CSV with line breaks in quoted fields, get a warning if the first MiB shows them.",
     "--key-separator reads what `consume --format '%k\\t%v\\n'` prints, and text with tabs from a spreadsheet. Quotes are " +
       "part of keys and values, so convert CSV files that have them to JSON.",
     "A key of more than 1,024 bytes is stored, but `consume --key` and `latest` cannot ask for it.",
     "With --input json a line is what `consume --format json` prints: key, value, headers (a list of " +
       "objects with name and value), clientTimeUnixUs and deletion. Bytes that are no UTF-8 stand in keyBase64 " +
-      "and valueBase64. offset, time and blank lines are ignored, every other key is an error.",
+      "and valueBase64. offset, time and blank lines are ignored, every other key is an error. A key that is null " +
+      "means no key. To append each line of NDJSON as a value, leave out --input json.",
     "With --unchanged-since the records are appended only if nobody has changed the keys since you read them: give " +
       "the offset after the last record that you have seen. Exit code 4 means that a key has changed and nothing " +
       "was appended: read again.",
@@ -213,11 +217,16 @@ interface Target extends WriteTarget {
   readonly recordBytesMax: number;
 }
 
+/** @param topicId the id that the topic must still have */
 async function openTopic(
   { topics, log, names }: ServerConnection,
   { topic, producerId, unchanged }: ProduceFlags,
+  topicId = 0,
 ): Promise<Target> {
   const { topic: found } = await topics.getTopic({ topic });
+  if (topicId !== 0 && Number(found?.id) !== topicId) {
+    throw new CommandError(`Topic ${topic} was restored or created again`);
+  }
   const max = found?.effectiveSettings?.maxRecordBytes;
   const recordBytesMax = max === undefined ? Number.POSITIVE_INFINITY : max - ENVELOPE_BYTES_MAX;
   const target = { topicId: Number(found?.id ?? 0n), recordBytesMax };
@@ -255,7 +264,8 @@ async function produce(
   const isStdin = input !== undefined && (path ?? "-") === "-";
   let { topicId } = target;
   const reopen = async () => {
-    const next = await openTopic(server, flags);
+    // A file belongs in one topic as a whole, and a condition is about the offsets of one.
+    const next = await openTopic(server, flags, isStdin && !isOneBatch ? undefined : topicId);
     if (next.topicId !== topicId) {
       context.say(`Topic ${topic} was restored or created again: appending to the new one`);
     }
@@ -264,8 +274,7 @@ async function produce(
   };
   const appended = () => describeAppended(topic, writer, topicId !== target.topicId);
   const writer: Writer = new Writer({
-    // A file belongs in one topic as a whole, and a condition is about the offsets of one.
-    reopen: isStdin && !isOneBatch ? reopen : undefined,
+    reopen,
     ...{ transport: server.transport, clock: new SystemClock(), topic, ...target, unchanged },
     ...{ answerMs: server.callOptions.timeoutMs, retryMs },
     // An interrupt ends the input; what was read is still sent and acknowledged.
@@ -297,8 +306,10 @@ async function produce(
   };
   /** Carriage returns in the first line, which explain input from other systems. */
   let carriageReturns = { isAtEnd: false, isWithin: false };
+  const multiline = input && new MultilineWatch(source, (warning) => context.say(warning));
   const addLine = (bytes: Uint8Array, start: number, end: number) => {
     if (!isJson) {
+      multiline?.add(bytes, start, end);
       if (recordCount() === 0) {
         const first = bytes.subarray(start, end).indexOf(CARRIAGE_RETURN);
         const isWithin = first >= 0 && first < end - start - 1;
