@@ -12,6 +12,7 @@ const RUNS: readonly (readonly string[])[] = [
   ["bun", "bench/topic-log.ts"],
   ["node", "bench/topic-log.ts"],
   ["node", "bench/data-size.ts"],
+  ["node", "bench/compaction.ts", "--keys", "1000000"],
   ["bun", "bench/keys.ts", "--rounds", "5", "--segments", "400"],
   ["node", "bench/rpc/unary.ts", "--rounds", "3", "--seconds", "1"],
   ["node", "bench/rpc/batches.ts", "--rounds", "3", "--seconds", "1"],

@@ -78,6 +78,8 @@ export interface NodeSettings {
   readonly topicTailBytesMax: number;
   /** Memory for finding the records of a key, of all topics. */
   readonly keyBytesMax: number;
+  /** Memory for the keys of all topics that are being compacted. Keys that do not fit are spilled to disk. */
+  readonly compactionKeyBytesMax: number;
   /** Bytes and calls that wait because of these two; beyond them calls are refused (RATE_LIMITED). */
   readonly waitingBytesMax: number;
   readonly waitingCountMax: number;
@@ -98,6 +100,7 @@ export const DEFAULT_NODE_SETTINGS: NodeSettings = {
   tailBytesMax: 32 * MIB,
   topicTailBytesMax: 4 * MIB,
   keyBytesMax: 64 * MIB,
+  compactionKeyBytesMax: 64 * MIB,
   waitingBytesMax: 64 * MIB,
   waitingCountMax: 4_096,
 };

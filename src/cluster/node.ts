@@ -139,7 +139,7 @@ export class Node implements NodeListener {
     this.#loop = new ControlLoop(local, view, health, survey);
     const checkpoints = new Checkpoints(local);
     const archiver = new Archiver(local, options.archive);
-    const retention = new Retention(local, archiver);
+    const retention = new Retention(local, archiver, options.random);
     this.work = { ...local, survey, checkpoints, archiver, retention };
     this.cluster = view;
     this.topics = new TopicRegistry(local, view);

@@ -1,10 +1,13 @@
+import type { Random } from "../base/environment.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
 import { pauseUnlessAborted } from "../base/pause.ts";
+import { Serial } from "../base/serial.ts";
 import { MIB } from "../base/units.ts";
 import { KEYS_LEVEL } from "../metadata/feature-levels.ts";
 import { membersOf } from "../raft/core.ts";
+import { joinPath, SPILL_NAME, topicDir } from "../storage/layout.ts";
 import { isClockSet, TIME_AHEAD_US_MAX } from "../topics/append-times.ts";
-import { nextEnd } from "../topics/compactor.ts";
+import { type CompactionHost, nextEnd } from "../topics/compactor.ts";
 import { segmentBytesOf, trimByAge, trimBySize } from "../topics/retention.ts";
 import type { Archiver } from "./archiver.ts";
 import type { LocalNode, OpenTopic } from "./reconciler.ts";
@@ -12,6 +15,12 @@ import { repeat } from "./waiting.ts";
 
 /** What compaction reads and writes, of all topics together. */
 const BYTES_PER_SECOND_MAX = 32 * MIB;
+
+/**
+ * A server compacts one topic in each lane, and the lanes take turns. Each has an equal share of the memory for keys.
+ * So that large topics cannot occupy all lanes, some accept only topics up to this multiple of that memory.
+ */
+const LANE_SIZE_FACTORS = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY, 32, 1];
 
 /** Shorter pauses are saved up. */
 const PAUSE_MS_MIN = 10;
@@ -31,7 +40,7 @@ type Reports = Map<string, Promise<ReadonlyMap<number, number>>>;
 /**
  * Removes what topics need not keep. The leader of a topic trims it to its retention, and decides how far it is
  * compacted. Both are commands, so all replicas begin at the same offset, and remove the same records. Each replica
- * compacts its own files, one topic after the other and not faster than {@link BYTES_PER_SECOND_MAX}.
+ * compacts its own files, a few topics at a time and together not faster than {@link BYTES_PER_SECOND_MAX}.
  */
 export class Retention {
   /** By compaction since the start, in all replicas here. */
@@ -39,11 +48,18 @@ export class Retention {
   freedBytes = 0;
   readonly #node: LocalNode;
   readonly #archiver: Archiver;
+  readonly #random: Random;
   readonly #abort = new AbortController();
   /** Topics whose append times are ahead of the clock, and were reported. */
   readonly #ahead = new Set<number>();
   /** Topics that could not be compacted, and were reported. */
   readonly #failed = new Set<number>();
+  /** Topics that a lane is compacting. */
+  readonly #compacting = new Set<number>();
+  /** Lanes pause one after the other, so they share the rate equally. */
+  readonly #pauses = new Serial();
+  /** At most one segment of the server takes its space twice. */
+  readonly #rewrites = new Serial();
   #running: Promise<unknown> | undefined;
   /** Time that compaction has not paused yet, since it was too short. */
   #owedMs = 0;
@@ -51,15 +67,19 @@ export class Retention {
   #differenceUs: number | undefined;
   #doubtedUntilMs = 0;
 
-  constructor(node: LocalNode, archiver: Archiver) {
+  constructor(node: LocalNode, archiver: Archiver, random: Random) {
     this.#node = node;
     this.#archiver = archiver;
+    this.#random = random;
   }
 
   /** None waits for another: a trim may be what makes the room that the others need. */
   start(): void {
     const { clock, settings } = this.#node;
-    const works = [() => this.#trimAll(), () => this.#planCompaction(), () => this.#compact()];
+    const lanes = LANE_SIZE_FACTORS.map((factor) => {
+      return () => this.#compactAll(factor * settings.compactionKeyBytesMax);
+    });
+    const works = [() => this.#trimAll(), () => this.#planCompaction(), ...lanes];
     this.#running = Promise.all(
       works.map((work) => repeat(clock, settings.retentionIntervalMs, this.#abort.signal, work)),
     );
@@ -252,65 +272,105 @@ export class Retention {
 
   // --- Compaction: every replica's part ---
 
-  async #compact(): Promise<void> {
+  /** One round of a lane. */
+  async #compactAll(topicBytesMax: number): Promise<void> {
     for (const topic of this.#node.replicas.topics()) {
-      const { compactor, effectiveSettings: settings } = topic.group.machine;
+      const { entry, group } = topic;
       if (this.#abort.signal.aborted) return;
-      if (topic.group.isStopped || !compactor.isDue || !isFree(topic.group)) continue;
-      const before = compactor.done;
-      const removed = () => ({
-        removedRecords: compactor.done.removedRecords - before.removedRecords,
-        freedBytes: compactor.done.freedBytes - before.freedBytes,
-      });
-      try {
-        await this.#refuseShortDisk(topic);
-        await compactor.run({
-          // Retention by age removes whole segments, so they must not become older ones.
-          segmentBytesMax: settings.retentionAgeMs > 0 ? 0 : segmentBytesOf(settings),
-          pace: (bytes) => this.#pace(topic, bytes),
-          save: () => this.#save(topic),
-        });
-        this.#failed.delete(topic.entry.id);
-        const { cleanOffset } = compactor.done;
-        const fields = { topic: topic.entry.name, cleanOffset, ...removed() };
-        this.#node.logger.debug("A topic was compacted", fields);
-      } catch (error) {
-        this.#report(topic, error);
-      }
-      this.removedRecords += removed().removedRecords;
-      this.freedBytes += removed().freedBytes;
+      if (group.isStopped || !group.machine.compactor.isDue || !isFree(group)) continue;
+      if (this.#compacting.has(entry.id) || group.machine.status.diskBytes > topicBytesMax)
+        continue;
+      this.#compacting.add(entry.id);
+      await this.#compact(topic);
+      this.#compacting.delete(entry.id);
     }
   }
 
-  async #pace({ group }: OpenTopic, bytes: number): Promise<void> {
-    const { signal } = this.#abort;
+  async #compact(topic: OpenTopic): Promise<void> {
+    const { compactor } = topic.group.machine;
+    const before = compactor.done;
+    const removed = () => ({
+      removedRecords: compactor.done.removedRecords - before.removedRecords,
+      freedBytes: compactor.done.freedBytes - before.freedBytes,
+    });
+    try {
+      await this.#refuseShortDisk(largestSegmentBytes(topic));
+      await compactor.run(this.#hostOf(topic));
+      this.#failed.delete(topic.entry.id);
+      const { cleanOffset } = compactor.done;
+      const fields = { topic: topic.entry.name, cleanOffset, ...removed() };
+      this.#node.logger.debug("A topic was compacted", fields);
+    } catch (error) {
+      this.#report(topic, error);
+    }
+    this.removedRecords += removed().removedRecords;
+    this.freedBytes += removed().freedBytes;
+  }
+
+  #hostOf(topic: OpenTopic): CompactionHost {
+    const { fs, logger, settings } = this.#node;
+    const segmentBytes = largestSegmentBytes(topic);
+    const { effectiveSettings } = topic.group.machine;
+    return {
+      // Retention by age removes whole segments, so they must not become older ones.
+      segmentBytesMax: effectiveSettings.retentionAgeMs > 0 ? 0 : segmentBytesOf(effectiveSettings),
+      keyBytesMax: settings.compactionKeyBytesMax / LANE_SIZE_FACTORS.length,
+      seed: this.#random.safeInteger() % 2 ** 32,
+      spill: {
+        fs,
+        path: joinPath(topicDir(topic.entry.id), SPILL_NAME),
+        requireRoom: (bytes) =>
+          this.#refuseShortDisk(segmentBytes + bytes).catch((error) => {
+            const fields = { topic: topic.entry.name };
+            logger.info("Compaction cannot spill keys to disk and needs more passes", fields);
+            throw error;
+          }),
+      },
+      pace: (bytes) => this.#pace(topic, bytes),
+      withRoom: (rewrite) =>
+        this.#rewrites.run(async () => {
+          this.#refuseBusy(topic);
+          await this.#refuseShortDisk(largestSegmentBytes(topic));
+          await rewrite();
+        }),
+      save: () => this.#save(topic),
+    };
+  }
+
+  async #pace(topic: OpenTopic, bytes: number): Promise<void> {
     this.#owedMs += (bytes * 1_000) / BYTES_PER_SECOND_MAX;
     if (this.#owedMs >= PAUSE_MS_MIN) {
       const pauseMs = this.#owedMs;
       this.#owedMs = 0;
-      await pauseUnlessAborted(this.#node.clock, pauseMs, signal);
+      const { clock } = this.#node;
+      await this.#pauses.run(() => pauseUnlessAborted(clock, pauseMs, this.#abort.signal));
     }
-    if (!signal.aborted && !group.isStopped && isFree(group)) return;
+    this.#refuseBusy(topic);
+  }
+
+  /** @throws DRAINING when the replica may not be compacted any longer */
+  #refuseBusy({ group }: OpenTopic): void {
+    if (!this.#abort.signal.aborted && !group.isStopped && isFree(group)) return;
     throw new ProglogError("DRAINING", "Compaction ends: the replica is closed, or copied");
   }
 
-  /** So that at most one segment takes its space twice. */
   async #save(topic: OpenTopic): Promise<void> {
-    if (!(await topic.group.checkpoint())) {
-      throw new ProglogError("DISK_FULL", "Compaction waits: there is no room for a checkpoint");
-    }
-    await this.#refuseShortDisk(topic);
+    if (await topic.group.checkpoint()) return;
+    throw new ProglogError("DISK_FULL", "Compaction waits: there is no room for a checkpoint");
   }
 
-  /** Appends must not be refused because of the copy that compaction makes of a segment. @throws DISK_FULL */
-  async #refuseShortDisk({ group }: OpenTopic): Promise<void> {
+  /**
+   * Appends must not be refused because of the copy that compaction makes of a segment, or the keys that it spills.
+   * @throws DISK_FULL
+   */
+  async #refuseShortDisk(neededBytes: number): Promise<void> {
     const { fs, settings } = this.#node;
     const space = await fs.space();
-    const largest = Math.max(...group.machine.segments().map(({ diskBytes }) => diskBytes));
-    if (space === undefined || space.freeBytes >= largest + 2 * settings.journalFileBytes) return;
+    if (space === undefined || space.freeBytes >= neededBytes + 2 * settings.journalFileBytes)
+      return;
     throw new ProglogError(
       "DISK_FULL",
-      `Compaction waits: the disk has ${space.freeBytes} bytes left, and a segment of ${largest} is to be written anew`,
+      `Compaction waits: the disk has ${space.freeBytes} bytes left, and a segment of ${neededBytes} is to be written anew`,
     );
   }
 
@@ -321,6 +381,10 @@ export class Retention {
     this.#failed.add(entry.id);
     if (isNew) this.#node.logger.warn("A topic was not compacted", { topic: entry.name }, error);
   }
+}
+
+function largestSegmentBytes({ group }: OpenTopic): number {
+  return Math.max(...group.machine.segments().map(({ diskBytes }) => diskBytes));
 }
 
 /**

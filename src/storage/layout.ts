@@ -15,6 +15,7 @@ import type { Offset } from "../base/units.ts";
  *       00000000000000000000.2.log the same segment, after compaction has written it anew twice
  *       checkpoint                 what of the topic is synced
  *       checkpoint.pending         the same for a copy that is not yet adopted
+ *       compaction.tmp             keys that compaction spills; unlinked as soon as it is open
  *       restoring                  a second copy of the checkpoint while the topic is restored from an archive
  *     topics/17.deleted/         a topic on its way out
  *     topics/17.kept/            what was there before topic 17 was made; nothing uses it
@@ -28,6 +29,7 @@ export const TOPICS_DIR = "topics";
 export const CHECKPOINT_NAME = "checkpoint";
 export const CHECKPOINT_PENDING_NAME = "checkpoint.pending";
 export const RESTORING_NAME = "restoring";
+export const SPILL_NAME = "compaction.tmp";
 
 export const KEYS_SUFFIX = ".keys";
 const DELETED_SUFFIX = ".deleted";

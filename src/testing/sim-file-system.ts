@@ -95,6 +95,8 @@ export class SimFileSystem implements FileSystem {
   #onStep: StepCallback | undefined;
   /** Operations begun in this life. */
   steps = 0;
+  /** Bytes read from files in this life. */
+  readBytes = 0;
   #stopped: SimCrash | undefined;
   #isCut = false;
 
@@ -269,7 +271,14 @@ export class SimFileSystem implements FileSystem {
     };
     return {
       size: () => run("size", { apply: () => node.size }),
-      read: (target, at) => run("read", { apply: () => node.read(target, at) }),
+      read: (target, at) =>
+        run("read", {
+          apply: () => {
+            const bytes = node.read(target, at);
+            this.readBytes += bytes;
+            return bytes;
+          },
+        }),
       write: async (parts, at) => {
         const bytes = concat(parts);
         const writePart = () => {

@@ -4,6 +4,10 @@ import { storeCorrupt } from "../storage/errors.ts";
 import { decodeFrames, type FrameRun } from "../storage/frame-run.ts";
 import type { Log } from "../storage/log.ts";
 import { type CompactedExtent, NOT_COMPACTED, type SegmentInfo } from "../storage/log-types.ts";
+import type { VisitKey } from "./compaction/entries.ts";
+import { LatestOffsets } from "./compaction/latest-offsets.ts";
+import { SpillFile, type SpillTarget } from "./compaction/spill-file.ts";
+import { SpilledKeys } from "./compaction/spilled-keys.ts";
 import { findKey, type RecordKey } from "./keys/hash.ts";
 import type { StoredTopic, TopicReader } from "./reader.ts";
 import type { RetainedSegment } from "./retention.ts";
@@ -16,38 +20,56 @@ const PIECE_BYTES = 256 * KIB;
 /** A segment with fewer bytes for each offset consists mostly of removed records. */
 const HOLE_BYTES = 32;
 
-/** Memory for the keys of one step; with more keys there are more steps. */
-const KEY_BYTES_MAX = 64 * MIB;
-
-/** Limits the load, and saves what was done. Rejects to stop: what was done until then stays done. */
-interface CompactionHost {
+/** Provides the resources, limits the load, and saves what was done. Rejects to stop: what was saved stays done. */
+export interface CompactionHost {
   /** Smaller segments are joined up to this size; 0: never. */
   readonly segmentBytesMax: number;
+  /** Memory for keys. */
+  readonly keyBytesMax: number;
+  /** A random 32-bit integer for hash tables. It has no effect on which records are removed. */
+  readonly seed: number;
+  readonly spill: SpillTarget;
   /** So many bytes were read or written. */
   pace(bytes: number): Promise<void>;
+  /** Runs `rewrite`, during which a segment takes its space twice, when the disk has room for that. */
+  withRoom(rewrite: () => Promise<void>): Promise<void>;
   /** Resolves when a checkpoint has the new files, so that the old ones are deleted. */
   save(): Promise<void>;
+}
+
+/** What a step removes: superseded records below `end`, and tombstones below `marksEnd`. */
+interface Step {
+  readonly end: number;
+  readonly marksEnd: number;
+}
+
+/** What a step has found in a group of segments. */
+interface Removal {
+  /** Of the records to remove, ascending. */
+  readonly offsets: ArrayLike<number>;
+  /** Records that the replica that sent these segments had already removed. */
+  readonly goneBefore: number;
 }
 
 /**
  * Compacts the files of one replica up to the point that the topic's state names: see `CompactionPoint`.
  *
- * A step takes as many keys as fit into memory, from where the step before has ended, and removes all older records of
- * these keys, oldest segment first. So whatever was done when a step is interrupted, a deletion mark is never gone
- * before what it deletes.
+ * A step takes the keys from where the previous step has ended, and removes all older records of these keys, oldest
+ * segment first. So wherever a step is interrupted, a tombstone is never gone before the records that it deletes.
+ *
+ * One step normally does everything: keys that do not fit into memory are spilled to disk. Only when the disk has no
+ * room for them, each step takes as many keys as fit into memory, and reads the topic from its start again.
  */
 export class Compactor {
   readonly #topic: StoredTopic;
   readonly #log: Log;
   readonly #mayReplace: () => boolean;
-  readonly #keyBytesMax: number;
 
   /** @param mayReplace false while the files may not change, since they are ahead of the state */
-  constructor(topic: StoredTopic, mayReplace: () => boolean, keyBytesMax = KEY_BYTES_MAX) {
+  constructor(topic: StoredTopic, mayReplace: () => boolean) {
     this.#topic = topic;
     this.#log = topic.log;
     this.#mayReplace = mayReplace;
-    this.#keyBytesMax = keyBytesMax;
   }
 
   /** What was done so far. */
@@ -71,120 +93,167 @@ export class Compactor {
   async run(host: CompactionHost): Promise<void> {
     // The log of a restored topic that begins later has a gap in front, until it is saved.
     if (hasGap(this.#log.segments())) await host.save();
+    let maySpill = true;
     while (this.isDue) {
       const { endOffset, marksBefore } = this.#topic.state.compaction;
       // The open segment takes appends. Others can be written anew.
       if ((this.#log.segments().at(-1)?.base ?? endOffset) < endOffset) this.#log.roll();
-      const { done } = this;
-      const latest = new LatestOffsets(this.#keyBytesMax);
       this.#log.repairedFrom = Number.POSITIVE_INFINITY;
-      const stepEnd = await this.#collect(latest, done.cleanOffset, endOffset, host);
-      const marksEnd = Math.min(marksBefore, stepEnd);
-      const isNeeded = stepEnd > done.cleanOffset || done.markCount > 0;
-      const markCount = isNeeded ? await this.#remove(latest, stepEnd, marksEnd, host) : 0;
+      const whole = { end: endOffset, marksEnd: Math.min(marksBefore, endOffset) };
+      const step: FinishedStep | undefined =
+        (await this.#stepInMemory(whole, !maySpill, host)) ?? (await this.#stepOnDisk(whole, host));
+      if (step === undefined) {
+        maySpill = false;
+        continue;
+      }
       // Readers must not find in memory what is gone from the files.
-      this.#topic.tail.dropBefore(stepEnd);
+      this.#topic.tail.dropBefore(step.end);
       // The peer that a repair has asked may not have removed yet what was gone here.
       const { repairedFrom } = this.#log;
       this.#log.compacted = {
         ...this.done,
-        cleanOffset: Math.min(stepEnd, repairedFrom),
-        marksBefore: Math.min(marksEnd, repairedFrom),
-        markCount,
+        cleanOffset: Math.min(step.end, repairedFrom),
+        marksBefore: Math.min(step.marksEnd, repairedFrom),
+        markCount: step.markCount,
       };
       await host.save();
     }
-  }
-
-  /** Adds the keys of the records from `from` on. @returns the offset after the last one, at most `end` */
-  async #collect(
-    latest: LatestOffsets,
-    from: number,
-    end: number,
-    host: CompactionHost,
-  ): Promise<number> {
-    for (let next = from; next < end; ) {
-      if (latest.isFull) return next;
-      const read = await this.#read(next, end, host, ({ bytes, offsets }, record, key) => {
-        latest.add(bytes.subarray(key.start, key.end), offsets[record] ?? 0);
-      });
-      next = read.next;
-    }
-    return end;
   }
 
   /**
-   * Removes the records below `end` that a later one of `latest` supersedes, and deletion marks below `marksEnd`.
-   * @returns how many deletion marks are left below `end`
+   * Reads the new keys into memory, and compares all records with them.
+   * @param mayEndEarly when the keys do not fit, the step ends after those that do
+   * @returns undefined when the keys do not fit and nothing was done
    */
-  async #remove(
-    latest: LatestOffsets,
-    end: number,
-    marksEnd: number,
+  async #stepInMemory(
+    whole: Step,
+    mayEndEarly: boolean,
     host: CompactionHost,
-  ): Promise<number> {
+  ): Promise<FinishedStep | undefined> {
+    const { done } = this;
+    const latest = new LatestOffsets(host.keyBytesMax, host.seed);
+    const collect: VisitKey = (bytes, key, offset) => void latest.set(bytes, key, offset);
+    let end = Math.min(done.cleanOffset, whole.end);
+    while (end < whole.end && !latest.isFull) {
+      end = (await this.#read(end, whole.end, host, collect)).next;
+    }
+    if (end < whole.end && !mayEndEarly) return undefined;
+    const marksEnd = Math.min(whole.marksEnd, end);
+    if (end <= done.cleanOffset && done.markCount === 0) return { end, marksEnd, markCount: 0 };
     let markCount = 0;
-    for (const group of groupsOf(this.#log.segments(), end, host.segmentBytesMax)) {
-      const removed: number[] = [];
-      const visit: Visit = ({ bytes, offsets }, record, key) => {
-        const offset = offsets[record] ?? 0;
-        const isGone =
-          (key.isDeletion && offset < marksEnd) ||
-          latest.isSuperseded(bytes.subarray(key.start, key.end), offset);
-        if (isGone) removed.push(offset);
+    await this.#remove(end, host, async ({ segments }) => {
+      const offsets: number[] = [];
+      const visit: VisitKey = (bytes, key, offset) => {
+        const isGone = (key.isDeletion && offset < marksEnd) || latest.get(bytes, key) > offset;
+        if (isGone) offsets.push(offset);
         else if (key.isDeletion) markCount += 1;
       };
-      /** Removed by the replica that has sent them. */
       let goneBefore = 0;
-      for (const segment of group.segments) {
-        const segmentEnd = Math.min(end, segment.nextOffset);
-        for (let next: number = segment.base; next < segmentEnd; ) {
-          const read = await this.#read(next, segmentEnd, host, visit);
-          if (isCopy(segment)) goneBefore += read.goneCount;
-          next = read.next;
-        }
+      for (const segment of segments) goneBefore += await this.#scan(segment, end, host, visit);
+      return { offsets, goneBefore };
+    });
+    return { end, marksEnd, markCount };
+  }
+
+  /**
+   * Reads all keys once and compares them in a spill file.
+   * @returns undefined when the disk has run out of room; the spill file is then gone
+   */
+  async #stepOnDisk(step: Step, host: CompactionHost): Promise<FinishedStep | undefined> {
+    const { end, marksEnd } = step;
+    const { keyBytesMax, seed } = host;
+    const work = async (file: SpillFile) => {
+      const all = this.#log.segments().filter(({ base }) => base < end);
+      const bases = all.map(({ base }) => base);
+      const keys = new SpilledKeys(file, { keyBytesMax, seed, bases, marksEnd });
+      const flushing = { pace: (bytes: number) => file.flush().then(() => host.pace(bytes)) };
+      const gone = new Map<number, number>();
+      for (const segment of all) {
+        gone.set(segment.base, await this.#scan(segment, end, flushing, keys.add));
       }
-      if (removed.length === 0 && !group.isWorthWhile) continue;
-      const freedBytes = await this.#repairing(() => {
-        let at = 0;
-        return this.#log.rewrite(group.base, group.end, {
-          isRemoved(offset) {
-            while ((removed[at] ?? offset) < offset) at += 1;
-            return removed[at] === offset;
-          },
-          pace: (bytes) => host.pace(bytes),
-          mayReplace: this.#mayReplace,
-        });
-      });
-      const { done } = this;
-      this.#log.compacted = {
-        ...done,
-        removedRecords: done.removedRecords + removed.length + goneBefore,
-        freedBytes: done.freedBytes + freedBytes,
-      };
-      await host.save();
+      await keys.resolve();
+      await this.#remove(end, host, async (group) => ({
+        offsets: await keys.removedIn(group.base, group.end),
+        goneBefore: group.segments.reduce((sum, { base }) => sum + (gone.get(base) ?? 0), 0),
+      }));
+      return { ...step, markCount: keys.markCount };
+    };
+    try {
+      return await SpillFile.with(host.spill, (bytes) => host.pace(bytes), work);
+    } catch (error) {
+      if (hasReason(error, "DISK_FULL")) return undefined;
+      throw error;
     }
-    return markCount;
+  }
+
+  /** Rewrites the segments that begin below `end` without the records that `find` names, oldest first. */
+  async #remove(
+    end: number,
+    host: CompactionHost,
+    find: (group: SegmentGroup) => Promise<Removal>,
+  ): Promise<void> {
+    const groupsFrom = (offset: number) => {
+      const left = this.#log.segments().filter(({ base }) => base >= offset);
+      return groupsOf(left, end, host.segmentBytesMax);
+    };
+    let groups = groupsFrom(0);
+    for (let group = groups.shift(); group !== undefined; group = groups.shift()) {
+      const removal = await find(group);
+      if (removal.offsets.length === 0 && !group.isWorthWhile) continue;
+      try {
+        await host.withRoom(() => this.#rewrite(group, removal, host));
+      } catch (error) {
+        // Retention has deleted a segment of the group. A step that started over could lose that race every time.
+        const isTrimmed = hasReason(error, "DRAINING") && group.base < this.#log.firstOffset;
+        if (!isTrimmed) throw error;
+        groups = groupsFrom(group.base);
+      }
+    }
+  }
+
+  async #rewrite(group: SegmentGroup, removal: Removal, host: CompactionHost): Promise<void> {
+    const { offsets, goneBefore } = removal;
+    const freedBytes = await this.#repairing(() => {
+      let at = 0;
+      return this.#log.rewrite(group.base, group.end, {
+        isRemoved(offset) {
+          while ((offsets[at] ?? offset) < offset) at += 1;
+          return offsets[at] === offset;
+        },
+        pace: (bytes) => host.pace(bytes),
+        mayReplace: this.#mayReplace,
+      });
+    });
+    const { done } = this;
+    this.#log.compacted = {
+      ...done,
+      removedRecords: done.removedRecords + offsets.length + goneBefore,
+      freedBytes: done.freedBytes + freedBytes,
+    };
+    await host.save();
+  }
+
+  /** Visits the keys of a segment below `end`. @returns see {@link Removal.goneBefore} */
+  async #scan(segment: SegmentInfo, end: number, pacer: Pacer, visit: VisitKey): Promise<number> {
+    const segmentEnd = Math.min(end, segment.nextOffset);
+    let goneCount = 0;
+    for (let next: number = segment.base; next < segmentEnd; ) {
+      const read = await this.#read(next, segmentEnd, pacer, visit);
+      goneCount += read.goneCount;
+      next = read.next;
+    }
+    return isCopy(segment) ? goneCount : 0;
   }
 
   /** Reads some records from `from` on, and calls `visit` for each that has a key. */
-  async #read(
-    from: number,
-    end: number,
-    host: CompactionHost,
-    visit: Visit,
-  ): Promise<ReadProgress> {
+  async #read(from: number, end: number, pacer: Pacer, visit: VisitKey): Promise<ReadProgress> {
     const start = Math.max(from, this.#log.firstOffset);
     if (start >= end) return { next: end, goneCount: 0 };
     const run = await this.#readRun(start, end);
-    let record = 0;
-    for (; record < run.count && (run.offsets[record] ?? 0) < end; record += 1) {
-      const hasKey = findKey(run.bytes, run.starts[record] ?? 0, run.ends[record] ?? 0, key);
-      if (hasKey) visit(run, record, key);
-    }
-    await host.pace(run.endAt);
+    const recordCount = visitKeys(run, end, visit);
+    await pacer.pace(run.endAt);
     const next = Math.min(run.resumeOffset, end);
-    return { next, goneCount: next - start - record };
+    return { next, goneCount: next - start - recordCount };
   }
 
   #readRun(start: number, end: number): Promise<FrameRun> {
@@ -215,7 +284,12 @@ export class Compactor {
   }
 }
 
-type Visit = (run: FrameRun, record: number, key: RecordKey) => void;
+type Pacer = Pick<CompactionHost, "pace">;
+
+interface FinishedStep extends Step {
+  /** Tombstones that are left below `end`. Too high if segments were trimmed during the step. */
+  readonly markCount: number;
+}
 
 interface ReadProgress {
   /** The offset after the last record. */
@@ -240,7 +314,7 @@ function groupsOf(
   segments: readonly SegmentInfo[],
   end: number,
   segmentBytesMax: number,
-): readonly SegmentGroup[] {
+): SegmentGroup[] {
   const groups: SegmentGroup[] = [];
   let bytes = 0;
   let count = 0;
@@ -277,41 +351,15 @@ function isCopy({ generation = 0 }: SegmentInfo): boolean {
 /** Shared by all calls, which are synchronous. */
 const key: RecordKey = { start: 0, end: 0, isDeletion: false };
 
-/** Memory that an entry takes beside its key. */
-const ENTRY_BYTES = 100;
-
-/** Any byte is one character, and no two are the same: so equal texts are equal keys. */
-const ONE_BYTE = new TextDecoder("latin1");
-
-/**
- * The offset of the latest record of each key, of as many records as fit into the memory. Keys are compared as they
- * are: two that share a hash must not delete each other's records.
- */
-class LatestOffsets {
-  readonly #bytesMax: number;
-  readonly #offsets = new Map<string, number>();
-  #bytes = 0;
-
-  /** @param bytesMax of memory, more or less; a single key is taken whatever its size */
-  constructor(bytesMax: number) {
-    this.#bytesMax = bytesMax;
+/** Calls `visit` for each record below `end` that has a key. @returns the number of records below `end` */
+function visitKeys(run: FrameRun, end: number, visit: VisitKey): number {
+  const { bytes, starts, ends, offsets, count } = run;
+  let record = 0;
+  for (; record < count && (offsets[record] ?? 0) < end; record += 1) {
+    const hasKey = findKey(bytes, starts[record] ?? 0, ends[record] ?? 0, key);
+    if (hasKey) visit(bytes, key, offsets[record] ?? 0);
   }
-
-  get isFull(): boolean {
-    return this.#bytes >= this.#bytesMax;
-  }
-
-  /** To be called with rising offsets. */
-  add(key: Uint8Array, offset: number): void {
-    const text = ONE_BYTE.decode(key);
-    if (!this.#offsets.has(text)) this.#bytes += 2 * text.length + ENTRY_BYTES;
-    this.#offsets.set(text, offset);
-  }
-
-  /** True when a later record than the one at `offset` has this key. */
-  isSuperseded(key: Uint8Array, offset: number): boolean {
-    return (this.#offsets.get(ONE_BYTE.decode(key)) ?? offset) > offset;
-  }
+  return record;
 }
 
 /** Less is not worth a segment of its own. */

@@ -58,8 +58,6 @@ interface ReplicaOptions extends StoredTopic {
   readonly gap?: LogGap | undefined;
   /** Called before copied records are cut off. Afterwards nothing on disk refers to them. */
   readonly onCutOff: () => Promise<void>;
-  /** Memory for keys while the topic is compacted; default 64 MiB. */
-  readonly keyBytesMax?: number;
   /** Called when a trim was applied that allows files to be deleted after the next checkpoint. */
   readonly onTrimmedFiles: () => void;
 }
@@ -118,7 +116,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     this.keys = new KeyIndex(keyFiles, this.reader, state);
     this.conflicts = new ConflictWindow(this.reader, state, keyFiles.memory);
     const mayReplace = () => !this.#isPreparing && this.canCapture;
-    this.compactor = new Compactor(options, mayReplace, options.keyBytesMax);
+    this.compactor = new Compactor(options, mayReplace);
     this.#savedCompacted = log.compacted;
     this.effectiveSettings = this.#configure();
   }

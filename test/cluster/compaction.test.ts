@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { KIB, MIB } from "../../src/base/units.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
 import { readToEnd } from "../support/topic-reads.ts";
 import { toBody, toText, type Written } from "../topics/compaction/mirror.ts";
@@ -18,6 +19,15 @@ const COMPACTED: TopicSettings = {
 
 /** Nothing is answered from memory. */
 const NO_TAIL = { tailBytesMax: 0, topicTailBytesMax: 0 };
+
+/** Topics above 512 KiB count as large. The journal takes all appends while the clock stands still. */
+const LITTLE_MEMORY = {
+  compactionKeyBytesMax: 16 * KIB,
+  retentionIntervalMs: SECOND_MS,
+  journalBytesMax: 64 * MIB,
+  journalFileBytes: MIB,
+  checkpointBytes: 64 * MIB,
+};
 
 /** Enough for a look, the work, and what the next looks decide about deletion marks. */
 const A_WHILE_MS = 45 * SECOND_MS;
@@ -90,6 +100,40 @@ test("Retention goes on while the journal is too long to take what compaction de
   await clock.advance(200 * SECOND_MS);
   assert.equal(node.topics.topic("trimmed").status().firstOffset, 1);
   assert.equal(node.topics.topic("compacted").compaction?.removedRecords, 0);
+});
+
+test("A small topic is compacted while large ones are, however many they are", async () => {
+  const { clock, node } = await startNode({ settings: LITTLE_MEMORY });
+  const large = ["a", "b", "c", "d", "e"];
+  for (const name of [...large, "small"]) {
+    const value = "x".repeat(name === "small" ? 1 : 20 * KIB);
+    await node.topics.create(name, { ...COMPACTED, maxSegmentBytes: 256 * KIB });
+    for (let count = 0; count < 40; count += 1) {
+      await node.topics.topic(name).produce({ records: [toBody({ key: "k", value })] });
+    }
+  }
+  const finished = new Set<string>();
+  for (let tick = 0; tick < 1_000 && finished.size <= large.length; tick += 1) {
+    await clock.advance(5);
+    for (const name of [...large, "small"]) {
+      if (node.topics.topic(name).compaction?.removedRecords === 38) finished.add(name);
+    }
+  }
+  assert.equal([...finished][0], "small");
+  assert.deepEqual([...finished].sort(), [...large, "small"]);
+});
+
+test("Two large topics take turns", async () => {
+  const { clock, node } = await startNode({ settings: LITTLE_MEMORY });
+  const records = [toBody({ key: "k", value: "x".repeat(20 * KIB) })];
+  for (const name of ["a", "b"]) {
+    await node.topics.create(name, { ...COMPACTED, maxSegmentBytes: 256 * KIB });
+    for (let count = 0; count < 100; count += 1) await node.topics.topic(name).produce({ records });
+  }
+  const removed = () =>
+    ["a", "b"].map((name) => node.topics.topic(name).compaction?.removedRecords ?? 0);
+  for (let tick = 0; tick < 1_000 && !removed().includes(98); tick += 1) await clock.advance(5);
+  assert(removed().includes(98) && Math.min(...removed()) > 49, `${removed()}`);
 });
 
 test("Deletion marks stay while a server is down that may have what they delete", async () => {

@@ -3,13 +3,17 @@ import { spansOf } from "../../../src/base/bytes.ts";
 import { hasReason } from "../../../src/base/errors.ts";
 import { MIB, toOffset, toPosition } from "../../../src/base/units.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
+import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { readCheckpoint, writeCheckpoint } from "../../../src/storage/checkpoint.ts";
+import { diskFull } from "../../../src/storage/errors.ts";
+import { joinPath, SPILL_NAME } from "../../../src/storage/layout.ts";
 import { Log } from "../../../src/storage/log.ts";
 import type { SegmentLimits } from "../../../src/storage/log-types.ts";
 import { HEADER_BYTES } from "../../../src/storage/scan.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { decodeEntry, encodeEntry, type ProposedCommand } from "../../../src/topics/commands.ts";
+import type { CompactionHost } from "../../../src/topics/compactor.ts";
 import { KeyFiles } from "../../../src/topics/keys/key-files.ts";
 import { KeyMemory } from "../../../src/topics/keys/memory.ts";
 import type { RecordRepair } from "../../../src/topics/reader.ts";
@@ -137,7 +141,6 @@ export class Mirror {
         defaults: { ...DEFAULT_TOPIC_SETTINGS, ...segmentsOf(this) },
       },
       tail: new Tail(new TailMemory(MIB), MIB),
-      keyBytesMax: this.keyBytesMax,
       keyFiles: new KeyFiles(this.fs, DIR, new KeyMemory(0), options.logger),
       repair: { repair: (offset) => this.repair(offset).catch(() => false), close() {} },
       onCutOff: () => Promise.resolve(),
@@ -167,10 +170,14 @@ export class Mirror {
     await this.replica.freeBefore(captured.startOffset);
   }
 
-  /** Compacts until it is done, or `pace` rejects. */
-  async compact(pace: () => Promise<void> = () => Promise.resolve()): Promise<void> {
-    const { segmentBytesMax } = this.limits;
-    await this.replica.compactor.run({ segmentBytesMax, pace, save: () => this.checkpoint() });
+  /** Compacts until it is done, or the host rejects. */
+  async compact(host: Partial<CompactionHost> = {}): Promise<void> {
+    await this.replica.compactor.run({
+      ...plainHost(this.fs, () => this.checkpoint()),
+      segmentBytesMax: this.limits.segmentBytesMax,
+      keyBytesMax: this.keyBytesMax,
+      ...host,
+    });
   }
 
   /** Cuts the power, or kills the process, and opens what is left. */
@@ -263,6 +270,32 @@ export class Mirror {
     }
     return undefined;
   }
+}
+
+/** A spill target on a disk that has room for `writeCount` writes. */
+export function shortSpill(fs: FileSystem, writeCount: number): CompactionHost["spill"] {
+  let left = writeCount;
+  return {
+    fs,
+    path: joinPath(DIR, SPILL_NAME),
+    async requireRoom() {
+      left -= 1;
+      if (left < 0) throw diskFull("spill keys");
+    },
+  };
+}
+
+/** A host without limits that joins no segments. */
+export function plainHost(fs: FileSystem, save: () => Promise<void>): CompactionHost {
+  return {
+    segmentBytesMax: 0,
+    keyBytesMax: 16 * MIB,
+    seed: 1,
+    spill: shortSpill(fs, Number.POSITIVE_INFINITY),
+    pace: () => Promise.resolve(),
+    withRoom: (rewrite) => rewrite(),
+    save,
+  };
 }
 
 function segmentsOf({ limits }: Mirror) {

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { hasReason } from "../../../src/base/errors.ts";
 import { SimCrash } from "../../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
-import { History, leftOf, Mirror, type Written } from "./mirror.ts";
+import { History, leftOf, Mirror, shortSpill, type Written } from "./mirror.ts";
 
 const KEYS = ["", "a", "a", "b", "c", "d", "e"];
 const STEPS = 120;
@@ -36,7 +36,8 @@ class Group {
       segmentBytesMax: 100 + this.#upTo(900),
       segmentRecordsMax: 1 + this.#upTo(15),
     };
-    const mirror = new Mirror(this.#random, limits, 1 + this.#upTo(600));
+    // The keys fit into the memory of some replicas. The others spill them.
+    const mirror = new Mirror(this.#random, limits, 1 + this.#upTo(250));
     mirror.repair = async (offset) => {
       const source = this.mirrors.find((other) => other !== mirror) as Mirror;
       source.apply(this.history);
@@ -85,10 +86,14 @@ class Group {
   }
 
   async #compactInPart(mirror: Mirror): Promise<void> {
-    let left = this.#upTo(30);
-    const run = mirror.compact(async () => {
-      left -= 1;
-      if (left === 0) throw new Interrupted();
+    let left = this.#upTo(60);
+    const run = mirror.compact({
+      seed: this.#upTo(2 ** 31),
+      ...(this.#upTo(2) === 0 ? { spill: shortSpill(mirror.fs, this.#upTo(4)) } : {}),
+      async pace() {
+        left -= 1;
+        if (left === 0) throw new Interrupted();
+      },
     });
     await run.catch((error) => {
       if (!(error instanceof Interrupted)) throw error;
@@ -143,6 +148,7 @@ for (const seed of seedsFromEnv(40)) {
       mirror.apply(history);
       await mirror.compact();
       assert.deepEqual(await mirror.read(), expected);
+      assert.equal(mirror.fs.deletedAndOpenCount, 0);
     }
     const kept = expected.map((line) => Number.parseInt(line, 10));
     for (const mirror of mirrors) {

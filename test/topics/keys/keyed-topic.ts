@@ -22,6 +22,7 @@ import {
   type WaitingReader,
 } from "../../../src/topics/topics.ts";
 import { checkedOptions } from "../../storage/fixture.ts";
+import { plainHost } from "../compaction/mirror.ts";
 import { recordsOf } from "./support.ts";
 
 /** What a checkpoint has of a topic. */
@@ -50,12 +51,14 @@ interface KeyedTopicOptions {
 export class KeyedTopic implements RecordSource {
   readonly replica: TopicReplica;
   readonly usage = new TopicUsage();
+  readonly #fs: FileSystem;
   readonly #clock: Clock;
   #index = 1;
 
   private constructor(fs: FileSystem, log: Log, saved: Saved, options: KeyedTopicOptions) {
     const { fileRecords, segmentRecords = 150, keyBytesMax = 0, clock } = options;
     const keyMemory = new KeyMemory(keyBytesMax);
+    this.#fs = fs;
     this.#clock = clock ?? new SimClock();
     this.replica = new TopicReplica({
       ...{ name: "t", log, clock: this.#clock },
@@ -100,11 +103,7 @@ export class KeyedTopic implements RecordSource {
   async compact(): Promise<void> {
     const { nextOffset: endOffset } = this.status();
     this.#apply({ kind: "compact", endOffset, cleanOffset: 0, marksBefore: 0 });
-    await this.replica.compactor.run({
-      segmentBytesMax: 0,
-      pace: () => Promise.resolve(),
-      save: async () => void (await this.save()),
-    });
+    await this.replica.compactor.run(plainHost(this.#fs, async () => void (await this.save())));
   }
 
   /** As a checkpoint does. */
