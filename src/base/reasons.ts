@@ -340,7 +340,7 @@ const TABLE = {
     code: "unavailable",
     retry: "after-backoff",
     when: "The topic has no leader, or it cannot reach a majority of its voters.",
-    fix: "Try again; check `proglog topic get`.",
+    fix: "Try again; check `proglog topic get`. If most servers are lost for good, stop a survivor and run `proglog backup TARGET --from-dir DATA-DIR` (docs/operations.md, Most servers are lost for good).",
   },
   CONF_CHANGE_PENDING: {
     code: "unavailable",
@@ -562,7 +562,7 @@ const TABLE = {
   JOURNAL_CORRUPT: {
     code: "data_loss",
     when: "The journal is damaged where it was synced. Only at start; the files are kept.",
-    fix: "In a cluster: start the server with an empty folder and --join, the others have all of it. Alone: restore the folder from a backup, or save the records in a new server, topic by topic: `proglog log import OLD-DIR/topics/ID TOPIC` (docs/operations.md, Damage).",
+    fix: "In a cluster: start the server with an empty folder and --join, the others have all of it. If they have no majority, stop an intact one and run `proglog backup TARGET --from-dir DATA-DIR`. Alone: restore the folder from a backup, or save the records in a new server, topic by topic: `proglog log import OLD-DIR/topics/ID TOPIC` (docs/operations.md, Damage).",
   },
   DISK_FAILED: {
     code: "unavailable",

@@ -177,7 +177,8 @@ export function withFix(
 const SERVER_TOPIC_FIXES: Readonly<Partial<Record<Reason, string>>> = {
   TOPIC_NOT_FOUND: "See proglog cluster status and proglog cluster servers for the cluster itself.",
   STORE_CORRUPT:
-    "Restore the file from a backup, or save the records in a new server, topic by topic: " +
+    "Restore the file from a backup, or use an intact server of the cluster: proglog backup TARGET --from-dir DATA-DIR. " +
+    "Otherwise save the records in a new server, topic by topic: " +
     "proglog log import OLD-DIR/topics/ID TOPIC (docs/operations.md, Damage).",
 };
 
@@ -209,7 +210,9 @@ const FIXES: Readonly<Partial<Record<Reason, string>>> = {
   DEADLINE_EXCEEDED:
     "Allow more time: --timeout. Produce with --producer-id, so that it is safe to repeat.",
   NOT_LEADER: "Try again: another server has just begun to lead the topic.",
-  NO_QUORUM: "Try again; see which servers are up: proglog cluster status.",
+  NO_QUORUM:
+    "Try again; see which servers are up: proglog cluster status. If most are lost for good, stop a survivor " +
+    "and run proglog backup TARGET --from-dir DATA-DIR (docs/operations.md).",
   SERVER_HAS_REPLICAS:
     "Drain it first: proglog cluster drain SERVER --wait. --force is for a server that is lost.",
   CANCELED: "Produce with --producer-id, so that it is safe to repeat.",

@@ -86,6 +86,29 @@ export class Node implements NodeListener {
     return node;
   }
 
+  /**
+   * Opens the data directory and gives `use` the parts of a node that does not start: no replica is open, and nothing
+   * runs in the background. Releases the directory afterwards.
+   */
+  static async withoutStart<T>(
+    options: NodeOptions,
+    use: (node: LocalNode) => Promise<T>,
+  ): Promise<T> {
+    const settings = { ...DEFAULT_NODE_SETTINGS, ...options.settings };
+    const failure = new NodeFailure(options);
+    const folder = await openDataFolder(options, settings, (error) => failure.report(error));
+    const node = new Node(options, settings, folder, failure);
+    try {
+      const result = await use(node.work);
+      if (failure.reason !== undefined) throw failure.error;
+      return result;
+    } finally {
+      const reason = new ProglogError("DRAINING", "The data directory is closed");
+      for (const { handle } of node.work.replicas.topics()) handle.end(reason);
+      await node.#release(reason);
+    }
+  }
+
   /** Creates all parts, each after those that it needs. Nothing runs yet. */
   private constructor(
     options: NodeOptions,

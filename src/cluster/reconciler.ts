@@ -142,10 +142,10 @@ export class Reconciler {
    * At a start: opens the replicas that are here and in the catalogue, and applies their entries up to the end of the
    * journal. Other replicas are created or deleted later, when the catalogue is known to be up to date.
    */
-  async recover(): Promise<void> {
+  async recover(entries = this.#catalogue.state.entries()): Promise<void> {
     const context = this.#context;
     const groups: TopicGroup[] = [];
-    const topics = this.#catalogue.state.entries().flatMap((entry) => {
+    const topics = entries.flatMap((entry) => {
       const topic = localTopic(entry, context.server.nodeId);
       const isHere = topic !== undefined && context.journal.replica(topic.replicaId) !== undefined;
       return isHere ? [topic] : [];

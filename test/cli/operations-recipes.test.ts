@@ -124,7 +124,13 @@ test("damage that is given up, and records that are imported elsewhere", async (
   assert.match(printed, /^0 first\n1 third$/m);
 });
 
-test("a cluster, a dead server, a full disk and an upgrade", async () => {
+test("a damaged directory is rescued through a repaired copy", async () => {
+  const end = "proglog consume default --format '%o %v\\n'";
+  const printed = await follow([DAMAGE, recipe("operations/damage", "rescue"), end].join("\n"));
+  assert.match(printed, /^0 first\n2 third$/m);
+});
+
+test("a cluster, a dead server, a full disk, an upgrade and a lost majority", async () => {
   const printed = await follow(
     [
       // It complains about topics that are still being copied to the new servers.
@@ -138,9 +144,13 @@ test("a cluster, a dead server, a full disk and an upgrade", async () => {
       recipe("operations/full-disk", "full-disk"),
       "proglog consume payments | wc -l",
       recipe("upgrades", "upgrade"),
+      "kill -9 $(jobs -p); wait; rm -r data-2 data-3 data-4",
+      recipe("operations/dead-server", "lost-majority"),
+      "echo rescued $(proglog consume payments --format '%o\\n' | sed -n '1p;$p')",
     ].join("\n"),
   );
   assert.match(printed, /^ok +servers +3 up$/m);
   assert.match(printed, /^ok +clocks +within /m);
   assert.match(printed, /^100$/m);
+  assert.match(printed, /^rescued 900 999$/m);
 });

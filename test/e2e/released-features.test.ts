@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { readFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { extract } from "tar";
 import { COMMON_CHECKS, OPENED_CHECKS, RESTORED_CHECKS } from "../released/ed8a2095/checks.ts";
 import { Session } from "../released/ed8a2095/session.ts";
-import { makeFolder, removeFolder, ServerProcess } from "./server-process.ts";
+import { makeFolder, removeFolder, runCommand, ServerProcess } from "./server-process.ts";
 
 // Goal: the state of every feature that release 0.2.0 wrote is intact, in its data directory and in its archive. Method:
 // the executable opens the one and restores the other. What it then returns is compared with what that release returned.
@@ -34,11 +34,21 @@ for (const { name, file, checks } of [
     file: "archive.tar.gz",
     checks: RESTORED_CHECKS,
   },
+  {
+    name: "a backup of the data directory of release 0.2.0",
+    file: "crash.tar.gz",
+    checks: RESTORED_CHECKS,
+  },
 ]) {
   test(name, async (t) => {
     const dir = makeFolder("released");
     t.after(() => removeFolder(dir));
     await extract({ file: join(FIXTURES, file), cwd: dir });
+    if (file === "crash.tar.gz" && checks === RESTORED_CHECKS) {
+      renameSync(join(dir, "data"), join(dir, "old"));
+      const saved = await runCommand(["backup", "archive", "--from-dir", "old"], { cwd: dir });
+      assert.equal(saved.code, 0, saved.stderr);
+    }
     const server = await ServerProcess.start(join(dir, "data"));
     t.after(() => server.kill());
     const session = new Session(dir, server.address);

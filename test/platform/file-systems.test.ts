@@ -3,6 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DiskFileSystem } from "../../src/platform/disk-file-system.ts";
 import type { FileSystem } from "../../src/platform/file-system.ts";
+import { OverlayFileSystem } from "../../src/platform/overlay-file-system.ts";
 import { IS_BUN } from "../../src/platform/runtime.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { type FileSystemSubject, fileSystemSuite } from "../suites/file-system-suite.ts";
@@ -13,6 +14,10 @@ fileSystemSuite({
   name: "disk, mapped",
   ...(IS_BUN ? {} : { skip: "needs Bun" }),
   make: inFolder((root) => new DiskFileSystem(root, { mmap: true })),
+});
+fileSystemSuite({
+  name: "overlay",
+  make: inFolder((root) => new OverlayFileSystem(new DiskFileSystem(root))),
 });
 fileSystemSuite({ name: "simulated", make: simulated(3) });
 fileSystemSuite({ name: "simulated, slow", make: simulated(40) });

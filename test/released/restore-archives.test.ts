@@ -13,6 +13,7 @@ import { ARCHIVED as IN_PIECES } from "./b06a3a58/folders.ts";
 import { ARCHIVED, RESTORED } from "./ce4060f/folders.ts";
 import { readBack } from "./read-back.ts";
 import type { ReleasedTopic } from "./released-folder.ts";
+import { FOLDERS } from "./releases.ts";
 import { type Opened, withServer } from "./with-server.ts";
 
 // Goal: the archives of released versions are restored whole. Method: as for data folders, in open-folders.test.ts.
@@ -27,6 +28,22 @@ for (const [release, archived] of Object.entries({ ce4060f: ARCHIVED, b06a3a58: 
         ...{ ...archived, name: `${release}, archive`, featureLevel: FEATURE_LEVEL },
         ...{ deletedTopics: ["indexed"], attempts: [], nextTopicId: 0n },
         topics: await Promise.all(archived.topics.map((topic) => madeAnew(topic, server))),
+      });
+    });
+  });
+}
+
+for (const folder of FOLDERS.filter(({ name }) => name.startsWith("4b59b1a"))) {
+  test(`the directory of ${folder.name} is backed up and restored into a new cluster`, async (t) => {
+    const dir = await unpack(t, folder.file);
+    const saved = await runCli(["backup", join(dir, "archive"), "--from-dir", join(dir, "data")]);
+    assert.equal(saved.code, 0, saved.stderr);
+    const data = join(dir, "new");
+    await withServer(data, async (server) => {
+      await restore(dir, data, server);
+      await readBack(server.transport, {
+        ...{ ...folder, featureLevel: FEATURE_LEVEL },
+        topics: await Promise.all(folder.topics.map((topic) => madeAnew(topic, server))),
       });
     });
   });

@@ -21,6 +21,7 @@ import type { Topic } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { duration } from "../../server/setting-types.ts";
 import { type ArchivedBlock, BLOCK_BYTES_MAX } from "../../storage/record-block.ts";
 import { TopicState } from "../../topics/topic-state.ts";
+import { backUpDirectory, openBackupSource } from "../backup-directory.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, endingOf, UsageError } from "../errors.ts";
@@ -28,7 +29,6 @@ import { type Cell, countRecords, printSizeRoughly, progressOf, table } from "..
 import {
   SERVER_FLAGS,
   type ServerConnection,
-  serverCommand,
   withLimits,
   withServer,
 } from "../server-connection.ts";
@@ -41,12 +41,14 @@ const RETENTION_MS = 7 * DAY_MS;
 /** Reasons of a topic that was deleted since all were listed. */
 const GONE: readonly string[] = ["TOPIC_NOT_FOUND", "TOPIC_REPLACED"];
 
-export const backupCommand = serverCommand({
+export const backupCommand: Command = {
   words: ["backup"],
-  summary: "Copy topics of a running cluster to an archive.",
+  summary: "Copy topics of a running cluster, or of a stopped server, to an archive.",
   examples: {
     "proglog backup /mnt/backup": "All topics; the next time only what is new.",
     "proglog backup /mnt/backup orders clicks": "Two topics.",
+    "proglog backup /mnt/rescue --from-dir /var/lib/proglog":
+      "All that a stopped server has, when the majority of its cluster is lost.",
   },
   arguments: [
     { name: "TARGET", help: ARCHIVE_HELP },
@@ -64,47 +66,91 @@ export const backupCommand = serverCommand({
       "How long records stay in the archive that the topic has removed: restore --until needs them.",
       { fallback: "7d" },
     ),
+    flag(
+      "--from-dir DATA-DIR",
+      "Read the data directory of a stopped server instead of calling a server. It is not modified.",
+    ),
     OUTPUT_FLAG,
+    ...SERVER_FLAGS,
   ],
   details: [
     "Each topic is saved as it is at one moment: records, settings, groups, producers and fencing tokens. Topics " +
       "follow each other, so that of two topics the second one may be some minutes newer.",
     "A backup that is interrupted goes on where it was when it is run again.",
+    "With --from-dir the journal is included, also its entries that the server did not know to be committed. The " +
+      "backup gets a cluster id of its own, so it never changes the cluster's archive in TARGET. The command says " +
+      "what may be missing, and exits with 1 when a topic is left out; the others can be restored.",
   ],
-  async call(server, input, context) {
+  async run(input, context) {
     const given = [...new Set(input.repeatedArgument("TOPIC"))];
     const retentionMs = input.read("retention", RETENTION) ?? RETENTION_MS;
-    await withStore(input.argument("TARGET"), context, async (store) => {
-      const topics = given.length === 0 ? await server.listTopics() : [];
-      const names = given.length === 0 ? topics.map(({ name }) => name) : given;
-      let clusterId = "";
-      await each(names, context, async (topic) => {
-        const source = remoteTopic(server.transport, topic, server.callOptions);
-        const done = await withProgress(topic, "records copied", context, (show) =>
-          backUpTopic(store, source, retentionMs, ({ doneOffsets, offsets }) => {
-            show(doneOffsets, doneOffsets / Math.max(1, offsets));
-          }),
-        ).catch((thrown) => {
-          const isGone = GONE.includes(failureOf(thrown).reason ?? "");
-          if (given.length > 0 || !isGone) throw thrown;
-        });
-        if (done === undefined) return context.say(`Topic ${topic} was deleted meanwhile`);
-        const { name: _, fault, ...fields } = done;
-        const { startOffset, nextOffset, uploadedBytes } = fields;
-        clusterId = fields.clusterId;
-        if (fault !== undefined) {
-          context.say(`All records of topic ${topic} were copied again. ${fault}`);
-        }
-        const copied = `${printSizeRoughly(uploadedBytes)} copied`;
-        const text = `${topic}  offsets ${startOffset} to ${nextOffset}  ${copied}\n`;
-        context.print(toJson({ topic, ...fields }), text);
-      });
-      if (given.length === 0 && clusterId !== "") {
-        await backUpList(topics, clusterId, store, server, retentionMs, context);
-      }
+    const [target, dir] = [input.argument("TARGET"), input.value("from-dir")];
+    if (dir === undefined) {
+      return await withServer(input, context, (server) =>
+        withStore(target, context, (store) =>
+          backUpRunning(server, store, given, retentionMs, context),
+        ),
+      );
+    }
+    if (input.value("server") !== undefined) {
+      throw new UsageError("Cannot use --from-dir with --server: set one of them");
+    }
+    const folder = await openBackupSource(dir, target);
+    await withStore(target, context, (store) => {
+      const save = (topic: string, source: TopicSource) =>
+        saveTopic(store, topic, source, retentionMs, context);
+      return backUpDirectory(folder, { store, names: given, retentionMs, save }, context);
     });
   },
-});
+};
+
+/** @param given empty: all topics */
+async function backUpRunning(
+  server: ServerConnection,
+  store: ArchiveStore,
+  given: readonly string[],
+  retentionMs: number,
+  context: CommandContext,
+): Promise<void> {
+  const topics = given.length === 0 ? await server.listTopics() : [];
+  const names = given.length === 0 ? topics.map(({ name }) => name) : given;
+  let clusterId = "";
+  await each(names, context, async (topic) => {
+    const source = remoteTopic(server.transport, topic, server.callOptions);
+    try {
+      ({ clusterId } = await saveTopic(store, topic, source, retentionMs, context));
+    } catch (thrown) {
+      const isGone = GONE.includes(failureOf(thrown).reason ?? "");
+      if (given.length > 0 || !isGone) throw thrown;
+      context.say(`Topic ${topic} was deleted meanwhile`);
+    }
+  });
+  if (given.length === 0 && clusterId !== "") {
+    await backUpList(topics, clusterId, store, server, retentionMs, context);
+  }
+}
+
+/** Uploads one topic and prints the result. */
+async function saveTopic(
+  store: ArchiveStore,
+  topic: string,
+  source: TopicSource,
+  retentionMs: number,
+  context: CommandContext,
+): ReturnType<typeof backUpTopic> {
+  const done = await withProgress(topic, "records copied", context, (show) =>
+    backUpTopic(store, source, retentionMs, ({ doneOffsets, offsets }) => {
+      show(doneOffsets, doneOffsets / Math.max(1, offsets));
+    }),
+  );
+  const { name: _, fault, ...fields } = done;
+  const { startOffset, nextOffset, uploadedBytes } = fields;
+  if (fault !== undefined) context.say(`All records of topic ${topic} were copied again. ${fault}`);
+  const copied = `${printSizeRoughly(uploadedBytes)} copied`;
+  const text = `${topic}  offsets ${startOffset} to ${nextOffset}  ${copied}\n`;
+  context.print(toJson({ topic, ...fields }), text);
+  return done;
+}
 
 /**
  * Saves the list of topics, and access: a restore of everything uses it. A caller without the right to see access

@@ -39,7 +39,7 @@ export const logImportCommand: Command = {
   examples: {
     "proglog log import ./proglog-rs-data orders": "All records, in order.",
     "proglog log import ./old-data/topics/ID orders --server other:8400":
-      "A topic's folder of another server, which is stopped or lost, with keys and headers.",
+      "A topic's directory of a server whose journal or catalogue is lost, with keys and headers.",
   },
   arguments: [
     { name: "DIR", help: "Folder with the log's segments: NNN.log and NNN.idx." },
@@ -62,7 +62,7 @@ export const logImportCommand: Command = {
       "which look like empty records. Damage ends it, after what came before was appended, unless " +
       "--skip-damaged is given.",
     "Offsets and append times are given anew. Settings, consumer groups, producers and fencing tokens are not " +
-      "imported: proglog restore keeps all of these.",
+      "imported: proglog backup --from-dir and proglog restore keep all of these.",
     "HTTP streams keep their data, their end and their producers, at new offsets. Nothing else may append to " +
       "TOPIC while streams are imported.",
     "A damaged topic can be imported while its server runs. Exits with 1 when the server has appended to the " +
@@ -74,7 +74,8 @@ export const logImportCommand: Command = {
     if (folder.kind === "data") {
       const example = (await topicIds(folder)).find((id) => id !== CATALOGUE_TOPIC_ID) ?? "ID";
       throw new CommandError(
-        `Cannot import ${name}: it is a server's data folder; name the folder of one topic, such as ${join(name, TOPICS_DIR, `${example}`)}`,
+        `Cannot import ${name}: it is a server's data folder; name the folder of one topic, such as ${join(name, TOPICS_DIR, `${example}`)}. ` +
+          `To keep offsets, consumer groups and settings, run proglog backup TARGET --from-dir ${name}`,
       );
     }
     const data = await dataFolderOf(folder);
