@@ -58,6 +58,11 @@ const ROWS: readonly (readonly [string, readonly Panel[]])[] = [
         `proglog_cluster_topics_under_replicated{${OF}}`,
       ),
       panel(
+        "Topics that need more servers",
+        "count",
+        `proglog_cluster_topics_lacking_servers{${OF}}`,
+      ),
+      panel(
         "Servers that are down, as each server sees it",
         "count",
         `sum by (instance) (proglog_cluster_member_up{${OF}} == bool 0)`,

@@ -2,6 +2,15 @@
 groups:
   - name: proglog
     rules:
+      # Give each cluster a job of its own. The first part covers jobs of any name, and targets that service discovery
+      # has dropped, for a day. The second part lasts as long as the targets are listed.
+      - alert: ProglogAllServersDown
+        expr: (count by (job) (last_over_time(proglog_cluster_has_leader[1d])) unless count by (job) (proglog_cluster_has_leader)) or max by (job) (up{job=~".*proglog.*"}) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "No server of job {{ $labels.job }} is up, or Prometheus reaches none."
+          description: "Run `proglog cluster status`; if no server responds, read their logs and start them. Otherwise check the network and the credentials of Prometheus."
       - alert: ProglogTopicsLeaderless
         expr: proglog_cluster_topics_leaderless > 0
         for: 1m
@@ -30,6 +39,13 @@ groups:
         annotations:
           summary: "{{ $value }} topics have fewer replicas than they should, as {{ $labels.instance }} sees it."
           description: "Find them with `proglog cluster status`, and do not restart another server until `proglog topic describe` shows that all replicas have caught up."
+      - alert: ProglogTopicsLackServers
+        expr: proglog_cluster_topics_lacking_servers > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} topics have fewer replicas than their replication factor, because the cluster of {{ $labels.instance }} has too few servers."
+          description: "Add a server, end a drain with `proglog cluster undrain`, or lower the replication factor with `proglog topic update`."
       - alert: ProglogDiskFull
         expr: proglog_disk_full == 1
         labels: { severity: critical }

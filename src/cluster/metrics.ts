@@ -199,6 +199,10 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "Topics with a replica on a server that is down, or one that is being moved, is damaged or stays behind, or with fewer voters than the servers allow: new replicas vote when they have caught up.",
     ({ status }) => status.topicsUnderReplicated,
   ),
+  proglog_cluster_topics_lacking_servers: gauge(
+    "Topics with fewer replicas than their replication factor because the cluster has too few active servers. On a single server, only topics with a replication factor of their own count.",
+    ({ status }) => status.topicsWantingServers,
+  ),
   proglog_raft_groups_awake: gauge(
     "Groups with a replica here that are not at rest: they send heartbeats.",
     ({ raft }) => raft.awakeCount,

@@ -53,6 +53,18 @@ test("metrics show who is up, who is drained, and what is led where", async () =
   await cluster.until(() => readings(cluster, "a").get("proglog_cluster_members draining") === 1);
 });
 
+test("topics count as lacking servers while there are fewer than their replication factor", async () => {
+  const cluster = new Several();
+  const lacking = () => readings(cluster, "a").get("proglog_cluster_topics_lacking_servers");
+  const counts = [];
+  for (const name of ["a", "b", "c"]) {
+    await cluster.start(name);
+    await cluster.clock.advance(10_000);
+    counts.push(lacking());
+  }
+  assert.deepEqual(counts, [0, 1, 0]);
+});
+
 test("without a majority nobody leads, and the metrics say so", async () => {
   const cluster = await Several.three();
   cluster.kill("b");

@@ -13,6 +13,8 @@ tests:
         values: 0x180
       - series: 'proglog_cluster_topics_under_replicated{instance="a"}'
         values: 1x180
+      - series: 'proglog_cluster_topics_lacking_servers{instance="a"}'
+        values: 1x180
       - series: 'proglog_disk_full{instance="a"}'
         values: 1x180
       - series: 'proglog_raft_peer_lag_entries{instance="a", server_id="b"}'
@@ -119,9 +121,36 @@ tests:
             value: 1
           - labels: '{alertname="ProglogSyncSlow"}'
             value: 1
+          - labels: '{alertname="ProglogTopicsLackServers"}'
+            value: 1
           - labels: '{alertname="ProglogTopicsLeaderless"}'
             value: 1
           - labels: '{alertname="ProglogTopicsUnderReplicated"}'
+            value: 1
+  - name: all servers of a job are down
+    interval: 1m
+    input_series:
+      - series: 'up{job="proglog-never-up", instance="a"}'
+        values: 0x60
+      - series: 'proglog_cluster_has_leader{job="targets-dropped", instance="a"}'
+        values: 1x5 stale
+      - series: 'up{job="proglog-one-left", instance="a"}'
+        values: 1x5 0x55
+      - series: 'proglog_cluster_has_leader{job="proglog-one-left", instance="a"}'
+        values: 1x5 stale
+      - series: 'up{job="proglog-one-left", instance="b"}'
+        values: 1x60
+      - series: 'proglog_cluster_has_leader{job="proglog-one-left", instance="b"}'
+        values: 1x60
+      - series: 'up{job="another-program", instance="a"}'
+        values: 0x60
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 1h
+        exp_samples:
+          - labels: '{alertname="ProglogAllServersDown", job="proglog-never-up"}'
+            value: 1
+          - labels: '{alertname="ProglogAllServersDown", job="targets-dropped"}'
             value: 1
   - name: all is well
     interval: 1m
@@ -137,6 +166,8 @@ tests:
       - series: 'proglog_cluster_member_up{instance="a", server_id="b"}'
         values: 1x180
       - series: 'proglog_cluster_topics_under_replicated{instance="a"}'
+        values: 0x180
+      - series: 'proglog_cluster_topics_lacking_servers{instance="a"}'
         values: 0x180
       - series: 'proglog_disk_full{instance="a"}'
         values: 0x180
