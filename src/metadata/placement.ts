@@ -4,7 +4,7 @@ import type { CatalogueEntry } from "./catalogue-topics.ts";
 import { type GroupPlacement, isSamePlacement, type Member, type WantedPlace } from "./members.ts";
 
 /** `_cluster` has no more voters: each must answer before the cluster changes. */
-const CLUSTER_VOTER_COUNT_MAX = 3;
+export const CLUSTER_VOTER_COUNT_MAX = 3;
 
 export interface PlannedGroup extends Omit<GroupPlacement, "initial"> {
   readonly topicId: number;

@@ -110,6 +110,8 @@ export interface PageContext {
   readonly logger: Logger;
   /** In the text format of Prometheus; absent: there are none. */
   readonly metrics?: (() => Promise<string>) | undefined;
+  /** Why the server at this address, or any server, must not be stopped now; absent: this port does not tell. */
+  readonly restartBlockers?: (address: string | undefined) => Promise<readonly string[]>;
   /** Absent: everybody may see every page. */
   readonly guard?: CallGuard | undefined;
 }
@@ -153,7 +155,10 @@ function pageOf(stream: HttpStream, path: string, context: PageContext): Page | 
     return { status: 405, text: `${path} is a page, to be read with GET.\n` };
   }
   if (path === "/livez") return { status: 200, text: "ok\n" };
-  if (path === "/readyz") return readiness(state);
+  if (path === "/readyz") {
+    const address = new URLSearchParams(/\?.*/.exec(stream.target)?.[0]).get("restart");
+    return address === null ? readiness(state) : restartReadiness(address, context);
+  }
   if (path === "/" || metrics === undefined) return { status: 200, text: help(version) };
   return metricsPage(stream, path, metrics, context);
 }
@@ -184,6 +189,25 @@ function readiness(state: ServingState): Page {
   }
   if (state.isDraining) return { status: 503, text: "draining\n" };
   return { status: 503, text: `waiting for: ${state.waitingFor.join(", ")}\n` };
+}
+
+/** For rollouts: ready only if the cluster also tolerates the restart of a server. @param address empty: of any */
+async function restartReadiness(
+  address: string,
+  { restartBlockers, state, logger }: PageContext,
+): Promise<Page> {
+  if (restartBlockers === undefined) {
+    return { status: 404, text: "/readyz?restart is served only at --probe-listen.\n" };
+  }
+  try {
+    const blockers = state.isServing ? await restartBlockers(address || undefined) : [];
+    if (blockers.length === 0) return readiness(state);
+    const details = "`proglog cluster status` has the details";
+    return { status: 503, text: `a restart must wait: ${blockers.join(", ")}; ${details}\n` };
+  } catch (error) {
+    logger.error("The state of the cluster cannot be read", {}, error);
+    return { status: 500, text: "The state of the cluster cannot be read; the log says why.\n" };
+  }
 }
 
 function help(version: string): string {

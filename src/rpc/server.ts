@@ -1,6 +1,7 @@
 import type { DescService } from "@bufbuild/protobuf";
 import type { AccessControl } from "../access/access-control.ts";
 import type { Clock, Logger, Random } from "../base/environment.ts";
+import { restartBlockers } from "../cluster/restart-gate.ts";
 import { Health } from "../gen/health/v1/health_pb.ts";
 import { Log } from "../gen/log/v1/log_pb.ts";
 import { AccessService } from "../gen/proglog/v1/access_service_pb.ts";
@@ -112,7 +113,11 @@ export class RpcServer {
     const guard = access && new CallGuard({ ...access, clock, hosts, logger, topics });
     this.#guard = guard;
     this.#pages = { ...options, guard };
-    this.#probes = { ...options, metrics: options.probeMetrics };
+    this.#probes = {
+      ...options,
+      metrics: options.probeMetrics,
+      restartBlockers: (address) => restartBlockers(topics.view, address),
+    };
     const forwarding = new ForwardingClient(options.forwarding ?? this.#client, topics);
     const methods = new MethodServer(topics, forwarding);
     const stats = options.stats ?? new CallStats();

@@ -140,6 +140,7 @@ test("status --check says by its exit code whether the next server may be restar
   const leader = { nodeId: TWO, address: "two:8400", term: 4 };
   const well = { ...cluster.status(), leader, membersDown: 0 };
   cluster.status = () => well;
+  cluster.replicaList = [ONE, TWO, THREE].map((nodeId) => replica(nodeId, "voter"));
   const check = () => run("cluster status --check");
   const yes = { code: 0, stdout: "The next server may be restarted\n", stderr: "" };
   assert.deepEqual(await check(), yes);
@@ -157,6 +158,39 @@ test("status --check says by its exit code whether the next server may be restar
   const old = await check();
   assert.equal(old.code, 4);
   assert.match(old.stdout, /Servers that are down: 1\n$/);
+});
+
+test("status --check names the topics that a restart stops, and refuses it from three servers on", async (t) => {
+  const { cluster, run } = await startCluster(t);
+  const leader = { nodeId: TWO, address: "two:8400", term: 4 };
+  const well = { ...cluster.status(), leader, membersDown: 0 };
+  cluster.status = () => well;
+  cluster.memberList = [memberAt(ONE), memberAt(TWO, "two:8400"), memberAt(THREE)];
+  const single = [
+    { ...replica(TWO, "leader"), topic: "one-copy" },
+    { ...replica(ONE, "learner"), topic: "two-copies" },
+    { ...replica(TWO, "leader"), topic: "two-copies" },
+  ];
+  cluster.replicaList = [...[ONE, TWO, THREE].map((id) => replica(id, "voter")), ...single];
+  const check = async (flags = "") => {
+    const { code, stdout } = await run(`cluster status --check${flags}`);
+    return [code, stdout];
+  };
+  const needed = `  Server ${TWO} at two:8400 is needed by one-copy, two-copies\n`;
+  const fix = "  Raise their replication factor to 3, or accept this with --allow-interruption\n";
+  const refusal = `cannot be restarted without stopping topics:\n${needed}${fix}`;
+  assert.deepEqual(await check(), [4, `The next server ${refusal}`]);
+  assert.deepEqual(await check(" --restart two:8400"), [4, `Server ${TWO} ${refusal}`]);
+  assert.deepEqual(await check(` --restart ${ONE}`), [0, `Server ${ONE} may be restarted\n`]);
+  assert.deepEqual(await check(" --restart nobody"), [3, ""]);
+  assert.equal((await run("cluster status --allow-interruption")).code, 2);
+  const accepted = [0, `There is nothing to wait for, but a restart interrupts topics:\n${needed}`];
+  assert.deepEqual(await check(" --allow-interruption"), accepted);
+  cluster.memberList.pop();
+  cluster.replicaList = single;
+  assert.deepEqual(await check(), accepted);
+  cluster.status = () => ({ ...well, membersDown: 1 });
+  assert.equal((await check(" --allow-interruption"))[0], 4);
 });
 
 test("doctor says what the servers find wrong, and what to do", async (t) => {

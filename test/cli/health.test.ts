@@ -49,6 +49,8 @@ test("health names what is wrong with an address, and what to write", async () =
     assert.equal(code, 2, stderr);
     assert.match(stderr, message);
   }
+  const page = await runCli(["health", "http://127.0.0.1:1/readyz?restart=a:1"]);
+  assert.match(page.stderr, /No answer from http:\/\/127\.0\.0\.1:1\/readyz\?restart=a:1: /);
   const known = await runCli(["health", "http://127.0.0.1:1/"]);
   assert.match(known.stderr, /No answer from http:\/\/127\.0\.0\.1:1\/readyz:/);
 });

@@ -79,6 +79,12 @@ test("a server that recovers says so, and then that it serves", async (t) => {
   assert.equal((await request(port, "/livez")).status, 200);
 });
 
+test("the page for rollouts is refused at the main port, and not taken for plain readiness", async (t) => {
+  const { port } = await startApi(t);
+  const { status, body } = await request(port, "/readyz?restart");
+  assert.deepEqual([status, body], [404, "/readyz?restart is served only at --probe-listen.\n"]);
+});
+
 async function ready(port: number): Promise<[number, string]> {
   const { status, body } = await request(port, "/readyz");
   return [status, body];

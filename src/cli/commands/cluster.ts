@@ -23,6 +23,7 @@ import {
 } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, UsageError } from "../errors.ts";
+import { checkRestart } from "../restart-check.ts";
 import { columns, protoJson, protoLines, table } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 
@@ -50,6 +51,7 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
       "proglog cluster status": "For people, with the servers.",
       "proglog cluster status --check":
         "May the next server be restarted? The exit code says it, for scripts.",
+      "proglog cluster status --check --restart 7f3a": "The same question for this server alone.",
       "proglog cluster status -o json | jq .topicsLeaderless":
         "For programs: topics to which nothing can be produced.",
     },
@@ -58,28 +60,45 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
         "--check",
         "Say whether the next server may be restarted: exit with 0 when it may, with 4 when not.",
       ),
+      flag(
+        "--restart SERVER",
+        "With --check: the server to restart, by its id, the beginning of the id, or its address. Default: any server.",
+      ),
+      flag(
+        "--allow-interruption",
+        "With --check: accept that topics with a single voter stop until their server is back.",
+      ),
       OUTPUT_FLAG,
     ],
     details: [
       "The server that answers asks all others how they are. A server is up when it reaches the " +
         "others and they reach it.",
-      "A restart interrupts topics with a single replica, also when --check allows it.",
+      "A topic with a replication factor of 1 or 2 has a single voter, and stops while that server restarts. " +
+        "--check names such topics and exits with 4. In a cluster of one or two servers, where every topic has a " +
+        "single voter, it names them and exits with 0.",
     ],
     async call(server, input, context) {
+      const named = input.value("restart");
+      const allowsInterruption = input.has("allow-interruption");
+      if (!input.has("check") && (named !== undefined || allowsInterruption)) {
+        throw new UsageError("--restart and --allow-interruption need --check");
+      }
       const answer = await server.cluster.getStatus({});
       const json = protoJson(GetStatusResponseSchema, answer);
-      const problems = answer.problems.map(({ message }) => message);
       if (input.has("check")) {
-        const reasons = reasonsAgainstRestart(answer);
-        if (reasons.length > 0) context.exitCode = EXIT.refused;
-        // Other problems may matter too, such as a topic with a single voter.
-        const lines =
-          reasons.length > 0
-            ? ["must not be restarted yet:", ...reasons]
-            : ["may be restarted", ...problems];
-        context.print(json, `The next server ${lines.join("\n  ")}\n`);
+        const servers = await server.listServers();
+        const serverId = named === undefined ? undefined : await serverIdOf(server, named);
+        if (serverId !== undefined && !servers.some(({ id }) => id === serverId)) {
+          throw noSuchServer(`"${named}"`);
+        }
+        const replicas = await server.listReplicas({});
+        const question = { status: answer, servers, replicas, serverId, allowsInterruption };
+        const { isRefused, text } = checkRestart(question);
+        if (isRefused) context.exitCode = EXIT.refused;
+        context.print(json, text);
         return;
       }
+      const problems = answer.problems.map(({ message }) => message);
       const servers = context.isJson ? [] : await server.listServers(true);
       const parts = [
         columns(describeStatus(answer, levelKnownToAll(servers))),
@@ -326,14 +345,18 @@ async function serverIdOf(connection: ServerConnection, text: string): Promise<s
   const [first, second] = found;
   if (first === undefined) {
     if (!text.includes(":")) return text;
-    throw new CommandError(
-      `There is no server at ${text}\nList the members: \`proglog cluster servers\`.`,
-      { exitCode: EXIT.notFound },
-    );
+    throw noSuchServer(`at ${text}`);
   }
   if (second === undefined) return first.id;
   const ids = found.map(({ id }) => id).join(", ");
   throw new UsageError(`Cannot tell which server "${text}" is: it fits ${ids}`);
+}
+
+function noSuchServer(which: string): CommandError {
+  return new CommandError(
+    `There is no server ${which}\nList the members: \`proglog cluster servers\`.`,
+    { exitCode: EXIT.notFound },
+  );
 }
 
 async function setState(
@@ -373,22 +396,6 @@ async function countHeld(connection: ServerConnection, serverId: string): Promis
 
 function countOf(replicas: number): string {
   return replicas === 1 ? "1 replica" : `${replicas} replicas`;
-}
-
-/** Why no other server may be stopped now. Servers before 0.2.0 list no problems, so their counts are used. */
-function reasonsAgainstRestart(answer: GetStatusResponse): readonly string[] {
-  const { leader, problems, serversDown, topicsLeaderless, topicsUnderReplicated } = answer;
-  if (problems.length > 0) {
-    return problems.filter(({ blocksRestart }) => blocksRestart).map(({ message }) => message);
-  }
-  return [
-    ...(serversDown > 0 ? [`Servers that are down: ${serversDown}`] : []),
-    ...(leader === undefined ? ["The cluster has no leader"] : []),
-    ...(topicsLeaderless > 0 ? [`Topics without a leader: ${topicsLeaderless}`] : []),
-    ...(topicsUnderReplicated > 0
-      ? [`Topics with too few replicas: ${topicsUnderReplicated}`]
-      : []),
-  ];
 }
 
 /** Highest feature level that each of the members knows; 0 without members. */
@@ -451,11 +458,13 @@ export const healthCommand: Command = {
   examples: {
     "proglog health": "The server on this machine.",
     "proglog health 127.0.0.1:8401": "By its --probe-listen, which needs no TLS.",
+    "proglog health 'http://127.0.0.1:8401/readyz?restart'":
+      "Also whether the cluster tolerates the restart of a server.",
   },
   arguments: [
     {
       name: "HOST:PORT",
-      help: `An address that serves /readyz without TLS. Default: PROGLOG_PROBE_LISTEN, else ${DEFAULT_ADDRESS}.`,
+      help: `An address that serves /readyz without TLS, or the URL of that page. Default: PROGLOG_PROBE_LISTEN, else ${DEFAULT_ADDRESS}.`,
       isOptional: true,
     },
   ],
@@ -493,7 +502,7 @@ function urlOf(address: string): string {
     );
   }
   const place = address.replace(/^http:\/\//i, "").replace(/\/$/, "");
-  const url = `http://${place}/readyz`;
+  const url = /\/readyz(?:\?|$)/.test(place) ? `http://${place}` : `http://${place}/readyz`;
   if (place !== "" && URL.canParse(url)) return url;
   throw new UsageError(`Cannot read "${address}" as an address: write HOST:PORT`);
 }
