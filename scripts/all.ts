@@ -174,6 +174,8 @@ const isSlow = (file: string) => SLOW_E2E.includes(basename(file, ".test.ts"));
 /** The longest first, and some that wait beside some that compute, so that all cores are busy until the end. */
 const STEPS: readonly Step[] = [
   ...SLOW_E2E.map((name) => realStep(`e2e:${name}`, [`test/e2e/${name}.test.ts`])),
+  // Waits for rollouts most of the time.
+  nodeStep("kubernetes", ["test/install/kubernetes/*.test.ts"]),
   // Compiles for minutes, so it must not be the last to begin.
   clientStep("rust"),
   ...unitSteps("rpc", /^test\/rpc\//),

@@ -32,6 +32,8 @@ test("what the chart makes is valid for Kubernetes", { skip }, () => {
     ],
   ];
   for (const values of variants) {
+    // One server has no majority to keep, and so no hook.
+    const count = values[0]?.startsWith("replicas=1") ? 4 : 5;
     const { stdout, status } = spawnSync(
       checker,
       ["-strict", "-summary", "-schema-location", schemas],
@@ -41,7 +43,7 @@ test("what the chart makes is valid for Kubernetes", { skip }, () => {
       },
     );
     assert.equal(status, 0, stdout);
-    assert.match(stdout, /Valid: 4, Invalid: 0, Errors: 0, Skipped: 0/);
+    assert.ok(stdout.includes(`Valid: ${count}, Invalid: 0, Errors: 0, Skipped: 0`), stdout);
   }
 });
 
@@ -69,6 +71,15 @@ test("values become settings, and wrong ones are refused with their names", { sk
     assert.notEqual(refused.status, 0);
     assert.match(refused.stderr, fault);
   }
+});
+
+test("resources of the user replace the default ones, and are not merged with them", {
+  skip,
+}, () => {
+  const resourcesOf = (rendered: string) =>
+    /^ {10}resources:\n((?: {12}.*\n)+)/m.exec(rendered)?.[1]?.replace(/\s+/g, " ").trim();
+  assert.equal(resourcesOf(render()), "requests: cpu: 250m memory: 1Gi limits: memory: 1Gi");
+  assert.equal(resourcesOf(render("resources.requests.memory=4Gi")), "requests: memory: 4Gi");
 });
 
 /** The arguments of the container in a pod, which has its own address and folder. */

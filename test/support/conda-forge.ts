@@ -5,8 +5,9 @@ import { IS_CI } from "./install-packages.ts";
 
 /** A program that tests use and that a machine may not have. */
 export interface Program {
-  /** Also that of the package. */
   readonly name: string;
+  /** Default: the name of the program. */
+  readonly packageName?: string;
   /** Installed when the machine has none. */
   readonly version: string;
   /** Arguments with which it does nothing and ends well. */
@@ -29,7 +30,7 @@ export function findProgram(program: Program): string | undefined {
  * @returns why there is none
  */
 export function installProgram(program: Program): string | undefined {
-  const { name, version } = program;
+  const { name, packageName = name, version } = program;
   if (findProgram(program) !== undefined) return undefined;
   if (spawnSync("micromamba", ["--version"]).status !== 0) {
     return `needs ${name}, or micromamba to install it`;
@@ -38,9 +39,13 @@ export function installProgram(program: Program): string | undefined {
   // Several test files may do this at the same time.
   const made = mkdtempSync(`${folderOf(program)}-`);
   const flags = ["--yes", "--quiet", "--prefix", made, "--channel", "conda-forge"];
-  const { status, stderr } = spawnSync("micromamba", ["create", ...flags, `${name}=${version}`], {
-    encoding: "utf8",
-  });
+  const { status, stderr } = spawnSync(
+    "micromamba",
+    ["create", ...flags, `${packageName}=${version}`],
+    {
+      encoding: "utf8",
+    },
+  );
   try {
     if (status === 0) renameSync(made, folderOf(program));
   } catch {

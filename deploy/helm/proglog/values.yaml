@@ -26,12 +26,33 @@ clusterSecretName: ""
 # More settings of `proglog serve`: docs/configuration.md. Example: topic-retention-age: 7d
 settings: {}
 
+# Variables of the servers, as in a container's spec. Take secrets from a Secret, with `valueFrom` or `envFrom`.
+env: []
+envFrom: []
+
+serviceAccount:
+  create: false
+  # Unless set: SERVICE with `create`, otherwise the namespace's default.
+  name: ""
+  # Of the account that `create` adds. Example: eks.amazonaws.com/role-arn
+  annotations: {}
+
+# More volumes of the pods and their mounts, as in a pod's spec: for a policy file, a CA, or an archive directory.
+extraVolumes: []
+extraVolumeMounts: []
+
+# Holds every rollout while a pod is not ready, also those of `kubectl rollout restart` and Argo CD. Needs Kubernetes 1.30
+# and permission to create ValidatingAdmissionPolicies and their bindings, which belong to no namespace.
+admissionPolicy: false
+
 storage:
   # For new servers. Kubernetes refuses to change it in a release: docs/install.md has the way.
   size: 10Gi
   # The cluster's default, unless set.
   className: ""
 
+# Empty: requests of 250m CPU and 1Gi of memory, and a memory limit of 1Gi. Anything else replaces all three. The server
+# derives its budgets from the memory limit, which should be at least 256Mi.
 resources: {}
 clusterDomain: cluster.local
 nodeSelector: {}

@@ -31,3 +31,53 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- define "proglog.image" -}}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end -}}
+
+{{/* Empty: the namespace's default. `helm upgrade --reuse-values` leaves out values that the older chart did not have. */}}
+{{- define "proglog.serviceAccountName" -}}
+{{- with .Values.serviceAccount -}}
+{{ .name | default (ternary (include "proglog.name" $) "" (.create | default false)) }}
+{{- end -}}
+{{- end -}}
+
+{{/* The spec of a pod that runs commands against the servers, without its containers. */}}
+{{- define "proglog.clientPod" -}}
+restartPolicy: Never
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  seccompProfile:
+    type: RuntimeDefault
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{/* A container of such a pod, without its name and arguments. */}}
+{{- define "proglog.clientContainer" -}}
+image: {{ include "proglog.image" . | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+resources:
+  requests:
+    cpu: 100m
+    memory: 128Mi
+  limits:
+    cpu: 500m
+    memory: 256Mi
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end -}}

@@ -17,10 +17,10 @@ metadata:
 spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.replicas }}
-  # The servers that begin the cluster wait for each other.
+  # The servers that begin the cluster wait for each other, and a pod must be recreated while another one is down.
   podManagementPolicy: Parallel
-  # Time for a restarted server to catch up before the next one is restarted.
-  minReadySeconds: 15
+  # Short, because a failure of another server after the startup probe has passed does not hold the rollout.
+  minReadySeconds: 3
   selector:
     matchLabels:
       {{- include "proglog.selector" . | nindent 6 }}
@@ -35,6 +35,9 @@ spec:
     spec:
       # Longer than --drain-timeout, so that each stop is a clean one.
       terminationGracePeriodSeconds: 60
+      {{- with include "proglog.serviceAccountName" . }}
+      serviceAccountName: {{ . | quote }}
+      {{- end }}
       automountServiceAccountToken: false
       # The services of the namespace would be in the environment, as PROGLOG_PORT and the like.
       enableServiceLinks: false
@@ -140,11 +143,27 @@ spec:
               value: {{ $value | quote }}
               {{- end }}
             {{- end }}
+            {{- with .Values.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with .Values.envFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - name: grpc
               containerPort: 8400
             - name: probes
               containerPort: 8401
+          # A new pod holds the rollout until the cluster tolerates the restart of the next one, however long that takes.
+          # The server takes calls meanwhile: the service also lists pods that are not ready.
+          startupProbe:
+            httpGet:
+              path: /readyz?restart
+              port: probes
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 100000000
           livenessProbe:
             httpGet:
               path: /livez
@@ -156,10 +175,17 @@ spec:
               path: /readyz
               port: probes
             timeoutSeconds: 5
-          {{- with .Values.resources }}
           resources:
+            {{- /* Not in values.yaml: Helm would merge the default limit with a larger request of the user. */}}
+            {{- with .Values.resources }}
             {{- toYaml . | nindent 12 }}
-          {{- end }}
+            {{- else }}
+            requests:
+              cpu: 250m
+              memory: 1Gi
+            limits:
+              memory: 1Gi
+            {{- end }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -178,7 +204,10 @@ spec:
               mountPath: /etc/proglog/cluster
               readOnly: true
             {{- end }}
-      {{- if or .Values.tls.secretName .Values.clusterSecretName }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      {{- if or .Values.tls.secretName .Values.clusterSecretName .Values.extraVolumes }}
       volumes:
         {{- with .Values.tls.secretName }}
         - name: tls
@@ -189,6 +218,9 @@ spec:
         - name: cluster
           secret:
             secretName: {{ . }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- end }}
   volumeClaimTemplates:
