@@ -3,8 +3,8 @@
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
+import { IS_SUPPORTED } from "./runtime.js";
 
-const [major = 0, minor = 0] = process.versions.node.split(".").map(Number);
 /** Only a checkout has this script. It installs the packages and runs another script. */
 const RUN = fileURLToPath(new URL("../scripts/run.js", import.meta.url));
 
@@ -18,7 +18,7 @@ if (existsSync(RUN) && !hasPackages()) {
     process.exitCode = 1;
   });
 } else {
-  void import(major > 22 || (major === 22 && minor >= 18) ? "./start.js" : "./start-on-bun.js");
+  void import(IS_SUPPORTED ? "./start.js" : "./start-on-bun.js");
 }
 
 function hasPackages() {

@@ -4,6 +4,7 @@
 import { readFileSync } from "node:fs";
 import module from "node:module";
 import { fileURLToPath } from "node:url";
+import { checkRuntime } from "./runtime.js";
 
 const SOURCES = new URL("../src/", import.meta.url).href;
 
@@ -15,16 +16,12 @@ let isReady =
 
 /** The exports of a module of `src/`. */
 export function load(path) {
+  checkRuntime();
   if (!isReady) stripTypes();
   return require(fileURLToPath(new URL(path, SOURCES)));
 }
 
 function stripTypes() {
-  if (module.registerHooks === undefined) {
-    throw new Error(
-      `Cannot load proglog on Node.js ${process.versions.node}: it needs Node.js 22.18 or later, or Bun`,
-    );
-  }
   isReady = true;
   module.registerHooks({
     load(url, context, next) {

@@ -4,7 +4,7 @@
  * checkout.
  */
 import { execFileSync } from "node:child_process";
-import { copyFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { bundle, revision, VERSION } from "./lib-build.ts";
 
 const DIR = "dist/npm";
@@ -18,18 +18,17 @@ const program = [
   "src/testing/simulate.ts",
 ];
 bundle(program, `${DIR}/lib/bin`);
-bundle(["src/api/index.ts", "src/api/outbox.ts", "src/api/worker.ts"], `${DIR}/lib/client`);
 mkdirSync(`${DIR}/lib/raft/wasm`, { recursive: true });
 copyFileSync(`src/${WASM}`, `${DIR}/lib/${WASM}`);
 mkdirSync(`${DIR}/npm`);
-for (const name of ["proglog.js", "start-on-bun.js", "launcher.js"]) {
+for (const name of ["proglog.js", "start-on-bun.js", "launcher.js", "runtime.js"]) {
   copyFileSync(`npm/${name}`, `${DIR}/npm/${name}`);
 }
 writeFileSync(`${DIR}/npm/start.js`, 'import "../lib/bin/main.js";\n');
 writeFileSync(`${DIR}/npm/server-thread.js`, 'import "../lib/bin/server-thread.js";\n');
-for (const entry of ["index", "outbox", "server", "testing", "worker"]) {
-  copyFileSync(`npm/${entry}.d.ts`, `${DIR}/npm/${entry}.d.ts`);
-}
+writeEntry("server.js", "startServer", "start-server.js");
+writeEntry("testing.js", "simulate", "simulate.js");
+cpSync("npm/gen", `${DIR}/npm/gen`, { recursive: true });
 for (const name of DOCUMENTS) copyFileSync(name, `${DIR}/${name}`);
 writeFileSync(`${DIR}/package.json`, `${JSON.stringify(manifest(), undefined, 2)}\n`);
 const file = `dist/proglog-${VERSION}.tgz`;
@@ -37,18 +36,24 @@ rmSync(file, { force: true });
 execFileSync("npm", ["pack", "--silent", `./${DIR}`, "--pack-destination", "dist"]);
 process.stdout.write(`${file}\n`);
 
+/** Writes a module that checks the runtime and exports a function of a bundle. */
+function writeEntry(file: string, name: string, bundled: string): void {
+  const lines = [
+    'import { checkRuntime } from "./runtime.js";',
+    `export { ${name} } from "../lib/bin/${bundled}";`,
+    "checkRuntime();",
+  ];
+  writeFileSync(`${DIR}/npm/${file}`, `${lines.join("\n")}\n`);
+}
+
 /** That of the checkout without what developers need, and with the commit, for `proglog version`. */
 function manifest(): object {
   const { scripts, devDependencies, dependencies, allowScripts, files, ...kept } = JSON.parse(
     readFileSync("package.json", "utf8"),
   ) as Record<string, unknown>;
-  const exports = {
-    ".": { types: "./npm/index.d.ts", default: "./lib/client/index.js" },
-    "./worker": { types: "./npm/worker.d.ts", default: "./lib/client/worker.js" },
-    "./server": { types: "./npm/server.d.ts", default: "./lib/bin/start-server.js" },
-    "./outbox": { types: "./npm/outbox.d.ts", default: "./lib/client/outbox.js" },
-    "./testing": { types: "./npm/testing.d.ts", default: "./lib/bin/simulate.js" },
-    "./package.json": "./package.json",
-  };
+  // The package has no sources for Bun to load.
+  const exports: unknown = JSON.parse(JSON.stringify(kept["exports"]), (condition, target) =>
+    condition === "bun" ? undefined : target,
+  );
   return { ...kept, exports, revision: revision() };
 }

@@ -86,6 +86,8 @@ const leftMs = () => TIME_MS - (performance.now() - begunMs);
 const commands = new Map<string, readonly string[]>([
   ["lint", ["biome", "check", "."]],
   ["types", ["tsc", "-p", "."]],
+  // Tests import the compiled client.
+  ["generated", ["node", "scripts/generate.ts", "--check", "npm/gen"]],
   ["types:console", ["tsc", "-p", "src/console"]],
   ["test/architecture.test.ts", ["bun", "test", "./test/architecture.test.ts"]],
 ]);

@@ -1,4 +1,3 @@
-import type { AnyRecord, Appended, AppendOptions } from "proglog";
 import { onAbort } from "../base/abortable.ts";
 import { ByteWriter, concat } from "../base/bytes.ts";
 import { deferred } from "../base/deferred.ts";
@@ -12,6 +11,7 @@ import {
 } from "../client/records.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
 import { canceled, LogError, withMore } from "./log-error.ts";
+import type { AnyRecord, Appended, AppendOptions } from "./types.ts";
 import { checkOptions, encodeOne } from "./values.ts";
 
 const RETRY_MS_MIN = 100;

@@ -1,4 +1,3 @@
-import type { AnyRecord, AppendedAll } from "proglog";
 import { onAbort } from "../base/abortable.ts";
 import { concat, varintSize, viewOf, writeVarint } from "../base/bytes.ts";
 import { deferred } from "../base/deferred.ts";
@@ -12,6 +11,7 @@ import {
 import type { AppendedBatch, BatchSender } from "./appender.ts";
 import { messagesIn } from "./fetch-calls.ts";
 import { canceled, type LogError, withMore } from "./log-error.ts";
+import type { AnyRecord, AppendedAll } from "./types.ts";
 import { partsOf, type RecordParts, toContent } from "./values.ts";
 
 const RECORDS_MAX = 10_000;

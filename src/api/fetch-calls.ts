@@ -1,10 +1,10 @@
-import type { ConnectOptions } from "proglog";
 import { EMPTY_BYTES, viewOf } from "../base/bytes.ts";
 import type { Clock } from "../base/environment.ts";
 import type { ReadCalls } from "../client/reader.ts";
 import { type EncodedField, splitFields } from "../client/records.ts";
 import { Servers } from "../client/servers.ts";
 import { decodeError, LogError } from "./log-error.ts";
+import type { ConnectOptions } from "./types.ts";
 
 /** Longest delay of a timer, 24 days; longer ones, also infinite ones, fire at once on every runtime. */
 const DELAY_MS_MAX = 2 ** 31 - 1;

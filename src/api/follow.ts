@@ -1,4 +1,3 @@
-import type { ConnectOptions } from "proglog";
 import { onAbort } from "../base/abortable.ts";
 import { ByteWriter, concat, readVarint, type Varint } from "../base/bytes.ts";
 import type { Clock } from "../base/environment.ts";
@@ -6,6 +5,7 @@ import { type ReadCalls, ReadMessage } from "../client/reader.ts";
 import { type EncodedField, encodeDuration, splitFields } from "../client/records.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
 import { canceled, LogError, withMore } from "./log-error.ts";
+import type { ConnectOptions } from "./types.ts";
 
 export interface Subscriber {
   /** @param bytes a ConsumeStreamResponse */

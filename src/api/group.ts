@@ -1,4 +1,3 @@
-import type { Handler, RunOptions } from "proglog";
 import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { Serial } from "../base/serial.ts";
 import {
@@ -13,6 +12,7 @@ import type { ReadStart } from "../client/reader.ts";
 import { ConsumedRecord, encodeDuration, FieldCursor } from "../client/records.ts";
 import { failureReason } from "./failure-reason.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
+import type { Handler, RunOptions } from "./types.ts";
 import { Received } from "./values.ts";
 
 /** Fields of the requests, as they stand on the wire. */

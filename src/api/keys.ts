@@ -1,9 +1,9 @@
-import type { AppendedAll, Decision, LogRecord } from "proglog";
 import { ByteWriter, concat } from "../base/bytes.ts";
 import { pause } from "../base/pause.ts";
 import { ConsumedRecord, FieldCursor } from "../client/records.ts";
 import { type BatchSender, REFUSALS } from "./appender.ts";
 import { LogError } from "./log-error.ts";
+import type { AppendedAll, Decision, LogRecord } from "./types.ts";
 import { encodeOne, Received } from "./values.ts";
 
 /** Of one call. */

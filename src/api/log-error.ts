@@ -1,7 +1,8 @@
-import type { LogError as Declared, KnownReason } from "proglog";
 import { FieldCursor } from "../client/records.ts";
 import { type CallFailure, isOutcomeOpen } from "../client/servers.ts";
+import type { KnownReason } from "./types.ts";
 
+/** @internal */
 interface Failed extends Partial<Omit<CallFailure, "message">> {
   readonly code: string;
   readonly metadata?: Readonly<Record<string, string>>;
@@ -9,15 +10,23 @@ interface Failed extends Partial<Omit<CallFailure, "message">> {
   readonly cause?: unknown;
 }
 
-export class LogError extends Error implements Declared, CallFailure {
+/** A call that failed. */
+export class LogError extends Error {
   override readonly name = "LogError";
+  /** Code of Connect and gRPC, such as `not_found`. */
   readonly code: string;
+  /** Why the server refused it. Undefined when none has answered. */
   readonly reason: KnownReason | (string & {}) | undefined;
+  /** The values that the message speaks of. */
   readonly metadata: Readonly<Record<string, string>>;
+  /** The same call may succeed later. */
   readonly isRetryable: boolean;
+  /** True when a record may have been appended all the same. False: it was not. */
   readonly mayBeDone: boolean;
+  /** Of `appendAll`: so many records were appended, the first ones. */
   readonly appendedCount: number | undefined;
 
+  /** @internal */
   constructor(message: string, failed: Failed) {
     super(message, failed.cause === undefined ? undefined : { cause: failed.cause });
     this.code = failed.code;
@@ -29,7 +38,7 @@ export class LogError extends Error implements Declared, CallFailure {
   }
 }
 
-/** The same error, with more that is known of it. */
+/** The same error, with more that is known of it. @internal */
 export function withMore(
   { message, code, reason, metadata, isRetryable, mayBeDone, appendedCount, cause }: LogError,
   more: Partial<Failed>,
@@ -38,7 +47,7 @@ export function withMore(
   return new LogError(message, { ...known, ...more });
 }
 
-/** The caller does not want to wait any more. */
+/** The caller does not want to wait any more. @internal */
 export function canceled({ reason }: AbortSignal, mayBeDone: boolean): LogError {
   const why = reason instanceof Error ? reason.message : `${reason}`;
   return new LogError(`Stopped waiting: ${why}`, { code: "canceled", mayBeDone, cause: reason });
@@ -47,7 +56,7 @@ export function canceled({ reason }: AbortSignal, mayBeDone: boolean): LogError 
 /** Codes of calls that may succeed later, beside those for which the server says so. */
 const PASSING_CODES: readonly string[] = ["unavailable", "deadline_exceeded", "canceled"];
 
-/** An error as Connect has it in JSON. @returns undefined when it is none: then another program has answered */
+/** An error as Connect has it in JSON. @returns undefined when it is none: then another program has answered @internal */
 export function decodeError(json: unknown): LogError | undefined {
   const { code, message, details } = (json ?? {}) as {
     readonly code?: unknown;

@@ -1,4 +1,3 @@
-import type { AnyRecord, Bytes, DeletionMark, LogRecord, NewRecord } from "proglog";
 import { concat, EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import {
   type ConsumedRecord,
@@ -8,6 +7,7 @@ import {
   type RecordHeader,
 } from "../client/records.ts";
 import { lossOf, toJson } from "./json.ts";
+import type { AnyRecord, Bytes, DeletionMark, LogRecord, NewRecord } from "./types.ts";
 
 /** Bytes, or well-formed text. */
 type Content = string | Uint8Array;

@@ -1,3 +1,4 @@
+/** One connection for all tabs of a browser that follow topics. docs/typescript.md has an example. */
 import { FetchCalls } from "./fetch-calls.ts";
 import {
   ACKNOWLEDGEMENT,
@@ -16,6 +17,7 @@ interface Connection {
   token: string | undefined;
 }
 
+/** To be called by the script of a SharedWorker, which is then given to `connect` as `worker`. */
 export function serveTabs(): void {
   const connections = new Map<string, Connection>();
   const connect = (urls: readonly string[]): Connection => {

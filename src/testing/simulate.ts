@@ -1,6 +1,13 @@
-import { type ConnectOptions, connect, type Log } from "proglog";
-import type { SimulatedLog, SimulatedServer, Simulation, SimulationOptions } from "proglog/testing";
+/**
+ * A simulated cluster for tests of programs that use proglog. docs/testing.md has examples.
+ *
+ * Servers, clients, disks, clocks and the network between them are simulated in the test's own thread. Time passes only
+ * while everything waits, and then it jumps to what comes next: minutes take milliseconds. All chance comes from a seed,
+ * so that the same seed gives the same run.
+ */
+import { connect } from "proglog";
 import type { Platform } from "../api/fetch-calls.ts";
+import type { ConnectOptions, Log } from "../api/types.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import type { RaftCore } from "../raft/core.ts";
 import { openSimulatedServer, seededCore } from "./open-server.ts";
@@ -11,6 +18,9 @@ import { SimHttp, simFetch } from "./sim-http.ts";
 import { isRunning, Machine } from "./sim-machine.ts";
 import { SimNetwork } from "./sim-network.ts";
 import { SimPort } from "./sim-port.ts";
+import type { SimulatedLog, SimulatedServer, Simulation, SimulationOptions } from "./simulation.ts";
+
+export type { SimulatedLog, SimulatedServer, Simulation, SimulationOptions };
 
 /** `bun test` ends a test after 5 s unless it is told otherwise, and then does not say what the test did. */
 const HINT_MS = 4_500;
@@ -29,10 +39,19 @@ const DOWN_MS = [100, 8_000] as const;
 /** The lease of a record runs out in some of these times. */
 const CUT_OFF_MS = [100, 45_000] as const;
 
+/**
+ * Starts a simulated cluster, and runs `test` with it. Everything ends with the test. `bun test` ends a test after 5 s,
+ * and a busy machine may need more: `bun test --timeout=60000`.
+ *
+ * @returns what `test` returns
+ * @throws what `test` throws, with the seed in its message; Error when the test waits for what does not happen within 10
+ *   minutes of simulated time
+ */
 export async function simulate<T>(
-  { seed = 1, servers = 3 }: SimulationOptions,
+  options: SimulationOptions,
   test: (simulation: Simulation) => T | Promise<T>,
 ): Promise<T> {
+  const { seed = 1, servers = 3 } = options;
   if (!Number.isSafeInteger(seed) || seed < 0) {
     throw new TypeError(`Cannot use ${seed} as the seed: write an integer from 0`);
   }

@@ -5,7 +5,6 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { after, test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { bundle } from "../../scripts/lib-build.ts";
 
 const BYTES_MAX = 11_500;
 
@@ -13,14 +12,14 @@ const dir = mkdtempSync(join(tmpdir(), "proglog-bundle-"));
 after(() => rmSync(dir, { recursive: true, force: true }));
 
 test("append and read are about 11 KB in a page", () => {
-  bundle(["src/api/index.ts", "src/api/outbox.ts"], dir);
   // What a page loads at once: groups, following, and the appending of many records come when they are used.
   const later = ["./group*", "./bulk*", "./follow*", "./dispatch*", "./keys*"].map(
     (name) => `--external=${name}`,
   );
   const flags = ["--minify", "--target=browser", "--outfile=page.js"];
+  const entry = resolve("npm/gen/api/index.js");
   const bun = resolve("node_modules/.bin/bun");
-  execFileSync(bun, ["build", ...flags, ...later, "index.js"], { cwd: dir, stdio: "pipe" });
+  execFileSync(bun, ["build", ...flags, ...later, entry], { cwd: dir, stdio: "pipe" });
   const script = readFileSync(join(dir, "page.js"));
   assert.match(`${script}`, /import\("\.\/group[^"]*"\)/, "groups come later");
   assert.doesNotMatch(`${script}`, /\b(?:node|bun):/);

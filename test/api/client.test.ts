@@ -8,7 +8,7 @@ import { connect, type Log, LogError, type LogRecord, type Topic } from "proglog
 import { ErrorInfoSchema } from "../../src/gen/google/rpc/error_details_pb.ts";
 import { type ServerForTests, useServer, withFetch } from "./support.ts";
 
-// Goal: the client of the package does what npm/index.d.ts says. Method: against a server in this process, with calls
+// Goal: the client of the package does what src/api/types.ts says. Method: against a server in this process, with calls
 // that are counted, lost or doubled on their way.
 
 let server: ServerForTests;

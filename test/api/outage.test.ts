@@ -2,8 +2,7 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import type { Log, LogError } from "proglog";
-import type { Platform } from "../../src/api/fetch-calls.ts";
+import type { LogError } from "proglog";
 import { connect } from "../../src/api/index.ts";
 import { SimClock, settle } from "../../src/testing/sim-clock.ts";
 
@@ -12,13 +11,11 @@ import { SimClock, settle } from "../../src/testing/sim-clock.ts";
 
 const TIMEOUT_MS = 30_000;
 
-const connectBy = connect as (url: string, options: object, ...platform: Platform) => Log;
-
 /** Runs a client without a server, and records after how much simulated time each tracked call fails. */
 function outage() {
   const clock = new SimClock();
   const refuse = () => Promise.reject(new Error("ECONNREFUSED"));
-  const log = connectBy("http://localhost", { timeoutMs: TIMEOUT_MS }, refuse, clock);
+  const log = connect("http://localhost", { timeoutMs: TIMEOUT_MS }, refuse, clock);
   const failures: { readonly tookMs: number; readonly error: LogError }[] = [];
   const track = (call: Promise<unknown>) => {
     const startMs = clock.monotonicMs();

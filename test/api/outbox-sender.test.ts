@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Connected } from "../../src/api/index.ts";
+import type { Connected } from "../../src/api/connected.ts";
 import { LogError } from "../../src/api/log-error.ts";
-import { startSending } from "../../src/api/outbox.ts";
+import { startSending } from "../../src/api/outbox-sender.ts";
 import type { KeptBatch, OutboxStore } from "../../src/api/outbox-store.ts";
 
 // Goal: a record of which nobody knows whether it was appended is neither sent again nor dropped before that is known.

@@ -7,7 +7,7 @@ import { connect, type Log } from "proglog";
 import { BatchSender } from "../../src/api/appender.ts";
 import type { FetchCalls } from "../../src/api/fetch-calls.ts";
 import { LogError } from "../../src/api/log-error.ts";
-import { resumePoint } from "../../src/api/outbox.ts";
+import { resumePoint } from "../../src/api/outbox-sender.ts";
 import {
   OpenProducerResponseSchema,
   ProduceResponseSchema,

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { AnyRecord, Log, LogRecord, Topic } from "proglog";
-import { encodeKept, toKept } from "../../src/api/outbox.ts";
+import { encodeKept, toKept } from "../../src/api/outbox-sender.ts";
 import { concat } from "../../src/base/bytes.ts";
 import {
   ConsumeResponseSchema,

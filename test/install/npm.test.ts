@@ -63,7 +63,8 @@ describe("the npm package", { concurrency: true }, () => {
     const documents = ["LICENSE", "NOTICE", "README.md", "CHANGELOG.md", "package.json"];
     const others = paths.filter((path) => !documents.includes(path));
     assert.equal(others.length, paths.length - documents.length);
-    for (const path of others) assert.match(path, /^(lib\/.*\.(js|wasm)|npm\/[\w-]+\.(js|d\.ts))$/);
+    for (const path of others)
+      assert.match(path, /^(lib\/.*\.(js|wasm)|npm\/[\w/-]+\.(js|d\.ts))$/);
     assert.match(
       notice,
       /^The runtime and standard library of Go, in raft\.wasm:\n\nCopyright 2009/m,

@@ -1,7 +1,4 @@
-/**
- * The client of proglog for applications: in Node.js, Bun, Deno and browsers.
- * docs/typescript.md has examples.
- */
+/** The public types of the client. Their comments are the manual that editors show. */
 
 /**
  * Text is stored as UTF-8, bytes as they are, and any other value as JSON. A value that JSON cannot hold in full is
@@ -241,15 +238,6 @@ export interface Log {
   close(): Promise<void>;
 }
 
-/**
- * Opens a log. Nothing is sent before the first call.
- *
- * @param url `http://HOST:PORT` or `https://HOST:PORT`; or several servers of one cluster, to go on with the next when
- *   one is gone
- * @throws TypeError when it is no such URL
- */
-export declare function connect(url: string | readonly string[], options?: ConnectOptions): Log;
-
 /** Reasons that programs often decide by. docs/errors.md lists all. */
 export type KnownReason =
   | "OFFSET_MISMATCH"
@@ -265,20 +253,3 @@ export type KnownReason =
   | "DISK_FULL"
   | "RATE_LIMITED"
   | "NO_QUORUM";
-
-/** A call that failed. */
-export declare class LogError extends Error {
-  readonly name: "LogError";
-  /** Code of Connect and gRPC, such as `not_found`. */
-  readonly code: string;
-  /** Why the server refused it. Undefined when none has answered. */
-  readonly reason: KnownReason | (string & {}) | undefined;
-  /** The values that the message speaks of. */
-  readonly metadata: Readonly<Record<string, string>>;
-  /** The same call may succeed later. */
-  readonly isRetryable: boolean;
-  /** True when a record may have been appended all the same. False: it was not. */
-  readonly mayBeDone: boolean;
-  /** Of `appendAll`: so many records were appended, the first ones. */
-  readonly appendedCount: number | undefined;
-}

@@ -1,4 +1,3 @@
-/** One connection for all tabs of a browser that follow topics. docs/typescript.md has an example. */
-
+// Generated from src/api/worker.ts by "npm run generate". Do not edit.
 /** To be called by the script of a SharedWorker, which is then given to `connect` as `worker`. */
 export declare function serveTabs(): void;

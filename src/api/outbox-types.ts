@@ -1,17 +1,12 @@
-/**
- * Appends of a page that outlive it: they are kept in the browser (IndexedDB) until the log has them. For pages that work
- * offline. docs/offline.md has examples.
- */
+import type { LogError } from "./log-error.ts";
 import type {
   DeletionMark,
-  Log,
-  LogError,
   LogRecord,
   NewRecord,
   ReadOptions,
   RecordHeaders,
   Value,
-} from "proglog";
+} from "./types.ts";
 
 /** A record to append. It needs a key, by which it can be found again. */
 export interface OutboxRecord {
@@ -63,10 +58,3 @@ export interface Outbox {
   /** Stops sending. What waits is sent by other pages, or when the outbox is opened again. */
   close(): Promise<void>;
 }
-
-/**
- * Opens an outbox that sends to `log`.
- *
- * @throws Error when the browser keeps no data for this page, or a newer version of the page has changed the outbox
- */
-export declare function openOutbox(log: Log, options?: OutboxOptions): Promise<Outbox>;

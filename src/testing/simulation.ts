@@ -1,11 +1,4 @@
-/**
- * A simulated cluster for tests of programs that use proglog. docs/testing.md has examples.
- *
- * Servers, clients, disks, clocks and the network between them are simulated in the test's own thread. Time passes only
- * while everything waits, and then it jumps to what comes next: minutes take milliseconds. All chance comes from a seed,
- * so that the same seed gives the same run.
- */
-import type { ConnectOptions, Log } from "proglog";
+import type { ConnectOptions, Log } from "../api/types.ts";
 
 export interface SimulationOptions {
   /** All chance comes from it. Default 1. */
@@ -53,16 +46,3 @@ export interface Simulation {
   /** Stops the clock while `work` runs, which is not simulated: a query to a database, or a file. */
   outside<T>(work: () => T | Promise<T>): Promise<T>;
 }
-
-/**
- * Starts a simulated cluster, and runs `test` with it. Everything ends with the test. `bun test` ends a test after 5 s,
- * and a busy machine may need more: `bun test --timeout=60000`.
- *
- * @returns what `test` returns
- * @throws what `test` throws, with the seed in its message; Error when the test waits for what does not happen within 10
- *   minutes of simulated time
- */
-export declare function simulate<T>(
-  options: SimulationOptions,
-  test: (simulation: Simulation) => T | Promise<T>,
-): Promise<T>;

@@ -1,0 +1,63 @@
+// Generated from src/api/outbox.ts by "npm run generate". Do not edit.
+/**
+ * Appends of a page that outlive it: they are kept in the browser (IndexedDB) until the log has them. For pages that work
+ * offline. docs/offline.md has examples.
+ */
+import { randomId } from "../client/records.js";
+import { readFrom, resumePoint, startSending, toKept } from "./outbox-sender.js";
+import { openStore } from "./outbox-store.js";
+/**
+ * Opens an outbox that sends to `log`.
+ *
+ * @throws Error when the browser keeps no data for this page, or a newer version of the page has changed the outbox
+ */
+export async function openOutbox(log, options = {}) {
+    const { name = "default", onRefused = () => false } = options;
+    if (typeof log?.producer !== "function") {
+        throw new TypeError("Cannot open an outbox without a log: pass what connect returned");
+    }
+    const store = await openStore(name);
+    const sender = startSending(log, store, randomId(), onRefused);
+    /** Offsets and append times of readers that are not saved yet: the next time they are, all together. */
+    let positions = new Map();
+    let saving;
+    /** Never rejects: a position that is not saved only means that records are read again. */
+    const save = async () => {
+        while (positions.size > 0) {
+            const saved = positions;
+            positions = new Map();
+            await store.setPositions(saved).catch(() => { });
+        }
+        saving = undefined;
+    };
+    return {
+        async append(topic, record) {
+            await store.add(toKept(log.topic(topic).name, record));
+            sender.wake();
+        },
+        count: () => store.count(),
+        async *read(topic, { reader, ...options }) {
+            const name = `${topic} ${reader}`;
+            const timeName = `@${name}`;
+            const saved = async (key) => positions.get(key) ?? (await store.position(key));
+            const [offset, timeMs] = await Promise.all([saved(name), saved(timeName)]);
+            const from = offset && (await resumePoint(log.topic(topic), offset, timeMs, options.signal));
+            try {
+                for await (const record of readFrom(log, topic, options, from)) {
+                    yield record;
+                    positions.set(name, record.offset + 1).set(timeName, record.time.getTime());
+                    saving ??= save();
+                }
+            }
+            finally {
+                await saving;
+            }
+            return undefined;
+        },
+        async close() {
+            await saving;
+            // A batch that is on its way may take long.
+            void sender.close().then(() => store.close());
+        },
+    };
+}

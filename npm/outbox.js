@@ -1,3 +1,0 @@
-import { load } from "./sources.js";
-
-export const { openOutbox } = load("api/outbox.ts");
