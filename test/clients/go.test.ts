@@ -5,6 +5,7 @@ import { CHECKS } from "./support/client-program.ts";
 import {
   checkDocumentProgram,
   checkDocumentWorker,
+  checkSlowWorker,
   documentProgram,
 } from "./support/document-program.ts";
 import { runBuildStep, skipWithout, testClients } from "./support/test-client.ts";
@@ -74,4 +75,17 @@ test("the Go worker of the documentation works", { skip: skipWithout(["go"]) }, 
   await checkDocumentWorker((address) =>
     buildDocument("worker", documentProgram("go", address, "GroupService")),
   );
+});
+
+test("the Go worker of the documentation renews its lease", {
+  skip: skipWithout(["go"]),
+}, async () => {
+  await build();
+  await checkSlowWorker((address) => {
+    const text = documentProgram("go", address, "GroupService");
+    return buildDocument(
+      "slow-worker",
+      text.replace(/fmt\.Printf.*/, "$&\ntime.Sleep(3 * time.Second)"),
+    );
+  });
 });

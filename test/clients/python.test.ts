@@ -13,6 +13,7 @@ import { CHECKS } from "./support/client-program.ts";
 import {
   checkDocumentProgram,
   checkDocumentWorker,
+  checkSlowWorker,
   documentProgram,
 } from "./support/document-program.ts";
 import { installPython } from "./support/python-packages.ts";
@@ -97,6 +98,18 @@ test("the Python worker of the documentation works", {
   await checkDocumentWorker(async (address) => {
     const program = join(BUILT, "worker.py");
     writeFileSync(program, documentProgram("python", address, "GroupService"));
+    return ["python3", program];
+  }, ENV);
+});
+
+test("the Python worker of the documentation renews its lease", {
+  skip: skipWithout(["python3"]),
+}, async () => {
+  await build();
+  await checkSlowWorker(async (address) => {
+    const program = join(BUILT, "slow_worker.py");
+    const text = documentProgram("python", address, "GroupService");
+    writeFileSync(program, text.replace(/^ {4}print\(.*$/m, "$&\n    time.sleep(3)"));
     return ["python3", program];
   }, ENV);
 });

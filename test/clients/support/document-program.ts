@@ -57,6 +57,36 @@ export async function checkDocumentWorker(build: Build, env: Environment = {}): 
   });
 }
 
+/**
+ * Runs a worker whose work takes three seconds after it has printed its record, with a lease of two seconds.
+ * @throws if another member gets the record meanwhile
+ */
+export async function checkSlowWorker(build: Build, env: Environment = {}): Promise<void> {
+  await withServer(async (server) => {
+    const { groups, log } = server.clients();
+    const names = { topic: "default", group: "billing" };
+    await groups.createGroup({ ...names, settings: { lease: { seconds: 2n } } });
+    await log.produce({ topic: "default", records: [{ value: Buffer.from("hello") }] });
+    const [command = "", ...args] = await build(server.address);
+    const child = spawn(command, args, {
+      stdio: ["ignore", "pipe", "inherit"],
+      env: { ...process.env, ...env },
+      timeout: WAIT_MS_MAX,
+      killSignal: "SIGKILL",
+    });
+    try {
+      const exited = once(child, "exit");
+      await Promise.race([once(child.stdout, "data"), exited]);
+      child.kill("SIGTERM");
+      const other = await groups.receive({ ...names, member: "other", wait: { seconds: 3n } });
+      assert.deepEqual([other.records, await exited], [[], [0, null]]);
+      assert.equal((await groups.getGroup(names)).group?.status?.oldestOpenOffset, 1n);
+    } finally {
+      child.kill("SIGKILL");
+    }
+  });
+}
+
 async function withServer(check: (server: ServerProcess) => Promise<void>): Promise<void> {
   const dir = makeFolder("document");
   const server = await ServerProcess.start(dir);
