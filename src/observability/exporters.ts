@@ -1,3 +1,4 @@
+import type { CompressionAlgorithm } from "@opentelemetry/otlp-exporter-base";
 import type { PushMetricExporter, ResourceMetrics } from "@opentelemetry/sdk-metrics";
 import type { Logger, MetricSource, SpanAttributes } from "../base/environment.ts";
 import { messageOf } from "../base/errors.ts";
@@ -71,10 +72,17 @@ export async function openOtlpSender(options: OtlpOptions) {
 }
 
 function isWanted(signal: Signal, { endpoint, logger }: OtlpOptions): boolean {
-  if (variable("OTEL_SDK_DISABLED").toLowerCase() === "true") return false;
+  if (choiceOf("OTEL_SDK_DISABLED") === "true") return false;
   const name = signal.toUpperCase();
-  const exporter = variable(`OTEL_${name}_EXPORTER`);
-  const isNamed = exporter.split(",").includes("otlp");
+  const exporter = choiceOf(`OTEL_${name}_EXPORTER`);
+  const exporters = exporter.split(",").map((one) => one.trim());
+  const isNamed = exporters.includes("otlp");
+  if (exporters.some((one) => !["", "none", "otlp"].includes(one))) {
+    logger.warn(
+      `OTEL_${name}_EXPORTER names an unknown exporter: only otlp and none are supported`,
+      { exporter },
+    );
+  }
   const hasPlace =
     endpoint !== "" ||
     variable("OTEL_EXPORTER_OTLP_ENDPOINT") !== "" ||
@@ -90,8 +98,8 @@ function isWanted(signal: Signal, { endpoint, logger }: OtlpOptions): boolean {
 }
 
 function protocolOf(signal: Signal): string {
-  const own = variable(`OTEL_EXPORTER_OTLP_${signal.toUpperCase()}_PROTOCOL`);
-  return own || variable("OTEL_EXPORTER_OTLP_PROTOCOL") || "http/protobuf";
+  const own = choiceOf(`OTEL_EXPORTER_OTLP_${signal.toUpperCase()}_PROTOCOL`);
+  return own || choiceOf("OTEL_EXPORTER_OTLP_PROTOCOL") || "http/protobuf";
 }
 
 async function openTracer(options: OtlpOptions) {
@@ -169,9 +177,14 @@ async function startMetrics(
   };
 }
 
-/** Without an address the exporters read the variables. */
-function placeOf(signal: Signal, { endpoint }: OtlpOptions): { readonly url?: string } {
-  return endpoint === "" ? {} : { url: `${endpoint.replace(/\/+$/, "")}/v1/${signal}` };
+/** The exporters read the variables for what this leaves out. They would compare the compression by case. */
+function placeOf(signal: Signal, { endpoint }: OtlpOptions) {
+  const own = choiceOf(`OTEL_EXPORTER_OTLP_${signal.toUpperCase()}_COMPRESSION`);
+  const compression = own || choiceOf("OTEL_EXPORTER_OTLP_COMPRESSION");
+  return {
+    ...(endpoint !== "" && { url: `${endpoint.replace(/\/+$/, "")}/v1/${signal}` }),
+    ...(compression === "gzip" && { compression: compression as CompressionAlgorithm }),
+  };
 }
 
 /** `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES` have the last word. */
@@ -190,7 +203,7 @@ async function resourceOf({ instanceId, version }: OtlpOptions) {
 }
 
 function samplingOf({ logger, traceRatio }: OtlpOptions): Sampling {
-  const sampler = variable("OTEL_TRACES_SAMPLER") || "parentbased_always_on";
+  const sampler = choiceOf("OTEL_TRACES_SAMPLER") || "parentbased_always_on";
   const [, parent = "", kind = ""] =
     /^(parentbased_)?(always_on|always_off|traceidratio)$/.exec(sampler) ?? [];
   if (kind === "")
@@ -233,6 +246,11 @@ function reporting(signal: Signal, { endpoint, logger }: OtlpOptions) {
 
 function variable(name: string): string {
   return process.env[name]?.trim() ?? "";
+}
+
+/** The value of a variable that names one of several choices, which OpenTelemetry compares without regard to case. */
+function choiceOf(name: string): string {
+  return variable(name).toLowerCase();
 }
 
 /** `fallback` for what is no number of 0 or more. */

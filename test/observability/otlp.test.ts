@@ -5,6 +5,7 @@ import { createGrpcTransport } from "@connectrpc/connect-node";
 import { SILENT_LOGGER } from "../../src/base/environment.ts";
 import { ClusterService, ReplicaRole } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
+import { openOtlpSender } from "../../src/observability/exporters.ts";
 import { resolveSettings } from "../../src/server/load-settings.ts";
 import { Server } from "../../src/server/server.ts";
 import { makeFolder, removeFolder } from "../cli/support/real-server.ts";
@@ -157,4 +158,42 @@ test("a collector whose name is not found does not stop the disk", { skip: whyNo
     }
   `);
   assert.equal(outcome, "a file was read");
+});
+
+test("the values of OpenTelemetry's variables are read without regard to case", async (t) => {
+  const warnings: string[] = [];
+  const logger = {
+    ...SILENT_LOGGER,
+    warn: (line: string) => warnings.push(line),
+    error: (line: string) => warnings.push(line),
+  };
+  const open = async (variables: Readonly<Record<string, string>>) => {
+    const before = Object.keys(variables).map((name) => [name, process.env[name]] as const);
+    Object.assign(process.env, variables);
+    try {
+      const sender = await openOtlpSender({
+        endpoint: "",
+        traceRatio: undefined,
+        version: "0",
+        instanceId: "i",
+        logger,
+      });
+      t.after(() => sender?.stop());
+      return sender;
+    } finally {
+      for (const [name, value] of before) {
+        if (value === undefined) Reflect.deleteProperty(process.env, name);
+        else process.env[name] = value;
+      }
+    }
+  };
+  const sender = await open({
+    OTEL_TRACES_EXPORTER: "None, OTLP",
+    OTEL_EXPORTER_OTLP_PROTOCOL: "HTTP/JSON",
+    OTEL_TRACES_SAMPLER: "ALWAYS_OFF",
+  });
+  assert.ok(sender?.tracer);
+  assert.deepEqual(warnings, []);
+  assert.equal(await open({ OTEL_TRACES_EXPORTER: "zipkin" }), undefined);
+  assert.match(warnings.join(), /OTEL_TRACES_EXPORTER names an unknown exporter/);
 });
