@@ -4,6 +4,7 @@ import { MIB } from "../base/units.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import type { ProcessIdentity } from "../platform/process.ts";
 import type { RaftCore } from "../raft/core.ts";
+import { DEFAULT_RAFT_LIMITS } from "../raft/raft-node.ts";
 import { DEFAULT_TOPIC_SETTINGS, type EffectiveSettings } from "../topics/settings.ts";
 import type { NodeNetwork } from "./peers.ts";
 
@@ -69,6 +70,8 @@ export interface NodeSettings {
   /** Bytes of batches in flight: proposed and not yet in their topic's files. */
   readonly inFlightBytesMax: number;
   readonly topicInFlightBytesMax: number;
+  /** Bytes of entries of all topics that are held in memory until they are applied. Others are read from the journal. */
+  readonly unappliedBytesMax: number;
   /** Segments of all topics whose files are open at a time. */
   readonly openSegmentsMax: number;
   /** How long what was applied may wait before it is written to its topic's files. */
@@ -95,6 +98,7 @@ export const DEFAULT_NODE_SETTINGS: NodeSettings = {
   journalBytesMax: 256 * MIB,
   inFlightBytesMax: 64 * MIB,
   topicInFlightBytesMax: 16 * MIB,
+  unappliedBytesMax: DEFAULT_RAFT_LIMITS.tailsBytesMax,
   openSegmentsMax: 2_048,
   writeDelayMs: 5,
   tailBytesMax: 32 * MIB,

@@ -131,6 +131,7 @@ export class Node implements NodeListener {
     });
     const raft = new RaftNode({
       ...{ core, journal, admission, transport, clock, logger, tracer },
+      limits: { tailsBytesMax: settings.unappliedBytesMax },
       members: directory,
       listener: this,
       sendsLargeStates: () => hasLevel(2),

@@ -183,6 +183,7 @@ export class Http1Connections {
     response.once("finish", () => this.#drainRest(request, stream));
     try {
       this.#port.onStream(stream);
+      stream.holdUnread();
     } catch (error) {
       this.#port.logger.error("A request could not be taken", {}, error);
       stream.reset();
@@ -217,6 +218,7 @@ export class Http1Connections {
    */
   #drainRest(request: IncomingMessage, stream: Http1Stream): void {
     const socket = stream.connection;
+    stream.resume();
     if (isComplete(request) || socket.destroyed) return;
     stream.read(undefined);
     const clock = this.#port.clock;
@@ -235,6 +237,7 @@ class Http1Stream implements HttpStream {
   readonly #isLast: () => boolean;
   #reader: BodyReader | undefined;
   #isRead = false;
+  #isSocketPaused = false;
 
   constructor(request: IncomingMessage, response: ServerResponse, isLast: () => boolean) {
     this.connection = request.socket;
@@ -265,6 +268,7 @@ class Http1Stream implements HttpStream {
   read(reader: BodyReader | undefined): void {
     this.#reader = reader;
     if (reader === undefined) this.#request.resume();
+    this.#resumeSocket();
     if (this.#isRead) return;
     this.#isRead = true;
     this.#request.on("data", (chunk: Buffer) => this.#reader?.onData(chunk));
@@ -275,10 +279,30 @@ class Http1Stream implements HttpStream {
 
   pause(): void {
     this.#request.pause();
+    this.#pauseSocket();
   }
 
   resume(): void {
     this.#request.resume();
+    this.#resumeSocket();
+  }
+
+  /** Holds the body back if it has no reader yet. */
+  holdUnread(): void {
+    if (!this.#isRead) this.#pauseSocket();
+  }
+
+  /** Bun 1.4 continues to read the socket of a request that is paused or unread, and keeps all of its body. */
+  #pauseSocket(): void {
+    if (!IS_BUN || this.#isSocketPaused || isComplete(this.#request)) return;
+    this.#isSocketPaused = true;
+    this.connection.pause();
+  }
+
+  #resumeSocket(): void {
+    if (!this.#isSocketPaused) return;
+    this.#isSocketPaused = false;
+    this.connection.resume();
   }
 
   get isOpen(): boolean {

@@ -11,6 +11,13 @@ export const HTTP_LIMITS = {
    * retry; on HTTP/1.1, where they must be pipelined, they close the connection.
    */
   streamsPerConnectionMax: 1000,
+  /**
+   * Bytes of a body that an HTTP/2 client may send before they are read. The protocol's default of 64 KiB makes large
+   * requests several times slower, unless their reader widens the window.
+   */
+  streamWindowBytes: MIB,
+  /** Bytes that the kernel receives for a connection before they are read. 0: the system's default. */
+  receiveBufferBytes: 0,
   headerBytesMax: 16 * KIB,
   /** Time for TLS, for the first bytes, for each HTTP/1.1 header, for HTTP/2 SETTINGS. */
   headerTimeoutMs: 10_000,

@@ -8,6 +8,7 @@ import {
 } from "node:tls";
 import type { Clock } from "../base/environment.ts";
 import { pause } from "../base/pause.ts";
+import { limitReceiveBuffers } from "../platform/libc.ts";
 import { IS_BUN, IS_DENO } from "../platform/runtime.ts";
 import { Http1Connections } from "./http1.ts";
 import { Http2Connections } from "./http2/connection.ts";
@@ -158,6 +159,8 @@ export class Port {
     this.#server.listen({ port, host });
     await once(this.#server, "listening");
     this.port = (this.#server.address() as AddressInfo).port;
+    const { receiveBufferBytes } = this.#limits;
+    if (receiveBufferBytes > 0) await limitReceiveBuffers(this.#server, receiveBufferBytes);
     this.#scheduleScan();
   }
 

@@ -73,6 +73,8 @@ export interface HttpStream {
    * ends that. Absent: the body waits in the socket.
    */
   watchQueue?(listener: ((queuedBytes: number) => void) | undefined): void;
+  /** Lets the client send about this many bytes without waiting, because the reader has room for them. */
+  widen?(bytes: number): void;
 
   /** False when the stream is closed. Later writes are dropped. */
   readonly isOpen: boolean;

@@ -1,11 +1,11 @@
 /// <reference path="../../node_modules/bun-types/ffi.d.ts" />
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { readFile } from "node:fs/promises";
 import { hostname } from "node:os";
 import type { Clock } from "../base/environment.ts";
 import { platformCode } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
+import { libcPath } from "./libc.ts";
 import { BUN, IS_BUN } from "./runtime.ts";
 
 /** Identifies a process, also after its number was given to another one. */
@@ -119,6 +119,11 @@ const GROWTH_BYTES_MAX = 32 * MIB;
 /** A synchronous collection runs when the process has grown by so much in spite of the others. */
 const WAITED_GROWTH_BYTES_MAX = 96 * MIB;
 
+/** Above this part of its memory limit, a process that grows at all is collected synchronously, and checked more often. */
+const TIGHT_PART = 0.7;
+const TIGHT_GROWTH_BYTES_MAX = 4 * MIB;
+const TIGHT_INTERVAL_MS = 20;
+
 /** What is used of the runtime; replaced in tests. */
 interface MemorySource {
   rssBytes(): number;
@@ -135,32 +140,43 @@ interface MemorySource {
  * garbage comes faster than it is collected. What is left afterwards is in use: the next collection comes when so much
  * more was added.
  *
+ * @param limitBytes that the process must stay below
  * @returns ends it
  */
-export function relieveMemory(clock: Clock, source: MemorySource = runtimeMemory()): () => void {
+export function relieveMemory(
+  clock: Clock,
+  source: MemorySource = runtimeMemory(),
+  limitBytes = Number.POSITIVE_INFINITY,
+): () => void {
   const { collect } = source;
   if (collect === undefined) return () => {};
   /** Memory after the last requested, and the last synchronous collection; or less, if it has shrunk since. */
   let askedBytes = source.rssBytes();
   let waitedBytes = askedBytes;
+  let isTight = false;
   const look = () => {
     const bytes = source.rssBytes();
     askedBytes = Math.min(askedBytes, bytes);
     waitedBytes = Math.min(waitedBytes, bytes);
-    const waits = bytes - waitedBytes >= WAITED_GROWTH_BYTES_MAX;
+    isTight = bytes > TIGHT_PART * limitBytes;
+    const waits =
+      bytes - waitedBytes >= (isTight ? TIGHT_GROWTH_BYTES_MAX : WAITED_GROWTH_BYTES_MAX);
     if (!waits && bytes - askedBytes < GROWTH_BYTES_MAX) return;
     collect(waits);
     askedBytes = source.rssBytes();
     if (waits) waitedBytes = askedBytes;
   };
   let cancel = () => {};
-  const repeat = () => {
-    cancel = clock.schedule(INTERVAL_MS, () => {
+  const repeat = (delayMs: number) => {
+    cancel = clock.schedule(delayMs, () => {
+      const startMs = clock.monotonicMs();
       look();
-      repeat();
+      // Collections may take half of the time at most.
+      const tookMs = clock.monotonicMs() - startMs;
+      repeat(isTight ? Math.max(TIGHT_INTERVAL_MS, tookMs) : INTERVAL_MS);
     });
   };
-  repeat();
+  repeat(INTERVAL_MS);
   return () => cancel();
 }
 
@@ -177,10 +193,6 @@ function runtimeMemory(): MemorySource {
     collect: BUN && ((waits) => BUN?.gc(waits)),
   };
 }
-
-/** The C library of this process among the files that it has mapped: glibc of any age, or musl. */
-const MAPPED_LIBC = /\S*\/(?:libc[.-]|ld-musl-)[^/\s]*$/m;
-const MACOS_LIBC = "/usr/lib/libSystem.B.dylib";
 
 /** POLLERR and POLLHUP, the same on Linux and macOS. They are told without being asked for. */
 const GONE = 0x08 | 0x10;
@@ -231,12 +243,4 @@ async function loadPoll(): Promise<((descriptor: number) => number) | undefined>
   } catch {
     return undefined; // The next write will tell.
   }
-}
-
-/** A whole path: Bun looks for a bare name in the working directory too, where anything may lie. */
-async function libcPath(): Promise<string> {
-  if (process.platform === "darwin") return MACOS_LIBC;
-  const found = MAPPED_LIBC.exec(await readFile("/proc/self/maps", "utf8"))?.[0];
-  if (found === undefined) throw new Error("No C library is mapped");
-  return found;
 }

@@ -18,6 +18,10 @@ export const RPC_LIMITS = {
   bodyTimeoutMs: 60_000,
   /** Bytes of requests that were received and are not processed yet, of all calls. */
   bodyBytesMax: 256 * MIB,
+  /** Bytes of large messages that are being read or processed. Further ones wait; see `calls/intake.ts`. */
+  intakeBytesMax: 64 * MIB,
+  /** How long a message waits for that. */
+  intakeWaitMs: 30_000,
   /** The calls of one connection may use this part of what is free, so that something is left for the next. */
   connectionBodyPart: 0.5,
   /** Bytes of messages that were read for streams and not yet by their clients. Each has a few copies in memory. */

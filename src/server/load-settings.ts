@@ -4,7 +4,9 @@ import { isIP } from "node:net";
 import { parse as parseToml, TomlError } from "smol-toml";
 import { platformCode } from "../base/errors.ts";
 import { decodeTextFile, didYouMean, printHostPort } from "../base/text.ts";
+import { printSize } from "../base/units.ts";
 import { COMMENT, checkPath, stateOf } from "../platform/platform-errors.ts";
+import { memoryBytesMin } from "./memory-budgets.ts";
 import { isWildcard, type SettingType } from "./setting-types.ts";
 import {
   envNameOf,
@@ -177,6 +179,11 @@ function faultTogether(settings: Settings): string | undefined {
         "or add --allow-insecure-public"
       );
     }
+  }
+  const { "memory-limit": memoryBytes, "request-bytes-max": requestBytes } = settings;
+  const neededBytes = memoryBytesMin(settings);
+  if (memoryBytes > 0 && memoryBytes < neededBytes) {
+    return `Cannot use --memory-limit ${printSize(memoryBytes)}: with --request-bytes-max ${printSize(requestBytes)}${settings.archive === "" ? "" : " and --archive"} a server needs at least ${printSize(neededBytes)}`;
   }
   if (expected > 0 && join.some(({ kind }) => kind === "srv")) {
     return `Cannot use --bootstrap-expect ${expected} with SRV records: name every server in --join`;

@@ -5,7 +5,7 @@ import { onAbort } from "../base/abortable.ts";
 import type { Logger, MetricSource, MetricTable } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
 import { type HostPort, printHostPort } from "../base/text.ts";
-import { KIB, MIB } from "../base/units.ts";
+import { KIB, MIB, printSize } from "../base/units.ts";
 import {
   BUSIEST_TOPICS_MAX,
   NODE_METRICS,
@@ -25,6 +25,7 @@ import type { StreamHandler } from "../http/stream.ts";
 import { type OtlpSender, openOtlpSender, prometheusPage } from "../observability/exporters.ts";
 import { PROCESS_METRICS, ProcessMetrics } from "../observability/process-metrics.ts";
 import { DiskFileSystem } from "../platform/disk-file-system.ts";
+import { availableMemoryBytes } from "../platform/memory-limit.ts";
 import { ListenError } from "../platform/platform-errors.ts";
 import { isAlive, openFilesMax, processIdentity, relieveMemory } from "../platform/process.ts";
 import { SystemClock, SystemRandom } from "../platform/runtime.ts";
@@ -34,6 +35,7 @@ import { PeerNetwork } from "../rpc/peer/network.ts";
 import { isFromServer, RpcServer } from "../rpc/server.ts";
 import { ServingState } from "../rpc/topics-source.ts";
 import { isGuarded, isLoopback } from "./load-settings.ts";
+import { budgetMemory, type MemoryBudgets, memoryBytesMin } from "./memory-budgets.ts";
 import { openRaftCore } from "./raft-core.ts";
 import { ServerAccess } from "./server-access.ts";
 import { printSeed } from "./setting-types.ts";
@@ -58,6 +60,7 @@ const COPY_BYTES_PER_SECOND = 160 * MIB;
 export class Server {
   readonly #settings: Settings;
   readonly #files: ReturnType<typeof budgetFiles>;
+  readonly #memory: MemoryBudgets;
   readonly #logger: Logger;
   readonly #onFailure: (error: unknown) => void;
   readonly #clock = new SystemClock();
@@ -121,6 +124,7 @@ export class Server {
     this.#onFailure = onFailure;
     const connectionsMax = settings["connections-max"];
     this.#files = budgetFiles(openFilesMax(), toNodeSettings(settings), connectionsMax);
+    this.#memory = budgetMemory(memoryLimitOf(settings, logger), settings["request-bytes-max"]);
     const node = () => this.#node;
     this.#state.fault = () => {
       const count = this.#node?.cluster.leaderlessCount() ?? 0;
@@ -134,7 +138,7 @@ export class Server {
       logger,
       clientTls,
       trust: this.#access.trust,
-      limits: { copyBytesPerSecond: COPY_BYTES_PER_SECOND },
+      limits: { ...this.#memory.peer, copyBytesPerSecond: COPY_BYTES_PER_SECOND },
     });
     this.#process = new ProcessMetrics(this.#clock, resolve(settings["data-dir"]));
     const common = [
@@ -162,6 +166,7 @@ export class Server {
       clock: this.#clock,
       logger,
       limits: {
+        ...this.#memory.rpc,
         requestBytesMax: settings["request-bytes-max"],
         batchRecordsMax: settings["batch-records-max"],
         batchBytesMax: settings["batch-bytes-max"],
@@ -197,9 +202,9 @@ export class Server {
       isAnonymous: this.#api.isAnonymous,
       isShared: this.#api.isShared,
       ...(tls && { tls }),
-      limits: { connectionsMax, serverConnectionsMax },
+      limits: { ...this.#memory.http, connectionsMax, serverConnectionsMax },
     });
-    this.#endRelief = relieveMemory(this.#clock);
+    this.#endRelief = relieveMemory(this.#clock, undefined, this.#memory.limitBytes);
     this.#process.start();
     try {
       if (probeListen !== undefined) {
@@ -279,7 +284,11 @@ export class Server {
       signal: this.#stopping.signal,
       callCount: () => clientCallCount(this.#stats),
       onWaiting: (what) => this.#waitFor(what ?? "recovery"),
-      settings: { ...toNodeSettings(settings), openSegmentsMax: this.#files.openSegmentsMax },
+      settings: {
+        ...toNodeSettings(settings),
+        ...this.#memory.node,
+        openSegmentsMax: this.#files.openSegmentsMax,
+      },
       archive: archiveOf(settings),
       tracer: this.#telemetry?.tracer,
       identity: processIdentity(),
@@ -360,6 +369,20 @@ export class Server {
     const { advertise } = this.#settings;
     return advertise === undefined ? this.address : printHostPort(advertise);
   }
+}
+
+/** The setting, or else the memory that the system gives this process. Warns when that is too little. */
+function memoryLimitOf(settings: Settings, logger: Logger): number {
+  if (settings["memory-limit"] > 0) return settings["memory-limit"];
+  const bytes = availableMemoryBytes();
+  const neededBytes = memoryBytesMin(settings);
+  if (bytes < neededBytes) {
+    logger.warn(
+      "This process has less memory than a server needs under load, and may be killed. It uses its smallest budgets. Give it more memory",
+      { memory: printSize(bytes), needed: printSize(neededBytes) },
+    );
+  }
+  return bytes;
 }
 
 /** Undefined when DNS rebinding is no concern: other machines can reach the port anyway, or TLS checks the name. */

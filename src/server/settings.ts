@@ -198,6 +198,10 @@ const SETTINGS = {
     "The 100 busiest others have some too, but not on `--probe-listen`.",
   ]),
 
+  "memory-limit": setting("Limits", size({ min: 0, max: 1_024 * GIB }), 0, [
+    "Memory that the server may use; its budgets for requests, responses and caches are derived from it.",
+    "0 means the limit of the container, or else the memory of the machine. At least 256 MiB.",
+  ]),
   "request-bytes-max": setting("Limits", size({ min: 64 * KIB, max: GIB }), 8 * MIB, [
     "Largest request message.",
   ]),

@@ -83,3 +83,17 @@ test("when garbage comes faster than it goes, a collection is waited for", async
   assert.equal(memory.collections, 2 + 5);
   end();
 });
+
+test("near its memory limit a process is collected after little growth, and synchronously", async () => {
+  const clock = new SimClock();
+  const { memory, source } = fakeProcess();
+  [memory.rss, memory.needed] = [170 * MIB, 170 * MIB];
+  const end = relieveMemory(clock, source, 256 * MIB);
+  memory.rss += 5 * MIB;
+  await clock.advance(1_000);
+  assert.equal(memory.collections, 0);
+  memory.rss += 10 * MIB;
+  await clock.advance(1_000);
+  assert.deepEqual([memory.collections, memory.waited], [1, 1]);
+  end();
+});

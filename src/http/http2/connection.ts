@@ -17,8 +17,8 @@ import { HeaderReader, type RequestHead, toRequestHead } from "./header-reader.t
 import { encodeDate } from "./hpack.ts";
 import { Http2Stream, type StreamOwner } from "./stream.ts";
 
-/** Window of a request's body. The default of 64 KiB makes large requests several times slower. */
-const STREAM_WINDOW_BYTES = MIB;
+/** The window of a request's body is widened to this size at most. */
+const WIDE_WINDOW_BYTES = MIB;
 const CONNECTION_WINDOW_BYTES = 4 * MIB;
 /** Bytes of a request that a client may still send after the response. Then the stream is reset. */
 const LATE_BYTES_MAX = MIB;
@@ -90,7 +90,7 @@ export class Http2Connection extends Endpoint<Http2Stream> implements StreamOwne
     this.#heardMs = this.#openedMs;
     this.frames.settings([
       [h2.SETTING_MAX_CONCURRENT_STREAMS, limits.streamsPerConnectionMax],
-      [h2.SETTING_INITIAL_WINDOW_SIZE, STREAM_WINDOW_BYTES],
+      [h2.SETTING_INITIAL_WINDOW_SIZE, limits.streamWindowBytes],
       [h2.SETTING_MAX_HEADER_LIST_SIZE, limits.headerBytesMax],
     ]);
     this.frames.windowUpdate(0, CONNECTION_WINDOW_BYTES - h2.INITIAL_WINDOW_BYTES);
@@ -318,7 +318,8 @@ export class Http2Connection extends Endpoint<Http2Stream> implements StreamOwne
   }
 
   #open(id: number, head: RequestHead, isWhole: boolean): void {
-    const stream = new Http2Stream(this, id, head, this.streamSendWindow, STREAM_WINDOW_BYTES);
+    const { streamWindowBytes } = this.#port.context.limits;
+    const stream = new Http2Stream(this, id, head, this.streamSendWindow, streamWindowBytes);
     this.streams.add(stream);
     this.#openedCount += 1;
     try {
@@ -409,10 +410,15 @@ export class Http2Connection extends Endpoint<Http2Stream> implements StreamOwne
   }
 
   protected renewStreamWindow(stream: Http2Stream): void {
-    if (stream.receiveWindow >= STREAM_WINDOW_BYTES / 2 || !stream.isFlowing) return;
-    if (stream.isRequestWhole || !stream.isOpen) return;
-    this.frames.windowUpdate(stream.id, STREAM_WINDOW_BYTES - stream.receiveWindow);
-    stream.receiveWindow = STREAM_WINDOW_BYTES;
+    if (stream.isFlowing) this.widen(stream, this.#port.context.limits.streamWindowBytes);
+  }
+
+  /** Opens the window of a stream to `bytes`, when less than half of that is left. */
+  widen(stream: Http2Stream, bytes: number): void {
+    const windowBytes = Math.min(bytes, WIDE_WINDOW_BYTES);
+    if (stream.receiveWindow >= windowBytes / 2 || stream.isRequestWhole || !stream.isOpen) return;
+    this.frames.windowUpdate(stream.id, windowBytes - stream.receiveWindow);
+    stream.receiveWindow = windowBytes;
   }
 
   #sendReset(id: number, code: number, receiveWindow: number): void {
@@ -428,7 +434,7 @@ export class Http2Connection extends Endpoint<Http2Stream> implements StreamOwne
 
   /** Resets a stream that was never opened here. */
   #refuse(id: number, code: number): void {
-    this.#sendReset(id, code, STREAM_WINDOW_BYTES);
+    this.#sendReset(id, code, this.#port.context.limits.streamWindowBytes);
     this.#countReset();
   }
 

@@ -16,6 +16,7 @@ export interface StreamOwner {
   readonly socket: HttpConnection;
   readonly messages: MessageSender<Http2Stream>;
   resetStream(stream: Http2Stream, code: number): void;
+  widen(stream: Http2Stream, bytes: number): void;
   /** `bytes` of the stream's body were queued for its reader; 0 or less: they have left the queue. */
   onQueued(stream: Http2Stream, bytes: number): void;
 }
@@ -95,6 +96,10 @@ export class Http2Stream extends StreamState implements HttpStream {
   watchQueue(listener: ((queuedBytes: number) => void) | undefined): void {
     this.#queueListener = listener;
     listener?.(this.#queuedBytes);
+  }
+
+  widen(bytes: number): void {
+    this.#owner.widen(this, bytes);
   }
 
   #onQueued(bytes: number): void {

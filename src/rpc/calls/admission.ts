@@ -2,6 +2,7 @@ import { onAbort } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import type { HttpStream } from "../../http/stream.ts";
+import { FORWARDED_HEADER } from "../forward/errors.ts";
 import {
   ANONYMOUS_BYTES_PART,
   ANONYMOUS_CALLS_PART,
@@ -9,7 +10,8 @@ import {
   type RpcLimits,
 } from "../limits.ts";
 import { BodyBudgets, ResponseBudget } from "./budgets.ts";
-import type { Call, CallContext } from "./call.ts";
+import type { Call, CallContext, CallIntake } from "./call.ts";
+import { chargeQueue, PausingIntake, queueBudgets } from "./call-intake.ts";
 import { type Margin, marginOf, readDeadline } from "./deadlines.ts";
 
 /** A call is ended this long before its deadline, so that its client still gets the reason. */
@@ -40,8 +42,8 @@ export class Admission {
     const anonymous = anonymousLimits(limits);
     this.#context = context;
     this.#hook = hook;
-    this.#clients = new CallPool(limits, clock, "");
-    this.#anonymous = new CallPool(anonymous, clock, " of anonymous callers");
+    this.#clients = new CallPool(limits, clock, "", queueBudgets(limits));
+    this.#anonymous = new CallPool(anonymous, clock, " of anonymous callers", undefined);
     this.#unadmittedBodies = new BodyBudgets(anonymous);
   }
 
@@ -109,6 +111,7 @@ export class Admission {
     this.#count(call, 1);
     call.leave = this.#leave;
     call.budget = pool.bodies.of(call.connection);
+    call.intake = call.headers[FORWARDED_HEADER] === undefined ? pool.intake : pool.forwardedIntake;
     if (call.isAnonymous) chargeQueue(call, pool.bodies);
     if (isStreaming || call.isAnonymous) this.#share(call, pool.responses);
   }
@@ -201,13 +204,21 @@ export class Admission {
 class CallPool {
   readonly bodies: BodyBudgets;
   readonly responses: ResponseBudget;
+  readonly intake: CallIntake;
+  /** Forwarded calls wait apart: two servers that forward to each other would otherwise wait for each other. */
+  readonly forwardedIntake: CallIntake;
   readonly #limits: RpcLimits;
   readonly #whose: string;
   callCount = 0;
   #streamCount = 0;
 
-  /** @param whose follows "calls" in errors */
-  constructor(limits: RpcLimits, clock: Clock, whose: string) {
+  /**
+   * @param whose follows "calls" in errors
+   * @param queued see {@link PausingIntake}
+   */
+  constructor(limits: RpcLimits, clock: Clock, whose: string, queued: BodyBudgets | undefined) {
+    this.intake = new PausingIntake(limits.intakeBytesMax, clock, queued);
+    this.forwardedIntake = new PausingIntake(limits.intakeBytesMax, clock, queued);
     this.bodies = new BodyBudgets(limits);
     this.responses = new ResponseBudget(limits.answerBytesMax, limits.stuckMs, clock);
     this.#limits = limits;
@@ -237,32 +248,8 @@ function anonymousLimits(limits: RpcLimits): RpcLimits {
     callsMax: part(limits.callsMax),
     streamsMax: part(limits.streamsMax),
     bodyBytesMax: Math.min(bodyBytesMax, limits.bodyBytesMax),
+    intakeBytesMax: ANONYMOUS_BYTES_PART * limits.intakeBytesMax,
     answerBytesMax: ANONYMOUS_BYTES_PART * limits.answerBytesMax,
-  };
-}
-
-/**
- * Charges the part of a body that waits in the connection while the call does not read. The call is aborted when the
- * budget is exceeded.
- * @returns a function that ends the charge
- */
-function chargeQueue(call: Call, budgets: BodyBudgets): () => void {
-  const { connection, stream } = call;
-  const budget = budgets.of(connection);
-  let chargedBytes = 0;
-  const charge = (queuedBytes: number) => {
-    const addedBytes = queuedBytes - chargedBytes;
-    chargedBytes = queuedBytes;
-    const error = budget.add(addedBytes);
-    if (error === undefined || addedBytes <= 0) return;
-    call.failed(error);
-    call.abort(error);
-    stream.read(undefined);
-  };
-  stream.watchQueue?.(charge);
-  return () => {
-    stream.watchQueue?.(undefined);
-    charge(0);
   };
 }
 

@@ -20,6 +20,7 @@ import type { BodyBudget, ResponseShare } from "./budgets.ts";
 import type { MethodStats } from "./call-stats.ts";
 import type { Deadlined, DeadlineWatch } from "./deadlines.ts";
 import { decodeDetail, type ErrorMap } from "./error-map.ts";
+import { LARGE_MESSAGE_BYTES, type Reservation } from "./intake.ts";
 import { PROTOCOL_FIELDS, type Protocol, toHeaders } from "./protocol.ts";
 
 /** The properties of a method that the admission needs. */
@@ -53,6 +54,16 @@ export interface CallContext {
 
 export interface ReadingCall extends Abortable {
   readonly context: Pick<CallContext, "clock" | "draining">;
+}
+
+/** The intake for one kind of call. */
+export interface CallIntake {
+  readonly hasWaiting: boolean;
+  /**
+   * Reserves room for a message. While the call waits, its body is paused and what arrives anyway is charged. The call
+   * is aborted with RATE_LIMITED when that is too much, or the wait is too long.
+   */
+  reserve(call: Call, bytes: number, onGranted: () => void): Reservation;
 }
 
 /** Checks the access of calls. */
@@ -96,6 +107,8 @@ export class Call implements Abortable, Deadlined, CloseListener {
   giveUpMs = Number.POSITIVE_INFINITY;
   /** The budget for the bytes of its body; undefined: not counted. */
   budget: BodyBudget | undefined;
+  /** Where it reserves room for large messages; undefined: it reads them at once. */
+  intake: CallIntake | undefined;
   /** Its share of the memory for responses. Streams and the calls of anonymous callers have one. */
   share: ResponseShare | undefined;
   /** Undefined for calls of other servers, and for anonymous calls of public methods. */
@@ -283,6 +296,24 @@ export class Call implements Abortable, Deadlined, CloseListener {
     const released = Math.min(byteCount, this.#bodyBytes);
     this.#bodyBytes -= released;
     if (released > 0) this.budget?.release(released);
+  }
+
+  /**
+   * Reserves room for a message whose size is known, if it is large, until the call is over or the reservation is
+   * released. The body is paused until it is granted; then `onGranted` is called, which must resume it.
+   */
+  reserveMessage(bytes: number, onGranted: () => void): Reservation | undefined {
+    return bytes > LARGE_MESSAGE_BYTES ? this.intake?.reserve(this, bytes, onGranted) : undefined;
+  }
+
+  /** {@link reserveMessage} for the only message of a request. Continues to read when there is room. */
+  reserveBody(bytes: number): Reservation | undefined {
+    const reservation = this.reserveMessage(bytes, () => {
+      this.awaitBody();
+      this.stream.resume();
+    });
+    if (reservation !== undefined) this.whenOver(() => reservation.release());
+    return reservation;
   }
 
   /**

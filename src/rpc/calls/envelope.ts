@@ -236,6 +236,11 @@ export class EnvelopeReader {
     return this.#split(chunk, at, messages);
   }
 
+  /** The announced size of the incomplete message; 0 when there is none, or its size is not known yet. */
+  get announcedBytes(): number {
+    return this.#wantedBytes - ENVELOPE_HEADER_BYTES;
+  }
+
   /** Drops an incomplete message. */
   drop(): void {
     this.#rest.take();

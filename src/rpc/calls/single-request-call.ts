@@ -10,6 +10,7 @@ import {
   GatheredBytes,
   readLength,
 } from "./envelope.ts";
+import { expectedBytes, type Reservation } from "./intake.ts";
 
 /**
  * A call with one request message, and one response message or a stream of them. The announced length is checked
@@ -24,6 +25,7 @@ export class SingleRequestCall
   #whole: Uint8Array | undefined;
   /** Collects a message that came in several pieces. */
   #gathered: EnvelopedMessage | BareMessage | undefined;
+  #reservation: Reservation | undefined;
 
   protected start(): void {
     if (!this.framing.hasEnvelopes) {
@@ -38,6 +40,8 @@ export class SingleRequestCall
     this.#isReading = true;
     this.awaitBody();
     this.stream.read(this);
+    if (this.#gathered !== undefined)
+      this.#reservation = this.reserveBody(this.#gathered.announcedBytes);
   }
 
   onData(bytes: Uint8Array): void {
@@ -52,7 +56,9 @@ export class SingleRequestCall
         this.#whole = bytes.subarray(ENVELOPE_HEADER_BYTES);
         return;
       }
-      error = this.#gather().read(bytes);
+      const gathered = this.#gather();
+      error = gathered.read(bytes);
+      if (error === undefined) this.#reservation ??= this.reserveBody(gathered.announcedBytes);
     }
     if (error !== undefined) this.#refuse(error);
   }
@@ -66,6 +72,7 @@ export class SingleRequestCall
     }
     this.#isReading = false;
     this.leaveBody();
+    this.#reservation?.arrived();
     if (this.reason !== undefined) return;
     this.isServed = true;
     const method = this.route.method;
@@ -119,6 +126,7 @@ export class SingleRequestCall
     this.leaveBody();
     this.stream.read(undefined);
     this.releaseBody();
+    this.#reservation?.release();
     this.fail(error);
   }
 }
@@ -135,6 +143,11 @@ export class EnvelopedMessage {
     this.#reader = reader;
     this.#kind = kind;
     if (first !== undefined) this.#messages.push(first);
+  }
+
+  /** The size of the message while it is incomplete; 0: not known. */
+  get announcedBytes(): number {
+    return this.#reader.announcedBytes;
   }
 
   /** Takes a piece of the body. @returns why it cannot be read any further */
@@ -169,6 +182,11 @@ export class BareMessage {
     this.#limit = limit;
     const { "content-length": text = "" } = headers;
     this.#promised = /^\d{1,15}$/.test(text) ? Number(text) : undefined;
+  }
+
+  /** The size of the message, as far as it is known. */
+  get announcedBytes(): number {
+    return expectedBytes(this.#promised, this.#byteCount);
   }
 
   /** @returns why the body need not even be read */

@@ -4,6 +4,7 @@ import { silentError, unreadableError } from "../fields.ts";
 import { MESSAGE_COST_BYTES, withSlack } from "../limits.ts";
 import type { DuplexMethod, DuplexReceiver, Messages, ServedBidiStreaming } from "../method.ts";
 import { DirectCall, StreamOutput, sendAll } from "./direct-call.ts";
+import type { Reservation } from "./intake.ts";
 
 /** Messages that may wait for the handler, by their cost; then the connection waits. */
 const WAITING_BYTES_MAX = 256 * 1024;
@@ -23,6 +24,10 @@ export class BidiCall
   #waitingBytes = 0;
   /** The same of the item that was given out last. */
   #givenBytes = 0;
+  /** Of the large message that is being read, of those that wait, and of those that were given out last. */
+  #reading: Reservation | undefined;
+  #reserved: Reservation[] = [];
+  #givenReserved: Reservation[] = [];
   #isPaused = false;
   #isWhole = false;
   #error: ProglogError | undefined;
@@ -34,6 +39,11 @@ export class BidiCall
     this.whenAborted(() => {
       this.#waiting = [];
       if (this.reason !== undefined) this.#failInput(this.reason);
+    });
+    this.whenOver(() => {
+      this.#reading?.release();
+      releaseAll(this.#reserved);
+      releaseAll(this.#givenReserved);
     });
     this.isServed = true;
     void this.#serve(this.output);
@@ -57,6 +67,7 @@ export class BidiCall
   async next(): Promise<IteratorResult<Messages, undefined>> {
     this.releaseBody(this.#givenBytes);
     this.#givenBytes = 0;
+    releaseAll(this.#givenReserved);
     if (this.#waiting.length === 0 && !this.#isWhole && this.#error === undefined) {
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
@@ -78,12 +89,33 @@ export class BidiCall
     this.#givenBytes = this.#waitingBytes - restBytes;
     this.#waiting = [];
     this.#waitingBytes = restBytes;
+    this.#givenReserved = this.#reserved;
+    this.#reserved = [];
     if (this.#isPaused) {
       this.#isPaused = false;
-      this.stream.resume();
-      this.#watchSilence();
+      this.#resume();
     }
     return messages;
+  }
+
+  /** Neither the handler nor the intake holds the stream back. */
+  get #isFlowing(): boolean {
+    return !this.#isPaused && this.#reading?.isGranted !== false;
+  }
+
+  #resume(): void {
+    if (this.#isFlowing) this.stream.resume();
+    this.#watchSilence();
+  }
+
+  /** @param hasCompleted the last piece has completed a message */
+  #reserveNext(hasCompleted: boolean): void {
+    if (hasCompleted && this.#reading !== undefined) {
+      this.#reading.arrived();
+      this.#reserved.push(this.#reading);
+      this.#reading = undefined;
+    }
+    this.#reading ??= this.reserveMessage(this.#reader.announcedBytes, () => this.#resume());
   }
 
   onData(chunk: Uint8Array): void {
@@ -96,6 +128,7 @@ export class BidiCall
       this.#failInput(error);
       return;
     }
+    this.#reserveNext(this.#waiting.length > before);
     if (this.#waiting.length > 0) this.#tell();
     if (this.#waitingBytes >= WAITING_BYTES_MAX && this.#waiting.length > 0) {
       this.#isPaused = true;
@@ -139,6 +172,8 @@ export class BidiCall
   #leaveInput(): void {
     const { restBytes } = this.#reader;
     this.#reader.drop();
+    this.#reading?.release();
+    this.#reading = undefined;
     this.#waitingBytes -= restBytes;
     this.releaseBody(restBytes);
     this.stream.read(undefined);
@@ -149,7 +184,7 @@ export class BidiCall
 
   /** A message that has begun must continue in time, unless the stream is paused here. */
   #watchSilence(): void {
-    if (this.#reader.restBytes > 0 && !this.#isPaused) this.awaitBody();
+    if (this.#reader.restBytes > 0 && this.#isFlowing) this.awaitBody();
     else if (this.dueMs < this.giveUpMs) this.leaveBody();
   }
 
@@ -157,6 +192,10 @@ export class BidiCall
     this.#wake?.();
     this.#wake = undefined;
   }
+}
+
+function releaseAll(reservations: Reservation[]): void {
+  for (const reservation of reservations.splice(0)) reservation.release();
 }
 
 /** A call on which both sides send: see {@link DuplexMethod}. */
@@ -186,6 +225,8 @@ export class DuplexCall extends DirectCall<DuplexMethod> implements BodyReader {
   onData(bytes: Uint8Array): void {
     if (!this.#isReading) return;
     this.#reader.isTrusted = this.#receiver?.isTrusted === true;
+    // There are few such streams, and replication must not wait for their windows.
+    if (this.#reader.isTrusted) this.stream.widen?.(Number.POSITIVE_INFINITY);
     const messages: Uint8Array[] = [];
     const error = this.#reader.read(bytes, messages);
     try {

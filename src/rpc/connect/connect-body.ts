@@ -3,6 +3,7 @@ import { ProglogError } from "../../base/errors.ts";
 import type { BodyReader } from "../../http/stream.ts";
 import type { Call } from "../calls/call.ts";
 import { ENVELOPE_HEADER_BYTES, GatheredBytes, readLength } from "../calls/envelope.ts";
+import { expectedBytes, type Reservation } from "../calls/intake.ts";
 import { isWebText, wantsWebText } from "../calls/protocol.ts";
 import { silentError } from "../fields.ts";
 
@@ -126,12 +127,17 @@ export class BodySource implements AsyncIterable<Uint8Array>, BodyReader {
   mayBeSilent = false;
   readonly #call: Call;
   readonly #chunks: Uint8Array[] = [];
+  /** The body has one message, for which room is reserved. A stream is limited by the budget for requests alone. */
+  readonly #isSingle: boolean;
+  #receivedBytes = 0;
+  #reservation: Reservation | undefined;
   #isEnded = false;
   #error: ProglogError | undefined;
   #wake: () => void = () => {};
 
-  constructor(call: Call) {
+  constructor(call: Call, isSingle: boolean) {
     this.#call = call;
+    this.#isSingle = isSingle;
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Uint8Array, undefined> {
@@ -143,6 +149,7 @@ export class BodySource implements AsyncIterable<Uint8Array>, BodyReader {
     const leave = call.whenAborted(() => this.#end(call.reason));
     try {
       for (;;) {
+        await this.#whenRoom();
         const chunk = this.#chunks.shift();
         if (chunk !== undefined) this.#error ??= call.received(chunk.byteLength);
         if (this.#error !== undefined) {
@@ -155,9 +162,30 @@ export class BodySource implements AsyncIterable<Uint8Array>, BodyReader {
       }
     } finally {
       leave();
+      this.#reservation?.arrived();
       this.#end(undefined);
       this.#chunks.length = 0;
     }
+  }
+
+  /** Waits for the intake when the body turns out to be large. */
+  async #whenRoom(): Promise<void> {
+    if (!this.#isSingle || this.#reservation !== undefined) return;
+    const call = this.#call;
+    const announced = Number(call.headers["content-length"]);
+    const bytes = expectedBytes(announced >= 0 ? announced : undefined, this.#receivedBytes);
+    const granted = Promise.withResolvers<void>();
+    const reservation = call.reserveMessage(
+      Math.min(bytes, call.route.size.json.bytesMax),
+      granted.resolve,
+    );
+    if (reservation === undefined) return;
+    this.#reservation = reservation;
+    call.whenOver(() => reservation.release());
+    if (reservation.isGranted) return;
+    const leave = call.whenAborted(granted.resolve);
+    await granted.promise;
+    leave();
   }
 
   async #more(): Promise<void> {
@@ -173,6 +201,7 @@ export class BodySource implements AsyncIterable<Uint8Array>, BodyReader {
 
   onData(chunk: Uint8Array): void {
     this.#chunks.push(chunk);
+    this.#receivedBytes += chunk.byteLength;
     this.#call.stream.pause();
     this.#wake();
   }

@@ -116,9 +116,9 @@ function toUniversal(call: Call, { desc }: Route, check: MessageCheck): Universa
   const { protocol, stream } = call;
   const without = [DEADLINE_HEADERS[protocol], ...(isCompressed(stream) ? [] : ACCEPT_HEADERS)];
   const header = toHeaders(stream.headers, new Set(without));
-  const source = new BodySource(call);
-  const pieces = decodeWebText(call, header, source);
   const sendsMany = desc.methodKind === "client_streaming" || desc.methodKind === "bidi_streaming";
+  const source = new BodySource(call, !sendsMany);
+  const pieces = decodeWebText(call, header, source);
   const messages = joined(pieces, hasEnvelopes(stream), check.size.bytesMax, (isBegun) => {
     source.mayBeSilent = sendsMany && !isBegun;
   });

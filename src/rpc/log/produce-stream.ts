@@ -3,6 +3,7 @@ import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
 import type { Acknowledgement, Topic } from "../../topics/topics.ts";
 import type { Call } from "../calls/call.ts";
+import { LARGE_MESSAGE_BYTES } from "../calls/intake.ts";
 import { fieldError } from "../fields.ts";
 import type { RpcLimits } from "../limits.ts";
 import type { BidiStreamingMethod, Encoded, MessageSource, Messages } from "../method.ts";
@@ -138,6 +139,14 @@ class ProducePipeline implements MessageSource {
             if (this.#isStopped) return;
             this.#start(found);
           }
+        }
+        // Asking for more releases the room of these messages. While others wait for it, that must follow their use.
+        while (
+          this.#call.intake?.hasWaiting &&
+          this.#bytes > LARGE_MESSAGE_BYTES &&
+          !this.#isStopped
+        ) {
+          await this.#room.wait();
         }
       }
       this.#isInputOver = true;

@@ -2,6 +2,7 @@ import { ConnectError } from "@connectrpc/connect";
 import type { ProglogError } from "../../base/errors.ts";
 import { type BodyReader, FieldSection, type Fields, reply } from "../../http/stream.ts";
 import { Call, type CallContext, type CallRoute } from "../calls/call.ts";
+import type { Reservation } from "../calls/intake.ts";
 import { BareMessage } from "../calls/single-request-call.ts";
 import { fieldError, silentError } from "../fields.ts";
 import { toOutcome } from "../forward/errors.ts";
@@ -11,6 +12,7 @@ export class HttpCall extends Call implements BodyReader {
   /** The header was sent, and a part of the body may have been. */
   hasBegun = false;
   #body: BareMessage | undefined;
+  #reservation: Reservation | undefined;
   #whole: PromiseWithResolvers<Uint8Array> | undefined;
 
   constructor(
@@ -48,6 +50,7 @@ export class HttpCall extends Call implements BodyReader {
     if (error === undefined) {
       this.awaitBody();
       this.stream.read(this);
+      this.#reservation = this.reserveBody(this.#body.announcedBytes);
     } else this.#refuse(error);
     return whole.promise;
   }
@@ -57,6 +60,7 @@ export class HttpCall extends Call implements BodyReader {
     this.awaitBody();
     const error = this.received(bytes.length) ?? this.#body.read(bytes);
     if (error !== undefined) this.#refuse(error);
+    else this.#reservation ??= this.reserveBody(this.#body.announcedBytes);
   }
 
   onEnd(): void {
@@ -64,6 +68,7 @@ export class HttpCall extends Call implements BodyReader {
     if (body instanceof Uint8Array) {
       this.#body = undefined;
       this.leaveBody();
+      this.#reservation?.arrived();
       this.#whole?.resolve(body);
     } else if (body !== undefined) this.#refuse(body);
   }

@@ -1,0 +1,41 @@
+import { readFileSync } from "node:fs";
+import { totalmem } from "node:os";
+
+/** Where each version of Linux's control groups has its hierarchy for memory, and the file with the limit. */
+const CGROUPS = [
+  { line: /^0::(\/.*)$/m, root: "/sys/fs/cgroup", file: "memory.max" },
+  {
+    line: /^\d+:(?:[^:]*,)?memory(?:,[^:]*)?:(\/.*)$/m,
+    root: "/sys/fs/cgroup/memory",
+    file: "memory.limit_in_bytes",
+  },
+];
+
+/**
+ * The memory that this process may use: the lowest limit of its control group and the groups above it, as containers
+ * and systemd's `MemoryMax=` set it, or else the memory of the machine.
+ *
+ * @param read returns the text of a file, or "" when there is none
+ */
+export function availableMemoryBytes(read = readText, machineBytes = totalmem()): number {
+  const groups = read("/proc/self/cgroup");
+  const limits = CGROUPS.flatMap(({ file, line, root }) => {
+    const names = line
+      .exec(groups)?.[1]
+      ?.split("/")
+      .filter((name) => name !== "");
+    if (names === undefined) return [];
+    // A container may see only its own group, at the root, although the path names it as the host does.
+    const paths = [[], ...names.map((_, at) => names.slice(0, at + 1))];
+    return paths.map((path) => Number(read([root, ...path, file].join("/"))));
+  });
+  return Math.min(machineBytes, ...limits.filter((bytes) => bytes > 0));
+}
+
+function readText(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    return "";
+  }
+}

@@ -1,0 +1,89 @@
+import type { Clock } from "../../base/environment.ts";
+import { KIB, MIB } from "../../base/units.ts";
+
+/** Smaller messages are read at once. The budget for requests limits them. */
+export const LARGE_MESSAGE_BYTES = 64 * KIB;
+
+/** The size of a body for its reservation: as announced, or else a usual one as soon as the body has become large. */
+export function expectedBytes(announcedBytes: number | undefined, receivedBytes: number): number {
+  return announcedBytes ?? (receivedBytes > LARGE_MESSAGE_BYTES ? MIB : 0);
+}
+
+/** A client that needs longer to send a message loses its reservation, so that it does not delay the others. */
+const SENDING_MS_MAX = 2_000;
+
+/**
+ * Back-pressure for large request messages. A call reserves the announced size of a message before it reads it, and
+ * waits in order of arrival while there is no room. Its client is held back meanwhile by flow control.
+ */
+export class Intake {
+  readonly #bytesMax: number;
+  readonly #clock: Clock;
+  readonly #waiting = new Map<Reservation, () => void>();
+  #bytes = 0;
+
+  constructor(bytesMax: number, clock: Clock) {
+    this.#bytesMax = bytesMax;
+    this.#clock = clock;
+  }
+
+  get hasWaiting(): boolean {
+    return this.#waiting.size > 0;
+  }
+
+  /** @param onGranted called later when the reservation has had to wait; not called when it is granted at once */
+  reserve(bytes: number, onGranted: () => void): Reservation {
+    const reservation = new Reservation(bytes, () => this.#release(reservation));
+    if (this.hasWaiting || !this.#tryGrant(reservation)) this.#waiting.set(reservation, onGranted);
+    return reservation;
+  }
+
+  /** A single message may be larger than the limit. */
+  #tryGrant(reservation: Reservation): boolean {
+    if (this.#bytes > 0 && this.#bytes + reservation.bytes > this.#bytesMax) return false;
+    this.#bytes += reservation.bytes;
+    reservation.grant(this.#clock);
+    return true;
+  }
+
+  #release(released: Reservation): void {
+    if (!this.#waiting.delete(released)) this.#bytes -= released.bytes;
+    for (const [next, onGranted] of this.#waiting) {
+      if (!this.#tryGrant(next)) return;
+      this.#waiting.delete(next);
+      onGranted();
+    }
+  }
+}
+
+/** Room for one message, from before it is read until it has been processed. */
+export class Reservation {
+  readonly bytes: number;
+  isGranted = false;
+  #onReleased: (() => void) | undefined;
+  #cancelTimer = () => {};
+
+  constructor(bytes: number, onReleased: () => void) {
+    this.bytes = bytes;
+    this.#onReleased = onReleased;
+  }
+
+  /** Called by the intake. */
+  grant(clock: Clock): void {
+    this.isGranted = true;
+    this.#cancelTimer = clock.schedule(SENDING_MS_MAX, () => this.release());
+  }
+
+  /** The message is complete. */
+  arrived(): void {
+    this.#cancelTimer();
+  }
+
+  /** Gives the room back, or ends the wait for it. May be called again. */
+  release(): void {
+    const onReleased = this.#onReleased;
+    this.#onReleased = undefined;
+    this.#cancelTimer();
+    onReleased?.();
+  }
+}

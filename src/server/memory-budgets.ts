@@ -1,0 +1,75 @@
+import { PART_BYTES } from "../archive/heads.ts";
+import { GIB, MIB } from "../base/units.ts";
+import { DEFAULT_NODE_SETTINGS } from "../cluster/node-options.ts";
+import { HTTP_LIMITS } from "../http/limits.ts";
+import { bodyBytesMin, RPC_LIMITS } from "../rpc/limits.ts";
+import { PEER_LIMITS } from "../rpc/peer/identity.ts";
+import type { Settings } from "./settings.ts";
+
+/** From this limit on, every budget has its full size. Larger budgets would make nothing faster. */
+const FULL_BYTES = 2 * GIB;
+
+/** The budgets do not shrink below their size at this limit. */
+const SMALLEST_BYTES = 256 * MIB;
+
+/** Memory of the runtime, its garbage and the journal's buffers. */
+const BASE_BYTES = 128 * MIB;
+
+/** A request of the largest size is in memory this many times: as JSON, decoded, and in the journal's buffers. */
+const REQUEST_COPIES = 16;
+
+/** An upload to the archive holds this many parts: one being read, one being merged, and their copies. */
+const ARCHIVE_PARTS = 4;
+
+/** The smallest memory limit that a server with these settings can keep. */
+export function memoryBytesMin(settings: Pick<Settings, "archive" | "request-bytes-max">): number {
+  const bytes = Math.max(
+    SMALLEST_BYTES,
+    BASE_BYTES + REQUEST_COPIES * settings["request-bytes-max"],
+  );
+  return settings.archive === "" ? bytes : bytes + ARCHIVE_PARTS * PART_BYTES;
+}
+
+/** Divides a memory limit among the budgets of a server. docs/operations/memory.md has the table. */
+export function budgetMemory(limitBytes: number, requestBytesMax: number) {
+  const part = Math.min(1, Math.max(limitBytes, SMALLEST_BYTES) / FULL_BYTES);
+  const scaled = (bytes: number) => Math.floor(part * bytes);
+  // What one topic, stream or compaction may have shrinks less, so that it keeps its speed.
+  const ofOne = (bytes: number) => Math.min(bytes, scaled(4 * bytes));
+  const node = DEFAULT_NODE_SETTINGS;
+  const leastBodyBytes = bodyBytesMin({ ...RPC_LIMITS, requestBytesMax });
+  // This one refuses, so it has room for the first piece of each message that waits for the intake.
+  const roomyBytes = Math.min(RPC_LIMITS.bodyBytesMax, scaled(2 * RPC_LIMITS.bodyBytesMax));
+  const bodyBytesMax = Math.max(roomyBytes, leastBodyBytes);
+  // A client that waits for the intake sends this much anyway: at least the 64 KiB that HTTP/2 always allows.
+  const windowBytes = scaled(HTTP_LIMITS.streamWindowBytes / 2);
+  return {
+    limitBytes,
+    http:
+      part === 1
+        ? {}
+        : {
+            streamWindowBytes: windowBytes,
+            receiveBufferBytes: windowBytes,
+          },
+    rpc: {
+      bodyBytesMax,
+      intakeBytesMax: scaled(RPC_LIMITS.intakeBytesMax),
+      answerBytesMax: scaled(RPC_LIMITS.answerBytesMax),
+      pipelineBytesMax: ofOne(RPC_LIMITS.pipelineBytesMax),
+    },
+    peer: { payloadQueueBytesMax: ofOne(PEER_LIMITS.payloadQueueBytesMax) },
+    node: {
+      inFlightBytesMax: scaled(node.inFlightBytesMax),
+      topicInFlightBytesMax: ofOne(node.topicInFlightBytesMax),
+      // These are the bytes of requests, which the budget for requests has counted already.
+      waitingBytesMax: Math.min(node.waitingBytesMax, bodyBytesMax / 2),
+      unappliedBytesMax: scaled(node.unappliedBytesMax),
+      tailBytesMax: scaled(node.tailBytesMax),
+      keyBytesMax: scaled(node.keyBytesMax),
+      compactionKeyBytesMax: ofOne(node.compactionKeyBytesMax),
+    },
+  };
+}
+
+export type MemoryBudgets = ReturnType<typeof budgetMemory>;
