@@ -120,11 +120,9 @@ export class ControlPlane {
       `--service-account-signing-key-file=${dir}/accounts.key`,
       "--service-cluster-ip-range=10.0.0.0/24",
       "--endpoint-reconciler-type=none",
-      "--enable-priority-and-fairness=false",
+      // Both cost CPU time, and only help with many clients.
+      ...["--enable-priority-and-fairness=false", "--watch-cache=false"],
     ]);
-    await until("the API server", START_MS_MAX, () =>
-      this.call("GET", "/api/v1/namespaces/default").catch(() => undefined),
-    );
     await until("the readiness of the API server", START_MS_MAX, () =>
       this.#send("GET", "/readyz").catch(() => undefined),
     );
@@ -134,7 +132,7 @@ export class ControlPlane {
     const manager = join(dirname(apiServer), "kube-controller-manager");
     this.#start(manager, "kube-controller-manager", [
       `--kubeconfig=${dir}/controller.json`,
-      "--controllers=statefulset,serviceaccount,garbagecollector",
+      "--controllers=statefulset,serviceaccount",
       ...["--leader-elect=false", "--secure-port=0"],
     ]);
   }

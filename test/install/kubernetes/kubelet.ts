@@ -6,7 +6,7 @@ import { freePort } from "../../support/free-port.ts";
 import { type ControlPlane, isRunning, kill, run, startLogged } from "./control-plane.ts";
 
 export const PODS = "/api/v1/namespaces/default/pods";
-const SYNC_MS = 400;
+const SYNC_MS = 700;
 const PROBE_MS_MAX = 5_000;
 
 interface Probe {

@@ -72,46 +72,55 @@ test("the chart in Kubernetes", { skip }, async (t) => {
     await pause(HELD_MS);
   };
 
-  await t.test("an upgrade is refused while it would stop the second of three servers", async () => {
-    await runHelm("install", "proglog", OLD_CHART, "--set", "image.repository=proglog");
-    await allReady();
-    await write("before");
-    await crash(FIRST);
-    assert.match(
-      (await tryHelm("upgrade", "proglog", CHART, "--reset-then-reuse-values")).stderr,
-      /pre-upgrade hooks failed/,
-    );
-    assert.match(kubelet.hookErrors, /No answer from/);
-    await write("one is down");
-    assert.deepEqual(kubelet.deleted, []);
-    kubelet.broken.clear();
-    await allReady();
-    await waitFor("the cluster to recover", () => kubelet.probe(SECOND, "/readyz?restart"));
-  });
+  await t.test(
+    "an upgrade is refused while it would stop the second of three servers",
+    async () => {
+      await runHelm("install", "proglog", OLD_CHART, "--set", "image.repository=proglog");
+      await allReady();
+      await write("before");
+      await crash(FIRST);
+      assert.match(
+        (await tryHelm("upgrade", "proglog", CHART, "--reset-then-reuse-values")).stderr,
+        /pre-upgrade hooks failed/,
+      );
+      assert.match(kubelet.hookErrors, /No answer from/);
+      await write("one is down");
+      assert.deepEqual(kubelet.deleted, []);
+      kubelet.broken.clear();
+      await allReady();
+      await waitFor("the cluster to recover", () => kubelet.probe(SECOND, "/readyz?restart"));
+    },
+  );
 
-  await t.test("an installation of 0.2.0 upgrades, and waits for a server that fails meanwhile", async () => {
-    // With this flag the values that the old chart did not have are missing.
-    await runHelm("upgrade", "proglog", CHART, "--reuse-values", "--set", "image.tag=new");
-    await waitFor("the rollout", () => kubelet.deleted.length > 0);
-    await crash(FIRST);
-    await replaced(LAST);
-    assert.deepEqual(kubelet.deleted, [LAST]);
-    await write("during the rollout");
-  });
+  await t.test(
+    "an installation of 0.2.0 upgrades, and waits for a server that fails meanwhile",
+    async () => {
+      // With this flag the values that the old chart did not have are missing.
+      await runHelm("upgrade", "proglog", CHART, "--reuse-values", "--set", "image.tag=new");
+      await waitFor("the rollout", () => kubelet.deleted.length > 0);
+      await crash(FIRST);
+      await replaced(LAST);
+      assert.deepEqual(kubelet.deleted, [LAST]);
+      await write("during the rollout");
+    },
+  );
 
-  await t.test("a pod with a new volume holds the rollout until it has replaced the lost server", async () => {
-    kubelet.losingVolume.add(SECOND);
-    kubelet.broken.clear();
-    await replaced(SECOND);
-    assert.deepEqual(kubelet.deleted, [LAST, SECOND]);
-    const [, lostId = ""] = /^(\S+) .* down /m.exec(await proglog("cluster", "servers")) ?? [];
-    await proglog("cluster", "remove", lostId, "--force", "--yes");
-    await waitFor("the rest of the rollout", () => kubelet.deleted.includes(FIRST));
-    // The first server is stopping, so this write needs the vote of the new one.
-    await write("with the new volume");
-    await allReady();
-    assert.equal(await proglog("consume", "default"), written.join(""));
-  });
+  await t.test(
+    "a pod with a new volume holds the rollout until it has replaced the lost server",
+    async () => {
+      kubelet.losingVolume.add(SECOND);
+      kubelet.broken.clear();
+      await replaced(SECOND);
+      assert.deepEqual(kubelet.deleted, [LAST, SECOND]);
+      const [, lostId = ""] = /^(\S+) .* down /m.exec(await proglog("cluster", "servers")) ?? [];
+      await proglog("cluster", "remove", lostId, "--force", "--yes");
+      await waitFor("the rest of the rollout", () => kubelet.deleted.includes(FIRST));
+      // The first server is stopping, so this write needs the vote of the new one.
+      await write("with the new volume");
+      await allReady();
+      assert.equal(await proglog("consume", "default"), written.join(""));
+    },
+  );
 
   await t.test("a rollback may replace the last pod if that is the one that is down", async () => {
     await crash(LAST);
@@ -121,6 +130,8 @@ test("the chart in Kubernetes", { skip }, async (t) => {
     }
     await runHelm("rollback", "proglog", "3");
     await runHelm("uninstall", "proglog");
+    // There is no garbage collector, which would watch every resource.
+    await plane.call("DELETE", PODS);
     await waitFor("the end of all pods", async () => {
       return (await plane.call<{ items: unknown[] }>("GET", PODS)).items.length === 0;
     });
@@ -153,19 +164,25 @@ test("the chart in Kubernetes", { skip }, async (t) => {
     assert.match(JSON.stringify(account), /"role":"archive"/);
   });
 
-  await t.test("after all pods were down, a majority serves before the last one is back", async () => {
-    await proglog("produce", "default", "-m", "kept");
-    await crash(...ALL);
-    kubelet.broken.delete(SECOND);
-    kubelet.broken.delete(LAST);
-    for (const name of [SECOND, LAST]) await waitFor(name, () => kubelet.probe(name, "/readyz"));
-    assert.equal(await proglog("consume", "default"), "kept\n");
-  });
+  await t.test(
+    "after all pods were down, a majority serves before the last one is back",
+    async () => {
+      await proglog("produce", "default", "-m", "kept");
+      await crash(...ALL);
+      kubelet.broken.delete(SECOND);
+      kubelet.broken.delete(LAST);
+      for (const name of [SECOND, LAST]) await waitFor(name, () => kubelet.probe(name, "/readyz"));
+      assert.equal(await proglog("consume", "default"), "kept\n");
+    },
+  );
 
-  await t.test("a rollback is refused while it would stop a server that the majority needs", async () => {
-    assert.match((await tryHelm("rollback", "proglog", "1")).stderr, /proglog-check/);
-    assert.match(kubelet.hookErrors, /a restart must wait: .*serverDown/);
-  });
+  await t.test(
+    "a rollback is refused while it would stop a server that the majority needs",
+    async () => {
+      assert.match((await tryHelm("rollback", "proglog", "1")).stderr, /proglog-check/);
+      assert.match(kubelet.hookErrors, /a restart must wait: .*serverDown/);
+    },
+  );
 
   await t.test("the admission policy holds a rollout that Helm has not started", async () => {
     kubelet.deleted.length = 0;
