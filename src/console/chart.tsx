@@ -1,58 +1,11 @@
 import { signal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
-import type { Rates, Server } from "../gen/proglog/v1/cluster_service_pb.ts";
+import type { Server } from "../gen/proglog/v1/cluster_service_pb.ts";
 import { usePolled } from "./hooks.ts";
+import { type Load, loadOf, type Sample, type Samples, withNext } from "./load-samples.ts";
 import { cluster } from "./session.ts";
-import { rate, seconds } from "./text.ts";
-
-/** The load of one topic, or of all, at one time. */
-export interface Sample {
-  readonly unixS: number;
-  readonly appended: number;
-  readonly read: number;
-  /** Undefined without appends. */
-  readonly p50: number | undefined;
-  readonly p99: number | undefined;
-}
-
-/** How far back charts go: the page keeps what it has seen, the server keeps nothing. */
-const KEPT_S = 600;
-
-/** Samples by the names of topics; "" has the sum of the cluster. */
-type Samples = ReadonlyMap<string, readonly Sample[]>;
-
-function withNext(before: Samples, unixS: number, servers: readonly Server[]): Samples {
-  const measured = servers.flatMap(({ load }) => [
-    { topic: "", rates: load?.rates },
-    ...(load?.topics ?? []),
-  ]);
-  const found = new Map(measured.map(({ topic }): [string, Rates[]] => [topic, []]));
-  for (const { topic, rates } of measured) if (rates !== undefined) found.get(topic)?.push(rates);
-  const after = new Map<string, readonly Sample[]>();
-  for (const topic of new Set(["", ...found.keys(), ...before.keys()])) {
-    const kept = before.get(topic)?.filter((sample) => sample.unixS > unixS - KEPT_S) ?? [];
-    const samples = [...kept, sumOf(unixS, found.get(topic) ?? [])];
-    // One that did nothing for all the time is forgotten.
-    const isUsed = samples.some(({ appended, read }) => appended + read > 0);
-    if (topic === "" || isUsed) after.set(topic, samples);
-  }
-  return after;
-}
-
-function sumOf(unixS: number, rates: readonly Rates[]): Sample {
-  const sum = (of: (one: Rates) => number) => rates.reduce((total, one) => total + of(one), 0);
-  // The slowest server's: nobody waited longer.
-  const worst = (of: (one: Rates) => number | undefined) => {
-    const known = rates.flatMap((one) => of(one) ?? []);
-    return known.length === 0 ? undefined : Math.max(...known);
-  };
-  return {
-    ...{ unixS, appended: sum((one) => one.appendedRecords), read: sum((one) => one.readRecords) },
-    p50: worst((one) => one.appendP50Seconds),
-    p99: worst((one) => one.appendP99Seconds),
-  };
-}
+import { rate, seconds, UNKNOWN } from "./text.ts";
 
 const EVERY_MS = 3_000;
 
@@ -74,7 +27,10 @@ export function useLoads(): void {
     const before = loads.value;
     if (value === undefined) loads.value = { ...before, error };
     else {
-      const { servers } = value;
+      // After a failed call the servers are still known, but not their present load.
+      const servers = value.servers.map((server) => {
+        return error === undefined ? server : { ...server, load: undefined };
+      });
       loads.value = {
         samples: withNext(before.samples, Date.now() / 1_000, servers),
         servers,
@@ -87,6 +43,9 @@ export function useLoads(): void {
 const NO_SAMPLES: readonly Sample[] = [];
 
 const HEIGHT = 150;
+/** Of the value axis: room for each character of its longest label, and the gap to the plot. */
+const CHARACTER_PX = 7;
+const AXIS_GAP_PX = 12;
 /** Least range of the time axis, for a page that was just opened. */
 const SHOWN_S_MIN = 60;
 /** Between two times on the axis, which have no seconds. */
@@ -96,7 +55,7 @@ interface Line {
   readonly name: string;
   /** Name of a colour in style.css, which has one for each theme. */
   readonly color: string;
-  readonly of: (sample: Sample) => number | undefined;
+  readonly of: (load: Load) => number | undefined;
 }
 
 interface Kind {
@@ -129,16 +88,21 @@ const LATENCIES: Kind = {
 /** What was appended and read in the last minutes, and how fast. @param props.of a topic; "": all */
 export function Charts({ of }: { readonly of: string }) {
   const samples = loads.value.samples.get(of) ?? NO_SAMPLES;
+  const now = loadOf(loads.value.servers, of);
   return (
     <div class="charts">
-      <Chart kind={RATES} samples={samples} />
-      <Chart kind={LATENCIES} samples={samples} />
+      <Chart kind={RATES} samples={samples} now={now} />
+      <Chart kind={LATENCIES} samples={samples} now={now} />
     </div>
   );
 }
 
-function Chart(props: { readonly kind: Kind; readonly samples: readonly Sample[] }) {
-  const { kind, samples } = props;
+function Chart(props: {
+  readonly kind: Kind;
+  readonly samples: readonly Sample[];
+  readonly now: Load;
+}) {
+  const { kind, samples, now } = props;
   const { title, print, lines } = kind;
   const place = useRef<HTMLDivElement>(null);
   const chart = useRef<uPlot>(undefined);
@@ -167,16 +131,16 @@ function Chart(props: { readonly kind: Kind; readonly samples: readonly Sample[]
     };
   }, []);
   useEffect(() => chart.current?.setData(data()), [samples]);
-  const last = samples.at(-1);
+  const missing = now.appended === undefined ? UNKNOWN : "–";
   return (
     <figure class="chart">
       <figcaption>
         {title}
         {lines.map(({ name, color, of }) => {
-          const value = last && of(last);
+          const value = of(now);
           return (
             <span key={name}>
-              <i class={color.slice(2)} /> {name} {value === undefined ? "–" : print(value)}
+              <i class={color.slice(2)} /> {name} {value === undefined ? missing : print(value)}
             </span>
           );
         })}
@@ -205,7 +169,8 @@ function optionsOf({ lines, print, least }: Kind, width: number): uPlot.Options 
         values: (_, ticks) => ticks.map(hourAndMinute),
       },
       {
-        ...{ stroke, grid, ticks: { show: false }, font, size: 56 },
+        ...{ stroke, grid, ticks: { show: false }, font },
+        size: (_, labels) => AXIS_GAP_PX + CHARACTER_PX * longestOf(labels),
         values: (_, ticks) => ticks.map(print),
       },
     ],
@@ -217,6 +182,11 @@ function optionsOf({ lines, print, least }: Kind, width: number): uPlot.Options 
       })),
     ],
   };
+}
+
+/** uPlot passes null until it has labels. */
+function longestOf(labels: readonly string[] | null): number {
+  return Math.max(0, ...(labels ?? []).map(({ length }) => length));
 }
 
 /** Until the first sample has come there are no times: it is now. For a single one uPlot would propose a whole day. */

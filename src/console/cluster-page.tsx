@@ -8,7 +8,7 @@ import { Charts, loads, useLoads } from "./chart.tsx";
 import { usePolled } from "./hooks.ts";
 import { Failure, Figures, Table } from "./parts.tsx";
 import { cluster } from "./session.ts";
-import { count, rate, size } from "./text.ts";
+import { count, orUnknown, rate, size, UNKNOWN } from "./text.ts";
 
 const EVERY_MS = 3_000;
 const REPLICAS_MS = 10_000;
@@ -23,7 +23,7 @@ const MORE_COLUMNS = ["Replicas", "Calls/s", "Appended/s", "Version"];
 export function ClusterPage() {
   useLoads();
   const { value, error } = usePolled((signal) => cluster.getStatus({}, { signal }), EVERY_MS, "");
-  const replicas = usePolled(readReplicas, REPLICAS_MS, "").value ?? [];
+  const replicas = usePolled(readReplicas, REPLICAS_MS, "").value;
   const { servers, error: loadError } = loads.value;
   return (
     <>
@@ -59,9 +59,9 @@ export function ClusterPage() {
       <Table columns={COLUMNS} more={MORE_COLUMNS}>
         {servers.map((server) => {
           const { id, address, zone, disk, load } = server;
-          const own = replicas.filter(({ serverId }) => serverId === id);
-          const led = own.filter(({ role }) => role === ReplicaRole.LEADER).length;
-          const lag = load?.lagEntries ?? 0n;
+          const own = replicas?.filter(({ serverId }) => serverId === id);
+          const led = own?.filter(({ role }) => role === ReplicaRole.LEADER).length;
+          const lag = load?.lagEntries;
           return (
             <tr key={id}>
               <th scope="row">
@@ -74,19 +74,19 @@ export function ClusterPage() {
                     ? "draining"
                     : "up"}
               </td>
-              <td>{count(led)}</td>
-              <td class="more">{count(own.length)}</td>
-              <td class="more">{rate(load?.callsPerSecond ?? 0)}</td>
-              <td class="more">{rate(load?.rates?.appendedRecords ?? 0)}</td>
-              <td class={lag > 0n ? "behind" : ""}>{count(lag)}</td>
-              <td class={disk?.isFull ? "behind" : ""}>
+              <td>{orUnknown(led, count)}</td>
+              <td class="more">{orUnknown(own?.length, count)}</td>
+              <td class="more">{orUnknown(load?.callsPerSecond, rate)}</td>
+              <td class="more">{orUnknown(load?.rates?.appendedRecords, rate)}</td>
+              <td class={lag ? "behind" : ""}>{orUnknown(lag, count)}</td>
+              <td class={disk?.isFull ? "wrapped behind" : "wrapped"}>
                 {disk === undefined
-                  ? "–"
+                  ? UNKNOWN
                   : disk.isFull
                     ? "full"
                     : `${size(disk.freeBytes)} free of ${size(disk.totalBytes)}`}
               </td>
-              <td class="more">{server.version}</td>
+              <td class="more">{server.version || UNKNOWN}</td>
             </tr>
           );
         })}
@@ -96,7 +96,8 @@ export function ClusterPage() {
   );
 }
 
-async function readReplicas(signal: AbortSignal): Promise<readonly Replica[]> {
+/** Undefined when there are too many to count. */
+async function readReplicas(signal: AbortSignal): Promise<readonly Replica[] | undefined> {
   const found: Replica[] = [];
   let pageToken = "";
   do {
@@ -104,5 +105,5 @@ async function readReplicas(signal: AbortSignal): Promise<readonly Replica[]> {
     found.push(...page.replicas);
     pageToken = page.nextPageToken;
   } while (pageToken !== "" && found.length < REPLICAS_MAX);
-  return found;
+  return pageToken === "" ? found : undefined;
 }

@@ -1,18 +1,21 @@
 import { type Group, ReachedLimit } from "../gen/proglog/v1/group_service_pb.ts";
-import { count, countRecords } from "./text.ts";
+import { count, countRecords, UNKNOWN } from "./text.ts";
 
 /** A busy group reaches some of its limits for a moment: that holds nobody up. */
 const HELD_UP_MS = 60_000;
 
 /** How far a group is behind, in a word or two; undefined when it has finished everything. */
 export function behindText({ status }: Group): string | undefined {
-  const { lagRecords = 0n, keysBehind = 0, asideRecords = 0 } = status ?? {};
+  if (status === undefined) return UNKNOWN;
+  const { lagRecords, blockedRecords, keysBehind, asideRecords } = status;
+  if (blockedRecords === undefined && keysBehind > 0) {
+    return lagRecords > 0n ? `at least ${count(lagRecords)}` : UNKNOWN;
+  }
   if (lagRecords > 0n) return count(lagRecords);
-  if (keysBehind > 0) return keysBehind === 1 ? "1 key waits" : `${count(keysBehind)} keys wait`;
   return asideRecords > 0 ? `${count(asideRecords)} set aside` : undefined;
 }
 
-/** By records that were not looked at, then by others that are not finished. */
+/** By lag, then by others that are not finished. */
 export function furthestBehind(groups: readonly Group[]): Group | undefined {
   const lagOf = ({ status }: Group) => Number(status?.lagRecords ?? 0n);
   const restOf = ({ status }: Group) => (status?.keysBehind ?? 0) + (status?.asideRecords ?? 0);

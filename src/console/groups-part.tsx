@@ -5,16 +5,16 @@ import { usePolled } from "./hooks.ts";
 import { Dialog, Failure, Form, Table } from "./parts.tsx";
 import { parsePlace } from "./record-window.ts";
 import { groups, messageOf } from "./session.ts";
-import { age, count, countRecords, visible } from "./text.ts";
+import { age, count, countRecords, orUnknown, visible } from "./text.ts";
 
 const EVERY_MS = 2_000;
 const ASIDE_PAGE = 100;
 
 const COLUMNS = [
-  ...["Group", "Behind", "Oldest unfinished", "In progress", "Waiting", "Members"],
+  ...["Group", "Behind", "Blocked", "Oldest unfinished", "In progress", "Waiting", "Members"],
   ...["Set aside", "Actions"],
 ];
-const MORE_COLUMNS = ["Oldest unfinished", "In progress", "Waiting", "Members"];
+const MORE_COLUMNS = ["Blocked", "Oldest unfinished", "In progress", "Waiting", "Members"];
 
 export function GroupsPart({ topic }: { readonly topic: string }) {
   const [moved, setMoved] = useState<string>();
@@ -79,23 +79,24 @@ function Row(props: {
   return (
     <tr>
       <th scope="row">{name}</th>
-      <td class={behind === undefined ? "" : "behind"}>
+      <td class={behind === undefined ? "" : "wrapped behind"}>
         {behind ?? "up to date"}
         {status?.moving && " (moving)"}
       </td>
+      <td class="more">{orUnknown(status?.blockedRecords, count)}</td>
       <td class="more">
         {oldestUs === undefined ? "–" : `${age(Date.now() - Number(oldestUs / 1_000n))} ago`}
       </td>
-      <td class="more">{count(status?.inFlightRecords ?? 0)}</td>
-      <td class="more">{count(status?.waitingRecords ?? 0)}</td>
-      <td class="more">{count(status?.activeMembers ?? 0)}</td>
+      <td class="more">{orUnknown(status?.inFlightRecords, count)}</td>
+      <td class="more">{orUnknown(status?.waitingRecords, count)}</td>
+      <td class="more">{orUnknown(status?.activeMembers, count)}</td>
       <td>
         {status?.asideRecords ? (
           <button type="button" onClick={props.onAside}>
             {count(status.asideRecords)}: look…
           </button>
         ) : (
-          "0"
+          orUnknown(status?.asideRecords, count)
         )}
       </td>
       <td>
@@ -138,7 +139,7 @@ function MoveDialog(props: {
   return (
     <Dialog title={`Move ${name}`} onClose={onClose}>
       <p>
-        The group is at offset {`${status?.position ?? 0n}`}. An earlier place: records are
+        The group is at offset {orUnknown(status?.position, String)}. An earlier place: records are
         delivered again. A later one: those between are skipped.
       </p>
       <Form action="Move" onSend={send}>
@@ -193,7 +194,7 @@ function AsideDialog(props: {
           <Table columns={["Offset", "Attempts", "Reason", "Actions"]}>
             {records.map(({ offset, attempts, reason }) => (
               <tr key={`${offset}`}>
-                <th scope="row">{`${offset}`}</th>
+                <th scope="row" class="number">{`${offset}`}</th>
                 <td>{attempts}</td>
                 <td class="text">{visible(reason)}</td>
                 <td>

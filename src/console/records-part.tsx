@@ -60,6 +60,7 @@ export function RecordsPart(props: { readonly topic: string; readonly query: str
     if (!follows && !found.isAtEnd) find({ ...search, place: "end" });
     setFollows(!follows);
   };
+  const offsetDigits = `${records.at(-1)?.offset ?? 0}`.length;
   const isFiltered = search.key !== "" || search.text !== "";
 
   return (
@@ -106,7 +107,7 @@ export function RecordsPart(props: { readonly topic: string; readonly query: str
       </form>
       <Failure text={mistake ?? fault ?? found.error} />
       <div class="split">
-        <div class="list">
+        <div class="list" style={{ "--offset-width": `${offsetDigits}ch` }}>
           <div class="head row" aria-hidden="true">
             <span>Offset</span>
             <span>Time</span>
@@ -153,7 +154,9 @@ export function RecordsPart(props: { readonly topic: string; readonly query: str
             ) : found.isBusy ? (
               "Reading…"
             ) : records.length === 0 ? (
-              isFiltered ? (
+              found.error !== undefined ? (
+                "The records could not be read."
+              ) : isFiltered ? (
                 "No record fits."
               ) : (
                 "There are no records here."

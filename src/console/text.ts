@@ -11,6 +11,16 @@ const UNSEEN = /[\p{Cc}\u061c\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff]/gu;
 
 export type Form = "text" | "json" | "bytes";
 
+/** Stands for a number that the servers did not report: 0 would read as a loss of data. */
+export const UNKNOWN = "unknown";
+
+/** JSON that is nested deeper continues on one line: its indentation would grow with the square of the depth. */
+const INDENTED_DEPTH_MAX = 20;
+
+export function orUnknown<T>(value: T | undefined, print: (known: T) => string): string {
+  return value === undefined ? UNKNOWN : print(value);
+}
+
 export function count(value: number | bigint): string {
   return value.toLocaleString("en");
 }
@@ -37,10 +47,11 @@ export function size(bytes: number | bigint): string {
   return `${value.toLocaleString("en", { maximumFractionDigits: value < 10 && unit > 0 ? 1 : 0 })} ${UNITS[unit]}`;
 }
 
-export function seconds(value: number): string {
+/** Three significant digits: 750 ms, 1.25 s. */
+export function seconds(exact: number): string {
+  const value = Number(exact.toPrecision(3));
   if (value < 1e-3) return `${Math.round(value * 1e6)} µs`;
-  if (value < 1) return `${(value * 1e3).toPrecision(2)} ms`;
-  return `${value.toPrecision(2)} s`;
+  return value < 1 ? `${count(value * 1e3)} ms` : `${count(value)} s`;
 }
 
 /** How long ago, in one unit. */
@@ -116,9 +127,9 @@ export function jsonOf(text: string): string | undefined {
 /** JSON.stringify would round large numbers, and drop repeated names. */
 function indented(json: string): string {
   let depth = 0;
-  const line = () => `\n${"  ".repeat(depth)}`;
+  const line = (indent = depth) => (depth > INDENTED_DEPTH_MAX ? "" : `\n${"  ".repeat(indent)}`);
   return json.replaceAll(
-    /"(?:[^"\\]|\\.)*"|[[{]\s*[\]}]|[[\]{},:]|[^\s"[\]{},:]+|\s+/g,
+    /"[^"\\]*(?:\\.[^"\\]*)*"|[[{]\s*[\]}]|[[\]{},:]|[^\s"[\]{},:]+|\s+/g,
     (token) => {
       if (/^\s/.test(token)) return "";
       if (/^[[{]\s*[\]}]$/.test(token)) return token.replaceAll(/\s/g, "");
@@ -127,8 +138,9 @@ function indented(json: string): string {
         return `${token}${line()}`;
       }
       if (token === "}" || token === "]") {
+        const before = line(depth - 1);
         depth -= 1;
-        return `${line()}${token}`;
+        return `${before}${token}`;
       }
       if (token === ",") return `,${line()}`;
       return token === ":" ? ": " : token;

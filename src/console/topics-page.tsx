@@ -1,11 +1,13 @@
 import { useState } from "preact/hooks";
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
+import type { TopicStatus } from "../gen/proglog/v1/topic_service_pb.ts";
 import { Charts, loads, useLoads } from "./chart.tsx";
 import { behindText, furthestBehind } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
+import { loadOf } from "./load-samples.ts";
 import { Dialog, Failure, Form, Table } from "./parts.tsx";
 import { groups, topics } from "./session.ts";
-import { age, count, rate, size } from "./text.ts";
+import { age, count, orUnknown, rate, size } from "./text.ts";
 
 const PAGE = 100;
 const SIZES_MS = 5_000;
@@ -18,13 +20,11 @@ const COLUMNS = [
 ];
 const MORE_COLUMNS = ["Read/s", "Size", "Last append"];
 
+/** What the servers did not report is undefined. */
 interface Row {
   readonly name: string;
-  readonly records: bigint;
-  readonly bytes: bigint;
-  readonly lastMs: number | undefined;
-  /** The group that is furthest behind. */
-  readonly slowest: Group | undefined;
+  readonly status: TopicStatus | undefined;
+  readonly groups: readonly Group[] | undefined;
 }
 
 export function TopicsPage() {
@@ -90,27 +90,28 @@ export function TopicsPage() {
 function TopicTable({ rows }: { readonly rows: readonly Row[] }) {
   return (
     <Table columns={COLUMNS} more={MORE_COLUMNS}>
-      {rows.map(({ name, records, bytes, lastMs, slowest }) => {
-        const now = loads.value.samples.get(name)?.at(-1);
+      {rows.map(({ name, status, groups: found }) => {
+        const now = loadOf(loads.value.servers, name);
+        const slowest = furthestBehind(found ?? []);
         return (
           <tr key={name}>
             <th scope="row">
               <a href={placeOf("topics", name)}>{name}</a>
             </th>
-            <td>{rate(now?.appended ?? 0)}</td>
-            <td class="more">{rate(now?.read ?? 0)}</td>
-            <td>{count(records)}</td>
-            <td class="more">{size(bytes)}</td>
-            <td class="more">{lastMs === undefined ? "–" : `${age(Date.now() - lastMs)} ago`}</td>
-            <td>
+            <td>{orUnknown(now.appended, rate)}</td>
+            <td class="more">{orUnknown(now.read, rate)}</td>
+            <td>{orUnknown(status && status.nextOffset - status.firstOffset, count)}</td>
+            <td class="more">{orUnknown(status?.diskBytes, size)}</td>
+            <td class="more">{orUnknown(status, lastAppendText)}</td>
+            <td class="wrapped">
               {slowest === undefined ? (
-                "–"
+                orUnknown(found, () => "–")
               ) : (
                 <a
                   href={placeOf("topics", name, "groups")}
                   class={behindText(slowest) === undefined ? "" : "behind"}
                 >
-                  {slowest.name}: {behindText(slowest) ?? "up to date"}
+                  <span class="word">{slowest.name}:</span> {behindText(slowest) ?? "up to date"}
                 </a>
               )}
             </td>
@@ -121,6 +122,10 @@ function TopicTable({ rows }: { readonly rows: readonly Row[] }) {
   );
 }
 
+function lastAppendText({ lastAppendTimeUnixUs: lastUs }: TopicStatus): string {
+  return lastUs === undefined ? "–" : `${age(Date.now() - Number(lastUs / 1_000n))} ago`;
+}
+
 async function readRows(namePrefix: string, wanted: number, signal: AbortSignal) {
   const names: string[] = [];
   let pageToken = "";
@@ -129,30 +134,21 @@ async function readRows(namePrefix: string, wanted: number, signal: AbortSignal)
     names.push(...page.topics.map(({ name }) => name));
     pageToken = page.nextPageToken;
   } while (pageToken !== "" && names.length < wanted);
-  const rows: (Row | undefined)[] = [];
+  const rows: Row[] = [];
   const next = names.entries();
   const work = async () => {
     for (const [at, name] of next) rows[at] = await readRow(name, signal);
   };
   await Promise.all(Array.from({ length: AT_ONCE }, work));
-  return { rows: rows.filter((row) => row !== undefined), hasMore: pageToken !== "" };
+  return { rows, hasMore: pageToken !== "" };
 }
 
-async function readRow(name: string, signal: AbortSignal): Promise<Row | undefined> {
-  try {
-    const [{ status }, { groups: found }] = await Promise.all([
-      topics.getTopic({ topic: name }, { signal }),
-      groups.listGroups({ topic: name }, { signal }),
-    ]);
-    const lastUs = status?.lastAppendTimeUnixUs;
-    return {
-      ...{ name, slowest: furthestBehind(found), bytes: status?.diskBytes ?? 0n },
-      records: (status?.nextOffset ?? 0n) - (status?.firstOffset ?? 0n),
-      lastMs: lastUs === undefined ? undefined : Number(lastUs / 1_000n),
-    };
-  } catch {
-    // Deleted since it was listed, or without a leader: the list shows its name all the same.
-    signal.throwIfAborted();
-    return { name, records: 0n, bytes: 0n, lastMs: undefined, slowest: undefined };
-  }
+async function readRow(name: string, signal: AbortSignal): Promise<Row> {
+  // A topic may be deleted since it was listed, or have no leader: the list shows its name all the same.
+  const [topic, listed] = await Promise.all([
+    topics.getTopic({ topic: name }, { signal }).catch(() => undefined),
+    groups.listGroups({ topic: name, pageSize: 1_000 }, { signal }).catch(() => undefined),
+  ]);
+  signal.throwIfAborted();
+  return { name, status: topic?.status, groups: listed?.groups };
 }

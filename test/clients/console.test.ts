@@ -1,8 +1,17 @@
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { after, before, describe, test } from "node:test";
+import { after, afterEach, before, describe, test } from "node:test";
+import { create, type DescMessage, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import type { Page } from "playwright-core";
+import { ListServersResponseSchema } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
+import { ListGroupsResponseSchema } from "../../src/gen/proglog/v1/group_service_pb.ts";
+import { ConsumeResponseSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
+import {
+  FindOffsetResponseSchema,
+  GetTopicResponseSchema,
+  ListTopicsResponseSchema,
+} from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { makeFolder, removeFolder, runCommand, ServerProcess } from "../e2e/server-process.ts";
 import { installPackages } from "../support/install-packages.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
@@ -69,6 +78,20 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await page.goto("about:blank");
     await page.goto(`http://${server.address}/${place}`);
   }
+
+  /** Replaces the responses of one method until the test ends. */
+  async function respond<Schema extends DescMessage>(
+    schema: Schema,
+    message: MessageInitShape<Schema>,
+  ): Promise<void> {
+    const body = Buffer.from(toBinary(schema, create(schema, message)));
+    const method = schema.name.replace(/Response$/, "");
+    await page.route(`**/${method}`, (route) =>
+      route.fulfill({ contentType: "application/proto", body }),
+    );
+  }
+
+  afterEach(() => page.unrouteAll());
 
   const button = (name: string | RegExp) => page.getByRole("button", { name });
   const option = (text: string) => page.getByRole("option").filter({ hasText: text });
@@ -232,6 +255,63 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     const row = page.getByRole("row").filter({ hasText: server.address });
     assert.match(`${await row.textContent()}`, /up.*free of/);
     await examine("cluster");
+  });
+
+  test("numbers that the servers do not report are shown as unknown", async () => {
+    const refused = /\/(GetTopic|ListGroups|ListReplicas)$/;
+    await page.route(refused, (route) => route.fulfill({ status: 404 }));
+    await visit("");
+    const cells = (text: string) =>
+      page.getByRole("row").filter({ hasText: text }).getByRole("cell");
+    await cells("orders").first().waitFor();
+    assert.deepEqual((await cells("orders").allTextContents()).slice(2), Array(4).fill("unknown"));
+    await visit("#/cluster");
+    await cells(server.address).first().waitFor();
+    const counts = (await cells(server.address).allTextContents()).slice(1, 3);
+    assert.deepEqual(counts, ["unknown", "unknown"]);
+  });
+
+  test("deeply nested JSON is shown, and a long offset is not cut", async () => {
+    const offset = 123_456_789_012_345n;
+    const value = new TextEncoder().encode(`${"[".repeat(50_000)}${"]".repeat(50_000)}`);
+    const records = [{ offset, record: { key: value.subarray(0, 50), value } }];
+    const next = offset + 1n;
+    await respond(FindOffsetResponseSchema, { offset, firstOffset: offset, nextOffset: next });
+    await respond(ConsumeResponseSchema, { records, resumeOffset: next, highWatermark: next });
+    await visit("#/topics/orders");
+    await option(`${offset}`).click();
+    const shown = await page.getByRole("textbox", { name: "Value" }).inputValue();
+    assert.equal(shown.replaceAll(/\s/g, "").length, value.length);
+    for (const width of [400, 800, 1280]) {
+      await page.setViewportSize({ width, height: 800 });
+      const cell = `document.querySelector(".rows .row span")`;
+      const isWhole = await page.evaluate(`${cell}.scrollWidth <= ${cell}.clientWidth + 1`);
+      assert.equal(isWhole, true, `the offset is cut at ${width} pixels`);
+    }
+  });
+
+  test("large numbers stay in view beside long names", async () => {
+    const [name, large] = ["a".repeat(100), 123_456_789_012n];
+    const rates = { appendedRecords: 12_345_678, readRecords: 1, appendP99Seconds: 0.75 };
+    const load = { rates, topics: [{ topic: name, rates }] };
+    const status = { lagRecords: large, blockedRecords: large, asideRecords: 1_000 };
+    await respond(ListTopicsResponseSchema, { topics: [{ name }] });
+    await respond(GetTopicResponseSchema, { status: { nextOffset: large, diskBytes: large } });
+    await respond(ListGroupsResponseSchema, { groups: [{ name, status }] });
+    await respond(ListServersResponseSchema, { servers: [{ load }] });
+    for (const [title, place] of [
+      ["topics", ""],
+      ["groups", "#/topics/orders/groups"],
+    ]) {
+      await visit(`${place}`);
+      await page.getByRole("cell", { name: "123,456,789,012" }).first().waitFor();
+      for (const width of [400, 1280]) {
+        await page.setViewportSize({ width, height: 800 });
+        const table = `document.querySelector(".wide")`;
+        const isInView = await page.evaluate(`${table}.scrollWidth <= ${table}.clientWidth`);
+        assert.equal(isInView, true, `the ${title} are wider than ${width} pixels`);
+      }
+    }
   });
 
   test("a topic is made and deleted", async () => {

@@ -17,10 +17,12 @@ function warnings(status: MessageInitShape<typeof GroupStatusSchema>): readonly 
 test("a group is up to date when it has finished everything, also what is behind its position", () => {
   const text = (status: MessageInitShape<typeof GroupStatusSchema>) =>
     behindText(create(GroupSchema, { status }));
-  assert.equal(text({ lagRecords: 1_200n, keysBehind: 3 }), "1,200");
-  assert.equal(text({ keysBehind: 1, asideRecords: 1 }), "1 key waits");
+  assert.equal(text({ lagRecords: 1_200n, blockedRecords: 900n, keysBehind: 3 }), "1,200");
+  assert.equal(text({ lagRecords: 1_200n, keysBehind: 3 }), "at least 1,200");
+  assert.equal(text({ keysBehind: 1, asideRecords: 1 }), "unknown");
+  assert.equal(behindText(create(GroupSchema)), "unknown");
   assert.equal(text({ asideRecords: 2 }), "2 set aside");
-  assert.equal(text({ inFlightRecords: 5 }), undefined);
+  assert.equal(text({ blockedRecords: 0n }), undefined);
 });
 
 test("the group that is furthest behind is found, also when its records are set aside", () => {

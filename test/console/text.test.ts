@@ -9,6 +9,7 @@ import {
   jsonOf,
   preview,
   rate,
+  seconds,
   size,
   toCsv,
   visible,
@@ -131,4 +132,24 @@ test("a search is read again from an address, in any time zone", () => {
     assert.deepEqual(parsePlace(printPlace(search.place)), search.place);
   }
   assert.throws(() => parseQuery("at=soon"), /^RangeError: Cannot go to "soon"/);
+});
+
+test("durations are written without an exponent", () => {
+  assert.deepEqual([0, 0.000_52, 0.000_999_9, 0.001_25, 0.75, 0.999_9, 120, 1_234].map(seconds), [
+    "0 µs",
+    "520 µs",
+    "1 ms",
+    "1.25 ms",
+    "750 ms",
+    "1 s",
+    "120 s",
+    "1,230 s",
+  ]);
+});
+
+test("deeply nested JSON is shown whole, and hardly grows", () => {
+  const json = `${"[".repeat(2_000)}1,2${"]".repeat(2_000)}`;
+  const shown = jsonOf(json) ?? "";
+  assert.equal(shown.replaceAll(/\s/g, ""), json);
+  assert.ok(shown.length < json.length + 1_000, `${shown.length} characters`);
 });
