@@ -267,7 +267,9 @@ export class GroupState {
    * and after retention has removed some of them, until they are counted in the log: see {@link passedRange}.
    */
   get passedRecords(): number | undefined {
-    return this.#passed.isKnown ? this.#passed.count : undefined;
+    const { count, isKnown } = this.#passed;
+    // A count in the log omits compacted records, which the leader may still pick afterwards.
+    return isKnown && count >= 0 ? count : undefined;
   }
 
   passedRange(): PassedRange {

@@ -1,0 +1,20 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { GroupState } from "../../../src/topics/groups/state.ts";
+import { effectiveGroupSettings } from "../../../src/topics/settings.ts";
+
+test("the blocked records are unknown when more are delivered than were counted", () => {
+  const counters = { nowMs: 0, lastDeliveryId: 0, lastFencingToken: 0 };
+  const state = new GroupState(effectiveGroupSettings({}), 0, counters);
+  const deliver = (run: number[], next: number) => {
+    const recipients = [{ member: "m", sequence: 0, picks: [{ lane: 1, run, next }] }];
+    state.deliver({ kind: "deliver", group: "g", revision: state.revision, to: 10, recipients });
+  };
+  deliver([], 0);
+  assert.deepEqual(state.lag(12), { lagRecords: 12, blockedRecords: 10 });
+  // Compaction has left one of them.
+  state.passedRange().report(1);
+  assert.deepEqual(state.lag(12), { lagRecords: 3, blockedRecords: 1 });
+  deliver([0, 1], 2);
+  assert.deepEqual(state.lag(12), { lagRecords: 5, blockedRecords: undefined });
+});
