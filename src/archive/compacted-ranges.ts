@@ -46,6 +46,8 @@ export function firstRemoved({ offsets, firstOffset, endOffset }: RecordBlock, f
 interface RecordOrder {
   /** Only records below this offset have superseded others. */
   readonly compactedTo: number;
+  /** Tombstones below this offset are removed. Undefined: the state cannot be read. */
+  readonly marksBefore: number | undefined;
   /** Offsets at which append times were set back. Between them they never fall. */
   readonly timeResets: readonly number[];
   /** The topic was restored: its records may be older than the topic itself. */
@@ -56,9 +58,10 @@ interface RecordOrder {
 export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
   try {
     const { compaction, timeResets, restore } = TopicState.decode(state);
-    return { compactedTo: compaction.endOffset, timeResets, isRestored: restore !== undefined };
+    const { endOffset: compactedTo, marksBefore } = compaction;
+    return { compactedTo, marksBefore, timeResets, isRestored: restore !== undefined };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
-    return { compactedTo: nextOffset, timeResets: [], isRestored: true };
+    return { compactedTo: nextOffset, marksBefore: undefined, timeResets: [], isRestored: true };
   }
 }

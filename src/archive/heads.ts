@@ -3,6 +3,7 @@ import { ByteReader, ByteWriter, concat, MalformedBytesError } from "../base/byt
 import { hasReason, madeByNewer, ProglogError } from "../base/errors.ts";
 import { HOUR_MS, MIB } from "../base/units.ts";
 import type { CompactedRange } from "./compacted-ranges.ts";
+import { hashInSteps } from "./hashing.ts";
 import type { ArchiveStore, StoredObject } from "./store.ts";
 
 /**
@@ -32,7 +33,7 @@ export function decodePart(bytes: Uint8Array): readonly Uint8Array[] {
   return blocks;
 }
 
-/** SHA-256 in hex: what names the objects of an archive. */
+/** SHA-256 in hex: what names the objects of an archive. Large ones need {@link hashInSteps}. */
 export function hashOf(pieces: readonly Uint8Array[]): string {
   const hash = createHash("sha256");
   for (const piece of pieces) hash.update(piece);
@@ -72,6 +73,16 @@ export interface ArchivedRecords {
   readonly life: number;
   /** In order. They decide up to which offsets the records can be restored exactly. */
   readonly compacted: readonly CompactedRange[];
+  /** Missing when release 0.2.0 wrote the head. */
+  readonly read?: RecordsRead | undefined;
+}
+
+/** Decides when records are read again, so that those which compaction has removed since can expire. */
+interface RecordsRead {
+  /** When the upload of the first part was captured. */
+  readonly timeUs: number;
+  /** No part has a record that one below this offset supersedes. */
+  readonly cleanOffset: number;
 }
 
 /** The complete description of a topic's archive. */
@@ -105,6 +116,7 @@ export interface StoredRecords {
   readonly life?: number;
   /** Missing in heads of release 0.2.0. */
   readonly compacted?: readonly CompactedRange[];
+  readonly read?: RecordsRead | undefined;
 }
 
 interface EarlierRecords extends StoredRecords {
@@ -267,7 +279,7 @@ export class Heads<T extends object> {
     const line = new TextDecoder().decode(bytes.subarray(0, Math.max(0, lineEnd)));
     const body = bytes.subarray(lineEnd + 1);
     const [, format, hash] = /^proglog-archive (\d+) .*?([^ ]+)$/.exec(line) ?? [];
-    if (hash !== hashOf([body])) {
+    if (hash !== (await hashInSteps([body]))) {
       throw damagedObject(this.#store, key, "its checksum does not fit");
     }
     if (Number(format) > FORMAT_MAX) throw madeByNewer(`"${key}" in ${this.#store.name}`);
@@ -283,7 +295,7 @@ export class Heads<T extends object> {
     const sequence = this.#sequence + 1;
     const encoder = new TextEncoder();
     const body = encoder.encode(`${JSON.stringify(head)}\n`);
-    const bytes = encoder.encode(`proglog-archive ${format} ${hashOf([body])}\n`);
+    const bytes = encoder.encode(`proglog-archive ${format} ${await hashInSteps([body])}\n`);
     const key = this.#keyOf(sequence);
     const isFirst = await this.#store.putIfAbsent(key, concat([bytes, body]));
     // An old sequence may be free again: then newer heads count.

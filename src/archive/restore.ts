@@ -1,6 +1,6 @@
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
-import { encodeBlock } from "../storage/record-block.ts";
+import { encodeBlock, sliceBlock } from "../storage/record-block.ts";
 import type { ArchivedState } from "./heads.ts";
 import { RestorePlanner, readSlices, type SlicedBlock } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";
@@ -57,14 +57,22 @@ export async function archivedTopics(
   store: ArchiveStore,
   clusterId: string,
 ): Promise<readonly ArchivedTopic[]> {
-  const names = await directoriesIn(store, `${clusterId}/topics/`);
-  const ids = names.filter((name) => /^\d{1,16}$/.test(name));
   const found: ArchivedTopic[] = [];
-  for (const topicId of ids.map(Number).sort((left, right) => left - right)) {
+  for (const topicId of await archivedTopicIds(store, clusterId)) {
     const topic = await TopicArchive.describe(store, clusterId, topicId);
     if (topic !== undefined) found.push(topic);
   }
   return found;
+}
+
+/** The ids of a cluster's topics that have objects in the archive, rising. */
+export async function archivedTopicIds(
+  store: ArchiveStore,
+  clusterId: string,
+): Promise<readonly number[]> {
+  const names = await directoriesIn(store, `${clusterId}/topics/`);
+  const ids = names.filter((name) => /^\d{1,16}$/.test(name));
+  return ids.map(Number).sort((left, right) => left - right);
 }
 
 /** The names of the directories directly below `parent`, sorted. */
@@ -161,22 +169,11 @@ interface RestoredBlock {
 }
 
 function cut({ bytes, block, first: firstOffset, end: endOffset }: SlicedBlock): RestoredBlock {
-  const { offsets, count } = block;
-  if (firstOffset === block.firstOffset && endOffset === block.endOffset) {
-    return { bytes, endOffset, count };
-  }
-  const isIn = (offset: number) => offset >= firstOffset && offset < endOffset;
-  const first = offsets.findIndex((offset) => offset >= firstOffset);
-  const kept = offsets.filter(isIn).length;
-  const after = first + kept;
-  const part = {
-    ...{ bytes: block.bytes, firstOffset, endOffset, count: kept },
-    starts: block.starts.subarray(first, after),
-    ends: block.ends.subarray(first, after),
-    offsets: offsets.subarray(first, after),
-    appendTimesUs: block.appendTimesUs.subarray(first, after),
-  };
-  return { bytes: encodeBlock(part), endOffset, count: kept };
+  const isWhole = firstOffset === block.firstOffset && endOffset === block.endOffset;
+  const sliced = isWhole
+    ? { bytes, count: block.count }
+    : sliceBlock(block, firstOffset, endOffset);
+  return { ...sliced, endOffset };
 }
 
 export function emptyBlock(offset: number): Uint8Array {

@@ -42,6 +42,7 @@ export async function makeClient(region?: string): Promise<S3Client> {
       socketTimeout: IDLE_MS_MAX,
       ...(authorities === undefined ? {} : { httpsAgent: { ca: readAuthorities(authorities) } }),
     },
+    ...(lacksChecksums() ? { requestChecksumCalculation: "WHEN_REQUIRED" } : {}),
     // Archives have better checksums of their own, and some services send wrong ones for objects of several parts.
     responseChecksumValidation: "WHEN_REQUIRED",
     // Otherwise the library opens a connection for each large object, without our CAs.
@@ -50,6 +51,13 @@ export async function makeClient(region?: string): Promise<S3Client> {
   });
   setAttempts(client);
   return client;
+}
+
+/** The XML API of Google Cloud Storage has no `x-amz-checksum-crc32`, which the library sends by default. */
+function lacksChecksums(): boolean {
+  if (variable("AWS_REQUEST_CHECKSUM_CALCULATION") !== undefined) return false;
+  const address = variable("AWS_ENDPOINT_URL_S3") ?? variable("AWS_ENDPOINT_URL") ?? "";
+  return /^https?:\/\/[^/:]+\.googleapis\.com(?:[:/]|$)/i.test(address);
 }
 
 async function configuredRegion(): Promise<string> {

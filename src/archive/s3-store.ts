@@ -1,5 +1,5 @@
-import { createHash, randomInt, randomUUID } from "node:crypto";
-import { setImmediate, setTimeout } from "node:timers/promises";
+import { randomInt, randomUUID } from "node:crypto";
+import { setTimeout } from "node:timers/promises";
 import {
   AbortMultipartUploadCommand,
   type CompletedPart,
@@ -18,6 +18,7 @@ import { bytesEqual, concat } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import { crc32 } from "../platform/crc32.ts";
+import { hashInSteps } from "./hashing.ts";
 import {
   type Action,
   makeClient,
@@ -373,22 +374,15 @@ async function unlessMissing<T>(request: Promise<T>): Promise<T | undefined> {
   }
 }
 
-/** Bytes whose checksums take about a millisecond. */
-const STEP_BYTES = MIB;
-
 /** @returns the CRC-32 in base64, and the SHA-256 in hexadecimal digits */
 async function checksumsOf(body: Uint8Array): Promise<{ crc32: string; sha256: string }> {
-  const hash = createHash("sha256");
   let sum = 0;
-  for (let at = 0; at < body.length; at += STEP_BYTES) {
-    if (at > 0) await setImmediate();
-    const step = body.subarray(at, at + STEP_BYTES);
-    hash.update(step);
+  const sha256 = await hashInSteps([body], (step) => {
     sum = crc32(step, sum);
-  }
+  });
   const bytes = Buffer.alloc(4);
   bytes.writeUInt32BE(sum);
-  return { crc32: bytes.toString("base64"), sha256: hash.digest("hex") };
+  return { crc32: bytes.toString("base64"), sha256 };
 }
 
 /** The bytes of `body` in parts of {@link PART_BYTES}; the last one is shorter, or there is none. */

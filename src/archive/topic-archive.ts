@@ -2,6 +2,7 @@ import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
 import { DAY_MS, HOUR_MS } from "../base/units.ts";
 import { assumedRanges, orderOf } from "./compacted-ranges.ts";
+import { hashInSteps } from "./hashing.ts";
 import {
   type ArchivedPart,
   type ArchivedRecords,
@@ -21,7 +22,7 @@ import {
 import type { ArchiveStore } from "./store.ts";
 
 /** How long parts and lists stay after the last head that lists them was replaced: a restore may be reading them. */
-const UNUSED_MS = DAY_MS;
+export const UNUSED_MS = DAY_MS;
 
 /**
  * Of the heads of an hour only the last one is kept. A part that none of these lists was merged in the hour of its
@@ -117,8 +118,8 @@ export class TopicArchive {
 
   /** @param compactedTo for records that release 0.2.0 archived: how far compaction may have been then */
   async partsOf(records: StoredRecords, compactedTo: () => number): Promise<ArchivedRecords> {
-    const { marksBefore, life = 0, compacted = assumedRanges(compactedTo()) } = records;
-    return { parts: await this.#lists.load(records), marksBefore, life, compacted };
+    const { marksBefore, life = 0, read, compacted = assumedRanges(compactedTo()) } = records;
+    return { parts: await this.#lists.load(records), marksBefore, life, compacted, read };
   }
 
   /**
@@ -161,7 +162,7 @@ export class TopicArchive {
   ): Promise<ArchivedPart> {
     const pieces = encodePart(blocks);
     const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
-    const part = { first, end, bytes, sha256: hashOf(pieces) };
+    const part = { first, end, bytes, sha256: await hashInSteps(pieces) };
     await this.#store.put(this.#keyOf(part), each(pieces));
     return part;
   }
@@ -174,7 +175,7 @@ export class TopicArchive {
       const why = `it has ${bytes.length} bytes, was archived with ${part.bytes}`;
       throw damagedObject(this.#store, key, why);
     }
-    if (hashOf([bytes]) !== part.sha256) {
+    if ((await hashInSteps([bytes])) !== part.sha256) {
       throw damagedObject(this.#store, key, "its checksum does not fit");
     }
     try {
@@ -207,16 +208,20 @@ export class TopicArchive {
    *
    * @param nowMs by the clock here, which may be wrong
    * @param keepMs how long heads are kept
+   * @returns true when parts are left that the newest head does not list: a later call deletes them
    */
-  async tidy(nowMs: number, keepMs: number): Promise<void> {
+  async tidy(nowMs: number, keepMs: number): Promise<boolean> {
     const usedMs = (await this.heads.thin(nowMs, Math.max(keepMs, UNUSED_MS))) - UNUSED_MS;
-    const unused = new Set<string>();
-    for await (const { key, modifiedMs } of this.#store.list(`${this.#folder}parts/`)) {
-      if (PART_NAME.test(key) && modifiedMs < usedMs - THINNED_MS) unused.add(key);
+    const modifiedMs = new Map<string, number>();
+    for await (const object of this.#store.list(`${this.#folder}parts/`)) {
+      if (PART_NAME.test(object.key)) modifiedMs.set(object.key, object.modifiedMs);
     }
     // After the parts were listed: this writer may have slept while another one has used them.
     await this.#refresh();
-    await this.#spare(unused, this.heads.newest);
+    const unlisted = new Set(modifiedMs.keys());
+    await this.#spare(unlisted, this.heads.newest);
+    const isOld = (key: string) => (modifiedMs.get(key) ?? usedMs) < usedMs - THINNED_MS;
+    const unused = new Set([...unlisted].filter(isOld));
     const sequences = unused.size === 0 ? [] : await this.heads.validSince(usedMs);
     for (let at = 0; at < sequences.length && unused.size > 0; at += READS_MAX) {
       const some = sequences.slice(at, at + READS_MAX);
@@ -224,6 +229,7 @@ export class TopicArchive {
       for (const head of heads) await this.#spare(unused, head);
     }
     for (const key of unused) await this.#store.delete(key);
+    return unlisted.size > unused.size;
   }
 
   async #refresh(): Promise<void> {
@@ -336,9 +342,9 @@ class PartLists {
       items = made;
     }
     const [parts = [], ...lists] = levels;
-    const { marksBefore, life, compacted } = records;
+    const { marksBefore, life, compacted, read } = records;
     const listed = { parts, ...(lists.length > 0 && { lists }) };
-    return { ...listed, marksBefore, ...(life > 0 && { life }), compacted };
+    return { ...listed, marksBefore, ...(life > 0 && { life }), compacted, read };
   }
 
   /**

@@ -105,6 +105,16 @@ export class TopicChoice {
     throw new ProglogError("ARCHIVE_INEXACT", message, { metadata: { topic: name } });
   }
 
+  /** The other topics that have had the name of this one, by rising id. */
+  namesakesOf({ name, topicId }: ArchivedTopic): readonly ArchivedTopic[] {
+    return this.#topics.filter((other) => other.name === name && other.topicId !== topicId);
+  }
+
+  /** True when the archive shows that the topic did not exist yet. @param untilUs that of the constructor */
+  async isCreatedAfter(topic: ArchivedTopic, untilUs: number): Promise<boolean> {
+    return (await this.#evidenceOf(topic, untilUs)).creation === "later";
+  }
+
   /** True for a topic that is too new for the list of topics, and for all when there is no list. */
   #isAfterList({ topicId, state, createTimeUs = 0 }: ArchivedTopic): boolean {
     if (this.#cluster === undefined) return true;

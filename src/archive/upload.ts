@@ -1,6 +1,5 @@
 import { bytesEqual } from "../base/bytes.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
-import { HOUR_MS } from "../base/units.ts";
 import {
   type ArchivedBlock,
   BLOCK_BYTES_MAX,
@@ -10,6 +9,7 @@ import {
   type RecordBlock,
 } from "../storage/record-block.ts";
 import { firstRemoved, orderOf, withRange } from "./compacted-ranges.ts";
+import { needsRenewal, withoutExpired } from "./expiry.ts";
 import {
   type ArchivedPart,
   type ArchivedRecords,
@@ -65,6 +65,7 @@ export async function backUpTopic(
   const { clusterId, topicId, name, hasPartLists } = await source.capture();
   const archive = await TopicArchive.openToWrite(store, clusterId, topicId, hasPartLists);
   let fault: string | undefined;
+  let isRenewed = false;
   for (let attempt = 1; ; attempt += 1) {
     let upload: Upload | undefined;
     try {
@@ -76,6 +77,12 @@ export async function backUpTopic(
       uploadedBytes += upload.uploadedBytes;
       if (!isDone && attempt < ATTEMPTS_MAX) continue;
       if (!isDone) throw alwaysChanged(store, name);
+      // After the new records are saved. The next attempt is the renewal, which an interrupted backup continues.
+      if (!isRenewed && needsRenewal(archive, retentionMs) && !upload.isBehind) {
+        isRenewed = true;
+        await beginRenewal(archive, { ...NO_RECORDS, life: archive.head?.life ?? 0 });
+        continue;
+      }
       await archive.tidy(captured.timeUs / 1_000, retentionMs);
       const nextOffset = archive.head?.state?.nextOffset ?? 0;
       const { startOffset } = captured;
@@ -135,17 +142,36 @@ export class Upload {
     this.#onProgress = onProgress;
   }
 
+  /** Another writer has seen a later state: this one was captured at a server that is behind. */
+  get isBehind(): boolean {
+    return (this.#archive.head?.state?.nextOffset ?? 0) > this.#captured.nextOffset;
+  }
+
+  /**
+   * Uploads all captured records without writing a head, so that other uploads can continue meanwhile.
+   * @returns what {@link beginRenewal} needs; undefined when tombstones were removed before they were read
+   */
+  async readAll(): Promise<ArchivedRecords | undefined> {
+    const { startOffset, nextOffset } = this.#captured;
+    let records: ArchivedRecords | undefined = {
+      ...NO_RECORDS,
+      life: this.#archive.head?.life ?? 0,
+    };
+    while (records !== undefined && (endOf(records) ?? startOffset) < nextOffset) {
+      records = await this.#uploadPart(endOf(records) ?? startOffset, records);
+    }
+    return records;
+  }
+
   /**
    * @param partsMax ends it after so many parts: the next run goes on
    * @returns false when it is not done, or another writer has changed the archive meanwhile: then `archive.head` is its one
    */
   async run(partsMax = Number.POSITIVE_INFINITY): Promise<boolean> {
     const { startOffset, nextOffset } = this.#captured;
-    const head = this.#begin();
+    if (this.isBehind && this.#archive.head?.renewal === undefined) return true;
+    const head = await this.#begin();
     const { life } = head.renewal ?? head;
-    // Another writer has seen a later state: this one was captured at a server that is behind.
-    const isBehind = (head.state?.nextOffset ?? 0) > nextOffset;
-    if (isBehind && head.renewal === undefined) return true;
     // So that the parts belong to a head, also when this is interrupted before the next one.
     if (this.#archive.head === undefined && !(await this.#archive.commit(head))) return false;
     let isNew = head.renewal !== undefined || this.#isTooLarge(head);
@@ -185,32 +211,16 @@ export class Upload {
   }
 
   /** The present head, without what was removed from the topic long ago. */
-  #begin(): ArchiveHead {
-    const { clusterId, topicId, name, startOffset, timeUs } = this.#captured;
+  async #begin(): Promise<ArchiveHead> {
+    const { clusterId, topicId, name } = this.#captured;
     const { head } = this.#archive;
     const createTimeUs = this.#captured.createTimeUs ?? head?.createTimeUs;
     if (head === undefined) {
       const nothing = { state: undefined, renewal: undefined, earlier: [], trims: [] };
       return { clusterId, topicId, name, createTimeUs, ...NO_RECORDS, ...nothing };
     }
-    // Not by the clock alone: one that is ahead would remove what was trimmed just now.
-    const storeUs = this.#archive.heads.storeMs * 1_000;
-    // A restore begins at the first offset of the last head by its time, and only one head of each hour is kept.
-    const keptMs = this.#retentionMs > 0 ? this.#retentionMs + HOUR_MS : 0;
-    const oldestUs = Math.min(timeUs, storeUs) - keptMs * 1_000;
-    const known = head.trims.map((trim) => ({ ...trim, timeUs: Math.min(trim.timeUs, storeUs) }));
-    const gone = known.findLast((trim) => trim.timeUs <= oldestUs);
-    const trims = known.filter((trim) => trim.timeUs > oldestUs);
-    const last = known.at(-1);
-    const isTrimmed = startOffset > (last?.offset ?? 0);
-    if (isTrimmed && timeUs - (last?.timeUs ?? 0) >= HOUR_MS * 1_000) {
-      trims.push({ offset: startOffset, timeUs });
-    }
-    const parts = head.parts.filter(({ end }) => end > (gone?.offset ?? 0));
-    const earlier = head.earlier.filter((records) => {
-      return (records.replacedUs ?? records.timeUs) > oldestUs;
-    });
-    return { ...head, name, createTimeUs, parts, trims, earlier };
+    const kept = await withoutExpired(this.#archive, head, this.#captured, this.#retentionMs);
+    return { ...kept, name, createTimeUs };
   }
 
   #isTooLarge({ parts, earlier }: ArchiveHead): boolean {
@@ -231,16 +241,22 @@ export class Upload {
     const offsets = nextOffset - first + this.#doneOffsets;
     const blocks: Uint8Array[] = [];
     let { marksBefore, life, compacted } = records;
+    const { timeUs, state } = this.#captured;
+    const isFirst = records.parts.length === 0;
+    let { read } = records;
+    if (isFirst) read = { timeUs, cleanOffset: orderOf(state, nextOffset).compactedTo };
     let bytes = 0;
     let end = first;
     while (end < nextOffset && bytes <= PART_BYTES - BLOCK_BYTES_MAX) {
-      const read = await this.#source.read(end, nextOffset);
-      if (records.parts.length === 0 && blocks.length === 0) marksBefore = read.marksBefore;
-      if (read.marksBefore > Math.max(marksBefore, end)) return undefined;
-      blocks.push(read.block);
-      bytes += read.block.length;
-      this.#doneOffsets += read.endOffset - end;
-      end = read.endOffset;
+      const next = await this.#source.read(end, nextOffset);
+      if (isFirst && blocks.length === 0) marksBefore = next.marksBefore;
+      if (next.marksBefore > Math.max(marksBefore, end)) return undefined;
+      const { cleanOffset = Number.POSITIVE_INFINITY } = next;
+      if (read !== undefined && cleanOffset < read.cleanOffset) read = { ...read, cleanOffset };
+      blocks.push(next.block);
+      bytes += next.block.length;
+      this.#doneOffsets += next.endOffset - end;
+      end = next.endOffset;
     }
     const sparse = blocks.find(hasRemovedRecords);
     if (sparse !== undefined) {
@@ -253,12 +269,26 @@ export class Upload {
     const part = await this.#archive.putPart(blocks, { first, end });
     this.uploadedBytes += part.bytes;
     this.#onProgress({ offsets, doneOffsets: this.#doneOffsets });
-    return { parts: [...records.parts, part], marksBefore, life, compacted };
+    return { parts: [...records.parts, part], marksBefore, life, compacted, read };
   }
 }
 
-function onlyRecords({ parts, marksBefore, life, compacted }: ArchivedRecords): ArchivedRecords {
-  return { parts, marksBefore, life, compacted };
+/**
+ * Records the beginning of a renewal in the head: the next upload continues `records`, and replaces the present ones.
+ * Nothing happens when another writer has begun one, or has found that the topic lost its end.
+ *
+ * @throws ARCHIVE_DAMAGED when a part of `records` is gone
+ */
+export async function beginRenewal(archive: TopicArchive, records: ArchivedRecords): Promise<void> {
+  const { head } = archive;
+  if (head === undefined || head.renewal !== undefined || head.life !== records.life) return;
+  await archive.checkParts(records.parts);
+  await archive.commit({ ...head, renewal: records });
+}
+
+function onlyRecords(records: ArchivedRecords): ArchivedRecords {
+  const { parts, marksBefore, life, compacted, read } = records;
+  return { parts, marksBefore, life, compacted, read };
 }
 
 /** True when records from `offset` on may have superseded earlier ones before those were read. */

@@ -1,11 +1,16 @@
 import { backUpCluster } from "../archive/cluster-archive.ts";
-import { endOf } from "../archive/heads.ts";
+import { awaitsExpiry, needsRenewal } from "../archive/expiry.ts";
+import { type ArchivedRecords, endOf } from "../archive/heads.ts";
+import { purgeDeletedTopics } from "../archive/purge.ts";
 import type { ArchiveStore } from "../archive/store.ts";
 import { TopicArchive } from "../archive/topic-archive.ts";
-import { findFault, type TopicSource, Upload } from "../archive/upload.ts";
+import { beginRenewal, findFault, type TopicSource, Upload } from "../archive/upload.ts";
 import { ByteWriter } from "../base/bytes.ts";
-import { MIB } from "../base/units.ts";
+import { hasReason } from "../base/errors.ts";
+import { Serial } from "../base/serial.ts";
+import { HOUR_MS, MIB } from "../base/units.ts";
 import { PART_LISTS_LEVEL } from "../metadata/feature-levels.ts";
+import { ArchiveFailures, type ArchiveTask } from "./archive-failures.ts";
 import { captureTopic, readBlock } from "./backups.ts";
 import type { ArchiveOptions } from "./node-options.ts";
 import type { LocalNode, OpenTopic } from "./reconciler.ts";
@@ -18,7 +23,12 @@ const SMALL_SIDE_BY_SIDE = 8;
 /** Attempts while other writers change the archive at the same time. After that the next round continues. */
 const ATTEMPTS_MAX = 3;
 
-const TIDY_MS = 3_600_000;
+const TIDY_MS = HOUR_MS;
+const TIDY_RETRY_MS = 60_000;
+const TIDIED_SIDE_BY_SIDE = 8;
+
+/** An upload that has not completed a part for so long is reported: requests to a file server may never fail. */
+const STALLED_MS = 600_000;
 
 const CLOSING_MS_MAX = 5_000;
 
@@ -33,11 +43,23 @@ interface LedArchive {
   /** The archive has the records below this offset; undefined: not known yet. */
   endOffset: number | undefined;
   tidiedMs: number;
+  /** When the upload in progress began, or last completed a part. */
+  activeMs: number;
+  /** Nothing was uploaded since a clean-up that left nothing to expire. */
+  isTidy: boolean;
+  /** The next upload opens the archive again. */
+  isStale: boolean;
+  /** The next round uploads even if the topic has not changed. */
+  isDue: boolean;
+  /** All records, read again in the background. The next upload replaces the archived ones with them. */
+  renewal: ArchivedRecords | "reading" | undefined;
 }
 
 /**
  * Uploads new records of the topics that this node leads. The progress is in the archive itself, so a new leader continues
  * where the previous one has ended.
+ *
+ * Clean-up runs beside the uploads, which never wait for it. It writes no head of a topic: that is left to the next upload.
  */
 export class Archiver {
   uploadedBytes = 0;
@@ -52,6 +74,12 @@ export class Archiver {
   #running: Promise<void> | undefined;
   /** Undefined: no large topic is being uploaded. */
   #savingLarge: Promise<void> | undefined;
+  /** Undefined: no topic is being cleaned up. */
+  #tidying: Promise<void> | undefined;
+  #purging: Promise<void> | undefined;
+  #purgedMs = Number.NEGATIVE_INFINITY;
+  readonly #renewals = new Serial();
+  readonly #failures = new ArchiveFailures();
   /** Since when nothing could be saved; undefined: the last attempt has worked. */
   #failingMs: number | undefined;
   /** The last saved state of the cluster, without its time. */
@@ -73,7 +101,10 @@ export class Archiver {
   async close(): Promise<void> {
     this.#abort.abort();
     // The folder may be on a file server that is silent: nothing ends a request to it.
-    const ending = Promise.all([this.#running, this.#savingLarge]);
+    const ending = Promise.all([
+      ...[this.#running, this.#savingLarge],
+      ...[this.#tidying, this.#purging, this.#renewals.idle()],
+    ]);
     await atMost(this.#node.clock, CLOSING_MS_MAX, ending);
     await this.#store?.close();
   }
@@ -109,6 +140,15 @@ export class Archiver {
     return { seconds, records };
   }
 
+  /** What fails, as the end of a sentence about this server; undefined: nothing. */
+  get failure(): string | undefined {
+    const nowMs = this.#node.clock.monotonicMs();
+    const stalled = [...this.#led.values()].find(({ isBusy, activeMs }) => {
+      return isBusy && nowMs - activeMs >= STALLED_MS;
+    });
+    return this.#failures.describe(nowMs, stalled?.activeMs);
+  }
+
   #topics(): OpenTopic[] {
     return this.#node.replicas.topics().filter(({ group }) => {
       return group.raft.isLeaderReady && !group.machine.state.isRestoring;
@@ -120,12 +160,15 @@ export class Archiver {
     const ids = new Set(topics.map(({ entry }) => entry.id));
     for (const topicId of this.#led.keys()) if (!ids.has(topicId)) this.#led.delete(topicId);
     for (const id of ids) if (!this.#led.has(id)) this.#led.set(id, this.#begin());
+    const { isLedHere } = this.#node.catalogue;
+    this.#failures.retain((topicId) => (topicId === undefined ? isLedHere : ids.has(topicId)));
     const due = topics.filter(({ entry, group }) => {
-      return group.raft.lastCommandIndex > (this.#led.get(entry.id)?.savedIndex ?? -1);
+      const led = this.#led.get(entry.id);
+      return led?.isDue === true || group.raft.lastCommandIndex > (led?.savedIndex ?? -1);
     });
     const large = due.filter((topic) => this.#isLarge(topic));
     const save = (topic: OpenTopic, isPatient: boolean) =>
-      this.#try(topic.entry.name, () => this.#save(topic, isPatient));
+      this.#try("upload", topic, () => this.#save(topic, isPatient));
     // It may take hours: the next looks do not wait for it.
     this.#savingLarge ??= forEachOf(large, 1, (topic) => save(topic, true)).finally(() => {
       this.#savingLarge = undefined;
@@ -133,14 +176,29 @@ export class Archiver {
     const small = due.filter((topic) => !large.includes(topic));
     await Promise.all([
       forEachOf(small, SMALL_SIDE_BY_SIDE, (topic) => save(topic, false)),
-      this.#try("", () => this.#saveCluster()),
+      this.#try("upload", undefined, () => this.#saveCluster()),
     ]);
+    this.#tidying ??= forEachOf(topics, TIDIED_SIDE_BY_SIDE, (topic) => this.#tidy(topic)).finally(
+      () => {
+        this.#tidying = undefined;
+      },
+    );
+    this.#purging ??= this.#purge().finally(() => {
+      this.#purging = undefined;
+    });
   }
 
   #begin(): LedArchive {
     const nowMs = this.#node.clock.monotonicMs();
     const nothing = { archive: undefined, isBusy: false, savedIndex: -1, endOffset: undefined };
-    return { ...nothing, savedMs: this.#failingMs ?? nowMs, tidiedMs: nowMs };
+    const cleaning = {
+      tidiedMs: nowMs,
+      isTidy: false,
+      isStale: false,
+      isDue: false,
+      renewal: undefined,
+    };
+    return { ...nothing, ...cleaning, savedMs: this.#failingMs ?? nowMs, activeMs: nowMs };
   }
 
   /** False while it is not known how far the archive is. */
@@ -153,20 +211,36 @@ export class Archiver {
     return group.machine.bytesFrom(from) > SMALL_BYTES_MAX;
   }
 
-  /** The next look tries again. */
-  async #try(topic: string, work: () => Promise<void>): Promise<void> {
+  /**
+   * Records a failure of `work`, which a later round repeats.
+   * @param topic undefined: the work is for the whole cluster
+   * @param work resolves to false when it has not attempted anything
+   */
+  async #try(
+    task: ArchiveTask,
+    topic: OpenTopic | undefined,
+    work: () => Promise<unknown>,
+  ): Promise<void> {
     if (this.#abort.signal.aborted) return;
+    const { logger, clock } = this.#node;
     try {
-      await work();
-      this.#failingMs = undefined;
+      if ((await work()) === false) return;
+      this.#failures.remove(task, topic?.entry.id);
+      if (task === "upload" && !this.#failures.has(task)) this.#failingMs = undefined;
     } catch (error) {
       if (this.#abort.signal.aborted) return;
+      // The topic was deleted meanwhile, or another server leads it and continues.
+      if (topic !== undefined && (topic.group.isStopped || !topic.group.raft.isLeaderReady)) return;
       this.failureCount += 1;
-      const { logger, clock } = this.#node;
-      const fields = { archive: this.#options?.name, ...(topic !== "" && { topic }) };
-      const isFirst = this.#failingMs === undefined;
-      if (isFirst) logger.warn("The archive is behind: it is tried again", fields, error);
-      this.#failingMs ??= clock.monotonicMs();
+      const fields = { archive: this.#options?.name, ...(topic && { topic: topic.entry.name }) };
+      if (task === "upload") {
+        const isFirst = this.#failingMs === undefined;
+        if (isFirst) logger.warn("The archive is behind: it is tried again", fields, error);
+        this.#failingMs ??= clock.monotonicMs();
+      } else if (!this.#failures.has(task)) {
+        logger.warn("Expired data cannot be removed from the archive", fields, error);
+      }
+      this.#failures.add(task, topic?.entry.id, error, clock.monotonicMs());
     }
   }
 
@@ -177,41 +251,53 @@ export class Archiver {
   }
 
   /** @param isPatient false: others wait for this topic, so it ends soon, and the next look goes on */
-  async #save(open: OpenTopic, isPatient: boolean): Promise<void> {
+  async #save(open: OpenTopic, isPatient: boolean): Promise<boolean> {
     const led = this.#led.get(open.entry.id);
-    if (led === undefined || led.isBusy || this.#options === undefined) return;
+    if (led === undefined || led.isBusy || this.#options === undefined) return false;
     led.isBusy = true;
+    led.activeMs = this.#node.clock.monotonicMs();
     try {
-      await this.#upload(open, led, this.#options, isPatient);
-    } catch (error) {
-      const { isStopped, raft } = open.group;
-      // Otherwise it was deleted meanwhile, or another server leads it and goes on.
-      if (!isStopped && raft.isLeaderReady) throw error;
+      return await this.#upload(open, led, this.#options, isPatient);
     } finally {
       led.isBusy = false;
     }
   }
 
+  #sourceOf(open: OpenTopic): TopicSource {
+    return {
+      capture: async () => {
+        await open.group.raft.readIndex(callerOf(this.#abort.signal));
+        return captureTopic(this.#node, open);
+      },
+      read: (first, end) => readBlock(open.handle, first, end),
+    };
+  }
+
+  async #openArchive({ entry }: OpenTopic): Promise<TopicArchive> {
+    const { catalogue, hasLevel } = this.#node;
+    const { clusterId } = catalogue.state;
+    return await TopicArchive.openToWrite(
+      await this.#open(),
+      clusterId,
+      entry.id,
+      hasLevel(PART_LISTS_LEVEL),
+    );
+  }
+
+  /** @returns false when the topic is left to a patient upload */
   async #upload(
     open: OpenTopic,
     led: LedArchive,
     { retentionMs }: ArchiveOptions,
     isPatient: boolean,
-  ): Promise<void> {
+  ): Promise<boolean> {
     const { clock, logger } = this.#node;
-    const { entry, group, handle } = open;
-    const store = await this.#open();
-    const source: TopicSource = {
-      capture: async () => {
-        await group.raft.readIndex(callerOf(this.#abort.signal));
-        return captureTopic(this.#node, open);
-      },
-      read: (first, end) => readBlock(handle, first, end),
-    };
-    const { clusterId } = this.#node.catalogue.state;
+    const { entry, group } = open;
+    const source = this.#sourceOf(open);
+    if (led.isStale) led.archive = undefined;
+    led.isStale = false;
     if (led.archive === undefined) {
-      const hasLists = this.#node.hasLevel(PART_LISTS_LEVEL);
-      const archive = await TopicArchive.openToWrite(store, clusterId, entry.id, hasLists);
+      const archive = await this.#openArchive(open);
       if (led.endOffset === undefined) await this.#takeOver(led, archive, group.machine);
       const why = await findFault(archive, source);
       led.archive = archive;
@@ -220,7 +306,12 @@ export class Archiver {
         logger.error("An archive does not fit its topic: all records are uploaded again", fields);
       }
     }
-    if (!isPatient && this.#isLarge(open)) return;
+    if (typeof led.renewal === "object") {
+      const records = led.renewal;
+      led.renewal = undefined;
+      await beginRenewal(led.archive, records);
+    }
+    if (!isPatient && this.#isLarge(open)) return false;
     for (let attempt = 1; attempt <= ATTEMPTS_MAX; attempt += 1) {
       // After the head was read: what another leader has saved is not older than this.
       await group.raft.readIndex(callerOf(this.#abort.signal));
@@ -228,20 +319,93 @@ export class Archiver {
       const { lastCommandIndex } = group.raft;
       const captured = captureTopic(this.#node, open);
       const savedMs = clock.monotonicMs();
-      const upload = new Upload(led.archive, captured, source, retentionMs);
+      const upload = new Upload(led.archive, captured, source, retentionMs, () => {
+        led.activeMs = clock.monotonicMs();
+      });
       const isDone = await upload.run(isPatient ? Number.POSITIVE_INFINITY : 1);
       this.uploadedBytes += upload.uploadedBytes;
       led.endOffset = led.archive.head?.state?.nextOffset ?? 0;
       if (!isDone) continue;
       led.savedIndex = lastCommandIndex;
       led.savedMs = savedMs;
+      led.isTidy = false;
+      led.isDue = false;
       break;
     }
-    if (clock.monotonicMs() - led.tidiedMs < TIDY_MS) return;
+    return true;
+  }
+
+  #isTidyDue(topicId: number | undefined, lastMs: number): boolean {
+    const pauseMs = this.#failures.hasFailed("tidy", topicId) ? TIDY_RETRY_MS : TIDY_MS;
+    return this.#node.clock.monotonicMs() - lastMs >= pauseMs;
+  }
+
+  /** Deletes what has expired in the archive of a topic, once an hour. */
+  async #tidy(open: OpenTopic): Promise<void> {
+    const { clock } = this.#node;
+    const led = this.#led.get(open.entry.id);
+    if (led === undefined || this.#options === undefined) return;
+    // No head lists the parts of a renewal yet, and one of them may have the name of an expired part.
+    if (led.renewal !== undefined) return;
+    if (led.isTidy || !this.#isTidyDue(open.entry.id, led.tidiedMs)) return;
+    const { retentionMs } = this.#options;
     led.tidiedMs = clock.monotonicMs();
-    await led.archive.tidy(clock.wallUs() / 1_000, retentionMs);
-    // Objects may be gone since it was compared with the topic.
-    led.archive = undefined;
+    await this.#try("tidy", open, async () => {
+      const { savedMs } = led;
+      const archive = await this.#openArchive(open);
+      const hasUnlisted = await archive.tidy(clock.wallUs() / 1_000, retentionMs);
+      const isWaiting = hasUnlisted || (archive.head !== undefined && awaitsExpiry(archive.head));
+      // Objects may be gone since the archive was compared with the topic.
+      led.isStale = true;
+      // Only a new head expires records and advances the store's clock, so a quiet topic needs one too.
+      led.isDue ||= isWaiting;
+      led.isTidy = !isWaiting && led.savedMs === savedMs;
+      if (!needsRenewal(archive, retentionMs)) return this.#failures.remove("renew", open.entry.id);
+      led.renewal = "reading";
+      const renew = () => this.#renew(open, led, retentionMs);
+      void this.#renewals.run(() => this.#try("renew", open, renew));
+    });
+  }
+
+  /** Reads all records of a compacted topic again, so that those which it has removed can expire. */
+  async #renew(open: OpenTopic, led: LedArchive, retentionMs: number): Promise<void> {
+    let records: ArchivedRecords | undefined;
+    try {
+      const [archive, source] = [await this.#openArchive(open), this.#sourceOf(open)];
+      const upload = new Upload(archive, await source.capture(), source, retentionMs);
+      records = await upload.readAll();
+      this.uploadedBytes += upload.uploadedBytes;
+      led.isDue = true;
+    } catch (error) {
+      // The topic was trimmed meanwhile: the next clean-up begins again.
+      if (!hasReason(error, "OFFSET_OUT_OF_RANGE")) throw error;
+    } finally {
+      led.renewal = records;
+    }
+  }
+
+  /** The leader of the catalogue removes the archives of deleted topics, once an hour. */
+  async #purge(): Promise<void> {
+    const { clock, catalogue, logger } = this.#node;
+    if (!catalogue.isLedHere || this.#options === undefined) return;
+    if (!this.#isTidyDue(undefined, this.#purgedMs)) return;
+    const { retentionMs } = this.#options;
+    const { state } = catalogue;
+    this.#purgedMs = clock.monotonicMs();
+    await this.#try("tidy", undefined, async () => {
+      const findDeleted = async (ids: readonly number[]) =>
+        ids.filter((id) => state.wasDeleted(id));
+      const [store, nowMs] = [await this.#open(), clock.wallUs() / 1_000];
+      const expired = await purgeDeletedTopics(
+        store,
+        state.clusterId,
+        findDeleted,
+        nowMs,
+        retentionMs,
+      );
+      for (const topicId of expired)
+        logger.info("A deleted topic has expired in the archive", { topicId });
+    });
   }
 
   /** Learns from the archive how far the leader before has come, and since when something waits for it. */

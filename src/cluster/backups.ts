@@ -69,6 +69,11 @@ export class ClusterBackups implements TopicBackups {
     return readBlock(topic, firstOffset, endOffset);
   }
 
+  findDeleted(clusterId: string, topicIds: readonly number[]): readonly number[] {
+    const { state } = this.#node.catalogue;
+    return clusterId === state.clusterId ? topicIds.filter((id) => state.wasDeleted(id)) : [];
+  }
+
   async begin(
     topic: string,
     state: Uint8Array,
@@ -191,6 +196,8 @@ export async function readBlock(
   if (before > nextOffset) {
     throw outOfRange(topic.info.name, before, { firstOffset: start, nextOffset });
   }
+  // Before the read: compaction may advance during it.
+  const cleanOffset = cleanOffsetOf(topic);
   const run = await topic.readRun(firstOffset, {
     recordsMax: BLOCK_OFFSETS_MAX,
     bytesMax: BLOCK_BYTES_MAX,
@@ -200,7 +207,15 @@ export async function readBlock(
   const endOffset = run.resumeOffset;
   const block = encodeBlock({ ...run, firstOffset, endOffset });
   run.giveBack?.();
-  return { block, endOffset, marksBefore: topic.marks.marksBefore };
+  return { block, endOffset, marksBefore: topic.marks.marksBefore, cleanOffset };
+}
+
+function cleanOffsetOf({ compaction, marks }: BlockSource): number {
+  if (compaction === undefined) return 0;
+  const { cleanOffset, endOffset, marksBefore } = compaction;
+  // A restored topic may lack tombstones that its own compaction has not reached: then `marks` says more than it will do.
+  const hasTombstones = compaction.markCount > 0 && marksBefore < marks.marksBefore;
+  return cleanOffset < endOffset || hasTombstones ? 0 : endOffset;
 }
 
 /** The state as it is now. @throws TOPIC_RESTORING */

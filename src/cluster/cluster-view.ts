@@ -74,6 +74,8 @@ export interface ServerReport {
   readonly compacted?: readonly CompactedTopic[];
   /** Groups of the topics that it leads that deliver nothing until somebody looks at what they have set aside. */
   readonly stoppedGroups: readonly StoppedGroup[];
+  /** What fails in its continuous archive, as the end of a sentence about the server. Absent: nothing. */
+  readonly archiveFailure?: string | undefined;
 }
 
 export interface StoppedGroup {
@@ -167,7 +169,8 @@ export interface Problem {
     | "replicasBehind"
     | "diskFull"
     | "certificateExpires"
-    | "groupStopped";
+    | "groupStopped"
+    | "archiveFailing";
   /** Empty: it is not one server's. */
   readonly nodeId: string;
   /** For people. */

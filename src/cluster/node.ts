@@ -158,11 +158,11 @@ export class Node implements NodeListener {
     this.#scrubber = new Scrubber(local);
     const health = new ReplicaHealth(local);
     const view = new NodeView(local, health);
-    const survey = new Survey(local, view, health, options.callCount ?? (() => 0));
+    const archiver = new Archiver(local, options.archive);
+    const survey = new Survey(local, view, health, archiver, options.callCount ?? (() => 0));
     view.survey = () => survey.ask();
     this.#loop = new ControlLoop(local, view, health, survey);
     const checkpoints = new Checkpoints(local);
-    const archiver = new Archiver(local, options.archive);
     const retention = new Retention(local, archiver, options.random);
     this.work = { ...local, survey, checkpoints, archiver, retention };
     this.cluster = view;

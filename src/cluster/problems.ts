@@ -74,6 +74,11 @@ export function problemsOf(
     // A restart does not wait for it.
     add("topicsUnderReplicated", `${what} fewer replicas than wanted, ${why}`, "", false);
   }
+  for (const member of members) {
+    const answer = answers.get(member.nodeId);
+    if (typeof answer !== "object" || answer.archiveFailure === undefined) continue;
+    add("archiveFailing", `${nameOf(member)} ${answer.archiveFailure}`, member.nodeId, false);
+  }
   for (const answer of answers.values()) {
     if (typeof answer !== "object") continue;
     for (const { topic, group } of answer.stoppedGroups) {

@@ -1,4 +1,5 @@
 import { hasReason } from "../base/errors.ts";
+import type { Archiver } from "./archiver.ts";
 import {
   type ClusterSurvey,
   type CompactedTopic,
@@ -28,20 +29,29 @@ export class Survey {
   readonly #node: LocalNode;
   readonly #view: NodeView;
   readonly #health: ReplicaHealth;
+  readonly #archiver: Archiver;
   readonly #meter: LoadMeter;
   #last: { readonly atMs: number; readonly survey: Promise<ClusterSurvey> } | undefined;
   #diskDueMs = 0;
 
-  constructor(node: LocalNode, view: NodeView, health: ReplicaHealth, callCount: () => number) {
+  constructor(
+    node: LocalNode,
+    view: NodeView,
+    health: ReplicaHealth,
+    archiver: Archiver,
+    callCount: () => number,
+  ) {
     this.#meter = new LoadMeter(node, callCount);
     this.#node = node;
     this.#view = view;
     this.#health = health;
+    this.#archiver = archiver;
   }
 
   async report(): Promise<ServerReport> {
     await this.#lookAtDisk();
     const down = this.#view.members().filter(({ isUp }) => isUp === false);
+    const archiveFailure = this.#archiver.failure;
     return {
       isReady: this.isReady,
       disk: this.disk,
@@ -53,6 +63,7 @@ export class Survey {
       load: this.#meter.load(),
       compacted: this.#compacted(),
       stoppedGroups: this.#stoppedGroups(),
+      ...(archiveFailure !== undefined && { archiveFailure }),
     };
   }
 

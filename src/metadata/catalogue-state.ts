@@ -12,7 +12,7 @@ import { CLUSTER_TOPIC_NAME, DEFAULT_TOPIC_NAME, isServerTopic } from "../topics
 import { TOPIC_SETTING_TABLE, TOPIC_SETTINGS } from "../topics/settings.ts";
 import type { TopicFilter } from "../topics/topics.ts";
 import { type CatalogueEntry, TOPIC_ENTRY, TopicTable } from "./catalogue-topics.ts";
-import { ACCESS_LEVEL, FIRST_GUARDED_LEVEL } from "./feature-levels.ts";
+import { ACCESS_LEVEL, FIRST_GUARDED_LEVEL, SKIPPED_IDS_LEVEL } from "./feature-levels.ts";
 import {
   brokenField,
   changeGroup,
@@ -36,6 +36,7 @@ import {
   withoutNode,
   withoutReplica,
 } from "./members.ts";
+import { readSkipped, type SkippedIds, withSkipped, writeSkipped } from "./skipped-ids.ts";
 
 const COMMAND_VERSION = 2;
 
@@ -211,6 +212,7 @@ export class CatalogueState {
   /** Who may do what. Empty below {@link ACCESS_LEVEL}. */
   readonly access = new AccessState();
   #nextTopicId: number;
+  #skippedIds: SkippedIds = [];
   #nextReplicaId = FIRST_REPLICA_ID;
   #lastTimeUs = 0;
 
@@ -268,6 +270,15 @@ export class CatalogueState {
    */
   wasGiven(topicId: number): boolean {
     return topicId >= this.firstTopicId && topicId < this.#nextTopicId;
+  }
+
+  /**
+   * True when this catalogue has created the topic and has deleted it. A catalogue from an old data directory does not
+   * know the later topics of its cluster: their ids are above its own, or among those that a restore has skipped.
+   */
+  wasDeleted(topicId: number): boolean {
+    const isSkipped = this.#skippedIds.some(([first, end]) => topicId >= first && topicId < end);
+    return this.wasGiven(topicId) && !isSkipped && this.byId(topicId) === undefined;
   }
 
   /** Id of the topic that is always there. */
@@ -549,7 +560,11 @@ export class CatalogueState {
     if (topicsBefore > TOPICS_SKIPPED_MAX) {
       return refuse("FIELD_INVALID", { field: "topicsBefore" });
     }
-    this.#nextTopicId = Math.max(this.#nextTopicId, this.firstTopicId + topicsBefore);
+    const nextTopicId = Math.max(this.#nextTopicId, this.firstTopicId + topicsBefore);
+    if (this.featureLevel >= SKIPPED_IDS_LEVEL) {
+      this.#skippedIds = withSkipped(this.#skippedIds, this.#nextTopicId, nextTopicId);
+    }
+    this.#nextTopicId = nextTopicId;
     return { kind: "skipped" };
   }
 
@@ -588,6 +603,7 @@ export class CatalogueState {
     this.#topics = other.#topics;
     this.access.become(other.access);
     this.#nextTopicId = other.#nextTopicId;
+    this.#skippedIds = other.#skippedIds;
     this.#nextReplicaId = other.#nextReplicaId;
     this.#lastTimeUs = other.#lastTimeUs;
   }
@@ -602,6 +618,7 @@ export class CatalogueState {
    *     [count varint] and the removed ids
    *     [access: see AccessState.write]
    *     [topic count varint] and the topics by name: see TOPIC_ENTRY
+   *     [skipped topic ids, from feature level 8 on: see writeSkipped]
    *
    * While the feature level is 2 the version is 3, and access is left out; while it is 1 the version is 2, and the
    * level is left out too.
@@ -609,12 +626,13 @@ export class CatalogueState {
   encode(): Uint8Array {
     const writer = this.#writeHead(new ByteWriter());
     for (const entry of this.entries()) TOPIC_ENTRY.write(writer, entry);
-    return writer.finish();
+    return writeSkipped(writer, this.#skippedIds).finish();
   }
 
   /** Length of what {@link encode} gives, known without looking at every topic. */
   get encodedBytes(): number {
-    return this.#writeHead(new ByteWriter()).bytes.length + this.#topics.encodedBytes;
+    const others = writeSkipped(this.#writeHead(new ByteWriter()), this.#skippedIds);
+    return others.bytes.length + this.#topics.encodedBytes;
   }
 
   #writeHead(writer: ByteWriter): ByteWriter {
@@ -651,6 +669,7 @@ export class CatalogueState {
     for (let left = reader.varint(); left > 0; left -= 1) {
       state.#topics.set(TOPIC_ENTRY.read(reader));
     }
+    if (state.featureLevel >= SKIPPED_IDS_LEVEL) state.#skippedIds = readSkipped(reader);
     if (reader.remaining > 0) {
       throw new MalformedBytesError(`The catalogue has ${reader.remaining} bytes too many`);
     }

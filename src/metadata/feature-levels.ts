@@ -43,6 +43,8 @@ export const STATE_PIECES_LEVEL = 6;
 export const PART_LISTS_LEVEL = 6;
 export const LEAVE_BEHIND_LEVEL = 7;
 export const ID_BASE_LEVEL = 8;
+/** The catalogue records the topic ids that restores skip. */
+export const SKIPPED_IDS_LEVEL = 8;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

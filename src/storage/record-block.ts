@@ -42,6 +42,8 @@ export interface ArchivedBlock {
   readonly endOffset: number;
   /** Deletion marks below this offset may have gone before it was read. */
   readonly marksBefore: number;
+  /** How far the replica was compacted; 0 while it was still removing records. Undefined: the source does not say. */
+  readonly cleanOffset?: number | undefined;
 }
 
 /**
@@ -249,4 +251,24 @@ export function framesOfBlock(block: RecordBlock, raftIndex: number): FrameBatch
   }
   removeTo(endOffset, appendTimesUs[count - 1] ?? 0);
   return { bytes: concat(parts), ends, count: ends.length, firstOffset: firstOffset as Offset };
+}
+
+/** Encodes the records of a block from `firstOffset` to before `endOffset`, and counts them. */
+export function sliceBlock(
+  block: RecordBlock,
+  firstOffset: number,
+  endOffset: number,
+): { readonly bytes: Uint8Array; readonly count: number } {
+  const { offsets } = block;
+  const first = offsets.filter((offset) => offset < firstOffset).length;
+  const after = offsets.filter((offset) => offset < endOffset).length;
+  const count = after - first;
+  const bytes = encodeBlock({
+    ...{ bytes: block.bytes, firstOffset, endOffset, count },
+    starts: block.starts.subarray(first, after),
+    ends: block.ends.subarray(first, after),
+    offsets: offsets.subarray(first, after),
+    appendTimesUs: block.appendTimesUs.subarray(first, after),
+  });
+  return { bytes, count };
 }

@@ -250,10 +250,12 @@ export interface TopicBackups {
    * @throws as {@link RecordSource.readRun}
    */
   read(
-    topic: Pick<Topic, "readRun" | "marks" | "status" | "info">,
+    topic: Pick<Topic, "readRun" | "marks" | "compaction" | "status" | "info">,
     firstOffset: number,
     endOffset: number,
   ): Promise<ArchivedBlock>;
+  /** Those of the topics that this cluster has created and deleted; none when it is not the cluster `clusterId`. */
+  findDeleted(clusterId: string, topicIds: readonly number[]): readonly number[];
   /**
    * Makes the topic, unless there is one of that name. To be called at the leader of the catalogue.
    * @param state archived: the new topic gets its settings

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type RestoreTarget, restoreTopic } from "../../src/archive/restore.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
+import { DAY_MS } from "../../src/base/units.ts";
 import { startNode, texts } from "../cluster/harness.ts";
 import { Several } from "../cluster/several.ts";
 import { toBody } from "../topics/compaction/mirror.ts";
@@ -56,6 +57,8 @@ test("a compacted topic is restored while its leader is killed, and all replicas
   const old = await Several.three(1);
   await old.create("t", COMPACTED);
   const store = new MemoryStore();
+  store.nowMs =
+    (await old.run(sourceOf((await old.leads("t")).node, "t").capture())).timeUs / 1_000;
   for (let round = 0; round < 8; round += 1) {
     const records = Array.from({ length: 20 }, (_, at) => ({
       key: `k${at % 7}`,
@@ -65,11 +68,11 @@ test("a compacted topic is restored while its leader is killed, and all replicas
     const topic = (await old.leads("t")).node.topics.topic("t");
     await old.run(topic.produce({ records: [...records, deleted].map(toBody) }));
     await old.clock.advance(10 * SECOND_MS);
-    await old.run(backUpTopic(store, sourceOf((await old.leads("t")).node, "t"), 0));
+    await old.run(backUpTopic(store, sourceOf((await old.leads("t")).node, "t"), DAY_MS));
   }
   const last = [{ key: "", value: "end" }].map(toBody);
   await old.run((await old.leads("t")).node.topics.topic("t").produce({ records: last }));
-  await old.run(backUpTopic(store, sourceOf((await old.leads("t")).node, "t"), 0));
+  await old.run(backUpTopic(store, sourceOf((await old.leads("t")).node, "t"), DAY_MS));
   // The archive has records that compaction removes only now.
   await old.clock.advance(180 * SECOND_MS);
   const content = await old.run(contentOf((await old.leads("t")).node, "t"));

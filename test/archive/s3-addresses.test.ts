@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { readdir, readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { S3Client } from "@aws-sdk/client-s3";
+import { makeClient } from "../../src/archive/s3-client.ts";
 import { addressing } from "../../src/archive/s3-store.ts";
 
 test("buckets are a part of the host at Amazon, and of the path elsewhere", () => {
@@ -16,6 +17,29 @@ test("buckets are a part of the host at Amazon, and of the path elsewhere", () =
   assert.equal(urlOf("backups", "https://example.com/s3/"), "https://example.com/s3/backups");
   // Some services show the address with the bucket in it, and a few take no other.
   assert.equal(urlOf("backups", "https://backups.example.com"), "https://backups.example.com/");
+});
+
+test("Google Cloud Storage gets no CRC-32 header unless the operator asks for it", async (t) => {
+  const names = ["AWS_ENDPOINT_URL_S3", "AWS_REQUEST_CHECKSUM_CALCULATION"] as const;
+  const before = names.map((name) => process.env[name]);
+  const set = (values: readonly (string | undefined)[]) => {
+    for (const [at, name] of names.entries()) {
+      if (values[at] === undefined) delete process.env[name];
+      else process.env[name] = values[at];
+    }
+  };
+  t.after(() => set(before));
+  // Only the configuration is read: no request is sent.
+  const checksumsOf = async (...values: string[]) => {
+    set(values);
+    return await (await makeClient("auto")).config.requestChecksumCalculation();
+  };
+  assert.equal(await checksumsOf("https://storage.googleapis.com"), "WHEN_REQUIRED");
+  assert.equal(
+    await checksumsOf("https://storage.googleapis.com", "when_supported"),
+    "WHEN_SUPPORTED",
+  );
+  assert.equal(await checksumsOf("https://minio.example.com"), "WHEN_SUPPORTED");
 });
 
 test("the client for buckets is loaded only when there is one", async () => {

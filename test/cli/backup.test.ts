@@ -225,3 +225,33 @@ test("--until does not bring back a token that was revoked since", async () => {
     await fourth.stop();
   }
 });
+
+test("restore names the other topics of a name, and says when a topic did not exist yet", async () => {
+  const archive = join(dir, "namesakes");
+  const early = new Date().toISOString();
+  for (const value of ["first", "second"]) {
+    await run(server, "topic", "create", "twice");
+    await run(server, "produce", "twice", "-m", value);
+    await run(server, "backup", archive, "twice");
+    await run(server, "topic", "delete", "twice", "--yes");
+  }
+  const last = await other.run(["restore", archive, "twice"]);
+  assert.match(last.stderr, /other topics of this name: id \d+ \(last saved at \d{4}-/);
+  assert.doesNotMatch(last.stderr, /did not exist/);
+  const tooEarly = await other.run(["restore", archive, "twice", "--as=early", "--until", early]);
+  assert.match(tooEarly.stderr, /Topic twice did not exist at .*: it was created at \d{4}-/);
+});
+
+test("restore ignores the empty archive of the cluster that it restores to, and no other", async () => {
+  const archive = join(dir, "shared");
+  const fresh = await LocalServer.start(join(dir, "fresh"));
+  try {
+    await run(server, "topic", "create", "shared");
+    await run(server, "backup", archive, "shared");
+    await run(fresh, "backup", archive);
+    assert.match((await other.run(["restore", archive])).stderr, /several clusters/);
+    assert.match(await run(fresh, "restore", archive), /^shared /);
+  } finally {
+    await fresh.stop();
+  }
+});

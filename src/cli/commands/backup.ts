@@ -1,15 +1,18 @@
-import { createClient, type Transport } from "@connectrpc/connect";
+import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
 import { AccessState } from "../../access/access-state.ts";
 import { archivedCluster, backUpCluster } from "../../archive/cluster-archive.ts";
 import { hashOf } from "../../archive/heads.ts";
+import { purgeDeletedTopics } from "../../archive/purge.ts";
 import {
   archivedClusters,
+  archivedTopicIds,
   archivedTopics,
   type RestoredTopic,
   type RestoreTarget,
   restoreTopic,
 } from "../../archive/restore.ts";
 import { type ArchiveStore, openStore } from "../../archive/store.ts";
+import type { ArchivedTopic } from "../../archive/topic-archive.ts";
 import { TopicChoice } from "../../archive/topic-choice.ts";
 import { backUpTopic, type TopicSource } from "../../archive/upload.ts";
 import { ByteReader, EMPTY_BYTES, MalformedBytesError } from "../../base/bytes.ts";
@@ -20,6 +23,7 @@ import { BackupService } from "../../gen/proglog/v1/backup_service_pb.ts";
 import type { Topic } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { duration } from "../../server/setting-types.ts";
 import { type ArchivedBlock, BLOCK_BYTES_MAX } from "../../storage/record-block.ts";
+import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
 import { TopicState } from "../../topics/topic-state.ts";
 import { backUpDirectory, openBackupSource } from "../backup-directory.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
@@ -127,6 +131,7 @@ async function backUpRunning(
   });
   if (given.length === 0 && clusterId !== "") {
     await backUpList(topics, clusterId, store, server, retentionMs, context);
+    await purge(clusterId, store, server, retentionMs, context);
   }
 }
 
@@ -185,6 +190,45 @@ async function backUpList(
   }
 }
 
+/** Most topics in one call of FindDeletedTopics. */
+const FOUND_TOPICS_MAX = 1_000;
+
+/** Removes the topics from the archive whose deletion the cluster confirms, when their retention has passed. */
+async function purge(
+  clusterId: string,
+  store: ArchiveStore,
+  { transport, callOptions }: ServerConnection,
+  retentionMs: number,
+  context: CommandContext,
+): Promise<void> {
+  const repeat = repeating(transport, callOptions);
+  const findDeleted = async (ids: readonly number[]) => {
+    const deleted: number[] = [];
+    try {
+      for (let at = 0; at < ids.length; at += FOUND_TOPICS_MAX) {
+        const topicIds = ids.slice(at, at + FOUND_TOPICS_MAX).map(BigInt);
+        const found = await repeat((client) => client.findDeletedTopics({ clusterId, topicIds }));
+        deleted.push(...found.topicIds.map(Number));
+      }
+    } catch (thrown) {
+      const isOld = ConnectError.from(thrown).code === Code.Unimplemented;
+      if (!isOld && endingOf(thrown).exitCode !== EXIT.notAllowed) throw thrown;
+      const needed = isOld ? "servers of release 0.3.0 or later" : "the action admin";
+      context.say(`Deleted topics are not removed from the archive: that needs ${needed}`);
+    }
+    return deleted;
+  };
+  for (const id of await purgeDeletedTopics(
+    store,
+    clusterId,
+    findDeleted,
+    Date.now(),
+    retentionMs,
+  )) {
+    context.say(`The deleted topic with id ${id} has expired, and can no longer be restored`);
+  }
+}
+
 export const restoreCommand: Command = {
   words: ["restore"],
   summary: "Restore topics from an archive to a running cluster.",
@@ -235,7 +279,9 @@ export const restoreCommand: Command = {
     await withStore(input.argument("SOURCE"), context, async (store) => {
       const wanted = input.value("cluster");
       if (input.has("list")) return await list(store, wanted, context);
-      const clusterId = await chosenCluster(store, wanted);
+      const clusterId = await chosenCluster(store, wanted, () => {
+        return withServer(input, context, clusterIdOf);
+      });
       const cluster = await archivedCluster(store, clusterId, untilUs);
       const topics = await archivedTopics(store, clusterId);
       const choice = new TopicChoice(store, topics, cluster, untilUs);
@@ -245,6 +291,7 @@ export const restoreCommand: Command = {
         await each([...new Set(names)], context, async (named) => {
           const topic = await choice.topicNamed(named, given.length === 0, mayBeInexact);
           if (topic === undefined) throw notArchived(named, store);
+          for (const line of await describeChoice(topic, choice, untilUs)) context.say(line);
           const target = remoteTarget(server.transport, keepsRecords, server.callOptions);
           const done = await withProgress(named, "records restored", context, (show) => {
             const onProgress = (progress: RestoredTopic) => show(progress.restoredRecords);
@@ -415,8 +462,20 @@ async function each(
   }
 }
 
-async function chosenCluster(store: ArchiveStore, wanted: string | undefined): Promise<string> {
-  const clusters = await archivedClusters(store);
+/** @param targetId the id of the cluster that is restored to, if the caller may know it */
+async function chosenCluster(
+  store: ArchiveStore,
+  wanted: string | undefined,
+  targetId: () => Promise<string | undefined>,
+): Promise<string> {
+  let clusters = await archivedClusters(store);
+  if (wanted === undefined && clusters.length > 1) {
+    // A new cluster with --archive has already written its own, empty part of the archive.
+    const empty: string[] = [];
+    for (const id of clusters) if (await hasOnlyEmptyDefault(store, id)) empty.push(id);
+    const ownId = empty.length > 0 ? await targetId() : undefined;
+    clusters = clusters.filter((id) => id !== ownId || !empty.includes(id));
+  }
   const [first, ...others] =
     wanted === undefined ? clusters : clusters.filter((id) => id === wanted);
   if (first === undefined) {
@@ -429,6 +488,50 @@ async function chosenCluster(store: ArchiveStore, wanted: string | undefined): P
   throw new UsageError(
     `${store.name} has archives of several clusters, name one with --cluster: ${clusters.join(", ")}`,
   );
+}
+
+async function hasOnlyEmptyDefault(store: ArchiveStore, clusterId: string): Promise<boolean> {
+  if ((await archivedTopicIds(store, clusterId)).length > 1) return false;
+  return (await archivedTopics(store, clusterId)).every(({ name, state }) => {
+    return name === DEFAULT_TOPIC_NAME && (state?.nextOffset ?? 0) === 0;
+  });
+}
+
+async function clusterIdOf({ cluster }: ServerConnection): Promise<string | undefined> {
+  try {
+    return (await cluster.getStatus({})).clusterId;
+  } catch (thrown) {
+    if (endingOf(thrown).exitCode !== EXIT.notAllowed) throw thrown;
+    return undefined;
+  }
+}
+
+/** Most topics of one name that a message lists. */
+const NAMESAKES_MAX = 10;
+
+/** Says which other topics have had the name, and when the chosen one did not exist yet. */
+async function describeChoice(
+  topic: ArchivedTopic,
+  choice: TopicChoice,
+  untilUs: number | undefined,
+): Promise<readonly string[]> {
+  const { name, topicId, createTimeUs } = topic;
+  const lines: string[] = [];
+  const others = choice.namesakesOf(topic);
+  if (others.length > 0) {
+    const listed = others.slice(-NAMESAKES_MAX).map(({ topicId: id, state }) => {
+      return `id ${id} (${state === undefined ? "unfinished" : `last saved at ${printTime(state.timeUs)}`})`;
+    });
+    const more = others.length > NAMESAKES_MAX ? ", and older ones that --list shows" : "";
+    lines.push(
+      `Restoring topic ${name} with id ${topicId}. The archive has other topics of this name: ${listed.join(", ")}${more}. --until with such a time selects one`,
+    );
+  }
+  if (untilUs !== undefined && (await choice.isCreatedAfter(topic, untilUs))) {
+    const created = createTimeUs === undefined ? "later" : `at ${printTime(createTimeUs)}`;
+    lines.push(`Topic ${name} did not exist at ${printTime(untilUs)}: it was created ${created}`);
+  }
+  return lines;
 }
 
 function notArchived(topic: string, { name }: ArchiveStore): CommandError {
@@ -506,7 +609,8 @@ export function remoteTopic(transport: Transport, topic: string, limits: CallLim
       throw new ProglogError(reason, message, { cause });
     });
     const { block, endOffset: next, marksBefore } = read;
-    return { block, endOffset: Number(next), marksBefore: Number(marksBefore) };
+    const cleanOffset = read.cleanOffset === undefined ? undefined : Number(read.cleanOffset);
+    return { block, endOffset: Number(next), marksBefore: Number(marksBefore), cleanOffset };
   };
   return {
     async capture() {

@@ -293,6 +293,10 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
     "Make it larger, or remove old records: proglog topic trim. Writes go on by themselves.",
   ],
   [ProblemKind.CERTIFICATE_EXPIRES]: ["certificates", "Replace it."],
+  [ProblemKind.ARCHIVE_FAILING]: [
+    "archive",
+    "Repair the directory or bucket of --archive, or its credentials. The server retries by itself.",
+  ],
   [ProblemKind.GROUP_STOPPED]: [
     "groups",
     "See why they failed: proglog group aside. Then proglog group retry, or skip.",
@@ -363,7 +367,8 @@ function* examineProblems(status: GetStatusResponse): Generator<Diagnosis> {
     if (kind === ProblemKind.CERTIFICATE_EXPIRES) continue;
     const isWanting = kind === ProblemKind.TOPICS_UNDER_REPLICATED && !blocksRestart;
     const [check, fix] = isWanting ? TOO_FEW_SERVERS : (ADVICE[kind] ?? UNKNOWN);
-    yield blocksRestart ? problem(check, message, fix) : warning(check, message, fix);
+    const isSerious = blocksRestart || kind === ProblemKind.ARCHIVE_FAILING;
+    yield isSerious ? problem(check, message, fix) : warning(check, message, fix);
   }
   const found = new Set(problems.map(({ kind }) => ADVICE[kind]?.[0]));
   if (!found.has("servers")) yield fine("servers", `${servers} up`);

@@ -129,6 +129,7 @@ export const METHOD_ACCESS: Readonly<Record<string, MethodAccess>> = {
 
   "proglog.v1.BackupService/CaptureTopic": CONSUME,
   "proglog.v1.BackupService/ReadBlock": CONSUME,
+  "proglog.v1.BackupService/FindDeletedTopics": ADMIN,
   "proglog.v1.BackupService/BeginRestore": MANAGE,
   "proglog.v1.BackupService/RestoreBlock": RESTORE_STEP,
   "proglog.v1.BackupService/RestoreState": RESTORE_STEP,

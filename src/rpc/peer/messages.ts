@@ -453,6 +453,7 @@ export function fromServerReport(report: ServerReport) {
       cleanOffset: BigInt(cleanOffset),
     })),
     stoppedGroups: report.stoppedGroups.map(({ topic, group }) => ({ topic, group })),
+    archiveFailure: report.archiveFailure ?? "",
   };
 }
 
@@ -476,6 +477,7 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
       cleanOffset: toSafe(cleanOffset),
     })),
     stoppedGroups: message.stoppedGroups.map(({ topic, group }) => ({ topic, group })),
+    ...(message.archiveFailure !== "" && { archiveFailure: message.archiveFailure }),
   };
 }
 

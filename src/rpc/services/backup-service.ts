@@ -1,6 +1,7 @@
 import { BackupService } from "../../gen/proglog/v1/backup_service_pb.ts";
 import { fieldError } from "../fields.ts";
 import {
+  FROM_CATALOGUE,
   FROM_LEADER,
   FROM_REPLICA,
   messages,
@@ -41,8 +42,17 @@ export function backupService(topics: TopicsSource): Readonly<Record<string, Met
       if (topic.status().nextOffset < endOffset) await topic.confirm({ caller });
       const { backups } = topics.present;
       const read = await caller.reserving(() => backups.read(topic, firstOffset, endOffset));
-      const { block, marksBefore } = read;
-      return { block, endOffset: BigInt(read.endOffset), marksBefore: BigInt(marksBefore) };
+      const { block, marksBefore, cleanOffset } = read;
+      return {
+        ...{ block, endOffset: BigInt(read.endOffset), marksBefore: BigInt(marksBefore) },
+        ...(cleanOffset !== undefined && { cleanOffset: BigInt(cleanOffset) }),
+      };
+    }),
+
+    findDeletedTopics: messages(method.findDeletedTopics, FROM_CATALOGUE, async (request) => {
+      const { clusterId, topicIds } = request;
+      const deleted = topics.present.backups.findDeleted(clusterId, topicIds.map(Number));
+      return { topicIds: deleted.map(BigInt) };
     }),
 
     beginRestore: messages(method.beginRestore, TOPIC_TO_CATALOGUE, async (request, caller) => {

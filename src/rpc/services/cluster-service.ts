@@ -176,6 +176,7 @@ const PROBLEMS = {
   diskFull: ProblemKind.DISK_FULL,
   certificateExpires: ProblemKind.CERTIFICATE_EXPIRES,
   groupStopped: ProblemKind.GROUP_STOPPED,
+  archiveFailing: ProblemKind.ARCHIVE_FAILING,
 } as const satisfies Record<Problem["kind"], ProblemKind>;
 
 function healthOf(isUp: boolean | undefined): ServerHealth {

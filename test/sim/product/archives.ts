@@ -24,6 +24,11 @@ export class Archives {
     this.#random = random;
   }
 
+  /** What an archive has now, by key. */
+  objectsOf(name: string): ReadonlyMap<string, Uint8Array> {
+    return this.#stores.get(name)?.objects ?? new Map();
+  }
+
   /** @param clock of the caller: the requests of a server that has crashed never finish */
   open(name: string, clock: Clock): ArchiveStore {
     const store = this.#stores.get(name) ?? new MemoryStore();

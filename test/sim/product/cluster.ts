@@ -20,7 +20,7 @@ import { ARCHIVE_DIR, Archives } from "./archives.ts";
 import { grpcTransport } from "./grpc.ts";
 
 export const ARCHIVE_INTERVAL_MS = 3_000;
-const ARCHIVE_RETENTION_MS = 7 * 86_400_000;
+export const ARCHIVE_RETENTION_MS = 7 * 86_400_000;
 const RETENTION_INTERVAL_MS = 500;
 
 /** The timeout of all clients. Some faults last longer, so that some outcomes are unknown. */

@@ -1,5 +1,6 @@
 import { BACKUPS } from "./actors/backups.ts";
 import { CONDITIONS } from "./actors/conditions.ts";
+import { EXPIRY } from "./actors/expiry.ts";
 import { FAULTS } from "./actors/faults.ts";
 import { GROUPS } from "./actors/groups.ts";
 import { IMPORTS } from "./actors/imports.ts";
@@ -26,4 +27,5 @@ export const FEATURES: readonly Feature[] = [
   BACKUPS,
   RESTORES,
   IMPORTS,
+  EXPIRY,
 ];

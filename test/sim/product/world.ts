@@ -20,6 +20,8 @@ export interface Actor {
   inspect?(topic: TopicHistory): Promise<void>;
   /** Runs after all faults are repaired, and checks that the feature works again. */
   finish?(): Promise<void>;
+  /** Runs when the archives have been cleaned up for almost their whole retention since the last fault. */
+  beforeExpiry?(): Promise<void>;
 }
 
 export interface Feature {

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/backup_service.proto.
  */
 export const file_proglog_v1_backup_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIjYKE0NhcHR1cmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQi7gEKFENhcHR1cmVUb3BpY1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEAoIdG9waWNfaWQYAiABKAQSHAoUY2FwdHVyZV90aW1lX3VuaXhfdXMYAyABKAMSFAoMZmlyc3Rfb2Zmc2V0GAQgASgEEhMKC25leHRfb2Zmc2V0GAUgASgEEhMKC3RvcGljc19tYWRlGAYgASgEEg0KBXN0YXRlGAcgASgMEhIKCmRpc2tfYnl0ZXMYCCABKAQSEgoKcGFydF9saXN0cxgJIAEoCBIbChNjcmVhdGVfdGltZV91bml4X3VzGAogASgDIl0KEFJlYWRCbG9ja1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSFAoMZmlyc3Rfb2Zmc2V0GAMgASgEEhIKCmVuZF9vZmZzZXQYBCABKAQiTAoRUmVhZEJsb2NrUmVzcG9uc2USDQoFYmxvY2sYASABKAwSEgoKZW5kX29mZnNldBgCIAEoBBIUCgxtYXJrc19iZWZvcmUYAyABKAQiSAoTQmVnaW5SZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVzdGF0ZRgCIAEoDBITCgt0b3BpY3NfbWFkZRgDIAEoBCI+ChRCZWdpblJlc3RvcmVSZXNwb25zZRIQCgh0b3BpY19pZBgBIAEoBBIUCgxzdGF0ZV9waWVjZXMYAiABKAgiVQoTUmVzdG9yZUJsb2NrUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSDQoFYmxvY2sYBCABKAwiPAoUUmVzdG9yZUJsb2NrUmVzcG9uc2USEwoLbmV4dF9vZmZzZXQYASABKAQSDwoHaXNfZG9uZRgCIAEoCCKOAQoTUmVzdG9yZVN0YXRlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSEAoIc3RhdGVfaWQYBCABKAkSEwoLdG90YWxfYnl0ZXMYBSABKAQSEAoIcG9zaXRpb24YBiABKAQSDQoFcGllY2UYByABKAwiLQoUUmVzdG9yZVN0YXRlUmVzcG9uc2USFQoNbmV4dF9wb3NpdGlvbhgBIAEoBCJ9ChFFbmRSZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSEgoKZW5kX29mZnNldBgEIAEoBBINCgVzdGF0ZRgFIAEoDBIUCgxrZWVwX3JlY29yZHMYBiABKAgiFAoSRW5kUmVzdG9yZVJlc3BvbnNlMpAECg1CYWNrdXBTZXJ2aWNlElYKDENhcHR1cmVUb3BpYxIfLnByb2dsb2cudjEuQ2FwdHVyZVRvcGljUmVxdWVzdBogLnByb2dsb2cudjEuQ2FwdHVyZVRvcGljUmVzcG9uc2UiA5ACARJNCglSZWFkQmxvY2sSHC5wcm9nbG9nLnYxLlJlYWRCbG9ja1JlcXVlc3QaHS5wcm9nbG9nLnYxLlJlYWRCbG9ja1Jlc3BvbnNlIgOQAgESVgoMQmVnaW5SZXN0b3JlEh8ucHJvZ2xvZy52MS5CZWdpblJlc3RvcmVSZXF1ZXN0GiAucHJvZ2xvZy52MS5CZWdpblJlc3RvcmVSZXNwb25zZSIDkAICElYKDFJlc3RvcmVCbG9jaxIfLnByb2dsb2cudjEuUmVzdG9yZUJsb2NrUmVxdWVzdBogLnByb2dsb2cudjEuUmVzdG9yZUJsb2NrUmVzcG9uc2UiA5ACAhJWCgxSZXN0b3JlU3RhdGUSHy5wcm9nbG9nLnYxLlJlc3RvcmVTdGF0ZVJlcXVlc3QaIC5wcm9nbG9nLnYxLlJlc3RvcmVTdGF0ZVJlc3BvbnNlIgOQAgISUAoKRW5kUmVzdG9yZRIdLnByb2dsb2cudjEuRW5kUmVzdG9yZVJlcXVlc3QaHi5wcm9nbG9nLnYxLkVuZFJlc3RvcmVSZXNwb25zZSIDkAICQgJQAWIGcHJvdG8z");
+  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIjYKE0NhcHR1cmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQi7gEKFENhcHR1cmVUb3BpY1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEAoIdG9waWNfaWQYAiABKAQSHAoUY2FwdHVyZV90aW1lX3VuaXhfdXMYAyABKAMSFAoMZmlyc3Rfb2Zmc2V0GAQgASgEEhMKC25leHRfb2Zmc2V0GAUgASgEEhMKC3RvcGljc19tYWRlGAYgASgEEg0KBXN0YXRlGAcgASgMEhIKCmRpc2tfYnl0ZXMYCCABKAQSEgoKcGFydF9saXN0cxgJIAEoCBIbChNjcmVhdGVfdGltZV91bml4X3VzGAogASgDIl0KEFJlYWRCbG9ja1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSFAoMZmlyc3Rfb2Zmc2V0GAMgASgEEhIKCmVuZF9vZmZzZXQYBCABKAQieAoRUmVhZEJsb2NrUmVzcG9uc2USDQoFYmxvY2sYASABKAwSEgoKZW5kX29mZnNldBgCIAEoBBIUCgxtYXJrc19iZWZvcmUYAyABKAQSGQoMY2xlYW5fb2Zmc2V0GAQgASgESACIAQFCDwoNX2NsZWFuX29mZnNldCJBChhGaW5kRGVsZXRlZFRvcGljc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIRCgl0b3BpY19pZHMYAiADKAQiLgoZRmluZERlbGV0ZWRUb3BpY3NSZXNwb25zZRIRCgl0b3BpY19pZHMYASADKAQiSAoTQmVnaW5SZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVzdGF0ZRgCIAEoDBITCgt0b3BpY3NfbWFkZRgDIAEoBCI+ChRCZWdpblJlc3RvcmVSZXNwb25zZRIQCgh0b3BpY19pZBgBIAEoBBIUCgxzdGF0ZV9waWVjZXMYAiABKAgiVQoTUmVzdG9yZUJsb2NrUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSDQoFYmxvY2sYBCABKAwiPAoUUmVzdG9yZUJsb2NrUmVzcG9uc2USEwoLbmV4dF9vZmZzZXQYASABKAQSDwoHaXNfZG9uZRgCIAEoCCKOAQoTUmVzdG9yZVN0YXRlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSEAoIc3RhdGVfaWQYBCABKAkSEwoLdG90YWxfYnl0ZXMYBSABKAQSEAoIcG9zaXRpb24YBiABKAQSDQoFcGllY2UYByABKAwiLQoUUmVzdG9yZVN0YXRlUmVzcG9uc2USFQoNbmV4dF9wb3NpdGlvbhgBIAEoBCJ9ChFFbmRSZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSEgoKZW5kX29mZnNldBgEIAEoBBINCgVzdGF0ZRgFIAEoDBIUCgxrZWVwX3JlY29yZHMYBiABKAgiFAoSRW5kUmVzdG9yZVJlc3BvbnNlMvcECg1CYWNrdXBTZXJ2aWNlElYKDENhcHR1cmVUb3BpYxIfLnByb2dsb2cudjEuQ2FwdHVyZVRvcGljUmVxdWVzdBogLnByb2dsb2cudjEuQ2FwdHVyZVRvcGljUmVzcG9uc2UiA5ACARJNCglSZWFkQmxvY2sSHC5wcm9nbG9nLnYxLlJlYWRCbG9ja1JlcXVlc3QaHS5wcm9nbG9nLnYxLlJlYWRCbG9ja1Jlc3BvbnNlIgOQAgESZQoRRmluZERlbGV0ZWRUb3BpY3MSJC5wcm9nbG9nLnYxLkZpbmREZWxldGVkVG9waWNzUmVxdWVzdBolLnByb2dsb2cudjEuRmluZERlbGV0ZWRUb3BpY3NSZXNwb25zZSIDkAIBElYKDEJlZ2luUmVzdG9yZRIfLnByb2dsb2cudjEuQmVnaW5SZXN0b3JlUmVxdWVzdBogLnByb2dsb2cudjEuQmVnaW5SZXN0b3JlUmVzcG9uc2UiA5ACAhJWCgxSZXN0b3JlQmxvY2sSHy5wcm9nbG9nLnYxLlJlc3RvcmVCbG9ja1JlcXVlc3QaIC5wcm9nbG9nLnYxLlJlc3RvcmVCbG9ja1Jlc3BvbnNlIgOQAgISVgoMUmVzdG9yZVN0YXRlEh8ucHJvZ2xvZy52MS5SZXN0b3JlU3RhdGVSZXF1ZXN0GiAucHJvZ2xvZy52MS5SZXN0b3JlU3RhdGVSZXNwb25zZSIDkAICElAKCkVuZFJlc3RvcmUSHS5wcm9nbG9nLnYxLkVuZFJlc3RvcmVSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5FbmRSZXN0b3JlUmVzcG9uc2UiA5ACAkICUAFiBnByb3RvMw");
 
 /**
  * CaptureTopicRequest is the request of BackupService.CaptureTopic.
@@ -193,6 +193,14 @@ export type ReadBlockResponse = Message<"proglog.v1.ReadBlockResponse"> & {
    * @generated from field: uint64 marks_before = 3;
    */
   marksBefore: bigint;
+
+  /**
+   * How far the answering replica was compacted; 0 while it was still removing
+   * records. Not set by servers of release 0.2.0.
+   *
+   * @generated from field: optional uint64 clean_offset = 4;
+   */
+  cleanOffset?: bigint | undefined;
 };
 
 /**
@@ -201,6 +209,55 @@ export type ReadBlockResponse = Message<"proglog.v1.ReadBlockResponse"> & {
  */
 export const ReadBlockResponseSchema: GenMessage<ReadBlockResponse> = /*@__PURE__*/
   messageDesc(file_proglog_v1_backup_service, 3);
+
+/**
+ * FindDeletedTopicsRequest is the request of BackupService.FindDeletedTopics.
+ *
+ * @generated from message proglog.v1.FindDeletedTopicsRequest
+ */
+export type FindDeletedTopicsRequest = Message<"proglog.v1.FindDeletedTopicsRequest"> & {
+  /**
+   * Id of the cluster that the topics belong to. Another cluster finds none.
+   *
+   * @generated from field: string cluster_id = 1;
+   */
+  clusterId: string;
+
+  /**
+   * Ids of the topics, at most 1,000.
+   *
+   * @generated from field: repeated uint64 topic_ids = 2;
+   */
+  topicIds: bigint[];
+};
+
+/**
+ * Describes the message proglog.v1.FindDeletedTopicsRequest.
+ * Use `create(FindDeletedTopicsRequestSchema)` to create a new message.
+ */
+export const FindDeletedTopicsRequestSchema: GenMessage<FindDeletedTopicsRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_backup_service, 4);
+
+/**
+ * FindDeletedTopicsResponse is the response of BackupService.FindDeletedTopics.
+ *
+ * @generated from message proglog.v1.FindDeletedTopicsResponse
+ */
+export type FindDeletedTopicsResponse = Message<"proglog.v1.FindDeletedTopicsResponse"> & {
+  /**
+   * Ids of the deleted ones.
+   *
+   * @generated from field: repeated uint64 topic_ids = 1;
+   */
+  topicIds: bigint[];
+};
+
+/**
+ * Describes the message proglog.v1.FindDeletedTopicsResponse.
+ * Use `create(FindDeletedTopicsResponseSchema)` to create a new message.
+ */
+export const FindDeletedTopicsResponseSchema: GenMessage<FindDeletedTopicsResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_backup_service, 5);
 
 /**
  * BeginRestoreRequest is the request of BackupService.BeginRestore.
@@ -236,7 +293,7 @@ export type BeginRestoreRequest = Message<"proglog.v1.BeginRestoreRequest"> & {
  * Use `create(BeginRestoreRequestSchema)` to create a new message.
  */
 export const BeginRestoreRequestSchema: GenMessage<BeginRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 4);
+  messageDesc(file_proglog_v1_backup_service, 6);
 
 /**
  * BeginRestoreResponse is the response of BackupService.BeginRestore.
@@ -264,7 +321,7 @@ export type BeginRestoreResponse = Message<"proglog.v1.BeginRestoreResponse"> & 
  * Use `create(BeginRestoreResponseSchema)` to create a new message.
  */
 export const BeginRestoreResponseSchema: GenMessage<BeginRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 5);
+  messageDesc(file_proglog_v1_backup_service, 7);
 
 /**
  * RestoreBlockRequest is the request of BackupService.RestoreBlock.
@@ -309,7 +366,7 @@ export type RestoreBlockRequest = Message<"proglog.v1.RestoreBlockRequest"> & {
  * Use `create(RestoreBlockRequestSchema)` to create a new message.
  */
 export const RestoreBlockRequestSchema: GenMessage<RestoreBlockRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 6);
+  messageDesc(file_proglog_v1_backup_service, 8);
 
 /**
  * RestoreBlockResponse is the response of BackupService.RestoreBlock.
@@ -337,7 +394,7 @@ export type RestoreBlockResponse = Message<"proglog.v1.RestoreBlockResponse"> & 
  * Use `create(RestoreBlockResponseSchema)` to create a new message.
  */
 export const RestoreBlockResponseSchema: GenMessage<RestoreBlockResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 7);
+  messageDesc(file_proglog_v1_backup_service, 9);
 
 /**
  * RestoreStateRequest is the request of BackupService.RestoreState.
@@ -400,7 +457,7 @@ export type RestoreStateRequest = Message<"proglog.v1.RestoreStateRequest"> & {
  * Use `create(RestoreStateRequestSchema)` to create a new message.
  */
 export const RestoreStateRequestSchema: GenMessage<RestoreStateRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 8);
+  messageDesc(file_proglog_v1_backup_service, 10);
 
 /**
  * RestoreStateResponse is the response of BackupService.RestoreState.
@@ -421,7 +478,7 @@ export type RestoreStateResponse = Message<"proglog.v1.RestoreStateResponse"> & 
  * Use `create(RestoreStateResponseSchema)` to create a new message.
  */
 export const RestoreStateResponseSchema: GenMessage<RestoreStateResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 9);
+  messageDesc(file_proglog_v1_backup_service, 11);
 
 /**
  * EndRestoreRequest is the request of BackupService.EndRestore.
@@ -477,7 +534,7 @@ export type EndRestoreRequest = Message<"proglog.v1.EndRestoreRequest"> & {
  * Use `create(EndRestoreRequestSchema)` to create a new message.
  */
 export const EndRestoreRequestSchema: GenMessage<EndRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 10);
+  messageDesc(file_proglog_v1_backup_service, 12);
 
 /**
  * EndRestoreResponse is the response of BackupService.EndRestore.
@@ -492,7 +549,7 @@ export type EndRestoreResponse = Message<"proglog.v1.EndRestoreResponse"> & {
  * Use `create(EndRestoreResponseSchema)` to create a new message.
  */
 export const EndRestoreResponseSchema: GenMessage<EndRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 11);
+  messageDesc(file_proglog_v1_backup_service, 13);
 
 /**
  * BackupService is what `proglog backup` and `proglog restore` call. Programs that
@@ -531,6 +588,17 @@ export const BackupService: GenService<{
     methodKind: "unary";
     input: typeof ReadBlockRequestSchema;
     output: typeof ReadBlockResponseSchema;
+  },
+  /**
+   * FindDeletedTopics returns those of the given topics that this cluster has created
+   * and deleted. A backup removes only these from an archive. Needs the action ADMIN.
+   *
+   * @generated from rpc proglog.v1.BackupService.FindDeletedTopics
+   */
+  findDeletedTopics: {
+    methodKind: "unary";
+    input: typeof FindDeletedTopicsRequestSchema;
+    output: typeof FindDeletedTopicsResponseSchema;
   },
   /**
    * BeginRestore makes the topic that records are restored to, or finds it when it

@@ -5,7 +5,7 @@ import { type CommandResult, proglog } from "../command-line.ts";
 import type { TopicHistory } from "../history.ts";
 import { judgeRestore, type RestoreRequest, type RestoreVerdict } from "../restore-check.ts";
 import { deleteTopic, STANDING_TOPICS, tidyTopics } from "../topics.ts";
-import type { Feature } from "../world.ts";
+import type { Feature, Saved } from "../world.ts";
 
 /** An interrupted restore continues when it is run again. */
 const ATTEMPTS_MAX = 3;
@@ -33,6 +33,7 @@ export const RESTORES: Feature = {
       "restore of a compacted topic --until",
       "restore of a group",
       "restore refused as inexact",
+      "restore at the end of the retention",
     ],
   ],
   create(world) {
@@ -144,13 +145,32 @@ export const RESTORES: Feature = {
       return verdicts.size > 0 ? undefined : messages;
     };
 
+    /** Backups whose time is known exactly. */
+    let backups: readonly Saved[] = [];
+
     return {
+      async beforeExpiry() {
+        const deleted = backups.filter(({ topic }) => topic.isDeleted);
+        const compacted = backups.filter(({ topic }) => topic.isCompacted);
+        for (const some of [backups, deleted, compacted].filter(({ length }) => length > 0)) {
+          const { dir, topic, byUs: untilUs } = world.pick(some);
+          const why = await restore({ dir, name: topic.name, copy: newCopy(), untilUs });
+          if (why === undefined) world.count("restore at the end of the retention");
+          else
+            world.report(
+              `The backup of ${topic} at ${printTime(untilUs)} has expired early: ${why}`,
+            );
+        }
+      },
       run: () =>
         world.repeat(500, 3_000, async () => {
           const plan = choose();
           if (plan !== undefined) await world.operators.run(() => restore(plan));
         }),
       async finish() {
+        backups = world.saved.filter(({ dir, topic, fromUs, byUs }) => {
+          return dir === BACKUP_DIR && fromUs === byUs && STANDING_TOPICS.includes(topic.name);
+        });
         for (const name of STANDING_TOPICS) {
           const plan = { dir: ARCHIVE_DIR, name, untilUs: Number.POSITIVE_INFINITY };
           await world.insist(`restore ${name}`, () => restore({ ...plan, copy: newCopy() }));

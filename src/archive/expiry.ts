@@ -1,0 +1,104 @@
+import { hasReason } from "../base/errors.ts";
+import { HOUR_MS } from "../base/units.ts";
+import { type CapturedTopic, decodeBlock, sliceBlock } from "../storage/record-block.ts";
+import { orderOf } from "./compacted-ranges.ts";
+import type { ArchivedPart, ArchiveHead } from "./heads.ts";
+import type { TopicArchive } from "./topic-archive.ts";
+
+/** Expiry rewrites objects, so it proceeds in this many steps per retention at most. */
+const STEPS_MAX = 8;
+
+/** The shortest time between two trims or two renewals that the archive records. */
+function stepUs(retentionMs: number): number {
+  return (retentionMs * 1_000) / STEPS_MAX;
+}
+
+/**
+ * The head without the records that the topic removed before the retention. It records a new trim, and writes the
+ * remainder of a part that has expired partly.
+ */
+export async function withoutExpired(
+  archive: TopicArchive,
+  head: ArchiveHead,
+  { startOffset, timeUs }: CapturedTopic,
+  retentionMs: number,
+): Promise<ArchiveHead> {
+  // Not by the leader's clock alone: one that is ahead would expire what was trimmed just now.
+  const storeUs = archive.heads.storeMs * 1_000;
+  // A restore begins at the first offset of the last head by its time, and only one head of each hour is kept.
+  const keptMs = retentionMs > 0 ? retentionMs + HOUR_MS : 0;
+  const oldestUs = Math.min(timeUs, storeUs) - keptMs * 1_000;
+  const known = head.trims
+    // A topic that has lost its end may have lost trims too.
+    .filter(({ offset }) => offset <= startOffset)
+    .map((trim) => ({ ...trim, timeUs: Math.min(trim.timeUs, storeUs) }));
+  // The last complete backup stays restorable, also when later ones were interrupted after they had recorded a trim.
+  const savedStart = head.state?.startOffset ?? startOffset;
+  const expired = known.findLast((trim) => trim.timeUs <= oldestUs && trim.offset <= savedStart);
+  const expiredBefore = expired?.offset ?? 0;
+  const parts = await partsFrom(archive, head.parts, expiredBefore);
+  const trims = known.filter(({ offset }) => offset > expiredBefore);
+  const last = trims.at(-1);
+  const isTrimmed = startOffset > (last?.offset ?? parts[0]?.first ?? startOffset);
+  const pauseUs = Math.max(stepUs(retentionMs), HOUR_MS * 1_000);
+  if (isTrimmed && (last === undefined || timeUs - last.timeUs >= pauseUs)) {
+    trims.push({ offset: startOffset, timeUs });
+  }
+  const earlier = head.earlier.filter((records) => {
+    return Math.min(records.replacedUs ?? records.timeUs, storeUs) > oldestUs;
+  });
+  return { ...head, parts, trims, earlier };
+}
+
+async function partsFrom(
+  archive: TopicArchive,
+  parts: readonly ArchivedPart[],
+  offset: number,
+): Promise<readonly ArchivedPart[]> {
+  const kept = parts.filter(({ end }) => end > offset);
+  const [part] = kept;
+  if (part === undefined || part.first >= offset) return kept;
+  const blocks: Uint8Array[] = [];
+  try {
+    for (const bytes of await archive.readPart(part)) {
+      // Only the blocks up to the first one that stays are decoded.
+      const block = blocks.length === 0 ? decodeBlock(bytes) : undefined;
+      if (block === undefined) blocks.push(bytes);
+      else if (block.endOffset > offset)
+        blocks.push(sliceBlock(block, offset, block.endOffset).bytes);
+    }
+  } catch (error) {
+    // A damaged old part must not stop the upload of new records. It expires when all of it is trimmed.
+    if (hasReason(error, "ARCHIVE_DAMAGED")) return kept;
+    throw error;
+  }
+  return kept.with(0, await archive.putPart(blocks, { first: offset, end: part.end }));
+}
+
+/** True when the listed parts of a compacted topic may have records that it no longer has. */
+function hasCompactedRecords({ state, parts, marksBefore, read }: ArchiveHead): boolean {
+  const [first] = parts;
+  if (state === undefined || first === undefined) return false;
+  const order = orderOf(state.bytes, state.nextOffset);
+  // A state of a newer release does not show whether the topic is compacted at all.
+  if (order.compactedTo === 0 || order.marksBefore === undefined) return false;
+  // Trimmed records count too: a later renewal would keep them for a whole retention from then on.
+  const isTrimmed = first.first < state.startOffset;
+  return (
+    isTrimmed || order.compactedTo > (read?.cleanOffset ?? 0) || order.marksBefore > marksBefore
+  );
+}
+
+/** True when all records should be read again, so that those which compaction has removed can expire. */
+export function needsRenewal({ head, heads }: TopicArchive, retentionMs: number): boolean {
+  if (head?.state === undefined || head.renewal !== undefined) return false;
+  const readUs = Math.min(head.read?.timeUs ?? 0, heads.storeMs * 1_000);
+  return head.state.timeUs - readUs > stepUs(retentionMs) && hasCompactedRecords(head);
+}
+
+/** True when the head lists records that its topic has removed: only later uploads expire them. */
+export function awaitsExpiry(head: ArchiveHead): boolean {
+  const { parts, state, earlier } = head;
+  const isTrimmed = parts.some(({ first }) => first < (state?.startOffset ?? 0));
+  return isTrimmed || earlier.length > 0 || hasCompactedRecords(head);
+}

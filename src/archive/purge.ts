@@ -1,0 +1,114 @@
+import { encodeText } from "../base/bytes.ts";
+import { HOUR_MS } from "../base/units.ts";
+import { padded } from "./heads.ts";
+import { archivedTopicIds } from "./restore.ts";
+import type { ArchiveStore, StoredObject } from "./store.ts";
+import { UNUSED_MS } from "./topic-archive.ts";
+
+/** The objects of a topic's archive, below its directory. Others are never deleted. */
+const HEAD = /^\d{16}$/;
+const PART = /^\d{16}-\d{16}-[0-9a-f]{64}$/;
+const MARKER = /^(recorded|expired|clock)-\d{16}$/;
+
+/**
+ * Removes the archives of deleted topics. Each call advances a topic by one step at most:
+ *
+ * 1. The marker `recorded` is written. The topic can still be restored.
+ * 2. After the retention its heads are deleted, and the marker `expired` is written.
+ * 3. A day later, when no restore reads them any more, its parts and the markers are deleted.
+ *
+ * Every step needs the confirmation of the catalogue, and a wait must be over by both the store's clock and the caller's.
+ *
+ * @param findDeleted those of the ids whose deletion the catalogue of the cluster `clusterId` confirms
+ * @param nowMs by the clock here, which may be wrong
+ * @returns the ids of the topics that can no longer be restored from now on
+ * @throws what the store and `findDeleted` throw
+ */
+export async function purgeDeletedTopics(
+  store: ArchiveStore,
+  clusterId: string,
+  findDeleted: (topicIds: readonly number[]) => Promise<readonly number[]>,
+  nowMs: number,
+  retentionMs: number,
+): Promise<readonly number[]> {
+  const expired: number[] = [];
+  for (const topicId of await findDeleted(await archivedTopicIds(store, clusterId))) {
+    const topic = new DeletedTopic(store, `${clusterId}/topics/${topicId}/`, nowMs);
+    if (await topic.advance(retentionMs)) expired.push(topicId);
+  }
+  return expired;
+}
+
+class DeletedTopic {
+  readonly #store: ArchiveStore;
+  readonly #directory: string;
+  readonly #nowMs: number;
+
+  constructor(store: ArchiveStore, directory: string, nowMs: number) {
+    this.#store = store;
+    this.#directory = directory;
+    this.#nowMs = Math.floor(nowMs);
+  }
+
+  /** @returns true when it has deleted the heads */
+  async advance(retentionMs: number): Promise<boolean> {
+    const markers = await this.#list("deleted/", MARKER);
+    const named = (name: string) => markers.filter(({ key }) => key.includes(`/deleted/${name}-`));
+    const [recorded, expired] = [named("recorded"), named("expired")];
+    if (expired.length > 0) {
+      if (!(await this.#isOlder(expired, UNUSED_MS, 0))) return false;
+      await this.#deleteAll("heads/", HEAD);
+      await this.#deleteAll("parts/", PART);
+      await this.#deleteAll("deleted/", MARKER);
+    } else if (recorded.length === 0) {
+      // A directory that has only the objects of others is left alone.
+      const isEmpty =
+        (await this.#list("heads/", HEAD)).length === 0 &&
+        (await this.#list("parts/", PART)).length === 0;
+      if (!isEmpty) await this.#mark("recorded");
+    } else if (await this.#isOlder(recorded, Math.max(retentionMs, HOUR_MS), retentionMs)) {
+      await this.#deleteAll("heads/", HEAD);
+      await this.#mark("expired");
+      return true;
+    }
+    return false;
+  }
+
+  /** True when all of the markers have these ages, by the store's clock and by the clocks of the callers. */
+  async #isOlder(
+    markers: readonly StoredObject[],
+    storeAgeMs: number,
+    callerAgeMs: number,
+  ): Promise<boolean> {
+    if (markers.some(({ key }) => this.#nowMs - Number(key.slice(-16)) < callerAgeMs)) return false;
+    const writtenMs = Math.max(...markers.map(({ modifiedMs }) => modifiedMs));
+    if (this.#nowMs - writtenMs < storeAgeMs) return false;
+    // A store shows its clock only in the time of a new object.
+    const key = await this.#mark("clock");
+    const probe = (await this.#list("deleted/", MARKER)).find((marker) => marker.key === key);
+    await this.#store.delete(key);
+    return probe !== undefined && probe.modifiedMs - writtenMs >= storeAgeMs;
+  }
+
+  /** @returns the key, which ends with the time by the clock here */
+  async #mark(name: string): Promise<string> {
+    const key = `${this.#directory}deleted/${name}-${padded(this.#nowMs)}`;
+    await this.#store.put(key, encodeText("\n"));
+    return key;
+  }
+
+  /** In the order of the names, so that an interruption leaves the newest head. */
+  async #deleteAll(directory: string, name: RegExp): Promise<void> {
+    const keys = (await this.#list(directory, name)).map(({ key }) => key);
+    for (const key of keys.sort()) await this.#store.delete(key);
+  }
+
+  async #list(directory: string, name: RegExp): Promise<readonly StoredObject[]> {
+    const prefix = `${this.#directory}${directory}`;
+    const found: StoredObject[] = [];
+    for await (const object of this.#store.list(prefix)) {
+      if (name.test(object.key.slice(prefix.length))) found.push(object);
+    }
+    return found;
+  }
+}
