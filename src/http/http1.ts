@@ -237,7 +237,8 @@ class Http1Stream implements HttpStream {
   readonly #isLast: () => boolean;
   #reader: BodyReader | undefined;
   #isRead = false;
-  #isSocketPaused = false;
+  /** Set while the socket is paused. */
+  #pauseAgain: (() => void) | undefined;
 
   constructor(request: IncomingMessage, response: ServerResponse, isLast: () => boolean) {
     this.connection = request.socket;
@@ -292,16 +293,21 @@ class Http1Stream implements HttpStream {
     if (!this.#isRead) this.#pauseSocket();
   }
 
-  /** Bun 1.4 continues to read the socket of a request that is paused or unread, and keeps all of its body. */
+  /**
+   * Bun 1.4 continues to read the socket of a request that is paused or unread, and keeps all of its body. It also
+   * resumes a paused socket whenever the request's buffer has room.
+   */
   #pauseSocket(): void {
-    if (!IS_BUN || this.#isSocketPaused || isComplete(this.#request)) return;
-    this.#isSocketPaused = true;
+    if (!IS_BUN || this.#pauseAgain !== undefined || isComplete(this.#request)) return;
+    this.#pauseAgain = () => void this.connection.pause();
+    this.connection.on("resume", this.#pauseAgain);
     this.connection.pause();
   }
 
   #resumeSocket(): void {
-    if (!this.#isSocketPaused) return;
-    this.#isSocketPaused = false;
+    if (this.#pauseAgain === undefined) return;
+    this.connection.off("resume", this.#pauseAgain);
+    this.#pauseAgain = undefined;
     this.connection.resume();
   }
 

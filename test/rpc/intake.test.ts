@@ -1,5 +1,8 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { request as httpRequest } from "node:http";
 import { type TestContext, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "@connectrpc/connect";
 import { KIB, MIB } from "../../src/base/units.ts";
 import type { Call } from "../../src/rpc/calls/call.ts";
@@ -40,16 +43,19 @@ async function start(t: TestContext, more: Partial<RpcLimits> = {}) {
 
 type Started = Awaited<ReturnType<typeof start>>;
 
-/** Sends 20 large messages at once. All must be stored, and only those that fit may be in memory at a time. */
+/** Together they stay below the 10 MB that the HTTP/2 client of Node.js buffers by default. */
+const MESSAGES = 12;
+
+/** Sends large messages at once. All must be stored, and only those that fit may be in memory at a time. */
 async function checkBackPressure(
   { calls, held, open, topic }: Started,
   send: () => Promise<unknown>,
 ) {
-  const sent = Promise.all(Array.from({ length: 20 }, send));
-  await until(() => calls.length === 20 && held.count >= 2);
+  const sent = Promise.all(Array.from({ length: MESSAGES }, send));
+  await until(() => calls.length === MESSAGES && held.count >= 2);
   open();
   await sent;
-  assert.equal(topic.status().nextOffset, 20);
+  assert.equal(topic.status().nextOffset, MESSAGES);
   assert.ok(held.countMax <= 3, `${held.countMax} messages were in memory`);
 }
 
@@ -69,12 +75,12 @@ test("so do those of streams of batches", async (t) => {
   }
   // The first ones may arrive before anybody waits, and then give their room back early.
   const sent = Promise.all(
-    Array.from({ length: 40 }, () => collect(log.produceStream(requests()))),
+    Array.from({ length: MESSAGES }, () => collect(log.produceStream(requests()))),
   );
-  await until(() => api.calls.length === 40 && api.held.count >= 2);
+  await until(() => api.calls.length === MESSAGES && api.held.count >= 2);
   api.open();
   await sent;
-  assert.equal(api.topic.status().nextOffset, 40);
+  assert.equal(api.topic.status().nextOffset, MESSAGES);
 });
 
 test("so do JSON and the bodies of /streams", async (t) => {
@@ -91,6 +97,32 @@ test("so do JSON and the bodies of /streams", async (t) => {
     const headers = { "content-type": type, "content-length": body.length };
     await checkBackPressure(api, () => request(api.port, path, { method: "POST", body, headers }));
   }
+});
+
+test("the body of a waiting HTTP/1.1 request stays in the socket", async (t) => {
+  const { calls, held, open, port } = await start(t);
+  const body = produceRequest(1000 * KIB);
+  const headers = { "content-type": "application/proto", "content-length": body.length };
+  // Many clients send the header in a packet of its own.
+  const requests = Array.from({ length: MESSAGES }, () =>
+    httpRequest({
+      port,
+      host: "127.0.0.1",
+      path: PRODUCE.path,
+      method: "POST",
+      headers,
+      agent: false,
+    }),
+  );
+  for (const one of requests) one.flushHeaders();
+  await until(() => calls.length === MESSAGES);
+  const sent = requests.map((one) => once(one.end(body), "response"));
+  await until(() => held.count === 2);
+  await sleep(200);
+  const complete = calls.filter(({ stream }) => stream.connection.bytesRead > body.length);
+  open();
+  for (const [response] of await Promise.all(sent)) assert.equal(response.resume().statusCode, 200);
+  assert.ok(complete.length <= 4, `${complete.length} bodies were read`);
 });
 
 test("a small request does not wait behind large ones", async (t) => {
