@@ -36,9 +36,20 @@ export async function compareGroups(groups: Groups, topic: ReleasedTopic): Promi
     assert.equal(microsecondsOfTimestamp(group.createTime), microsecondsOf(createTime), title);
     assert.ok(group.settings !== undefined);
     assert.deepEqual(toJson(GroupSettingsSchema, group.settings), settings, title);
-    assert.deepEqual(progressOf(group), status, title);
+    const { lagRecords: newRecords = 0, ...progress } = status;
+    assert.deepEqual(progressOf(group), progress, title);
+    checkLag(group, newRecords, title);
     assert.deepEqual(await asideOf(groups, topic.name, name), aside, title);
   }
+}
+
+/** A record may be counted both as waiting and as blocked, but only once in the lag. */
+function checkLag({ status }: Group, newRecords: number, title: string): void {
+  assert.ok(status !== undefined);
+  const least = newRecords + status.inFlightRecords + status.waitingRecords;
+  const most = least + Number(status.blockedRecords ?? status.keysBehind);
+  const lag = Number(status.lagRecords);
+  assert.ok(least <= lag && lag <= most, `${title}: ${lag} is not from ${least} to ${most}`);
 }
 
 async function asideOf(groups: Groups, topic: string, group: string) {
@@ -61,7 +72,6 @@ function progressOf({ status }: Group): GroupProgress {
   const { blockingOffset } = status;
   const counts = {
     position: Number(status.position),
-    lagRecords: Number(status.lagRecords),
     oldestOpenOffset: Number(status.oldestOpenOffset),
     inFlightRecords: status.inFlightRecords,
     waitingRecords: status.waitingRecords,

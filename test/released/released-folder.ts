@@ -125,6 +125,7 @@ export interface ReleasedGroup {
 /** As in `proglog.v1.GroupStatus`. Default: 0, and not set. */
 export interface GroupProgress {
   readonly position?: number;
+  /** As 0.2.0 defined it: only the records from {@link position} on. */
   readonly lagRecords?: number;
   readonly oldestOpenOffset?: number;
   readonly inFlightRecords?: number;
