@@ -37,7 +37,8 @@ export const READERS: Feature = {
       async run() {
         for (const name of new Set(RECORD_TOPICS)) void follow(world, log, name);
         await world.repeat(200, 1_500, async () => {
-          await world.pick(checks)(world.pick(world.witness.usable));
+          const { usable } = world.witness;
+          if (usable.length > 0) await world.pick(checks)(world.pick(usable));
         });
       },
       async inspect(topic) {
