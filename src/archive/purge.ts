@@ -18,6 +18,8 @@ const MARKER = /^(recorded|expired|clock)-\d{16}$/;
  * 3. A day later, when no restore reads them any more, its parts and the markers are deleted.
  *
  * Every step needs the confirmation of the catalogue, and a wait must be over by both the store's clock and the caller's.
+ * A head that is newer than the markers starts the steps again: the topic has returned, as with a snapshot of the server's
+ * disk, and the markers belong to an earlier deletion.
  *
  * @param findDeleted those of the ids whose deletion the catalogue of the cluster `clusterId` confirms
  * @param nowMs by the clock here, which may be wrong
@@ -55,7 +57,10 @@ class DeletedTopic {
     const markers = await this.#list("deleted/", MARKER);
     const named = (name: string) => markers.filter(({ key }) => key.includes(`/deleted/${name}-`));
     const [recorded, expired] = [named("recorded"), named("expired")];
-    if (expired.length > 0) {
+    if (await this.#hasHeadAfter([...recorded, ...expired])) {
+      await this.#deleteAll("deleted/", MARKER);
+      await this.#mark("recorded");
+    } else if (expired.length > 0) {
       if (!(await this.#isOlder(expired, UNUSED_MS, 0))) return false;
       await this.#deleteAll("heads/", HEAD);
       await this.#deleteAll("parts/", PART);
@@ -72,6 +77,13 @@ class DeletedTopic {
       return true;
     }
     return false;
+  }
+
+  /** True when the topic was uploaded after the last of the markers was written. False without markers. */
+  async #hasHeadAfter(markers: readonly StoredObject[]): Promise<boolean> {
+    if (markers.length === 0) return false;
+    const markedMs = Math.max(...markers.map(({ modifiedMs }) => modifiedMs));
+    return (await this.#list("heads/", HEAD)).some(({ modifiedMs }) => modifiedMs > markedMs);
   }
 
   /** True when all of the markers have these ages, by the store's clock and by the clocks of the callers. */

@@ -231,6 +231,38 @@ test("a deleted topic is purged after the retention by both clocks, counted from
   assert.deepEqual([...store.objects.keys()], [foreign]);
 });
 
+for (const [step, days] of [
+  ["recorded", [100]],
+  ["expired", [100, 103]],
+] as const) {
+  test(`a topic that returns after its deletion was ${step} gets the whole retention again`, async () => {
+    const { node } = await startNode({ seed: 1 });
+    const store = new MemoryStore();
+    const backUp = async (text: string) => {
+      await node.topics.topic("default").produce({ records: texts(text) });
+      return await backUpTopic(store, sourceOf(node, "default"), RETENTION_MS);
+    };
+    const { clusterId } = await backUp("old");
+    const purge = (day: number) => {
+      store.nowMs = day * DAY_MS;
+      return purgeDeletedTopics(store, clusterId, async (ids) => ids, store.nowMs, RETENTION_MS);
+    };
+    for (const day of days) await purge(day);
+    // The server runs on a snapshot of its disk from before the deletion, until the topic is deleted again.
+    store.nowMs = 200 * DAY_MS;
+    const { topicId } = await backUp("new");
+    const expected = await contentOf(node, "default");
+    await node.close();
+    for (const day of [201, 202.9]) {
+      await purge(day);
+      assert.deepEqual(await restored(store, "default"), expected);
+    }
+    assert.deepEqual(await purge(203), [topicId]);
+    await purge(204);
+    assert.deepEqual([...store.objects.keys()], []);
+  });
+}
+
 test("hashing a part yields to other work after each half MiB", async () => {
   const pieces = [new Uint8Array(3 * MIB).fill(1), ...Array(8).fill(new Uint8Array(MIB / 4))];
   let [bytesInTurn, bytesMax] = [0, 0];
