@@ -243,7 +243,7 @@ test("restore names the other topics of a name, and says when a topic did not ex
 });
 
 test("restore ignores the empty archive of the cluster that it restores to, and no other", async () => {
-  const archive = join(dir, "shared");
+  const archive = join(dir, "with-empty");
   const fresh = await LocalServer.start(join(dir, "fresh"));
   try {
     await run(server, "topic", "create", "shared");
