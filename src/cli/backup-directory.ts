@@ -99,6 +99,10 @@ async function backUpServer(
     try {
       saved.set(topic.topicId, (await save(topic.name, topic.source)).nextOffset);
       await context.stdout.flush();
+      if (topic.lastEntry !== undefined) {
+        const { term, index } = topic.lastEntry;
+        context.say(`Topic ${topic.name}: the last Raft entry has term ${term} and index ${index}`);
+      }
       for (const doubt of topic.doubts) context.say(`Topic ${topic.name}: ${doubt}`);
     } catch (error) {
       if (!hasReason(error, "STORE_CORRUPT")) throw error;

@@ -35,6 +35,11 @@ export type StoppedTopic = {
       readonly source: TopicSource;
       /** Why it may differ from what clients have seen, apart from what holds for the whole server. */
       readonly doubts: readonly string[];
+      /**
+       * Of two replicas, the one with the higher term, or with the same term and the higher index, has every committed
+       * entry of the other. Undefined when the topic has no other replica.
+       */
+      readonly lastEntry: { readonly term: number; readonly index: number } | undefined;
     }
 );
 
@@ -111,6 +116,12 @@ async function recover(node: LocalNode): Promise<StoppedServer> {
       "The server ran with --sync none and did not stop cleanly: the last acknowledged records may be missing",
     );
   }
+  if (journal.recovery.isTorn) {
+    doubts.push(
+      "The last write to the journal is incomplete, and is left out. " +
+        "After a crash this loses nothing, but if the disk damaged it, its records are missing",
+    );
+  }
   if (changeCount > 0) {
     doubts.push(
       `Changes of topics, servers or access that this server did not know to be committed are included: ${changeCount}`,
@@ -174,7 +185,10 @@ async function recoverTopic(
     capture: async () => ({ ...captureTopic(node, open), clusterId: archiveId }),
     read: (first, end) => readBlock(handle, first, end),
   };
-  return { ...topic, source, doubts };
+  const index = journal.lastIndex(group.replicaId);
+  const term = journal.termAt(group.replicaId, index) ?? 0;
+  const hasOthers = raft.conf.voters.some((voter) => voter !== group.replicaId);
+  return { ...topic, source, doubts, lastEntry: hasOthers ? { term, index } : undefined };
 }
 
 /**

@@ -74,6 +74,7 @@ test("the survivor of three killed servers is restored with offsets, settings, g
   assert.equal(saved.code, 0, saved.stderr);
   assert.match(saved.stdout.toString(), /^orders {2}offsets 90 to 101 /m);
   assert.match(saved.stderr, /If the other servers acknowledged records/);
+  assert.match(saved.stderr, /Topic orders: the last Raft entry has term [1-9]\d* and index [1-9]/);
   assert.deepEqual(fingerprint(data), untouched);
 
   const server = await LocalServer.start(join(dir, "new"), SMALL_JOURNAL);

@@ -55,6 +55,36 @@ test("an acknowledged record beyond the survivor's commit index is in the backup
   assert.deepEqual(await contentOf(await restored(store), "default"), expected);
 });
 
+test("a deposed leader with more records has a lower last term than its successor", async () => {
+  const cluster = await Several.three();
+  await cluster.append("default", "one");
+  const leader = await cluster.leads("default");
+  const others = othersThan(leader.name);
+  for (const name of others) cluster.kill(name);
+  const records = texts("never", "committed");
+  leader.node.topics
+    .topic("default")
+    .produce({ records })
+    .catch(() => {});
+  await cluster.clock.advance(100);
+  cluster.kill(leader.name);
+  await Promise.all(others.map((name) => cluster.start(name)));
+  await cluster.append("default", "acknowledged");
+  const successor = await cluster.leads("default");
+  await cluster.closeAll();
+
+  const copyOf = async (name: string) => {
+    const { store, server } = await rescue(cluster, name);
+    const [topic] = server.topics;
+    assert.ok(topic !== undefined && "lastEntry" in topic && topic.lastEntry !== undefined);
+    return { ...topic.lastEntry, values: await readAll(await restored(store), "default") };
+  };
+  const [deposed, current] = [await copyOf(leader.name), await copyOf(successor.name)];
+  assert.deepEqual(deposed.values, ["one", "never", "committed"]);
+  assert.deepEqual(current.values, ["one", "acknowledged"]);
+  assert.ok(current.term > deposed.term);
+});
+
 test("a topic is saved whose deletion only the survivor has", async () => {
   const cluster = await Several.three();
   await cluster.create("orders");
