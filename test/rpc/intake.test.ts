@@ -169,3 +169,18 @@ test("reservations are granted in order, and a slow sender loses its own", async
   complete.release();
   assert.deepEqual(granted, ["large", "small"]);
 });
+
+test("a call that stalls after its message has arrived loses its reservation", async () => {
+  const clock = new SimClock();
+  const intake = new Intake(10, clock);
+  const reserve = () => intake.reserve(10, () => {});
+  const [stalled, second, third] = [reserve(), reserve(), reserve()];
+  await clock.advance(1_000);
+  stalled.arrived();
+  await clock.advance(4_999);
+  assert.equal(second.isGranted, false);
+  await clock.advance(1);
+  assert.equal(second.isGranted, true);
+  stalled.release();
+  assert.equal(third.isGranted, false);
+});

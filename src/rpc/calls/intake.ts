@@ -13,6 +13,12 @@ export function expectedBytes(announcedBytes: number | undefined, receivedBytes:
 const SENDING_MS_MAX = 2_000;
 
 /**
+ * A call that needs longer to process a message loses its reservation too: its caller may be rate-limited, its topic
+ * may have no quorum, or its client may not read the response. The budget for requests still counts the message.
+ */
+const PROCESSING_MS_MAX = 5_000;
+
+/**
  * Back-pressure for large request messages. A call reserves the announced size of a message before it reads it, and
  * waits in order of arrival while there is no room. Its client is held back meanwhile by flow control.
  */
@@ -33,7 +39,7 @@ export class Intake {
 
   /** @param onGranted called later when the reservation has had to wait; not called when it is granted at once */
   reserve(bytes: number, onGranted: () => void): Reservation {
-    const reservation = new Reservation(bytes, () => this.#release(reservation));
+    const reservation = new Reservation(bytes, this.#clock, () => this.#release(reservation));
     if (this.hasWaiting || !this.#tryGrant(reservation)) this.#waiting.set(reservation, onGranted);
     return reservation;
   }
@@ -42,7 +48,7 @@ export class Intake {
   #tryGrant(reservation: Reservation): boolean {
     if (this.#bytes > 0 && this.#bytes + reservation.bytes > this.#bytesMax) return false;
     this.#bytes += reservation.bytes;
-    reservation.grant(this.#clock);
+    reservation.grant();
     return true;
   }
 
@@ -60,23 +66,25 @@ export class Intake {
 export class Reservation {
   readonly bytes: number;
   isGranted = false;
+  readonly #clock: Clock;
   #onReleased: (() => void) | undefined;
   #cancelTimer = () => {};
 
-  constructor(bytes: number, onReleased: () => void) {
+  constructor(bytes: number, clock: Clock, onReleased: () => void) {
     this.bytes = bytes;
+    this.#clock = clock;
     this.#onReleased = onReleased;
   }
 
   /** Called by the intake. */
-  grant(clock: Clock): void {
+  grant(): void {
     this.isGranted = true;
-    this.#cancelTimer = clock.schedule(SENDING_MS_MAX, () => this.release());
+    this.#expireAfter(SENDING_MS_MAX);
   }
 
   /** The message is complete. */
   arrived(): void {
-    this.#cancelTimer();
+    if (this.isGranted && this.#onReleased !== undefined) this.#expireAfter(PROCESSING_MS_MAX);
   }
 
   /** Gives the room back, or ends the wait for it. May be called again. */
@@ -85,5 +93,10 @@ export class Reservation {
     this.#onReleased = undefined;
     this.#cancelTimer();
     onReleased?.();
+  }
+
+  #expireAfter(delayMs: number): void {
+    this.#cancelTimer();
+    this.#cancelTimer = this.#clock.schedule(delayMs, () => this.release());
   }
 }
