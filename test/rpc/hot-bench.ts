@@ -101,6 +101,10 @@ export class HotCall extends FakeCall {
     return new AbortController().signal;
   }
 
+  responseBytesMax(bytesMax: number): number {
+    return bytesMax;
+  }
+
   get served(): Call {
     return this as unknown as Call;
   }
