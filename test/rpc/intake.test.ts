@@ -149,11 +149,32 @@ test("a message that finds no room in time is refused, and the room is not lost"
   assert.ifError((await callOn(session, call)).error);
 });
 
+/** A connection that receives `bytesPerMs`. */
+function senderAt(clock: SimClock, bytesPerMs: number) {
+  return {
+    get bytesRead() {
+      return clock.monotonicMs() * bytesPerMs;
+    },
+  };
+}
+
+test("a sender that makes almost no progress loses its reservation early", async () => {
+  const clock = new SimClock();
+  const intake = new Intake(10, clock);
+  intake.reserve(10, senderAt(clock, 10), () => {});
+  const [steady, last] = [1, 2].map(() => intake.reserve(10, senderAt(clock, KIB), () => {}));
+  await clock.advance(250);
+  assert.equal(steady?.isGranted, true);
+  await clock.advance(1_999);
+  assert.equal(last?.isGranted, false);
+});
+
 test("reservations are granted in order, and a slow sender loses its own", async () => {
   const clock = new SimClock();
   const intake = new Intake(10, clock);
   const granted: string[] = [];
-  const reserve = (name: string, bytes: number) => intake.reserve(bytes, () => granted.push(name));
+  const reserve = (name: string, bytes: number) =>
+    intake.reserve(bytes, senderAt(clock, KIB), () => granted.push(name));
   const [complete, slow] = [reserve("complete", 4), reserve("slow", 4)];
   const [gone, large] = [reserve("gone", 6), reserve("large", 6)];
   reserve("small", 1);
@@ -173,7 +194,7 @@ test("reservations are granted in order, and a slow sender loses its own", async
 test("a call that stalls after its message has arrived loses its reservation", async () => {
   const clock = new SimClock();
   const intake = new Intake(10, clock);
-  const reserve = () => intake.reserve(10, () => {});
+  const reserve = () => intake.reserve(10, senderAt(clock, KIB), () => {});
   const [stalled, second, third] = [reserve(), reserve(), reserve()];
   await clock.advance(1_000);
   stalled.arrived();

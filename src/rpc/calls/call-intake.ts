@@ -37,7 +37,7 @@ export class PausingIntake implements CallIntake {
   reserve(call: Call, bytes: number, onGranted: () => void): Reservation {
     const { context, stream } = call;
     let endWait = () => {};
-    const reservation = this.#intake.reserve(bytes, () => {
+    const reservation = this.#intake.reserve(bytes, call.stream.connection, () => {
       endWait();
       stream.widen?.(bytes);
       onGranted();

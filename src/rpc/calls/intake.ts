@@ -12,6 +12,15 @@ export function expectedBytes(announcedBytes: number | undefined, receivedBytes:
 /** A client that needs longer to send a message loses its reservation, so that it does not delay the others. */
 const SENDING_MS_MAX = 2_000;
 
+/** It loses it earlier when its connection receives fewer than {@link PROGRESS_BYTES_MIN} in this time. */
+const PROGRESS_MS = 250;
+const PROGRESS_BYTES_MIN = 32 * KIB;
+
+/** The connection on which a message arrives. */
+interface Sender {
+  readonly bytesRead: number;
+}
+
 /**
  * A call that needs longer to process a message loses its reservation too: its caller may be rate-limited, its topic
  * may have no quorum, or its client may not read the response. The budget for requests still counts the message.
@@ -38,8 +47,10 @@ export class Intake {
   }
 
   /** @param onGranted called later when the reservation has had to wait; not called when it is granted at once */
-  reserve(bytes: number, onGranted: () => void): Reservation {
-    const reservation = new Reservation(bytes, this.#clock, () => this.#release(reservation));
+  reserve(bytes: number, sender: Sender, onGranted: () => void): Reservation {
+    const reservation = new Reservation(bytes, sender, this.#clock, () =>
+      this.#release(reservation),
+    );
     if (this.hasWaiting || !this.#tryGrant(reservation)) this.#waiting.set(reservation, onGranted);
     return reservation;
   }
@@ -66,12 +77,14 @@ export class Intake {
 export class Reservation {
   readonly bytes: number;
   isGranted = false;
+  readonly #sender: Sender;
   readonly #clock: Clock;
   #onReleased: (() => void) | undefined;
   #cancelTimer = () => {};
 
-  constructor(bytes: number, clock: Clock, onReleased: () => void) {
+  constructor(bytes: number, sender: Sender, clock: Clock, onReleased: () => void) {
     this.bytes = bytes;
+    this.#sender = sender;
     this.#clock = clock;
     this.#onReleased = onReleased;
   }
@@ -79,12 +92,14 @@ export class Reservation {
   /** Called by the intake. */
   grant(): void {
     this.isGranted = true;
-    this.#expireAfter(SENDING_MS_MAX);
+    this.#watchSender(SENDING_MS_MAX);
   }
 
   /** The message is complete. */
   arrived(): void {
-    if (this.isGranted && this.#onReleased !== undefined) this.#expireAfter(PROCESSING_MS_MAX);
+    if (!this.isGranted || this.#onReleased === undefined) return;
+    this.#cancelTimer();
+    this.#cancelTimer = this.#clock.schedule(PROCESSING_MS_MAX, () => this.release());
   }
 
   /** Gives the room back, or ends the wait for it. May be called again. */
@@ -95,8 +110,12 @@ export class Reservation {
     onReleased?.();
   }
 
-  #expireAfter(delayMs: number): void {
-    this.#cancelTimer();
-    this.#cancelTimer = this.#clock.schedule(delayMs, () => this.release());
+  #watchSender(remainingMs: number): void {
+    const bytesBefore = this.#sender.bytesRead;
+    this.#cancelTimer = this.#clock.schedule(PROGRESS_MS, () => {
+      const hasProgress = this.#sender.bytesRead - bytesBefore >= PROGRESS_BYTES_MIN;
+      if (hasProgress && remainingMs > PROGRESS_MS) this.#watchSender(remainingMs - PROGRESS_MS);
+      else this.release();
+    });
   }
 }
