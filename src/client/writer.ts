@@ -34,9 +34,10 @@ export interface WriterOptions {
   readonly producer?: { readonly id: string; readonly epoch: number; readonly inFlightMax: number };
   /**
    * Finds the topic and opens the producer again, after the server has refused a batch because the topic was replaced or
-   * has forgotten the producer. Without it, or when a batch may have been appended, writing fails instead.
+   * has forgotten the producer. Without it, when it returns undefined, or when a batch may have been appended, writing
+   * fails instead.
    */
-  readonly reopen?: ((failure: Failure) => Promise<WriteTarget>) | undefined;
+  readonly reopen?: ((failure: Failure) => Promise<WriteTarget | undefined>) | undefined;
   /** Condition of every batch: for a writer of one. */
   readonly unchanged?: UnchangedKeys | undefined;
   /** Longest wait for the answer to a batch, besides the time of its bytes on a slow line; 0: for ever. */
@@ -183,7 +184,9 @@ export class Writer {
     if (reopen === undefined || !STALE_TARGET.includes(failure.reason)) return false;
     if (failure.mayBeDone || this.#pending.some((batch) => batch.mayBeAppended)) return false;
     try {
-      this.#target = await reopen(failure);
+      const target = await reopen(failure);
+      if (target === undefined) return false;
+      this.#target = target;
     } catch (thrown) {
       // With the old target the next stream is refused, too, and leads here again.
       return failureOf(thrown).isRetryable;

@@ -442,3 +442,19 @@ test("a producer that the topic has forgotten is opened again, also for a file",
   }
   assert.deepEqual(values(), ["a", "a"]);
 });
+
+test("a file whose topic was replaced fails without a retry", async (t) => {
+  const dir = makeFolder();
+  t.after(() => removeFolder(dir));
+  const file = join(dir, "lines");
+  writeFileSync(file, "a\n");
+  let batchCount = 0;
+  server.onBatch = () => {
+    batchCount += 1;
+    server.topicId = 4n;
+    throw refusal("TOPIC_REPLACED", 'Cannot use topic "orders": it has id 4, wanted 3', {});
+  };
+  const { code, stderr } = await runCli(["produce", "orders", file, "--retry-for", "1s"], { env });
+  assert.deepEqual([code, batchCount, values()], [3, 1, []]);
+  assert.match(stderr, /it has id 4, wanted 3/);
+});

@@ -217,16 +217,11 @@ interface Target extends WriteTarget {
   readonly recordBytesMax: number;
 }
 
-/** @param topicId the id that the topic must still have */
 async function openTopic(
   { topics, log, names }: ServerConnection,
   { topic, producerId, unchanged }: ProduceFlags,
-  topicId = 0,
 ): Promise<Target> {
   const { topic: found } = await topics.getTopic({ topic });
-  if (topicId !== 0 && Number(found?.id) !== topicId) {
-    throw new CommandError(`Topic ${topic} was restored or created again`);
-  }
   const max = found?.effectiveSettings?.maxRecordBytes;
   const recordBytesMax = max === undefined ? Number.POSITIVE_INFINITY : max - ENVELOPE_BYTES_MAX;
   const target = { topicId: Number(found?.id ?? 0n), recordBytesMax };
@@ -265,7 +260,11 @@ async function produce(
   let { topicId } = target;
   const reopen = async () => {
     // A file belongs in one topic as a whole, and a condition is about the offsets of one.
-    const next = await openTopic(server, flags, isStdin && !isOneBatch ? undefined : topicId);
+    if (!isStdin || isOneBatch) {
+      const { topic: found } = await server.topics.getTopic({ topic });
+      if (Number(found?.id ?? 0n) !== topicId) return undefined;
+    }
+    const next = await openTopic(server, flags);
     if (next.topicId !== topicId) {
       context.say(`Topic ${topic} was restored or created again: appending to the new one`);
     }

@@ -34,6 +34,8 @@ export function refusal(
 export class StubServer {
   records: LogRecord[] = [];
   requests: ProduceRequest[] = [];
+  /** Returned by GetTopic. */
+  topicId = 3n;
   /** Answered to producers, by id and sequence, as the real one does for retries. */
   #remembered = new Map<string, ProduceResponse>();
   readonly #sessions = new Set<{ destroy(): void }>();
@@ -140,7 +142,7 @@ export class StubServer {
       getTopic: ({ topic }) => {
         self.#check(topic);
         return {
-          topic: { name: topic, id: 3n },
+          topic: { name: topic, id: this.topicId },
           status: { firstOffset: 0n, nextOffset: BigInt(self.records.length) },
         };
       },
