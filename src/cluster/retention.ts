@@ -60,6 +60,8 @@ export class Retention {
   readonly #pauses = new Serial();
   /** At most one segment of the server takes its space twice. */
   readonly #rewrites = new Serial();
+  /** Disk space for the segment that a lane is rewriting. The spill files of other lanes must leave it free. */
+  #rewriteBytes = 0;
   #running: Promise<unknown> | undefined;
   /** Time that compaction has not paused yet, since it was too short. */
   #owedMs = 0;
@@ -320,18 +322,25 @@ export class Retention {
         fs,
         path: joinPath(topicDir(topic.entry.id), SPILL_NAME),
         requireRoom: (bytes) =>
-          this.#refuseShortDisk(segmentBytes + bytes).catch((error) => {
-            const fields = { topic: topic.entry.name };
-            logger.info("Compaction cannot spill keys to disk and needs more passes", fields);
-            throw error;
-          }),
+          this.#refuseShortDisk(Math.max(segmentBytes, this.#rewriteBytes) + bytes).catch(
+            (error) => {
+              const fields = { topic: topic.entry.name };
+              logger.info("Compaction cannot spill keys to disk and needs more passes", fields);
+              throw error;
+            },
+          ),
       },
       pace: (bytes) => this.#pace(topic, bytes),
       withRoom: (rewrite) =>
         this.#rewrites.run(async () => {
           this.#refuseBusy(topic);
-          await this.#refuseShortDisk(largestSegmentBytes(topic));
-          await rewrite();
+          this.#rewriteBytes = largestSegmentBytes(topic);
+          try {
+            await this.#refuseShortDisk(this.#rewriteBytes);
+            await rewrite();
+          } finally {
+            this.#rewriteBytes = 0;
+          }
         }),
       save: () => this.#save(topic),
     };
