@@ -379,7 +379,7 @@ export class Retention {
       return;
     throw new ProglogError(
       "DISK_FULL",
-      `Compaction waits: the disk has ${space.freeBytes} bytes left, and a segment of ${neededBytes} is to be written anew`,
+      `Compaction waits: the disk has ${space.freeBytes} bytes left, and it needs ${neededBytes} for a segment and any spilled keys`,
     );
   }
 
