@@ -340,7 +340,7 @@ const TABLE = {
     code: "unavailable",
     retry: "after-backoff",
     when: "The topic has no leader, or it cannot reach a majority of its voters.",
-    fix: "Try again; check `proglog topic get`. If most servers are lost for good, stop a survivor and run `proglog backup TARGET --from-dir DATA-DIR` (docs/operations.md, Most servers are lost for good).",
+    fix: "Try again; check `proglog topic get`. If most servers are permanently lost, stop a survivor and run `proglog backup TARGET --from-dir DATA-DIR` (docs/operations.md, Most servers are permanently lost).",
   },
   CONF_CHANGE_PENDING: {
     code: "unavailable",

@@ -211,7 +211,7 @@ const FIXES: Readonly<Partial<Record<Reason, string>>> = {
     "Allow more time: --timeout. Produce with --producer-id, so that it is safe to repeat.",
   NOT_LEADER: "Try again: another server has just begun to lead the topic.",
   NO_QUORUM:
-    "Try again; see which servers are up: proglog cluster status. If most are lost for good, stop a survivor " +
+    "Try again; see which servers are up: proglog cluster status. If most are permanently lost, stop a survivor " +
     "and run proglog backup TARGET --from-dir DATA-DIR (docs/operations.md).",
   SERVER_HAS_REPLICAS:
     "Drain it first: proglog cluster drain SERVER --wait. --force is for a server that is lost.",

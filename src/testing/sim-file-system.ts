@@ -63,7 +63,7 @@ interface SimOptions {
  *   with all in it.
  * - A write through `syncWrites` is durable when it resolves, alone; until then it is as any other.
  * - What a sync covers was written when it began, and is durable when it resolves. When it fails, each
- *   of those changes is durable or lost for good, although reads still show it: a later sync that
+ *   of those changes is durable or permanently lost, although reads still show it: a later sync that
  *   succeeds mends nothing.
  *
  * - What the system writes back by itself can fail ({@link SimFileSystem.failWriteBack}). Each who has had the file

@@ -93,7 +93,7 @@ export const logRepairCommand: Command = {
     "Makes indexes anew, and cuts what a crash left behind the last whole record. Damaged records " +
       "and a damaged journal stay as they are: exit code 1 when there are such. No server may use " +
       "the folder meanwhile.",
-    "With --quarantine damaged and missing records are lost for good, the others keep their offsets. Their bytes are " +
+    "With --quarantine damaged and missing records are permanently lost, the others keep their offsets. Their bytes are " +
       "kept in NNN.log.damaged-POSITION. A replica or a backup is always the better source.",
   ],
   async run(input, context) {
