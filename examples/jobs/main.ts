@@ -1,0 +1,99 @@
+/** Sets up a job queue, runs it and repairs it, without the CLI. README.md explains the output. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as pause } from "node:timers/promises";
+import { connect } from "proglog";
+import { createAdmin, type GroupDetails } from "proglog/admin";
+import { startServer } from "proglog/server";
+import { z } from "zod";
+
+const schema = z.object({ to: z.email(), template: z.string() });
+
+// Set up the queue, and a token for each role.
+
+const dataDir = mkdtempSync(join(tmpdir(), "proglog-jobs-"));
+const server = await startServer({ dataDir });
+const adminLog = connect(server.address, { token: server.adminToken });
+const admin = createAdmin(adminLog);
+
+await admin.createTopic("jobs", { retentionAge: "7d", deduplicationWindow: "3d" });
+await admin.createGroup("jobs", "mailer", { maxAttempts: 3, retryDelay: "100ms" });
+const appToken = await admin.createToken("app", {
+  grants: [{ actions: ["append"], topic: "jobs" }],
+});
+const workerToken = await admin.createToken("worker", {
+  grants: [{ actions: ["work"], topic: "jobs", group: "mailer" }],
+});
+
+// Start a worker. Jobs with the same key run in order.
+
+const templates = new Set(["welcome", "reminder", "receipt"]);
+const workerLog = connect(server.address, { token: workerToken.secret });
+const mailer = workerLog.topic("jobs", { schema }).group("mailer");
+const startMs = Date.now();
+const working = mailer.run(({ data, notBefore }) => {
+  if (!templates.has(data.template)) throw new Error(`There is no template ${data.template}`);
+  const waited = notBefore ? ` after ${Date.now() - startMs} ms` : "";
+  console.log(`Sent ${data.template} to ${data.to}${waited}`);
+});
+
+/** Waits until the group's status meets a condition. */
+async function until(isMet: (group: GroupDetails) => boolean): Promise<void> {
+  while (!isMet(await admin.getGroup("jobs", "mailer"))) await pause(50);
+}
+const isIdle = ({ lag, delayedRecords }: GroupDetails) => lag === 0 && delayedRecords === 0;
+
+// A delayed job does not hold up the later jobs of its key.
+
+const appLog = connect(server.address, { token: appToken.secret });
+const jobs = appLog.topic("jobs", { schema });
+await jobs.appendAll([
+  { key: "ann", value: { to: "ann@example.com", template: "reminder" }, delay: "1s" },
+  { key: "ann", value: { to: "ann@example.com", template: "welcome" } },
+]);
+await until(isIdle);
+
+// A webhook that arrives twice becomes one job. Its sender needs only HTTP.
+
+async function sendWebhook(eventId: string, key: string, job: object): Promise<void> {
+  const response = await fetch(`${server.address}/streams/jobs/${key}`, {
+    method: "POST",
+    headers: { authorization: `Bearer ${appToken.secret}`, "idempotency-key": eventId },
+    body: JSON.stringify(job),
+  });
+  if (!response.ok) throw new Error(await response.text());
+}
+await sendWebhook("payment-1", "ben", { to: "ben@example.com", template: "receipt" });
+await sendWebhook("payment-1", "ben", { to: "ben@example.com", template: "receipt" });
+await until(isIdle);
+
+// Two poison records become dead letters: one fails in the handler, and one does not match the schema. Each blocks only
+// its own key.
+
+await jobs.append({ key: "cy", value: { to: "cy@example.com", template: "invoice" } });
+await jobs.append({ key: "cy", value: { to: "cy@example.com", template: "receipt" } });
+await sendWebhook("payment-2", "dee", { to: "no address", template: "receipt" });
+await jobs.append({ key: "eve", value: { to: "eve@example.com", template: "welcome" } });
+await until((group) => group.deadLetters === 2 && group.blockedRecords === 1 && group.lag === 1);
+
+// Repair the queue: add the missing template and retry that job, and skip the job that can never succeed.
+
+const letters = await admin.listDeadLetters("jobs", "mailer");
+for (const { offset, attempts, reason } of letters) {
+  console.log(`Dead letter ${offset}, attempts: ${attempts}, reason: ${reason}`);
+}
+templates.add("invoice");
+const fixed = letters.filter(({ reason }) => reason.includes("no template"));
+const retried = await admin.retryDeadLetters(
+  "jobs",
+  "mailer",
+  fixed.map(({ offset }) => offset),
+);
+const skipped = await admin.skipDeadLetters("jobs", "mailer", "all");
+await until((group) => isIdle(group) && group.deadLetters === 0);
+console.log(`Retried ${retried}, skipped ${skipped}. The queue is empty.`);
+
+await Promise.all([appLog.close(), workerLog.close(), adminLog.close(), working]);
+await server.close();
+rmSync(dataDir, { recursive: true });
