@@ -1,69 +1,61 @@
-/**
- * An application whose answers survive reloads, lost connections and dead servers: it appends each part of an answer to a
- * stream, and the page reads the stream. README.md says how to run it.
- */
-import { readFileSync } from "node:fs";
-import { createServer } from "node:http";
+/** The chat's backend. It keeps no state, so any number of copies can run. README.md says how to start it. */
+import { fileURLToPath } from "node:url";
+import { serve } from "@hono/node-server";
+import { serveStatic } from "@hono/node-server/serve-static";
+import { safeValidateUIMessages } from "ai";
+import { Hono } from "hono";
+import { bodyLimit } from "hono/body-limit";
+import { connect } from "proglog";
+import { ask, resume } from "./chat.ts";
+import { signIn, userOf } from "./issuer.ts";
 
-/** All servers of the cluster, or one. */
-const SERVERS = (process.env["PROGLOG_SERVERS"] ?? "127.0.0.1:8400").split(",");
-const PORT = Number(process.env["PORT"] ?? 8000);
-const RETRY_MS = 200;
+const {
+  PROGLOG_SERVERS = "http://localhost:8400",
+  PROGLOG_TOKEN = "",
+  PORT = "8000",
+} = process.env;
+const servers = PROGLOG_SERVERS.split(",");
+const chats = connect(servers, { token: PROGLOG_TOKEN }).topic("chats");
 
-/** Simulates a language model that produces its answer in small parts. */
-async function* answerTo(question: string): AsyncGenerator<string> {
-  yield `You asked: ${question} I count to 100: `;
-  for (let number = 1; number <= 100; number += 1) {
-    await new Promise((resolve) => setTimeout(resolve, 50));
-    yield number < 100 ? `${number}, ` : `${number}.`;
+const app = new Hono<{ Variables: { user: string } }>();
+app.use(bodyLimit({ maxSize: 2 ** 20 }));
+
+app.post("/sign-in", async (c) => {
+  const { user, password } = await c.req.parseBody();
+  const jwt = await signIn(`${user}`, `${password}`);
+  return jwt ? c.json({ user, jwt, servers }) : c.text("The name or the password is wrong.", 401);
+});
+
+// The backend's token reaches every key, so the user must come from a verified JWT and from nowhere else.
+app.use("/api/*", async (c, next) => {
+  const user = await userOf(c.req.header("authorization")?.replace(/^Bearer /, "") ?? "");
+  if (user === undefined) return c.text("Sign in first.", 401);
+  c.set("user", user);
+  return await next();
+});
+
+app.post("/api/chat", async (c) => {
+  const body = await c.req.json<{ id?: unknown; messages?: unknown }>().catch(() => null);
+  const { id, messages } = body ?? {};
+  const checked = await safeValidateUIMessages({ messages });
+  if (typeof id !== "string" || !/^[\w-]{1,64}$/.test(id) || !checked.success) {
+    return c.text("Expected JSON with an id and messages.", 400);
   }
-}
+  return await ask(chats, c.var.user, id, checked.data);
+});
 
-/** The index of the server that responded last. The next request tries it first. */
-let current = 0;
+app.get("/api/chat/:id{[\\w-]{1,64}}/stream", (c) => resume(chats, c.var.user, c.req.param("id")));
 
-/** Tries the servers in turn until the request succeeds. */
-async function send(id: string, method: string, headers: Record<string, string>, body?: string) {
-  for (;;) {
-    const asked = current;
-    const url = `http://${SERVERS[asked]}/streams/default/answers/${id}`;
-    const signal = AbortSignal.timeout(5_000);
-    const response = await fetch(url, { method, headers, body: body ?? null, signal }).catch(
-      () => undefined,
-    );
-    if (response?.ok) return;
-    if (response !== undefined && response.status < 500 && response.status !== 429) {
-      throw new Error(`${method} ${url}: ${await response.text()}`);
-    }
-    if (current === asked) current = (asked + 1) % SERVERS.length;
-    await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-  }
-}
+// The page loads the client's modules as they are. An application with a bundler does not need this route.
+app.get(
+  "/proglog/*",
+  serveStatic({
+    root: fileURLToPath(new URL("..", import.meta.resolve("proglog"))),
+    rewriteRequestPath: (path) => path.slice("/proglog".length),
+  }),
+);
+app.get("/", serveStatic({ root: import.meta.dirname }));
 
-/** Writes an answer. Each part has a sequence number, so a retry never appends it twice. */
-async function write(id: string, question: string): Promise<void> {
-  let seq = 0;
-  const append = (headers: Record<string, string>, body?: string) => {
-    const producer = { "producer-id": "app", "producer-epoch": "0", "producer-seq": `${seq}` };
-    seq += 1;
-    return send(id, "POST", { "content-type": "text/plain", ...producer, ...headers }, body);
-  };
-  for await (const part of answerTo(question)) await append({}, part);
-  await append({ "stream-closed": "true" });
-}
-
-createServer(async (request, response) => {
-  if (request.method === "POST") {
-    const parts: Buffer[] = [];
-    for await (const part of request) parts.push(part);
-    const id = crypto.randomUUID();
-    await send(id, "PUT", { "content-type": "text/plain", "stream-ttl": "86400" });
-    write(id, Buffer.concat(parts).toString()).catch(console.error);
-    response.end(id);
-  } else if (request.url === "/servers") {
-    response.end(JSON.stringify(SERVERS));
-  } else {
-    response.setHeader("content-type", "text/html; charset=utf-8");
-    response.end(readFileSync(new URL("index.html", import.meta.url)));
-  }
-}).listen(PORT, "127.0.0.1", () => console.log(`Open http://localhost:${PORT}`));
+serve({ fetch: app.fetch, hostname: "127.0.0.1", port: Number(PORT) }, ({ port }) => {
+  console.log(`Open http://localhost:${port}`);
+});

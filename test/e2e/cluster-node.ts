@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
-import { createClient } from "@connectrpc/connect";
+import { createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { ClusterService } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
 import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
@@ -31,6 +31,8 @@ export interface NodePlace {
   readonly env: Readonly<Record<string, string>>;
   /** False when nothing cuts the network: a test that stands still takes pings for lost. */
   readonly hasPings: boolean;
+  /** True if the server refuses anonymous callers. Its clients then send its administrator token. */
+  readonly isClosed?: boolean;
 }
 
 export type NodeClients = ReturnType<ClusterNode["clients"]>;
@@ -71,6 +73,11 @@ export class ClusterNode {
   get id(): string {
     const text = readFileSync(`${this.place.dataDir}/node.json`, "utf8");
     return (JSON.parse(text) as { readonly nodeId: string }).nodeId;
+  }
+
+  /** The administrator token, once the server has started. */
+  get adminToken(): string {
+    return readFileSync(`${this.place.dataDir}/admin-token`, "utf8").split("\n")[1] ?? "";
   }
 
   /** What it has logged in this life. */
@@ -154,9 +161,14 @@ export class ClusterNode {
   /** Stock clients over gRPC, with a connection of their own. */
   clients() {
     const pings = { pingIntervalMs: PING_INTERVAL_MS, pingTimeoutMs: PING_TIMEOUT_MS };
+    const authenticate: Interceptor = (next) => (request) => {
+      request.header.set("authorization", `Bearer ${this.adminToken}`);
+      return next(request);
+    };
     const transport = createGrpcTransport({
       baseUrl: `http://${this.address}`,
       ...(this.place.hasPings && pings),
+      ...(this.place.isClosed && { interceptors: [authenticate] }),
     });
     return {
       log: createClient(LogService, transport),

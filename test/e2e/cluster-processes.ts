@@ -21,6 +21,8 @@ export interface ClusterOptions {
   readonly executable?: string;
   /** See `NodePlace`; default: true. */
   readonly hasPings?: boolean;
+  /** See `NodePlace`; default: false. */
+  readonly isClosed?: boolean;
   /** Each server in a network namespace of its own. */
   readonly hasNetwork?: boolean;
   /** Each server with a clock that can be set. */
@@ -208,6 +210,7 @@ export class ClusterProcesses {
       prefix: this.network?.prefixOf(name) ?? [],
       env: clock?.env ?? {},
       hasPings: this.#options.hasPings !== false,
+      isClosed: this.#options.isClosed === true,
     });
     node.executable = this.#options.executable ?? node.executable;
     if (disk !== undefined) this.disks.set(node, disk);
