@@ -277,3 +277,16 @@ test("outcomes and state are those of the golden file", async () => {
 function plain(value: unknown): unknown {
   return JSON.parse(JSON.stringify(value));
 }
+
+test("keys for tickets need feature level 9, and are a part of the checkpoint", () => {
+  const key = new Uint8Array(32).fill(7);
+  const keysAt = (featureLevel: number) => {
+    const state = new CatalogueState();
+    const server = { ...serverOf("n1"), featureLevel };
+    state.apply({ kind: "found", clusterId: "c", server, clockUs: 0 });
+    state.apply({ kind: "access", change: { kind: "ticketKey", nodeId: "n1", key }, clockUs: 0 });
+    return [...CatalogueState.decode(state.encode()).access.ticketKeys()];
+  };
+  assert.deepEqual(keysAt(8), []);
+  assert.deepEqual(keysAt(9), [["n1", key]]);
+});

@@ -34,7 +34,7 @@ interface Holder {
   readonly host: Host;
   readonly log: Log;
   readonly services: ServerConnection;
-  /** Its tickets, by topic. */
+  /** Its tickets, by the path of the stream. */
   readonly tickets: Map<string, string>;
   /** Its revocation has been requested, so servers may refuse it. */
   isRevoking: boolean;
@@ -136,11 +136,12 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
     needs: CONSUME,
     async call(world, { host, services, tickets }, topic) {
       // An earlier ticket may be from a server that has crashed since, and its token may have been revoked.
-      const earlier = tickets.get(topic);
-      const request = { topic, key: "one", ttl: { seconds: 3_600n } };
+      const key = world.pick([...KEYS, "one"]);
+      const earlier = tickets.get(`${topic}/${key}`);
+      const request = { topic, key, ttl: { seconds: 3_600n } };
       const ticket = earlier ?? (await services.access.createTicket(request)).ticket;
-      tickets.set(topic, ticket);
-      const url = `${world.pick(host.urls)}/streams/${topic}/one?ticket=${ticket}`;
+      tickets.set(`${topic}/${key}`, ticket);
+      const url = `${world.pick(host.urls)}/streams/${topic}/${key}?ticket=${ticket}`;
       return failureOf(await host.request(url, ""));
     },
   },
