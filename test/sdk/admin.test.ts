@@ -198,11 +198,6 @@ test("tokens and grants, with keys and groups", async () => {
     await assert.rejects(createAdmin(user).listTokens(), denied);
     const { name, kind } = await createAdmin(user).whoAmI();
     assert.deepEqual([name, kind], ["u17", "token"]);
-    const { ticket } = await createAdmin(user).createTicket("chats", "user-17/none", { ttl: "1m" });
-    const url = `http://${server.address.replace("http://", "")}/streams/chats/user-17/none`;
-    assert.equal((await fetch(url)).status, 401);
-    assert.equal((await fetch(`${url}?ticket=${ticket}`)).status, 404);
-
     const { ticket } = await createAdmin(user).createTicket("chats", "u17/a", { ttl: "1m" });
     const statusWith = async (query: string) =>
       (await fetch(`${server.address}/streams/chats/u17/a${query}`)).status;
