@@ -40,7 +40,7 @@ const TABLE = {
   TOPIC_NAME_INVALID: {
     code: "invalid_argument",
     when: "The topic name is not valid.",
-    fix: "Use 1 to 128 characters from `[a-z0-9._-]`, beginning and ending with a letter or digit.",
+    fix: "Use 1 to 249 characters from `[A-Za-z0-9._-]`. The names `.`, `..` and `_cluster`, and those that begin with `_proglog`, are reserved.",
     metadata: ["topic"],
   },
   FIELD_INVALID: {
@@ -100,6 +100,24 @@ const TABLE = {
     when: "The topic's ID does not match the `topic_id` in the request, for example because the topic was deleted and created again.",
     fix: "Discard any saved offsets, because they now refer to different records. Start again with the topic's current ID.",
     metadata: ["topic", "topicId"],
+  },
+  PARTITION_REQUIRED: {
+    code: "failed_precondition",
+    when: "The topic is partitioned, and the request applies to one partition but does not select one. Clients before version 0.5.0 get this error when they open a producer, join a consumer group or read a whole topic.",
+    fix: "Upgrade the client, or name a partition in place of the topic, such as `events~3`.",
+    metadata: ["topic", "topicId", "partitionCount", "partitioning"],
+  },
+  KEYS_SPAN_PARTITIONS: {
+    code: "invalid_argument",
+    when: "The keys of a batch, a condition or a lookup, or the IDs of records without a key, belong to different partitions. A request is atomic only within one partition.",
+    fix: "Send one request for each partition. Keep data that must change together under one key, or in a topic with one partition.",
+    metadata: ["topic", "key", "otherKey", "partition", "otherPartition", "partitionCount"],
+  },
+  WRONG_PARTITION: {
+    code: "invalid_argument",
+    when: "The topic is partitioned by key, and the request uses a key in a partition that the key does not belong to.",
+    fix: "Name only the topic, and let the server select the partition. In a client that selects partitions, use the murmur2 partitioner of Kafka's Java client. To let clients choose freely, create the topic with `--partitioning client`.",
+    metadata: ["topic", "key", "partition", "expectedPartition", "partitionCount"],
   },
   TOPIC_EXISTS: {
     code: "already_exists",

@@ -7,7 +7,7 @@ import {
 } from "@bufbuild/protobuf";
 import { durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import { GroupOrder, GroupSettingsSchema } from "../gen/proglog/v1/group_service_pb.ts";
-import { TopicSettingsSchema } from "../gen/proglog/v1/topic_service_pb.ts";
+import { Partitioning, TopicSettingsSchema } from "../gen/proglog/v1/topic_service_pb.ts";
 import {
   choice,
   duration,
@@ -110,8 +110,25 @@ const LARGE_SIZE: ValueType = {
 };
 /** Checked here, since the server's message would be in milliseconds. */
 const AGE = time(TOPIC_RULES.retentionAgeMs);
+const PARTITIONING: ValueType = {
+  type: choice("key", "client"),
+  toField: (word) => (word === "client" ? Partitioning.CLIENT : Partitioning.KEY),
+  fromField: (field) => (field === Partitioning.CLIENT ? "client" : "key"),
+};
 
 export const TOPIC_SETTINGS = settingFlags(TopicSettingsSchema, [
+  [
+    "partitions",
+    plain(integer(TOPIC_RULES.partitions)),
+    "Number of partitions. It cannot be changed after the topic is created.",
+    TOPIC_RULES.partitions.fallback,
+  ],
+  [
+    "partitioning",
+    PARTITIONING,
+    "Whether the hash of a record's key or the client selects its partition. It cannot be changed after the topic is created.",
+    "key",
+  ],
   [
     "max-record-bytes",
     SIZE,

@@ -1,6 +1,7 @@
 import type { ClusterAccess } from "../access/access-control.ts";
 import type { AccessCommand, AccessOutcome } from "../access/access-state.ts";
 import type { Member, MemberState } from "../metadata/members.ts";
+import type { PartitionedTopic } from "../topics/partitioning.ts";
 import type { Waiting } from "../topics/topics.ts";
 
 export const TOPIC_IDS_MAX = 1_000;
@@ -116,8 +117,8 @@ export function topicSetOf(entries: readonly { readonly id: number }[]): TopicSe
 }
 
 /**
- * Names a partition, which is the unit of replication: one Raft log with its replicas. Every topic is one partition, and
- * so is the catalogue, under the name `_cluster`.
+ * Names a partition, which is the unit of replication: one Raft log with its replicas. It is a topic with one partition,
+ * a partition such as `events~3`, or the catalogue, under the name `_cluster`.
  */
 export interface PartitionAddress {
   readonly topic: string;
@@ -238,6 +239,8 @@ export interface ClusterView {
   readonly nodeId: string;
   /** Empty until this server belongs to a cluster. */
   readonly clusterId: string;
+  /** Undefined unless `name` is that of a partitioned topic. It is called for every request, so it must be cheap. */
+  partitioned(name: string): PartitionedTopic | undefined;
   /** Says which server can serve a request for the partition. It is called for every request, so it must be cheap. */
   routePartition(address: PartitionAddress, need: TopicNeed): PartitionRoute;
   /**

@@ -16,6 +16,7 @@ import {
 } from "../metadata/rebalance.ts";
 import { refusalError, topicNotFound } from "../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../topics/names.ts";
+import type { PartitionedTopic } from "../topics/partitioning.ts";
 import type { Waiting } from "../topics/topics.ts";
 import type {
   ClusterStatus,
@@ -92,12 +93,18 @@ export class NodeView implements ClusterView {
     });
   }
 
+  partitioned(name: string): PartitionedTopic | undefined {
+    return this.#node.catalogue.state.partitioned(name);
+  }
+
   routePartition({ topic: name }: PartitionAddress, need: TopicNeed): PartitionRoute {
     const { catalogue, replicas } = this.#node;
     const { state, replica } = catalogue;
     if (name === CLUSTER_TOPIC_NAME) return this.#routeReplica(replica, "leader");
     const entry = state.get(name);
-    if (entry === undefined) return state.members().length > 1 ? MISSING : HERE;
+    // Every server can refuse the name of a partitioned topic.
+    if (entry === undefined)
+      return state.members().length > 1 && !state.partitioned(name) ? MISSING : HERE;
     const partition = replicas.topic(entry.id)?.partition;
     if (partition !== undefined) return this.#routeReplica(partition, need);
     // What is wrong with it is told here, unless others have it too.
@@ -131,7 +138,7 @@ export class NodeView implements ClusterView {
       featureLevel: state.featureLevel,
       members: members.length,
       membersDown: members.filter(({ isUp }) => isUp === false).length,
-      topics: state.entries().length,
+      topics: state.topicCount,
       topicsLeaderless: this.leaderlessCount(),
       topicsUnderReplicated: this.underReplicated().length,
       topicsWantingServers: this.#countWantingServers(),

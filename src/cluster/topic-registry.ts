@@ -1,10 +1,12 @@
-import { hasReason, isFatal, ProglogError, withOutcome } from "../base/errors.ts";
+import { assert, hasReason, isFatal, ProglogError, withOutcome } from "../base/errors.ts";
+import type { ProposedCatalogueCommand } from "../metadata/catalogue-state.ts";
 import { type CatalogueEntry, TOPIC_ENTRY_BYTES_MAX } from "../metadata/catalogue-topics.ts";
-import { needLevel } from "../metadata/feature-levels.ts";
-import { planTopic } from "../metadata/placement.ts";
+import { needLevel, PARTITIONS_LEVEL } from "../metadata/feature-levels.ts";
+import { planPartitions, planTopic } from "../metadata/placement.ts";
 import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
 import { topicNotFound, topicRestoring } from "../topics/errors.ts";
-import { checkKnownTopicName, checkTopicName } from "../topics/names.ts";
+import { checkKnownTopicName, checkTopicName, isNarrowTopicName } from "../topics/names.ts";
+import { partitionOf } from "../topics/partitioning.ts";
 import {
   effectiveSettings,
   levelOfSetting,
@@ -23,8 +25,9 @@ import type {
 } from "../topics/topics.ts";
 import { ClusterBackups } from "./backup/backups.ts";
 import type { NodeView } from "./node-view.ts";
-import { foreignOutcome } from "./replicas/catalogue-replica.ts";
+import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import type { LocalNode } from "./replicas/reconciler.ts";
+import { forEachOf } from "./waiting.ts";
 
 /** Plans for a new topic, each after the one before was out of date. */
 const PLANS_MAX = 3;
@@ -34,6 +37,11 @@ const CATALOGUE_BYTES_MAX = LARGE_STATE_BYTES_MAX / 2;
 
 /** Longest wait for a leader of a new topic before its creation is answered nevertheless. */
 const LED_MS_MAX = 3_000;
+
+/** Replicas of one topic that are created or deleted at the same time. */
+const SETTLING_MAX = 16;
+
+const FIXED_SETTINGS: readonly TopicSettingName[] = ["partitions", "partitioning"];
 
 /** All topics of the cluster, by name. */
 export class TopicRegistry implements Topics {
@@ -53,16 +61,22 @@ export class TopicRegistry implements Topics {
 
   async create(name: string, settings: TopicSettings): Promise<TopicInfo> {
     checkTopicName(name);
-    const checked = TOPIC_SETTING_TABLE.check(settings);
+    if (!isNarrowTopicName(name)) {
+      const what = `create topic "${name}", whose name is not valid before version 0.5.0`;
+      needLevel(this.#node.hasLevel, PARTITIONS_LEVEL, what);
+    }
+    const given = TOPIC_SETTING_TABLE.check(settings);
+    const isPartitioned = (given.partitions ?? 1) > 1;
+    const checked = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
     this.#refuseNewer(Object.keys(checked));
-    const entry = await this.#createEntry(name, checked);
+    const entries = await this.#createEntries(name, checked);
     try {
-      await this.#node.replicas.settle(entry.id);
-      await this.#untilLed(entry.id);
+      await forEachOf(entries, SETTLING_MAX, ({ id }) => this.#node.replicas.settle(id));
+      await this.#untilLed(entries);
     } catch (error) {
       throw outcomeUnknown(error);
     }
-    return this.#infoOf(entry);
+    return this.#infoOf(entries);
   }
 
   async update(
@@ -71,9 +85,12 @@ export class TopicRegistry implements Topics {
     cleared: readonly TopicSettingName[],
   ): Promise<TopicInfo> {
     const handle = this.#handle(name);
-    const checked = TOPIC_SETTING_TABLE.check(changes);
-    this.#refuseNewer([...Object.keys(checked), ...cleared]);
-    const info = await handle.update(checked, cleared);
+    const given = TOPIC_SETTING_TABLE.check(changes);
+    refuseRepartitioning(handle.info, given, cleared);
+    const checked = TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
+    const reset = cleared.filter((setting) => !FIXED_SETTINGS.includes(setting));
+    this.#refuseNewer([...Object.keys(checked), ...reset]);
+    const info = await handle.update(checked, reset);
     if (changes.replicationFactor !== undefined || cleared.includes("replicationFactor")) {
       const replicationFactor = info.settings.replicationFactor ?? 0;
       await this.#node.catalogue.submit({ kind: "target", topicId: info.id, replicationFactor });
@@ -85,19 +102,22 @@ export class TopicRegistry implements Topics {
     checkKnownTopicName(name);
     const command = { kind: "delete", name, topicId } as const;
     const outcome = await this.#node.catalogue.propose(command, { topic: name, makesRoom: true });
-    if (outcome.kind !== "deleted") throw foreignOutcome(outcome);
-    const { id } = outcome.entry;
-    this.#node.replicas.topic(id)?.handle.end(topicNotFound(name));
-    await this.#node.replicas.settle(id).catch((error) => {
-      // The topic is gone for all; what the disk does not let go yet is deleted later.
-      if (isFatal(error)) throw outcomeUnknown(error);
-    });
+    const entries = entriesOf(outcome);
+    const { replicas } = this.#node;
+    for (const { id } of entries) replicas.topic(id)?.handle.end(topicNotFound(name));
+    await forEachOf(entries, SETTLING_MAX, ({ id }) =>
+      replicas.settle(id).catch((error) => {
+        // The topic is gone for all; what the disk does not let go yet is deleted later.
+        if (isFatal(error)) throw outcomeUnknown(error);
+      }),
+    );
   }
 
   list(options: TopicFilter): TopicPage {
     const { limit } = options;
-    const found = this.#node.catalogue.state.list({ ...options, limit: limit + 1 });
-    const topics = found.slice(0, limit).map((entry) => this.#infoOf(entry));
+    const { state } = this.#node.catalogue;
+    const found = state.topicNames({ ...options, limit: limit + 1 });
+    const topics = found.slice(0, limit).map((name) => this.#infoOf(state.partitionsOf(name)));
     return { topics, more: found.length > limit };
   }
 
@@ -114,26 +134,35 @@ export class TopicRegistry implements Topics {
     return handle;
   }
 
-  #infoOf(entry: CatalogueEntry): TopicInfo {
-    const handle = this.#node.replicas.topic(entry.id)?.handle;
-    if (handle !== undefined) return handle.info;
-    const { name, id, createTimeUs, settings } = entry;
+  /** @param entries the partitions of one topic */
+  #infoOf(entries: readonly CatalogueEntry[]): TopicInfo {
+    const { replicas } = this.#node;
+    const entry = entries.find(({ id }) => replicas.topic(id) !== undefined) ?? entries[0];
+    assert(entry !== undefined, "A topic has no partition");
+    const { name, id } = partitionOf(entry)?.topic ?? entry;
+    const { createTimeUs, settings } = replicas.topic(entry.id)?.handle.info ?? entry;
     const effective = effectiveSettings(settings, this.#node.settings.topicDefaults);
     return { name, id, createTimeUs, settings, effectiveSettings: effective };
   }
 
   /** Plans again where servers came or went between the plan and its turn. */
-  async #createEntry(name: string, settings: TopicSettings): Promise<CatalogueEntry> {
+  async #createEntries(name: string, settings: TopicSettings): Promise<readonly CatalogueEntry[]> {
     const { topicDefaults, topicCountMax } = this.#node.settings;
-    this.#refuseTooLarge(name);
-    const { replicationFactor } = effectiveSettings(settings, topicDefaults);
+    const { partitions: count, replicationFactor } = effectiveSettings(settings, topicDefaults);
+    this.#refuseTooLarge(name, count);
+    const topic = { name, topicCountMax, settings };
     for (let plans = 1; ; plans += 1) {
-      const places = planTopic(this.#view.layout(), replicationFactor);
-      const command = { kind: "create", name, topicCountMax, settings, places } as const;
+      const layout = this.#view.layout();
+      const command: ProposedCatalogueCommand =
+        count === 1
+          ? { kind: "create", ...topic, places: planTopic(layout, replicationFactor) }
+          : {
+              kind: "createPartitioned",
+              ...topic,
+              partitions: planPartitions(layout, replicationFactor, count),
+            };
       try {
-        const outcome = await this.#node.catalogue.propose(command, { topic: name });
-        if (outcome.kind !== "created") throw foreignOutcome(outcome);
-        return outcome.entry;
+        return entriesOf(await this.#node.catalogue.propose(command, { topic: name }));
       } catch (error) {
         if (plans === PLANS_MAX || !hasReason(error, "PLACEMENT_STALE")) throw error;
       }
@@ -141,15 +170,16 @@ export class TopicRegistry implements Topics {
   }
 
   /**
-   * Resolves when the topic has a leader as far as this server knows, or has no replica here; after some seconds in
-   * any case.
+   * Resolves when each partition has a leader as far as this server knows, or has no replica here; after some seconds
+   * in any case.
    */
-  async #untilLed(topicId: number): Promise<void> {
+  async #untilLed(entries: readonly CatalogueEntry[]): Promise<void> {
     const { clock, changes, replicas } = this.#node;
-    const isLed = () => {
-      const partition = replicas.topic(topicId)?.partition;
-      return partition === undefined || partition.raft.leaderReplicaId !== undefined || undefined;
+    const hasLeader = ({ id }: CatalogueEntry) => {
+      const partition = replicas.topic(id)?.partition;
+      return partition === undefined || partition.raft.leaderReplicaId !== undefined;
     };
+    const isLed = () => entries.every(hasLeader) || undefined;
     const late = new ProglogError("DEADLINE_EXCEEDED", "The topic has no leader yet");
     await changes.until(isLed, clock, LED_MS_MAX, late).catch((error) => {
       if (error !== late) throw error;
@@ -157,18 +187,42 @@ export class TopicRegistry implements Topics {
   }
 
   /** A catalogue that cannot be sent would keep every new server out. @throws TOPIC_LIMIT */
-  #refuseTooLarge(name: string): void {
+  #refuseTooLarge(name: string, partitionCount: number): void {
     const { state } = this.#node.catalogue;
     // A server that is alone can raise the feature level before another one joins.
     const isLarge = state.members().length < 2 || this.#node.hasLevel(2);
     const bytesMax = isLarge ? CATALOGUE_BYTES_MAX : CORE_STATE_BYTES_MAX;
-    const { topicCount } = state;
-    if (state.encodedBytes + TOPIC_ENTRY_BYTES_MAX <= bytesMax) return;
+    const topicCount = state.partitionCount;
+    if (state.encodedBytes + partitionCount * TOPIC_ENTRY_BYTES_MAX <= bytesMax) return;
     throw new ProglogError(
       "TOPIC_LIMIT",
       `Cannot create topic "${name}": the metadata of ${topicCount} topics would exceed ${bytesMax} bytes, ` +
         "which would prevent new servers from joining. Delete topics, or raise the cluster's feature level if it is 1",
       { metadata: { topicCountMax: topicCount } },
+    );
+  }
+}
+
+/** The partitions that a command has created or deleted. */
+function entriesOf(outcome: AcceptedOutcome): readonly CatalogueEntry[] {
+  if ("entries" in outcome) return outcome.entries;
+  if ("entry" in outcome) return [outcome.entry];
+  throw foreignOutcome(outcome);
+}
+
+/** An update may repeat the settings that are fixed, as one does that sends back what it has read. @throws SETTING_INVALID */
+function refuseRepartitioning(
+  { effectiveSettings: present }: TopicInfo,
+  changes: TopicSettings,
+  cleared: readonly TopicSettingName[],
+): void {
+  for (const field of FIXED_SETTINGS) {
+    const wanted = cleared.includes(field) ? TOPIC_SETTING_TABLE.fallbacks[field] : changes[field];
+    if (wanted === undefined || wanted === present[field]) continue;
+    throw new ProglogError(
+      "SETTING_INVALID",
+      `Cannot change ${field}: it is fixed when a topic is created, because a key must keep its partition; create a new topic instead`,
+      { metadata: { field } },
     );
   }
 }

@@ -26,6 +26,9 @@ export const WRITER_HEADER = "proglog-writer";
 /** Marks a forwarded call whose writer owns its producers. Servers send it from feature level 9 on. */
 export const OWNER_HEADER = "proglog-owns-producers";
 
+/** Names the partition for which a call is forwarded, if the call names only its topic. */
+export const PARTITION_HEADER = "proglog-partition";
+
 /** The objects that all HTTP requests of a server share. */
 export interface HttpServerContext extends ServerContext {
   /** Without it, browsers may use any host name. */
@@ -79,6 +82,11 @@ export class HttpOrigin implements Origin {
     } catch {
       return undefined;
     }
+  }
+
+  get forwardedPartition(): number | undefined {
+    const text = fieldText(this.headers, PARTITION_HEADER) ?? "";
+    return /^\d{1,4}$/.test(text) ? Number(text) : undefined;
   }
 
   get addressee(): string | undefined {

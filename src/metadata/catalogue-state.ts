@@ -5,11 +5,22 @@ import {
   AccessState,
 } from "../access/access-state.ts";
 import { ByteReader, ByteWriter, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
-import { type Codec, FLAG, INTEGER, kindOfTag, type OfKind, struct, TEXT } from "../base/codec.ts";
+import {
+  type Codec,
+  FLAG,
+  INTEGER,
+  kindOfTag,
+  listOf,
+  type OfKind,
+  struct,
+  TEXT,
+} from "../base/codec.ts";
 import { never } from "../base/errors.ts";
+import { parsePartitionName, partitionName } from "../base/partitions.ts";
 import { type Refusal, refuse } from "../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME, DEFAULT_TOPIC_NAME, isServerTopic } from "../topics/names.ts";
-import { TOPIC_SETTING_TABLE, TOPIC_SETTINGS } from "../topics/settings.ts";
+import type { PartitionedTopic } from "../topics/partitioning.ts";
+import { TOPIC_SETTING_TABLE, TOPIC_SETTINGS, type TopicSettings } from "../topics/settings.ts";
 import type { TopicFilter } from "../topics/topics.ts";
 import { type CatalogueEntry, TOPIC_ENTRY, TopicTable } from "./catalogue-topics.ts";
 import {
@@ -72,7 +83,7 @@ const COMMANDS = {
       places: PLACES,
     }),
   ],
-  /** `topicId` 0: whichever has the name. */
+  /** Deletes a topic with all of its partitions. `topicId` 0: whichever has the name. */
   delete: [6, struct({ name: TEXT, topicId: INTEGER })],
   /** A topic's own setting has changed: how many servers shall hold it. 0: the default. */
   target: [7, struct({ topicId: INTEGER, replicationFactor: INTEGER })],
@@ -97,6 +108,16 @@ const COMMANDS = {
    * restored from another cluster. Of level 5.
    */
   skip: [13, struct({ topicsBefore: INTEGER })],
+  /** Creates a partitioned topic, with the places of each of its partitions. Of level 9. */
+  createPartitioned: [
+    14,
+    struct({
+      name: TEXT,
+      topicCountMax: INTEGER,
+      settings: TOPIC_SETTING_TABLE,
+      partitions: listOf(PLACES),
+    }),
+  ],
 } as const;
 
 /** A command before it has its entry, and with that the leader's clock. */
@@ -113,6 +134,8 @@ export type CatalogueOutcome =
   | { readonly kind: "created"; readonly entry: CatalogueEntry }
   /** As it was. */
   | { readonly kind: "deleted"; readonly entry: CatalogueEntry }
+  | { readonly kind: "createdPartitioned"; readonly entries: readonly CatalogueEntry[] }
+  | { readonly kind: "deletedPartitioned"; readonly entries: readonly CatalogueEntry[] }
   | { readonly kind: "targeted" }
   | { readonly kind: "placed"; readonly partition: PartitionPlacement }
   | { readonly kind: "left" }
@@ -325,6 +348,7 @@ export class CatalogueState {
     return partitionId === CATALOGUE_PARTITION_ID ? this.#cluster : this.#topics.byId(partitionId);
   }
 
+  /** A topic with one partition, or a partition by its name. Undefined for the name of a partitioned topic. */
   get(name: string): CatalogueEntry | undefined {
     return this.#topics.get(name);
   }
@@ -333,8 +357,28 @@ export class CatalogueState {
     return this.#topics.byId(topicId);
   }
 
+  partitioned(name: string): PartitionedTopic | undefined {
+    return this.#topics.partitioned(name);
+  }
+
+  /** See {@link TopicTable.partitionsOf}. */
+  partitionsOf(name: string): readonly CatalogueEntry[] {
+    return this.#topics.partitionsOf(name);
+  }
+
+  /** A partitioned topic counts once. */
   get topicCount(): number {
+    return this.#topics.topicCount;
+  }
+
+  /** The partitions of all topics. */
+  get partitionCount(): number {
     return this.#topics.size;
+  }
+
+  /** As {@link list}, but with one name for a partitioned topic. */
+  topicNames(options: TopicFilter): string[] {
+    return this.#topics.topicNames(options);
   }
 
   /** Replicas of topics that a node holds, or shall hold. */
@@ -342,12 +386,12 @@ export class CatalogueState {
     return this.#topics.replicaCount(nodeId);
   }
 
-  /** In name order (by UTF-16 units, which for names is byte order). */
+  /** The partitions of all topics, in name order (by UTF-16 units, which for names is byte order). */
   entries(): readonly CatalogueEntry[] {
     return this.#topics.list({ limit: this.#topics.size });
   }
 
-  /** Topics whose names begin with `prefix` and come after `after`, at most `limit`. */
+  /** Entries whose names begin with `prefix` and come after `after`, at most `limit`. */
   list(options: TopicFilter): CatalogueEntry[] {
     return this.#topics.list(options);
   }
@@ -365,6 +409,8 @@ export class CatalogueState {
         return this.#removeServer(command);
       case "create":
         return this.#create(command);
+      case "createPartitioned":
+        return this.#createPartitioned(command);
       case "delete":
         return this.#delete(command);
       case "target":
@@ -472,10 +518,44 @@ export class CatalogueState {
 
   #create(command: CommandOf<"create"> & { readonly clockUs: number }): CatalogueOutcome {
     const { name, topicCountMax, settings, places } = command;
-    if (this.#topics.get(name) !== undefined) return refuse("TOPIC_EXISTS", { topic: name });
-    if (this.#topics.size >= topicCountMax) return refuse("TOPIC_LIMIT", { topicCountMax });
-    if (!this.#canHold(places)) return refuse("PLACEMENT_STALE", { topic: name });
+    const refusal = this.#refusalOfTopic(name, topicCountMax, [places]);
+    if (refusal !== undefined) return refusal;
     this.#lastTimeUs = Math.max(command.clockUs, this.#lastTimeUs);
+    return { kind: "created", entry: this.#addEntry(name, settings, places) };
+  }
+
+  #createPartitioned(
+    command: CommandOf<"createPartitioned"> & { readonly clockUs: number },
+  ): CatalogueOutcome {
+    const { name, topicCountMax, settings, partitions } = command;
+    if (partitions.length < 2 || partitions.length !== settings.partitions)
+      return refuse("FIELD_INVALID", { field: "partitions" });
+    const refusal = this.#refusalOfTopic(name, topicCountMax, partitions);
+    if (refusal !== undefined) return refusal;
+    this.#lastTimeUs = Math.max(command.clockUs, this.#lastTimeUs);
+    // The topic has an ID of its own, so that it is never mistaken for its first partition.
+    this.#nextTopicId += 1;
+    const entries = partitions.map((places, partition) =>
+      this.#addEntry(partitionName(name, partition), settings, places),
+    );
+    return { kind: "createdPartitioned", entries };
+  }
+
+  #refusalOfTopic(
+    name: string,
+    topicCountMax: number,
+    partitions: readonly (readonly WantedPlace[])[],
+  ): Refusal | undefined {
+    const topics = this.#topics;
+    if (name.includes("~")) return refuse("FIELD_INVALID", { field: "name" });
+    if (topics.partitionsOf(name).length > 0) return refuse("TOPIC_EXISTS", { topic: name });
+    if (topics.size + partitions.length > topicCountMax)
+      return refuse("TOPIC_LIMIT", { topicCountMax });
+    if (partitions.every((places) => this.#canHold(places))) return undefined;
+    return refuse("PLACEMENT_STALE", { topic: name });
+  }
+
+  #addEntry(name: string, settings: TopicSettings, places: readonly WantedPlace[]): CatalogueEntry {
     const entry: CatalogueEntry = {
       name,
       id: this.#nextTopicId,
@@ -486,20 +566,25 @@ export class CatalogueState {
     };
     this.#nextTopicId += 1;
     this.#topics.set(entry);
-    return { kind: "created", entry };
+    return entry;
   }
 
   #delete({ name, topicId }: CommandOf<"delete">): CatalogueOutcome {
     if (name === DEFAULT_TOPIC_NAME || isServerTopic(name)) {
       return refuse("TOPIC_RESERVED", { topic: name });
     }
-    const entry = this.#topics.get(name);
+    if (parsePartitionName(name) !== undefined) return refuse("FIELD_INVALID", { field: "name" });
+    const entries = this.#topics.partitionsOf(name);
+    const [entry] = entries;
     if (entry === undefined) return refuse("TOPIC_NOT_FOUND", { topic: name });
-    if (topicId !== 0 && topicId !== entry.id) {
-      return refuse("TOPIC_REPLACED", { topic: name, topicId: entry.id });
-    }
-    this.#topics.delete(entry);
-    return { kind: "deleted", entry };
+    const partitioned = this.#topics.partitioned(name);
+    const { id } = partitioned ?? entry;
+    if (topicId !== 0 && topicId !== id)
+      return refuse("TOPIC_REPLACED", { topic: name, topicId: id });
+    for (const one of entries) this.#topics.delete(one);
+    return partitioned === undefined
+      ? { kind: "deleted", entry }
+      : { kind: "deletedPartitioned", entries };
   }
 
   #target({ topicId, replicationFactor }: CommandOf<"target">): CatalogueOutcome {

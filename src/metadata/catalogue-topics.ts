@@ -1,10 +1,13 @@
 import { ByteWriter } from "../base/bytes.ts";
 import { type Decoded, INTEGER, struct, TEXT } from "../base/codec.ts";
+import { partitionName } from "../base/partitions.ts";
 import { firstNotBefore } from "../base/search.ts";
+import { type PartitionedTopic, partitionOf } from "../topics/partitioning.ts";
 import { TOPIC_SETTING_TABLE } from "../topics/settings.ts";
 import type { TopicFilter } from "../topics/topics.ts";
 import { PLACEMENT } from "./members.ts";
 
+/** A topic with one partition, or one partition of a partitioned topic under a name such as `events~3`. */
 export const TOPIC_ENTRY = struct({
   name: TEXT,
   id: INTEGER,
@@ -27,7 +30,10 @@ export class TopicTable {
   readonly #topics = new Map<string, CatalogueEntry>();
   readonly #namesById = new Map<number, string>();
   /** Of `#topics`, in order: a page is a slice. */
-  readonly #names: string[] = [];
+  readonly #names = new SortedNames();
+  readonly #partitioned = new Map<string, PartitionedTopic>();
+  /** The names of topics, where a partitioned topic has one name. */
+  readonly #topicNames = new SortedNames();
   /** By node: replicas that are wanted there. */
   readonly #replicaCounts = new Map<string, number>();
   #encodedBytes = 0;
@@ -45,6 +51,28 @@ export class TopicTable {
     return name === undefined ? undefined : this.#topics.get(name);
   }
 
+  partitioned(name: string): PartitionedTopic | undefined {
+    return this.#partitioned.get(name);
+  }
+
+  /** The entries of a topic's partitions, in order. It is empty if there is no such topic. */
+  partitionsOf(name: string): CatalogueEntry[] {
+    const length = this.#partitioned.get(name)?.partitionCount;
+    const names =
+      length === undefined ? [name] : Array.from({ length }, (_, at) => partitionName(name, at));
+    return names.flatMap((one) => this.#topics.get(one) ?? []);
+  }
+
+  /** The number of topics, where a partitioned topic counts once. */
+  get topicCount(): number {
+    return this.#topicNames.size;
+  }
+
+  /** In name order. */
+  topicNames(options: TopicFilter): string[] {
+    return this.#topicNames.page(options);
+  }
+
   /** What {@link TOPIC_ENTRY} writes for all topics. */
   get encodedBytes(): number {
     return this.#encodedBytes;
@@ -57,24 +85,14 @@ export class TopicTable {
 
   /** In name order. */
   list(options: TopicFilter): CatalogueEntry[] {
-    const prefix = options.prefix ?? "";
-    const after = options.after ?? "";
-    const result: CatalogueEntry[] = [];
-    let at = Math.max(this.#placeOf(prefix), this.#placeOf(after));
-    if (after !== "" && this.#names[at] === after) at += 1;
-    for (; at < this.#names.length && result.length < options.limit; at += 1) {
-      const entry = this.#topics.get(this.#names[at] ?? "");
-      if (entry === undefined || !entry.name.startsWith(prefix)) break;
-      if (options.isShown?.(entry.name) !== false) result.push(entry);
-    }
-    return result;
+    return this.#names.page(options).flatMap((name) => this.#topics.get(name) ?? []);
   }
 
   /** Adds a topic, or puts it in the place of the one of that name, which has its id. */
   set(entry: CatalogueEntry): void {
     const { name, id } = entry;
     const before = this.#topics.get(name);
-    if (before === undefined) this.#names.splice(this.#placeOf(name), 0, name);
+    if (before === undefined) this.#addName(entry);
     else this.#count(before, -1);
     this.#count(entry, 1);
     this.#topics.set(name, entry);
@@ -86,7 +104,20 @@ export class TopicTable {
     this.#count(entry, -1);
     this.#topics.delete(name);
     this.#namesById.delete(id);
-    this.#names.splice(this.#placeOf(name), 1);
+    this.#names.delete(name);
+    const partition = partitionOf(entry);
+    if (partition !== undefined && partition.index > 0) return;
+    this.#topicNames.delete(partition?.topic.name ?? name);
+    this.#partitioned.delete(partition?.topic.name ?? name);
+  }
+
+  /** The first partition stands for its topic. All partitions are added, and deleted, by one command. */
+  #addName(entry: CatalogueEntry): void {
+    this.#names.add(entry.name);
+    const partition = partitionOf(entry);
+    if (partition !== undefined && partition.index > 0) return;
+    this.#topicNames.add(partition?.topic.name ?? entry.name);
+    if (partition !== undefined) this.#partitioned.set(partition.topic.name, partition.topic);
   }
 
   #count(entry: CatalogueEntry, change: 1 | -1): void {
@@ -97,6 +128,36 @@ export class TopicTable {
       if (count === 0) this.#replicaCounts.delete(nodeId);
       else this.#replicaCounts.set(nodeId, count);
     }
+  }
+}
+
+class SortedNames {
+  readonly #names: string[] = [];
+
+  get size(): number {
+    return this.#names.length;
+  }
+
+  /** The name must be absent. */
+  add(name: string): void {
+    this.#names.splice(this.#placeOf(name), 0, name);
+  }
+
+  /** The name must be present. */
+  delete(name: string): void {
+    this.#names.splice(this.#placeOf(name), 1);
+  }
+
+  page({ prefix = "", after = "", limit, isShown }: TopicFilter): string[] {
+    const result: string[] = [];
+    let at = Math.max(this.#placeOf(prefix), this.#placeOf(after));
+    if (after !== "" && this.#names[at] === after) at += 1;
+    for (; result.length < limit; at += 1) {
+      const name = this.#names[at];
+      if (name === undefined || !name.startsWith(prefix)) break;
+      if (isShown?.(name) !== false) result.push(name);
+    }
+    return result;
   }
 
   /** Place of the first name that is not before `name`. */

@@ -16,7 +16,7 @@ import { ProglogError } from "../base/errors.ts";
  *     level 7  topics: the command `leave-behind` of groups
  *     level 8  topics: the commands that open a producer, create a group and end a restore with an id base
  *     level 9  the catalogue: grants on keys and on groups, and the actions `read`, `append` and `work`; grants
- *              to named issuers; the servers' keys for tickets
+ *              to named issuers; the servers' keys for tickets; partitioned topics; topic names as wide as Kafka's
  *              topics: delayed records, record IDs, stamped writers and their settings; consumer groups that
  *              oversubscribe a topic
  *
@@ -59,6 +59,8 @@ export const TICKETS_LEVEL = 9;
 export const RECORD_OPTIONS_LEVEL = 9;
 /** More than 100 consumer groups on a topic, or settings whose sums exceed its limits. */
 export const MANY_GROUPS_LEVEL = 9;
+/** Partitioned topics, and topic names as wide as Kafka's. */
+export const PARTITIONS_LEVEL = 9;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

@@ -16,7 +16,24 @@ export interface PlaceProposal {
  * @returns no place when there are no members
  */
 export function planTopic(layout: ClusterLayout, replicationFactor: number): WantedPlace[] {
+  return planNew(new PlacementModel(layout), replicationFactor);
+}
+
+/** As {@link planTopic}, for each partition of a new partitioned topic. */
+export function planPartitions(
+  layout: ClusterLayout,
+  replicationFactor: number,
+  partitionCount: number,
+): WantedPlace[][] {
   const model = new PlacementModel(layout);
+  return Array.from({ length: partitionCount }, () => {
+    const places = planNew(model, replicationFactor);
+    for (const { nodeId } of places) model.count(nodeId, 1);
+    return places;
+  });
+}
+
+function planNew(model: PlacementModel, replicationFactor: number): WantedPlace[] {
   const active = model.active();
   const pool = active.length > 0 ? active : model.all();
   const up = pool.filter((nodeId) => model.isUp(nodeId));

@@ -25,6 +25,7 @@ import {
   checkTopicName,
   FENCING_SCOPE,
   GROUP_NAME,
+  PARTITION_NAME_LENGTH,
   PRODUCER_ID,
   RECORD_ID_LENGTH_MAX,
   TOPIC_NAME_LENGTH,
@@ -67,7 +68,7 @@ const TYPE_LIMITS = {
   list: { min: 0, max: 1_000 },
 } as const satisfies Record<string, FieldLimit>;
 
-const TOPIC = { ...TOPIC_NAME_LENGTH, check: checkKnownTopicName };
+const TOPIC = { ...PARTITION_NAME_LENGTH, check: checkKnownTopicName };
 /**
  * All values of the type: an offset after the end of a topic has an error of its own or means the end, and bytes are
  * limited by the topic and the size of a request.
@@ -121,7 +122,7 @@ const setting = ({ min, max }: FieldLimit): FieldLimit => ({ min, max, isChecked
 /** By message and field. */
 export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, FieldLimit>>>> = {
   "proglog.v1.ProduceRequest": {
-    topic: { ...TOPIC_NAME_LENGTH, isCheckedLater: true },
+    topic: { ...PARTITION_NAME_LENGTH, isCheckedLater: true },
     records: { min: 1, max: REQUEST_LIMITS.batchRecordsMax, isCheckedLater: true },
     unchanged_keys: { min: 0, max: UNCHANGED_KEYS_MAX, isCheckedLater: true },
     fencing_scope: FENCING_SCOPE,
@@ -157,6 +158,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
     deletion_retention: setting(TOPIC_SETTINGS.deletionRetentionMs),
     deduplication_window: setting(TOPIC_SETTINGS.deduplicationWindowMs),
     max_delay: setting(TOPIC_SETTINGS.maxDelayMs),
+    partitions: setting(TOPIC_SETTINGS.partitions),
   },
   "proglog.v1.GetTopicRequest": { topic: TOPIC },
   "proglog.v1.ListTopicsRequest": { page_token: PAGE_TOKEN },

@@ -1,7 +1,6 @@
 import { onAbort } from "../base/abortable.ts";
 import { assert } from "../base/errors.ts";
 import { FORWARDED_TO_HEADER } from "../base/routing-headers.ts";
-import type { LeaderPlace } from "../cluster/cluster-view.ts";
 import type { RequestContext } from "../service/context.ts";
 import type { Attempt, Service } from "../service/service.ts";
 import { Relayed } from "../service/service.ts";
@@ -20,6 +19,7 @@ import type {
   ServerStreamingMethod,
   UnaryMethod,
 } from "./method.ts";
+import { spanOf } from "./spanning.ts";
 
 /** The response to a stream without requests. */
 const NO_MESSAGES: MessageSource = { next: () => undefined, close() {} };
@@ -99,16 +99,13 @@ export class MethodServer {
     const request = method.decode(body, call);
     let outcome: Result | Relayed<Encoded>;
     try {
-      outcome = await this.service.run(method.operation, request, call, (attempt) => {
+      const forward = (attempt: Attempt) => {
         // A connection may still be sending the bytes after the attempt has ended.
         claimed?.buffer.detach();
-        return this.#forwardUnary(
-          method,
-          method.toForward?.(body, request, call) ?? body,
-          call,
-          attempt,
-        );
-      });
+        const message = method.toForward?.(body, request, call) ?? body;
+        return this.#forwardUnary(method, message, call, attempt);
+      };
+      outcome = await this.service.run(method.operation, request, call, forward, spanOf(method));
     } catch (thrown) {
       throw method.explain?.(thrown) ?? thrown;
     }
@@ -149,9 +146,9 @@ export class MethodServer {
         ? ""
         : await requests.findTopic((some) => method.topicIn?.(some));
     if (topic === undefined) return NO_MESSAGES;
-    const request = method.decode(requests, topic, call);
-    const onSent = (message: Uint8Array) => countRecords(message, call, method.countRelayed);
     const uncounted = requests.first.flat();
+    const request = method.decode(requests, topic, call, uncounted);
+    const onSent = (message: Uint8Array) => countRecords(message, call, method.countRelayed);
     const outcome = await this.service.run(method.operation, request, call, async (attempt) => {
       if (call.narrowUse !== undefined) {
         assert(
@@ -175,7 +172,9 @@ export class MethodServer {
 }
 
 /** Tells the client which server has served a forwarded call, so that it can send the next one there. */
-function nameLeader(call: Call, { nodeId, address }: LeaderPlace): void {
+function nameLeader(call: Call, { nodeId, address, partition }: Attempt["leader"]): void {
+  // The next call that names this topic may belong to another partition.
+  if (partition !== undefined) return;
   const hint = `${nodeId}@${address}`;
   // A value that no header can hold must not fail a call that has succeeded.
   if (/^[\x21-\x7e]+$/.test(hint)) call.responseHeader.set(FORWARDED_TO_HEADER, hint);

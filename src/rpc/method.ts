@@ -4,6 +4,7 @@ import type { LeaderPlace } from "../cluster/cluster-view.ts";
 import { isPublic } from "../service/access/rules.ts";
 import type { RequestLimits } from "../service/limits.ts";
 import type { Operation } from "../service/operation.ts";
+import type { SpanningRequest } from "../service/service.ts";
 import type { CallStats } from "../service/stats.ts";
 import type { Call, CallRoute } from "./calls/call.ts";
 import { JSON_OPTIONS } from "./calls/protocol.ts";
@@ -54,6 +55,10 @@ export interface UnaryMethod<Request, Result>
   toForward?(body: Uint8Array, request: Request, call: Call): Uint8Array;
   /** Adds the leader to another server's response. */
   addLeader?(response: Uint8Array, leader: LeaderPlace): Encoded;
+  /** Serves a request for all partitions of a partitioned topic, from their encoded responses. See `spanning.ts`. */
+  readonly span?:
+    | ((spanning: SpanningRequest<Request, Uint8Array>) => Promise<Encoded>)
+    | undefined;
 }
 
 /** One request, and a stream of responses. */
@@ -73,8 +78,11 @@ export interface BidiStreamingMethod<Request, Result>
    * @throws MESSAGE_INVALID, FIELD_UNKNOWN
    */
   topicIn?(requests: Messages): string | undefined;
-  /** Must not read `input` yet, because the stream may still be forwarded. */
-  decode(input: AsyncIterable<Messages>, topic: string, call: Call): Request;
+  /**
+   * Must not read `input` yet, because the stream may still be forwarded.
+   * @param first the messages in which the topic was found, which `input` repeats
+   */
+  decode(input: AsyncIterable<Messages>, topic: string, call: Call, first: Messages): Request;
   /**
    * Returns a function that authorizes the messages of a stream before they are forwarded, because the leader trusts
    * them. Without it, the stream of a caller with a narrow action cannot be forwarded.

@@ -13,7 +13,7 @@ import {
 import { fieldError } from "./request-errors.ts";
 
 /** `topicId` is 0 to accept any topic of that name. */
-type ArchivedTopic = Required<TopicRequest>;
+type ArchivedTopic = Required<Pick<TopicRequest, "topic" | "topicId">>;
 
 export const CAPTURE_TOPIC = operation(
   FROM_LEADER,

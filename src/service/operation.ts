@@ -1,5 +1,6 @@
 import type { PartitionAddress, TopicNeed } from "../cluster/cluster-view.ts";
 import { CLUSTER_TOPIC_NAME } from "../topics/names.ts";
+import type { PartitionedTopic } from "../topics/partitioning.ts";
 import type { CallerMeter } from "./access/caller-meter.ts";
 import type { Resource } from "./access/rules.ts";
 import { NO_TOPIC, topicResource } from "./access/rules.ts";
@@ -7,6 +8,7 @@ import type { TopicUse } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
 import type { RequestLimits } from "./limits.ts";
 import type { NodeSource } from "./node-source.ts";
+import type { ChosenPartition } from "./routing/partition-choice.ts";
 
 /** The partition of a request, and which server can serve it. */
 export interface Target extends PartitionAddress {
@@ -23,6 +25,15 @@ export interface Rule<Request> {
   readonly resourceOf: (request: Request) => Resource;
   /** Undefined if every server can serve the request. */
   readonly targetOf: (request: Request) => Target | undefined;
+  /**
+   * Selects the partition of a request that names a partitioned topic. Without it, the request has to name a partition.
+   * @throws PARTITION_REQUIRED, KEYS_SPAN_PARTITIONS
+   */
+  readonly partitionOf?:
+    | ((request: Request, topic: PartitionedTopic) => ChosenPartition)
+    | undefined;
+  /** The request changes something that all partitions of its topic share, so it must not name one of them. */
+  readonly isForWholeTopic?: true | undefined;
 }
 
 /**
@@ -76,6 +87,8 @@ export interface TopicRequest {
   readonly topic: string;
   /** Accepts only the topic with this ID. 0 or absent accepts any topic of that name. */
   readonly topicId?: number;
+  /** Set by the service when it has replaced the name of this topic with that of one of its partitions. */
+  readonly routedIn?: PartitionedTopic;
 }
 
 /** A read that may choose between the leader and any replica. */
@@ -102,6 +115,8 @@ function ofCatalogue(isWrite: boolean): Rule<unknown> {
 
 /** Changes of a topic. */
 export const TO_LEADER = ofTopic("leader", true);
+/** Changes that every partition of a topic makes alike. */
+export const TO_ALL_LEADERS: Rule<TopicRequest> = { ...TO_LEADER, isForWholeTopic: true };
 /** Reads that only the leader of a topic can serve. */
 export const FROM_LEADER = ofTopic("leader", false);
 /** Reads that every replica of a topic can serve. */

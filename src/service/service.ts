@@ -1,10 +1,19 @@
 import { InvariantError } from "../base/errors.ts";
+import { partitionName } from "../base/partitions.ts";
 import { RECORD_OPTIONS_LEVEL } from "../metadata/feature-levels.ts";
+import { type PartitionedTopic, partitionRequired } from "../topics/partitioning.ts";
 import type { Change, RequestContext } from "./context.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Operation, Target } from "./operation.ts";
+import { onAllPartitions, type PartitionOutcome } from "./routing/all-partitions.ts";
 import type { Forwarded } from "./routing/errors.ts";
 import { LeaderSearch } from "./routing/leader-search.ts";
+import {
+  checkWholeTopic,
+  mayBeMisrouted,
+  PartitionRouter,
+  toPartition,
+} from "./routing/partition-router.ts";
 
 /** One attempt to have another server serve a request. */
 export interface Attempt extends Forwarded {
@@ -27,6 +36,33 @@ export class Relayed<Response> {
  */
 export type Forward<Outcome> = (attempt: Attempt) => Promise<Outcome>;
 
+/** A request that has been authorized for a partitioned topic, and that concerns all of its partitions. */
+export interface SpanningRequest<Request, Value> {
+  readonly topic: PartitionedTopic;
+  readonly request: Request;
+  /** Serves the request for one partition, here or at its leader. It never rejects. */
+  serve(partition: number): Promise<PartitionOutcome<Value>>;
+  /** The same for all partitions, many at a time. */
+  serveAll(): Promise<PartitionOutcome<Value>[]>;
+}
+
+/** Combines the responses of partitions. Front ends supply this, because they decode the responses of other servers. */
+export type Span<Request, Result, Other> = (
+  spanning: SpanningRequest<Request, Result | Other>,
+) => Promise<Other>;
+
+interface AuthorizedCall<Request, Result, Other> {
+  readonly operation: Operation<Request, Result>;
+  readonly request: Request;
+  readonly context: RequestContext;
+  readonly forward: Forward<Other>;
+  readonly span: Span<Request, Result, Other> | undefined;
+}
+
+interface Failed {
+  readonly error: unknown;
+}
+
 /** The `forward` of an operation that every server serves itself. */
 export const neverForward: Forward<never> = () => {
   throw new InvariantError("An operation without a target was forwarded");
@@ -40,6 +76,7 @@ export const neverForward: Forward<never> = () => {
  * | admit | `admission/admission.ts` | Before the body is read: authentication, deadline, limits and memory budgets. |
  * | authorize | `access/guard.ts` | The caller must have the entrance's action on the resource of the request. |
  * | meter | `access/caller-meter.ts` | Records count against the caller's limits. The front end counts the bytes. |
+ * | partition | `routing/partition-router.ts` | If the request names a partitioned topic, its keys select a partition. |
  * | route | `routing/leader-search.ts` | The request is served here, or forwarded once to the leader. |
  * | validate, serve | the operation | The operation checks its limits, and calls the topic. |
  *
@@ -47,6 +84,7 @@ export const neverForward: Forward<never> = () => {
  */
 export class Service {
   readonly #node: NodeSource;
+  readonly #router = new PartitionRouter();
 
   constructor(node: NodeSource) {
     this.#node = node;
@@ -66,6 +104,7 @@ export class Service {
   /**
    * Authorizes a request, and serves it here or at the server that can.
    * @param context must have been admitted; otherwise the request is refused
+   * @param span serves a request that concerns all partitions of a partitioned topic. Without it, that is refused
    * @throws ProglogError
    */
   async run<Request, Result, Other extends Result | Relayed<unknown> = Result>(
@@ -73,45 +112,104 @@ export class Service {
     request: NoInfer<Request>,
     context: RequestContext,
     forward: Forward<Other>,
+    span?: Span<NoInfer<Request>, NoInfer<Result>, NoInfer<Other>>,
   ): Promise<Result | Other> {
     const change = operation.isWrite ? (request as Change) : undefined;
     context.server.guard?.allow(context, operation.resourceOf(request), change);
+    if (operation.isForWholeTopic) checkWholeTopic(change?.topic ?? "");
     const { meter } = context;
     if (meter !== undefined) operation.meterRequest?.(request, meter);
     const node = this.#node;
+    const { cluster } = node;
     const target = operation.targetOf(request);
     context.partition = target;
     let outcome: Result | Other;
     if (target === undefined) {
       outcome = await operation.serve(node, request, context, "replica");
-    } else if (node.cluster?.routePartition(target, target.need).kind !== "here") {
-      outcome = await this.#search(operation, request, context, target, forward);
+    } else if (
+      cluster?.routePartition(target, target.need).kind !== "here" ||
+      cluster.partitioned(target.topic) !== undefined
+    ) {
+      outcome = await this.#route({ operation, request, context, forward, span }, target);
     } else {
       // Nearly all requests are served here at the first attempt, without the cost of a search.
       try {
         outcome = await operation.serve(node, request, context, target.need);
       } catch (error) {
-        outcome = await this.#search(operation, request, context, target, forward, { error });
+        const call = { operation, request, context, forward, span };
+        outcome = await this.#route(call, target, { error });
       }
     }
     if (meter === undefined || outcome instanceof Relayed) return outcome;
     return operation.meterResult?.(outcome as Result, meter, context) ?? outcome;
   }
 
-  /** @param failed the error of an attempt on this server */
-  async #search<Request, Result, Other>(
-    { isWrite, serve }: Operation<Request, Result>,
-    request: Request,
-    context: RequestContext,
+  /**
+   * Finds the partition of a request, and then its server. It starts again if the search has shown that the topic was
+   * created, or created again, with other partitions than this server knew.
+   * @param failed the error of an attempt on this server
+   */
+  async #route<Request, Result, Other>(
+    call: AuthorizedCall<Request, Result, Other>,
     target: Target,
-    forward: Forward<Other>,
-    failed?: { readonly error: unknown },
+    failed?: Failed,
   ): Promise<Result | Other> {
     const node = this.#node;
-    await node.get(context);
+    await node.get(call.context);
+    const topic = failed === undefined ? node.view.partitioned(target.topic) : undefined;
+    try {
+      if (topic === undefined) return await this.#search(call, target, undefined, failed);
+      return await this.#routeIn(topic, call, target);
+    } catch (thrown) {
+      const isKnown = node.view.partitioned(target.topic)?.id === topic?.id;
+      if (isKnown || !mayBeMisrouted(thrown)) throw thrown;
+      return await this.#route(call, target);
+    }
+  }
+
+  #routeIn<Request, Result, Other>(
+    topic: PartitionedTopic,
+    call: AuthorizedCall<Request, Result, Other>,
+    target: Target,
+  ): Promise<Result | Other> {
+    const { context, operation, request, span } = call;
+    const serve = (partition: number) => {
+      const routed = { ...call, request: toPartition(request, topic, partition) };
+      const address = { ...target, topic: partitionName(topic.name, partition) };
+      context.partition = address;
+      return this.#search(routed, address, partition);
+    };
+    const choose = () => operation.partitionOf?.(request, topic);
+    const chosen = this.#router.select(topic, context.origin, this.#node.view, choose);
+    if (chosen !== undefined) return serve(chosen);
+    // Every server can serve such a request for the whole topic.
+    if (target.orHere === true) return operation.serve(this.#node, request, context, "replica");
+    if (span === undefined) throw partitionRequired(topic);
+    const settle = async (partition: number): Promise<PartitionOutcome<Result | Other>> => {
+      try {
+        return { partition, value: await serve(partition) };
+      } catch (thrown) {
+        // A failed assertion concerns this partition, and not the one that was started last.
+        context.partition = { topic: partitionName(topic.name, partition) };
+        return { partition, error: context.toError(thrown) };
+      }
+    };
+    return span({ topic, request, serve: settle, serveAll: () => onAllPartitions(topic, settle) });
+  }
+
+  /** @param partition set if this server has selected it */
+  async #search<Request, Result, Other>(
+    { operation, request, context, forward }: AuthorizedCall<Request, Result, Other>,
+    target: Target,
+    partition: number | undefined,
+    failed?: Failed,
+  ): Promise<Result | Other> {
+    const { isWrite, serve } = operation;
+    const node = this.#node;
     const search = new LeaderSearch(target, isWrite, context, node.view);
-    return await search.run<Result | Other>(async (leader) => {
-      if (leader === undefined) return await serve(node, request, context, search.need);
+    return await search.run<Result | Other>(async (found) => {
+      if (found === undefined) return await serve(node, request, context, search.need);
+      const leader = partition === undefined ? found : { ...found, partition };
       return await forward({ leader, topic: target.topic, isWrite, context });
     }, failed);
   }

@@ -8,6 +8,7 @@ import {
   ANYWHERE,
   OF_END,
   operation,
+  TO_ALL_LEADERS,
   TO_LEADER,
   TOPIC_TO_CATALOGUE,
   withUse,
@@ -77,13 +78,13 @@ interface UpdateRequest extends TopicRequest {
 }
 
 export const UPDATE_TOPIC = operation(
-  TO_LEADER,
+  TO_ALL_LEADERS,
   (node, { topic, changes, cleared }: UpdateRequest) =>
     node.present.update(topic, changes, cleared),
 );
 
 export const DELETE_TOPIC = operation(
-  TOPIC_TO_CATALOGUE,
+  { ...TOPIC_TO_CATALOGUE, isForWholeTopic: true },
   (node, { topic, topicId }: TopicRequest) => node.present.delete(topic, topicId || undefined),
 );
 

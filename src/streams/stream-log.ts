@@ -14,6 +14,7 @@ import type { RecordSlice, ResponseSizes } from "../service/log/slices.ts";
 import { measureStored } from "../service/log/slices.ts";
 import { TAIL } from "../service/log/tail.ts";
 import type { Operation, TopicRequest } from "../service/operation.ts";
+import { partitionOfKeys } from "../service/routing/partition-choice.ts";
 import type { Service } from "../service/service.ts";
 import type { TopicBounds } from "../service/topics.ts";
 import { GET_BOUNDS } from "../service/topics.ts";
@@ -58,12 +59,16 @@ export function deletionResource({ topic }: StreamPlace, deed: string): TopicRes
   return { kind: "topic", topic, use: () => wideUse(deed) };
 }
 
-/** The operation, authorized as a use of the stream instead of the keys in its request. */
+/** The operation, authorized and routed by the key of the stream instead of the keys in its request. */
 function onStream<Request, Result>(
   operation: Operation<Request, Result>,
   place: StreamPlace,
 ): Operation<Request, Result> {
-  return { ...operation, resourceOf: () => streamResource(place) };
+  return {
+    ...operation,
+    resourceOf: () => streamResource(place),
+    partitionOf: (_request, topic) => partitionOfKeys([encodeText(place.key)], topic),
+  };
 }
 
 /** Reads and appends the records of streams through the service, and meters their bytes. */

@@ -4,6 +4,7 @@ import {
   ProglogError,
   toMetadata,
 } from "../base/errors.ts";
+import { parsePartitionName } from "../base/partitions.ts";
 import type { Reason } from "../base/reasons.ts";
 import { isServerTopic } from "./names.ts";
 
@@ -54,7 +55,7 @@ const REFUSALS: Readonly<Partial<Record<Reason, string>>> = {
   TOPIC_NOT_EMPTY:
     'Cannot restore to topic "{topic}": the topic has already been used, or was restored from a different archive',
   TOPIC_LIMIT:
-    'Cannot create topic "{topic}": the limit of {topicCountMax} topics has been reached',
+    'Cannot create topic "{topic}": the cluster would exceed its limit of {topicCountMax} topics, in which each partition counts as one',
   TOPIC_RESERVED: 'Cannot delete topic "{topic}": the topic is reserved by the server',
   TOPIC_NOT_FOUND: 'Cannot delete topic "{topic}": {whyNone}',
   TOPIC_REPLACED:
@@ -101,8 +102,9 @@ export function topicNotFound(topic: string): ProglogError {
 }
 
 function whyNone(topic: string): string {
-  if (!isServerTopic(topic)) return "the topic does not exist";
-  return "names that begin with _ are reserved for the server's internal topics";
+  if (isServerTopic(topic)) return "the name is reserved for the server's internal topics";
+  if (parsePartitionName(topic) === undefined) return "the topic does not exist";
+  return "the topic does not exist, or does not have this partition";
 }
 
 export function topicRestoring(topic: string): ProglogError {

@@ -1,4 +1,5 @@
 import { ProglogError, shortened } from "../base/errors.ts";
+import { topicOfName } from "../base/partitions.ts";
 
 /** Always there; what `log.v1.Log` reads and writes. */
 export const DEFAULT_TOPIC_NAME = "default";
@@ -6,14 +7,15 @@ export const DEFAULT_TOPIC_NAME = "default";
 /** The catalogue's own group. It has a state and no records, so it cannot be read as a topic. */
 export const CLUSTER_TOPIC_NAME = "_cluster";
 
-/** Begins the keys of the records that hold the states of HTTP streams. */
-export const STREAM_STATE_PREFIX = "$stream/";
+/** Kafka's rule. */
+const TOPIC_NAME = /^(?!\.\.?$)[A-Za-z0-9._-]{1,249}$/;
+const SERVER_TOPIC_NAME = /^(?:_cluster|_proglog[A-Za-z0-9._-]{0,241})$/;
+/** The names that servers below feature level 9 accept. */
+const NARROW_TOPIC_NAME = /^[a-z0-9](?:[a-z0-9._-]{0,126}[a-z0-9])?$/;
 
-const TOPIC_NAME = /^[a-z0-9](?:[a-z0-9._-]{0,126}[a-z0-9])?$/;
-const SERVER_TOPIC_NAME = /^_[a-z0-9](?:[a-z0-9._-]{0,125}[a-z0-9])?$/;
-
-/** Characters of a topic's name. */
-export const TOPIC_NAME_LENGTH = { min: 1, max: 128 };
+/** Characters of the name of a topic, and of the name of a topic or a partition. */
+export const TOPIC_NAME_LENGTH = { min: 1, max: 249 };
+export const PARTITION_NAME_LENGTH = { min: 1, max: TOPIC_NAME_LENGTH.max + "~1023".length };
 
 /** What a producer may call itself; `min` and `max` are characters. */
 export const PRODUCER_ID = {
@@ -54,21 +56,27 @@ const SHOWN_CHARACTERS_MAX = 140;
 export function checkTopicName(name: string): void {
   if (isTopicName(name)) return;
   const topic = shortened(name, SHOWN_CHARACTERS_MAX);
-  throw new ProglogError(
-    "TOPIC_NAME_INVALID",
-    `Cannot use "${topic}" as a topic name: must be 1 to 128 characters from [a-z0-9._-], beginning and ending with a letter or digit`,
-    { metadata: { topic } },
-  );
+  const why = isServerTopic(name)
+    ? "the server reserves _cluster and the names that begin with _proglog"
+    : 'must be 1 to 249 characters from [A-Za-z0-9._-], other than "." and ".."';
+  throw new ProglogError("TOPIC_NAME_INVALID", `Cannot use "${topic}" as a topic name: ${why}`, {
+    metadata: { topic },
+  });
 }
 
 /** True for names that a client's topic may have. */
 export function isTopicName(name: string): boolean {
-  return TOPIC_NAME.test(name);
+  return TOPIC_NAME.test(name) && !isServerTopic(name);
 }
 
-/** As {@link checkTopicName}, for looking a topic up: the server's own names are well formed too. */
+/** True for names that servers below feature level 9 accept. */
+export function isNarrowTopicName(name: string): boolean {
+  return NARROW_TOPIC_NAME.test(name);
+}
+
+/** As {@link checkTopicName}, for looking a topic up: the names of partitions and the server's own are well formed too. */
 export function checkKnownTopicName(name: string): void {
-  if (!isServerTopic(name)) checkTopicName(name);
+  if (!TOPIC_NAME.test(topicOfName(name))) checkTopicName(name);
 }
 
 /** True for names of the server's own topics. */

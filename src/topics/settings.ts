@@ -1,5 +1,6 @@
 import { type ByteReader, type ByteWriter, NewerFormatError } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
+import { PARTITION_COUNT_MAX } from "../base/partitions.ts";
 import { DAY_MS, GIB, KIB, MIB, printSetting } from "../base/units.ts";
 
 interface SettingRule {
@@ -116,6 +117,10 @@ function settingError(name: string, rule: SettingRule, value: number): ProglogEr
 /** 100,000 days: no sum of a time and an age leaves the safe integers. */
 const AGE = { min: 1_000, max: 100_000 * DAY_MS, orZero: true } as const;
 
+/** The hash of a key determines its partition; clients choose the partitions. */
+export const PARTITIONED_BY_KEY = 0;
+export const PARTITIONED_BY_CLIENT = 1;
+
 /**
  * Every setting of a topic, its range (both ends included) and the default unless configured. The
  * server's settings for topics that do not say take the same ranges from here.
@@ -151,6 +156,10 @@ export const TOPIC_SETTINGS = {
   stampWriter: { tag: 13, min: 0, max: 1, fallback: 0, level: 9 },
   /** The longest delay of a record, in milliseconds; 0: delayed records are refused. */
   maxDelayMs: { tag: 14, ...AGE, fallback: 30 * DAY_MS, level: 9 },
+  /** It never changes. Only the partitions of a partitioned topic have this setting and the next. */
+  partitions: { tag: 15, min: 1, max: PARTITION_COUNT_MAX, fallback: 1, level: 9 },
+  /** {@link PARTITIONED_BY_KEY} or {@link PARTITIONED_BY_CLIENT}. It never changes. */
+  partitioning: { tag: 16, min: 0, max: 1, fallback: PARTITIONED_BY_KEY, level: 9 },
 } as const satisfies Record<string, SettingRule>;
 
 export type TopicSettingName = keyof typeof TOPIC_SETTINGS;

@@ -16,6 +16,12 @@ import { idBaseOf } from "./id-base.ts";
 import { hashOfKey, toNumber } from "./keys/hash.ts";
 import { TopicKeyedRecords } from "./keys/keyed-records.ts";
 import { checkProducerId } from "./names.ts";
+import {
+  checkKeyBelongs,
+  checkRecordsBelong,
+  type Partition,
+  partitionOf,
+} from "./partitioning.ts";
 import { ownedId } from "./producer-owners.ts";
 import { IN_FLIGHT_MAX } from "./producers.ts";
 import type { TopicReader } from "./reader.ts";
@@ -60,6 +66,7 @@ export class TopicHandle implements Topic {
   readonly groups: GroupsHandle;
   /** See `id-base.ts`. */
   readonly idBase: number;
+  readonly partition: Partition | undefined;
   readonly #entry: Pick<TopicInfo, "name" | "id" | "createTimeUs">;
   readonly #replica: TopicReplica;
   readonly #raft: Replica<TopicOutcome, ProposedCommand>;
@@ -81,7 +88,7 @@ export class TopicHandle implements Topic {
    * @param topicsBefore how many topics the cluster made before this one
    */
   constructor(
-    entry: Pick<TopicInfo, "name" | "id" | "createTimeUs">,
+    entry: Pick<TopicInfo, "name" | "id" | "createTimeUs" | "settings">,
     replica: TopicReplica,
     raft: Replica<TopicOutcome, ProposedCommand>,
     isSynced: boolean,
@@ -100,6 +107,7 @@ export class TopicHandle implements Topic {
     this.#clock = clock;
     this.usage = new TopicUsage(usage);
     this.#entry = entry;
+    this.partition = partitionOf(entry);
     this.#replica = replica;
     this.#raft = raft;
     this.#isSynced = isSynced;
@@ -150,7 +158,12 @@ export class TopicHandle implements Topic {
     const sent = "count" in batch.records ? batch.records : spansOf(batch.records);
     let marked: MarkedBatch | undefined;
     let recordBytes: number;
+    const { partition } = this;
     try {
+      if (partition !== undefined) {
+        checkRecordsBelong(partition, sent);
+        for (const key of unchanged?.keys ?? []) checkKeyBelongs(partition, key);
+      }
       marked = this.#mark(sent, batch.options, options.sender);
       recordBytes = this.#check(marked?.records ?? sent, sent);
       if (producer !== undefined) checkProducerId(producer.id);
@@ -196,7 +209,9 @@ export class TopicHandle implements Topic {
       const synced = this.#raft.conf.voters.length > 1 ? "synced-quorum" : "synced-one";
       const durability = this.#isSynced ? synced : "not-synced";
       const lastOffset = firstOffset + recordCount - 1;
-      const answer = { firstOffset, lastOffset, appendTimeUs, durability, duplicate } as const;
+      const appended = { firstOffset, lastOffset, appendTimeUs, durability, duplicate } as const;
+      const answer =
+        partition === undefined ? appended : { ...appended, partition: partition.index };
       if (duplicates === undefined) return answer;
       this.usage.deduplicated(duplicates.length);
       if (recordCount > 0) return { ...answer, duplicates };
@@ -364,6 +379,7 @@ export class TopicHandle implements Topic {
   }
 
   ofKey(key: Uint8Array): KeyedRecords {
+    checkKeyBelongs(this.partition, key);
     const { reader, keys } = this.#replica;
     return new TopicKeyedRecords(this, reader, keys, this.#clock, key);
   }

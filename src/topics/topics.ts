@@ -7,6 +7,7 @@ import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
 import type { Settlement } from "./groups/commands.ts";
 import type { Lag } from "./groups/lag.ts";
 import type { Delivered, Halt } from "./groups/state.ts";
+import type { Partition } from "./partitioning.ts";
 import type {
   EffectiveGroupSettings,
   EffectiveSettings,
@@ -141,6 +142,8 @@ export interface Acknowledgement {
   readonly duplicate: boolean;
   /** The offsets above are those of the other records, if there are any. Absent if no record repeats an ID. */
   readonly duplicates?: readonly DuplicateRecord[] | undefined;
+  /** Absent unless the topic is partitioned. */
+  readonly partition?: number | undefined;
 }
 
 /** Where a read begins. */
@@ -353,10 +356,12 @@ export interface TopicFilter {
   readonly isShown?: (name: string) => boolean;
 }
 
-/** One topic. After it was deleted everything answers TOPIC_NOT_FOUND. */
+/** A topic with one partition, or one partition of a partitioned topic. After it was deleted everything answers TOPIC_NOT_FOUND. */
 export interface Topic extends RecordSource {
   /** As it is now: ask again after an update. */
   readonly info: TopicInfo;
+  /** Undefined unless it is a partition of a partitioned topic. */
+  readonly partition?: Partition | undefined;
   readonly marks: DeletionMarks;
   /** Undefined: compaction was never on. */
   readonly compaction: CompactionProgress | undefined;
@@ -372,7 +377,8 @@ export interface Topic extends RecordSource {
    *
    * @throws NOT_LEADER, NO_QUORUM, BATCH_EMPTY, BATCH_TOO_LARGE, RECORD_TOO_LARGE, OFFSET_MISMATCH, PRODUCER_UNKNOWN,
    *   PRODUCER_FENCED, SEQUENCE_GAP, SEQUENCE_TOO_OLD, FENCED, KEY_CHANGED, CONDITION_EXPIRED, FEATURE_LEVEL_LOW,
-   *   DISK_FULL, RATE_LIMITED, DRAINING, TOPIC_NOT_FOUND, CANCELED, DEADLINE_EXCEEDED, DISK_FAILED, WRITER_UNKNOWN
+   *   DISK_FULL, RATE_LIMITED, DRAINING, TOPIC_NOT_FOUND, CANCELED, DEADLINE_EXCEEDED, DISK_FAILED, WRITER_UNKNOWN,
+   *   WRONG_PARTITION
    */
   produce(batch: ProduceBatch, options?: Appending): Promise<Acknowledgement>;
   /** Begins a new epoch of a producer. @throws FIELD_INVALID, DISK_FULL, RATE_LIMITED, DRAINING, ... */
@@ -384,7 +390,7 @@ export interface Topic extends RecordSource {
   trim(beforeOffset: number, options?: Waiting): Promise<{ readonly firstOffset: number }>;
   /** As {@link RecordSource.readRun}, but with the copies of delayed records (`delays/copies.ts`): for backups. */
   readStored(offset: number, limits: ReadLimits): Promise<RecordRun>;
-  /** The records with this key; with an empty one, all of them. */
+  /** The records with this key; with an empty one, all of them. @throws WRONG_PARTITION */
   ofKey(key: Uint8Array): KeyedRecords;
 }
 

@@ -597,6 +597,7 @@ test("the defaults for topics take what a topic takes, and nothing else", () => 
     | "stampWriter"
     | "maxDelayMs"
     | `compaction${string}`
+    | `partition${string}`
   >;
   const flags: Readonly<Record<Configurable, readonly [flag: string, unit: string]>> = {
     maxRecordBytes: ["topic-max-record-bytes", ""],

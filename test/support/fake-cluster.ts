@@ -52,6 +52,10 @@ export class FakeCluster implements ClusterView {
     this.nodeId = nodeId;
   }
 
+  partitioned(): undefined {
+    return undefined;
+  }
+
   /** Who wait for a change. */
   get waiterCount(): number {
     return this.#waiters.size;

@@ -106,6 +106,10 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
     change: { kind: "grant", name: "n", grants: [{ actions: 1, topic: "t" }] },
   },
   skip: { kind: "skip", clockUs: 13, topicsBefore: 9 },
+  createPartitioned: {
+    ...{ kind: "createPartitioned", clockUs: 14, name: "p", topicCountMax: 9 },
+    ...{ settings: { partitions: 2 }, partitions: [placesOf("n1"), placesOf("n1")] },
+  },
 };
 
 /** In an order in which all can be carried out. */

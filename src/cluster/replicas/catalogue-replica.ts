@@ -247,6 +247,7 @@ function changedPartition(
   outcome: CatalogueOutcome,
 ): number | undefined {
   if (outcome.kind === "created" || outcome.kind === "deleted") return outcome.entry.id;
+  if (outcome.kind === "deletedPartitioned") return undefined;
   if ("partitionId" in command) return command.partitionId;
   return "topicId" in command ? command.topicId : undefined;
 }

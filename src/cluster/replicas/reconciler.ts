@@ -13,6 +13,7 @@ import { placeOn, type ReplicaPlace } from "../../metadata/members.ts";
 import { clusterAheadUs, type DelayHost } from "../../topics/delays/releaser.ts";
 import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
 import { checkKnownTopicName } from "../../topics/names.ts";
+import { partitionOf, partitionRequired } from "../../topics/partitioning.ts";
 import { TopicHandle } from "../../topics/topic.ts";
 import type { NodeContext } from "../context.ts";
 import { forEachOf, orDiskFull } from "../waiting.ts";
@@ -103,14 +104,16 @@ export class Reconciler {
     return this.#topics.get(partitionId);
   }
 
-  /** @throws TOPIC_NOT_FOUND, TOPIC_REPLACED; STORE_CORRUPT for a damaged one; NOT_LEADER while its replica is being made */
+  /** @throws TOPIC_NOT_FOUND, TOPIC_REPLACED, PARTITION_REQUIRED; STORE_CORRUPT for a damaged one; NOT_LEADER while its replica is being made */
   find(name: string, topicId = 0): OpenTopic {
     const entry = this.#catalogue.state.get(name);
     if (entry === undefined) {
       checkKnownTopicName(name);
-      throw topicNotFound(name);
+      const partitioned = this.#catalogue.state.partitioned(name);
+      throw partitioned === undefined ? topicNotFound(name) : partitionRequired(partitioned);
     }
-    if (topicId !== 0 && topicId !== entry.id) throw topicReplaced(name, entry.id, topicId);
+    if (topicId !== 0 && topicId !== entry.id && topicId !== partitionOf(entry)?.topic.id)
+      throw topicReplaced(name, entry.id, topicId);
     const open = this.#topics.get(entry.id);
     if (open !== undefined) return open;
     // A call a moment later, or to another server, finds it.

@@ -7,6 +7,7 @@ import {
   END_USER_HEADER,
   FORWARDED_HEADER,
   OWNER_HEADER,
+  PARTITION_HEADER,
   WRITER_HEADER,
 } from "../../frontend/http-origin.ts";
 import type { HttpCalls } from "../../http/client.ts";
@@ -31,6 +32,8 @@ const TIMEOUT_MS_MAX = 99_999_999;
 interface Addressee {
   readonly address: string;
   readonly nodeId?: string;
+  /** The partition that has been selected for the call. */
+  readonly partition?: number;
 }
 
 /**
@@ -91,15 +94,15 @@ export class ForwardingClient {
   }
 
   async #open(
-    { address, nodeId }: Addressee,
+    server: Addressee,
     context: RequestContext,
     method: string,
     requests: Messages,
   ): Promise<GrpcStream> {
     const stream = await openGrpc(this.#client, {
-      address,
+      address: server.address,
       method,
-      fields: this.#fieldsFor(context, nodeId),
+      fields: this.#fieldsFor(context, server),
       messageBytesMax: MESSAGE_BYTES_MAX,
       caller: context,
     });
@@ -107,10 +110,11 @@ export class ForwardingClient {
     return stream;
   }
 
-  #fieldsFor(context: RequestContext, nodeId: string | undefined): Record<string, string> {
+  #fieldsFor(context: RequestContext, { nodeId, partition }: Addressee): Record<string, string> {
     const fields: Record<string, string> = { [FORWARDED_HEADER]: this.#service.nodeId ?? "" };
     // A server of another cluster may have taken over the address.
     if (nodeId !== undefined) fields[SERVER_ID_HEADER] = nodeId;
+    if (partition !== undefined) fields[PARTITION_HEADER] = `${partition}`;
     // The other server needs only the caller and the trace. The other fields belong to the client or to a proxy.
     const { credentials, trace } = context.origin;
     const { authorization } = credentials.headers;

@@ -109,7 +109,7 @@ function produce(
       const key = idOfIdempotencyKey(fieldText(call.headers, "idempotency-key"));
       const isRefused = request.invalid !== undefined || request.oversize !== undefined;
       if (key === undefined || isRefused || !service.hasRecordIds) return request;
-      return { ...request, options: withIds(request, key), isRewritten: true };
+      return { ...request, options: withIds(request, key), sharedId: key, isRewritten: true };
     },
     toForward: (body, request) => (request.isRewritten ? encodeAppend(request) : body),
     encode: encodeProduceResponse,
@@ -127,6 +127,9 @@ function produceStream(
         yield toAppendRequest(found);
       }
     }
+  }
+  function firstBatchIn(messages: Messages): AppendRequest | undefined {
+    return batchesIn(messages, new ProduceScanner(limits)).next().value;
   }
   /** Each batch holds the buffer of its message, and so does the scanner until it has found the last one. */
   function* claimedBatchesIn(messages: Messages, scanner: ProduceScanner, call: Call) {
@@ -173,8 +176,12 @@ function produceStream(
     kind: "bidi_streaming",
     screenFor,
     operation: APPEND_STREAM,
-    topicIn: (messages) => batchesIn(messages, new ProduceScanner(limits)).next().value?.topic,
-    decode: (input, topic, call) => ({ topic, batches: decode(input, call) }),
+    topicIn: (messages) => firstBatchIn(messages)?.topic,
+    decode: (input, topic, call, first) => ({
+      topic,
+      batches: decode(input, call),
+      firstBatch: () => firstBatchIn(first),
+    }),
     encode: (pipeline) => ({
       next: () => pipeline.next().then((due) => due && encodeProduceStreamResponse(due)),
       close: () => pipeline.close(),
@@ -213,8 +220,8 @@ const CONSUME: UnaryMethod<Filtered<ReadRequest>, ReadResult> = {
     const waitMs = wait === undefined ? 0 : toMilliseconds(wait, "wait");
     return Object.assign(toSelection(message, sizesFor(call)), { recordsMax, bytesMax, waitMs });
   },
-  encode: ({ slice, topicId, cleanOffset }, { isFiltered }) =>
-    encodeConsumeResponse(slice, { topicId, isFiltered, cleanOffset }),
+  encode: ({ slice, topicId, partition, cleanOffset }, { isFiltered }) =>
+    encodeConsumeResponse(slice, { topicId, partition, isFiltered, cleanOffset }),
   toForward: (body, { bytesMax }, call) => limitForJson(body, bytesMax, call),
   countRelayed: recordsAt(CONSUME_RESPONSE_RECORDS_NUMBER),
 };
@@ -246,8 +253,8 @@ function consumeStream(): TailMethod {
     operation: TAIL,
     toRequest,
     decode: (body, call) => toRequest(readRequest(ConsumeStreamRequestSchema, body), call),
-    encode({ slices, topicId, cleanOffset }, { heartbeatMs, isFiltered, isShared }) {
-      const first = { topicId, heartbeatMs, isFiltered, cleanOffset };
+    encode({ slices, topicId, partition, cleanOffset }, { heartbeatMs, isFiltered, isShared }) {
+      const first = { topicId, partition, heartbeatMs, isFiltered, cleanOffset };
       return new TailMessages(slices, isShared ? shared : undefined, first);
     },
     countRelayed: recordsAt(CONSUME_STREAM_RESPONSE_RECORDS_NUMBER),
@@ -303,8 +310,8 @@ const GET_LATEST: UnaryMethod<LatestRequest, LatestResult> = {
       readOffset: readOffset === undefined ? undefined : toOffsetValue(readOffset),
     };
   },
-  encode({ slices, readOffset, topicId }) {
-    const position = { readOffset: BigInt(readOffset), topicId: BigInt(topicId) };
+  encode({ slices, readOffset, topicId, partition }) {
+    const position = { readOffset: BigInt(readOffset), topicId: BigInt(topicId), partition };
     const rest = toBinary(GetLatestResponseSchema, create(GetLatestResponseSchema, position));
     return encodedOf(concat([...slices.map(encodeResult), rest]));
   },

@@ -3,6 +3,7 @@ import {
   CONSUME_RESPONSE_CLEAN_OFFSET_TAG,
   CONSUME_RESPONSE_FILTERED_TAG,
   CONSUME_RESPONSE_HIGH_WATERMARK_TAG,
+  CONSUME_RESPONSE_PARTITION_TAG,
   CONSUME_RESPONSE_RECORDS_TAG,
   CONSUME_RESPONSE_RESUME_OFFSET_TAG,
   CONSUME_RESPONSE_TOPIC_ID_TAG,
@@ -20,6 +21,7 @@ import {
   PRODUCE_RESPONSE_DURABILITY_TAG,
   PRODUCE_RESPONSE_FIRST_OFFSET_TAG,
   PRODUCE_RESPONSE_LAST_OFFSET_TAG,
+  PRODUCE_RESPONSE_PARTITION_TAG,
   PRODUCE_STREAM_RESPONSE_ACKNOWLEDGEMENTS_TAG,
 } from "../../gen/fields.ts";
 import { Durability } from "../../gen/proglog/v1/record_pb.ts";
@@ -42,19 +44,22 @@ import { writeVarintField } from "../protobuf.ts";
 import { checkShown } from "./json-records.ts";
 
 /*
- * Encodes the responses of appends and reads. A field in brackets is omitted when its value is 0.
+ * Encodes the responses of appends and reads. A field in brackets is omitted when its value is 0, and
+ * `partition` when the topic is not partitioned.
  *
- *     ProduceResponse        [first_offset] [last_offset] [append_time_unix_us] [durability] [duplicate], then
+ *     ProduceResponse        [first_offset] [last_offset] [append_time_unix_us] [durability] [duplicate] partition, then
  *                            [index] [offset] for each duplicate record
  *     ProduceStreamResponse  a ProduceResponse for each batch
  *     ConsumedRecord         [offset] [append_time_unix_us] record
  *     ConsumeResponse        a ConsumedRecord for each record, then
- *                            [resume_offset] [high_watermark] [topic_id] [filtered] [clean_offset]
+ *                            [resume_offset] [high_watermark] [topic_id] [filtered] [clean_offset] partition
  *     ConsumeStreamResponse  the fields of ConsumeResponse, with the same tags, then [heartbeat_interval]
  */
 
-/** Three fields of 53 bits and two small ones. Below 128, so that its length is one byte. */
-const RESPONSE_BYTES_MAX = 3 * 9 + 2 * 2;
+const PARTITION_BYTES_MAX = 3;
+
+/** Three fields of 53 bits, two small ones and the partition. Below 128, so that its length is one byte. */
+const RESPONSE_BYTES_MAX = 3 * 9 + 2 * 2 + PARTITION_BYTES_MAX;
 
 const DURABILITIES = {
   "not-synced": Durability.NOT_SYNCED,
@@ -113,15 +118,23 @@ function writeResponse(target: Uint8Array, start: number, answer: Acknowledgemen
     PRODUCE_RESPONSE_DURABILITY_TAG,
     DURABILITIES[answer.durability],
   );
-  return writeVarintField(target, at, PRODUCE_RESPONSE_DUPLICATE_TAG, answer.duplicate ? 1 : 0);
+  at = writeVarintField(target, at, PRODUCE_RESPONSE_DUPLICATE_TAG, answer.duplicate ? 1 : 0);
+  return writePartition(target, at, PRODUCE_RESPONSE_PARTITION_TAG, answer.partition);
 }
 
-/** The fields after the records are at most six numbers of 53 bits, the interval's tag and size, and a flag. */
-const REST_BYTES_MAX = 6 * 9 + 2 + 2;
+function writePartition(target: Uint8Array, at: number, tag: number, partition?: number): number {
+  if (partition === undefined) return at;
+  target[at] = tag;
+  return writeVarint(target, at + 1, partition);
+}
+
+/** The fields after the records are at most six numbers of 53 bits, the interval's tag and size, a flag and the partition. */
+const REST_BYTES_MAX = 6 * 9 + 2 + 2 + PARTITION_BYTES_MAX;
 
 /** Fields that only some responses have. */
 export interface ResponseExtras {
   readonly topicId?: number;
+  readonly partition?: number | undefined;
   readonly heartbeatMs?: number;
   /** Confirms that the selection of the request was applied. */
   readonly isFiltered?: boolean;
@@ -220,13 +233,14 @@ function writeRest(
   target: Uint8Array,
   start: number,
   slice: RecordSlice,
-  { topicId = 0, heartbeatMs, isFiltered = false, cleanOffset = 0 }: ResponseExtras,
+  { topicId = 0, heartbeatMs, isFiltered = false, cleanOffset = 0, partition }: ResponseExtras,
 ): number {
   let at = writeVarintField(target, start, CONSUME_RESPONSE_RESUME_OFFSET_TAG, slice.resumeOffset);
   at = writeVarintField(target, at, CONSUME_RESPONSE_HIGH_WATERMARK_TAG, slice.highWatermark);
   at = writeVarintField(target, at, CONSUME_RESPONSE_TOPIC_ID_TAG, topicId);
   at = writeVarintField(target, at, CONSUME_RESPONSE_FILTERED_TAG, isFiltered ? 1 : 0);
   at = writeVarintField(target, at, CONSUME_RESPONSE_CLEAN_OFFSET_TAG, cleanOffset);
+  at = writePartition(target, at, CONSUME_RESPONSE_PARTITION_TAG, partition);
   if (heartbeatMs === undefined) return at;
   const { seconds, nanos } = toDuration(heartbeatMs);
   const content = at + 2;

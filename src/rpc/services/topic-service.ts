@@ -3,6 +3,7 @@ import type { FieldMask } from "@bufbuild/protobuf/wkt";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import type { PartitionRoute } from "../../cluster/cluster-view.ts";
 import {
+  Partitioning,
   TopicService,
   type TopicSettings as TopicSettingsMessage,
   type TopicSettingsSchema,
@@ -17,7 +18,12 @@ import {
   TRIM_TOPIC,
   UPDATE_TOPIC,
 } from "../../service/topics.ts";
-import type { TopicSettingName, TopicSettings } from "../../topics/settings.ts";
+import {
+  PARTITIONED_BY_CLIENT,
+  PARTITIONED_BY_KEY,
+  type TopicSettingName,
+  type TopicSettings,
+} from "../../topics/settings.ts";
 import type { DeduplicationStatus, TopicInfo } from "../../topics/topics.ts";
 import {
   pageOf,
@@ -34,6 +40,8 @@ import {
 } from "../fields.ts";
 import { messages, toLeaderHint } from "../message-method.ts";
 import type { Method } from "../method.ts";
+import { spanning } from "../spanning.ts";
+import { getPartitionedTopic, updatePartitionedTopic } from "./partitioned-topics.ts";
 
 export interface ServerSelf {
   readonly serverId: string;
@@ -59,36 +67,44 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
       ),
     ),
 
-    getTopic: messages(
-      method.getTopic,
-      GET_TOPIC,
-      ({ topic, consistency }) => ({ topic, consistency: toConsistency(consistency) }),
-      ({ info, status, compaction, deduplication, route }) => {
-        const { firstOffset, nextOffset, diskBytes, lastAppendTimeUs } = status;
-        const leader = leaderOf(route, self());
-        return {
-          topic: toTopicMessage(info),
-          status: {
-            firstOffset: BigInt(firstOffset),
-            nextOffset: BigInt(nextOffset),
-            diskBytes: BigInt(diskBytes),
-            ...(lastAppendTimeUs !== undefined && {
-              lastAppendTimeUnixUs: BigInt(lastAppendTimeUs),
-            }),
-            ...(leader !== undefined && { leader }),
-            ...(deduplication && { deduplication: toDeduplicationMessage(deduplication) }),
-            ...(compaction !== undefined && {
-              compaction: {
-                cleanOffset: BigInt(compaction.cleanOffset),
-                pendingBytes: BigInt(compaction.pendingBytes),
-                removedRecords: BigInt(compaction.removedRecords),
-                freedBytes: BigInt(compaction.freedBytes),
-                deletionMarks: BigInt(compaction.markCount),
-              },
-            }),
-          },
-        };
-      },
+    getTopic: spanning(
+      messages(
+        method.getTopic,
+        GET_TOPIC,
+        ({ topic, consistency, includePartitions }) => ({
+          topic,
+          consistency: toConsistency(consistency),
+          includesPartitions: includePartitions,
+        }),
+        ({ info, status, compaction, deduplication, route }) => {
+          const { firstOffset, nextOffset, diskBytes, lastAppendTimeUs } = status;
+          const leader = leaderOf(route, self());
+          return {
+            topic: toTopicMessage(info),
+            status: {
+              firstOffset: BigInt(firstOffset),
+              nextOffset: BigInt(nextOffset),
+              diskBytes: BigInt(diskBytes),
+              ...(lastAppendTimeUs !== undefined && {
+                lastAppendTimeUnixUs: BigInt(lastAppendTimeUs),
+              }),
+              ...(leader !== undefined && { leader }),
+              ...(deduplication && { deduplication: toDeduplicationMessage(deduplication) }),
+              ...(compaction !== undefined && {
+                compaction: {
+                  cleanOffset: BigInt(compaction.cleanOffset),
+                  pendingBytes: BigInt(compaction.pendingBytes),
+                  removedRecords: BigInt(compaction.removedRecords),
+                  freedBytes: BigInt(compaction.freedBytes),
+                  deletionMarks: BigInt(compaction.markCount),
+                },
+              }),
+            },
+          };
+        },
+      ),
+      method.getTopic.output,
+      getPartitionedTopic,
     ),
 
     listTopics: messages(
@@ -103,14 +119,18 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
 
     updateTopic: withFieldNames(
       FIELDS,
-      messages(
-        method.updateTopic,
-        UPDATE_TOPIC,
-        ({ topic, settings, updateMask }) => ({
-          topic,
-          ...toChanges(FIELDS, toSettings(settings), updateMask),
-        }),
-        toResponse,
+      spanning(
+        messages(
+          method.updateTopic,
+          UPDATE_TOPIC,
+          ({ topic, settings, updateMask }) => ({
+            topic,
+            ...toChanges(FIELDS, toSettings(settings), updateMask),
+          }),
+          toResponse,
+        ),
+        method.updateTopic.output,
+        updatePartitionedTopic,
       ),
     ),
 
@@ -177,11 +197,13 @@ const FIELDS = {
   deduplicationWindowMs: "deduplication_window",
   stampWriter: "stamp_writer",
   maxDelayMs: "max_delay",
+  partitions: "partitions",
+  partitioning: "partitioning",
 } as const satisfies Record<TopicSettingName, string>;
 
 const NUMBERS = [
   ...["maxRecordBytes", "maxSegmentBytes", "maxSegmentRecords"],
-  ...["replicationFactor", "conflictWindowRecords"],
+  ...["replicationFactor", "conflictWindowRecords", "partitions"],
 ] as const satisfies readonly TopicSettingName[];
 
 /** Settings that are durations, by their fields. */
@@ -198,7 +220,11 @@ const AGES = [
 function toSettings(message: TopicSettingsMessage | undefined): TopicSettings {
   const settings: { -readonly [N in TopicSettingName]?: number } = {};
   if (message === undefined) return settings;
-  const { compaction, retentionBytes, stampWriter } = message;
+  const { compaction, partitioning, retentionBytes, stampWriter } = message;
+  if (partitioning !== undefined) {
+    const isByClient = partitioning === Partitioning.CLIENT;
+    settings.partitioning = isByClient ? PARTITIONED_BY_CLIENT : PARTITIONED_BY_KEY;
+  }
   if (stampWriter !== undefined) settings.stampWriter = Number(stampWriter);
   if (compaction !== undefined) settings.compaction = Number(compaction);
   if (retentionBytes !== undefined) {
@@ -218,13 +244,17 @@ function toSettings(message: TopicSettingsMessage | undefined): TopicSettings {
 }
 
 function toSettingsMessage(settings: TopicSettings): MessageInitShape<typeof TopicSettingsSchema> {
-  const { retentionBytes, compaction, stampWriter, ...rest } = settings;
+  const { retentionBytes, compaction, partitioning, stampWriter, ...rest } = settings;
   const message: MessageInitShape<typeof TopicSettingsSchema> = {
     ...rest,
     ...(retentionBytes !== undefined && { retentionBytes: BigInt(retentionBytes) }),
     ...(compaction !== undefined && { compaction: compaction === 1 }),
     ...(stampWriter !== undefined && { stampWriter: stampWriter === 1 }),
   };
+  if (partitioning !== undefined) {
+    const isByClient = partitioning === PARTITIONED_BY_CLIENT;
+    message.partitioning = isByClient ? Partitioning.CLIENT : Partitioning.KEY;
+  }
   for (const [name, field] of AGES) {
     const ageMs = settings[name];
     if (ageMs !== undefined) message[field] = toDuration(ageMs);

@@ -14,8 +14,9 @@ import type { NarrowAction } from "../../access/grants.ts";
 import { type Abortable, AbortSource } from "../../base/abortable.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
+import { topicOfName } from "../../base/partitions.ts";
 import { NARROW_GRANTS_LEVEL, needLevel } from "../../metadata/feature-levels.ts";
-import { checkTopicName, TOPIC_NAME_LENGTH } from "../../topics/names.ts";
+import { checkTopicName, PARTITION_NAME_LENGTH } from "../../topics/names.ts";
 import { ownerFor } from "../../topics/producer-owners.ts";
 import { FairTurns } from "../admission/fair-turns.ts";
 import type { Change, Guard, RequestContext } from "../context.ts";
@@ -123,17 +124,20 @@ export class AccessGuard implements Guard {
     }
   }
 
-  allow(context: RequestContext, resource: Resource, change?: Change): void {
+  allow(context: RequestContext, named: Resource, change?: Change): void {
     const { caller, needs, reason } = context;
     if (reason !== undefined) throw withOutcome(reason, "none");
     if (needs === undefined) this.#refuse(context, undecided(context.method));
     if (needs.needs === "nothing" || needs.needs === "peer") return;
     if (caller === undefined) this.#refuse(context, undecided(context.method));
     if (isAboutTopic(needs)) {
-      if (resource.kind !== "topic") this.#refuse(context, undecided(context.method));
-      const { topic } = resource;
+      if (named.kind !== "topic") this.#refuse(context, undecided(context.method));
       // An overlong name would go into the error, the log, and the cache of decisions.
-      if (topic === "" || topic.length > TOPIC_NAME_LENGTH.max) checkTopicName(topic);
+      if (named.topic === "" || named.topic.length > PARTITION_NAME_LENGTH.max)
+        checkTopicName(named.topic);
+      // Grants are on whole topics.
+      const topic = topicOfName(named.topic);
+      const resource = topic === named.topic ? named : { ...named, topic };
       const narrow = neededNarrowAction(caller, needs, resource);
       const use = narrow && resource.use?.(context.server.limits);
       const refusal = refusalFor(caller, needs, resource, use);

@@ -2,16 +2,18 @@ import { onAbort } from "../../base/abortable.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
+import { type PartitionedTopic, partitionRequired } from "../../topics/partitioning.ts";
 import type { Acknowledgement, Topic } from "../../topics/topics.ts";
 import { ANY_PART } from "../access/topic-use.ts";
 import { LARGE_MESSAGE_BYTES } from "../admission/intake.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
-import type { TopicRequest } from "../operation.ts";
+import type { Rule, TopicRequest } from "../operation.ts";
 import { operation, TO_LEADER, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import type { AppendRequest } from "./append.ts";
 import { checkAppend, meterAppend, useOfBatch } from "./append.ts";
+import { partitionOfBatch } from "./append-partition.ts";
 import { appendBatch } from "./narrow-append.ts";
 
 /** What one stream may have in flight while another caller appends. It is about as much work as single requests may be. */
@@ -26,11 +28,21 @@ export interface AppendStreamRequest extends TopicRequest {
    * repeats the topic of the stream, or has an empty name.
    */
   readonly batches: AsyncIterable<Iterable<AppendRequest>>;
+  /** Returns the first batch without consuming it. */
+  readonly firstBatch: () => AppendRequest | undefined;
 }
 
-/** Appends a stream of batches to one topic, in order, with many of them in flight. */
+const TO_FIRST_BATCH: Rule<AppendStreamRequest> = {
+  ...withUse(TO_LEADER, () => ANY_PART),
+  partitionOf({ firstBatch }, topic) {
+    const batch = firstBatch();
+    return batch && partitionOfBatch(batch, topic);
+  },
+};
+
+/** Appends a stream of batches to one partition, in order, with many of them in flight. */
 export const APPEND_STREAM = operation(
-  withUse(TO_LEADER, () => ANY_PART),
+  TO_FIRST_BATCH,
   async (node, request: AppendStreamRequest, context) => new AppendPipeline(node, request, context),
 );
 
@@ -57,6 +69,8 @@ export class AppendPipeline {
   readonly #context: RequestContext;
   /** The caller was authorized for this topic. */
   readonly #topicName: string;
+  /** Set if the batches name a partitioned topic, of which {@link #topicName} is one partition. */
+  readonly #routedIn: PartitionedTopic | undefined;
   /** Ends this stream's claim on fair turns. Invariant: it is set only while `#pendingCount` is above 0. */
   #release: (() => void) | undefined;
   /** The entries that wait for the topic. The others wait only for the client, which must not throttle other callers. */
@@ -78,9 +92,14 @@ export class AppendPipeline {
    * Begins to take the batches. When the server drains, it takes nothing more, and answers what is under
    * way. When the call is aborted, it ends at once: what was submitted continues, and its results are dropped.
    */
-  constructor(node: NodeSource, { topic, batches }: AppendStreamRequest, context: RequestContext) {
+  constructor(
+    node: NodeSource,
+    { topic, routedIn, batches }: AppendStreamRequest,
+    context: RequestContext,
+  ) {
     this.#node = node;
     this.#topicName = topic;
+    this.#routedIn = routedIn;
     this.#context = context;
     this.#unsubscribe = [
       onAbort(context.server.draining, () => this.#stop()),
@@ -221,10 +240,23 @@ export class AppendPipeline {
   }
 
   /** @throws FIELD_INVALID when the batch names another than the first one; as `NodeSource.topicOf` */
-  #topicOf({ topic: named, topicId = 0 }: AppendRequest): Topic {
-    const topic = this.#topicName;
-    if (named === "" || named === topic) return this.#node.topicOf({ topic, topicId });
-    throw fieldError("batches.topic", `expected "${topic}" as in the first batch, got "${named}"`);
+  #topicOf(batch: AppendRequest): Topic {
+    const { topic: named, topicId = 0 } = batch;
+    const routedIn = this.#routedIn;
+    const first = routedIn?.name ?? this.#topicName;
+    if (named !== "" && named !== first)
+      throw fieldError(
+        "batches.topic",
+        `expected "${first}" as in the first batch, got "${named}"`,
+      );
+    const topic = this.#node.topicOf({ topic: this.#topicName, topicId });
+    if (routedIn === undefined) return topic;
+    const partition = partitionOfBatch(batch, routedIn);
+    if (typeof partition !== "number" || partition === topic.partition?.index) return topic;
+    throw partitionRequired(
+      routedIn,
+      `a stream appends to only one: its first batch selected partition ${topic.partition?.index}, and this batch belongs to partition ${partition}`,
+    );
   }
 
   /** Takes no more batches; those under way are still answered. */

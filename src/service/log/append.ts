@@ -11,6 +11,7 @@ import { UNCHANGED_KEYS_MAX } from "../limits.ts";
 import type { Operation, TopicRequest } from "../operation.ts";
 import { operation, TO_LEADER, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
+import { partitionOfBatch } from "./append-partition.ts";
 import { appendBatch, useOfCheckedBatch } from "./narrow-append.ts";
 
 export interface AppendRequest extends TopicRequest, ProduceBatch {
@@ -25,6 +26,8 @@ export interface AppendRequest extends TopicRequest, ProduceBatch {
   readonly invalid?: ProglogError | undefined;
   /** The size of the whole batch, if it exceeds the limits and the front end has therefore kept only some records. */
   readonly oversize?: BatchSize | undefined;
+  /** The value from which the IDs of all records were derived. It selects the partition in their place. */
+  readonly sharedId?: string | undefined;
 }
 
 interface BatchSize {
@@ -35,6 +38,7 @@ interface BatchSize {
 /** Appends one batch, all of it or nothing. */
 export const APPEND: Operation<AppendRequest, Acknowledgement> = {
   ...withUse(TO_LEADER, useOfBatch),
+  partitionOf: partitionOfBatch,
 
   serve(node, request, context) {
     checkAppend(request, context.server.limits);

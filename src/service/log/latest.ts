@@ -3,9 +3,10 @@ import type { KeyedRecords, Topic } from "../../topics/topics.ts";
 import { useOfKeys } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
 import { toCount } from "../limits.ts";
-import type { ConsistentRead, Operation } from "../operation.ts";
+import type { ConsistentRead, Operation, Rule } from "../operation.ts";
 import { OF_END, operation, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
+import { partitionOfKeys } from "../routing/partition-choice.ts";
 import { traceDelivery } from "../tracing.ts";
 import { readNewestFirst } from "./newest-first.ts";
 import { toOffset } from "./selection.ts";
@@ -26,13 +27,20 @@ export interface LatestResult {
   readonly slices: readonly RecordSlice[];
   readonly readOffset: number;
   readonly topicId: number;
+  /** Absent unless the topic is partitioned. */
+  readonly partition?: number | undefined;
 }
 
 const KEYS_AT_ONCE = 16;
 
+const OF_KEYS: Rule<LatestRequest> = {
+  ...withUse(OF_END, ({ keys }: LatestRequest) => useOfKeys(keys)),
+  partitionOf: ({ keys }, topic) => partitionOfKeys(keys, topic),
+};
+
 /** As {@link READ_LATEST}, for records that a front end reads for its own bookkeeping. They are not metered. */
 export const LOOK_UP = operation(
-  withUse(OF_END, ({ keys }: LatestRequest) => useOfKeys(keys)),
+  OF_KEYS,
   async (node, request: LatestRequest, context, need): Promise<LatestResult> => {
     const empty = request.keys.findIndex((key) => key.length === 0);
     if (empty >= 0)
@@ -59,7 +67,7 @@ export const LOOK_UP = operation(
         slices.push(slice);
       }
     }
-    return { slices, readOffset, topicId: topic.info.id };
+    return { slices, readOffset, topicId: topic.info.id, partition: topic.partition?.index };
   },
 );
 

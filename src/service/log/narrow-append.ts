@@ -1,9 +1,9 @@
 import type { Abortable } from "../../base/abortable.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import { hasReason, withOutcome } from "../../base/errors.ts";
+import { STREAM_STATE_PREFIX } from "../../base/partitions.ts";
 import { cannotLookBack, refusalError, refuse } from "../../topics/errors.ts";
 import { findKey, type RecordKey } from "../../topics/keys/hash.ts";
-import { STREAM_STATE_PREFIX } from "../../topics/names.ts";
 import { isTombstone } from "../../topics/record.ts";
 import type {
   Acknowledgement,

@@ -30,6 +30,8 @@ export interface ReadRequest extends Selection {
 export interface ReadResult {
   readonly slice: RecordSlice;
   readonly topicId: number;
+  /** Absent unless the topic is partitioned. */
+  readonly partition?: number | undefined;
   /** The reader passes it back with its next request. */
   readonly cleanOffset: number;
 }
@@ -68,7 +70,8 @@ export const READ: Operation<ReadRequest, ReadResult> = {
       deletions.check(offset);
     }
     traceDelivery(context, slice);
-    return { slice, topicId: topic.info.id, cleanOffset: deletions.cleanOffset };
+    const { cleanOffset } = deletions;
+    return { slice, topicId: topic.info.id, partition: topic.partition?.index, cleanOffset };
   },
 
   meterResult(result, meter) {

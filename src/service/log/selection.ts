@@ -5,6 +5,7 @@ import type { RecordSource, StartPlace, Topic } from "../../topics/topics.ts";
 import { useOfKeys } from "../access/topic-use.ts";
 import type { ConsistentRead, Rule, TopicRequest } from "../operation.ts";
 import { FROM_REPLICA, withUse } from "../operation.ts";
+import { partitionOfKeys } from "../routing/partition-choice.ts";
 import type { ResponseSizes } from "./slices.ts";
 
 /** Where a read begins. An offset of 2^53 or more is a bigint, and is always out of range. */
@@ -30,6 +31,7 @@ export interface Selection extends StartRequest, ConsistentRead {
 /** Any replica can serve a read, unless it starts from the end of the topic, which only the leader knows. */
 export const BY_SELECTION: Rule<Selection> = {
   ...withUse(FROM_REPLICA, ({ key }: Selection) => useOfKeys([key])),
+  partitionOf: ({ key }, topic) => partitionOfKeys([key], topic),
   targetOf({ topic, start, isNewestFirst, consistency }) {
     const isFromEnd = start === undefined ? isNewestFirst : start.at === "last";
     return { topic, need: consistency ?? (isFromEnd ? "leader" : "replica") };

@@ -34,6 +34,8 @@ export interface SliceSource {
 export interface TailResult {
   readonly slices: SliceSource;
   readonly topicId: number;
+  /** Absent unless the topic is partitioned. */
+  readonly partition?: number | undefined;
   /** The reader passes it back when it reconnects. */
   readonly cleanOffset: number;
 }
@@ -54,7 +56,11 @@ export const TAIL: Operation<TailRequest, TailResult> = {
     };
     const offset = await resolveStart(source, request, context, need);
     const deletions = new DeletionWatch(topic, request, offset);
-    const position = { topicId: topic.info.id, cleanOffset: deletions.cleanOffset };
+    const position = {
+      topicId: topic.info.id,
+      partition: topic.partition?.index,
+      cleanOffset: deletions.cleanOffset,
+    };
     if (request.isNewestFirst) {
       const slices = newestFirst(topic.ofKey(request.key), offset, limits, heartbeatMs, context);
       // A generator that is waiting is woken when the request ends.

@@ -22,7 +22,8 @@ export class AttemptError extends Error {
 }
 
 export interface Forwarded {
-  readonly leader: LeaderPlace;
+  /** With `partition` if the request names only its topic, and this server has selected the partition. */
+  readonly leader: LeaderPlace & { readonly partition?: number };
   readonly topic: string;
   readonly isWrite: boolean;
 }

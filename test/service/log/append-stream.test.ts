@@ -39,7 +39,7 @@ class Bench {
     this.call = new FakeCall(new SimClock(), this.draining.signal, limits);
     const call = this.call as unknown as Call;
     this.#open = (input) => {
-      const request = method.decode(input, "default", call);
+      const request = method.decode(input, "default", call, []);
       return method.encode(new AppendPipeline(node, request, call), request) as MessageSource;
     };
   }

@@ -10,7 +10,9 @@
 // - Offsets count records, starting at 0. Offsets, IDs, epochs and fencing tokens stay
 //   below 2^53. Fields named `*_unix_us` hold microseconds since 1970-01-01 UTC. JSON
 //   encodes all of these as strings, and JSON responses include fields whose value is 0.
-// - Unless a field's comment gives other limits, topic names have 1 to 128 characters,
+// - A field named `topic` holds the name of a topic, or that of one partition, such as
+//   `events~3`. See TopicService for partitioned topics.
+// - Unless a field's comment gives other limits, topic names have 1 to 254 characters,
 //   server IDs 1 to 64, addresses 1 to 259, page tokens up to 4,096 and other strings up to
 //   1,024. Lists have up to 1,000 items, and int32 values must not be negative. A value
 //   outside these limits, or an enum value that the server does not know, fails with

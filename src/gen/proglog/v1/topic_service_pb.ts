@@ -2,19 +2,19 @@
 // @generated from file proglog/v1/topic_service.proto (package proglog.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
-import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
+import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Duration, FieldMask, Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
 import type { LeaderHint, ReadConsistency } from "./record_pb.ts";
 import { file_proglog_v1_record } from "./record_pb.ts";
-import type { Message } from "@bufbuild/protobuf";
+import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
 /**
  * Describes the file proglog/v1/topic_service.proto.
  */
 export const file_proglog_v1_topic_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEitgEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncyLxBQoNVG9waWNTZXR0aW5ncxIdChBtYXhfcmVjb3JkX2J5dGVzGAEgASgNSACIAQESHgoRbWF4X3NlZ21lbnRfYnl0ZXMYAiABKA1IAYgBARIgChNtYXhfc2VnbWVudF9yZWNvcmRzGAMgASgNSAKIAQESMAoNcmV0ZW50aW9uX2FnZRgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIcCg9yZXRlbnRpb25fYnl0ZXMYBSABKARIA4gBARIfChJyZXBsaWNhdGlvbl9mYWN0b3IYBiABKA1IBIgBARIkChdjb25mbGljdF93aW5kb3dfcmVjb3JkcxgNIAEoDUgFiAEBEhcKCmNvbXBhY3Rpb24YCCABKAhIBogBARI1ChJjb21wYWN0aW9uX21pbl9sYWcYDiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSY29tcGFjdGlvbl9tYXhfbGFnGA8gASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjUKEmRlbGV0aW9uX3JldGVudGlvbhgQIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI3ChRkZWR1cGxpY2F0aW9uX3dpbmRvdxgRIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIZCgxzdGFtcF93cml0ZXIYEiABKAhIB4gBARIsCgltYXhfZGVsYXkYEyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb25CEwoRX21heF9yZWNvcmRfYnl0ZXNCFAoSX21heF9zZWdtZW50X2J5dGVzQhYKFF9tYXhfc2VnbWVudF9yZWNvcmRzQhIKEF9yZXRlbnRpb25fYnl0ZXNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvckIaChhfY29uZmxpY3Rfd2luZG93X3JlY29yZHNCDQoLX2NvbXBhY3Rpb25CDwoNX3N0YW1wX3dyaXRlciKiAgoLVG9waWNTdGF0dXMSFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhIKCmRpc2tfYnl0ZXMYAyABKAQSJQoYbGFzdF9hcHBlbmRfdGltZV91bml4X3VzGAQgASgDSACIAQESJgoGbGVhZGVyGAUgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjAKCmNvbXBhY3Rpb24YBiABKAsyHC5wcm9nbG9nLnYxLkNvbXBhY3Rpb25TdGF0dXMSNgoNZGVkdXBsaWNhdGlvbhgHIAEoCzIfLnByb2dsb2cudjEuRGVkdXBsaWNhdGlvblN0YXR1c0IbChlfbGFzdF9hcHBlbmRfdGltZV91bml4X3VzIn0KE0RlZHVwbGljYXRpb25TdGF0dXMSCwoDaWRzGAEgASgEEg8KB21heF9pZHMYAiABKAQSEwoLZXZpY3RlZF9pZHMYAyABKAQSMwoQc2hvcnRlbmVkX3dpbmRvdxgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKFAQoQQ29tcGFjdGlvblN0YXR1cxIUCgxjbGVhbl9vZmZzZXQYASABKAQSFQoNcGVuZGluZ19ieXRlcxgCIAEoBBIXCg9yZW1vdmVkX3JlY29yZHMYAyABKAQSEwoLZnJlZWRfYnl0ZXMYBCABKAQSFgoOZGVsZXRpb25fbWFya3MYBSABKAQiUAoSQ3JlYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzIjcKE0NyZWF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljIlIKD0dldFRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIwCgtjb25zaXN0ZW5jeRgCIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5Il0KEEdldFRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMiTwoRTGlzdFRvcGljc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSEwoLbmFtZV9wcmVmaXgYAyABKAkiUAoSTGlzdFRvcGljc1Jlc3BvbnNlEiEKBnRvcGljcxgBIAMoCzIRLnByb2dsb2cudjEuVG9waWMSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIoEBChJVcGRhdGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5wcm9nbG9nLnYxLlRvcGljU2V0dGluZ3MSLwoLdXBkYXRlX21hc2sYAyABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrIjcKE1VwZGF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljIjUKEkRlbGV0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBCIVChNEZWxldGVUb3BpY1Jlc3BvbnNlIkoKEFRyaW1Ub3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSFQoNYmVmb3JlX29mZnNldBgCIAEoBBIQCgh0b3BpY19pZBgDIAEoBCIpChFUcmltVG9waWNSZXNwb25zZRIUCgxmaXJzdF9vZmZzZXQYASABKAQilAEKEUZpbmRPZmZzZXRSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhYKDGxhc3RfcmVjb3JkcxgDIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIABIwCgtjb25zaXN0ZW5jeRgFIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5QgcKBXN0YXJ0IncKEkZpbmRPZmZzZXRSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSFAoMZmlyc3Rfb2Zmc2V0GAIgASgEEhMKC25leHRfb2Zmc2V0GAMgASgEEhAKCHRvcGljX2lkGAQgASgEEhQKDGNsZWFuX29mZnNldBgFIAEoBDK9BAoMVG9waWNTZXJ2aWNlEk4KC0NyZWF0ZVRvcGljEh4ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2USSgoIR2V0VG9waWMSGy5wcm9nbG9nLnYxLkdldFRvcGljUmVxdWVzdBocLnByb2dsb2cudjEuR2V0VG9waWNSZXNwb25zZSIDkAIBElAKCkxpc3RUb3BpY3MSHS5wcm9nbG9nLnYxLkxpc3RUb3BpY3NSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVzcG9uc2UiA5ACARJOCgtVcGRhdGVUb3BpYxIeLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5VcGRhdGVUb3BpY1Jlc3BvbnNlEk4KC0RlbGV0ZVRvcGljEh4ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2USTQoJVHJpbVRvcGljEhwucHJvZ2xvZy52MS5UcmltVG9waWNSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5UcmltVG9waWNSZXNwb25zZSIDkAICElAKCkZpbmRPZmZzZXQSHS5wcm9nbG9nLnYxLkZpbmRPZmZzZXRSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5GaW5kT2Zmc2V0UmVzcG9uc2UiA5ACAUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEitgEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncyLfBgoNVG9waWNTZXR0aW5ncxIdChBtYXhfcmVjb3JkX2J5dGVzGAEgASgNSACIAQESHgoRbWF4X3NlZ21lbnRfYnl0ZXMYAiABKA1IAYgBARIgChNtYXhfc2VnbWVudF9yZWNvcmRzGAMgASgNSAKIAQESMAoNcmV0ZW50aW9uX2FnZRgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIcCg9yZXRlbnRpb25fYnl0ZXMYBSABKARIA4gBARIfChJyZXBsaWNhdGlvbl9mYWN0b3IYBiABKA1IBIgBARIkChdjb25mbGljdF93aW5kb3dfcmVjb3JkcxgNIAEoDUgFiAEBEhcKCmNvbXBhY3Rpb24YCCABKAhIBogBARI1ChJjb21wYWN0aW9uX21pbl9sYWcYDiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSY29tcGFjdGlvbl9tYXhfbGFnGA8gASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjUKEmRlbGV0aW9uX3JldGVudGlvbhgQIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI3ChRkZWR1cGxpY2F0aW9uX3dpbmRvdxgRIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIZCgxzdGFtcF93cml0ZXIYEiABKAhIB4gBARIsCgltYXhfZGVsYXkYEyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFwoKcGFydGl0aW9ucxgUIAEoDUgIiAEBEjMKDHBhcnRpdGlvbmluZxgVIAEoDjIYLnByb2dsb2cudjEuUGFydGl0aW9uaW5nSAmIAQFCEwoRX21heF9yZWNvcmRfYnl0ZXNCFAoSX21heF9zZWdtZW50X2J5dGVzQhYKFF9tYXhfc2VnbWVudF9yZWNvcmRzQhIKEF9yZXRlbnRpb25fYnl0ZXNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvckIaChhfY29uZmxpY3Rfd2luZG93X3JlY29yZHNCDQoLX2NvbXBhY3Rpb25CDwoNX3N0YW1wX3dyaXRlckINCgtfcGFydGl0aW9uc0IPCg1fcGFydGl0aW9uaW5nInUKD1BhcnRpdGlvblN0YXR1cxIRCglwYXJ0aXRpb24YASABKA0SJwoGc3RhdHVzGAIgASgLMhcucHJvZ2xvZy52MS5Ub3BpY1N0YXR1cxINCgVlcnJvchgDIAEoCRIXCg9zZXR0aW5nc19kaWZmZXIYBCABKAgiogIKC1RvcGljU3RhdHVzEhQKDGZpcnN0X29mZnNldBgBIAEoBBITCgtuZXh0X29mZnNldBgCIAEoBBISCgpkaXNrX2J5dGVzGAMgASgEEiUKGGxhc3RfYXBwZW5kX3RpbWVfdW5peF91cxgEIAEoA0gAiAEBEiYKBmxlYWRlchgFIAEoCzIWLnByb2dsb2cudjEuTGVhZGVySGludBIwCgpjb21wYWN0aW9uGAYgASgLMhwucHJvZ2xvZy52MS5Db21wYWN0aW9uU3RhdHVzEjYKDWRlZHVwbGljYXRpb24YByABKAsyHy5wcm9nbG9nLnYxLkRlZHVwbGljYXRpb25TdGF0dXNCGwoZX2xhc3RfYXBwZW5kX3RpbWVfdW5peF91cyJ9ChNEZWR1cGxpY2F0aW9uU3RhdHVzEgsKA2lkcxgBIAEoBBIPCgdtYXhfaWRzGAIgASgEEhMKC2V2aWN0ZWRfaWRzGAMgASgEEjMKEHNob3J0ZW5lZF93aW5kb3cYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ihQEKEENvbXBhY3Rpb25TdGF0dXMSFAoMY2xlYW5fb2Zmc2V0GAEgASgEEhUKDXBlbmRpbmdfYnl0ZXMYAiABKAQSFwoPcmVtb3ZlZF9yZWNvcmRzGAMgASgEEhMKC2ZyZWVkX2J5dGVzGAQgASgEEhYKDmRlbGV0aW9uX21hcmtzGAUgASgEIlAKEkNyZWF0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncyI3ChNDcmVhdGVUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYyJuCg9HZXRUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSMAoLY29uc2lzdGVuY3kYAiABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeRIaChJpbmNsdWRlX3BhcnRpdGlvbnMYAyABKAgijgEKEEdldFRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSLwoKcGFydGl0aW9ucxgDIAMoCzIbLnByb2dsb2cudjEuUGFydGl0aW9uU3RhdHVzIk8KEUxpc3RUb3BpY3NSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC25hbWVfcHJlZml4GAMgASgJIlAKEkxpc3RUb3BpY3NSZXNwb25zZRIhCgZ0b3BpY3MYASADKAsyES5wcm9nbG9nLnYxLlRvcGljEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKBAQoSVXBkYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzayI3ChNVcGRhdGVUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYyI1ChJEZWxldGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQiFQoTRGVsZXRlVG9waWNSZXNwb25zZSJKChBUcmltVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhUKDWJlZm9yZV9vZmZzZXQYAiABKAQSEAoIdG9waWNfaWQYAyABKAQiKQoRVHJpbVRvcGljUmVzcG9uc2USFAoMZmlyc3Rfb2Zmc2V0GAEgASgEIpQBChFGaW5kT2Zmc2V0UmVxdWVzdBINCgV0b3BpYxgBIAEoCRIWCgxsYXN0X3JlY29yZHMYAyABKARIABIdChNhcHBlbmRfdGltZV91bml4X3VzGAQgASgDSAASMAoLY29uc2lzdGVuY3kYBSABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeUIHCgVzdGFydCJ3ChJGaW5kT2Zmc2V0UmVzcG9uc2USDgoGb2Zmc2V0GAEgASgEEhQKDGZpcnN0X29mZnNldBgCIAEoBBITCgtuZXh0X29mZnNldBgDIAEoBBIQCgh0b3BpY19pZBgEIAEoBBIUCgxjbGVhbl9vZmZzZXQYBSABKAQqWwoMUGFydGl0aW9uaW5nEhwKGFBBUlRJVElPTklOR19VTlNQRUNJRklFRBAAEhQKEFBBUlRJVElPTklOR19LRVkQARIXChNQQVJUSVRJT05JTkdfQ0xJRU5UEAIyvQQKDFRvcGljU2VydmljZRJOCgtDcmVhdGVUb3BpYxIeLnByb2dsb2cudjEuQ3JlYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1Jlc3BvbnNlEkoKCEdldFRvcGljEhsucHJvZ2xvZy52MS5HZXRUb3BpY1JlcXVlc3QaHC5wcm9nbG9nLnYxLkdldFRvcGljUmVzcG9uc2UiA5ACARJQCgpMaXN0VG9waWNzEh0ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVxdWVzdBoeLnByb2dsb2cudjEuTGlzdFRvcGljc1Jlc3BvbnNlIgOQAgESTgoLVXBkYXRlVG9waWMSHi5wcm9nbG9nLnYxLlVwZGF0ZVRvcGljUmVxdWVzdBofLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXNwb25zZRJOCgtEZWxldGVUb3BpYxIeLnByb2dsb2cudjEuRGVsZXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1Jlc3BvbnNlEk0KCVRyaW1Ub3BpYxIcLnByb2dsb2cudjEuVHJpbVRvcGljUmVxdWVzdBodLnByb2dsb2cudjEuVHJpbVRvcGljUmVzcG9uc2UiA5ACAhJQCgpGaW5kT2Zmc2V0Eh0ucHJvZ2xvZy52MS5GaW5kT2Zmc2V0UmVxdWVzdBoeLnByb2dsb2cudjEuRmluZE9mZnNldFJlc3BvbnNlIgOQAgFCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Topic describes a topic as recorded in the cluster metadata.
@@ -200,6 +200,22 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
    * @generated from field: google.protobuf.Duration max_delay = 19;
    */
   maxDelay?: Duration | undefined;
+
+  /**
+   * Number of partitions: 1 to 1,024. The default is 1. It cannot be changed after the topic
+   * is created. The other settings, including `retention_bytes`, apply to each partition.
+   *
+   * @generated from field: optional uint32 partitions = 20;
+   */
+  partitions?: number | undefined;
+
+  /**
+   * How records with a key are assigned to partitions. The default is KEY. It cannot be
+   * changed after the topic is created, and has no effect with one partition.
+   *
+   * @generated from field: optional proglog.v1.Partitioning partitioning = 21;
+   */
+  partitioning?: Partitioning | undefined;
 };
 
 /**
@@ -210,7 +226,50 @@ export const TopicSettingsSchema: GenMessage<TopicSettings> = /*@__PURE__*/
   messageDesc(file_proglog_v1_topic_service, 1);
 
 /**
- * TopicStatus describes the current state of a topic.
+ * PartitionStatus describes one partition of a partitioned topic.
+ *
+ * @generated from message proglog.v1.PartitionStatus
+ */
+export type PartitionStatus = Message<"proglog.v1.PartitionStatus"> & {
+  /**
+   * Number of the partition, starting at 0.
+   *
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * The partition's offsets, size and leader. Not set if they are unknown.
+   *
+   * @generated from field: proglog.v1.TopicStatus status = 2;
+   */
+  status?: TopicStatus | undefined;
+
+  /**
+   * Why `status` is unknown, for example because the partition has no leader.
+   *
+   * @generated from field: string error = 3;
+   */
+  error: string;
+
+  /**
+   * True if the partition's settings differ from those reported for the topic, because an
+   * UpdateTopic has not reached all partitions. Repeat that call.
+   *
+   * @generated from field: bool settings_differ = 4;
+   */
+  settingsDiffer: boolean;
+};
+
+/**
+ * Describes the message proglog.v1.PartitionStatus.
+ * Use `create(PartitionStatusSchema)` to create a new message.
+ */
+export const PartitionStatusSchema: GenMessage<PartitionStatus> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_topic_service, 2);
+
+/**
+ * TopicStatus describes the current state of a topic with one partition, or of a partition.
  *
  * @generated from message proglog.v1.TopicStatus
  */
@@ -271,7 +330,7 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
  * Use `create(TopicStatusSchema)` to create a new message.
  */
 export const TopicStatusSchema: GenMessage<TopicStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 2);
+  messageDesc(file_proglog_v1_topic_service, 3);
 
 /**
  * DeduplicationStatus describes the record IDs that a topic remembers.
@@ -315,7 +374,7 @@ export type DeduplicationStatus = Message<"proglog.v1.DeduplicationStatus"> & {
  * Use `create(DeduplicationStatusSchema)` to create a new message.
  */
 export const DeduplicationStatusSchema: GenMessage<DeduplicationStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 3);
+  messageDesc(file_proglog_v1_topic_service, 4);
 
 /**
  * CompactionStatus describes the progress of compaction on the responding replica.
@@ -365,7 +424,7 @@ export type CompactionStatus = Message<"proglog.v1.CompactionStatus"> & {
  * Use `create(CompactionStatusSchema)` to create a new message.
  */
 export const CompactionStatusSchema: GenMessage<CompactionStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 4);
+  messageDesc(file_proglog_v1_topic_service, 5);
 
 /**
  * Request message for TopicService.CreateTopic.
@@ -374,7 +433,7 @@ export const CompactionStatusSchema: GenMessage<CompactionStatus> = /*@__PURE__*
  */
 export type CreateTopicRequest = Message<"proglog.v1.CreateTopicRequest"> & {
   /**
-   * Name of the new topic.
+   * Name of the new topic: 1 to 249 characters.
    *
    * @generated from field: string topic = 1;
    */
@@ -393,7 +452,7 @@ export type CreateTopicRequest = Message<"proglog.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 5);
+  messageDesc(file_proglog_v1_topic_service, 6);
 
 /**
  * Response message for TopicService.CreateTopic.
@@ -414,7 +473,7 @@ export type CreateTopicResponse = Message<"proglog.v1.CreateTopicResponse"> & {
  * Use `create(CreateTopicResponseSchema)` to create a new message.
  */
 export const CreateTopicResponseSchema: GenMessage<CreateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 6);
+  messageDesc(file_proglog_v1_topic_service, 7);
 
 /**
  * Request message for TopicService.GetTopic.
@@ -435,6 +494,13 @@ export type GetTopicRequest = Message<"proglog.v1.GetTopicRequest"> & {
    * @generated from field: proglog.v1.ReadConsistency consistency = 2;
    */
   consistency: ReadConsistency;
+
+  /**
+   * Accepts a partitioned topic, whose response has `partitions` instead of `status`.
+   *
+   * @generated from field: bool include_partitions = 3;
+   */
+  includePartitions: boolean;
 };
 
 /**
@@ -442,7 +508,7 @@ export type GetTopicRequest = Message<"proglog.v1.GetTopicRequest"> & {
  * Use `create(GetTopicRequestSchema)` to create a new message.
  */
 export const GetTopicRequestSchema: GenMessage<GetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 7);
+  messageDesc(file_proglog_v1_topic_service, 8);
 
 /**
  * Response message for TopicService.GetTopic.
@@ -458,11 +524,18 @@ export type GetTopicResponse = Message<"proglog.v1.GetTopicResponse"> & {
   topic?: Topic | undefined;
 
   /**
-   * The topic's offsets, size and leader.
+   * The topic's offsets, size and leader. Not set for a partitioned topic.
    *
    * @generated from field: proglog.v1.TopicStatus status = 2;
    */
   status?: TopicStatus | undefined;
+
+  /**
+   * For a partitioned topic: all of its partitions, in order.
+   *
+   * @generated from field: repeated proglog.v1.PartitionStatus partitions = 3;
+   */
+  partitions: PartitionStatus[];
 };
 
 /**
@@ -470,7 +543,7 @@ export type GetTopicResponse = Message<"proglog.v1.GetTopicResponse"> & {
  * Use `create(GetTopicResponseSchema)` to create a new message.
  */
 export const GetTopicResponseSchema: GenMessage<GetTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 8);
+  messageDesc(file_proglog_v1_topic_service, 9);
 
 /**
  * Request message for TopicService.ListTopics.
@@ -496,8 +569,8 @@ export type ListTopicsRequest = Message<"proglog.v1.ListTopicsRequest"> & {
   pageToken: string;
 
   /**
-   * Returns only topics whose names start with this prefix. If empty, all topics except the
-   * server's internal ones are returned.
+   * Returns only topics whose names start with this prefix. If empty, all topics are
+   * returned.
    *
    * @generated from field: string name_prefix = 3;
    */
@@ -509,7 +582,7 @@ export type ListTopicsRequest = Message<"proglog.v1.ListTopicsRequest"> & {
  * Use `create(ListTopicsRequestSchema)` to create a new message.
  */
 export const ListTopicsRequestSchema: GenMessage<ListTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 9);
+  messageDesc(file_proglog_v1_topic_service, 10);
 
 /**
  * Response message for TopicService.ListTopics.
@@ -537,7 +610,7 @@ export type ListTopicsResponse = Message<"proglog.v1.ListTopicsResponse"> & {
  * Use `create(ListTopicsResponseSchema)` to create a new message.
  */
 export const ListTopicsResponseSchema: GenMessage<ListTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 10);
+  messageDesc(file_proglog_v1_topic_service, 11);
 
 /**
  * Request message for TopicService.UpdateTopic.
@@ -573,7 +646,7 @@ export type UpdateTopicRequest = Message<"proglog.v1.UpdateTopicRequest"> & {
  * Use `create(UpdateTopicRequestSchema)` to create a new message.
  */
 export const UpdateTopicRequestSchema: GenMessage<UpdateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 11);
+  messageDesc(file_proglog_v1_topic_service, 12);
 
 /**
  * Response message for TopicService.UpdateTopic.
@@ -594,7 +667,7 @@ export type UpdateTopicResponse = Message<"proglog.v1.UpdateTopicResponse"> & {
  * Use `create(UpdateTopicResponseSchema)` to create a new message.
  */
 export const UpdateTopicResponseSchema: GenMessage<UpdateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 12);
+  messageDesc(file_proglog_v1_topic_service, 13);
 
 /**
  * Request message for TopicService.DeleteTopic.
@@ -623,7 +696,7 @@ export type DeleteTopicRequest = Message<"proglog.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 13);
+  messageDesc(file_proglog_v1_topic_service, 14);
 
 /**
  * Response message for TopicService.DeleteTopic.
@@ -638,7 +711,7 @@ export type DeleteTopicResponse = Message<"proglog.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 14);
+  messageDesc(file_proglog_v1_topic_service, 15);
 
 /**
  * Request message for TopicService.TrimTopic.
@@ -674,7 +747,7 @@ export type TrimTopicRequest = Message<"proglog.v1.TrimTopicRequest"> & {
  * Use `create(TrimTopicRequestSchema)` to create a new message.
  */
 export const TrimTopicRequestSchema: GenMessage<TrimTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 15);
+  messageDesc(file_proglog_v1_topic_service, 16);
 
 /**
  * Response message for TopicService.TrimTopic.
@@ -695,7 +768,7 @@ export type TrimTopicResponse = Message<"proglog.v1.TrimTopicResponse"> & {
  * Use `create(TrimTopicResponseSchema)` to create a new message.
  */
 export const TrimTopicResponseSchema: GenMessage<TrimTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 16);
+  messageDesc(file_proglog_v1_topic_service, 17);
 
 /**
  * Request message for TopicService.FindOffset. Its field numbers match those of
@@ -748,7 +821,7 @@ export type FindOffsetRequest = Message<"proglog.v1.FindOffsetRequest"> & {
  * Use `create(FindOffsetRequestSchema)` to create a new message.
  */
 export const FindOffsetRequestSchema: GenMessage<FindOffsetRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 17);
+  messageDesc(file_proglog_v1_topic_service, 18);
 
 /**
  * Response message for TopicService.FindOffset.
@@ -798,13 +871,65 @@ export type FindOffsetResponse = Message<"proglog.v1.FindOffsetResponse"> & {
  * Use `create(FindOffsetResponseSchema)` to create a new message.
  */
 export const FindOffsetResponseSchema: GenMessage<FindOffsetResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 18);
+  messageDesc(file_proglog_v1_topic_service, 19);
 
 /**
- * TopicService manages topics. A topic is a single, totally ordered log.
+ * Partitioning determines which partition a record with a key belongs to.
  *
- * Topic names have 1 to 128 characters and match `[a-z0-9]([a-z0-9._-]{0,126}[a-z0-9])?`.
- * Names that start with `_` are reserved for the server. The topic `default` always exists.
+ * @generated from enum proglog.v1.Partitioning
+ */
+export const Partitioning = {
+  /**
+   * Same as KEY.
+   *
+   * @generated from enum value: PARTITIONING_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * The partition is the one that Kafka's Java client selects, by the murmur2 hash of the
+   * key. A key in any other partition fails with INVALID_ARGUMENT (WRONG_PARTITION).
+   *
+   * @generated from enum value: PARTITIONING_KEY = 1;
+   */
+  KEY: 1,
+
+  /**
+   * Clients choose the partition. Every request with a key must name one.
+   *
+   * @generated from enum value: PARTITIONING_CLIENT = 2;
+   */
+  CLIENT: 2,
+} as const;
+
+/**
+ * Partitioning determines which partition a record with a key belongs to.
+ *
+ * @generated from enum proglog.v1.Partitioning
+ */
+export type Partitioning = (typeof Partitioning)[keyof typeof Partitioning] | UnknownEnum;
+
+/**
+ * Describes the enum proglog.v1.Partitioning.
+ */
+export const PartitioningSchema: GenEnum<Partitioning> = /*@__PURE__*/
+  enumDesc(file_proglog_v1_topic_service, 0);
+
+/**
+ * TopicService manages topics. A topic consists of one or more partitions, each of which is
+ * a totally ordered log with its own offsets.
+ *
+ * Topic names have 1 to 249 characters from `[A-Za-z0-9._-]`, and are case-sensitive. The
+ * names `.`, `..` and `_cluster`, and those that start with `_proglog`, are reserved. The
+ * topic `default` always exists.
+ *
+ * Partition 3 of the partitioned topic `events` is addressed as `events~3` in the `topic`
+ * field of any request, and has an ID of its own. A `topic_id` may be that ID or the
+ * topic's. A request that names only the topic is served by the partition of its keys.
+ * Records without a key go to the partition of their ID, or else to any. Other requests for
+ * records or offsets fail with FAILED_PRECONDITION (PARTITION_REQUIRED), whose metadata
+ * reports `topicId`, `partitionCount` and `partitioning`. Settings, grants and consumer
+ * groups belong to the whole topic.
  *
  * Every method can fail with the common errors of LogService.
  *
@@ -827,7 +952,8 @@ export const TopicService: GenService<{
     output: typeof CreateTopicResponseSchema;
   },
   /**
-   * GetTopic returns a topic's settings, offsets, size and leader.
+   * GetTopic returns a topic's settings, offsets, size and leader. For a partitioned topic,
+   * set `include_partitions` or name one partition.
    *
    * @generated from rpc proglog.v1.TopicService.GetTopic
    */
@@ -848,7 +974,8 @@ export const TopicService: GenService<{
   },
   /**
    * UpdateTopic changes the settings of a topic. Reduced retention takes effect shortly
-   * afterwards.
+   * afterwards. If a partition cannot be reached, the others are changed, and the error names
+   * it; repeat the call.
    *
    * Errors:
    * - INVALID_ARGUMENT (SETTING_INVALID): the BadRequest detail names the setting. Nothing

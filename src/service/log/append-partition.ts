@@ -1,0 +1,43 @@
+import type { RecordSpans } from "../../base/bytes.ts";
+import { findKey, type RecordKey } from "../../topics/keys/hash.ts";
+import { type PartitionedTopic, partitionRequired } from "../../topics/partitioning.ts";
+import type { ProduceBatch } from "../../topics/topics.ts";
+import {
+  ANY_PARTITION,
+  type ChosenPartition,
+  PartitionChoice,
+} from "../routing/partition-choice.ts";
+
+/** The parts of an `AppendRequest` that determine its partition. */
+interface RoutedBatch extends ProduceBatch {
+  readonly records: RecordSpans;
+  readonly invalid?: unknown;
+  readonly oversize?: unknown;
+  readonly sharedId?: string | undefined;
+}
+
+/**
+ * The partition of a batch that names only its topic.
+ * @throws PARTITION_REQUIRED, KEYS_SPAN_PARTITIONS
+ */
+export function partitionOfBatch(batch: RoutedBatch, topic: PartitionedTopic): ChosenPartition {
+  // Every partition reports the same error for such a batch.
+  if (batch.invalid !== undefined || batch.oversize !== undefined) return ANY_PARTITION;
+  if (batch.producer !== undefined) throw partitionRequired(topic, "a producer belongs to one");
+  if (batch.fencingToken !== undefined)
+    throw partitionRequired(topic, "a fencing token protects only one");
+  if (batch.expectedNextOffset !== undefined)
+    throw partitionRequired(topic, "each has its own offsets");
+  const choice = new PartitionChoice(topic);
+  const { bytes, starts, ends, count } = batch.records;
+  const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+  const hasKey = (at: number) => findKey(bytes, starts[at] ?? 0, ends[at] ?? 0, key);
+  for (let at = 0; at < count; at += 1) if (hasKey(at)) choice.addKey(bytes, key.start, key.end);
+  for (const watched of batch.unchanged?.keys ?? []) choice.addKey(watched);
+  for (const { id, index } of batch.options ?? []) {
+    if (id && !hasKey(index)) choice.addId(batch.sharedId ?? id);
+  }
+  if (choice.partition === undefined && batch.unchanged !== undefined)
+    throw partitionRequired(topic, "each has its own offsets");
+  return choice.partition ?? ANY_PARTITION;
+}

@@ -1,0 +1,71 @@
+import { hasReason, ProglogError } from "../../base/errors.ts";
+import { parsePartitionName, partitionName } from "../../base/partitions.ts";
+import type { ClusterView } from "../../cluster/cluster-view.ts";
+import type { PartitionedTopic } from "../../topics/partitioning.ts";
+import type { Origin } from "../origin.ts";
+import { ANY_PARTITION, type ChosenPartition } from "./partition-choice.ts";
+
+/** Selects the partition for a request that names only its topic. */
+export class PartitionRouter {
+  /** The partition of each topic that took the last batch without keys. */
+  readonly #last = new WeakMap<PartitionedTopic, number>();
+
+  /**
+   * @param choose finds the partition from the content of the request
+   * @returns undefined if the request has to name its partition
+   * @throws what `choose` throws
+   */
+  select(
+    topic: PartitionedTopic,
+    origin: Origin,
+    view: ClusterView,
+    choose: () => ChosenPartition,
+  ): number | undefined {
+    // The partition checks the keys of a request itself, so a wrong value cannot misplace a record.
+    const forwarded = origin.isForwarded ? origin.forwardedPartition : undefined;
+    const chosen = forwarded ?? choose();
+    return chosen === ANY_PARTITION ? this.#next(topic, view) : chosen;
+  }
+
+  /** Takes the partitions in turn, and skips those that are known to have no leader. */
+  #next(topic: PartitionedTopic, view: ClusterView): number {
+    const { name, partitionCount } = topic;
+    // Servers begin at different partitions, because their IDs differ.
+    const last = this.#last.get(topic) ?? view.nodeId.charCodeAt(view.nodeId.length - 1);
+    let partition = last;
+    for (let tried = 0; tried <= partitionCount; tried += 1) {
+      partition = (partition + 1) % partitionCount;
+      const { kind } = view.routePartition({ topic: partitionName(name, partition) }, "leader");
+      if (kind === "here" || kind === "there") break;
+    }
+    this.#last.set(topic, partition);
+    return partition;
+  }
+}
+
+/** The request for one partition of the topic that it names. */
+export function toPartition<Request>(
+  request: Request,
+  topic: PartitionedTopic,
+  partition: number,
+): Request {
+  return { ...request, topic: partitionName(topic.name, partition), routedIn: topic };
+}
+
+/** True if a request has failed without effect, possibly because this server routed it by outdated cluster metadata. */
+export function mayBeMisrouted(thrown: unknown): boolean {
+  if (!(thrown instanceof ProglogError) || thrown.metadata["outcome"] === "unknown") return false;
+  const reasons = ["TOPIC_NOT_FOUND", "WRONG_PARTITION", "PARTITION_REQUIRED"] as const;
+  return reasons.some((reason) => hasReason(thrown, reason));
+}
+
+/** Refuses the name of a partition for something that belongs to the whole topic. @throws FIELD_INVALID */
+export function checkWholeTopic(name: string): void {
+  const named = parsePartitionName(name);
+  if (named === undefined) return;
+  throw new ProglogError(
+    "FIELD_INVALID",
+    `Cannot change only partition ${named.partition} of topic "${named.topic}": this request applies to all partitions, so name the topic`,
+    { metadata: { field: "topic" } },
+  );
+}

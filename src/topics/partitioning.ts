@@ -1,0 +1,100 @@
+import type { RecordSpans } from "../base/bytes.ts";
+import { ProglogError, shortened } from "../base/errors.ts";
+import { parsePartitionName, partitionOfKey } from "../base/partitions.ts";
+import { findKey, type RecordKey } from "./keys/hash.ts";
+import { PARTITIONED_BY_CLIENT, type TopicSettings } from "./settings.ts";
+
+/** A topic with several partitions. Partition `n` has the ID `id + 1 + n`. */
+export interface PartitionedTopic {
+  readonly name: string;
+  readonly id: number;
+  readonly partitionCount: number;
+  /** The hash of a key determines its partition. Otherwise clients choose the partitions. */
+  readonly isByKey: boolean;
+}
+
+export interface Partition {
+  readonly topic: PartitionedTopic;
+  readonly index: number;
+}
+
+/** An entry of the catalogue, which is a topic with one partition, or one partition of a partitioned topic. */
+interface Entry {
+  readonly name: string;
+  readonly id: number;
+  readonly settings: TopicSettings;
+}
+
+/** Returns undefined for a topic that is not partitioned. */
+export function partitionOf({ id, name, settings }: Entry): Partition | undefined {
+  const parsed = parsePartitionName(name);
+  if (parsed === undefined) return undefined;
+  const topic = {
+    name: parsed.topic,
+    id: id - 1 - parsed.partition,
+    partitionCount: settings.partitions ?? 1,
+    isByKey: settings.partitioning !== PARTITIONED_BY_CLIENT,
+  };
+  return { topic, index: parsed.partition };
+}
+
+/** @throws WRONG_PARTITION if the key belongs to another partition, where its records would be missed */
+export function checkKeyBelongs(
+  partition: Partition | undefined,
+  bytes: Uint8Array,
+  start = 0,
+  end = bytes.length,
+): void {
+  if (partition === undefined || !partition.topic.isByKey || start === end) return;
+  const { index, topic } = partition;
+  const expected = partitionOfKey(bytes, topic.partitionCount, start, end) ?? index;
+  if (expected === index) return;
+  const key = shownKey(bytes.subarray(start, end));
+  throw new ProglogError(
+    "WRONG_PARTITION",
+    `Cannot use key ${JSON.stringify(key)} in partition ${index} of topic "${topic.name}": the key belongs to partition ${expected}. ` +
+      "Use the murmur2 partitioner of Kafka's Java client (in librdkafka, set partitioner=murmur2_random), " +
+      "or create the topic with --partitioning client",
+    { metadata: { ...metadataOf(topic), key, partition: index, expectedPartition: expected } },
+  );
+}
+
+/** Shared by all calls, which are synchronous. */
+const found: RecordKey = { start: 0, end: 0, isDeletion: false };
+
+/** As {@link checkKeyBelongs}, for the keys of records. */
+export function checkRecordsBelong(partition: Partition, records: RecordSpans): void {
+  if (!partition.topic.isByKey) return;
+  const { bytes, starts, ends, count } = records;
+  for (let at = 0; at < count; at += 1) {
+    if (findKey(bytes, starts[at] ?? 0, ends[at] ?? 0, found))
+      checkKeyBelongs(partition, bytes, found.start, found.end);
+  }
+}
+
+/** The error for a request that needs one partition. @param why continues "and" */
+export function partitionRequired(
+  topic: PartitionedTopic,
+  why = "this request applies to only one",
+): ProglogError {
+  const { name, partitionCount } = topic;
+  return new ProglogError(
+    "PARTITION_REQUIRED",
+    `Cannot use topic "${name}": it has ${partitionCount} partitions, and ${why}. ` +
+      `Name a partition, from "${name}~0" to "${name}~${partitionCount - 1}", or use a client of version 0.5.0 or later`,
+    { metadata: metadataOf(topic) },
+  );
+}
+
+/** What a client needs in order to address the partitions itself. */
+export function metadataOf({ id, isByKey, name, partitionCount }: PartitionedTopic) {
+  return { topic: name, topicId: id, partitionCount, partitioning: isByKey ? "key" : "client" };
+}
+
+const SHOWN_CHARACTERS_MAX = 100;
+
+/** A key as text for an error. */
+export function shownKey(key: Uint8Array): string {
+  const text = new TextDecoder().decode(key.subarray(0, 4 * SHOWN_CHARACTERS_MAX + 4));
+  return shortened(text, SHOWN_CHARACTERS_MAX);
+}
