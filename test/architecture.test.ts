@@ -155,6 +155,7 @@ const FRONT_END_MAY_USE = new Set([
   ...["topics/names.ts", "topics/settings.ts", "topics/record.ts", "topics/keys/hash.ts"],
   ...[
     "topics/groups/commands.ts",
+    "topics/partitioning.ts",
     "topics/server-headers.ts",
     "storage/frame.ts",
     "storage/record-block.ts",

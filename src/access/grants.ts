@@ -1,3 +1,4 @@
+import { isOriginalTopicName, isTopicName } from "../base/topic-names.ts";
 import { MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
 import { type Codec, listOf } from "../base/codec.ts";
 import { keyPatternProblem, toByteString } from "./key-patterns.ts";
@@ -45,8 +46,12 @@ export const EVERYTHING: readonly Grant[] = [{ actions: WIDE_ACTIONS, topic: "*"
 
 /** True for what may stand in {@link Grant.topic}. */
 export function isTopicPattern(text: string): boolean {
-  const name = /^(?:\*|[a-z0-9](?:[a-z0-9._-]{0,126}[a-z0-9])?|[a-z0-9][a-z0-9._-]{0,126}\*)$/;
-  return name.test(text);
+  return isTopicName(text) || /^[A-Za-z0-9._-]{0,248}\*$/.test(text);
+}
+
+/** Whether servers below feature level 9 refuse the topic pattern of the grant. */
+export function hasExtendedPattern({ topic }: Grant): boolean {
+  return !isOriginalTopicName(topic) && !/^(?:[a-z0-9][a-z0-9._-]{0,126})?\*$/.test(topic);
 }
 
 export function isAction(name: unknown): name is Action {

@@ -8,7 +8,7 @@ import {
   stateOf,
 } from "../platform/platform-errors.ts";
 import { SettingError } from "../server/load-settings.ts";
-import { isServerTopic } from "../topics/names.ts";
+import { isServerTopic } from "../base/topic-names.ts";
 import { type Failure, failureOf } from "./client/failure.ts";
 
 /** The command line is wrong. Exit code 2. */

@@ -265,6 +265,8 @@ export interface ClusterView {
   /** Asks all members how they are: takes up to a second when one does not answer. */
   survey(): Promise<ClusterSurvey>;
   readonly histories: Histories;
+  /** True if this server has lost contact with that one. */
+  isDown(nodeId: string): boolean;
   /** In id order. */
   members(): readonly MemberInfo[];
   /** In order of topic name and node id. What a page costs does not depend on how many topics there are. */

@@ -161,6 +161,10 @@ export class NodeView implements ClusterView {
     return state.entries().filter((entry) => this.#isUnderReplicated(entry, serverCount));
   }
 
+  isDown(nodeId: string): boolean {
+    return this.#node.directory.isUp(nodeId) === false;
+  }
+
   members(): readonly MemberInfo[] {
     return this.#node.catalogue.state.members().map((member) => this.#memberInfo(member));
   }

@@ -5,7 +5,8 @@ import { needLevel, PARTITIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { planPartitions, planTopic } from "../metadata/placement.ts";
 import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
 import { topicNotFound, topicRestoring } from "../topics/errors.ts";
-import { checkKnownTopicName, checkTopicName, isNarrowTopicName } from "../topics/names.ts";
+import { checkKnownTopicName, checkTopicName } from "../topics/names.ts";
+import { isOriginalTopicName } from "../base/topic-names.ts";
 import { partitionOf } from "../topics/partitioning.ts";
 import {
   effectiveSettings,
@@ -61,7 +62,7 @@ export class TopicRegistry implements Topics {
 
   async create(name: string, settings: TopicSettings): Promise<TopicInfo> {
     checkTopicName(name);
-    if (!isNarrowTopicName(name)) {
+    if (!isOriginalTopicName(name)) {
       const what = `create topic "${name}", whose name is not valid before version 0.5.0`;
       needLevel(this.#node.hasLevel, PARTITIONS_LEVEL, what);
     }

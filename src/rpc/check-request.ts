@@ -208,8 +208,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.Grant": {
     actions: { min: 1, max: 10 },
     topic: {
-      min: 1,
-      max: 128,
+      ...TOPIC_NAME_LENGTH,
       pattern: { test: isTopicPattern },
       form: 'a topic name, a prefix followed by "*", or "*"',
     },

@@ -6,7 +6,7 @@ import {
 } from "../base/errors.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import type { Reason } from "../base/reasons.ts";
-import { isServerTopic } from "./names.ts";
+import { isServerTopic } from "../base/topic-names.ts";
 
 /** The outcome of a command that changed nothing. */
 export interface Refusal {

@@ -1,17 +1,12 @@
 import { ProglogError, shortened } from "../base/errors.ts";
 import { topicOfName } from "../base/partitions.ts";
+import { isServerTopic, isTopicName } from "../base/topic-names.ts";
 
 /** Always there; what `log.v1.Log` reads and writes. */
 export const DEFAULT_TOPIC_NAME = "default";
 
 /** The catalogue's own group. It has a state and no records, so it cannot be read as a topic. */
 export const CLUSTER_TOPIC_NAME = "_cluster";
-
-/** Kafka's rule. */
-const TOPIC_NAME = /^(?!\.\.?$)[A-Za-z0-9._-]{1,249}$/;
-const SERVER_TOPIC_NAME = /^(?:_cluster|_proglog[A-Za-z0-9._-]{0,241})$/;
-/** The names that servers below feature level 9 accept. */
-const NARROW_TOPIC_NAME = /^[a-z0-9](?:[a-z0-9._-]{0,126}[a-z0-9])?$/;
 
 /** Characters of the name of a topic, and of the name of a topic or a partition. */
 export const TOPIC_NAME_LENGTH = { min: 1, max: 249 };
@@ -64,24 +59,9 @@ export function checkTopicName(name: string): void {
   });
 }
 
-/** True for names that a client's topic may have. */
-export function isTopicName(name: string): boolean {
-  return TOPIC_NAME.test(name) && !isServerTopic(name);
-}
-
-/** True for names that servers below feature level 9 accept. */
-export function isNarrowTopicName(name: string): boolean {
-  return NARROW_TOPIC_NAME.test(name);
-}
-
 /** As {@link checkTopicName}, for looking a topic up: the names of partitions and the server's own are well formed too. */
 export function checkKnownTopicName(name: string): void {
-  if (!TOPIC_NAME.test(topicOfName(name))) checkTopicName(name);
-}
-
-/** True for names of the server's own topics. */
-export function isServerTopic(name: string): boolean {
-  return SERVER_TOPIC_NAME.test(name);
+  if (!isServerTopic(name) && !isTopicName(topicOfName(name))) checkTopicName(name);
 }
 
 /** @throws FIELD_INVALID */

@@ -113,7 +113,7 @@ test("a column or a rule that looks like a restriction and would be ignored is r
     [both, "p, ann, salaries, consume, Deny", /its effect must be allow or deny/],
     [both, "p, ann, salaries, comsume, deny", /it denies an unknown action/],
     [both, "p, ann, salaries*, consume, deny", /can never match a topic/],
-    [both, "p, ann, Salaries, consume, deny", /can never match a topic/],
+    [both, "p, ann, salaries~0, consume, deny", /can never match a topic/],
     [withEffect(ALLOW), "p, ann, salaries, consume, deny", /ignores deny rules/],
     [withSecond, "p2, ann, salaries, consume, deny", /only rules of type p are evaluated/],
   ];

@@ -1,8 +1,12 @@
 // @runtimes node own-process
 
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { delimiter, join, resolve } from "node:path";
 import { test } from "node:test";
+import { PARTITION_COUNT_MAX, partitionOfKey } from "../../src/base/partitions.ts";
+import { integerFrom, makeRandom } from "../../src/testing/random.ts";
 import { checkDocumentProgram, documentProgram } from "./support/document-program.ts";
 import { runBuildStep, skipWithout, testClients } from "./support/test-client.ts";
 
@@ -38,4 +42,18 @@ test("the Java program of the documentation works", { skip: skipWithout(TOOLS) }
     writeFileSync(program, documentProgram("java", address));
     return [...JAVA, program]; // one file: Java compiles it by itself
   });
+});
+
+test("a key has the partition that Kafka's Java client selects", { skip: skipWithout(TOOLS) }, async () => {
+  await build();
+  const random = makeRandom(1);
+  const cases = Array.from({ length: 20_000 }, (_, at) => ({
+    count: integerFrom(random, 2, PARTITION_COUNT_MAX),
+    key: Buffer.from(Array.from({ length: 1 + (at % 70) }, () => integerFrom(random, 0, 255))),
+  }));
+  const input = join(BUILT, "keys.txt");
+  writeFileSync(input, cases.map(({ count, key }) => `${count} ${key.toString("hex")}\n`).join(""));
+  const [java, ...flags] = JAVA;
+  const output = execFileSync(java, [...flags, "proglog.kafka.Partitions", input], { encoding: "utf8", stdio: "pipe" });
+  assert.deepEqual(cases.map(({ count, key }) => partitionOfKey(key, count)), output.trim().split("\n").map(Number));
 });

@@ -19,7 +19,7 @@ test("names, ids and settings decide which topic is meant, and errors say what i
   await refused(() => topics.topic("No Name"), "TOPIC_NAME_INVALID");
   await refused(() => topics.topic("missing"), "TOPIC_NOT_FOUND");
   await refused(() => topics.topic("_cluster"), "TOPIC_NOT_FOUND");
-  await refused(topics.create("_mine", {}), "TOPIC_NAME_INVALID");
+  await refused(topics.create("_proglog-mine", {}), "TOPIC_NAME_INVALID");
   await refused(topics.create("default", {}), "TOPIC_EXISTS");
   const metadata = await refused(topics.create("a", { maxRecordBytes: 1 }), "SETTING_INVALID");
   assert.equal(metadata["field"], "maxRecordBytes");

@@ -59,9 +59,9 @@ test("fields that cannot be meant are refused, each by its name", async (t) => {
     await refused(cluster.moveReplica({ topic, sourceServerId: "a" }), "target_server_id");
     const same = { topic, sourceServerId: "a", targetServerId: "a" };
     await refused(cluster.moveReplica(same), "target_server_id");
-    await failsWith(cluster.moveReplica({ topic: "A" }), "TOPIC_NAME_INVALID");
+    await failsWith(cluster.moveReplica({ topic: "a b" }), "TOPIC_NAME_INVALID");
     await failsWith(cluster.transferLeadership({ topic: "" }), "TOPIC_NAME_INVALID");
-    await failsWith(cluster.listReplicas({ topic: "A" }), "TOPIC_NAME_INVALID");
+    await failsWith(cluster.listReplicas({ topic: "a b" }), "TOPIC_NAME_INVALID");
   }
   assert.deepEqual(leader.cluster.asked, []);
 });

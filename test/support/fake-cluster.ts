@@ -52,6 +52,10 @@ export class FakeCluster implements ClusterView {
     this.nodeId = nodeId;
   }
 
+  isDown(nodeId: string): boolean {
+    return this.memberList.some((member) => member.nodeId === nodeId && member.isUp === false);
+  }
+
   partitioned(): undefined {
     return undefined;
   }

@@ -4,7 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../../src/base/bytes.ts";
 import { hasReason } from "../../src/base/errors.ts";
-import { checkProducerId, checkTopicName, isServerTopic } from "../../src/topics/names.ts";
+import { checkProducerId, checkTopicName } from "../../src/topics/names.ts";
+import { isServerTopic } from "../../src/base/topic-names.ts";
 import type { TopicSettingName } from "../../src/topics/settings.ts";
 import {
   DEFAULT_TOPIC_SETTINGS,
@@ -67,9 +68,10 @@ test("settings come back as they were encoded", () => {
 });
 
 test("topic names follow the rule, and the server's own cannot be given", () => {
-  const long = "a".repeat(128);
-  for (const good of ["a", "0", "a-b", "a.b_c", "default", long]) checkTopicName(good);
-  const bad = ["", "A", "-a", "a-", "a b", "ä", ".", "_cluster", `${long}a`, "a/b", "a\n"];
+  const long = "a".repeat(249);
+  for (const good of ["a", "0", "a.b_c", "A", "-a", "a-", "_schemas", "...", long]) checkTopicName(good);
+  const reserved = [".", "..", "_cluster", "_proglog", "_proglog.offsets"];
+  const bad = ["", "a b", "ä", `${long}a`, "a/b", "a\n", "a~0", ...reserved];
   for (const text of bad) {
     assert.throws(
       () => checkTopicName(text),

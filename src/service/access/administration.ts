@@ -8,7 +8,7 @@ import type {
 import { AccessState, isPast, newSecret } from "../../access/access-state.ts";
 import { ANONYMOUS, quoted } from "../../access/caller.ts";
 import type { Grant } from "../../access/grants.ts";
-import { describeGrant, grantProblem, isNarrow } from "../../access/grants.ts";
+import { describeGrant, grantProblem, hasExtendedPattern, isNarrow } from "../../access/grants.ts";
 import { findSharedKeys, issuerIn } from "../../access/issuer-names.ts";
 import { hasPlaceholder } from "../../access/key-patterns.ts";
 import type { Abortable } from "../../base/abortable.ts";
@@ -252,10 +252,15 @@ async function needLevelFor(
   { view }: NodeSource,
   caller: Abortable,
 ): Promise<void> {
-  if (view.access.featureLevel >= NARROW_GRANTS_LEVEL || !grants.some(isNarrow)) return;
+  if (view.access.featureLevel >= NARROW_GRANTS_LEVEL) return;
+  const extended = grants.find(hasExtendedPattern);
+  if (extended === undefined && !grants.some(isNarrow)) return;
   // A new leader may not have applied the last upgrade yet.
   await view.confirmCatalogue({ caller });
-  const what = "use the permissions read, append and work";
+  const what =
+    extended === undefined
+      ? "use the permissions read, append and work"
+      : `use "${extended.topic}" in a grant, which is not a valid topic pattern before version 0.5.0`;
   needLevel((level) => view.access.featureLevel >= level, NARROW_GRANTS_LEVEL, what);
 }
 

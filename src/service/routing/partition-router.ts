@@ -35,8 +35,9 @@ export class PartitionRouter {
     let partition = last;
     for (let tried = 0; tried <= partitionCount; tried += 1) {
       partition = (partition + 1) % partitionCount;
-      const { kind } = view.routePartition({ topic: partitionName(name, partition) }, "leader");
-      if (kind === "here" || kind === "there") break;
+      const route = view.routePartition({ topic: partitionName(name, partition) }, "leader");
+      if (route.kind === "here") break;
+      if (route.kind === "there" && !view.isDown(route.leader.nodeId)) break;
     }
     this.#last.set(topic, partition);
     return partition;

@@ -30,8 +30,8 @@ export type Grant = Message<"proglog.v1.Grant"> & {
   actions: Action[];
 
   /**
-   * A topic name, a name prefix followed by `*`, or `*` alone for all topics: 1 to 128
-   * characters.
+   * A topic name, a name prefix followed by `*`, or `*` alone for all topics: 1 to 249
+   * characters. A grant covers all partitions of a topic.
    *
    * @generated from field: string topic = 2;
    */
@@ -291,7 +291,7 @@ export const WhoAmIResponseSchema: GenMessage<WhoAmIResponse> = /*@__PURE__*/
  */
 export type CreateTicketRequest = Message<"proglog.v1.CreateTicketRequest"> & {
   /**
-   * Name of the topic: 1 to 128 characters.
+   * Name of the topic.
    *
    * @generated from field: string topic = 1;
    */
