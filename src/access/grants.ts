@@ -1,6 +1,6 @@
-import { isOriginalTopicName, isTopicName } from "../base/topic-names.ts";
 import { MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
 import { type Codec, listOf } from "../base/codec.ts";
+import { isOriginalTopicName, isTopicName } from "../base/topic-names.ts";
 import { keyPatternProblem, toByteString } from "./key-patterns.ts";
 
 /** The actions that can be granted, with their bits in stored grants: never reuse a bit for another action. */

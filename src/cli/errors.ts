@@ -1,6 +1,7 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { InvariantError, ProglogError, platformCode } from "../base/errors.ts";
 import { type ErrorCode, REASONS, type Reason } from "../base/reasons.ts";
+import { isServerTopic } from "../base/topic-names.ts";
 import {
   describePlatformError,
   isPermissionError,
@@ -8,7 +9,6 @@ import {
   stateOf,
 } from "../platform/platform-errors.ts";
 import { SettingError } from "../server/load-settings.ts";
-import { isServerTopic } from "../base/topic-names.ts";
 import { type Failure, failureOf } from "./client/failure.ts";
 
 /** The command line is wrong. Exit code 2. */

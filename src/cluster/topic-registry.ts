@@ -1,4 +1,5 @@
 import { assert, hasReason, isFatal, ProglogError, withOutcome } from "../base/errors.ts";
+import { isOriginalTopicName } from "../base/topic-names.ts";
 import type { ProposedCatalogueCommand } from "../metadata/catalogue-state.ts";
 import { type CatalogueEntry, TOPIC_ENTRY_BYTES_MAX } from "../metadata/catalogue-topics.ts";
 import { needLevel, PARTITIONS_LEVEL } from "../metadata/feature-levels.ts";
@@ -6,7 +7,6 @@ import { planPartitions, planTopic } from "../metadata/placement.ts";
 import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
 import { topicNotFound, topicRestoring } from "../topics/errors.ts";
 import { checkKnownTopicName, checkTopicName } from "../topics/names.ts";
-import { isOriginalTopicName } from "../base/topic-names.ts";
 import { partitionOf } from "../topics/partitioning.ts";
 import {
   effectiveSettings,

@@ -17,9 +17,9 @@ import {
 } from "../base/codec.ts";
 import { never } from "../base/errors.ts";
 import { parsePartitionName, partitionName } from "../base/partitions.ts";
+import { isServerTopic } from "../base/topic-names.ts";
 import { type Refusal, refuse } from "../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME, DEFAULT_TOPIC_NAME } from "../topics/names.ts";
-import { isServerTopic } from "../base/topic-names.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
 import { TOPIC_SETTING_TABLE, TOPIC_SETTINGS, type TopicSettings } from "../topics/settings.ts";
 import type { TopicFilter } from "../topics/topics.ts";

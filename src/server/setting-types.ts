@@ -1,9 +1,9 @@
 import { parseTarget } from "../archive/target.ts";
 import { type HostPort, parseHostPort, printHostPort, splitList } from "../base/text.ts";
+import { isTopicName } from "../base/topic-names.ts";
 import { parseDuration, parseSize, printDuration, printSize } from "../base/units.ts";
 import { checkPath } from "../platform/platform-errors.ts";
 import { ZONE } from "../topics/names.ts";
-import { isTopicName } from "../base/topic-names.ts";
 
 /** How the values of a setting or flag are written. */
 export interface SettingType<T> {

@@ -65,10 +65,31 @@ test("grants decide as one would by reading them", () => {
 });
 
 test("topics are named as they may be called, with a star at the end or alone", () => {
-  for (const good of ["*", "a", "orders", "orders*", "orders-*", "a.b_c*", "_Orders-", "_*", "a".repeat(249)]) {
+  for (const good of [
+    "*",
+    "a",
+    "orders",
+    "orders*",
+    "orders-*",
+    "a.b_c*",
+    "_Orders-",
+    "_*",
+    "a".repeat(249),
+  ]) {
     assert.equal(isTopicPattern(good), true, good);
   }
-  for (const bad of ["", "**", "*a", "a*b", "orders~0", "orders~*", "_cluster", "a b", "a\n", "ä"]) {
+  for (const bad of [
+    "",
+    "**",
+    "*a",
+    "a*b",
+    "orders~0",
+    "orders~*",
+    "_cluster",
+    "a b",
+    "a\n",
+    "ä",
+  ]) {
     assert.equal(isTopicPattern(bad), false, bad);
   }
   assert.equal(isTopicPattern(`${"a".repeat(249)}*`), false);
@@ -76,8 +97,10 @@ test("topics are named as they may be called, with a star at the end or alone", 
 
 test("patterns that older servers cannot read are recognized", () => {
   const isExtended = (topic: string) => hasExtendedPattern({ actions: 1, topic });
-  for (const topic of ["*", "a", "a-*", "a".repeat(128), `${"a".repeat(127)}*`]) assert.equal(isExtended(topic), false, topic);
-  for (const topic of ["A", "a-", "_*", "a".repeat(129), `${"a".repeat(128)}*`]) assert.equal(isExtended(topic), true, topic);
+  for (const topic of ["*", "a", "a-*", "a".repeat(128), `${"a".repeat(127)}*`])
+    assert.equal(isExtended(topic), false, topic);
+  for (const topic of ["A", "a-", "_*", "a".repeat(129), `${"a".repeat(128)}*`])
+    assert.equal(isExtended(topic), true, topic);
 });
 
 test("actions have names", () => {

@@ -44,7 +44,9 @@ test("the Java program of the documentation works", { skip: skipWithout(TOOLS) }
   });
 });
 
-test("a key has the partition that Kafka's Java client selects", { skip: skipWithout(TOOLS) }, async () => {
+test("a key has the partition that Kafka's Java client selects", {
+  skip: skipWithout(TOOLS),
+}, async () => {
   await build();
   const random = makeRandom(1);
   const cases = Array.from({ length: 20_000 }, (_, at) => ({
@@ -54,6 +56,12 @@ test("a key has the partition that Kafka's Java client selects", { skip: skipWit
   const input = join(BUILT, "keys.txt");
   writeFileSync(input, cases.map(({ count, key }) => `${count} ${key.toString("hex")}\n`).join(""));
   const [java, ...flags] = JAVA;
-  const output = execFileSync(java, [...flags, "proglog.kafka.Partitions", input], { encoding: "utf8", stdio: "pipe" });
-  assert.deepEqual(cases.map(({ count, key }) => partitionOfKey(key, count)), output.trim().split("\n").map(Number));
+  const output = execFileSync(java, [...flags, "proglog.kafka.Partitions", input], {
+    encoding: "utf8",
+    stdio: "pipe",
+  });
+  assert.deepEqual(
+    cases.map(({ count, key }) => partitionOfKey(key, count)),
+    output.trim().split("\n").map(Number),
+  );
 });

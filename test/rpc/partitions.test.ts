@@ -66,7 +66,9 @@ const produce = (topic: string, keys: readonly string[], more = {}, headers = {}
 
 const partitionOf = (key: string) => partitionOfKey(Buffer.from(key), COUNT) ?? -1;
 const keysIn = (partition: number) =>
-  Array.from({ length: 100 }, (_, at) => `key-${at}`).filter((key) => partitionOf(key) === partition);
+  Array.from({ length: 100 }, (_, at) => `key-${at}`).filter(
+    (key) => partitionOf(key) === partition,
+  );
 const keyIn = (partition: number) => keysIn(partition)[0] ?? "";
 
 async function sizesOf(topic: string): Promise<number[]> {
@@ -86,7 +88,11 @@ test("everything on one key is routed to its partition by every server", async (
     const keys = [btoa(key), btoa(other)];
     const latest = await call("LogService/GetLatest", { topic, keys }, {}, 2);
     assert.deepEqual([latest.partition, latest.topicId], [partition, read.topicId]);
-    const condition = { topicId: latest.topicId, unchangedKeys: keys, unchangedSince: latest.readOffset };
+    const condition = {
+      topicId: latest.topicId,
+      unchangedKeys: keys,
+      unchangedSince: latest.readOffset,
+    };
     assert.equal((await produce(topic, [key], condition)).firstOffset, "3");
     assert.equal((await produce(topic, [key], condition)).reason, "KEY_CHANGED");
     // The position of one partition is not valid in another.
@@ -156,8 +162,14 @@ test("a topic that is partitioned by client takes any key in a named partition o
   assert.equal((await produce(`${topic}~0`, [keyIn(1), keyIn(2)])).partition, 0);
   const key = btoa(keyIn(1));
   assert.equal((await call("LogService/Consume", { topic: `${topic}~0`, key })).records.length, 1);
-  for (const refused of [await produce(topic, ["k"]), await call("LogService/Consume", { topic, key })])
-    assert.deepEqual([refused.reason, refused.metadata.partitioning], ["PARTITION_REQUIRED", "client"]);
+  for (const refused of [
+    await produce(topic, ["k"]),
+    await call("LogService/Consume", { topic, key }),
+  ])
+    assert.deepEqual(
+      [refused.reason, refused.metadata.partitioning],
+      ["PARTITION_REQUIRED", "client"],
+    );
 });
 
 test("a stream of appends stays in the partition of its first batch", async () => {
@@ -195,7 +207,11 @@ test("an HTTP stream keeps its state and its evicted producers in the partition 
       ...{ method, body },
       headers: { "content-type": "text/plain", ...headers },
     });
-  const producer = (id: number) => ({ "producer-id": `p${id}`, "producer-epoch": "0", "producer-seq": "0" });
+  const producer = (id: number) => ({
+    "producer-id": `p${id}`,
+    "producer-epoch": "0",
+    "producer-seq": "0",
+  });
   assert.equal((await send("PUT", 0, null)).status, 201);
   const producers = 70;
   for (let id = 0; id < producers; id += 1)
@@ -214,11 +230,18 @@ test("a topic is listed, changed and deleted as one, and can return with other p
   await createTopic("whole.1", { partitions: 1 });
   const { topics } = await call("TopicService/ListTopics", { namePrefix: topic });
   const listed = topics.map(({ name, settings }: Json) => [name, settings.partitions]);
-  assert.deepEqual(listed, [[topic, COUNT], ["whole.1", undefined]]);
+  assert.deepEqual(listed, [
+    [topic, COUNT],
+    ["whole.1", undefined],
+  ]);
   assert.equal((await call("TopicService/CreateTopic", { topic })).reason, "TOPIC_EXISTS");
 
-  const update = (name: string, settings: object) => call("TopicService/UpdateTopic", { topic: name, settings });
-  assert.equal((await update(topic, { maxRecordBytes: 2_048, partitions: COUNT })).topic.id, topicId);
+  const update = (name: string, settings: object) =>
+    call("TopicService/UpdateTopic", { topic: name, settings });
+  assert.equal(
+    (await update(topic, { maxRecordBytes: 2_048, partitions: COUNT })).topic.id,
+    topicId,
+  );
   for (let partition = 0; partition < COUNT; partition += 1) {
     const got = await call("TopicService/GetTopic", { topic: `${topic}~${partition}` });
     assert.equal(got.topic.settings.maxRecordBytes, 2_048);
@@ -226,7 +249,10 @@ test("a topic is listed, changed and deleted as one, and can return with other p
   assert.equal((await update(topic, { partitions: 7 })).reason, "SETTING_INVALID");
   assert.equal((await update("whole.1", { partitions: 7 })).reason, "SETTING_INVALID");
   assert.equal((await update(`${topic}~0`, { maxRecordBytes: 4_096 })).reason, "FIELD_INVALID");
-  assert.equal((await call("TopicService/DeleteTopic", { topic: `${topic}~0` })).reason, "FIELD_INVALID");
+  assert.equal(
+    (await call("TopicService/DeleteTopic", { topic: `${topic}~0` })).reason,
+    "FIELD_INVALID",
+  );
 
   assert.deepEqual(await call("TopicService/DeleteTopic", { topic, topicId }), {});
   assert.equal((await produce(`${topic}~1`, [""])).reason, "TOPIC_NOT_FOUND");
@@ -238,7 +264,8 @@ test("a topic is listed, changed and deleted as one, and can return with other p
 test("while a partition has no leader the others work, and errors name it", async () => {
   const topic = "degraded";
   await createTopic(topic);
-  const get = (headers = {}) => call("TopicService/GetTopic", { topic, includePartitions: true }, headers);
+  const get = (headers = {}) =>
+    call("TopicService/GetTopic", { topic, includePartitions: true }, headers);
   const lost = (await get()).partitions.flatMap(({ partition, status }: Json) =>
     status.leader.address === addresses[2] ? [partition] : [],
   );
@@ -248,7 +275,9 @@ test("while a partition has no leader the others work, and errors name it", asyn
   const [described, updated, ...appended] = await Promise.all([
     get(soon),
     call("TopicService/UpdateTopic", { topic, settings: { maxRecordBytes: 2_048 } }, soon),
-    ...Array.from({ length: COUNT }, (_, at) => produce(topic, [keyIn(at)], {}, lost.includes(at) ? soon : {})),
+    ...Array.from({ length: COUNT }, (_, at) =>
+      produce(topic, [keyIn(at)], {}, lost.includes(at) ? soon : {}),
+    ),
   ]);
   for (const { partition, status, error } of described.partitions) {
     assert.equal(status === undefined, lost.includes(partition));

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../../src/base/bytes.ts";
 import { hasReason } from "../../src/base/errors.ts";
-import { checkProducerId, checkTopicName } from "../../src/topics/names.ts";
 import { isServerTopic } from "../../src/base/topic-names.ts";
+import { checkProducerId, checkTopicName } from "../../src/topics/names.ts";
 import type { TopicSettingName } from "../../src/topics/settings.ts";
 import {
   DEFAULT_TOPIC_SETTINGS,
@@ -69,7 +69,8 @@ test("settings come back as they were encoded", () => {
 
 test("topic names follow the rule, and the server's own cannot be given", () => {
   const long = "a".repeat(249);
-  for (const good of ["a", "0", "a.b_c", "A", "-a", "a-", "_schemas", "...", long]) checkTopicName(good);
+  for (const good of ["a", "0", "a.b_c", "A", "-a", "a-", "_schemas", "...", long])
+    checkTopicName(good);
   const reserved = [".", "..", "_cluster", "_proglog", "_proglog.offsets"];
   const bad = ["", "a b", "ä", `${long}a`, "a/b", "a\n", "a~0", ...reserved];
   for (const text of bad) {
