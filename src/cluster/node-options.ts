@@ -99,7 +99,7 @@ export interface NodeSettings {
 export const DEFAULT_NODE_SETTINGS: NodeSettings = {
   sync: "always",
   topicDefaults: DEFAULT_TOPIC_SETTINGS,
-  topicCountMax: 1_000,
+  topicCountMax: 20_000,
   retentionIntervalMs: 10_000,
   journalFileBytes: 64 * MIB,
   checkpointBytes: 64 * MIB,

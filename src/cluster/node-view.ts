@@ -4,7 +4,7 @@ import { isContainable, ProglogError } from "../base/errors.ts";
 import { Serial } from "../base/serial.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "../metadata/catalogue-state.ts";
 import type { CatalogueEntry } from "../metadata/catalogue-topics.ts";
-import { ClusterLayout } from "../metadata/layout.ts";
+import { ClusterLayout, type KnownServers } from "../metadata/layout.ts";
 import type { Member, MemberState, PartitionPlacement, ReplicaPlace } from "../metadata/members.ts";
 import { replicaCountOf, voterCountOf } from "../metadata/placement.ts";
 import {
@@ -40,12 +40,15 @@ import { type CataloguePartition, foreignOutcome } from "./replicas/catalogue-re
 import type { LocalNode } from "./replicas/reconciler.ts";
 import type { TopicPartition } from "./replicas/topic-partition.ts";
 import { isRefusedInvitation } from "./startup/bootstrap.ts";
+import { forEachOf } from "./waiting.ts";
 
 const INVITE_TIMEOUT_MS = 5_000;
 /** Until a server that was asked to join is a member: it may wait for a seed that does not answer. */
 const JOIN_MS_MAX = 30_000;
 
 const NAMES_AT_ONCE = 100;
+/** The changes of a rebalance that share a sync. */
+const PROPOSALS_AT_ONCE = 64;
 
 const HERE: PartitionRoute = { kind: "here" };
 const UNKNOWN: PartitionRoute = { kind: "unknown" };
@@ -84,13 +87,15 @@ export class NodeView implements ClusterView {
   /** The cluster as plans see it: who leads what, and which servers are up, as far as it is known here. */
   layout(): ClusterLayout {
     const { directory, replicas, settings, catalogue } = this.#node;
-    return new ClusterLayout(catalogue.state, settings.topicDefaults.replicationFactor, {
+    const known: KnownServers = {
       isUp: (nodeId) => directory.isUp(nodeId) !== false,
       leaderOf: (partitionId) => {
         const leader = replicas.replica(partitionId)?.raft.leaderReplicaId;
         return leader === undefined ? undefined : directory.nodeOf(partitionId, leader);
       },
-    });
+    };
+    const { replicationFactor } = settings.topicDefaults;
+    return new ClusterLayout(catalogue.state, replicationFactor, known, directory.preferredLeaders);
   }
 
   partitioned(name: string): PartitionedTopic | undefined {
@@ -257,9 +262,9 @@ export class NodeView implements ClusterView {
     const { proposals, moves } = planRebalance(layout);
     const transfers = planLeaders(layout);
     if (!validateOnly) {
-      for (const change of proposals) {
-        await this.#node.catalogue.propose({ kind: "place", ...change }, { caller });
-      }
+      await forEachOf(proposals, PROPOSALS_AT_ONCE, (change) =>
+        this.#node.catalogue.propose({ kind: "place", ...change }, { caller }),
+      );
     }
     return { moves, transfers };
   }
@@ -313,10 +318,15 @@ export class NodeView implements ClusterView {
       : { kind: "there", leader };
   }
 
-  /** No replica is here: one that is up serves the call, or says who does. */
-  #routeAway({ replicas }: PartitionPlacement): PartitionRoute {
+  /** No replica is here: a voter that is up serves the call, or names the leader. The preferred leader is tried first. */
+  #routeAway(entry: CatalogueEntry): PartitionRoute {
     const { directory } = this.#node;
-    const voters = replicas.filter(({ role }) => role === "voter");
+    const preferred = directory.preferredLeaders.guess(entry);
+    const voters = entry.replicas
+      .filter(({ role }) => role === "voter")
+      .sort(
+        (left, right) => Number(right.nodeId === preferred) - Number(left.nodeId === preferred),
+      );
     const isUp = ({ nodeId }: ReplicaPlace) => directory.isUp(nodeId) !== false;
     const candidates = voters.filter(isUp);
     for (const { nodeId } of candidates.length > 0 ? candidates : voters) {

@@ -160,7 +160,7 @@ export class TopicRegistry implements Topics {
           : {
               kind: "createPartitioned",
               ...topic,
-              partitions: planPartitions(layout, replicationFactor, count),
+              partitions: planPartitions(layout, name, replicationFactor, count),
             };
       try {
         return entriesOf(await this.#node.catalogue.propose(command, { topic: name }));

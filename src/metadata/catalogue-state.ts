@@ -246,6 +246,8 @@ export class CatalogueState {
   #skippedIds: SkippedIds = [];
   #nextReplicaId = FIRST_REPLICA_ID;
   #lastTimeUs = 0;
+  /** Changes whenever the state may have changed, for caches. It is not replicated. */
+  revision = 0;
 
   /** @param firstTopicId where ids of topics begin; a state that is read, or comes from a leader, has its own */
   constructor(firstTopicId = 1) {
@@ -399,6 +401,7 @@ export class CatalogueState {
 
   /** Carries out a command. They come in order, each once. */
   apply(command: CatalogueCommand): CatalogueOutcome {
+    this.revision += 1;
     switch (command.kind) {
       case "found":
         return this.#found(command);
@@ -689,6 +692,7 @@ export class CatalogueState {
 
   /** Becomes what `other` is, which is not used afterwards: a leader's snapshot takes the place of what was applied here. */
   become(other: CatalogueState): void {
+    this.revision += 1;
     this.#clusterId = other.#clusterId;
     this.#featureLevel = other.#featureLevel;
     this.#members = other.#members;

@@ -1,3 +1,4 @@
+import { parsePartitionName } from "../base/partitions.ts";
 import { CLUSTER_TOPIC_NAME } from "../topics/names.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "./catalogue-state.ts";
 import type { CatalogueEntry } from "./catalogue-topics.ts";
@@ -9,8 +10,15 @@ export const CLUSTER_VOTER_COUNT_MAX = 3;
 export interface PlannedPartition extends Omit<PartitionPlacement, "initial"> {
   readonly partitionId: number;
   readonly name: string;
+  /** The name of its partitioned topic, if it belongs to one. */
+  readonly topic: string | undefined;
   /** How many servers shall hold it, if there are so many. Of `_cluster`, which all hold: how many shall vote. */
   readonly replicationFactor: number;
+}
+
+/** See `PreferredLeaders`. */
+interface LeaderPreference {
+  of(partitionId: number): string | undefined;
 }
 
 export interface KnownServers {
@@ -24,12 +32,19 @@ export class ClusterLayout {
   readonly #state: CatalogueState;
   readonly #replicationFactor: number;
   readonly known: KnownServers;
+  readonly preferred: LeaderPreference;
 
   /** @param replicationFactor of topics that have none of their own */
-  constructor(state: CatalogueState, replicationFactor: number, known: KnownServers) {
+  constructor(
+    state: CatalogueState,
+    replicationFactor: number,
+    known: KnownServers,
+    preferred: LeaderPreference,
+  ) {
     this.#state = state;
     this.#replicationFactor = replicationFactor;
     this.known = known;
+    this.preferred = preferred;
   }
 
   get members(): readonly Member[] {
@@ -39,6 +54,20 @@ export class ClusterLayout {
   /** Replicas of topics that a member holds, or shall hold. */
   replicaCount(nodeId: string): number {
     return this.#state.replicaCount(nodeId);
+  }
+
+  /** The replicas of a partitioned topic, by member. */
+  sharesOf(topic: string): Map<string, number> {
+    const shares = new Map<string, number>();
+    for (const { replicas } of this.#state.partitionsOf(topic)) {
+      for (const { nodeId } of replicas) shares.set(nodeId, (shares.get(nodeId) ?? 0) + 1);
+    }
+    return shares;
+  }
+
+  /** The ID that the next topic gets. */
+  get nextTopicId(): number {
+    return this.#state.nextTopicId;
   }
 
   /** All partitions, `_cluster` first. */
@@ -57,17 +86,22 @@ export class ClusterLayout {
     return entry && this.#topic(entry);
   }
 
-  #topic({ id: partitionId, replicationFactor, ...entry }: CatalogueEntry): PlannedPartition {
-    return {
-      ...entry,
-      partitionId,
-      replicationFactor: replicationFactor || this.#replicationFactor,
-    };
+  #topic(entry: CatalogueEntry): PlannedPartition {
+    const { id: partitionId, name, placementVersion, replicas, leaving } = entry;
+    const topic = parsePartitionName(name)?.topic;
+    const replicationFactor = entry.replicationFactor || this.#replicationFactor;
+    return { partitionId, name, topic, placementVersion, replicas, leaving, replicationFactor };
   }
 
   get #cluster(): PlannedPartition {
     const placement = this.#state.cluster;
     const [partitionId, name] = [CATALOGUE_PARTITION_ID, CLUSTER_TOPIC_NAME];
-    return { ...placement, partitionId, name, replicationFactor: CLUSTER_VOTER_COUNT_MAX };
+    return {
+      ...placement,
+      partitionId,
+      name,
+      topic: undefined,
+      replicationFactor: CLUSTER_VOTER_COUNT_MAX,
+    };
   }
 }

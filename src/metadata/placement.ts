@@ -1,6 +1,8 @@
 import { CATALOGUE_PARTITION_ID } from "./catalogue-state.ts";
-import type { ClusterLayout, KnownServers, PlannedPartition } from "./layout.ts";
+import type { ClusterLayout, PlannedPartition } from "./layout.ts";
 import { isSamePlacement, type WantedPlace } from "./members.ts";
+import { PlacementModel, scatter, smallest } from "./placement-model.ts";
+import { type Spreadable, separate, spread } from "./spreading.ts";
 
 /** A `place` command without its kind. */
 export interface PlaceProposal {
@@ -10,30 +12,55 @@ export interface PlaceProposal {
 }
 
 /**
- * Places for a new topic: on the servers that hold least, in different zones where there are enough. Servers
- * that are down are taken too, where a majority is up without them: the topic begins with all its voters.
+ * Places for a new topic: on the servers that hold least, in different zones and on different machines where there are
+ * enough. Servers that are down are taken too, where a majority is up without them: the topic begins with all its voters.
  *
  * @returns no place when there are no members
  */
 export function planTopic(layout: ClusterLayout, replicationFactor: number): WantedPlace[] {
-  return planNew(new PlacementModel(layout), replicationFactor);
+  const model = new PlacementModel(layout);
+  const nodeIds = planNew(model, replicationFactor, (nodeId) => [model.replicaCount(nodeId)]);
+  return withRoles(nodeIds, nodeIds);
 }
 
-/** As {@link planTopic}, for each partition of a new partitioned topic. */
+/**
+ * As {@link planTopic}, for each partition of a new partitioned topic. The servers get equal shares of it, whatever else
+ * they hold. Its partitions use many combinations of servers, so that all others can take over from one that leaves.
+ */
 export function planPartitions(
   layout: ClusterLayout,
+  topic: string,
   replicationFactor: number,
   partitionCount: number,
 ): WantedPlace[][] {
   const model = new PlacementModel(layout);
-  return Array.from({ length: partitionCount }, () => {
-    const places = planNew(model, replicationFactor);
-    for (const { nodeId } of places) model.count(nodeId, 1);
-    return places;
+  const plans = Array.from({ length: partitionCount }, (_, index): Spreadable => {
+    const partitionId = layout.nextTopicId + 1 + index;
+    const nodeIds = planNew(model, replicationFactor, (nodeId) => [
+      model.shareOf(topic, nodeId),
+      scatter(partitionId, nodeId),
+    ]);
+    for (const nodeId of nodeIds) model.count(topic, nodeId, 1);
+    return { partitionId, topic, nodeIds };
+  });
+  spread(model, plans);
+  // Of two replicas only one votes.
+  const votes = new Map<string, number>();
+  return plans.map(({ nodeIds }) => {
+    const voter = smallest(nodeIds, (nodeId) => [votes.get(nodeId) ?? 0]) ?? "";
+    votes.set(voter, (votes.get(voter) ?? 0) + 1);
+    return withRoles(nodeIds, [voter]);
   });
 }
 
-function planNew(model: PlacementModel, replicationFactor: number): WantedPlace[] {
+/** The keys by which servers are chosen among those that are equally far from the other replicas; see `smallest`. */
+type Preference = (nodeId: string) => readonly number[];
+
+function planNew(
+  model: PlacementModel,
+  replicationFactor: number,
+  preference: Preference,
+): string[] {
   const active = model.active();
   const pool = active.length > 0 ? active : model.all();
   const up = pool.filter((nodeId) => model.isUp(nodeId));
@@ -42,9 +69,9 @@ function planNew(model: PlacementModel, replicationFactor: number): WantedPlace[
   const usable = isMajorityUp || up.length === 0 ? pool : up;
   const count = replicaCountOf(replicationFactor, usable.length);
   const nodeIds: string[] = [];
-  fill(model, nodeIds, up, count);
-  fill(model, nodeIds, usable, count);
-  return withRoles(nodeIds, nodeIds);
+  fill(model, nodeIds, up, count, preference);
+  fill(model, nodeIds, usable, count, preference);
+  return nodeIds;
 }
 
 /**
@@ -53,37 +80,38 @@ function planNew(model: PlacementModel, replicationFactor: number): WantedPlace[
  * balance. A server that is down gets nothing new, and loses nothing. Whether something must change does not
  * depend on other partitions.
  *
+ * @param model of the layout, for callers that check many partitions. It is not changed
  * @returns undefined when nothing must
  */
 export function planChange(
   layout: ClusterLayout,
   partition: PlannedPartition,
+  model = new PlacementModel(layout),
 ): PlaceProposal | undefined {
-  const model = new PlacementModel(layout);
   if (partition.partitionId === CATALOGUE_PARTITION_ID)
-    return changed(partition, planCluster(model, partition));
+    return changed(partition, planCluster(new PlacementModel(layout), partition));
   return proposalOf(model, { partition, nodeIds: planNodes(model, partition) });
 }
 
 /** Where a partition shall be; `nodeIds` is changed while the plan is made. */
-export interface PartitionPlan {
+export interface PartitionPlan extends Spreadable {
   readonly partition: PlannedPartition;
-  nodeIds: string[];
 }
 
 /** Has as many replicas as the topic shall have, none on a draining server. The model counts them. */
 export function planPartition(model: PlacementModel, partition: PlannedPartition): PartitionPlan {
+  const { partitionId, topic } = partition;
   const before = partition.replicas.map(({ nodeId }) => nodeId);
   const nodeIds = planNodes(model, partition);
-  for (const nodeId of before) if (!nodeIds.includes(nodeId)) model.count(nodeId, -1);
-  for (const nodeId of nodeIds) if (!before.includes(nodeId)) model.count(nodeId, 1);
-  return { partition, nodeIds };
+  for (const nodeId of before) if (!nodeIds.includes(nodeId)) model.count(topic, nodeId, -1);
+  for (const nodeId of nodeIds) if (!before.includes(nodeId)) model.count(topic, nodeId, 1);
+  return { partition, partitionId, topic, nodeIds };
 }
 
 /** Undefined when the partition is there already. */
 export function proposalOf(
   model: PlacementModel,
-  { partition, nodeIds }: PartitionPlan,
+  { partition, nodeIds }: Pick<PartitionPlan, "partition" | "nodeIds">,
 ): PlaceProposal | undefined {
   return changed(partition, withRoles(nodeIds, votersFirst(model, partition)));
 }
@@ -102,9 +130,13 @@ function planNodes(model: PlacementModel, partition: PlannedPartition): string[]
   const others = model.active().filter((nodeId) => !nodeIds.includes(nodeId));
   const count = replicaCountOf(partition.replicationFactor, nodeIds.length + others.length);
   const up = others.filter((nodeId) => model.isUp(nodeId));
-  fill(model, nodeIds, up, count);
+  const preference: Preference = (nodeId) => [
+    model.shareOf(partition.topic, nodeId),
+    model.replicaCount(nodeId),
+  ];
+  fill(model, nodeIds, up, count, preference);
   // Those that drain wait for the servers that are down: a partition does not shrink for that.
-  fill(model, nodeIds, before, count);
+  fill(model, nodeIds, before, count, preference);
   const rest = replicaCountOf(partition.replicationFactor, nodeIds.length);
   while (nodeIds.length > rest) drop(model, nodeIds, partition);
   return nodeIds;
@@ -116,10 +148,14 @@ function fill(
   nodeIds: string[],
   candidates: readonly string[],
   count: number,
+  preference: Preference,
 ): void {
   while (nodeIds.length < count) {
     const free = candidates.filter((nodeId) => !nodeIds.includes(nodeId));
-    const best = model.best(free, nodeIds);
+    const best = smallest(free, (nodeId) => [
+      model.crowding(nodeId, nodeIds),
+      ...preference(nodeId),
+    ]);
     if (best === undefined) return;
     nodeIds.push(best);
   }
@@ -129,7 +165,7 @@ function fill(
 function drop(
   model: PlacementModel,
   nodeIds: string[],
-  { partitionId, replicas }: PlannedPartition,
+  { partitionId, topic, replicas }: PlannedPartition,
 ): void {
   const leader = model.leaderOf(partitionId);
   const worst = smallest(nodeIds, (nodeId) => {
@@ -138,19 +174,22 @@ function drop(
       nodeId === leader ? 1 : 0,
       model.isActive(nodeId) ? 1 : 0,
       role === undefined ? 0 : { voter: 2, learner: 1 }[role],
-      -model.neighbours(nodeId, nodeIds),
+      -model.crowding(nodeId, nodeIds),
+      -model.shareOf(topic, nodeId),
       -model.replicaCount(nodeId),
     ];
   });
   if (worst !== undefined) nodeIds.splice(nodeIds.indexOf(worst), 1);
 }
 
-/** Every member holds `_cluster`; active ones vote, as many as may. */
+/** Every member holds `_cluster`; active ones vote, as many as may. Votes move apart unasked, since no data is copied. */
 function planCluster(model: PlacementModel, cluster: PlannedPartition): readonly WantedPlace[] {
   if (model.active().length === 0) return cluster.replicas;
   const voters = cluster.replicas.filter(({ role }) => role === "voter");
   const candidates = { ...cluster, replicas: voters };
-  const roles = withRoles(planNodes(model, candidates), votersFirst(model, candidates));
+  const plan = planPartition(model, candidates);
+  if (plan.nodeIds.every((nodeId) => model.isUp(nodeId))) separate(model, plan);
+  const roles = withRoles(plan.nodeIds, votersFirst(model, candidates));
   return cluster.replicas.map(({ nodeId }) => ({
     nodeId,
     role: roles.find((place) => place.nodeId === nodeId)?.role ?? "learner",
@@ -163,111 +202,6 @@ function changed(
 ): PlaceProposal | undefined {
   if (places.length === 0 || isSamePlacement(replicas, places)) return undefined;
   return { partitionId, placementVersion, places };
-}
-
-interface NodeLoad {
-  readonly zone: string;
-  readonly isActive: boolean;
-  replicaCount: number;
-}
-
-/** The servers, and how much each would hold if what was planned so far were done. */
-export class PlacementModel {
-  readonly #known: KnownServers;
-  readonly #nodes = new Map<string, NodeLoad>();
-
-  constructor(layout: ClusterLayout) {
-    this.#known = layout.known;
-    for (const { nodeId, zone, state } of layout.members) {
-      this.#nodes.set(nodeId, {
-        // One without a label shares its zone with nobody.
-        zone: zone === "" ? `\0${nodeId}` : zone,
-        isActive: state === "active",
-        replicaCount: layout.replicaCount(nodeId),
-      });
-    }
-  }
-
-  /** In id order. */
-  all(): string[] {
-    return [...this.#nodes.keys()];
-  }
-
-  active(): string[] {
-    return this.all().filter((nodeId) => this.isActive(nodeId));
-  }
-
-  isActive(nodeId: string): boolean {
-    return this.#nodes.get(nodeId)?.isActive ?? false;
-  }
-
-  isUp(nodeId: string): boolean {
-    return this.#nodes.has(nodeId) && this.#known.isUp(nodeId);
-  }
-
-  leaderOf(partitionId: number): string | undefined {
-    return this.#known.leaderOf(partitionId);
-  }
-
-  replicaCount(nodeId: string): number {
-    return this.#nodes.get(nodeId)?.replicaCount ?? 0;
-  }
-
-  /** The node gets a replica (1), or loses one (-1). */
-  count(nodeId: string, change: 1 | -1): void {
-    const node = this.#nodes.get(nodeId);
-    if (node !== undefined) node.replicaCount += change;
-  }
-
-  /** How many of these nodes share a zone with another one before them. */
-  zoneConflicts(nodeIds: readonly string[]): number {
-    return nodeIds.length - new Set(nodeIds.map((nodeId) => this.#zoneOf(nodeId))).size;
-  }
-
-  /** Other nodes in the same zone. */
-  neighbours(nodeId: string, nodeIds: readonly string[]): number {
-    const zone = this.#zoneOf(nodeId);
-    return nodeIds.filter((other) => other !== nodeId && this.#zoneOf(other) === zone).length;
-  }
-
-  /**
-   * The best of the candidates to be added: in the zone that has the fewest of `nodeIds`, then the one that
-   * holds least, then the first.
-   */
-  best(candidates: readonly string[], nodeIds: readonly string[]): string | undefined {
-    return smallest(candidates, (nodeId) => [
-      this.neighbours(nodeId, nodeIds),
-      this.replicaCount(nodeId),
-    ]);
-  }
-
-  #zoneOf(nodeId: string): string {
-    return this.#nodes.get(nodeId)?.zone ?? "";
-  }
-}
-
-/** The first of those whose keys are smallest, compared one key after the other. */
-export function smallest<T>(
-  items: readonly T[],
-  keysOf: (item: T) => readonly number[],
-): T | undefined {
-  let best: T | undefined;
-  let bestKeys: readonly number[] = [];
-  for (const item of items) {
-    const keys = keysOf(item);
-    if (best !== undefined && compareKeys(keys, bestKeys) >= 0) continue;
-    best = item;
-    bestKeys = keys;
-  }
-  return best;
-}
-
-function compareKeys(left: readonly number[], right: readonly number[]): number {
-  for (const [at, key] of left.entries()) {
-    const difference = key - (right[at] ?? 0);
-    if (difference !== 0) return difference;
-  }
-  return 0;
 }
 
 /**

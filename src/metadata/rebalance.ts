@@ -1,17 +1,9 @@
 import { ProglogError } from "../base/errors.ts";
 import { CATALOGUE_PARTITION_ID } from "./catalogue-state.ts";
 import type { ClusterLayout, PlannedPartition } from "./layout.ts";
-import {
-  type PartitionPlan,
-  PlacementModel,
-  type PlaceProposal,
-  planPartition,
-  proposalOf,
-  smallest,
-} from "./placement.ts";
-
-/** A difference that moving one would not make smaller. */
-const SPREAD_MAX = 1;
+import { type PartitionPlan, type PlaceProposal, planPartition, proposalOf } from "./placement.ts";
+import { PlacementModel } from "./placement-model.ts";
+import { spread } from "./spreading.ts";
 
 interface PlannedTransfer {
   readonly partitionId: number;
@@ -30,32 +22,29 @@ interface Rebalancing {
 }
 
 /**
- * What must move so that active servers hold as many replicas as one another (one more or less), and those of
- * a topic are in different zones where there are enough; zones come first. With what `planChange` wants.
+ * What must move for the goals of `spreading.ts`, together with what `planChange` wants.
  * Topics whose last change is not carried out yet are left alone.
  */
 export function planRebalance(layout: ClusterLayout): Rebalancing {
   const model = new PlacementModel(layout);
   const plans = layout.topics().map((partition) => planPartition(model, partition));
   const settled = plans.filter(({ partition }) => partition.leaving.length === 0);
-  for (const plan of settled) spreadOverZones(model, plan);
-  while (moveOne(model, settled)) {}
+  spread(model, settled);
   const proposals = plans.flatMap((plan) => proposalOf(model, plan) ?? []);
   return { proposals, moves: plans.flatMap(movesOf) };
 }
 
 /**
- * Which leaderships shall be transferred: away from draining servers, and each to the server that is meant to lead its
- * topic, when that is up. That of `_cluster` moves only away from a draining one.
+ * Which leaderships shall be transferred: away from draining servers, and each to the preferred leader of its
+ * partition, when that is up. That of `_cluster` moves only away from a draining one.
  */
 export function planLeaders(layout: ClusterLayout): PlannedTransfer[] {
   const model = new PlacementModel(layout);
-  const meant = meantLeaders(layout, model);
   return layout.partitions().flatMap((partition) => {
     const { partitionId, name: topic } = partition;
     const leader = model.leaderOf(partitionId);
     if (leader === undefined) return [];
-    let target = partitionId === CATALOGUE_PARTITION_ID ? leader : meant.get(partitionId);
+    let target = partitionId === CATALOGUE_PARTITION_ID ? leader : layout.preferred.of(partitionId);
     if (!model.isActive(leader)) {
       const able = ableToLead(model, partition).filter((nodeId) => model.isUp(nodeId));
       if (target === undefined || !able.includes(target)) target = able[0];
@@ -67,104 +56,10 @@ export function planLeaders(layout: ClusterLayout): PlannedTransfer[] {
   });
 }
 
-/**
- * The server that is meant to lead each topic, so that active servers lead equally many, as far as votes allow. It
- * follows from the catalogue alone: all servers come to the same result, whatever each knows of leaders and of
- * servers that are down; otherwise they would transfer leaderships to and fro for ever.
- */
-function meantLeaders(layout: ClusterLayout, model: PlacementModel): ReadonlyMap<number, string> {
-  const meant = new Map<number, string>();
-  const counts = new Map<string, number>();
-  const countOf = (nodeId: string): number => counts.get(nodeId) ?? 0;
-  const give = (partitionId: number, nodeId: string): void => {
-    const before = meant.get(partitionId);
-    if (before !== undefined) counts.set(before, countOf(before) - 1);
-    counts.set(nodeId, countOf(nodeId) + 1);
-    meant.set(partitionId, nodeId);
-  };
-  // A new topic comes last, and changes little.
-  const inIdOrder = layout.topics().sort((left, right) => left.partitionId - right.partitionId);
-  const movable = inIdOrder.map((partition) => ({ partition, able: ableToLead(model, partition) }));
-  for (const { partition, able } of movable) {
-    const first = smallest(able, (nodeId) => [countOf(nodeId)]);
-    if (first !== undefined) give(partition.partitionId, first);
-  }
-  for (let isMoved = true; isMoved; ) {
-    isMoved = false;
-    for (const { partition, able } of movable) {
-      const leader = meant.get(partition.partitionId);
-      const target = smallest(able, (nodeId) => [countOf(nodeId)]);
-      if (leader === undefined || target === undefined) continue;
-      if (countOf(leader) - countOf(target) <= SPREAD_MAX) continue;
-      give(partition.partitionId, target);
-      isMoved = true;
-    }
-  }
-  return meant;
-}
-
 /** Voters on active servers. */
 function ableToLead(model: PlacementModel, { replicas }: PlannedPartition): string[] {
   const voters = replicas.filter(({ role }) => role === "voter").map(({ nodeId }) => nodeId);
   return voters.filter((nodeId) => model.isActive(nodeId));
-}
-
-/** Moves replicas that share a zone to zones that have none, while there are such. */
-function spreadOverZones(model: PlacementModel, plan: PartitionPlan): void {
-  const leader = model.leaderOf(plan.partition.partitionId);
-  for (;;) {
-    const { nodeIds } = plan;
-    const crowded = nodeIds.filter((nodeId) => model.neighbours(nodeId, nodeIds) > 0);
-    const source = smallest(crowded, (nodeId) => [
-      nodeId === leader ? 1 : 0,
-      -model.replicaCount(nodeId),
-    ]);
-    const others = model
-      .active()
-      .filter((nodeId) => model.isUp(nodeId) && !nodeIds.includes(nodeId));
-    const free = others.filter((nodeId) => model.neighbours(nodeId, nodeIds) === 0);
-    const target = model.best(free, nodeIds);
-    if (source === undefined || target === undefined) return;
-    move(model, plan, source, target);
-  }
-}
-
-/** Makes the most useful move there is. @returns false when there is none */
-function moveOne(model: PlacementModel, plans: readonly PartitionPlan[]): boolean {
-  const rising = model
-    .active()
-    .sort((left, right) => model.replicaCount(left) - model.replicaCount(right));
-  const targets = rising.filter((nodeId) => model.isUp(nodeId));
-  for (const source of rising.toReversed()) {
-    for (const target of targets) {
-      if (model.replicaCount(source) - model.replicaCount(target) <= SPREAD_MAX) break;
-      const able = plans.filter((plan) => canMove(model, plan, source, target));
-      const plan = smallest(able, ({ partition }) => [
-        model.leaderOf(partition.partitionId) === source ? 1 : 0,
-      ]);
-      if (plan === undefined) continue;
-      move(model, plan, source, target);
-      return true;
-    }
-  }
-  return false;
-}
-
-function canMove(
-  model: PlacementModel,
-  { nodeIds }: PartitionPlan,
-  source: string,
-  target: string,
-): boolean {
-  if (!nodeIds.includes(source) || nodeIds.includes(target)) return false;
-  const after = nodeIds.map((nodeId) => (nodeId === source ? target : nodeId));
-  return model.zoneConflicts(after) <= model.zoneConflicts(nodeIds);
-}
-
-function move(model: PlacementModel, plan: PartitionPlan, source: string, target: string): void {
-  plan.nodeIds = plan.nodeIds.map((nodeId) => (nodeId === source ? target : nodeId));
-  model.count(source, -1);
-  model.count(target, 1);
 }
 
 function movesOf({ partition, nodeIds }: PartitionPlan): PlannedMove[] {

@@ -244,8 +244,8 @@ const SETTINGS = {
   "streams-max": setting("Limits", integer({ min: 1, max: 1_000_000 }), 10_000, [
     "Maximum number of concurrent streaming calls.",
   ]),
-  "topics-max": setting("Limits", integer({ min: 1, max: 100_000 }), 1_000, [
-    "Maximum number of topics.",
+  "topics-max": setting("Limits", integer({ min: 1, max: 100_000 }), 20_000, [
+    "Maximum number of topics in the cluster. Each partition of a partitioned topic counts as one.",
   ]),
 
   "topic-replication-factor": topicSetting(integer, "replicationFactor", [

@@ -7,7 +7,7 @@ import type { ReplicaInfo } from "../../src/cluster/cluster-view.ts";
 import { Reconciler } from "../../src/cluster/replicas/reconciler.ts";
 import { Journal } from "../../src/journal/journal.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
-import { PlacementModel } from "../../src/metadata/placement.ts";
+import { PlacementModel } from "../../src/metadata/placement-model.ts";
 import { countCalls } from "../support/count-calls.ts";
 import { type Life, startNode, texts } from "./harness.ts";
 import { Several } from "./several.ts";

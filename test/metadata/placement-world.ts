@@ -4,7 +4,13 @@ import {
   type ProposedCatalogueCommand,
 } from "../../src/metadata/catalogue-state.ts";
 import { ClusterLayout } from "../../src/metadata/layout.ts";
-import { type PlaceProposal, planChange, planTopic } from "../../src/metadata/placement.ts";
+import {
+  type PlaceProposal,
+  planChange,
+  planPartitions,
+  planTopic,
+} from "../../src/metadata/placement.ts";
+import { PreferredLeaders } from "../../src/metadata/preferred-leaders.ts";
 import fc from "../support/fast-check.ts";
 import { serverOf } from "./catalogue-arbitrary.ts";
 
@@ -36,6 +42,7 @@ export const events = fc.array(
 /** A cluster in its catalogue alone: what is planned is applied, and its partitions follow at once. */
 export class PlacementWorld {
   readonly state = new CatalogueState();
+  readonly preferred = new PreferredLeaders(this.state);
   readonly down = new Set<string>();
   readonly leaders = new Map<number, string>();
   #serverCount = 0;
@@ -52,7 +59,7 @@ export class PlacementWorld {
   layout(): ClusterLayout {
     const isUp = (nodeId: string) => !this.down.has(nodeId);
     const leaderOf = (partitionId: number) => this.leaders.get(partitionId);
-    return new ClusterLayout(this.state, 3, { isUp, leaderOf });
+    return new ClusterLayout(this.state, 3, { isUp, leaderOf }, this.preferred);
   }
 
   /** What must change now, of each partition by itself. */
@@ -61,8 +68,11 @@ export class PlacementWorld {
     return layout.partitions().flatMap((partition) => planChange(layout, partition) ?? []);
   }
 
-  join(zone = ""): void {
-    this.apply({ kind: "addServer", server: serverOf(this.#nextId(), { zone }) });
+  /** @param host default: one of its own, which is named like the server */
+  join(zone = "", host?: string): void {
+    const nodeId = this.#nextId();
+    const address = `${host ?? nodeId}:${8400 + this.#serverCount}`;
+    this.apply({ kind: "addServer", server: serverOf(nodeId, { zone, address }) });
   }
 
   #nextId(): string {
@@ -77,6 +87,13 @@ export class PlacementWorld {
     const create = { kind: "create", name, topicCountMax: 1_000, settings, places } as const;
     const outcome = this.apply(create);
     assert.equal(outcome.kind, "created");
+  }
+
+  createPartitioned(name: string, count: number, replicationFactor = 3): void {
+    const partitions = planPartitions(this.layout(), name, replicationFactor, count);
+    const settings = { replicationFactor, partitions: count };
+    const topic = { name, topicCountMax: 100_000, settings, partitions };
+    assert.equal(this.apply({ kind: "createPartitioned", ...topic }).kind, "createdPartitioned");
   }
 
   happen(event: Event): void {

@@ -33,6 +33,7 @@ import { hasReason } from "../../base/errors.ts";
 import { CATALOGUE_PARTITION_ID, CATALOGUE_REPLICA_ID } from "../../metadata/catalogue-state.ts";
 import { FIRST_GUARDED_LEVEL } from "../../metadata/feature-levels.ts";
 import { type PlaceProposal, planChange, planTopic } from "../../metadata/placement.ts";
+import { PlacementModel } from "../../metadata/placement-model.ts";
 import { planLeaders } from "../../metadata/rebalance.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
 import type { ReplicaHealth } from "../maintenance/replica-health.ts";
@@ -42,7 +43,7 @@ import { inspectFolders } from "../replicas/replica-files.ts";
 import type { TopicPartition } from "../replicas/topic-partition.ts";
 import { joinCluster } from "../startup/bootstrap.ts";
 import type { Survey } from "../status/survey.ts";
-import { callerOf } from "../waiting.ts";
+import { callerOf, forEachOf } from "../waiting.ts";
 import { MembershipController } from "./membership.ts";
 import { TransferBackoff } from "./transfer-backoff.ts";
 
@@ -53,6 +54,9 @@ const CHANGED_MS = 10;
 
 /** Placements that are changed in one round: moving their replicas takes longer than a round. */
 const CHANGES_PER_ROUND = 8;
+
+/** Leadership transfers for balance that are in progress at a time. */
+const TRANSFERS_AT_ONCE = 16;
 
 /**
  * Time from when a server learns that it was removed until it ends: earlier responses and messages can still be sent.
@@ -385,10 +389,12 @@ export class ControlLoop {
       this.#placedFor = up;
       for (const partitionId of this.#allPartitions()) this.#unplaced.add(partitionId);
     }
+    if (this.#unplaced.size === 0) return undefined;
     const layout = this.#view.layout();
+    const model = new PlacementModel(layout);
     for (const partitionId of this.#unplaced) {
       const partition = layout.partition(partitionId);
-      const change = partition && planChange(layout, partition);
+      const change = partition && planChange(layout, partition, model);
       if (change !== undefined) return change;
       this.#unplaced.delete(partitionId);
     }
@@ -416,16 +422,17 @@ export class ControlLoop {
     if (!this.#isCatalogueCurrent || this.#isLeaving) return;
     // There is no other server.
     if (this.#node.catalogue.state.members().length < 2) return;
-    for (const { partitionId, targetNodeId } of planLeaders(this.#view.layout())) {
+    const transfers = planLeaders(this.#view.layout());
+    await forEachOf(transfers, TRANSFERS_AT_ONCE, async ({ partitionId, targetNodeId }) => {
       const partition = this.#node.replicas.replica(partitionId);
-      if (partition === undefined || !partition.raft.isLeaderReady) continue;
+      if (partition === undefined || !partition.raft.isLeaderReady || this.#isLeaving) return;
       const isTarget = (replicaId: number) =>
         directory.nodeOf(partitionId, replicaId) === targetNodeId;
       const target = partition.raft.conf.voters.find(isTarget);
-      if (target === undefined) continue;
-      if (!this.#transfers.mayTransfer(partitionId, targetNodeId, clock.monotonicMs())) continue;
+      if (target === undefined || directory.isUp(targetNodeId) === false) return;
+      if (!this.#transfers.mayTransfer(partitionId, targetNodeId, clock.monotonicMs())) return;
       await this.#transferred(partitionId, partition.raft.transferLeadership(target));
-    }
+    });
   }
 
   /**

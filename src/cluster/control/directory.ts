@@ -1,5 +1,6 @@
 import type { LogFields, Logger } from "../../base/environment.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "../../metadata/catalogue-state.ts";
+import { PreferredLeaders } from "../../metadata/preferred-leaders.ts";
 import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
 import type { LeaderPlace } from "../cluster-view.ts";
 import type { JoinAnswer, NodeNetwork } from "../peers/peers.ts";
@@ -16,6 +17,7 @@ interface LedReplica {
  * the catalogue says; before that is here, as the member said that let this server join.
  */
 export class MemberDirectory {
+  readonly preferredLeaders: PreferredLeaders;
   readonly #server: LocalServer;
   readonly #catalogue: CatalogueState;
   readonly #network: Pick<NodeNetwork, "isUp" | "clockOffsetUs">;
@@ -28,6 +30,7 @@ export class MemberDirectory {
     this.#server = server;
     this.#catalogue = catalogue;
     this.#network = network;
+    this.preferredLeaders = new PreferredLeaders(catalogue);
   }
 
   learn({ members }: JoinAnswer): void {

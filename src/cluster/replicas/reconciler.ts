@@ -294,10 +294,21 @@ export class Reconciler {
       const partition = await createTopic(this.#context, entry);
       await this.#recoverOrClose(partition);
       this.#adopt(entry, partition);
-      if (firstLeader(entry)?.replicaId === entry.replicaId) this.#elect(partition);
+      if (this.#firstLeader(entry)?.replicaId === entry.replicaId) this.#elect(partition);
     } finally {
       this.#changing.delete(entry.id);
     }
+  }
+
+  /**
+   * The first leader of a new partition: the preferred one in a partitioned topic. Otherwise it is chosen by the topic's
+   * ID, so that the leaders of new topics are spread over the servers.
+   */
+  #firstLeader(entry: LocalTopic): ReplicaPlace | undefined {
+    const voters = entry.initial.filter(({ role }) => role === "voter");
+    const { preferredLeaders } = this.#context.directory;
+    const preferred = partitionOf(entry) && preferredLeaders.guess(entry);
+    return voters.find(({ nodeId }) => nodeId === preferred) ?? voters[entry.id % voters.length];
   }
 
   /**
@@ -518,15 +529,6 @@ function cannotGoOn(name: string, why: string): ProglogError {
   return new ProglogError("NOT_LEADER", `Cannot continue with topic "${name}": ${why}`, {
     metadata,
   });
-}
-
-/**
- * The first leader of a new topic. It is chosen by the topic's id, so that the leaders of new topics are spread over
- * the servers.
- */
-function firstLeader({ id, initial }: LocalTopic): ReplicaPlace | undefined {
-  const voters = initial.filter(({ role }) => role === "voter");
-  return voters[id % voters.length];
 }
 
 /** Returns the damage of a topic instead of throwing it: the other topics are served. */
