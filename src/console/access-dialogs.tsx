@@ -231,7 +231,7 @@ function GrantEntry(props: {
       </div>
       <div class="fields">
         {field("topic", "Topic", "orders, orders* or *")}
-        {field("key", "Key", hasKey ? "all, or user-17/*" : "with read or append", hasKey)}
+        {field("key", "Key", hasKey ? "user-17/* or *" : "with read or append", hasKey)}
         {field("group", "Group", hasGroup ? "billing or billing*" : "with work", hasGroup)}
       </div>
     </fieldset>

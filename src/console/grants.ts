@@ -38,11 +38,13 @@ export function scopeOf({ actions, topic, key, group }: GrantFields): string {
 }
 
 /**
- * Returns the grants of one entry of a form. Nothing that narrows it is dropped, and no empty field means all topics.
+ * Returns the grants of one entry of a form. Nothing that narrows it is dropped, and no empty field means all topics or keys.
  * @throws {RangeError}
  */
 export function grantsOf(entered: GrantFields): GrantFields[] {
-  const { actions, key } = entered;
+  const { actions } = entered;
+  // In the API, an empty key stands for all keys.
+  const key = entered.key === "*" ? "" : entered.key;
   const [topic, group] = [entered.topic.trim(), entered.group.trim()];
   if (actions.length === 0) throw new RangeError("Select at least one action for each grant.");
   const ofServer = actions.filter(isOfServer);
@@ -56,6 +58,9 @@ export function grantsOf(entered: GrantFields): GrantFields[] {
   }
   if (ofTopic.length > 0 && topic === "") {
     throw new RangeError("Enter a topic for each grant, or * for all topics.");
+  }
+  if (entered.key === "" && ofTopic.some(takesKey)) {
+    throw new RangeError("Enter a key for read and append, or * for all keys.");
   }
   if (key !== "" && ofTopic.some((action) => !takesKey(action))) {
     throw new RangeError("A key limits only read and append. Add a grant for the other actions.");

@@ -485,6 +485,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await dialog.getByLabel("Identity").fill("group:billing");
     for (const action of ["read", "work"]) await allow(action);
     await dialog.getByRole("textbox", { name: "Topic" }).fill("orders");
+    await dialog.getByRole("textbox", { name: "Key" }).fill("*");
     await dialog.getByRole("textbox", { name: "Group" }).fill("billing");
     await submit("Grant");
     await button("Revoke read on orders").click();

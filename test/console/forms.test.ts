@@ -35,10 +35,11 @@ test("a form never grants more than it shows", () => {
   refuses({ actions: [Action.READ, Action.ADMIN] }, /Cannot limit admin/);
   refuses({ actions: [Action.MONITOR] }, /Cannot limit monitor/);
   refuses({ actions: [Action.READ, Action.PRODUCE], key: "a/*" }, /only read and append/);
-  refuses({ actions: [Action.READ], group: "billing" }, /no other action/);
+  refuses({ actions: [Action.READ, Action.APPEND] }, /Enter a key/);
+  refuses({ actions: [Action.READ], key: "*", group: "billing" }, /no other action/);
   refuses({ actions: [Action.WORK, Action.CONSUME], group: "billing" }, /Cannot limit consume/);
   const actions = [Action.APPEND, Action.WORK, Action.MONITOR];
-  assert.deepEqual(grantsOf({ actions, topic: "jobs", key: "", group: "mail" }), [
+  assert.deepEqual(grantsOf({ actions, topic: "jobs", key: "*", group: "mail" }), [
     { ...NO_GRANT, actions: [Action.APPEND], topic: "jobs" },
     { ...NO_GRANT, actions: [Action.WORK], topic: "jobs", group: "mail" },
     { ...NO_GRANT, actions: [Action.MONITOR], topic: "*" },
