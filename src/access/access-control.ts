@@ -176,11 +176,15 @@ export class AccessControl {
   }
 
   #identifyHeader(authorization: string, cluster: ClusterAccess): Caller | Promise<Caller> {
+    const token = bearerIn(authorization);
+    // With an entry for each spelling, one caller could fill the cache with padded headers.
+    const canonical = `Bearer ${token}`;
+    const cached = this.#byHeader.get(canonical);
+    if (cached !== undefined) return this.#stillGood(cached, cluster);
     const found = (caller: Caller): Caller => {
-      keep(this.#byHeader, authorization, caller);
+      keep(this.#byHeader, canonical, caller);
       return this.#stillGood(caller, cluster);
     };
-    const token = bearerIn(authorization);
     if (!isJwt(token)) return found(this.#ofSecret(token, cluster));
     const known = this.#jwts.get(token);
     if (known !== undefined) return found(this.#ofJwt(known, cluster));

@@ -10,7 +10,9 @@ const TICKET = new RegExp(`(?:^|&)ticket=(${TICKET_PREFIX}[^&]*)`);
 
 /** The ticket in the query of a read. The header `authorization` takes precedence. */
 export function ticketIn(query: string, { authorization }: HttpHeaders): string | undefined {
-  return authorization === undefined ? TICKET.exec(query)?.[1] : undefined;
+  const ticket = authorization === undefined ? TICKET.exec(query)?.[1] : undefined;
+  // Tickets are cached, and a substring would keep the whole URL in memory.
+  return ticket && Buffer.from(ticket).toString();
 }
 
 /** Refuses a ticket for another stream. The guard checks the grants of its creator in addition. @throws ACCESS_DENIED */

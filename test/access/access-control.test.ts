@@ -59,6 +59,18 @@ test("a JWT that is being checked when the keys change is checked with the new o
   await assert.rejects(async () => caller, refusal);
 });
 
+test("all spellings of a header share one cached caller", async () => {
+  const signer = { alg: "EdDSA", thumbprint: "" };
+  const identity = { signer, name: "ann", groups: [], grants: [], claims: {}, expireTimeUs: 0 };
+  const control = startControl({
+    jwt: { trusts: async () => true, endUsersOf: () => undefined, verify: async () => identity },
+  });
+  const callers = new Set<unknown>();
+  for (const authorization of ["bearer   a.b.c", "Bearer a.b.c", "BEARER a.b.c "])
+    callers.add(await control.identify({ headers: { authorization }, connection: {} }));
+  assert.equal(callers.size, 1);
+});
+
 test("a token that was stored without limits is not measured", async () => {
   const { secret, hash } = newSecret(new SystemRandom());
   const limits = { callsPerSecond: 0, recordsPerSecond: 0, bytesPerSecond: 0, streams: 0 };
