@@ -1,11 +1,16 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect as connectHttp2, constants } from "node:http2";
 import { connect } from "node:net";
 import { type TestContext, test } from "node:test";
+import { create, toBinary } from "@bufbuild/protobuf";
+import { encodeEnvelope } from "@connectrpc/connect/protocol";
 import { AccessState, NO_LIMITS } from "../../src/access/access-state.ts";
 import type { Caller } from "../../src/access/caller.ts";
 import { type Action, actionsOf } from "../../src/access/grants.ts";
 import { type Identity, namedCaller } from "../../src/access/named-callers.ts";
 import { MIB } from "../../src/base/units.ts";
+import { FollowRequestSchema } from "../../src/gen/proglog/v1/follow_service_pb.ts";
 import { CallerMeters } from "../../src/service/access/caller-meter.ts";
 import { BodyBudgets } from "../../src/service/admission/body-budget.ts";
 import { EndUser } from "../../src/service/admission/end-users.ts";
@@ -99,6 +104,35 @@ test("an end user's streams and open calls are limited over all of its connectio
   assert.match(refusal, /limit of 4 open calls/);
   assert.equal(await append("ann/1", ann), "RATE_LIMITED");
   assert.equal(await append("bob/1", bob), "ok");
+});
+
+test("an end user that does not read cannot fill the server's subscriptions with refused ones", async (t) => {
+  const { url } = await start(t);
+  // Without a window, the server can send only headers.
+  const session = connectHttp2(url, { settings: { initialWindowSize: 0 } }).on("error", () => {});
+  t.after(() => session.destroy());
+  const refused = { read: { topic: "default" }, token: "invalid" };
+  const subscriptions = Array.from({ length: 1_000 }, (_, at) => ({
+    ...refused,
+    id: BigInt(at + 1),
+  }));
+  const request = toBinary(FollowRequestSchema, create(FollowRequestSchema, { subscriptions }));
+  const follow = async (user: HeaderFields) => {
+    const stream = session.request({
+      ...{ ":method": "POST", ":path": "/proglog.v1.FollowService/Follow" },
+      ...{ "content-type": "application/grpc", te: "trailers", ...user },
+    });
+    stream.on("error", () => {}).end(encodeEnvelope(0, request));
+    const [headers] = await once(stream, "response");
+    return { stream, refusal: decodeURIComponent(headers["grpc-message"] ?? "") };
+  };
+  const ann = await provider.user("ann");
+  const first = await follow(ann);
+  assert.equal(first.refusal, "");
+  assert.match((await follow(ann)).refusal, /this user can have at most 1002 subscriptions/);
+  assert.equal((await follow(await provider.user("bob"))).refusal, "");
+  first.stream.close(constants.NGHTTP2_CANCEL);
+  while ((await follow(ann)).refusal !== "");
 });
 
 test("an end user can send the largest request, but cannot reserve room for many", async (t) => {

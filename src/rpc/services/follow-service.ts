@@ -47,12 +47,27 @@ export function followService(
   /** The open streams of this server. The id of each begins with that of the server, so that any server finds it. */
   const streams = new Map<string, FollowStream>();
 
+  /** The open streams of each end user that has any. */
+  const streamsOfUsers = new Map<string, Set<FollowStream>>();
+
+  /** A refused subscription escapes its caller's limit on streams, but keeps its place until the client has read the error. */
+  const checkUser = ({ call: { caller, endUser } }: FollowStream, addedCount: number) => {
+    if (caller === undefined || endUser === undefined) return;
+    let count = addedCount;
+    for (const own of streamsOfUsers.get(endUser) ?? []) count += own.subscriptions.size;
+    const countMax = caller.limits.streams + SUBSCRIPTIONS_MAX;
+    if (count > countMax) throw tooMany("this user", countMax);
+  };
+
   const add = (stream: FollowStream, subscriptions: readonly Subscription[]) => {
     const added = subscriptions.filter(({ id }) => !stream.subscriptions.has(id));
     if (stream.subscriptions.size + added.length > SUBSCRIPTIONS_MAX) {
       throw tooMany("a stream", SUBSCRIPTIONS_MAX);
     }
-    const countMax = Math.floor(subscriptionsMax * (stream.isAnonymous ? ANONYMOUS_CALLS_PART : 1));
+    checkUser(stream, added.length);
+    const countMax = Math.floor(
+      subscriptionsMax * (stream.call.isAnonymous ? ANONYMOUS_CALLS_PART : 1),
+    );
     if (entrance.stats.activeCount + added.length > countMax)
       throw tooMany("this server", countMax);
     for (const subscription of added)
@@ -89,9 +104,13 @@ export function followService(
         () => toBinary(ConsumeStreamRequestSchema, read),
         context,
       );
-    const stream = new FollowStream(id, { entrance, open }, heartbeatMs, call, () =>
-      streams.delete(id),
-    );
+    const { endUser } = call;
+    const stream = new FollowStream(id, { entrance, open }, heartbeatMs, call, () => {
+      streams.delete(id);
+      if (endUser === undefined) return;
+      const own = streamsOfUsers.get(endUser);
+      if (own?.delete(stream) === true && own.size === 0) streamsOfUsers.delete(endUser);
+    });
     try {
       add(stream, request.subscriptions);
     } catch (thrown) {
@@ -99,6 +118,8 @@ export function followService(
       throw thrown;
     }
     streams.set(id, stream);
+    if (endUser !== undefined)
+      streamsOfUsers.set(endUser, (streamsOfUsers.get(endUser) ?? new Set()).add(stream));
     return stream;
   });
 

@@ -54,7 +54,7 @@ export class FollowStream implements MessageSource {
   readonly id: string;
   readonly #tails: Tails;
   readonly #heartbeatMs: number;
-  readonly #call: Call;
+  readonly call: Call;
   readonly #onClosed: () => void;
   /** What its subscriptions have read, and the client has not. */
   readonly #budget: ResponseBudget;
@@ -72,7 +72,7 @@ export class FollowStream implements MessageSource {
     this.id = id;
     this.#tails = tails;
     this.#heartbeatMs = heartbeatMs;
-    this.#call = call;
+    this.call = call;
     this.#onClosed = onClosed;
     const { clock, draining, limits } = call.server;
     this.#budget = new ResponseBudget(SUBSCRIPTIONS_BYTES_MAX, limits.stuckMs, clock);
@@ -80,20 +80,16 @@ export class FollowStream implements MessageSource {
     this.#leave = [call.whenAborted(wake), onAbort(draining, wake)];
   }
 
-  get isAnonymous(): boolean {
-    return this.#call.isAnonymous;
-  }
-
   /** Begins to read. What goes wrong is said in the stream. */
   add({ id, read = create(ConsumeStreamRequestSchema), token }: Subscription): void {
     // Verifying a token costs time even if it is refused, so the stream's caller pays for it.
-    if (token !== "") this.#call.meter?.use("calls", 1);
-    const share = new NestedShare(this.#budget, this.#call.share?.another());
+    if (token !== "") this.call.meter?.use("calls", 1);
+    const share = new NestedShare(this.#budget, this.call.share?.another());
     const subscription = new OpenSubscription(
       id,
       this,
       this.#tails.entrance,
-      this.#call,
+      this.call,
       token,
       share,
     );
@@ -143,8 +139,8 @@ export class FollowStream implements MessageSource {
 
   /** @throws DRAINING, why the call was aborted */
   #take(): Encoded | undefined {
-    if (this.#call.reason !== undefined) throw this.#call.reason;
-    const { clock, draining } = this.#call.server;
+    if (this.call.reason !== undefined) throw this.call.reason;
+    const { clock, draining } = this.call.server;
     draining.throwIfAborted();
     const nowMs = clock.monotonicMs();
     const next = this.#isBegun ? this.#ready.shift() : undefined;
@@ -175,7 +171,7 @@ export class FollowStream implements MessageSource {
 
   /** One timer for many messages: if some were sent meanwhile, it fires too early, and is set again. */
   #armTimer(): void {
-    const { clock } = this.#call.server;
+    const { clock } = this.call.server;
     this.#cancelTimer ??= clock.schedule(this.#dueMs - clock.monotonicMs(), () => {
       this.#cancelTimer = undefined;
       this.#wake();
