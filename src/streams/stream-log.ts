@@ -1,7 +1,7 @@
 import { encodeText } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
 import type { TopicResource } from "../service/access/rules.ts";
-import { useOfKeys, wideUse } from "../service/access/topic-use.ts";
+import { asksForDelay, useOfKeys, wideUse } from "../service/access/topic-use.ts";
 import type { RequestContext } from "../service/context.ts";
 import { CONSUME_BYTES_MAX, HEARTBEAT_MS_DEFAULT } from "../service/limits.ts";
 import { APPEND } from "../service/log/append.ts";
@@ -49,8 +49,8 @@ const PAGE_RECORDS_MAX = 10_000;
 const SIZES: ResponseSizes = { measure: measureStored, answerBytesMax: CONSUME_BYTES_MAX };
 
 /** A grant on the key of a stream covers the stream, including the records that hold its state. */
-export function streamResource({ topic, key }: StreamPlace): TopicResource {
-  return { kind: "topic", topic, use: () => useOfKeys([encodeText(key)]) };
+export function streamResource({ topic, key }: StreamPlace, isDelayed = false): TopicResource {
+  return { kind: "topic", topic, use: () => ({ ...useOfKeys([encodeText(key)]), isDelayed }) };
 }
 
 /** The resource of a request that deletes a stream, now or later. */
@@ -62,8 +62,9 @@ export function deletionResource({ topic }: StreamPlace, deed: string): TopicRes
 function onStream<Request, Result>(
   operation: Operation<Request, Result>,
   place: StreamPlace,
+  isDelayed = false,
 ): Operation<Request, Result> {
-  return { ...operation, resourceOf: () => streamResource(place) };
+  return { ...operation, resourceOf: () => streamResource(place, isDelayed) };
 }
 
 /** Reads and appends the records of streams through the service, and meters their bytes. */
@@ -162,7 +163,8 @@ export class StreamLog {
     };
     const request = { topic: place.topic, records: encodeRecords(records), options, ...condition };
     context.meter?.use("bytes", request.records.bytes.length);
-    return this.#service.run(onStream(APPEND, place), request, context, (attempt) =>
+    const append = onStream(APPEND, place, options?.some(asksForDelay));
+    return this.#service.run(append, request, context, (attempt) =>
       this.#remote.append(attempt, request),
     );
   }

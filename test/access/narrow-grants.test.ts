@@ -21,7 +21,7 @@ type Batch = MessageInitShape<typeof ProduceRequestSchema>;
 
 let cluster: GuardedCluster;
 let sender: Sender;
-const secrets = { ann: "", bob: "", appender: "", producer: "" };
+const secrets = { ann: "", bob: "", endUser: "", appender: "", producer: "" };
 type Name = keyof typeof secrets;
 
 const ownKeys = (name: string): Grant => ({
@@ -38,6 +38,7 @@ before(async () => {
     { may: ["read"], topic: "*", key: "news" },
   ]);
   secrets.bob = await cluster.createToken("bob", [ownKeys("bob")]);
+  secrets.endUser = await cluster.issuer.jwt("eve", [{ may: ["append"], topic: "*" }]);
   secrets.appender = await cluster.createToken("appender", [{ may: ["append"], topic: "*" }]);
   secrets.producer = await cluster.createToken("producer", [{ may: ["produce"], topic: "*" }]);
 });
@@ -182,6 +183,43 @@ onBothServers(
       );
     }
     assert.deepEqual(await storedKeys(), ["ann/1", "ann/2", "ann/3"]);
+  },
+);
+
+onBothServers(
+  "end users and callers that are limited to keys cannot delay records",
+  async ({ topic, log, send, stream, storedKeys }) => {
+    const outcomesOf = async (name: Name) => {
+      const key = `${name}/1`;
+      const plain = { topic, records: [record(key)] };
+      const due = { case: "delay", value: { seconds: 60n } } as const;
+      const delayed = { ...plain, recordOptions: [{ index: 0, due }] };
+      const requests = (async function* () {
+        yield { batches: [delayed] };
+      })();
+      const soonMs = Date.now() + 60_000;
+      const json = JSON.stringify({
+        topic,
+        records: [{ key: btoa(key) }],
+        recordOptions: [{ notBeforeUnixUs: `${soonMs}000` }],
+      });
+      const type = { "content-type": "application/json" };
+      return new Set([
+        await outcomeOf(log(name).produce(delayed)),
+        await outcomeOf(collect(log(name).produceStream(requests))),
+        await send(name, "POST", "/proglog.v1.LogService/Produce", type, encodeText(json)),
+        await stream(name, "POST", key, { "proglog-delay": "1m" }),
+        await stream(name, "POST", key, { "proglog-not-before": new Date(soonMs).toISOString() }),
+      ]);
+    };
+    for (const name of ["ann", "bob", "endUser"] as const)
+      assert.deepEqual(await outcomesOf(name), new Set(["ACCESS_DENIED"]), name);
+    assert.equal(await stream("endUser", "POST", "", { "proglog-delay": "1m" }), "ACCESS_DENIED");
+    assert.deepEqual(await storedKeys(), []);
+    for (const name of ["appender", "producer"] as const)
+      assert.deepEqual(await outcomesOf(name), new Set(["ok"]), name);
+    const undelayed = { "proglog-delay": "0s", "idempotency-key": "a" };
+    assert.equal(await stream("ann", "POST", "ann/1", undelayed), "ok");
   },
 );
 

@@ -2,6 +2,7 @@ import { type Caller, quoted, refusal } from "../../access/caller.ts";
 import { matches, type NarrowAction, type WideAction } from "../../access/grants.ts";
 import { PATTERN_BYTES_MAX } from "../../access/key-patterns.ts";
 import type { ProglogError } from "../../base/errors.ts";
+import type { RecordOptions } from "../../topics/topics.ts";
 
 /**
  * What a request uses of a topic. It is determined only for a caller that has just the narrow action of the method, and
@@ -14,6 +15,8 @@ export interface TopicUse {
   readonly watched?: readonly string[] | undefined;
   /** Set if the request does something that no narrow action allows, such as `delete keys`. */
   readonly wideDeed?: string;
+  /** The request asks for a delay, or for a time of delivery. */
+  readonly isDelayed?: boolean;
 }
 
 export const WHOLE_TOPIC: TopicUse = { names: [""] };
@@ -27,6 +30,10 @@ export function wideUse(wideDeed: string): TopicUse {
 
 export function useOfKeys(keys: readonly Uint8Array[]): TopicUse {
   return { names: keys.map(nameOfKey) };
+}
+
+export function asksForDelay({ delayMs, notBeforeUs }: Omit<RecordOptions, "index">): boolean {
+  return Boolean(delayMs || notBeforeUs);
 }
 
 /** The key as a byte string. A key that is longer than every pattern is cut, which changes no match. */
@@ -56,7 +63,7 @@ export function refusalOfUse(
   caller: Caller,
   action: NarrowAction,
   topic: string,
-  { names, watched = [], wideDeed }: TopicUse,
+  { names, watched = [], wideDeed, isDelayed }: TopicUse,
 ): ProglogError | undefined {
   const refuse = (deed: string, why: string, needed: string) =>
     refusal(caller, `${deed} in topic ${quoted(topic)}`, why, { action: needed, topic });
@@ -70,6 +77,9 @@ export function refusalOfUse(
     return refuse(ofAll, `has the "${action}" permission only on some ${parts}`, action);
   }
   if (foreign !== undefined) return refuse(`${ofOne} ${shown(foreign)}`, lacks(action), action);
+  // A topic has limited room for waiting records, and one of them holds back the retention of all later records.
+  const isTrusted = patterns.includes("*") && !caller.isEndUser && caller.kind !== "anonymous";
+  if (isDelayed && !isTrusted) return refuse("delay records", lacks("produce"), "produce");
   if (watched.length === 0) return undefined;
   // A policy can allow `consume`, which includes reading every key.
   if (caller.policy?.allows(caller.name, "consume", topic) === true) return undefined;

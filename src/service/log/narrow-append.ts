@@ -12,7 +12,7 @@ import type {
   Topic,
   UnchangedKeys,
 } from "../../topics/topics.ts";
-import { nameOfKey, type TopicUse, wideUse } from "../access/topic-use.ts";
+import { asksForDelay, nameOfKey, type TopicUse, wideUse } from "../access/topic-use.ts";
 
 /* The appends of callers that have `append` but not `produce`. */
 
@@ -22,6 +22,7 @@ const ATTEMPTS_MAX = 10;
 /** What a batch uses of its topic. It must have passed `checkAppend`, so that all decoders find the same keys in it. */
 export function useOfCheckedBatch({
   fencingToken,
+  options = [],
   records,
   unchanged,
 }: ProduceBatch & { readonly records: RecordSpans }): TopicUse {
@@ -38,7 +39,8 @@ export function useOfCheckedBatch({
     if (name.startsWith(STREAM_STATE_PREFIX)) return wideUse("write the state of a stream");
     names.add(name);
   }
-  return { names: [...names], watched: unchanged?.keys.map(nameOfKey) };
+  const watched = unchanged?.keys.map(nameOfKey);
+  return { names: [...names], watched, isDelayed: options.some(asksForDelay) };
 }
 
 /**

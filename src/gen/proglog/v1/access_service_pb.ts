@@ -881,7 +881,7 @@ export const Action = {
   /**
    * Append records, but not tombstones. The caller cannot delete streams or use fencing
    * tokens, and its producer IDs are separate from those of other callers. Can be limited
-   * to keys.
+   * to keys. Delays are refused if it is, and for end users and anonymous callers.
    *
    * @generated from enum value: ACTION_APPEND = 7;
    */
