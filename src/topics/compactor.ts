@@ -80,8 +80,11 @@ export class Compactor {
 
   /** True when {@link run} has something to do. */
   get isDue(): boolean {
-    const { endOffset, marksBefore } = this.#topic.state.compaction;
-    if (!this.#mayReplace()) return false;
+    const { compaction, restore, settings } = this.#topic.state;
+    const { endOffset, endTimeUs, marksBefore } = compaction;
+    // A restore sets the point after the last gap, also if that is a quarantined record of a topic without compaction.
+    const isUnwanted = restore !== undefined && endTimeUs === 0 && settings.compaction !== 1;
+    if (isUnwanted || !this.#mayReplace()) return false;
     return this.done.cleanOffset < endOffset || this.done.marksBefore < marksBefore;
   }
 

@@ -86,7 +86,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   readonly waitingReaders: WaitingReaders;
   /** Called while a trim is applied, whoever has proposed it. The topic's consumer groups set it. */
   onTrimmed: (() => void) | undefined;
-  /** Called after an entry has added delayed records. It must not propose anything. */
+  /** Called after an entry has added delayed records, or ended a restore. It must not propose anything. */
   onDelayed: (() => void) | undefined;
   readonly reader: TopicReader;
   /** Finds records by their keys. */
@@ -214,6 +214,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
       this.effectiveSettings = this.#configure();
       this.keys.reset();
       this.conflicts.evict();
+      this.onDelayed?.();
     }
     this.waitingReaders.advance(this.state.nextOffset);
   }

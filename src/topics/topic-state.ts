@@ -11,6 +11,7 @@ import { type GroupOutcome, GroupTable, type LeaderClock } from "./groups/table.
 import { idBaseAfter } from "./id-base.ts";
 import type { KeyHash } from "./keys/hash.ts";
 import { forEachAppended } from "./marks.ts";
+import { clientIdOf } from "./producer-owners.ts";
 import { type AppendedBatch, ProducerTable } from "./producers.ts";
 import { RecordIdTable } from "./record-ids.ts";
 import {
@@ -180,7 +181,8 @@ export class TopicState {
     this.#timeResets = known.timeResets ?? [];
     this.#conflictFloor = known.conflictFloor ?? 0;
     this.#delays = known.delays ?? new DelayTable();
-    const { compactedTo = 0 } = known;
+    // A compacted segment may extend beyond the point, which never passes a waiting record.
+    const compactedTo = Math.min(known.compactedTo ?? 0, this.#delays.waiting.oldestOffset);
     if (compactedTo === 0) return;
     const parts = { endOffset: compactedTo, cleanOffset: compactedTo, marksBefore: compactedTo };
     this.#compaction = { ...NOT_COMPACTED, ...parts };
@@ -403,7 +405,7 @@ export class TopicState {
     if (command.marks === undefined || duplicateCount <= 0) return outcome;
     const duplicates = this.#duplicatesIn(command, answer.firstOffset);
     if (duplicates?.length === duplicateCount) return { ...outcome, duplicates };
-    return refuse("SEQUENCE_TOO_OLD", { producerId: id, sequence });
+    return refuse("SEQUENCE_TOO_OLD", { producerId: clientIdOf(id), sequence });
   }
 
   #idWindowStartAt(clockUs: number): number {
@@ -655,8 +657,9 @@ export class TopicState {
     if (!isNewer) this.#delays.restored(archived.#delays, archived.#nextOffset);
     // Each replica compacts again, since older records of a key may be in the archive.
     const { endOffset, endTimeUs } = archived.#compaction;
-    const compactable = Math.min(endOffset, nextOffset, this.#delays.waiting.oldestOffset);
-    const compactedTo = Math.max(compactable, this.#restore?.gapEnd ?? 0);
+    const compactable = Math.max(Math.min(endOffset, nextOffset), this.#restore?.gapEnd ?? 0);
+    // `gapEnd` is the end of a block, which may have waiting records after its last gap.
+    const compactedTo = Math.min(compactable, this.#delays.waiting.oldestOffset);
     if (compactedTo > 0) {
       this.#compaction = { ...NOT_COMPACTED, endOffset: compactedTo, endTimeUs };
     }

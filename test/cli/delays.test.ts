@@ -2,6 +2,7 @@
 
 // Goal: a record can be delayed at every entrance, also through a server that forwards.
 import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
@@ -51,6 +52,22 @@ test("readers see delayed records at once, and a group only those that are due",
     /^lag +0 records\n.*\ndelayed +7 records/m,
   );
   assert.match((await run("group list default")).stdout, /DELAYED\ng +0 .* 7\n$/);
+});
+
+test("an import says that it leaves out a due record whose original was trimmed", async () => {
+  const source = await LocalServer.start(join(dir, "source"));
+  await run("group create default g", source);
+  for (const value of ["trimmed", "kept"]) {
+    await run(`produce default -m ${value} --delay 50ms`, source);
+    await run("consume default --group g --follow --count 1", source);
+  }
+  assert.equal((await run("topic trim default --before 1 --yes", source)).code, 0);
+  await source.stop();
+  const topics = join(dir, "source", "topics");
+  const [id = ""] = readdirSync(topics).sort().reverse();
+  await run("topic create imported");
+  const { stderr } = await run(`log import ${join(topics, id)} imported`);
+  assert.match(stderr, /Imported 1 record.*Warning: skipped 1 delayed record /s);
 });
 
 test("an invalid or excessive delay is refused with its cause", async () => {

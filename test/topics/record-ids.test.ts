@@ -5,9 +5,10 @@ import { test } from "node:test";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { AbortSource } from "../../src/base/abortable.ts";
 import { ByteReader, ByteWriter, encodeText, spansOf } from "../../src/base/bytes.ts";
-import { hasReason } from "../../src/base/errors.ts";
+import { hasReason, type ProglogError } from "../../src/base/errors.ts";
 import { makeRandom } from "../../src/testing/random.ts";
 import { decodeEntry, encodeEntry } from "../../src/topics/commands.ts";
+import { ownerFor } from "../../src/topics/producer-owners.ts";
 import { encodeRecords, valueOfRecord } from "../../src/topics/record.ts";
 import { hashOfId, RECORD_IDS_MAX, RecordIdTable } from "../../src/topics/record-ids.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
@@ -97,6 +98,19 @@ test("a producer's retry gets its first response, or an error once its IDs have 
   await assert.rejects(topic.produce(batches[1] ?? assert.fail()), failsWith("SEQUENCE_TOO_OLD"));
   assert.equal((await topic.produce(batchOf("a:1"))).duplicate, false);
   assert.deepEqual(await valuesIn(life), ["a:1", "a:2", "b:", "a:3", "a:1"]);
+});
+
+test("the error for such a retry names the producer as its client does", async () => {
+  const { life, topic } = await withTopic({ deduplicationWindowMs: 5_000 });
+  const owned = { owner: ownerFor("ann") };
+  const { epoch } = await topic.openProducer("p", owned);
+  await topic.produce(batchOf("a:1"));
+  const batch = { ...batchOf("a:1", "a:2"), producer: { id: "p", epoch, sequence: 0 } };
+  await topic.produce(batch, owned);
+  await life.clock.advance(5_100);
+  await assert.rejects(topic.produce(batch, owned), ({ metadata }: ProglogError) => {
+    return metadata["producerId"] === "p";
+  });
 });
 
 test("a waiting member gets exactly the records that were appended", async () => {

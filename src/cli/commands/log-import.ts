@@ -10,7 +10,7 @@ import { checkFrame, decodeRecord } from "../../storage/frame.ts";
 import { TOPICS_DIR } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
 import type { LogRecord } from "../../storage/log-types.ts";
-import { isCopy } from "../../topics/delays/copies.ts";
+import { type FoundCopy, findCopy } from "../../topics/delays/copies.ts";
 import { TopicState } from "../../topics/topic-state.ts";
 import { WriteError } from "../client/pipelined-writer.ts";
 import { type Command, type CommandInput, flag } from "../command.ts";
@@ -160,6 +160,8 @@ interface ImportSource {
   readonly syncedEnd: number;
   /** The topic's state at its checkpoint; undefined when there is none that can be read. */
   readonly state: TopicState | undefined;
+  /** The number of copies of delayed records that {@link decode} has skipped, and whose originals were trimmed. */
+  orphanCount: number;
   /**
    * @returns undefined for a record that was removed
    * @throws STORE_CORRUPT
@@ -189,6 +191,7 @@ async function openValues(fs: FileSystem): Promise<ImportSource> {
     syncedStart: log.firstOffset,
     syncedEnd: 0,
     state: undefined,
+    orphanCount: 0,
     decode: ({ data }) => ({ value: data }),
   };
 }
@@ -199,6 +202,7 @@ async function openTopicLog(
 ): Promise<ImportSource> {
   const known = typeof checkpoint === "object" ? checkpoint : undefined;
   const log = await openPastDamage(fs, known?.nextOffset ?? 0);
+  const found: FoundCopy = { originalOffset: 0, start: 0 };
   return {
     log,
     kind: "records",
@@ -207,10 +211,14 @@ async function openTopicLog(
     syncedStart: known?.startOffset ?? log.firstOffset,
     syncedEnd: known?.nextOffset ?? 0,
     state: known && readState(known.state),
-    decode: ({ offset, data }) => {
+    orphanCount: 0,
+    decode(this: ImportSource, { offset, data }) {
       const record = decodeRecord(data, offset);
+      if (record.kind === "removed") return undefined;
+      if (!findCopy(record.body, 0, record.body.length, found)) return record;
       // The target makes its own copies of delayed records.
-      return record.kind === "removed" || isCopy(record.body) ? undefined : record;
+      if (found.originalOffset < this.start) this.orphanCount += 1;
+      return undefined;
     },
   };
 }
@@ -338,7 +346,10 @@ async function copy(
 }
 
 /** How the target differs from the imported topic, besides offsets and append times. */
-function warningsOf({ kind, state }: ImportSource, target: ImportTarget): readonly string[] {
+function warningsOf(
+  { kind, state, orphanCount }: ImportSource,
+  target: ImportTarget,
+): readonly string[] {
   const { topic, isCompacted, replacedStreams, hiddenKeys, lookupFailure } = target;
   const warnings: string[] = [];
   if (kind === "records" && state === undefined) {
@@ -350,6 +361,11 @@ function warningsOf({ kind, state }: ImportSource, target: ImportTarget): readon
     warnings.push("the topic was being restored, and has only some of its records");
   }
   if (state?.groups.isEmpty === false) warnings.push("consumer groups are not imported");
+  if (orphanCount > 0) {
+    warnings.push(
+      `skipped ${plural(orphanCount, "delayed record")} that only consumer groups could still receive`,
+    );
+  }
   const wasCompacted = state === undefined ? isCompacted : state.settings.compaction === 1;
   if (wasCompacted && !isCompacted) {
     warnings.push(

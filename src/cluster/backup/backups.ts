@@ -173,6 +173,9 @@ export class ClusterBackups implements TopicBackups {
       if (archived.deduplicationAt(0) !== undefined) {
         needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore records with IDs");
       }
+      if (!archived.delays.isUnused) {
+        needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore delayed records");
+      }
       for (const name of Object.keys(archived.settings) as TopicSettingName[]) {
         needLevel(this.#node.hasLevel, levelOfSetting(name), `restore the setting ${name}`);
       }
@@ -188,7 +191,7 @@ export class ClusterBackups implements TopicBackups {
       ? { kind: "end-restore-above", ...fields, idBase: open.handle.idBase }
       : { kind: "end-restore", ...fields };
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);
-    // Leases may run in its consumer groups, and delayed records may wait.
+    // Leases may run in its consumer groups.
     open.handle.leaderChanged();
     const { replicationFactor = 0 } = open.partition.machine.state.settings;
     // `default` was there before its settings.

@@ -2,7 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { AbortSource } from "../../../src/base/abortable.ts";
+import { ProglogError } from "../../../src/base/errors.ts";
 import { DAY_MS, toPosition } from "../../../src/base/units.ts";
+import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
+import { RECORD_OPTIONS_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { OUTCOME_RELEASED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import type { TopicSettings } from "../../../src/topics/settings.ts";
@@ -193,6 +197,28 @@ test("the waiting records are recovered from the files when the checkpoint is lo
   await stop(life);
 });
 
+test("the compaction after a lost checkpoint keeps a waiting record", async () => {
+  const first = await start({ compaction: 1, compactionMaxLagMs: 1_000, conflictWindowRecords: 1 });
+  for (const value of ["superseded", "latest"]) await append(first.topic, "other", value);
+  await append(first.topic, "k", "job", 20_000);
+  await append(first.topic, "k", "now");
+  await first.clock.advance(5_000);
+  for (let at = 0; at < 40; at += 1) {
+    await withTime(first.clock, append(first.topic, "", "x".repeat(5_000)));
+  }
+  const { id } = first.topic.info;
+  await stop(first);
+  const files = first.fs.reopen().dump();
+  assert(files.delete(`topics/${id}/checkpoint`));
+  const fs = SimFileSystem.fromDump(makeRandom(1), files);
+  const life = await startNode({ fs, seed: 2, settings: { retentionIntervalMs: 1_000 } });
+  const topic = life.node.topics.topic("t");
+  await topic.groups.create("g", 44, {});
+  await life.clock.advance(21_000);
+  assert.deepEqual(await withTime(life.clock, drain(topic, "g")), ["job"]);
+  await stop(life);
+});
+
 test("a restore to any offset delivers each delayed record once", async () => {
   const life = await start();
   const { topic, clock, node } = life;
@@ -235,6 +261,60 @@ test("a restore does not release a record again whose copy was compacted between
   await backups.end("copy", 0, "source", { endOffset: 4, keepsRecords: false, state }, {});
   await clock.advance(5_000);
   assert.deepEqual(await drain(node.topics.topic("copy"), "g"), ["newer", "waiting"]);
+  await stop(life);
+});
+
+test("the compaction of a restored topic keeps a waiting record", async () => {
+  const life = await start({ compaction: 1, compactionMaxLagMs: 1_000, conflictWindowRecords: 1 });
+  const { topic, clock, node } = life;
+  const { backups } = node.topics;
+  for (const value of ["superseded", "latest"]) await append(topic, "other", value);
+  await append(topic, "k", "job", 20_000);
+  await append(topic, "k", "now");
+  await clock.advance(5_000);
+  const { state } = await backups.capture("t", 0, {});
+  await backups.begin("copy", state, 0, {});
+  // One block has both the gap and the waiting record.
+  await backups.restore("copy", 0, "source", (await backups.read(topic, 0, 4)).block, {});
+  await backups.end("copy", 0, "source", { endOffset: 4, keepsRecords: false, state }, {});
+  await clock.advance(16_000);
+  assert.deepEqual(await drain(node.topics.topic("copy"), "g"), ["latest", "now", "job"]);
+  await stop(life);
+});
+
+test("a restored topic releases its records although the caller of the restore has left", async () => {
+  const life = await start();
+  const { topic, clock, node } = life;
+  const { backups } = node.topics;
+  await append(topic, "k", "job", 1_000);
+  const { state } = await backups.capture("t", 0, {});
+  await backups.begin("copy", state, 0, {});
+  await backups.restore("copy", 0, "source", (await backups.read(topic, 0, 1)).block, {});
+  const caller = new AbortSource();
+  const end = { endOffset: 1, keepsRecords: false, state };
+  const ending = backups.end("copy", 0, "source", end, { caller });
+  caller.abort(new ProglogError("CANCELED", "The caller has left"));
+  await refused(ending, "CANCELED");
+  await clock.advance(2_000);
+  assert.deepEqual(await drain(node.topics.topic("copy"), "g"), ["job"]);
+  await stop(life);
+});
+
+test("below feature level 9, the state of a topic that once had delays is not restored", async (t) => {
+  const life = await start();
+  const { topic, clock, node } = life;
+  const { backups } = node.topics;
+  await append(topic, "k", "job", 1_000);
+  await clock.advance(2_000);
+  await append(topic, "k", "plain");
+  await topic.trim(2);
+  const { state } = await backups.capture("t", 0, {});
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => RECORD_OPTIONS_LEVEL - 1);
+  await backups.begin("copy", state, 0, {});
+  await backups.restore("copy", 0, "source", (await backups.read(topic, 2, 3)).block, {});
+  // Every replica decodes the state, and an older server would stop at its unknown section.
+  const end = { endOffset: 3, keepsRecords: false, state };
+  await refused(backups.end("copy", 0, "source", end, {}), "FEATURE_LEVEL_LOW");
   await stop(life);
 });
 
