@@ -185,7 +185,8 @@ export const CATALOGUE_REPLICA_ID = 1;
 /** Without the feature level, which is 1 then. */
 const SNAPSHOT_VERSION_FIRST = 2;
 const SNAPSHOT_VERSION_BEFORE_ACCESS = 3;
-const SNAPSHOT_VERSION = 4;
+const SNAPSHOT_VERSION_BEFORE_TICKETS = 4;
+const SNAPSHOT_VERSION = 5;
 const FIRST_REPLICA_ID = CATALOGUE_REPLICA_ID + 1;
 /** Of a topic: no other replication factor can be set. */
 const REPLICA_COUNT_MAX = TOPIC_SETTINGS.replicationFactor.max;
@@ -620,18 +621,18 @@ export class CatalogueState {
   /**
    * The state as a checkpoint holds it:
    *
-   *     [version u8 = 4][feature level varint][next topic id varint][next replica id varint]
+   *     [version u8 = 5][feature level varint][next topic id varint][next replica id varint]
    *     [last time varint]
    *     [cluster id: length varint, UTF-8][placement of _cluster: see PARTITION]
    *     [member count varint] and per member, by id: [server: see SERVER][state u8]
    *     [count varint] and the removed ids
    *     [access: see AccessState.write]
-   *     [keys for tickets, from feature level 9 on: see AccessState.writeTicketKeys]
+   *     [keys for tickets: see AccessState.writeTicketKeys]
    *     [topic count varint] and the topics by name: see TOPIC_ENTRY
    *     [skipped topic ids, from feature level 8 on: see writeSkipped]
    *
-   * While the feature level is 2 the version is 3, and access is left out; while it is 1 the version is 2, and the
-   * level is left out too.
+   * At feature levels 3 to 8 the version is 4, and the keys for tickets are left out. At level 2 the version is 3, and
+   * access is left out too. At level 1 the version is 2, and the level is left out as well.
    */
   encode(): Uint8Array {
     const writer = this.#writeHead(new ByteWriter());
@@ -676,8 +677,8 @@ export class CatalogueState {
     state.#nextReplicaId = reader.varint();
     state.#lastTimeUs = reader.varint();
     state.#readServers(reader);
-    if (version === SNAPSHOT_VERSION) state.access.become(AccessState.read(reader));
-    if (state.featureLevel >= TICKETS_LEVEL) state.access.readTicketKeys(reader);
+    if (version > SNAPSHOT_VERSION_BEFORE_ACCESS) state.access.become(AccessState.read(reader));
+    if (version > SNAPSHOT_VERSION_BEFORE_TICKETS) state.access.readTicketKeys(reader);
     for (let left = reader.varint(); left > 0; left -= 1) {
       state.#topics.set(TOPIC_ENTRY.read(reader));
     }
@@ -724,5 +725,6 @@ function tooOld({ nodeId, featureLevel }: ServerInfo, wanted: number): Refusal {
 
 function versionOf(featureLevel: number): number {
   if (featureLevel < FIRST_GUARDED_LEVEL) return SNAPSHOT_VERSION_FIRST;
-  return featureLevel < ACCESS_LEVEL ? SNAPSHOT_VERSION_BEFORE_ACCESS : SNAPSHOT_VERSION;
+  if (featureLevel < ACCESS_LEVEL) return SNAPSHOT_VERSION_BEFORE_ACCESS;
+  return featureLevel < TICKETS_LEVEL ? SNAPSHOT_VERSION_BEFORE_TICKETS : SNAPSHOT_VERSION;
 }

@@ -16,7 +16,7 @@ import { ProglogError } from "../base/errors.ts";
  *     level 7  topics: the command `leave-behind` of groups
  *     level 8  topics: the commands that open a producer, create a group and end a restore with an id base
  *     level 9  the catalogue: grants on keys and on groups, and the actions `read`, `append` and `work`; grants
- *              to named issuers; the servers' keys for tickets
+ *              to named issuers; the servers' keys for tickets, state version 5
  *              topics: delayed records, record IDs, stamped writers and their settings; consumer groups that
  *              oversubscribe a topic
  *

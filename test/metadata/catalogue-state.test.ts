@@ -251,7 +251,7 @@ test("a snapshot that is cut, longer, or of an unknown version is malformed", ()
     assert.throws(() => CatalogueState.decode(bytes.subarray(0, cut)), MalformedBytesError);
   }
   assert.throws(() => CatalogueState.decode(Uint8Array.of(...bytes, 0)), /trailing bytes/);
-  for (const version of [1, 5]) {
+  for (const version of [1, 6]) {
     const other = Uint8Array.of(version, ...bytes.subarray(1));
     assert.throws(() => CatalogueState.decode(other), new RegExp(`version ${version}`));
   }
@@ -289,4 +289,15 @@ test("keys for tickets need feature level 9, and are a part of the checkpoint", 
   };
   assert.deepEqual(keysAt(8), []);
   assert.deepEqual(keysAt(9), [["n1", key]]);
+});
+
+// An older program recognizes newer data by this byte, before it reads anything else.
+test("a snapshot has the version of its feature level", () => {
+  const versions = [1, 2, 3, 8, 9].map((featureLevel) => {
+    const state = new CatalogueState();
+    const server = { ...serverOf("n1"), featureLevel };
+    state.apply({ kind: "found", clusterId: "c", server, clockUs: 0 });
+    return state.encode()[0];
+  });
+  assert.deepEqual(versions, [2, 3, 4, 4, 5]);
 });

@@ -149,6 +149,7 @@ function withoutAccess(bytes: readonly number[]): readonly number[] {
   const state = CatalogueState.decode(Uint8Array.from(bytes));
   const access = new ByteWriter();
   state.access.write(access);
+  state.access.writeTicketKeys(access);
   const topics = new ByteWriter().varint(state.topicCount);
   for (const entry of state.entries()) TOPIC_ENTRY.write(topics, entry);
   const end = bytes.length - topics.bytes.length;
