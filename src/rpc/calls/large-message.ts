@@ -48,7 +48,10 @@ export class LargeMessage {
     const capacity = buffers.capacityFor(wholeBytes);
     if (capacity === undefined) return;
     this.#surplusBytes = capacity - reservedBytes;
-    const isCounted = this.#call.received(this.#surplusBytes) === undefined;
+    // The rest of the message must fit as well. Otherwise the surplus would cause its refusal.
+    const restBytes = wholeBytes - gathered.length;
+    const isCounted = this.#call.received(this.#surplusBytes + restBytes) === undefined;
+    this.#call.releaseBody(restBytes);
     this.#buffer = isCounted ? buffers.take(wholeBytes) : undefined;
     if (this.#buffer === undefined) this.#releaseSurplus();
     else gathered.moveTo(this.#buffer.bytes);
