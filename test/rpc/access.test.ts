@@ -195,6 +195,22 @@ test("refusals and changes are in the log, without a secret", async (t) => {
   assert.ok(!all.includes(made.secret) && !all.includes(headers["authorization"] ?? "?"));
 });
 
+test("a call that ends while the server is starting is not logged as refused", async (t) => {
+  const { lines, port } = await startGuarded(t, { topics: new Promise(() => {}) });
+  const { log } = clientsOf(port);
+  const read = { topic: "default" };
+  const caller = new AbortController();
+  const canceled = assert.rejects(log.consume(read, { signal: caller.signal }));
+  const expire = () =>
+    failsWith(log.consume(read, { headers: { "grpc-timeout": "20m" } }), "DEADLINE_EXCEEDED");
+  // The calls share a connection, so each answer shows that the server has seen what was sent before.
+  await expire();
+  caller.abort();
+  await canceled;
+  await expire();
+  assert.deepEqual(lines, []);
+});
+
 test("the metrics are for whoever may see the state of the server", async (t) => {
   const api = await startGuarded(t);
   const url = `http://127.0.0.1:${api.port}`;

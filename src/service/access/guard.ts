@@ -13,7 +13,8 @@ import {
 import type { NarrowAction } from "../../access/grants.ts";
 import { type Abortable, AbortSource } from "../../base/abortable.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
-import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
+import { ProglogError, withOutcome } from "../../base/errors.ts";
+import type { Reason } from "../../base/reasons.ts";
 import { NARROW_GRANTS_LEVEL, needLevel } from "../../metadata/feature-levels.ts";
 import { checkTopicName, TOPIC_NAME_LENGTH } from "../../topics/names.ts";
 import { ownerFor } from "../../topics/producer-owners.ts";
@@ -34,6 +35,14 @@ import {
   type TopicResource,
 } from "./rules.ts";
 import { refusalOfUse, type TopicUse } from "./topic-use.ts";
+
+/** Why the wait for a starting server can end. These reasons say nothing about the caller's access. */
+const NO_REFUSALS: ReadonlySet<string> = new Set<Reason>([
+  "STARTING",
+  "CANCELED",
+  "DEADLINE_EXCEEDED",
+  "DRAINING",
+]);
 
 /** Knows which connections are those of servers of the cluster. */
 export interface PeerTrust {
@@ -274,7 +283,7 @@ export class AccessGuard implements Guard {
 
   /** Logs the refusal, and throws it. */
   #refuse(context: AuditedRequest, thrown: unknown): never {
-    if (thrown instanceof ProglogError && !hasReason(thrown, "STARTING")) {
+    if (thrown instanceof ProglogError && !NO_REFUSALS.has(thrown.reason)) {
       this.#noteRefusal(context, thrown);
     }
     throw thrown;
