@@ -15,6 +15,9 @@ const require = createRequire(import.meta.url);
 const TO_CLOSE = /^(?:TCPServerWrap|PipeServerWrap|ProcessWrap|UDPWrap)$/;
 const CLOSED_WITHIN_MS = 20_000;
 
+// As under `bun test`, so that servers poison the buffers that they release.
+process.env["NODE_ENV"] = "test";
+
 for (const file of process.argv.slice(2)) {
   // Whoever stops a run that hangs finds here which file it was.
   process.stdout.write(`\n${file}:\n`);
