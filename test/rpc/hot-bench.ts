@@ -93,6 +93,7 @@ export function encode<D extends DescMessage>(desc: D, message: MessageInitShape
 }
 
 export class HotCall extends FakeCall {
+  readonly headers = {};
   share: ResponseShare | undefined;
   deadlineMs: number | undefined;
   signalCount = 0;

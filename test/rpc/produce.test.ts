@@ -106,6 +106,7 @@ test("JSON and binary calls see the same records", async (t) => {
     appendTimeUnixUs: "1767225601000000",
     durability: "DURABILITY_SYNCED_ONE",
     duplicate: false,
+    duplicateRecords: [],
   });
   const found = await log.consume(TOPIC);
   assert.deepEqual(found.records[0]?.record?.key, text("k"));

@@ -22,6 +22,7 @@ import { bodies, until } from "../rpc/api.ts";
 import { startGuarded } from "../rpc/guarded-api.ts";
 import { connect2 } from "../rpc/ports.ts";
 import { assertReason, callOn, envelope, produceRequest } from "../rpc/raw-calls.ts";
+import { FakeCluster } from "../support/fake-cluster.ts";
 
 // Each test fills one resource without credentials. The holder of a token must still be served.
 
@@ -217,7 +218,8 @@ test("a compressed request of an anonymous caller may not grow without bound", a
 });
 
 test("a forwarded anonymous call counts as anonymous at the leader", async (t) => {
-  const leader = await startGuarded(t, { limits: { streamsMax: 4 } }, {}, true);
+  const cluster = new FakeCluster("leader");
+  const leader = await startGuarded(t, { cluster, limits: { streamsMax: 4 } }, {}, true);
   const other = await start(t, {});
   const place = { nodeId: "leader", address: `127.0.0.1:${leader.port}`, term: 1 };
   other.cluster.lead("default", { kind: "there", leader: place });

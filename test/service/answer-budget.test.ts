@@ -17,6 +17,7 @@ import type { Call } from "../../src/rpc/calls/call.ts";
 import { encodedOf } from "../../src/rpc/calls/envelope.ts";
 import type { OpenTail } from "../../src/rpc/services/follow-stream.ts";
 import { FollowStream } from "../../src/rpc/services/follow-stream.ts";
+import { DeadlineWatch } from "../../src/service/admission/deadlines.ts";
 import { ResponseBudget, type ResponseShare } from "../../src/service/admission/response-budget.ts";
 import type { Entrance } from "../../src/service/context.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
@@ -384,7 +385,12 @@ test("a client that reads its subscriptions slowly is not stuck", async () => {
   let evictedCount = 0;
   const whole = {
     ...{ origin: {}, giveUpMs: Number.POSITIVE_INFINITY },
-    server: { clock, limits: { stuckMs: 1_000 }, draining: new AbortController().signal },
+    server: {
+      clock,
+      deadlines: new DeadlineWatch(clock),
+      limits: { stuckMs: 1_000 },
+      draining: new AbortController().signal,
+    },
     share: budget.open(() => {
       evictedCount += 1;
     }),
