@@ -208,6 +208,12 @@ const FIXES: Readonly<Partial<Record<Reason, string>>> = {
     "Read from --offset start or --offset end. To see the available offsets, run proglog topic get TOPIC.",
   DELETIONS_MISSED:
     "If you build state from these records, discard it and read again from --offset start. If you only want to view records, add --anew.",
+  PARTITION_REQUIRED:
+    "Select a partition with --partition N, or name it as TOPIC~N. To list the partitions, run proglog topic get TOPIC.",
+  KEYS_SPAN_PARTITIONS:
+    "Run the command once for the keys of each partition. Keep data that must change together under one key, or in a topic with one partition.",
+  WRONG_PARTITION:
+    "Name only the topic and omit --partition, so that the key selects its partition.",
   KEY_CHANGED: "Read the keys again with proglog latest, and retry if the append still applies.",
   CONDITION_EXPIRED:
     "Read the keys again with proglog latest, and retry if the append still applies. If this happens often, enlarge the conflict window: proglog topic update TOPIC --conflict-window-records N.",

@@ -163,7 +163,7 @@ const RECORD_KEYS = [
   "id",
 ];
 /** Fields that `consume --format json` prints and that a new record gets anew. */
-const IGNORED_KEYS = ["offset", "time"];
+const IGNORED_KEYS = ["partition", "offset", "time"];
 const HEADER_KEYS = ["name", "value", "valueBase64"];
 
 /** For errors that arbitrary JSON causes. */

@@ -35,6 +35,10 @@ export interface PipelinedWriterOptions extends WriteRoute {
   readonly topicId: number;
   /** With a producer a lost batch is sent again, and appended once. */
   readonly producer?: ProducerEpoch & { readonly inFlightMax: number };
+  /** Opens the producer before the first batch, in place of `producer`. It is retried like a batch. */
+  readonly open?: () => Promise<WriteTarget>;
+  /** Ends a stream when it has taken all batches, for a program that has too many writers to keep one open for each. */
+  readonly endsIdleStream?: boolean;
   /**
    * Finds the topic and opens the producer again, after the server has refused a batch because the topic was replaced or
    * has forgotten the producer. Without it, when it returns undefined, or when a batch may have been appended, writing
@@ -53,7 +57,7 @@ export interface PipelinedWriterOptions extends WriteRoute {
   /** Called when batches have been acknowledged. */
   readonly onAnswered?: () => void;
   /** Called when writing has failed: the next {@link PipelinedWriter.send} rejects. */
-  readonly onFailed?: () => void;
+  readonly onFailed?: (error: WriteError) => void;
 }
 
 export type WriteTarget = Pick<PipelinedWriterOptions, "topicId" | "producer">;
@@ -61,7 +65,7 @@ export type WriteTarget = Pick<PipelinedWriterOptions, "topicId" | "producer">;
 /** Reasons that refuse a batch and all that follow it, until the target is opened again. */
 const STALE_TARGET: readonly unknown[] = ["TOPIC_REPLACED", "PRODUCER_UNKNOWN"];
 
-interface WriteSummary {
+export interface WriteSummary {
   /** The acknowledged records, including duplicates. */
   records: number;
   /** The records that were not appended because they repeat an ID, and the offset that the last of them repeats. */
@@ -104,7 +108,7 @@ export class WriteError extends Error {
 interface Stream {
   /** The server to which it goes; undefined: the usual one. */
   readonly leader: Leader | undefined;
-  /** Its requests have ended, because the next batch goes to another server. */
+  /** Its requests have ended, because the next batch goes to another server or to a later stream. */
   isLeft: boolean;
   isOver: boolean;
 }
@@ -121,7 +125,7 @@ interface Pending {
 export class PipelinedWriter {
   readonly summary: WriteSummary = { records: 0, firstOffset: undefined, lastOffset: 0 };
   readonly #options: PipelinedWriterOptions;
-  readonly #inFlightMax: number;
+  #inFlightMax = IN_FLIGHT_MAX;
   readonly #producer = new ProducerState();
   #topicId: number;
   /** The unacknowledged batches, oldest first. `#producer` names them by their index here. */
@@ -142,8 +146,7 @@ export class PipelinedWriter {
   constructor(options: PipelinedWriterOptions) {
     this.#options = options;
     this.#topicId = options.topicId;
-    if (options.producer !== undefined) this.#producer.open(options.producer);
-    this.#inFlightMax = Math.min(IN_FLIGHT_MAX, options.producer?.inFlightMax ?? IN_FLIGHT_MAX);
+    this.#setTarget(options);
   }
 
   get inFlight(): number {
@@ -152,6 +155,18 @@ export class PipelinedWriter {
 
   get recordCount(): number {
     return this.#recordCount;
+  }
+
+  /** True if {@link send} would not have waited after the last batch. */
+  get hasRoom(): boolean {
+    if (this.#failure !== undefined || this.#pending.length === 0) return true;
+    if (this.#isUnopened) return false;
+    return this.#pending.length < this.#inFlightMax && this.#pendingBytes < IN_FLIGHT_BYTES_MAX;
+  }
+
+  /** Until the producer is open, it is unknown how many batches it may have in flight. */
+  get #isUnopened(): boolean {
+    return this.#options.open !== undefined && !this.#producer.isOpen;
   }
 
   /** Takes the batch and resolves when there is room for another. @throws {WriteError} */
@@ -169,7 +184,7 @@ export class PipelinedWriter {
     this.#recordCount += batch.recordCount;
     this.#running ??= this.#run();
     this.#wake();
-    while (!this.#hasRoom()) await this.#changed.promise;
+    while (!this.hasRoom) await this.#changed.promise;
     this.#throwIfFailed();
   }
 
@@ -199,22 +214,23 @@ export class PipelinedWriter {
     try {
       const target = await reopen(failure);
       if (target === undefined) return false;
-      this.#topicId = target.topicId;
-      if (target.producer !== undefined) this.#producer.open(target.producer);
+      this.#setTarget(target);
+      return true;
     } catch (thrown) {
       // With the old target the next stream is refused, too, and leads here again.
       return failureOf(thrown).isRetryable;
     }
+  }
+
+  /** Numbers the pending batches from 0. */
+  #setTarget({ topicId, producer }: WriteTarget): void {
+    this.#topicId = topicId;
+    if (producer !== undefined) this.#producer.open(producer);
+    this.#inFlightMax = Math.min(IN_FLIGHT_MAX, producer?.inFlightMax ?? IN_FLIGHT_MAX);
     for (const [index, batch] of this.#pending.entries()) {
       const bytes = batch.data.subarray(batch.data.length - batch.recordBytes);
       batch.data = this.#encode({ bytes, recordCount: batch.count }, index);
     }
-    return true;
-  }
-
-  #hasRoom(): boolean {
-    if (this.#failure !== undefined || this.#pending.length === 0) return true;
-    return this.#pending.length < this.#inFlightMax && this.#pendingBytes < IN_FLIGHT_BYTES_MAX;
   }
 
   #throwIfFailed(): void {
@@ -223,14 +239,19 @@ export class PipelinedWriter {
 
   /** Opens one stream after another until every batch is acknowledged. Never rejects: it sets `#failure` instead. */
   async #run(): Promise<void> {
-    const { clock, producer, signal } = this.#options;
+    const { clock, open, producer, signal } = this.#options;
+    const hasProducer = producer !== undefined || open !== undefined;
     const backoff = new Backoff(this.#options.random);
     let lostAt: number | undefined;
     let isLost = false;
     for (;;) {
       const answeredBefore = this.summary.records;
+      const startMs = clock.monotonicMs();
+      const unopened = this.#isUnopened ? await this.#open() : undefined;
+      // Opening waits for a leader, and that time counts.
+      if (unopened !== undefined) lostAt ??= startMs;
       const stream = { leader: this.#options.leader?.(), isLeft: false, isOver: false };
-      const thrown = await this.#runStream(stream, isLost);
+      const thrown = unopened ?? (await this.#runStream(stream, isLost));
       if (thrown === undefined && !stream.isLeft) return;
       const now = clock.monotonicMs();
       if (this.summary.records > answeredBefore) {
@@ -238,7 +259,11 @@ export class PipelinedWriter {
         isLost = false;
         backoff.reset();
       }
-      if (thrown === undefined) continue;
+      if (thrown === undefined) {
+        if (this.#pending.length > 0 || this.#options.endsIdleStream !== true) continue;
+        this.#running = undefined;
+        return;
+      }
       const failure = failureOf(thrown);
       // The leader took none of the batches, so they can take the usual route even without a producer.
       const isUnanswered = this.#pending.length > 0 && this.summary.records === answeredBefore;
@@ -252,7 +277,7 @@ export class PipelinedWriter {
         this.#running = undefined;
         return;
       }
-      const canRetry = isReopened || (producer !== undefined && failure.isRetryable && !isLate);
+      const canRetry = isReopened || (hasProducer && failure.isRetryable && !isLate);
       if (!canRetry || signal.aborted) return this.#fail(failure, thrown);
       if (!isReopened && !isLost) this.#options.onLost?.(failure);
       isLost ||= !isReopened;
@@ -262,6 +287,17 @@ export class PipelinedWriter {
       } catch {
         return this.#fail(failure, thrown);
       }
+    }
+  }
+
+  /** @returns what went wrong, if anything */
+  async #open(): Promise<unknown> {
+    try {
+      const target = await this.#options.open?.();
+      if (target !== undefined) this.#setTarget(target);
+      return undefined;
+    } catch (thrown) {
+      return thrown;
     }
   }
 
@@ -338,6 +374,9 @@ export class PipelinedWriter {
         yield message;
       } else if (this.#isFinishing) {
         return;
+      } else if (this.#options.endsIdleStream === true) {
+        stream.isLeft = true;
+        return;
       } else {
         await this.#changed.promise;
       }
@@ -380,7 +419,7 @@ export class PipelinedWriter {
       unknown: spanOf(unknown),
       missing: spanOf(sent.filter((batch) => !unknown.includes(batch))),
     });
-    this.#options.onFailed?.();
+    this.#options.onFailed?.(this.#failure);
     this.#wake();
   }
 

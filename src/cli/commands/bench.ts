@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { mkdir, readdir, rm } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { SILENT_LOGGER } from "../../base/environment.ts";
+import { PARTITION_COUNT_MAX, partitionName } from "../../base/partitions.ts";
 import { GIB, MIB, printDuration, printSize } from "../../base/units.ts";
 import { isAlive } from "../../platform/process.ts";
 import { resolveSettings } from "../../server/load-settings.ts";
@@ -23,6 +24,7 @@ import {
 
 const RATE = integer({ min: 1, max: 100_000 });
 const DURATION = duration({ min: 1_000, max: 600_000 });
+const PARTITIONS = integer({ min: 1, max: PARTITION_COUNT_MAX });
 const SIZE = size({ min: 1, max: MIB });
 
 const RUN_BYTES_MAX = GIB;
@@ -60,6 +62,9 @@ export const benchCommand: Command = {
     flag("--rate N", "Appends per second. Each append contains one record.", { fallback: "500" }),
     flag("--duration DURATION", "Duration of the run, from 1s to 10m.", { fallback: "10s" }),
     flag("--record-bytes SIZE", "Size of each record.", { fallback: "100" }),
+    flag("--partitions N", "Partitions of the temporary topic, which take the appends in turn.", {
+      fallback: "1",
+    }),
     flag("--sync always|none", "With DIR, the --sync setting of the temporary server.", {
       fallback: "always",
       type: choice("always", "none"),
@@ -105,7 +110,9 @@ export const benchCommand: Command = {
 type Load = ReturnType<typeof readLoad>;
 
 function readLoad(input: CommandInput) {
+  const partitions = input.read("partitions", PARTITIONS) ?? 1;
   const load = {
+    ...(partitions > 1 && { partitions }),
     ratePerSecond: input.read("rate", RATE) ?? 500,
     durationMs: input.read("duration", DURATION) ?? 10_000,
     recordBytes: input.read("record-bytes", SIZE) ?? 100,
@@ -139,12 +146,17 @@ function syncModeOf(dataDir: string | undefined): string {
 /** Appends to a topic that is made for it, and deleted whatever happens. */
 async function measureAppends(
   { topics, log, callOptions }: ServerConnection,
-  { ratePerSecond, durationMs, recordBytes }: Load,
+  { ratePerSecond, durationMs, recordBytes, partitions }: Load,
   context: CommandContext,
 ) {
   const topic = `${TOPIC_PREFIX}${randomBytes(6).toString("hex")}`;
   const settings = { retentionAge: { seconds: TOPIC_RETENTION_S } };
-  await topics.createTopic({ topic, settings });
+  await topics.createTopic({ topic, settings: { ...settings, ...(partitions && { partitions }) } });
+  const names =
+    partitions === undefined
+      ? [topic]
+      : Array.from({ length: partitions }, (_, partition) => partitionName(topic, partition));
+  let turn = 0;
   const records = [{ value: new Uint8Array(randomBytes(recordBytes)) }];
   const progress = progressOf("records appended");
   let count = 0;
@@ -152,11 +164,14 @@ async function measureAppends(
   const endProgress = context.showProgress("none", () => progress(count, count / wanted));
   try {
     const append = async () => {
-      await log.produce({ topic, records });
+      turn = (turn + 1) % names.length;
+      await log.produce({ topic: names[turn] ?? topic, records });
       count += 1;
     };
     // The first calls take longer in every program: they open the connection and compile code.
-    for (let warm = 0; warm < WARM_APPENDS && !context.interrupted.aborted; warm += 1) {
+    // The first call to a partition also finds its leader.
+    const warmCount = Math.max(WARM_APPENDS, names.length);
+    for (let warm = 0; warm < warmCount && !context.interrupted.aborted; warm += 1) {
       await append();
     }
     count = 0;
@@ -231,13 +246,14 @@ type Report = Load &
 function describe(report: Report): readonly (readonly string[])[] {
   const { fileSystem, freeBytes = 0, bareP50Ms, bareP99Ms = 0, p50Ms, unsent } = report;
   const { ratePerSecond, durationMs, recordBytes } = report;
+  const spread = report.partitions === undefined ? "" : ` to ${report.partitions} partitions`;
   const unknown = "unknown: specify DIR or --data-dir to measure the disk";
   const rows = [
     ["disk", fileSystem ? `${fileSystem}, ${printSizeRoughly(freeBytes)} free` : unknown],
     ["sync", report.sync],
     [
       "load",
-      `${ratePerSecond} appends/s of ${printSizeRoughly(recordBytes)} for ${printDuration(durationMs)}`,
+      `${ratePerSecond} appends/s of ${printSizeRoughly(recordBytes)}${spread} for ${printDuration(durationMs)}`,
     ],
     ["appended", `${plural(report.records, "record")}, ${report.recordsPerSecond}/s`],
     [

@@ -1,22 +1,13 @@
-import { randomUUID } from "node:crypto";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { KIB, MIB, printSize } from "../../base/units.ts";
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
-import { WEB_RANDOM } from "../../client-core/random.ts";
-import {
-  BatchEncoder,
-  encodedBytes,
-  encodeFrame,
-  type RecordFrame,
-} from "../../client-core/records.ts";
-import { SystemClock } from "../../platform/runtime.ts";
+import { encodedBytes, encodeFrame, type RecordFrame } from "../../client-core/records.ts";
 import { choice, duration, integer, size } from "../../server/setting-types.ts";
-import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
 import { idOfRecord, RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
 import { TOPIC_SETTINGS } from "../../topics/settings.ts";
-import { BatchOptions, type OptionFields } from "../batch-options.ts";
+import type { OptionFields } from "../batch-options.ts";
 import type { Failure } from "../client/failure.ts";
-import { PipelinedWriter, WriteError, type WriteTarget } from "../client/pipelined-writer.ts";
+import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type CommandInput, DURATION, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CopiedHeaders } from "../copied-headers.ts";
@@ -25,10 +16,13 @@ import { checkInput, Input } from "../input.ts";
 import { LineNumbers } from "../line-numbers.ts";
 import { LineError, LineSplitter } from "../line-splitter.ts";
 import { MultilineWatch } from "../multiline-input.ts";
+import { PartitionsError, WrongPartitionError } from "../partitioned-writer.ts";
+import { readPartition } from "../partitions.ts";
+import { explainFailure, explainPartitions } from "../produce-reports.ts";
+import { openTarget } from "../produce-targets.ts";
 import { parseJsonRecord } from "../record-formats.ts";
-import { countRecords, progressOf } from "../results.ts";
-import { printKey } from "../selection.ts";
-import { lossReport, type ServerConnection, serverCommand } from "../server-connection.ts";
+import { progressOf } from "../results.ts";
+import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { time } from "../time.ts";
 
 const BATCH_RECORDS = integer({ min: 1, max: 1_000_000 });
@@ -37,9 +31,6 @@ const BATCH_BYTES = size({ min: KIB, max: 64 * MIB });
 const BATCH_BYTES_MAX = 256 * KIB;
 const RETRY_MS = 60_000;
 const DELAY = duration({ min: 0, max: TOPIC_SETTINGS.maxDelayMs.max });
-
-/** While fewer batches are under way, a batch is sent before it is full, since input may be slow. */
-const EAGER_BATCHES = 2;
 
 const CARRIAGE_RETURN = 13;
 /** The largest byte that is white space in JSON. */
@@ -76,6 +67,10 @@ export const produceCommand = serverCommand({
       "--key-separator TEXT",
       "Split each line into a key and a value at the first occurrence of this text. Write \\t for a tab.",
     ),
+    flag(
+      "--partition N",
+      "Append all records to this partition. By default, a record's key selects its partition.",
+    ),
     flag("--delete", "Append a tombstone for --key instead of reading FILE or standard input."),
     flag("-H, --header NAME=VALUE", "Header to set on every record.", { isRepeatable: true }),
     flag(
@@ -111,7 +106,7 @@ export const produceCommand = serverCommand({
     ),
     flag(
       "--retry-for DURATION",
-      "How long to keep retrying. Applies with --producer-id or with several servers.",
+      "How long to keep retrying. Applies with --producer-id, with several servers, and to a partitioned topic.",
       {
         fallback: "60s",
       },
@@ -134,20 +129,20 @@ export const produceCommand = serverCommand({
     "Compressed input (gzip, zstd, xz, bzip2, lz4, zip and others) is rejected, so decompress it first, for example with zcat. The command warns if the first MiB looks like pretty-printed JSON, or like CSV with line breaks in quoted fields.",
     "--key-separator can read the output of `consume --format '%k\\t%v\\n'`, and tab-separated text from a spreadsheet. Quotes are kept as part of keys and values, so convert quoted CSV to JSON first.",
     "A key longer than 1,024 bytes is stored, but `consume --key` and `latest` cannot look it up.",
-    "With --input json, each line has the form that `consume --format json` prints. Its fields are key, value, headers (an array of objects with name and value), clientTimeUnixUs, deletion (true for a tombstone), and id (see --id). Use keyBase64 and valueBase64 for binary data. A null key means that the record has no key. Blank lines and the fields offset and time are ignored; any other field is an error. To append each line of NDJSON as a value, omit --input json.",
+    "With --input json, each line has the form that `consume --format json` prints. Its fields are key, value, headers (an array of objects with name and value), clientTimeUnixUs, deletion (true for a tombstone), and id (see --id). Use keyBase64 and valueBase64 for binary data. A null key means that the record has no key. Blank lines and the fields partition, offset and time are ignored; any other field is an error. To append each line of NDJSON as a value, omit --input json.",
     "With --id, the first record gets the ID TEXT, and further records get `TEXT 1`, `TEXT 2` and so on, so you can run the command again with the same input. The topic remembers IDs for its deduplication-window. A duplicate is not an error.",
     "In --input json, the headers proglog-id and proglog-writer are dropped, because only a server can set them. The header proglog-not-before keeps its effect.",
     "A record with --delay or --not-before is in the topic at once, and readers see it at once. Only consumer groups wait for it. The topic's max-delay limits how far ahead it can be due.",
     "With --unchanged-since, the records are appended only if the keys have not changed since you read them (optimistic concurrency). Pass the offset that follows the last record you read. Exit code 4 means that a key has changed and nothing was appended: read the keys again before you retry.",
     "Use each --producer-id in only one process at a time: a new process fences the previous one. When several servers are listed and no ID is given, each run generates its own, so that records resent after a failover are not appended twice.",
-    "If the topic is restored, or deleted and created again, while the command is reading standard input, it prints a notice and appends the remaining lines to the new topic. With FILE or --unchanged-since, it exits with code 3 instead.",
+    "In a partitioned topic, a record goes to the partition of its key, or else to that of its ID. Other records go to the partitions in turn, one batch at a time. Each partition has its own producer, so its records are retried and appended exactly once. If a partition fails, the command stops reading, appends what it has read for the other partitions, and lists the lines that were not appended. To be able to run it again with the same input, set --id.",
+    "A condition applies to one partition, so all of its keys and records must belong to the same one. If the topic is partitioned by client, select that partition with --partition.",
+    "If the topic is restored, or deleted and created again, while the command is reading standard input, it prints a notice and appends the remaining lines to the new topic. With FILE or --unchanged-since, or if the new topic is partitioned differently, it exits with code 3 instead.",
   ],
   async call(server, input, context) {
     const flags = readFlags(input);
     if (flags.messages.length === 0) await checkInput(flags.path);
-    // A wrong name must fail before anything is read.
-    const target = await openTopic(server, flags);
-    await produce(server, context, flags, target);
+    await produce(server, context, flags);
     if (context.interrupted.aborted) throw new InterruptedError();
   },
 });
@@ -193,9 +188,13 @@ function readFlags(input: CommandInput) {
   if (id === "" || (id?.length ?? 0) > RECORD_ID_LENGTH_MAX) {
     throw new UsageError(`Cannot use --id: expected 1 to ${RECORD_ID_LENGTH_MAX} characters`);
   }
+  const key = toBytes(input.value("key") ?? "", "--key");
+  const isStdin = messages.length === 0 && (path ?? "-") === "-";
   return {
-    topic: input.argument("TOPIC"),
-    path,
+    ...readPartition(input, input.argument("TOPIC")),
+    ...{ path, isStdin, key },
+    // A file belongs in one topic as a whole, and a condition is about the offsets of one.
+    followsReplacement: isStdin && unchanged === undefined,
     /** Records given on the command line: then nothing is read. */
     messages,
     isJson,
@@ -213,7 +212,7 @@ function readFlags(input: CommandInput) {
     due: readDue(input),
     headers,
     /** Key and headers of every record, when lines are values. */
-    frame: encodeFrame({ key: toBytes(input.value("key") ?? "", "--key"), headers, isDeletion }),
+    frame: encodeFrame({ key, headers, isDeletion }),
   };
 }
 
@@ -258,29 +257,6 @@ function toBytes(text: string, flag: string): Uint8Array {
   );
 }
 
-/** The topic as the server knows it, and the producer that appends to it. */
-interface Target extends WriteTarget {
-  /** Largest encoded record that the topic takes. */
-  readonly recordBytesMax: number;
-}
-
-async function openTopic(
-  { topics, log, names }: ServerConnection,
-  { topic, producerId, unchanged }: ProduceFlags,
-): Promise<Target> {
-  const { topic: found } = await topics.getTopic({ topic });
-  const max = found?.effectiveSettings?.maxRecordBytes;
-  const recordBytesMax = max === undefined ? Number.POSITIVE_INFINITY : max - ENVELOPE_BYTES_MAX;
-  const target = { topicId: Number(found?.id ?? 0n), recordBytesMax };
-  // A producer of this run's own prevents duplicates when records without an answer are sent again to another server,
-  // and keeps a condition from failing because of the run's own records.
-  const isRepeated = names.length > 1 || unchanged !== undefined;
-  const id = producerId ?? (isRepeated ? `proglog-cli-${randomUUID()}` : undefined);
-  if (id === undefined) return target;
-  const { epoch, maxInFlight } = await log.openProducer({ topic, producerId: id });
-  return { ...target, producer: { id, epoch: Number(epoch), inFlightMax: maxInFlight } };
-}
-
 /** A record that the server would refuse. Nothing of it or after it was sent. */
 class RecordTooLargeError extends LineError {
   override readonly name = "RecordTooLargeError";
@@ -294,56 +270,19 @@ async function produce(
   server: ServerConnection,
   context: CommandContext,
   flags: ProduceFlags,
-  { recordBytesMax, ...target }: Target,
 ): Promise<void> {
-  const { topic, path, messages, isJson, keySeparator, headers, unchanged, retryMs } = flags;
-  const input = messages.length > 0 ? undefined : new Input(path, context);
+  const { topic, path, messages, isJson, keySeparator, headers, unchanged } = flags;
+  let input: Input | undefined;
+  const target = await openTarget(server, context, flags, () => input?.close());
+  const { writer, recordBytesMax } = target;
+  if (messages.length === 0) input = new Input(path, context);
   const source = input?.name ?? "--message";
   /** Under a condition all is appended or nothing. */
   const isOneBatch = unchanged !== undefined;
   const lines = new LineNumbers();
-  const encoder = new BatchEncoder(flags.limits);
-  const batch = new BatchOptions(encoder);
   const copied = new CopiedHeaders();
-  const isStdin = input !== undefined && (path ?? "-") === "-";
-  let { topicId } = target;
-  const reopen = async () => {
-    // A file belongs in one topic as a whole, and a condition is about the offsets of one.
-    if (!isStdin || isOneBatch) {
-      const { topic: found } = await server.topics.getTopic({ topic });
-      if (Number(found?.id ?? 0n) !== topicId) return undefined;
-    }
-    const next = await openTopic(server, flags);
-    if (next.topicId !== topicId) {
-      context.say(`Topic ${topic} was restored or created again: appending to the new one`);
-    }
-    topicId = next.topicId;
-    return next;
-  };
-  const appended = () => describeAppended(topic, writer, topicId !== target.topicId);
-  const writer: PipelinedWriter = new PipelinedWriter({
-    reopen,
-    ...{ ...server.toWrite(topic, target.producer !== undefined), topic, ...target, unchanged },
-    ...{ clock: new SystemClock(), random: WEB_RANDOM },
-    ...{ answerMs: server.callOptions.timeoutMs, retryMs },
-    // An interrupt ends the input; what was read is still sent and acknowledged.
-    signal: new AbortController().signal,
-    ...lossReport(server, context),
-    onFailed: () => input?.close(),
-    // The rest of a burst must not wait for more input. The next send, or the end, reports a failure.
-    onAnswered: () => {
-      if (isAwaitingInput) sendEagerly().catch(() => {});
-    },
-  });
-  let isAwaitingInput = false;
-  const recordCount = () => writer.recordCount + encoder.recordCount;
+  const recordCount = () => writer.recordCount;
 
-  const sendGathered = async () => {
-    if (encoder.recordCount > 0) await writer.send(batch.take());
-  };
-  const sendEagerly = async () => {
-    if (writer.inFlight < EAGER_BATCHES && !isOneBatch) await sendGathered();
-  };
   /** The options of the next record: those of the flags, unless its line has its own. */
   const optionsOf = (own: OptionFields | undefined): OptionFields | undefined => {
     const { id, due } = flags;
@@ -352,31 +291,19 @@ async function produce(
   };
   const add = (
     frame: RecordFrame,
+    key: Uint8Array,
     bytes: Uint8Array,
     start: number,
     end: number,
     own?: OptionFields,
   ) => {
-    const options = optionsOf(own);
     const recordBytes = encodedBytes(frame, end - start);
     if (recordBytes > recordBytesMax) {
       throw new RecordTooLargeError(
         `the record is ${recordBytes} bytes including key and headers, but the topic accepts at most ${recordBytesMax}`,
       );
     }
-    if (encoder.add(frame, bytes, start, end)) {
-      batch.set(options);
-      return undefined;
-    }
-    if (isOneBatch) {
-      throw new CommandError(
-        `Cannot append more than ${encoder.recordCount} of these records with --unchanged-since: they must all fit in one batch. Increase --batch-records or --batch-bytes`,
-      );
-    }
-    return sendGathered().then(() => {
-      encoder.add(frame, bytes, start, end);
-      batch.set(options);
-    });
+    return writer.add({ frame, key, bytes, start, end, options: optionsOf(own) });
   };
   /** Carriage returns in the first line, which explain input from other systems. */
   let carriageReturns = { isAtEnd: false, isWithin: false };
@@ -389,23 +316,29 @@ async function produce(
         const isWithin = first >= 0 && first < end - start - 1;
         carriageReturns = { isAtEnd: bytes[end - 1] === CARRIAGE_RETURN, isWithin };
       }
-      if (keySeparator === undefined) return add(flags.frame, bytes, start, end);
+      if (keySeparator === undefined) return add(flags.frame, flags.key, bytes, start, end);
       const line = Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start);
       const keyEnd = line.indexOf(keySeparator);
       if (keyEnd < 0)
         throw new LineError("it has no key, because it does not contain --key-separator");
-      const frame = encodeFrame({ key: line.subarray(0, keyEnd), headers });
-      return add(frame, line, keyEnd + keySeparator.length, line.length);
+      const key = line.subarray(0, keyEnd);
+      return add(
+        encodeFrame({ key, headers }),
+        key,
+        line,
+        keyEnd + keySeparator.length,
+        line.length,
+      );
     }
     if (isBlank(bytes, start, end)) {
       lines.skipBefore(recordCount());
       return undefined;
     }
     const record = parseJsonRecord(bytes.subarray(start, end));
-    const { id, value } = record;
+    const { id, key, value } = record;
     const { headers: kept, options } = copied.split(record.headers);
     const frame = encodeFrame({ ...record, headers: kept });
-    return add(frame, value, 0, value.length, id === undefined ? options : { ...options, id });
+    return add(frame, key, value, 0, value.length, id === undefined ? options : { ...options, id });
   };
   const sayCarriageReturns = () => {
     if (carriageReturns.isWithin && recordCount() === 1) {
@@ -423,16 +356,14 @@ async function produce(
     const splitter = new LineSplitter(addLine);
     for (const message of messages) await addLine(message, 0, message.length);
     for await (const chunk of input?.chunks() ?? []) {
-      isAwaitingInput = false;
+      writer.resume();
       await splitter.push(chunk);
-      await sendEagerly();
-      isAwaitingInput = true;
+      await writer.pause();
     }
-    isAwaitingInput = false;
+    writer.resume();
     // After an interrupt the last line may be half a line.
     if (!context.interrupted.aborted) await splitter.end();
     else if (isOneBatch) return;
-    await sendGathered();
     await writer.finish();
     sayCarriageReturns();
   };
@@ -442,101 +373,47 @@ async function produce(
     let message: readonly string[] = [thrown.message];
     if (thrown instanceof LineError) {
       const isTooLarge = thrown instanceof RecordTooLargeError;
-      const line = lines.of(recordCount());
-      const what = `Cannot ${isTooLarge ? "append" : "read"} line ${line} of ${source}: ${thrown.message}`;
+      const verb = isTooLarge || thrown instanceof WrongPartitionError ? "append" : "read";
+      const what = `Cannot ${verb} line ${lines.of(recordCount())} of ${source}: ${thrown.message}`;
       message = withFix(what, isTooLarge ? "RECORD_TOO_LARGE" : undefined);
     }
-    if (!isOneBatch) {
-      await sendGathered();
-      await writer.finish();
-    }
-    const end = isOneBatch ? "Nothing was appended" : appended();
+    if (!isOneBatch) await writer.finish();
+    const end = isOneBatch ? "Nothing was appended" : target.describe();
     throw new CommandError([...message, end].join("\n"), { cause: thrown });
   };
-  const explain = (thrown: WriteError) => {
-    const { failure, refused, unknown, missing } = thrown;
-    const what =
-      refused === undefined
-        ? `Cannot produce to ${topic} at ${server.lostAt ?? server.names.join(", ")}`
-        : `Cannot append ${lines.ofRefused(refused, failure.metadata)} of ${source}`;
-    const message = describeCondition(failure, topic, unchanged) ?? `${what}: ${failure.message}`;
-    const told = [...withFix(message, failure.reason)];
-    if (missing !== undefined) {
-      told.push(`${lines.name(missing)} ${missing.count === 1 ? "was" : "were"} not appended`);
+  const explain = (cause: unknown) => {
+    const run = { topic, source, lines, unchanged };
+    const errorOf = (told: readonly string[], failure: Failure) => {
+      const message = [...told, target.describe()].join("\n");
+      return new CommandError(message, { exitCode: exitCodeOf(failure), cause });
+    };
+    if (cause instanceof PartitionsError && cause.failed[0] !== undefined) {
+      return errorOf(explainPartitions(cause.failed, run, recordCount()), cause.failed[0].failure);
     }
-    if (unknown !== undefined) {
-      told.push(
-        `${lines.name(unknown)} may or may not have been appended: the server did not respond`,
-      );
-      if (target.producer === undefined)
-        told.push("Set --producer-id to retry safely, without duplicates");
-    }
-    if (failure.reason === "BATCH_TOO_LARGE" || failure.reason === "REQUEST_TOO_LARGE") {
-      told.push("Try a smaller --batch-records or --batch-bytes");
-    }
-    told.push(appended());
-    return new CommandError(told.join("\n"), { exitCode: exitCodeOf(failure), cause: thrown });
+    if (!(cause instanceof WriteError)) return cause;
+    const address = server.lostAt ?? server.names.join(", ");
+    return errorOf(explainFailure(cause, run, address, target.hasProducer), cause.failure);
   };
 
   // When a file is read, the terminal is free for the progress.
+  const { isStdin } = flags;
   if (isStdin && context.isStdinTerminal) {
     context.say("Type one record per line. To finish, press Ctrl-D at the start of a line");
   }
   const progress = progressOf("records acknowledged");
   const endProgress = context.showProgress(isStdin ? "input" : "none", () =>
-    progress(writer.summary.records, input?.share),
+    progress(writer.acknowledgedCount, input?.share),
   );
   try {
     await pump().catch(endBefore);
   } catch (thrown) {
-    throw thrown instanceof WriteError ? explain(thrown) : thrown;
+    throw explain(thrown);
   } finally {
     endProgress();
     input?.close();
   }
   if (copied.notice !== undefined) context.say(copied.notice);
-  context.say(appended());
-}
-
-/** Why --unchanged-since has refused the input, without the names of the API; undefined for other failures. */
-function describeCondition(
-  { reason, metadata }: Failure,
-  topic: string,
-  unchanged: UnchangedKeys | undefined,
-): string | undefined {
-  const { offset, unchangedSince, windowStart, nextOffset } = metadata;
-  const what = `Cannot append to topic "${topic}"`;
-  if (reason === "CONDITION_EXPIRED") {
-    // A server that fails to read the records also names this start of its window, so the two causes look the same.
-    return Number(windowStart) === Number(unchangedSince) + 1
-      ? `${what}: the server cannot check keys as far back as offset ${unchangedSince}; --unchanged-since must be at least ${windowStart}`
-      : `${what}: --unchanged-since must be between ${windowStart} and ${nextOffset}, got ${unchangedSince}`;
-  }
-  const key = unchanged?.keys[Number(metadata["keyNumber"])];
-  if (reason !== "KEY_CHANGED" || key === undefined) return undefined;
-  return `${what}: key ${printKey(key)} has a record at offset ${offset}, expected none since offset ${unchangedSince}`;
-}
-
-function describeAppended(
-  topic: string,
-  { summary }: PipelinedWriter,
-  wasReplaced: boolean,
-): string {
-  const { duplicates, firstOffset, lastOffset } = summary;
-  const records = summary.records - (duplicates?.count ?? 0);
-  const what = `Produced ${countRecords(records)} to ${topic}`;
-  const skipped =
-    duplicates === undefined
-      ? ""
-      : duplicates.count === 1
-        ? `; skipped a duplicate of offset ${duplicates.offset}`
-        : `; skipped ${duplicates.count} duplicates`;
-  if (wasReplaced) return `${what}, which was replaced while the command ran${skipped}`;
-  if (firstOffset === undefined) return what + skipped;
-  if (records === 1) return `${what}, offset ${firstOffset}${skipped}`;
-  const isDense = lastOffset - firstOffset + 1 === records;
-  const others = isDense ? "" : ", interleaved with other producers' records";
-  return `${what}, offsets ${firstOffset}-${lastOffset}${others}${skipped}`;
+  context.say(target.describe());
 }
 
 function isBlank(bytes: Uint8Array, start: number, end: number): boolean {

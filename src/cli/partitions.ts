@@ -1,0 +1,100 @@
+import { PARTITION_COUNT_MAX, parsePartitionName, partitionName } from "../base/partitions.ts";
+import { ReadConsistency } from "../gen/proglog/v1/record_pb.ts";
+import type { GetTopicResponse } from "../gen/proglog/v1/topic_service_pb.ts";
+import { integer } from "../server/setting-types.ts";
+import { failureOf } from "./client/failure.ts";
+import type { CommandInput } from "./command.ts";
+import { CommandError, EXIT, UsageError } from "./errors.ts";
+import type { ServerConnection } from "./server-connection.ts";
+
+/* How commands find out that a topic is partitioned, and how they select and name its partitions. */
+
+const PARTITION = integer({ min: 0, max: PARTITION_COUNT_MAX - 1 });
+
+/** The longest wait for partitions without a leader, where a command can report them and continue. */
+const PARTITIONS_MS = 5_000;
+
+/** The most partitions that one message names. */
+const NAMED_MAX = 10;
+
+/** A topic with several partitions. */
+export interface Layout {
+  readonly topic: string;
+  readonly topicId: number;
+  readonly partitionCount: number;
+  /** The hash of a key determines its partition. Otherwise clients choose the partitions. */
+  readonly isByKey: boolean;
+}
+
+/** What the error PARTITION_REQUIRED says about its topic. @throws any other error */
+export function layoutIn(thrown: unknown): Layout {
+  const { reason, metadata } = failureOf(thrown);
+  if (reason !== "PARTITION_REQUIRED") throw thrown;
+  return {
+    topic: metadata["topic"] ?? "",
+    topicId: Number(metadata["topicId"]),
+    partitionCount: Number(metadata["partitionCount"]),
+    isByKey: metadata["partitioning"] !== "client",
+  };
+}
+
+/** The topic and the partition that a command names, with `--partition 3` or as `events~3`. @throws {UsageError} */
+export function readPartition(
+  input: CommandInput,
+  name: string,
+): { readonly topic: string; readonly partition: number | undefined } {
+  const partition = input.read("partition", PARTITION);
+  const named = parsePartitionName(name);
+  if (named === undefined) return { topic: name, partition };
+  if (partition === undefined || partition === named.partition) return named;
+  throw new UsageError(`Cannot use --partition ${partition} with ${name}: specify only one`);
+}
+
+/** @param layout undefined for a topic with one partition @throws {CommandError} if the partition does not exist */
+export function checkPartition(
+  topic: string,
+  layout: Pick<Layout, "partitionCount"> | undefined,
+  partition: number | undefined,
+): void {
+  const count = layout?.partitionCount ?? 1;
+  if (partition === undefined || partition < count) return;
+  const has = count === 1 ? "only partition 0" : `partitions 0 to ${count - 1}`;
+  throw new CommandError(`Cannot use partition ${partition} of topic ${topic}: it has ${has}`, {
+    exitCode: EXIT.notFound,
+  });
+}
+
+/** The name by which requests address a partition, which for a topic with one partition is its own. */
+export async function addressOf(
+  { topics }: ServerConnection,
+  topic: string,
+  partition: number | undefined,
+): Promise<string> {
+  if (partition === undefined) return topic;
+  const request = { topic, consistency: ReadConsistency.COMMITTED };
+  const layout = await topics.getTopic(request).then(() => undefined, layoutIn);
+  checkPartition(topic, layout, partition);
+  return layout === undefined ? topic : partitionName(topic, partition);
+}
+
+/** GetTopic for a topic with any number of partitions. Servers before 0.5.0 refuse `include_partitions`. */
+export async function getTopic(
+  { topics, callOptions }: ServerConnection,
+  request: { readonly topic: string; readonly consistency?: ReadConsistency },
+  timeoutMs = callOptions.timeoutMs,
+): Promise<GetTopicResponse> {
+  try {
+    return await topics.getTopic(request, { ...callOptions, timeoutMs });
+  } catch (thrown) {
+    layoutIn(thrown);
+    const options = { ...callOptions, timeoutMs: Math.min(timeoutMs || Infinity, PARTITIONS_MS) };
+    return await topics.getTopic({ ...request, includePartitions: true }, options);
+  }
+}
+
+/** `partition 3`, `partitions 3, 7`. */
+export function namePartitions(partitions: readonly number[]): string {
+  const rest = partitions.length - NAMED_MAX;
+  const named = partitions.slice(0, NAMED_MAX).join(", ") + (rest > 0 ? ` and ${rest} more` : "");
+  return `${partitions.length === 1 ? "partition" : "partitions"} ${named}`;
+}
