@@ -10,6 +10,7 @@ import type { Duration } from "@bufbuild/protobuf/wkt";
 import { GRANTS_PER_HOLDER_MAX } from "../access/access-state.ts";
 import { isCallerName } from "../access/caller.ts";
 import { isTopicPattern } from "../access/grants.ts";
+import { PARTITION_COUNT_MAX } from "../base/partitions.ts";
 import { parseHostPort } from "../base/text.ts";
 import { KIB } from "../base/units.ts";
 import { SERVER_TEXTS } from "../metadata/members.ts";
@@ -182,6 +183,10 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.DeleteGroupRequest": IN_GROUP,
   "proglog.v1.ReceiveRequest": { ...IN_GROUP, member: MEMBER },
   "proglog.v1.SettleRequest": { ...IN_GROUP, member: MEMBER },
+  "proglog.v1.FindReadyPartitionsRequest": {
+    ...IN_GROUP,
+    partitions: { min: 0, max: PARTITION_COUNT_MAX },
+  },
   "proglog.v1.Settlement": { offsets: SETTLED_OFFSETS, reason: ANY },
   "proglog.v1.MoveGroupRequest": { ...IN_GROUP, ...START },
   "proglog.v1.ListAsideRequest": { ...IN_GROUP, page_token: PAGE_TOKEN },

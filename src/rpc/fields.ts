@@ -145,7 +145,7 @@ function parse(token: string): PagePlace | undefined {
 }
 
 /** The page that a request asks for. Its `limit` is one above the page size, which shows whether another page follows. */
-interface Page extends PageRequest {
+export interface Page extends PageRequest {
   readonly list: string;
 }
 

@@ -207,7 +207,7 @@ function servicesOf(
     serve(LogService, log),
     serve(FollowService, followService(server, log.consumeStream, stats, limits)),
     serve(TopicService, topicService(self)),
-    serve(GroupService, groupService()),
+    serve(GroupService, groupService(server.forwarding)),
     serve(ClusterService, clusterService()),
     serve(AccessService, ofAccess),
     serve(BackupService, backupService()),

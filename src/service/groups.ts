@@ -1,10 +1,12 @@
 import type { Abortable } from "../base/abortable.ts";
 import { encodeText } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
+import { Serial } from "../base/serial.ts";
 import { KIB } from "../base/units.ts";
 import { HISTORY_INTERVAL_MS } from "../cluster/cluster-view.ts";
 import type { Settlement } from "../topics/groups/commands.ts";
-import type { GroupSettingName, GroupSettings } from "../topics/settings.ts";
+import type { PartitionedTopic } from "../topics/partitioning.ts";
+import { type GroupSettingName, type GroupSettings, ORDER_TOTAL } from "../topics/settings.ts";
 import type {
   AsideRecord,
   MemberCall,
@@ -14,6 +16,7 @@ import type {
   TopicInfo,
 } from "../topics/topics.ts";
 import { type TopicUse, WHOLE_TOPIC } from "./access/topic-use.ts";
+import type { RequestContext } from "./context.ts";
 import {
   CONSUME_WAIT_MS_MAX,
   RECEIVE_RECORDS_DEFAULT,
@@ -25,7 +28,7 @@ import type { StartRequest } from "./log/selection.ts";
 import { resolveStart } from "./log/selection.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Operation, PageRequest, Rule, TopicRequest } from "./operation.ts";
-import { FROM_LEADER, operation, TO_LEADER, withUse } from "./operation.ts";
+import { FROM_LEADER, operation, TO_ALL_LEADERS, TO_LEADER, withUse } from "./operation.ts";
 import { fieldError } from "./request-errors.ts";
 
 /** Bytes of a settlement's reason that are kept. */
@@ -38,13 +41,16 @@ const RESERVED_MS = 100;
 const DELAY_MS_MAX = 7 * 86_400_000;
 
 /** A page of dead letters ends before its records exceed this size, unless it has only one. */
-const DEAD_LETTER_PAGE_BYTES = 256 * KIB;
+export const DEAD_LETTER_PAGE_BYTES = 256 * KIB;
+
+/** A page of the consumer groups of a partitioned topic has about this many statuses of partitions at most. */
+const PARTITION_STATUSES_MAX = 8_192;
 
 export interface GroupRequest extends TopicRequest {
   readonly group: string;
 }
 
-function useOfGroup({ group }: GroupRequest): TopicUse {
+export function useOfGroup({ group }: GroupRequest): TopicUse {
   return { names: [group] };
 }
 
@@ -57,7 +63,7 @@ interface CreateRequest extends GroupRequest, StartRequest {
 
 /** A caller that may only read a topic must not stop its retention. */
 const TO_CREATE: Rule<CreateRequest> = {
-  ...TO_LEADER,
+  ...TO_ALL_LEADERS,
   resourceOf: ({ topic, settings }) => ({
     kind: "topic",
     topic,
@@ -69,10 +75,21 @@ export const CREATE_GROUP = operation(
   TO_CREATE,
   async (node, request: CreateRequest, caller, need) => {
     const topic = node.topicOf(request);
+    if (topic.partition !== undefined && request.settings.order === ORDER_TOTAL)
+      throw noTotalOrder(topic.partition.topic);
     const offset = await resolveStart(topic, request, caller, need);
     return await topic.groups.create(request.group, offset, request.settings);
   },
 );
+
+function noTotalOrder({ name, partitionCount }: PartitionedTopic): ProglogError {
+  return new ProglogError(
+    "SETTING_INVALID",
+    `Cannot create a consumer group with total order on topic "${name}": records are ordered only within each of its ${partitionCount} partitions. ` +
+      "Use the order per key, or a topic with one partition",
+    { metadata: { field: "settings.order" } },
+  );
+}
 
 interface GetRequest extends GroupRequest {
   readonly includesLagHistory: boolean;
@@ -95,9 +112,10 @@ export const LIST_GROUPS = operation(
   withUse(FROM_LEADER, () => WHOLE_TOPIC),
   async (node, request: TopicRequest & PageRequest, caller) => {
     const groups = await confirmedGroups(node, request, caller);
-    return await Promise.all(
-      groups.list(request.after, request.limit).map((name) => groups.get(name)),
-    );
+    const groupsMax = Math.floor(PARTITION_STATUSES_MAX / (request.routedIn?.partitionCount ?? 1));
+    const limit = Math.min(request.limit, groupsMax + 1);
+    const names = groups.list(request.after, limit);
+    return { found: await Promise.all(names.map((name) => groups.get(name))), limit };
   },
 );
 
@@ -107,7 +125,7 @@ interface UpdateRequest extends GroupRequest {
   readonly cleared: readonly GroupSettingName[];
 }
 
-export const UPDATE_GROUP = operation(TO_LEADER, async (node, request: UpdateRequest) => {
+export const UPDATE_GROUP = operation(TO_ALL_LEADERS, async (node, request: UpdateRequest) => {
   const { group, changes, cleared } = request;
   const { groups } = node.topicOf(request);
   if (changes.order === undefined && !cleared.includes("order"))
@@ -119,7 +137,7 @@ export const UPDATE_GROUP = operation(TO_LEADER, async (node, request: UpdateReq
   );
 });
 
-export const DELETE_GROUP = operation(TO_LEADER, (node, request: GroupRequest) =>
+export const DELETE_GROUP = operation(TO_ALL_LEADERS, (node, request: GroupRequest) =>
   node.topicOf(request).groups.delete(request.group),
 );
 
@@ -197,7 +215,22 @@ export interface DeadLetter extends AsideRecord {
 interface DeadLetterPage {
   readonly found: readonly DeadLetter[];
   readonly limit: number;
+  /** Undefined unless the topic is partitioned. */
+  readonly partition: number | undefined;
 }
+
+/** The key after which a page of dead letters begins. In a list of a whole partitioned topic, it has the partition. */
+export function deadLetterKey(offset: number | bigint, partition?: number): string {
+  return partition === undefined ? `${offset}` : `${offset} ${partition}`;
+}
+
+export function parseDeadLetterKey(key = "-1"): { offset: number; partition: number | undefined } {
+  const [offset = -1, partition] = key.split(" ").map(Number);
+  return { offset, partition };
+}
+
+/** A request has one reservation of memory at a time, so the partitions that serve it read their records in turn. */
+const readsOfRequest = new WeakMap<RequestContext, Serial>();
 
 export const LIST_DEAD_LETTERS: Operation<ListDeadLettersRequest, DeadLetterPage> = {
   ...FROM_LEADER,
@@ -205,18 +238,24 @@ export const LIST_DEAD_LETTERS: Operation<ListDeadLettersRequest, DeadLetterPage
   async serve(node, request, context) {
     const { after, group, includesRecords, limit } = request;
     const groups = await confirmedGroups(node, request, context);
-    const found: DeadLetter[] = [...groups.listAside(group, Number(after ?? -1) + 1, limit)];
-    if (!includesRecords) return { found, limit };
-    return await context.reserving(async () => {
+    const partition = node.topicOf(request).partition?.index;
+    const last = parseDeadLetterKey(after);
+    const from = (last.partition ?? partition) === partition ? last.offset + 1 : 0;
+    const found: DeadLetter[] = [...groups.listAside(group, from, limit)];
+    if (!includesRecords || found.length === 0) return { found, limit, partition };
+    const read = async () => {
       let bytesLeft = context.responseBytesMax(DEAD_LETTER_PAGE_BYTES);
       for (const [at, letter] of found.slice(0, limit - 1).entries()) {
         const record = await groups.readRecord(letter.offset);
         bytesLeft -= record?.bytes.length ?? 0;
-        if (bytesLeft < 0 && at > 0) return { found, limit: at + 1 };
+        if (bytesLeft < 0 && at > 0) return { found, limit: at + 1, partition };
         found[at] = { ...letter, record };
       }
-      return { found, limit };
-    });
+      return { found, limit, partition };
+    };
+    const reads = readsOfRequest.get(context) ?? new Serial();
+    readsOfRequest.set(context, reads);
+    return await reads.run(() => context.reserving(read));
   },
 };
 

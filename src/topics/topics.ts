@@ -569,6 +569,13 @@ export interface TopicGroups {
    * @throws CALL_SUPERSEDED, GROUP_ASIDE_FULL, GROUP_MEMBERS_FULL
    */
   receive(call: ReceiveCall, caller: Abortable, draining: AbortSignal): Promise<ReceiveResult>;
+  /** Whether a call of {@link receive} may get records now, or would report that the consumer group has stopped. */
+  isReady(group: string): boolean;
+  /**
+   * Calls `listener` once, when {@link isReady} may have become true or may throw, but never during this call.
+   * @returns a function that ends the wait
+   */
+  whenReady(group: string, listener: () => void): () => void;
   /** Only settles. @throws CALL_SUPERSEDED */
   settle(call: MemberCall): Promise<SettleResult>;
   /** The group goes on at `offset` as soon as nothing is in flight. @returns records that it waits for */

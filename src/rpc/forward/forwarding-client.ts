@@ -1,4 +1,4 @@
-import { onAbort } from "../../base/abortable.ts";
+import { type Abortable, onAbort } from "../../base/abortable.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { SERVER_ID_HEADER } from "../../base/routing-headers.ts";
 import { MIB } from "../../base/units.ts";
@@ -49,14 +49,18 @@ export class ForwardingClient {
     this.#service = service;
   }
 
-  /** @param method such as `proglog.v1.LogService/Produce` */
+  /**
+   * @param method such as `proglog.v1.LogService/Produce`
+   * @param caller cancels the call
+   */
   async unary(
     server: Addressee,
     context: RequestContext,
     method: string,
     request: Uint8Array,
+    caller: Abortable = context,
   ): Promise<Uint8Array> {
-    const stream = await this.#open(server, context, method, [request]);
+    const stream = await this.#open(server, context, method, [request], caller);
     stream.end();
     const response = await stream.next();
     if (response === undefined) throw new AttemptError("The response has no message", true);
@@ -98,13 +102,14 @@ export class ForwardingClient {
     context: RequestContext,
     method: string,
     requests: Messages,
+    caller: Abortable = context,
   ): Promise<GrpcStream> {
     const stream = await openGrpc(this.#client, {
       address: server.address,
       method,
       fields: this.#fieldsFor(context, server),
       messageBytesMax: MESSAGE_BYTES_MAX,
-      caller: context,
+      caller,
     });
     stream.send(requests);
     return stream;

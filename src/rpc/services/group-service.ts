@@ -18,6 +18,7 @@ import {
   CREATE_GROUP,
   DELETE_GROUP,
   type DeadLetter,
+  deadLetterKey,
   GET_GROUP,
   LIST_DEAD_LETTERS,
   LIST_GROUPS,
@@ -47,15 +48,29 @@ import {
   toTimestamp,
   toTopicRequest,
 } from "../fields.ts";
+import type { ForwardingClient } from "../forward/forwarding-client.ts";
 import { limitForJson, messages } from "../message-method.ts";
 import type { Method, UnaryMethod } from "../method.ts";
 import { recordsAt } from "../record-count.ts";
+import { spanning } from "../spanning.ts";
 import { toLagHistoryMessage } from "./load-messages.ts";
+import {
+  type AcceptsPartitions,
+  createInPartitions,
+  deleteInPartitions,
+  getFromPartitions,
+  listDeadLettersOfPartitions,
+  listFromPartitions,
+  moveInPartitions,
+  retryInPartitions,
+  updateInPartitions,
+} from "./partitioned-groups.ts";
+import { findReadyPartitions } from "./ready-partitions.ts";
 import { encodeReceiveResponse, takeSettlements } from "./receive-messages.ts";
 import { toChanges, withFieldNames } from "./topic-service.ts";
 
 /** `proglog.v1.GroupService`, by the local names of its methods. */
-export function groupService(): Readonly<Record<string, Method>> {
+export function groupService(forwarding: ForwardingClient): Readonly<Record<string, Method>> {
   const { method } = GroupService;
   const toResponse = (info: GroupInfo, { topic }: TopicRequest) => ({
     group: toMessage(topic, info),
@@ -63,53 +78,82 @@ export function groupService(): Readonly<Record<string, Method>> {
   return {
     createGroup: withFieldNames(
       FIELDS,
-      messages(
-        method.createGroup,
-        CREATE_GROUP,
-        (message) => ({
-          ...toGroupRequest(message),
-          start: toStart(message.start),
-          settings: toSettings(message.settings),
-        }),
-        toResponse,
+      spanning(
+        messages(
+          method.createGroup,
+          CREATE_GROUP,
+          (message) => ({
+            ...toGroupRequest(message),
+            start: toStart(message.start),
+            settings: toSettings(message.settings),
+          }),
+          toResponse,
+        ),
+        method.createGroup.output,
+        createInPartitions,
       ),
     ),
 
-    getGroup: messages(
-      method.getGroup,
-      GET_GROUP,
-      (message) => ({ ...toGroupRequest(message), includesLagHistory: message.includeLagHistory }),
-      (info, request) => ({
-        ...toResponse(info, request),
-        members: [...info.members],
-        ...(info.lagHistory && { lagHistory: toLagHistoryMessage(info.lagHistory) }),
-      }),
+    getGroup: spanning(
+      messages(
+        method.getGroup,
+        GET_GROUP,
+        (message) => ({
+          ...toGroupRequest(message),
+          includesLagHistory: message.includeLagHistory,
+        }),
+        (info, request) => ({
+          ...toResponse(info, request),
+          members: [...info.members],
+          ...(info.lagHistory && { lagHistory: toLagHistoryMessage(info.lagHistory) }),
+        }),
+      ),
+      method.getGroup.output,
+      getFromPartitions,
     ),
 
-    listGroups: messages(
-      method.listGroups,
-      LIST_GROUPS,
-      (message) => ({ topic: message.topic, ...readPage(message, `groups ${message.topic}`) }),
-      (found, page) => {
-        const { items, nextPageToken } = pageOf(found, page, ({ name }) => name);
-        return { groups: items.map((info) => toMessage(page.topic, info)), nextPageToken };
-      },
+    listGroups: spanning(
+      messages(
+        method.listGroups,
+        LIST_GROUPS,
+        (message) => ({
+          topic: message.topic,
+          includesPartitions: message.includePartitions,
+          ...readPage(message, `groups ${message.topic}`),
+        }),
+        ({ found, limit }, { list, topic }) => {
+          const { items, nextPageToken } = pageOf(found, { limit, list }, ({ name }) => name);
+          return { groups: items.map((info) => toMessage(topic, info)), nextPageToken };
+        },
+      ),
+      method.listGroups.output,
+      listFromPartitions,
     ),
 
     updateGroup: withFieldNames(
       FIELDS,
-      messages(
-        method.updateGroup,
-        UPDATE_GROUP,
-        (message) => ({
-          ...toGroupRequest(message),
-          ...toChanges(FIELDS, toSettings(message.settings), message.updateMask),
-        }),
-        toResponse,
+      spanning(
+        messages(
+          method.updateGroup,
+          UPDATE_GROUP,
+          (message) => ({
+            ...toGroupRequest(message),
+            ...toChanges(FIELDS, toSettings(message.settings), message.updateMask),
+          }),
+          toResponse,
+        ),
+        method.updateGroup.output,
+        updateInPartitions,
       ),
     ),
 
-    deleteGroup: messages(method.deleteGroup, DELETE_GROUP, toGroupRequest, () => ({})),
+    deleteGroup: spanning(
+      messages(method.deleteGroup, DELETE_GROUP, toGroupRequest, () => ({})),
+      method.deleteGroup.output,
+      deleteInPartitions,
+    ),
+
+    findReadyPartitions: findReadyPartitions(forwarding),
 
     receive: RECEIVE_METHOD,
 
@@ -128,32 +172,48 @@ export function groupService(): Readonly<Record<string, Method>> {
       }),
     ),
 
-    moveGroup: messages(
-      method.moveGroup,
-      MOVE_GROUP,
-      (message) => ({ ...toGroupRequest(message), start: toStart(message.start) }),
-      ({ offset, inFlightRecords }) => ({ offset: BigInt(offset), inFlightRecords }),
+    moveGroup: spanning(
+      messages(
+        method.moveGroup,
+        MOVE_GROUP,
+        (message) => ({ ...toGroupRequest(message), start: toStart(message.start) }),
+        ({ offset, inFlightRecords }) => ({ offset: BigInt(offset), inFlightRecords }),
+      ),
+      method.moveGroup.output,
+      moveInPartitions,
     ),
 
-    listAside: messages(
-      method.listAside,
-      LIST_DEAD_LETTERS,
-      (message) => ({
-        ...toGroupRequest(message),
-        ...readPage(message, `aside ${message.topic} ${message.group}`),
-        includesRecords: message.includeRecords,
-      }),
-      ({ found, limit }, { list }) => {
-        const page = pageOf(found, { limit, list }, ({ offset }) => `${offset}`);
-        return { records: page.items.map(toAsideMessage), nextPageToken: page.nextPageToken };
-      },
+    listAside: spanning(
+      messages(
+        method.listAside,
+        LIST_DEAD_LETTERS,
+        (message) => ({
+          ...toGroupRequest(message),
+          ...readPage(message, `aside ${message.topic} ${message.group}`),
+          includesRecords: message.includeRecords,
+        }),
+        ({ found, limit, partition }, { list }) => {
+          const page = pageOf(found, { limit, list }, ({ offset }) => deadLetterKey(offset));
+          const records = page.items.map((letter) => ({ ...toAsideMessage(letter), partition }));
+          return { records, nextPageToken: page.nextPageToken };
+        },
+      ),
+      method.listAside.output,
+      listDeadLettersOfPartitions,
     ),
 
-    retryAside: messages(
-      method.retryAside,
-      RETRY_DEAD_LETTERS,
-      (message) => ({ ...toGroupRequest(message), offsets: toOffsets(message.offsets, "offsets") }),
-      (count) => ({ count }),
+    retryAside: spanning(
+      messages(
+        method.retryAside,
+        RETRY_DEAD_LETTERS,
+        (message) => ({
+          ...toGroupRequest(message),
+          offsets: toOffsets(message.offsets, "offsets"),
+        }),
+        (count) => ({ count }),
+      ),
+      method.retryAside.output,
+      retryInPartitions,
     ),
 
     skipAside: messages(
@@ -207,8 +267,10 @@ function toGroupRequest(message: {
   readonly topic: string;
   readonly topicId?: bigint;
   readonly group: string;
-}): GroupRequest {
-  return { ...toTopicRequest(message), group: message.group };
+  readonly includePartitions?: boolean;
+}): GroupRequest & AcceptsPartitions {
+  const { group, includePartitions: includesPartitions = false } = message;
+  return { ...toTopicRequest(message), group, includesPartitions };
 }
 
 function toSettlement(

@@ -118,6 +118,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.GroupService/DeleteGroup": MANAGE,
   "proglog.v1.GroupService/Receive": WORK,
   "proglog.v1.GroupService/Settle": WORK,
+  "proglog.v1.GroupService/FindReadyPartitions": WORK,
   "proglog.v1.GroupService/MoveGroup": CHANGE_GROUP,
   "proglog.v1.GroupService/ListAside": CONSUME,
   "proglog.v1.GroupService/RetryAside": CHANGE_GROUP,

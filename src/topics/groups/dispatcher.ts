@@ -36,6 +36,7 @@ import { PendingSettlements } from "./pending-settlements.ts";
 import { type PickedDelivery, Picker } from "./picker.ts";
 import type { Poll } from "./poll.ts";
 import { PollQueue } from "./poll-queue.ts";
+import { Readiness } from "./readiness.ts";
 import { NOTHING_RECEIVED } from "./received.ts";
 import { Responder } from "./responder.ts";
 import { SCAN_BYTES_MAX, Scanner } from "./scanner.ts";
@@ -68,6 +69,7 @@ export class Dispatcher implements WaitingReader {
   readonly polls: PollQueue;
   readonly settling = new PendingSettlements();
   readonly responder: Responder;
+  readonly readiness: Readiness;
   readonly #groups: LedGroups;
   readonly #name: string;
   readonly #gathering: Gathering;
@@ -88,13 +90,20 @@ export class Dispatcher implements WaitingReader {
     this.#groups = groups;
     this.#name = name;
     this.polls = new PollQueue(groups, name);
-    this.responder = new Responder(groups, name, () => this.notify());
+    this.responder = new Responder(groups, name, () => this.changed());
+    this.readiness = new Readiness(groups, name);
     this.#gathering = new Gathering(groups.clock, groups.appends);
     this.#scanner = new Scanner(groups.reader, groups.replica.state);
   }
 
   get isFailed(): boolean {
     return this.#phase.name === "failed";
+  }
+
+  /** Reports that the consumer group's state has changed other than by a delivery. */
+  changed(): void {
+    this.readiness.changed();
+    this.notify();
   }
 
   /** Reports a change that may allow a delivery or end a poll. */
@@ -147,6 +156,7 @@ export class Dispatcher implements WaitingReader {
   /** Rejects all waiting polls. */
   fail(error: unknown): void {
     this.polls.rejectAll(error);
+    this.readiness.wakeAll();
     this.#idleIfEmpty();
   }
 
@@ -342,6 +352,7 @@ export class Dispatcher implements WaitingReader {
       return true;
     }
     // If the dispatcher is dirty, a lane may have become free while the scan passed its records.
+    if (!this.#isDirty) this.readiness.foundNothing(this.#scanner.seenOffset, this.#roundMs);
     this.polls.expire(state.isQuiet && !this.#isDirty && picker.to >= this.#scanner.seenOffset);
     return false;
   }

@@ -281,6 +281,15 @@ export class GroupsHandle implements TopicGroups {
     this.#watched.set(draining, onAbort(draining, drain));
   }
 
+  isReady(group: string): boolean {
+    const dispatcher = this.#dispatcherOf(group);
+    return dispatcher.readiness.isReady || dispatcher.isFailed;
+  }
+
+  whenReady(group: string, listener: () => void): () => void {
+    return this.#dispatcherOf(group).readiness.whenReady(listener);
+  }
+
   async settle(call: MemberCall): Promise<SettleResult> {
     const dispatcher = this.#dispatcherOf(call.group);
     dispatcher.polls.settleAll();
@@ -373,13 +382,13 @@ export class GroupsHandle implements TopicGroups {
     const { revision } = this.#led.table.limits;
     // One consumer group may have released what all of them share.
     if (revision !== this.#limitsRevision) this.#notifyAll();
-    else this.#dispatchers.get(group)?.notify();
+    else this.#dispatchers.get(group)?.changed();
     this.#limitsRevision = revision;
     this.#ticker.update();
   }
 
   #notifyAll(): void {
-    for (const dispatcher of this.#dispatchers.values()) dispatcher.notify();
+    for (const dispatcher of this.#dispatchers.values()) dispatcher.changed();
   }
 
   /** Reports that this server may have gained or lost the topic's leadership. */

@@ -53,7 +53,7 @@ const NARROW_RULES: readonly (readonly [RegExp, NarrowRule])[] = [
   [/\/(?:Consume|ConsumeStream|Follow)$/, ["read", "whole"]],
   [/\/(?:GetLatest|CreateTicket)$/, ["read", "own"]],
   [/\/FindOffset$/, ["read", "any"]],
-  [/\/(?:Receive|Settle|GetGroup)$/, ["work", "own"]],
+  [/\/(?:Receive|Settle|FindReadyPartitions|GetGroup)$/, ["work", "own"]],
   [/\/ListGroups$/, ["work", "whole"]],
 ];
 

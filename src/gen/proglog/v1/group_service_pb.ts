@@ -6,7 +6,7 @@ import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobu
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Duration, FieldMask, Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
-import type { ConsumedRecord } from "./record_pb.ts";
+import type { ConsumedRecord, LeaderHint } from "./record_pb.ts";
 import { file_proglog_v1_record } from "./record_pb.ts";
 import type { Message, UnknownEnum } from "@bufbuild/protobuf";
 
@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/group_service.proto.
  */
 export const file_proglog_v1_group_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5wcm9nbG9nL3YxL2dyb3VwX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEi4gEKBUdyb3VwEg0KBXRvcGljGAEgASgJEgwKBG5hbWUYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuR3JvdXBTZXR0aW5ncxInCgZzdGF0dXMYBiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzIsQDCg1Hcm91cFNldHRpbmdzEiUKBW9yZGVyGAEgASgOMhYucHJvZ2xvZy52MS5Hcm91cE9yZGVyEigKBWxlYXNlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDG1heF9hdHRlbXB0cxgDIAEoDUgAiAEBEi4KC3JldHJ5X2RlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEh0KEG1heF9vcGVuX3JlY29yZHMYBSABKA1IAYgBARIeChFtYXhfYXNpZGVfcmVjb3JkcxgGIAEoDUgCiAEBEhwKD21heF9rZXlzX2JlaGluZBgHIAEoDUgDiAEBEiAKE2NvbnRpbnVlX3Bhc3RfYXNpZGUYCCABKAhIBIgBARIcCg9ob2xkc19yZXRlbnRpb24YCSABKAhIBYgBAUIPCg1fbWF4X2F0dGVtcHRzQhMKEV9tYXhfb3Blbl9yZWNvcmRzQhQKEl9tYXhfYXNpZGVfcmVjb3Jkc0ISChBfbWF4X2tleXNfYmVoaW5kQhYKFF9jb250aW51ZV9wYXN0X2FzaWRlQhIKEF9ob2xkc19yZXRlbnRpb24ijgQKC0dyb3VwU3RhdHVzEhAKCHBvc2l0aW9uGAEgASgEEhMKC2xhZ19yZWNvcmRzGAIgASgEEhoKEm9sZGVzdF9vcGVuX29mZnNldBgDIAEoBBIlChhvbGRlc3Rfb3Blbl90aW1lX3VuaXhfdXMYBCABKANIAIgBARIZChFpbl9mbGlnaHRfcmVjb3JkcxgFIAEoDRIXCg93YWl0aW5nX3JlY29yZHMYBiABKA0SFQoNYXNpZGVfcmVjb3JkcxgHIAEoDRITCgtrZXlzX2JlaGluZBgIIAEoDRIWCg5hY3RpdmVfbWVtYmVycxgJIAEoDRIZChFvdmVydGFrZW5fcmVjb3JkcxgKIAEoBBIOCgZtb3ZpbmcYCyABKAgSLwoNcmVhY2hlZF9saW1pdBgMIAEoDjIYLnByb2dsb2cudjEuUmVhY2hlZExpbWl0EhwKD2Jsb2NraW5nX29mZnNldBgNIAEoBEgBiAEBEhwKD2Jsb2NrZWRfcmVjb3JkcxgOIAEoBEgCiAEBEg4KBmZhaWxlZBgPIAEoCBIcCg9kZWxheWVkX3JlY29yZHMYECABKARIA4gBAUIbChlfb2xkZXN0X29wZW5fdGltZV91bml4X3VzQhIKEF9ibG9ja2luZ19vZmZzZXRCEgoQX2Jsb2NrZWRfcmVjb3Jkc0ISChBfZGVsYXllZF9yZWNvcmRzIsMBChJDcmVhdGVHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEAoGb2Zmc2V0GAMgASgESAASFgoMbGFzdF9yZWNvcmRzGAQgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgFIAEoA0gAEhAKCHRvcGljX2lkGAYgASgEEisKCHNldHRpbmdzGAcgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzQgcKBXN0YXJ0IjcKE0NyZWF0ZUdyb3VwUmVzcG9uc2USIAoFZ3JvdXAYASABKAsyES5wcm9nbG9nLnYxLkdyb3VwIkwKD0dldEdyb3VwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIbChNpbmNsdWRlX2xhZ19oaXN0b3J5GAMgASgIIosBChBHZXRHcm91cFJlc3BvbnNlEiAKBWdyb3VwGAEgASgLMhEucHJvZ2xvZy52MS5Hcm91cBIoCgdtZW1iZXJzGAIgAygLMhcucHJvZ2xvZy52MS5Hcm91cE1lbWJlchIrCgtsYWdfaGlzdG9yeRgDIAEoCzIWLnByb2dsb2cudjEuTGFnSGlzdG9yeSJhCgpMYWdIaXN0b3J5EisKCGludGVydmFsGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEiYKB3NhbXBsZXMYAiADKAsyFS5wcm9nbG9nLnYxLkxhZ1NhbXBsZSI1CglMYWdTYW1wbGUSGAoLbGFnX3JlY29yZHMYASABKARIAIgBAUIOCgxfbGFnX3JlY29yZHMiNgoLR3JvdXBNZW1iZXISDAoEbmFtZRgBIAEoCRIZChFpbl9mbGlnaHRfcmVjb3JkcxgCIAEoDSJJChFMaXN0R3JvdXBzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglwYWdlX3NpemUYAiABKAUSEgoKcGFnZV90b2tlbhgDIAEoCSJQChJMaXN0R3JvdXBzUmVzcG9uc2USIQoGZ3JvdXBzGAEgAygLMhEucHJvZ2xvZy52MS5Hcm91cBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiogEKElVwZGF0ZUdyb3VwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIrCghzZXR0aW5ncxgDIAEoCzIZLnByb2dsb2cudjEuR3JvdXBTZXR0aW5ncxIvCgt1cGRhdGVfbWFzaxgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2sSEAoIdG9waWNfaWQYBiABKAQiNwoTVXBkYXRlR3JvdXBSZXNwb25zZRIgCgVncm91cBgBIAEoCzIRLnByb2dsb2cudjEuR3JvdXAiRAoSRGVsZXRlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKCHRvcGljX2lkGAYgASgEIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UikgEKClNldHRsZW1lbnQSEwoLZGVsaXZlcnlfaWQYASABKAQSDwoHb2Zmc2V0cxgCIAMoBBIkCgdvdXRjb21lGAMgASgOMhMucHJvZ2xvZy52MS5PdXRjb21lEigKBWRlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBnJlYXNvbhgFIAEoCSLgAQoOUmVjZWl2ZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDgoGbWVtYmVyGAMgASgJEhAKCHNlcXVlbmNlGAQgASgEEisKC3NldHRsZW1lbnRzGAUgAygLMhYucHJvZ2xvZy52MS5TZXR0bGVtZW50EhAKCHRvcGljX2lkGAYgASgEEhMKC21heF9yZWNvcmRzGAcgASgFEhEKCW1heF9ieXRlcxgIIAEoBRInCgR3YWl0GAkgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIk0KDlJlY2VpdmVkUmVjb3JkEioKBnJlY29yZBgBIAEoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQSDwoHYXR0ZW1wdBgCIAEoDSLEAgoPUmVjZWl2ZVJlc3BvbnNlEisKB3JlY29yZHMYASADKAsyGi5wcm9nbG9nLnYxLlJlY2VpdmVkUmVjb3JkEhMKC2RlbGl2ZXJ5X2lkGAIgASgEEjMKEGxlYXNlX2VuZHNfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFQoNZmVuY2luZ190b2tlbhgEIAEoBBIVCg1mZW5jaW5nX3Njb3BlGAUgASgJEhQKDGxvc3Rfb2Zmc2V0cxgGIAMoBBISCgpsb3N0X2NvdW50GAcgASgNEhMKC2FsbF9zZXR0bGVkGAggASgIEhAKCHRvcGljX2lkGAkgASgEEjsKGHJlbmV3ZWRfbGVhc2VfZW5kc19hZnRlchgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKOAQoNU2V0dGxlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIOCgZtZW1iZXIYAyABKAkSEAoIc2VxdWVuY2UYBCABKAQSKwoLc2V0dGxlbWVudHMYBSADKAsyFi5wcm9nbG9nLnYxLlNldHRsZW1lbnQSEAoIdG9waWNfaWQYBiABKAQibwoOU2V0dGxlUmVzcG9uc2USMwoQbGVhc2VfZW5kc19hZnRlchgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIUCgxsb3N0X29mZnNldHMYAiADKAQSEgoKbG9zdF9jb3VudBgDIAEoDSKUAQoQTW92ZUdyb3VwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIQCgZvZmZzZXQYAyABKARIABIWCgxsYXN0X3JlY29yZHMYBCABKARIABIdChNhcHBlbmRfdGltZV91bml4X3VzGAUgASgDSAASEAoIdG9waWNfaWQYBiABKARCBwoFc3RhcnQiPgoRTW92ZUdyb3VwUmVzcG9uc2USDgoGb2Zmc2V0GAEgASgEEhkKEWluX2ZsaWdodF9yZWNvcmRzGAIgASgNImsKC0FzaWRlUmVjb3JkEg4KBm9mZnNldBgBIAEoBBIQCghhdHRlbXB0cxgCIAEoDRIOCgZyZWFzb24YAyABKAkSKgoGcmVjb3JkGAQgASgLMhoucHJvZ2xvZy52MS5Db25zdW1lZFJlY29yZCJwChBMaXN0QXNpZGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJEhcKD2luY2x1ZGVfcmVjb3JkcxgFIAEoCCJWChFMaXN0QXNpZGVSZXNwb25zZRIoCgdyZWNvcmRzGAEgAygLMhcucHJvZ2xvZy52MS5Bc2lkZVJlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiVAoRUmV0cnlBc2lkZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDwoHb2Zmc2V0cxgDIAMoBBIQCgh0b3BpY19pZBgGIAEoBCIjChJSZXRyeUFzaWRlUmVzcG9uc2USDQoFY291bnQYASABKA0iUwoQU2tpcEFzaWRlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIPCgdvZmZzZXRzGAMgAygEEhAKCHRvcGljX2lkGAYgASgEIiIKEVNraXBBc2lkZVJlc3BvbnNlEg0KBWNvdW50GAEgASgNKm8KCkdyb3VwT3JkZXISGwoXR1JPVVBfT1JERVJfVU5TUEVDSUZJRUQQABIXChNHUk9VUF9PUkRFUl9QRVJfS0VZEAESFQoRR1JPVVBfT1JERVJfVE9UQUwQAhIUChBHUk9VUF9PUkRFUl9OT05FEAMqigEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEhAKDE9VVENPTUVfRE9ORRABEhQKEE9VVENPTUVfUkVMRUFTRUQQAhISCg5PVVRDT01FX0ZBSUxFRBADEhUKEU9VVENPTUVfU0VUX0FTSURFEAQSEwoPT1VUQ09NRV9SRU5FV0VEEAUqjQEKDFJlYWNoZWRMaW1pdBIdChlSRUFDSEVEX0xJTUlUX1VOU1BFQ0lGSUVEEAASHgoaUkVBQ0hFRF9MSU1JVF9PUEVOX1JFQ09SRFMQARIfChtSRUFDSEVEX0xJTUlUX0FTSURFX1JFQ09SRFMQAhIdChlSRUFDSEVEX0xJTUlUX0tFWVNfQkVISU5EEAMy0QYKDEdyb3VwU2VydmljZRJOCgtDcmVhdGVHcm91cBIeLnByb2dsb2cudjEuQ3JlYXRlR3JvdXBSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5DcmVhdGVHcm91cFJlc3BvbnNlEkoKCEdldEdyb3VwEhsucHJvZ2xvZy52MS5HZXRHcm91cFJlcXVlc3QaHC5wcm9nbG9nLnYxLkdldEdyb3VwUmVzcG9uc2UiA5ACARJQCgpMaXN0R3JvdXBzEh0ucHJvZ2xvZy52MS5MaXN0R3JvdXBzUmVxdWVzdBoeLnByb2dsb2cudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlIgOQAgESTgoLVXBkYXRlR3JvdXASHi5wcm9nbG9nLnYxLlVwZGF0ZUdyb3VwUmVxdWVzdBofLnByb2dsb2cudjEuVXBkYXRlR3JvdXBSZXNwb25zZRJOCgtEZWxldGVHcm91cBIeLnByb2dsb2cudjEuRGVsZXRlR3JvdXBSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5EZWxldGVHcm91cFJlc3BvbnNlEkIKB1JlY2VpdmUSGi5wcm9nbG9nLnYxLlJlY2VpdmVSZXF1ZXN0GhsucHJvZ2xvZy52MS5SZWNlaXZlUmVzcG9uc2USPwoGU2V0dGxlEhkucHJvZ2xvZy52MS5TZXR0bGVSZXF1ZXN0GhoucHJvZ2xvZy52MS5TZXR0bGVSZXNwb25zZRJICglNb3ZlR3JvdXASHC5wcm9nbG9nLnYxLk1vdmVHcm91cFJlcXVlc3QaHS5wcm9nbG9nLnYxLk1vdmVHcm91cFJlc3BvbnNlEk0KCUxpc3RBc2lkZRIcLnByb2dsb2cudjEuTGlzdEFzaWRlUmVxdWVzdBodLnByb2dsb2cudjEuTGlzdEFzaWRlUmVzcG9uc2UiA5ACARJLCgpSZXRyeUFzaWRlEh0ucHJvZ2xvZy52MS5SZXRyeUFzaWRlUmVxdWVzdBoeLnByb2dsb2cudjEuUmV0cnlBc2lkZVJlc3BvbnNlEkgKCVNraXBBc2lkZRIcLnByb2dsb2cudjEuU2tpcEFzaWRlUmVxdWVzdBodLnByb2dsb2cudjEuU2tpcEFzaWRlUmVzcG9uc2VCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("Ch5wcm9nbG9nL3YxL2dyb3VwX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEipgIKBUdyb3VwEg0KBXRvcGljGAEgASgJEgwKBG5hbWUYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuR3JvdXBTZXR0aW5ncxInCgZzdGF0dXMYBiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEi4KCnBhcnRpdGlvbnMYCSADKAsyGi5wcm9nbG9nLnYxLkdyb3VwUGFydGl0aW9uEhIKCmluY29tcGxldGUYCiABKAgihQEKDkdyb3VwUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEg0KBWVycm9yGAMgASgJEg8KB21pc3NpbmcYBCABKAgSFwoPc2V0dGluZ3NfZGlmZmVyGAUgASgIIsQDCg1Hcm91cFNldHRpbmdzEiUKBW9yZGVyGAEgASgOMhYucHJvZ2xvZy52MS5Hcm91cE9yZGVyEigKBWxlYXNlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDG1heF9hdHRlbXB0cxgDIAEoDUgAiAEBEi4KC3JldHJ5X2RlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEh0KEG1heF9vcGVuX3JlY29yZHMYBSABKA1IAYgBARIeChFtYXhfYXNpZGVfcmVjb3JkcxgGIAEoDUgCiAEBEhwKD21heF9rZXlzX2JlaGluZBgHIAEoDUgDiAEBEiAKE2NvbnRpbnVlX3Bhc3RfYXNpZGUYCCABKAhIBIgBARIcCg9ob2xkc19yZXRlbnRpb24YCSABKAhIBYgBAUIPCg1fbWF4X2F0dGVtcHRzQhMKEV9tYXhfb3Blbl9yZWNvcmRzQhQKEl9tYXhfYXNpZGVfcmVjb3Jkc0ISChBfbWF4X2tleXNfYmVoaW5kQhYKFF9jb250aW51ZV9wYXN0X2FzaWRlQhIKEF9ob2xkc19yZXRlbnRpb24ijgQKC0dyb3VwU3RhdHVzEhAKCHBvc2l0aW9uGAEgASgEEhMKC2xhZ19yZWNvcmRzGAIgASgEEhoKEm9sZGVzdF9vcGVuX29mZnNldBgDIAEoBBIlChhvbGRlc3Rfb3Blbl90aW1lX3VuaXhfdXMYBCABKANIAIgBARIZChFpbl9mbGlnaHRfcmVjb3JkcxgFIAEoDRIXCg93YWl0aW5nX3JlY29yZHMYBiABKA0SFQoNYXNpZGVfcmVjb3JkcxgHIAEoDRITCgtrZXlzX2JlaGluZBgIIAEoDRIWCg5hY3RpdmVfbWVtYmVycxgJIAEoDRIZChFvdmVydGFrZW5fcmVjb3JkcxgKIAEoBBIOCgZtb3ZpbmcYCyABKAgSLwoNcmVhY2hlZF9saW1pdBgMIAEoDjIYLnByb2dsb2cudjEuUmVhY2hlZExpbWl0EhwKD2Jsb2NraW5nX29mZnNldBgNIAEoBEgBiAEBEhwKD2Jsb2NrZWRfcmVjb3JkcxgOIAEoBEgCiAEBEg4KBmZhaWxlZBgPIAEoCBIcCg9kZWxheWVkX3JlY29yZHMYECABKARIA4gBAUIbChlfb2xkZXN0X29wZW5fdGltZV91bml4X3VzQhIKEF9ibG9ja2luZ19vZmZzZXRCEgoQX2Jsb2NrZWRfcmVjb3Jkc0ISChBfZGVsYXllZF9yZWNvcmRzIt8BChJDcmVhdGVHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEAoGb2Zmc2V0GAMgASgESAASFgoMbGFzdF9yZWNvcmRzGAQgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgFIAEoA0gAEhAKCHRvcGljX2lkGAYgASgEEisKCHNldHRpbmdzGAcgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgIIAEoCEIHCgVzdGFydCI3ChNDcmVhdGVHcm91cFJlc3BvbnNlEiAKBWdyb3VwGAEgASgLMhEucHJvZ2xvZy52MS5Hcm91cCJoCg9HZXRHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSGwoTaW5jbHVkZV9sYWdfaGlzdG9yeRgDIAEoCBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYBCABKAgiiwEKEEdldEdyb3VwUmVzcG9uc2USIAoFZ3JvdXAYASABKAsyES5wcm9nbG9nLnYxLkdyb3VwEigKB21lbWJlcnMYAiADKAsyFy5wcm9nbG9nLnYxLkdyb3VwTWVtYmVyEisKC2xhZ19oaXN0b3J5GAMgASgLMhYucHJvZ2xvZy52MS5MYWdIaXN0b3J5ImEKCkxhZ0hpc3RvcnkSKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJgoHc2FtcGxlcxgCIAMoCzIVLnByb2dsb2cudjEuTGFnU2FtcGxlIjUKCUxhZ1NhbXBsZRIYCgtsYWdfcmVjb3JkcxgBIAEoBEgAiAEBQg4KDF9sYWdfcmVjb3JkcyI2CgtHcm91cE1lbWJlchIMCgRuYW1lGAEgASgJEhkKEWluX2ZsaWdodF9yZWNvcmRzGAIgASgNImUKEUxpc3RHcm91cHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoBRISCgpwYWdlX3Rva2VuGAMgASgJEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgEIAEoCCJQChJMaXN0R3JvdXBzUmVzcG9uc2USIQoGZ3JvdXBzGAEgAygLMhEucHJvZ2xvZy52MS5Hcm91cBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkivgEKElVwZGF0ZUdyb3VwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIrCghzZXR0aW5ncxgDIAEoCzIZLnByb2dsb2cudjEuR3JvdXBTZXR0aW5ncxIvCgt1cGRhdGVfbWFzaxgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2sSEAoIdG9waWNfaWQYBiABKAQSGgoSaW5jbHVkZV9wYXJ0aXRpb25zGAggASgIIjcKE1VwZGF0ZUdyb3VwUmVzcG9uc2USIAoFZ3JvdXAYASABKAsyES5wcm9nbG9nLnYxLkdyb3VwIkQKEkRlbGV0ZUdyb3VwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIQCgh0b3BpY19pZBgGIAEoBCIVChNEZWxldGVHcm91cFJlc3BvbnNlIpIBCgpTZXR0bGVtZW50EhMKC2RlbGl2ZXJ5X2lkGAEgASgEEg8KB29mZnNldHMYAiADKAQSJAoHb3V0Y29tZRgDIAEoDjITLnByb2dsb2cudjEuT3V0Y29tZRIoCgVkZWxheRgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZyZWFzb24YBSABKAki4AEKDlJlY2VpdmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEg4KBm1lbWJlchgDIAEoCRIQCghzZXF1ZW5jZRgEIAEoBBIrCgtzZXR0bGVtZW50cxgFIAMoCzIWLnByb2dsb2cudjEuU2V0dGxlbWVudBIQCgh0b3BpY19pZBgGIAEoBBITCgttYXhfcmVjb3JkcxgHIAEoBRIRCgltYXhfYnl0ZXMYCCABKAUSJwoEd2FpdBgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJNCg5SZWNlaXZlZFJlY29yZBIqCgZyZWNvcmQYASABKAsyGi5wcm9nbG9nLnYxLkNvbnN1bWVkUmVjb3JkEg8KB2F0dGVtcHQYAiABKA0ixAIKD1JlY2VpdmVSZXNwb25zZRIrCgdyZWNvcmRzGAEgAygLMhoucHJvZ2xvZy52MS5SZWNlaXZlZFJlY29yZBITCgtkZWxpdmVyeV9pZBgCIAEoBBIzChBsZWFzZV9lbmRzX2FmdGVyGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhUKDWZlbmNpbmdfdG9rZW4YBCABKAQSFQoNZmVuY2luZ19zY29wZRgFIAEoCRIUCgxsb3N0X29mZnNldHMYBiADKAQSEgoKbG9zdF9jb3VudBgHIAEoDRITCgthbGxfc2V0dGxlZBgIIAEoCBIQCgh0b3BpY19pZBgJIAEoBBI7ChhyZW5ld2VkX2xlYXNlX2VuZHNfYWZ0ZXIYCiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ijgEKDVNldHRsZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDgoGbWVtYmVyGAMgASgJEhAKCHNlcXVlbmNlGAQgASgEEisKC3NldHRsZW1lbnRzGAUgAygLMhYucHJvZ2xvZy52MS5TZXR0bGVtZW50EhAKCHRvcGljX2lkGAYgASgEIm8KDlNldHRsZVJlc3BvbnNlEjMKEGxlYXNlX2VuZHNfYWZ0ZXIYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFAoMbG9zdF9vZmZzZXRzGAIgAygEEhIKCmxvc3RfY291bnQYAyABKA0iiQEKGkZpbmRSZWFkeVBhcnRpdGlvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhIKCnBhcnRpdGlvbnMYAyADKA0SEAoIdG9waWNfaWQYBiABKAQSJwoEd2FpdBgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKSAQobRmluZFJlYWR5UGFydGl0aW9uc1Jlc3BvbnNlEhgKEHJlYWR5X3BhcnRpdGlvbnMYASADKA0SQAoWdW5hdmFpbGFibGVfcGFydGl0aW9ucxgCIAMoCzIgLnByb2dsb2cudjEuVW5hdmFpbGFibGVQYXJ0aXRpb24SFwoPcGFydGl0aW9uX2NvdW50GAMgASgNInAKFFVuYXZhaWxhYmxlUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZyZWFzb24YAiABKAkSDQoFZXJyb3IYAyABKAkSJgoGbGVhZGVyGAQgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50IrABChBNb3ZlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKBm9mZnNldBgDIAEoBEgAEhYKDGxhc3RfcmVjb3JkcxgEIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBSABKANIABIQCgh0b3BpY19pZBgGIAEoBBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYCCABKAhCBwoFc3RhcnQibgoRTW92ZUdyb3VwUmVzcG9uc2USDgoGb2Zmc2V0GAEgASgEEhkKEWluX2ZsaWdodF9yZWNvcmRzGAIgASgNEi4KCnBhcnRpdGlvbnMYAyADKAsyGi5wcm9nbG9nLnYxLk1vdmVkUGFydGl0aW9uIjMKDk1vdmVkUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZvZmZzZXQYAiABKAQikQEKC0FzaWRlUmVjb3JkEg4KBm9mZnNldBgBIAEoBBIQCghhdHRlbXB0cxgCIAEoDRIOCgZyZWFzb24YAyABKAkSKgoGcmVjb3JkGAQgASgLMhoucHJvZ2xvZy52MS5Db25zdW1lZFJlY29yZBIWCglwYXJ0aXRpb24YBSABKA1IAIgBAUIMCgpfcGFydGl0aW9uIowBChBMaXN0QXNpZGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJEhcKD2luY2x1ZGVfcmVjb3JkcxgFIAEoCBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYBiABKAgiVgoRTGlzdEFzaWRlUmVzcG9uc2USKAoHcmVjb3JkcxgBIAMoCzIXLnByb2dsb2cudjEuQXNpZGVSZWNvcmQSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIlQKEVJldHJ5QXNpZGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEg8KB29mZnNldHMYAyADKAQSEAoIdG9waWNfaWQYBiABKAQiIwoSUmV0cnlBc2lkZVJlc3BvbnNlEg0KBWNvdW50GAEgASgNIlMKEFNraXBBc2lkZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDwoHb2Zmc2V0cxgDIAMoBBIQCgh0b3BpY19pZBgGIAEoBCIiChFTa2lwQXNpZGVSZXNwb25zZRINCgVjb3VudBgBIAEoDSpvCgpHcm91cE9yZGVyEhsKF0dST1VQX09SREVSX1VOU1BFQ0lGSUVEEAASFwoTR1JPVVBfT1JERVJfUEVSX0tFWRABEhUKEUdST1VQX09SREVSX1RPVEFMEAISFAoQR1JPVVBfT1JERVJfTk9ORRADKooBCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABIQCgxPVVRDT01FX0RPTkUQARIUChBPVVRDT01FX1JFTEVBU0VEEAISEgoOT1VUQ09NRV9GQUlMRUQQAxIVChFPVVRDT01FX1NFVF9BU0lERRAEEhMKD09VVENPTUVfUkVORVdFRBAFKo0BCgxSZWFjaGVkTGltaXQSHQoZUkVBQ0hFRF9MSU1JVF9VTlNQRUNJRklFRBAAEh4KGlJFQUNIRURfTElNSVRfT1BFTl9SRUNPUkRTEAESHwobUkVBQ0hFRF9MSU1JVF9BU0lERV9SRUNPUkRTEAISHQoZUkVBQ0hFRF9MSU1JVF9LRVlTX0JFSElORBADMr4HCgxHcm91cFNlcnZpY2USTgoLQ3JlYXRlR3JvdXASHi5wcm9nbG9nLnYxLkNyZWF0ZUdyb3VwUmVxdWVzdBofLnByb2dsb2cudjEuQ3JlYXRlR3JvdXBSZXNwb25zZRJKCghHZXRHcm91cBIbLnByb2dsb2cudjEuR2V0R3JvdXBSZXF1ZXN0GhwucHJvZ2xvZy52MS5HZXRHcm91cFJlc3BvbnNlIgOQAgESUAoKTGlzdEdyb3VwcxIdLnByb2dsb2cudjEuTGlzdEdyb3Vwc1JlcXVlc3QaHi5wcm9nbG9nLnYxLkxpc3RHcm91cHNSZXNwb25zZSIDkAIBEk4KC1VwZGF0ZUdyb3VwEh4ucHJvZ2xvZy52MS5VcGRhdGVHcm91cFJlcXVlc3QaHy5wcm9nbG9nLnYxLlVwZGF0ZUdyb3VwUmVzcG9uc2USTgoLRGVsZXRlR3JvdXASHi5wcm9nbG9nLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBofLnByb2dsb2cudjEuRGVsZXRlR3JvdXBSZXNwb25zZRJCCgdSZWNlaXZlEhoucHJvZ2xvZy52MS5SZWNlaXZlUmVxdWVzdBobLnByb2dsb2cudjEuUmVjZWl2ZVJlc3BvbnNlEj8KBlNldHRsZRIZLnByb2dsb2cudjEuU2V0dGxlUmVxdWVzdBoaLnByb2dsb2cudjEuU2V0dGxlUmVzcG9uc2USawoTRmluZFJlYWR5UGFydGl0aW9ucxImLnByb2dsb2cudjEuRmluZFJlYWR5UGFydGl0aW9uc1JlcXVlc3QaJy5wcm9nbG9nLnYxLkZpbmRSZWFkeVBhcnRpdGlvbnNSZXNwb25zZSIDkAIBEkgKCU1vdmVHcm91cBIcLnByb2dsb2cudjEuTW92ZUdyb3VwUmVxdWVzdBodLnByb2dsb2cudjEuTW92ZUdyb3VwUmVzcG9uc2USTQoJTGlzdEFzaWRlEhwucHJvZ2xvZy52MS5MaXN0QXNpZGVSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5MaXN0QXNpZGVSZXNwb25zZSIDkAIBEksKClJldHJ5QXNpZGUSHS5wcm9nbG9nLnYxLlJldHJ5QXNpZGVSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5SZXRyeUFzaWRlUmVzcG9uc2USSAoJU2tpcEFzaWRlEhwucHJvZ2xvZy52MS5Ta2lwQXNpZGVSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5Ta2lwQXNpZGVSZXNwb25zZUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Group describes a consumer group.
@@ -61,11 +61,26 @@ export type Group = Message<"proglog.v1.Group"> & {
   effectiveSettings?: GroupSettings | undefined;
 
   /**
-   * Progress of the group.
+   * Progress of the group. For a partitioned topic, it holds the sums over `partitions` and
+   * the oldest time, and no offsets.
    *
    * @generated from field: proglog.v1.GroupStatus status = 6;
    */
   status?: GroupStatus | undefined;
+
+  /**
+   * For a partitioned topic: the group in each partition, in order.
+   *
+   * @generated from field: repeated proglog.v1.GroupPartition partitions = 9;
+   */
+  partitions: GroupPartition[];
+
+  /**
+   * True if one of `partitions` has no status. The sums in `status` are then lower bounds.
+   *
+   * @generated from field: bool incomplete = 10;
+   */
+  incomplete: boolean;
 };
 
 /**
@@ -74,6 +89,57 @@ export type Group = Message<"proglog.v1.Group"> & {
  */
 export const GroupSchema: GenMessage<Group> = /*@__PURE__*/
   messageDesc(file_proglog_v1_group_service, 0);
+
+/**
+ * GroupPartition describes a consumer group in one partition of a partitioned topic.
+ *
+ * @generated from message proglog.v1.GroupPartition
+ */
+export type GroupPartition = Message<"proglog.v1.GroupPartition"> & {
+  /**
+   * Number of the partition, starting at 0.
+   *
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * Progress of the group in this partition. Not set if it is unknown.
+   *
+   * @generated from field: proglog.v1.GroupStatus status = 2;
+   */
+  status?: GroupStatus | undefined;
+
+  /**
+   * Why `status` is not set, for example because the partition has no leader.
+   *
+   * @generated from field: string error = 3;
+   */
+  error: string;
+
+  /**
+   * True if the group does not exist in this partition, because a CreateGroup or DeleteGroup
+   * has not reached all partitions. Repeat that call.
+   *
+   * @generated from field: bool missing = 4;
+   */
+  missing: boolean;
+
+  /**
+   * True if the group's settings in this partition differ from those that are reported,
+   * because a change has not reached all partitions.
+   *
+   * @generated from field: bool settings_differ = 5;
+   */
+  settingsDiffer: boolean;
+};
+
+/**
+ * Describes the message proglog.v1.GroupPartition.
+ * Use `create(GroupPartitionSchema)` to create a new message.
+ */
+export const GroupPartitionSchema: GenMessage<GroupPartition> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 1);
 
 /**
  * GroupSettings holds the settings of one consumer group. Unset fields use the default.
@@ -166,7 +232,7 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
  * Use `create(GroupSettingsSchema)` to create a new message.
  */
 export const GroupSettingsSchema: GenMessage<GroupSettings> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 1);
+  messageDesc(file_proglog_v1_group_service, 2);
 
 /**
  * GroupStatus describes the progress of a consumer group.
@@ -305,7 +371,7 @@ export type GroupStatus = Message<"proglog.v1.GroupStatus"> & {
  * Use `create(GroupStatusSchema)` to create a new message.
  */
 export const GroupStatusSchema: GenMessage<GroupStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 2);
+  messageDesc(file_proglog_v1_group_service, 3);
 
 /**
  * Request message for GroupService.CreateGroup.
@@ -372,6 +438,13 @@ export type CreateGroupRequest = Message<"proglog.v1.CreateGroupRequest"> & {
    * @generated from field: proglog.v1.GroupSettings settings = 7;
    */
   settings?: GroupSettings | undefined;
+
+  /**
+   * Accepts a partitioned topic. See GroupService.
+   *
+   * @generated from field: bool include_partitions = 8;
+   */
+  includePartitions: boolean;
 };
 
 /**
@@ -379,7 +452,7 @@ export type CreateGroupRequest = Message<"proglog.v1.CreateGroupRequest"> & {
  * Use `create(CreateGroupRequestSchema)` to create a new message.
  */
 export const CreateGroupRequestSchema: GenMessage<CreateGroupRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 3);
+  messageDesc(file_proglog_v1_group_service, 4);
 
 /**
  * Response message for GroupService.CreateGroup.
@@ -400,7 +473,7 @@ export type CreateGroupResponse = Message<"proglog.v1.CreateGroupResponse"> & {
  * Use `create(CreateGroupResponseSchema)` to create a new message.
  */
 export const CreateGroupResponseSchema: GenMessage<CreateGroupResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 4);
+  messageDesc(file_proglog_v1_group_service, 5);
 
 /**
  * Request message for GroupService.GetGroup.
@@ -428,6 +501,13 @@ export type GetGroupRequest = Message<"proglog.v1.GetGroupRequest"> & {
    * @generated from field: bool include_lag_history = 3;
    */
   includeLagHistory: boolean;
+
+  /**
+   * Accepts a partitioned topic. See GroupService.
+   *
+   * @generated from field: bool include_partitions = 4;
+   */
+  includePartitions: boolean;
 };
 
 /**
@@ -435,7 +515,7 @@ export type GetGroupRequest = Message<"proglog.v1.GetGroupRequest"> & {
  * Use `create(GetGroupRequestSchema)` to create a new message.
  */
 export const GetGroupRequestSchema: GenMessage<GetGroupRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 5);
+  messageDesc(file_proglog_v1_group_service, 6);
 
 /**
  * Response message for GroupService.GetGroup.
@@ -451,8 +531,9 @@ export type GetGroupResponse = Message<"proglog.v1.GetGroupResponse"> & {
   group?: Group | undefined;
 
   /**
-   * The members that have received records, most recent first. Members do not leave, so
-   * this includes up to 1,000 that may have stopped. Servers before 0.5.0 return none.
+   * The members that have received records, most recent first, or for a partitioned topic
+   * those with the most records first. Members do not leave, so this includes up to 1,000
+   * that may have stopped. Servers before 0.5.0 return none.
    *
    * @generated from field: repeated proglog.v1.GroupMember members = 2;
    */
@@ -471,7 +552,7 @@ export type GetGroupResponse = Message<"proglog.v1.GetGroupResponse"> & {
  * Use `create(GetGroupResponseSchema)` to create a new message.
  */
 export const GetGroupResponseSchema: GenMessage<GetGroupResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 6);
+  messageDesc(file_proglog_v1_group_service, 7);
 
 /**
  * LagHistory holds the lag of a consumer group for up to the last ten minutes. The topic's
@@ -501,7 +582,7 @@ export type LagHistory = Message<"proglog.v1.LagHistory"> & {
  * Use `create(LagHistorySchema)` to create a new message.
  */
 export const LagHistorySchema: GenMessage<LagHistory> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 7);
+  messageDesc(file_proglog_v1_group_service, 8);
 
 /**
  * LagSample is the lag of a consumer group at one time.
@@ -522,7 +603,7 @@ export type LagSample = Message<"proglog.v1.LagSample"> & {
  * Use `create(LagSampleSchema)` to create a new message.
  */
 export const LagSampleSchema: GenMessage<LagSample> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 8);
+  messageDesc(file_proglog_v1_group_service, 9);
 
 /**
  * GroupMember is a worker that has received records from a consumer group.
@@ -550,7 +631,7 @@ export type GroupMember = Message<"proglog.v1.GroupMember"> & {
  * Use `create(GroupMemberSchema)` to create a new message.
  */
 export const GroupMemberSchema: GenMessage<GroupMember> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 9);
+  messageDesc(file_proglog_v1_group_service, 10);
 
 /**
  * Request message for GroupService.ListGroups.
@@ -580,6 +661,13 @@ export type ListGroupsRequest = Message<"proglog.v1.ListGroupsRequest"> & {
    * @generated from field: string page_token = 3;
    */
   pageToken: string;
+
+  /**
+   * Accepts a partitioned topic. See GroupService.
+   *
+   * @generated from field: bool include_partitions = 4;
+   */
+  includePartitions: boolean;
 };
 
 /**
@@ -587,7 +675,7 @@ export type ListGroupsRequest = Message<"proglog.v1.ListGroupsRequest"> & {
  * Use `create(ListGroupsRequestSchema)` to create a new message.
  */
 export const ListGroupsRequestSchema: GenMessage<ListGroupsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 10);
+  messageDesc(file_proglog_v1_group_service, 11);
 
 /**
  * Response message for GroupService.ListGroups.
@@ -615,7 +703,7 @@ export type ListGroupsResponse = Message<"proglog.v1.ListGroupsResponse"> & {
  * Use `create(ListGroupsResponseSchema)` to create a new message.
  */
 export const ListGroupsResponseSchema: GenMessage<ListGroupsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 11);
+  messageDesc(file_proglog_v1_group_service, 12);
 
 /**
  * Request message for GroupService.UpdateGroup.
@@ -657,6 +745,13 @@ export type UpdateGroupRequest = Message<"proglog.v1.UpdateGroupRequest"> & {
    * @generated from field: uint64 topic_id = 6;
    */
   topicId: bigint;
+
+  /**
+   * Accepts a partitioned topic. See GroupService.
+   *
+   * @generated from field: bool include_partitions = 8;
+   */
+  includePartitions: boolean;
 };
 
 /**
@@ -664,7 +759,7 @@ export type UpdateGroupRequest = Message<"proglog.v1.UpdateGroupRequest"> & {
  * Use `create(UpdateGroupRequestSchema)` to create a new message.
  */
 export const UpdateGroupRequestSchema: GenMessage<UpdateGroupRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 12);
+  messageDesc(file_proglog_v1_group_service, 13);
 
 /**
  * Response message for GroupService.UpdateGroup.
@@ -685,7 +780,7 @@ export type UpdateGroupResponse = Message<"proglog.v1.UpdateGroupResponse"> & {
  * Use `create(UpdateGroupResponseSchema)` to create a new message.
  */
 export const UpdateGroupResponseSchema: GenMessage<UpdateGroupResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 13);
+  messageDesc(file_proglog_v1_group_service, 14);
 
 /**
  * Request message for GroupService.DeleteGroup.
@@ -720,7 +815,7 @@ export type DeleteGroupRequest = Message<"proglog.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 14);
+  messageDesc(file_proglog_v1_group_service, 15);
 
 /**
  * Response message for GroupService.DeleteGroup.
@@ -735,7 +830,7 @@ export type DeleteGroupResponse = Message<"proglog.v1.DeleteGroupResponse"> & {
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 15);
+  messageDesc(file_proglog_v1_group_service, 16);
 
 /**
  * Settlement reports one outcome for records of one delivery.
@@ -791,7 +886,7 @@ export type Settlement = Message<"proglog.v1.Settlement"> & {
  * Use `create(SettlementSchema)` to create a new message.
  */
 export const SettlementSchema: GenMessage<Settlement> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 16);
+  messageDesc(file_proglog_v1_group_service, 17);
 
 /**
  * Request message for GroupService.Receive.
@@ -877,7 +972,7 @@ export type ReceiveRequest = Message<"proglog.v1.ReceiveRequest"> & {
  * Use `create(ReceiveRequestSchema)` to create a new message.
  */
 export const ReceiveRequestSchema: GenMessage<ReceiveRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 17);
+  messageDesc(file_proglog_v1_group_service, 18);
 
 /**
  * ReceivedRecord is a record delivered to a member of a consumer group.
@@ -906,7 +1001,7 @@ export type ReceivedRecord = Message<"proglog.v1.ReceivedRecord"> & {
  * Use `create(ReceivedRecordSchema)` to create a new message.
  */
 export const ReceivedRecordSchema: GenMessage<ReceivedRecord> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 18);
+  messageDesc(file_proglog_v1_group_service, 19);
 
 /**
  * Response message for GroupService.Receive.
@@ -1002,7 +1097,7 @@ export type ReceiveResponse = Message<"proglog.v1.ReceiveResponse"> & {
  * Use `create(ReceiveResponseSchema)` to create a new message.
  */
 export const ReceiveResponseSchema: GenMessage<ReceiveResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 19);
+  messageDesc(file_proglog_v1_group_service, 20);
 
 /**
  * Request message for GroupService.Settle. Its field numbers match those of ReceiveRequest.
@@ -1061,7 +1156,7 @@ export type SettleRequest = Message<"proglog.v1.SettleRequest"> & {
  * Use `create(SettleRequestSchema)` to create a new message.
  */
 export const SettleRequestSchema: GenMessage<SettleRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 20);
+  messageDesc(file_proglog_v1_group_service, 21);
 
 /**
  * Response message for GroupService.Settle.
@@ -1097,7 +1192,133 @@ export type SettleResponse = Message<"proglog.v1.SettleResponse"> & {
  * Use `create(SettleResponseSchema)` to create a new message.
  */
 export const SettleResponseSchema: GenMessage<SettleResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 21);
+  messageDesc(file_proglog_v1_group_service, 22);
+
+/**
+ * Request message for GroupService.FindReadyPartitions.
+ *
+ * @generated from message proglog.v1.FindReadyPartitionsRequest
+ */
+export type FindReadyPartitionsRequest = Message<"proglog.v1.FindReadyPartitionsRequest"> & {
+  /**
+   * Name of the topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Name of the consumer group.
+   *
+   * @generated from field: string group = 2;
+   */
+  group: string;
+
+  /**
+   * The partitions to consider: up to 1,024. An empty list selects all.
+   *
+   * @generated from field: repeated uint32 partitions = 3;
+   */
+  partitions: number[];
+
+  /**
+   * If nonzero, the request fails unless the topic has this ID.
+   *
+   * @generated from field: uint64 topic_id = 6;
+   */
+  topicId: bigint;
+
+  /**
+   * How long to wait if no partition is ready, as in ConsumeRequest.
+   *
+   * @generated from field: google.protobuf.Duration wait = 9;
+   */
+  wait?: Duration | undefined;
+};
+
+/**
+ * Describes the message proglog.v1.FindReadyPartitionsRequest.
+ * Use `create(FindReadyPartitionsRequestSchema)` to create a new message.
+ */
+export const FindReadyPartitionsRequestSchema: GenMessage<FindReadyPartitionsRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 23);
+
+/**
+ * Response message for GroupService.FindReadyPartitions.
+ *
+ * @generated from message proglog.v1.FindReadyPartitionsResponse
+ */
+export type FindReadyPartitionsResponse = Message<"proglog.v1.FindReadyPartitionsResponse"> & {
+  /**
+   * Partitions that may have records for the group, in ascending order.
+   *
+   * @generated from field: repeated uint32 ready_partitions = 1;
+   */
+  readyPartitions: number[];
+
+  /**
+   * Partitions whose state is unknown, in ascending order. They do not end the wait.
+   *
+   * @generated from field: repeated proglog.v1.UnavailablePartition unavailable_partitions = 2;
+   */
+  unavailablePartitions: UnavailablePartition[];
+
+  /**
+   * Number of partitions of the topic.
+   *
+   * @generated from field: uint32 partition_count = 3;
+   */
+  partitionCount: number;
+};
+
+/**
+ * Describes the message proglog.v1.FindReadyPartitionsResponse.
+ * Use `create(FindReadyPartitionsResponseSchema)` to create a new message.
+ */
+export const FindReadyPartitionsResponseSchema: GenMessage<FindReadyPartitionsResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 24);
+
+/**
+ * UnavailablePartition is a partition from which a consumer group cannot receive.
+ *
+ * @generated from message proglog.v1.UnavailablePartition
+ */
+export type UnavailablePartition = Message<"proglog.v1.UnavailablePartition"> & {
+  /**
+   * Number of the partition.
+   *
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * The reason of the error, such as NO_QUORUM or GROUP_NOT_FOUND.
+   *
+   * @generated from field: string reason = 2;
+   */
+  reason: string;
+
+  /**
+   * The message of the error.
+   *
+   * @generated from field: string error = 3;
+   */
+  error: string;
+
+  /**
+   * The leader of the partition, if the server that was asked has named another one.
+   *
+   * @generated from field: proglog.v1.LeaderHint leader = 4;
+   */
+  leader?: LeaderHint | undefined;
+};
+
+/**
+ * Describes the message proglog.v1.UnavailablePartition.
+ * Use `create(UnavailablePartitionSchema)` to create a new message.
+ */
+export const UnavailablePartitionSchema: GenMessage<UnavailablePartition> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 25);
 
 /**
  * Request message for GroupService.MoveGroup. Its field numbers match those of
@@ -1158,6 +1379,13 @@ export type MoveGroupRequest = Message<"proglog.v1.MoveGroupRequest"> & {
    * @generated from field: uint64 topic_id = 6;
    */
   topicId: bigint;
+
+  /**
+   * Accepts a partitioned topic. See GroupService.
+   *
+   * @generated from field: bool include_partitions = 8;
+   */
+  includePartitions: boolean;
 };
 
 /**
@@ -1165,7 +1393,7 @@ export type MoveGroupRequest = Message<"proglog.v1.MoveGroupRequest"> & {
  * Use `create(MoveGroupRequestSchema)` to create a new message.
  */
 export const MoveGroupRequestSchema: GenMessage<MoveGroupRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 22);
+  messageDesc(file_proglog_v1_group_service, 26);
 
 /**
  * Response message for GroupService.MoveGroup.
@@ -1174,7 +1402,7 @@ export const MoveGroupRequestSchema: GenMessage<MoveGroupRequest> = /*@__PURE__*
  */
 export type MoveGroupResponse = Message<"proglog.v1.MoveGroupResponse"> & {
   /**
-   * Offset at which the group continues.
+   * Offset at which the group continues. Not set if `partitions` is.
    *
    * @generated from field: uint64 offset = 1;
    */
@@ -1186,6 +1414,13 @@ export type MoveGroupResponse = Message<"proglog.v1.MoveGroupResponse"> & {
    * @generated from field: uint32 in_flight_records = 2;
    */
   inFlightRecords: number;
+
+  /**
+   * If the request names a partitioned topic: the partitions that have the group, in order.
+   *
+   * @generated from field: repeated proglog.v1.MovedPartition partitions = 3;
+   */
+  partitions: MovedPartition[];
 };
 
 /**
@@ -1193,7 +1428,35 @@ export type MoveGroupResponse = Message<"proglog.v1.MoveGroupResponse"> & {
  * Use `create(MoveGroupResponseSchema)` to create a new message.
  */
 export const MoveGroupResponseSchema: GenMessage<MoveGroupResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 23);
+  messageDesc(file_proglog_v1_group_service, 27);
+
+/**
+ * MovedPartition is the new position of a consumer group in one partition.
+ *
+ * @generated from message proglog.v1.MovedPartition
+ */
+export type MovedPartition = Message<"proglog.v1.MovedPartition"> & {
+  /**
+   * Number of the partition.
+   *
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * Offset at which the group continues.
+   *
+   * @generated from field: uint64 offset = 2;
+   */
+  offset: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.MovedPartition.
+ * Use `create(MovedPartitionSchema)` to create a new message.
+ */
+export const MovedPartitionSchema: GenMessage<MovedPartition> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 28);
 
 /**
  * AsideRecord describes a dead letter.
@@ -1229,6 +1492,13 @@ export type AsideRecord = Message<"proglog.v1.AsideRecord"> & {
    * @generated from field: proglog.v1.ConsumedRecord record = 4;
    */
   record?: ConsumedRecord | undefined;
+
+  /**
+   * The partition to which the offset belongs. Set only for a partitioned topic.
+   *
+   * @generated from field: optional uint32 partition = 5;
+   */
+  partition?: number | undefined;
 };
 
 /**
@@ -1236,7 +1506,7 @@ export type AsideRecord = Message<"proglog.v1.AsideRecord"> & {
  * Use `create(AsideRecordSchema)` to create a new message.
  */
 export const AsideRecordSchema: GenMessage<AsideRecord> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 24);
+  messageDesc(file_proglog_v1_group_service, 29);
 
 /**
  * Request message for GroupService.ListAside.
@@ -1281,6 +1551,13 @@ export type ListAsideRequest = Message<"proglog.v1.ListAsideRequest"> & {
    * @generated from field: bool include_records = 5;
    */
   includeRecords: boolean;
+
+  /**
+   * Accepts a partitioned topic. See GroupService.
+   *
+   * @generated from field: bool include_partitions = 6;
+   */
+  includePartitions: boolean;
 };
 
 /**
@@ -1288,7 +1565,7 @@ export type ListAsideRequest = Message<"proglog.v1.ListAsideRequest"> & {
  * Use `create(ListAsideRequestSchema)` to create a new message.
  */
 export const ListAsideRequestSchema: GenMessage<ListAsideRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 25);
+  messageDesc(file_proglog_v1_group_service, 30);
 
 /**
  * Response message for GroupService.ListAside.
@@ -1316,7 +1593,7 @@ export type ListAsideResponse = Message<"proglog.v1.ListAsideResponse"> & {
  * Use `create(ListAsideResponseSchema)` to create a new message.
  */
 export const ListAsideResponseSchema: GenMessage<ListAsideResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 26);
+  messageDesc(file_proglog_v1_group_service, 31);
 
 /**
  * Request message for GroupService.RetryAside.
@@ -1359,7 +1636,7 @@ export type RetryAsideRequest = Message<"proglog.v1.RetryAsideRequest"> & {
  * Use `create(RetryAsideRequestSchema)` to create a new message.
  */
 export const RetryAsideRequestSchema: GenMessage<RetryAsideRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 27);
+  messageDesc(file_proglog_v1_group_service, 32);
 
 /**
  * Response message for GroupService.RetryAside.
@@ -1380,7 +1657,7 @@ export type RetryAsideResponse = Message<"proglog.v1.RetryAsideResponse"> & {
  * Use `create(RetryAsideResponseSchema)` to create a new message.
  */
 export const RetryAsideResponseSchema: GenMessage<RetryAsideResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 28);
+  messageDesc(file_proglog_v1_group_service, 33);
 
 /**
  * Request message for GroupService.SkipAside.
@@ -1423,7 +1700,7 @@ export type SkipAsideRequest = Message<"proglog.v1.SkipAsideRequest"> & {
  * Use `create(SkipAsideRequestSchema)` to create a new message.
  */
 export const SkipAsideRequestSchema: GenMessage<SkipAsideRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 29);
+  messageDesc(file_proglog_v1_group_service, 34);
 
 /**
  * Response message for GroupService.SkipAside.
@@ -1444,7 +1721,7 @@ export type SkipAsideResponse = Message<"proglog.v1.SkipAsideResponse"> & {
  * Use `create(SkipAsideResponseSchema)` to create a new message.
  */
 export const SkipAsideResponseSchema: GenMessage<SkipAsideResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 30);
+  messageDesc(file_proglog_v1_group_service, 35);
 
 /**
  * GroupOrder is the ordering guarantee of a consumer group.
@@ -1630,6 +1907,18 @@ export const ReachedLimitSchema: GenEnum<ReachedLimit> = /*@__PURE__*/
  * Names that contain "aside" refer to dead letters: records that the group has stopped
  * delivering because they could not be processed.
  *
+ * On a partitioned topic, a group exists in every partition, with the same settings. Its
+ * offsets and limits apply to each partition:
+ * - Receive, Settle and SkipAside name one partition, such as `events~3`. A worker finds the
+ *   partitions that have records with FindReadyPartitions.
+ * - CreateGroup, UpdateGroup and DeleteGroup name the topic. If a partition cannot be
+ *   reached, the others are changed, and the error names it; repeat the call.
+ * - The other methods accept either name. A request with an offset, or with `last_records`
+ *   other than 0, must name a partition.
+ * - A request that names the topic and has the field `include_partitions` must set it.
+ *   Otherwise it fails with FAILED_PRECONDITION (PARTITION_REQUIRED), without any effect.
+ *   Servers before 0.5.0 reject the field in requests that change a group.
+ *
  * Any server accepts any request. Every method can fail with the common errors of
  * LogService, and with:
  * - NOT_FOUND (GROUP_NOT_FOUND): the group does not exist. Receiving from a group does not
@@ -1645,7 +1934,8 @@ export const GroupService: GenService<{
    * Errors:
    * - ALREADY_EXISTS (GROUP_EXISTS): the group exists. Also returned when a successful call
    *   is retried.
-   * - INVALID_ARGUMENT (SETTING_INVALID): the BadRequest detail names the setting.
+   * - INVALID_ARGUMENT (SETTING_INVALID): the BadRequest detail names the setting. A
+   *   partitioned topic cannot have a group with TOTAL order.
    * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): as for Consume.
    * - RESOURCE_EXHAUSTED (GROUP_LIMIT): the topic already has the maximum number of groups.
    *
@@ -1756,6 +2046,25 @@ export const GroupService: GenService<{
     output: typeof SettleResponseSchema;
   },
   /**
+   * FindReadyPartitions tells a worker which partitions may have records for a consumer
+   * group. It is a long poll: it returns when a partition is ready, or with none after
+   * `wait`. It changes nothing and reserves nothing.
+   *
+   * Call Receive without `wait` on each ready partition in turn. After a Receive has found
+   * no records in a partition, that partition is not ready again until something changes in
+   * it. A partition is also ready if Receive would report that the group has stopped. When
+   * many calls wait, they return one after the other for as long as a partition is ready.
+   *
+   * A topic that is not partitioned is reported as having one partition, number 0.
+   *
+   * @generated from rpc proglog.v1.GroupService.FindReadyPartitions
+   */
+  findReadyPartitions: {
+    methodKind: "unary";
+    input: typeof FindReadyPartitionsRequestSchema;
+    output: typeof FindReadyPartitionsResponseSchema;
+  },
+  /**
    * MoveGroup moves a consumer group to another offset, to replay or skip records.
    *
    * Delivery pauses until every record in flight is settled or its lease expires, so two
@@ -1778,7 +2087,8 @@ export const GroupService: GenService<{
   },
   /**
    * ListAside lists the dead letters of a consumer group in offset order, with the reason
-   * for each.
+   * for each. Those of a partitioned topic are listed partition by partition, and the call
+   * fails when it comes to a partition that cannot be reached.
    *
    * @generated from rpc proglog.v1.GroupService.ListAside
    */

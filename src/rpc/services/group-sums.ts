@@ -1,0 +1,108 @@
+import { create, equals } from "@bufbuild/protobuf";
+import {
+  type Group,
+  type GroupMember,
+  GroupPartitionSchema,
+  GroupSettingsSchema,
+  type GroupStatus,
+  GroupStatusSchema,
+  type LagHistory,
+  LagSampleSchema,
+  ReachedLimit,
+} from "../../gen/proglog/v1/group_service_pb.ts";
+import type { PartitionOutcome } from "../../service/routing/all-partitions.ts";
+
+/* The state of a consumer group in a partitioned topic, as the sum of its states in the partitions. */
+
+const MEMBERS_MAX = 1_000;
+
+/** Returns undefined if no partition has reported the consumer group. */
+export function sumGroup(
+  topic: string,
+  outcomes: readonly PartitionOutcome<Group | undefined>[],
+): Group | undefined {
+  const groups = outcomes.flatMap((outcome) => (outcome.error ? [] : (outcome.value ?? [])));
+  const [first] = groups;
+  if (first === undefined) return undefined;
+  const partitions = outcomes.map((outcome) => {
+    const { partition } = outcome;
+    if (outcome.error) {
+      const { message: error, reason } = outcome.error;
+      return create(GroupPartitionSchema, {
+        partition,
+        error,
+        missing: reason === "GROUP_NOT_FOUND",
+      });
+    }
+    const { settings, status } = outcome.value ?? {};
+    const isSame =
+      settings && first.settings && equals(GroupSettingsSchema, settings, first.settings);
+    return create(GroupPartitionSchema, { partition, status, settingsDiffer: !isSame });
+  });
+  const incomplete = groups.length < outcomes.length;
+  const statuses = groups.flatMap(({ status }) => status ?? []);
+  return { ...first, topic, status: sumStatus(statuses, incomplete), partitions, incomplete };
+}
+
+function sumStatus(statuses: readonly GroupStatus[], isIncomplete: boolean): GroupStatus {
+  const sum = create(GroupStatusSchema);
+  for (const status of statuses) {
+    sum.lagRecords += status.lagRecords;
+    sum.inFlightRecords += status.inFlightRecords;
+    sum.waitingRecords += status.waitingRecords;
+    sum.asideRecords += status.asideRecords;
+    sum.keysBehind += status.keysBehind;
+    sum.activeMembers += status.activeMembers;
+    sum.overtakenRecords += status.overtakenRecords;
+    sum.moving ||= status.moving;
+    sum.failed ||= status.failed;
+    // Only this limit stops a partition until somebody acts, so it must not be hidden by another one.
+    if (
+      sum.reachedLimit === ReachedLimit.UNSPECIFIED ||
+      status.reachedLimit === ReachedLimit.ASIDE_RECORDS
+    )
+      sum.reachedLimit = status.reachedLimit;
+    const timeUs = status.oldestOpenTimeUnixUs;
+    if (timeUs !== undefined && timeUs <= (sum.oldestOpenTimeUnixUs ?? timeUs))
+      sum.oldestOpenTimeUnixUs = timeUs;
+  }
+  if (isIncomplete) return sum;
+  sum.blockedRecords = exactSum(statuses.map(({ blockedRecords }) => blockedRecords));
+  sum.delayedRecords = exactSum(statuses.map(({ delayedRecords }) => delayedRecords));
+  return sum;
+}
+
+/** Returns undefined if one of the values is unknown. */
+function exactSum(values: readonly (bigint | undefined)[]): bigint | undefined {
+  let sum = 0n;
+  for (const value of values) {
+    if (value === undefined) return undefined;
+    sum += value;
+  }
+  return sum;
+}
+
+/** A worker uses the same member names in all partitions. */
+export function sumMembers(members: readonly GroupMember[]): GroupMember[] {
+  const byName = new Map<string, GroupMember>();
+  for (const member of members) {
+    const inFlightRecords =
+      member.inFlightRecords + (byName.get(member.name)?.inFlightRecords ?? 0);
+    byName.set(member.name, { ...member, inFlightRecords });
+  }
+  return [...byName.values()]
+    .sort((left, right) => right.inFlightRecords - left.inFlightRecords)
+    .slice(0, MEMBERS_MAX);
+}
+
+/** All histories end now. A sample is unknown unless every partition has it. */
+export function sumHistory(histories: readonly (LagHistory | undefined)[]): LagHistory | undefined {
+  const first = histories.find((history) => history !== undefined);
+  if (first === undefined) return undefined;
+  const length = Math.max(...histories.map((history) => history?.samples.length ?? 0));
+  const samples = Array.from({ length }, (_, at) => {
+    const lags = histories.map((history) => history?.samples.at(at - length)?.lagRecords);
+    return create(LagSampleSchema, { lagRecords: exactSum(lags) });
+  });
+  return { ...first, samples };
+}

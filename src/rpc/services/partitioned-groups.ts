@@ -1,0 +1,210 @@
+import { toBinary } from "@bufbuild/protobuf";
+import type { ProglogError } from "../../base/errors.ts";
+import { partitionName } from "../../base/partitions.ts";
+import {
+  type AsideRecord,
+  AsideRecordSchema,
+  type CreateGroupResponse,
+  type GetGroupResponse,
+  type Group,
+  type ListAsideResponse,
+  type ListGroupsResponse,
+  type MoveGroupResponse,
+  type RetryAsideResponse,
+  type UpdateGroupResponse,
+} from "../../gen/proglog/v1/group_service_pb.ts";
+import {
+  DEAD_LETTER_PAGE_BYTES,
+  deadLetterKey,
+  type GroupRequest,
+  parseDeadLetterKey,
+} from "../../service/groups.ts";
+import type { StartRequest } from "../../service/log/selection.ts";
+import { type PartitionOutcome, requireAll } from "../../service/routing/all-partitions.ts";
+import type { SpanningRequest } from "../../service/service.ts";
+import { refusalError, refuse } from "../../topics/errors.ts";
+import { type PartitionedTopic, partitionRequired } from "../../topics/partitioning.ts";
+import { type Page, writePageToken } from "../fields.ts";
+import { sumGroup, sumHistory, sumMembers } from "./group-sums.ts";
+
+/* The responses of GroupService for a partitioned topic, made from those of its partitions (ADR 58). */
+
+/** The partitions that are asked for their dead letters at the same time. Each may return a whole page. */
+const LISTED_AT_ONCE = 16;
+
+export interface AcceptsPartitions {
+  readonly includesPartitions: boolean;
+}
+
+type Spanning<Request, Response> = SpanningRequest<
+  GroupRequest & AcceptsPartitions & Request,
+  Response
+>;
+
+export async function createInPartitions(call: Spanning<StartRequest, CreateGroupResponse>) {
+  checkStart(call);
+  checkAccepted(call);
+  return { group: groupOf(call.topic, await changeAll(call, "GROUP_EXISTS")) };
+}
+
+export async function updateInPartitions(call: Spanning<unknown, UpdateGroupResponse>) {
+  checkAccepted(call);
+  return { group: groupOf(call.topic, await changeAll(call, "GROUP_NOT_FOUND")) };
+}
+
+export async function deleteInPartitions(call: Spanning<unknown, unknown>) {
+  await changeAll(call, "GROUP_NOT_FOUND");
+  return {};
+}
+
+export async function moveInPartitions(call: Spanning<StartRequest, MoveGroupResponse>) {
+  checkStart(call);
+  checkAccepted(call);
+  const moved = (await changeAll(call, "GROUP_NOT_FOUND")).flatMap((outcome) =>
+    outcome.error ? [] : [{ partition: outcome.partition, ...outcome.value }],
+  );
+  return {
+    inFlightRecords: moved.reduce((sum, { inFlightRecords }) => sum + inFlightRecords, 0),
+    partitions: moved.map(({ partition, offset }) => ({ partition, offset })),
+  };
+}
+
+export async function retryInPartitions(
+  call: Spanning<{ readonly offsets: readonly number[] }, RetryAsideResponse>,
+) {
+  if (call.request.offsets.length > 0) throw ownOffsets(call.topic);
+  const retried = valuesOf(await changeAll(call, "GROUP_NOT_FOUND"));
+  return { count: retried.reduce((sum, { count }) => sum + count, 0) };
+}
+
+/** A partition that cannot be reached is reported as unknown. The call fails only if none has the consumer group. */
+export async function getFromPartitions(call: Spanning<unknown, GetGroupResponse>) {
+  checkAccepted(call);
+  const outcomes = await call.serveAll();
+  const group = groupOf(call.topic, outcomes);
+  if (group === undefined) {
+    const isMissing = outcomes.some(({ error }) => error?.reason === "GROUP_NOT_FOUND");
+    throw isMissing ? refusalOf(call, "GROUP_NOT_FOUND") : outcomes[0]?.error;
+  }
+  const histories = outcomes.map((one) => (one.error ? undefined : one.value.lagHistory));
+  const members = sumMembers(valuesOf(outcomes).flatMap(({ members }) => members));
+  return { group, members, lagHistory: sumHistory(histories) };
+}
+
+/** Lists the consumer groups that any partition has. */
+export async function listFromPartitions(
+  call: SpanningRequest<AcceptsPartitions & Page, ListGroupsResponse>,
+) {
+  checkAccepted(call);
+  const { topic, request } = call;
+  const outcomes = await call.serveAll();
+  const pages = valuesOf(outcomes);
+  if (pages.length === 0) throw outcomes[0]?.error;
+  const found = [...new Set(pages.flatMap(({ groups }) => groups.map(({ name }) => name)))].sort();
+  // Of later names it is unknown whether a partition with a further page has them.
+  const [end] = pages
+    .flatMap((page) => (page.nextPageToken && page.groups.at(-1)?.name) || [])
+    .sort();
+  const names = found
+    .filter((name) => end === undefined || name <= end)
+    .slice(0, request.limit - 1);
+  const byName = pages.map(({ groups }) => new Map(groups.map((group) => [group.name, group])));
+  const groups = names.flatMap((name) => {
+    let at = 0;
+    const ofGroup = outcomes.map((outcome): PartitionOutcome<Group> => {
+      if (outcome.error) return outcome;
+      const { partition } = outcome;
+      const value = byName[at]?.get(name);
+      at += 1;
+      if (value !== undefined) return { partition, value };
+      const refusal = refuse("GROUP_NOT_FOUND", { group: name });
+      return { partition, error: refusalError(refusal, partitionName(topic.name, partition)) };
+    });
+    return sumGroup(topic.name, ofGroup) ?? [];
+  });
+  const after = end !== undefined || names.length < found.length ? names.at(-1) : undefined;
+  return { groups, nextPageToken: after ? writePageToken({ list: request.list, after }) : "" };
+}
+
+/** Lists partition by partition. It fails at one that cannot be reached, so that the list has no silent gap. */
+export async function listDeadLettersOfPartitions(call: Spanning<Page, ListAsideResponse>) {
+  checkAccepted(call);
+  const { topic, request, serve } = call;
+  const records: AsideRecord[] = [];
+  const endPage = () => {
+    const { offset = 0n, partition } = records.at(-1) ?? {};
+    const after = deadLetterKey(offset, partition);
+    return { records, nextPageToken: writePageToken({ list: request.list, after }) };
+  };
+  let bytes = 0;
+  let hasGroup = false;
+  const { partition: first = 0 } = parseDeadLetterKey(request.after);
+  for (let from = first; from < topic.partitionCount; from += LISTED_AT_ONCE) {
+    const length = Math.min(LISTED_AT_ONCE, topic.partitionCount - from);
+    for (const outcome of await Promise.all(Array.from({ length }, (_, at) => serve(from + at)))) {
+      if (outcome.error?.reason === "GROUP_NOT_FOUND") continue;
+      if (outcome.error) throw outcome.error;
+      hasGroup = true;
+      for (const letter of outcome.value.records) {
+        if (letter.record !== undefined) bytes += toBinary(AsideRecordSchema, letter).length;
+        const isFull = records.length === request.limit - 1 || bytes > DEAD_LETTER_PAGE_BYTES;
+        if (isFull && records.length > 0) return endPage();
+        records.push(letter);
+      }
+      if (outcome.value.nextPageToken !== "") return endPage();
+    }
+  }
+  if (!hasGroup) throw refusalOf(call, "GROUP_NOT_FOUND");
+  return { records };
+}
+
+/**
+ * Makes a change in all partitions. A partition that refuses it with `reason` has it already, or has nothing to change.
+ * @throws `reason` if all refuse it so; otherwise as {@link requireAll}
+ */
+async function changeAll<Response>(
+  call: Spanning<unknown, Response>,
+  reason: "GROUP_EXISTS" | "GROUP_NOT_FOUND",
+): Promise<PartitionOutcome<Response>[]> {
+  const outcomes = await call.serveAll();
+  const others = outcomes.filter(({ error }) => error?.reason !== reason);
+  if (others.length === 0) throw refusalOf(call, reason);
+  requireAll(others);
+  return outcomes;
+}
+
+/** A client that knows nothing of partitions would show the missing offsets as 0. */
+function checkAccepted({ topic, request }: SpanningRequest<AcceptsPartitions, unknown>): void {
+  if (!request.includesPartitions)
+    throw partitionRequired(topic, "the request does not set include_partitions");
+}
+
+/** Only the start, the end and a time mean the same in all partitions. */
+function checkStart({ topic, request: { start } }: Spanning<StartRequest, unknown>): void {
+  if (start?.at === "offset" || (start?.at === "last" && start.count > 0)) throw ownOffsets(topic);
+}
+
+function ownOffsets(topic: PartitionedTopic): ProglogError {
+  return partitionRequired(topic, "each has its own offsets");
+}
+
+function refusalOf(
+  { topic, request: { group } }: Spanning<unknown, unknown>,
+  reason: "GROUP_EXISTS" | "GROUP_NOT_FOUND",
+): ProglogError {
+  return refusalError(refuse(reason, { group }), topic.name);
+}
+
+function groupOf(
+  topic: PartitionedTopic,
+  outcomes: readonly PartitionOutcome<{ readonly group?: Group | undefined }>[],
+): Group | undefined {
+  const groups = outcomes.map((outcome) =>
+    outcome.error ? outcome : { partition: outcome.partition, value: outcome.value.group },
+  );
+  return sumGroup(topic.name, groups);
+}
+
+function valuesOf<Value>(outcomes: readonly PartitionOutcome<Value>[]): Value[] {
+  return outcomes.flatMap((outcome) => (outcome.error ? [] : [outcome.value]));
+}

@@ -1,0 +1,71 @@
+import type { Abortable } from "../../base/abortable.ts";
+import type { ProglogError } from "../../base/errors.ts";
+import { partitionName } from "../../base/partitions.ts";
+import type { LeaderPlace } from "../../cluster/cluster-view.ts";
+import type { RequestContext } from "../context.ts";
+import type { NodeSource } from "../node-source.ts";
+
+/** Asks one server which of these partitions are ready for a consumer group. */
+export interface ReadinessQuery {
+  readonly topic: string;
+  readonly topicId: number;
+  readonly partitionCount: number;
+  readonly group: string;
+  readonly partitions: readonly number[];
+  readonly waitMs: number;
+}
+
+export interface UnavailablePartition {
+  readonly partition: number;
+  readonly error: Pick<ProglogError, "message"> & { readonly reason: string };
+  /** The server to ask instead. */
+  readonly leader?: LeaderPlace | undefined;
+}
+
+export interface ReadinessReport {
+  readonly ready: readonly number[];
+  readonly unavailable: readonly UnavailablePartition[];
+}
+
+/** The name by which the partition is routed. */
+export function nameOf(
+  { topic, partitionCount }: Pick<ReadinessQuery, "topic" | "partitionCount">,
+  partition: number,
+): string {
+  return partitionCount === 1 ? topic : partitionName(topic, partition);
+}
+
+/** Waits until one of the partitions is ready on this server, or is unavailable here, or the wait is over. */
+export async function watchLocalPartitions(
+  node: NodeSource,
+  query: ReadinessQuery,
+  { method, server }: RequestContext,
+  caller: Abortable,
+): Promise<ReadinessReport> {
+  const { group, partitions, topicId, waitMs } = query;
+  const groupsOf = (topic: string) => node.topicOf({ topic, topicId }).groups;
+  const look = (): ReadinessReport => {
+    const ready: number[] = [];
+    const unavailable: UnavailablePartition[] = [];
+    for (const partition of partitions) {
+      const topic = nameOf(query, partition);
+      try {
+        if (groupsOf(topic).isReady(group)) ready.push(partition);
+      } catch (thrown) {
+        const error = server.errors.toProglogError(thrown, method, undefined, { topic });
+        const route = node.view.routePartition({ topic }, "leader");
+        const isLedElsewhere = route.kind === "there" && route.leader.term > 0;
+        unavailable.push({ partition, error, leader: isLedElsewhere ? route.leader : undefined });
+      }
+    }
+    return { ready, unavailable };
+  };
+  const report = look();
+  if (waitMs === 0 || report.ready.length + report.unavailable.length > 0) return report;
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const cancels = partitions.map((one) => groupsOf(nameOf(query, one)).whenReady(group, resolve));
+  cancels.push(server.clock.schedule(waitMs, resolve), caller.whenAborted(resolve));
+  await promise;
+  for (const cancel of cancels) cancel();
+  return look();
+}

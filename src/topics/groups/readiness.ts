@@ -1,0 +1,103 @@
+import type { ProglogError } from "../../base/errors.ts";
+import type { WaitingReader } from "../topics.ts";
+import type { LedGroups } from "./led-groups.ts";
+
+/** The longest time for which a timer is set. */
+const TIMER_MS_MAX = 60_000;
+
+/**
+ * Says whether a Receive may get records from one consumer group, for workers that wait for many partitions at once.
+ *
+ * Only a round of the dispatcher can tell for certain. So a consumer group with unfinished records counts as ready until
+ * a round has found nothing, and again after anything that could change that result: a change of its state, an append,
+ * or the end of a retry delay. Each such event therefore costs a worker at most one empty Receive.
+ */
+export class Readiness implements WaitingReader {
+  readonly #groups: LedGroups;
+  readonly #name: string;
+  readonly #listeners = new Set<() => void>();
+  /** The last round, if it found nothing and the state has not changed since. Its time is by the groups' clock. */
+  #emptyRound: { readonly seenOffset: number; readonly atMs: number } | undefined;
+  /** Ends the waits for an append and for a retry delay. */
+  #cancel = () => {};
+  #closed: ProglogError | undefined;
+
+  constructor(groups: LedGroups, name: string) {
+    this.#groups = groups;
+    this.#name = name;
+  }
+
+  /** @throws NOT_LEADER, GROUP_NOT_FOUND; why the topic was closed */
+  get isReady(): boolean {
+    if (this.#closed !== undefined) throw this.#closed;
+    const { state } = this.#groups.group(this.#name);
+    const { halt } = state;
+    if (halt === "aside") return true;
+    if (halt === "moving" || !this.#groups.isCurrent(this.#name, state)) return false;
+    const round = this.#emptyRound;
+    const seenOffset = Math.max(state.position, round?.seenOffset ?? 0);
+    if (halt === undefined && this.#groups.replica.state.nextOffset > seenOffset) return true;
+    if (state.ready.size === 0 && state.unordered.size === 0) return false;
+    return round === undefined || state.soonestReadyMs(round.atMs) <= this.#groups.nowMs;
+  }
+
+  /** See `TopicGroups.whenReady`. */
+  whenReady(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    this.wake();
+    return () => {
+      this.#listeners.delete(listener);
+      if (this.#listeners.size === 0) this.#cancel();
+    };
+  }
+
+  /** Reports that a round for a waiting member, which began at `atMs`, found nothing below `seenOffset`. */
+  foundNothing(seenOffset: number, atMs: number): void {
+    this.#emptyRound = { seenOffset, atMs };
+    // The timer depends on the round.
+    this.wake();
+  }
+
+  /** Reports that the state has changed other than by a delivery. */
+  changed(): void {
+    this.#emptyRound = undefined;
+    this.wake();
+  }
+
+  /** Checks again, but only after members that are already waiting have had their round. */
+  wake(): void {
+    if (this.#listeners.size > 0) queueMicrotask(() => this.#check());
+  }
+
+  /** Reports that the topic was closed. */
+  fail(error: ProglogError): void {
+    this.#closed = error;
+    this.wakeAll();
+  }
+
+  wakeAll(): void {
+    this.#cancel();
+    for (const listener of this.#listeners) queueMicrotask(listener);
+    this.#listeners.clear();
+  }
+
+  #check(): void {
+    if (this.#listeners.size === 0) return;
+    const { clock, isLed, nowMs, replica, table } = this.#groups;
+    const state = table.get(this.#name)?.state;
+    const isGone = !isLed || state === undefined || this.#closed !== undefined;
+    if (isGone || this.isReady) {
+      this.wakeAll();
+      return;
+    }
+    this.#cancel();
+    const retryInMs = state.soonestReadyMs(this.#emptyRound?.atMs ?? nowMs) - nowMs;
+    const delayMs = retryInMs > 0 ? Math.min(Math.ceil(retryInMs), TIMER_MS_MAX) : TIMER_MS_MAX;
+    const cancelTimer = clock.schedule(delayMs, () => this.#check());
+    const unsubscribe = replica.waitingReaders.whenAppended(replica.state.nextOffset, this);
+    this.#cancel = () => {
+      cancelTimer();
+      unsubscribe();
+    };
+  }
+}
