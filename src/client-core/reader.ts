@@ -18,6 +18,7 @@ import {
   CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER,
   CONSUME_STREAM_RESPONSE_FILTERED_NUMBER,
   CONSUME_STREAM_RESPONSE_HIGH_WATERMARK_NUMBER,
+  CONSUME_STREAM_RESPONSE_PARTITION_NUMBER,
   CONSUME_STREAM_RESPONSE_RECORDS_NUMBER,
   CONSUME_STREAM_RESPONSE_RESUME_OFFSET_NUMBER,
   CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER,
@@ -69,7 +70,7 @@ export interface ReadStart {
   readonly timeUs?: number;
 }
 
-interface ReadOptions {
+export interface ReadOptions {
   readonly calls: ReadCalls;
   readonly clock: Clock;
   readonly random: JitterSource;
@@ -101,47 +102,55 @@ interface ReadOptions {
   readonly onResumed?: (offset: number) => void;
 }
 
+type StreamOptions = Pick<
+  ReadOptions,
+  "calls" | "clock" | "topic" | "selection" | "answerMs" | "signal"
+>;
+
 export class ReadMessage {
-  readonly #fields: readonly EncodedField[];
-  readonly resumeOffset: number;
-  readonly highWatermark: number;
+  declare readonly fields: readonly EncodedField[];
+  declare readonly resumeOffset: number;
+  declare readonly highWatermark: number;
   /** The server has applied the selection. Only in the first message of a stream. */
-  readonly isFiltered: boolean;
-  /** To be passed on when the stream is begun again. Only in the first message of a stream. */
-  readonly cleanOffset: number;
-  /** Only in the first message of a stream. */
-  readonly topicId: number;
+  declare readonly isFiltered: boolean;
+  /** To be passed on when the stream is begun again. Only in the first message of a stream, and in all of {@link read}. */
+  declare cleanOffset: number;
+  /** Where `cleanOffset` is. */
+  declare topicId: number;
+  /** Where `cleanOffset` is, but only for a partitioned topic. */
+  declare partition: number | undefined;
 
   constructor(fields: readonly EncodedField[]) {
-    this.#fields = fields;
-    this.resumeOffset = this.#number(CONSUME_STREAM_RESPONSE_RESUME_OFFSET_NUMBER);
-    this.highWatermark = this.#number(CONSUME_STREAM_RESPONSE_HIGH_WATERMARK_NUMBER);
-    this.isFiltered = this.#number(CONSUME_STREAM_RESPONSE_FILTERED_NUMBER) === 1;
-    this.cleanOffset = this.#number(CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER);
-    this.topicId = this.#number(CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER);
+    const numbers: number[] = [];
+    const found: Varint = { value: 0, next: 0 };
+    for (const { no, data } of fields) {
+      if (no === CONSUME_STREAM_RESPONSE_RECORDS_NUMBER) continue;
+      readVarint(data, 0, found);
+      numbers[no] = found.value;
+    }
+    this.fields = fields;
+    this.resumeOffset = numbers[CONSUME_STREAM_RESPONSE_RESUME_OFFSET_NUMBER] ?? 0;
+    this.highWatermark = numbers[CONSUME_STREAM_RESPONSE_HIGH_WATERMARK_NUMBER] ?? 0;
+    this.isFiltered = numbers[CONSUME_STREAM_RESPONSE_FILTERED_NUMBER] === 1;
+    this.cleanOffset = numbers[CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER] ?? 0;
+    this.topicId = numbers[CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER] ?? 0;
+    this.partition = numbers[CONSUME_STREAM_RESPONSE_PARTITION_NUMBER];
   }
 
   /** Calls `visit` for each record until it returns false. The record is one object, filled anew. */
   forEachRecord(record: ConsumedRecord, visit: (record: ConsumedRecord) => boolean): void {
     const size: Varint = { value: 0, next: 0 };
-    for (const { no, data } of this.#fields) {
+    for (const { no, data } of this.fields) {
       if (no !== CONSUME_STREAM_RESPONSE_RECORDS_NUMBER) continue;
       readVarint(data, 0, size);
       record.decode(data, size.next, data.length);
       if (!visit(record)) return;
     }
   }
-
-  #number(wanted: number): number {
-    const field = this.#fields.find(({ no }) => no === wanted);
-    const found: Varint = { value: 0, next: 0 };
-    if (field !== undefined) readVarint(field.data, 0, found);
-    return found.value;
-  }
 }
 
 /** Where a stream begins, and where it ends. */
-interface Position {
+export interface Position {
   start: ReadStart;
   end: number | "end" | undefined;
   topicId: number;
@@ -164,13 +173,15 @@ export async function* read(options: ReadOptions): AsyncGenerator<ReadMessage> {
   let mayRetry = options.waitsForServer;
   let isLost = false;
   let tries = 0;
+  let partition: number | undefined;
   for (;;) {
     try {
       for await (const message of readOnce(options, position)) {
         const offset = message.resumeOffset;
         position.start = { offset };
-        position.topicId ||= message.topicId;
-        position.cleanOffset = message.cleanOffset || position.cleanOffset;
+        message.topicId = position.topicId ||= message.topicId;
+        message.cleanOffset = position.cleanOffset = message.cleanOffset || position.cleanOffset;
+        message.partition = partition ??= message.partition;
         if (position.end === "end") position.end = message.highWatermark;
         if (isLost) options.onResumed?.(offset);
         isLost = false;
@@ -197,7 +208,10 @@ export async function* read(options: ReadOptions): AsyncGenerator<ReadMessage> {
 }
 
 /** One stream, until it ends, fails, or is silent for too long. */
-async function* readOnce(options: ReadOptions, position: Position): AsyncGenerator<ReadMessage> {
+export async function* readOnce(
+  options: StreamOptions,
+  position: Position,
+): AsyncGenerator<ReadMessage> {
   const { calls } = options;
   const silence = new AbortController();
   const signal = AbortSignal.any([options.signal, silence.signal]);
@@ -224,12 +238,13 @@ async function* readOnce(options: ReadOptions, position: Position): AsyncGenerat
   }
 }
 
-function silenceMsOf({ answerMs = 0 }: ReadOptions): number {
+function silenceMsOf({ answerMs = 0 }: Pick<ReadOptions, "answerMs">): number {
   return Math.min(Math.max(answerMs || SILENCE_MS_MAX, SILENCE_MS_MIN), SILENCE_MS_MAX);
 }
 
-function encodeRequest(
-  options: ReadOptions,
+/** Encodes a ConsumeStreamRequest. */
+export function encodeRequest(
+  options: Omit<StreamOptions, "calls"> & { readonly calls: Pick<ReadCalls, "watchesSilence"> },
   { start, end, topicId, cleanOffset }: Position,
 ): Uint8Array {
   const { key, isNewestFirst } = options.selection ?? EVERYTHING;

@@ -27,6 +27,11 @@ const ELSEWHERE: ReadonlySet<string> = new Set([
   "DISK_FAILED",
 ]);
 
+/** True if the server could not be reached, or could not reach the partition. */
+export function isUnavailable({ isRetryable, reason }: CallFailure): boolean {
+  return isRetryable && (reason === undefined || ELSEWHERE.has(reason));
+}
+
 /** Several servers, of which one is called: the next one in turn when it cannot be reached or stops. */
 export class Servers<S> {
   readonly #servers: readonly S[];
@@ -74,8 +79,8 @@ export class Servers<S> {
   }
 
   /** Calls the next server from now on, if another one may do better. @returns whether that is so */
-  leave(server: S, { isRetryable, reason }: CallFailure): boolean {
-    const mayMove = isRetryable && (reason === undefined || ELSEWHERE.has(reason));
+  leave(server: S, failure: CallFailure): boolean {
+    const mayMove = isUnavailable(failure);
     if (mayMove && server === this.current) this.#at += 1;
     return mayMove;
   }

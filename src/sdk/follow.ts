@@ -28,20 +28,24 @@ const PAGE = new ByteWriter()
 /** A subscription without records says once a minute that it is there. */
 const SILENCE_MS = 150_000;
 
+export interface FollowCalls extends ReadCalls {
+  /** The messages of a subscription, without the pages before it. It ends when the reader has to catch up. */
+  subscribe(request: Uint8Array, signal: AbortSignal): AsyncIterable<Uint8Array>;
+}
+
 /**
  * Reads that follow topics, on one stream together. What is there already comes page by page, each when the reader
  * wants it: so one that has much to read, or is slow, does not hold up the others.
  *
  * @param worker has the stream for all tabs; undefined: it is here
  */
-export function followCalls(calls: FetchCalls, worker: Worker | undefined): ReadCalls {
+export function followCalls(calls: FetchCalls, worker: Worker | undefined): FollowCalls {
   /** The stream of this tab, or program. */
   const own = new SharedStream(calls);
   const link = worker && linkTo(worker, calls.clock);
   /** False: the server is older than FollowService, and each read has a stream of its own. */
   let isShared = true;
 
-  /** The messages of a subscription. Ends when the reader has to catch up. */
   async function* follow(request: Uint8Array, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const queue = new Queue();
     const subscription = link?.isUsable
@@ -77,6 +81,7 @@ export function followCalls(calls: FetchCalls, worker: Worker | undefined): Read
     get watchesSilence() {
       return isShared;
     },
+    subscribe: follow,
     failureOf: calls.failureOf,
     error: calls.error,
     async *consumeStream(request, signal) {

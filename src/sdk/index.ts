@@ -31,6 +31,7 @@ export type {
   ReadOptions,
   RecordHeaders,
   RecordOptions,
+  Resumable,
   RunOptions,
   Schema,
   SchemaIssue,

@@ -1,8 +1,9 @@
-import { ConsumedRecord } from "../client-core/consumed-record.ts";
-import { read } from "../client-core/reader.ts";
 import { Appender } from "./appender.ts";
 import { checkName, readStart, schemaOf, toKey } from "./arguments.ts";
 import { BatchSender } from "./batch-sender.ts";
+import type { LogError } from "./log-error.ts";
+import { logRecords } from "./log-records.ts";
+import type { Reading } from "./partitioned-read.ts";
 import type { Session, TopicCall } from "./session.ts";
 import type {
   AnyRecord,
@@ -13,6 +14,7 @@ import type {
   Handler,
   LogRecord,
   ReadOptions,
+  Resumable,
   RunOptions,
   Schema,
   Topic,
@@ -20,7 +22,6 @@ import type {
   TransactOptions,
   TypedReadOptions,
 } from "./types.ts";
-import { Received } from "./values.ts";
 
 /** How often in a row a lost connection is made again while a part of a topic is read. */
 const TRIES_MAX = 10;
@@ -98,6 +99,7 @@ export class OpenTopic implements Topic {
     );
   }
 
+  read(options?: TypedReadOptions): AsyncGenerator<LogRecord & Resumable, undefined>;
   read(options: TypedReadOptions = {}): AsyncGenerator<LogRecord, undefined> {
     const [schema, records] = [this.#schema, this.#read(options)];
     if (schema === undefined) return records;
@@ -107,38 +109,47 @@ export class OpenTopic implements Topic {
   }
 
   async *#read(options: ReadOptions): AsyncGenerator<LogRecord, undefined> {
-    const { from = "start", key, follow, signal } = options;
-    const selected = key === undefined ? undefined : toKey(key);
-    const record = new ConsumedRecord();
-    const { calls, waitsForServer } = this.#log;
+    const { from = "start", key, follow, partition, signal } = options;
+    const log = this.#log;
+    const { calls, closing } = log;
     const stopping = this.#orClosing(signal);
-    const messages = read({
-      calls: follow ? await this.#log.following() : calls,
+    const reading: Reading = {
+      ...(key !== undefined && { selection: { key: toKey(key), isNewestFirst: false } }),
+      calls: follow ? await log.following() : calls,
       clock: calls.clock,
       random: calls.random,
       topic: this.name,
       topicId: 0,
-      start: readStart(from),
-      ...(selected && { selection: { key: selected, isNewestFirst: false } }),
       end: follow ? undefined : "end",
       triesMax: TRIES_MAX,
-      waitsForServer,
+      waitsForServer: log.waitsForServer,
       signal: stopping,
-    });
-    try {
-      for await (const message of messages) {
-        const received: LogRecord[] = [];
-        message.forEachRecord(record, () => received.push(new Received(record)) > 0);
-        for (const one of received) {
-          stopping.throwIfAborted();
-          yield one;
+    };
+    // A cursor begins with "c". Such a read is not tried as a plain one.
+    let isPlain = partition === undefined && (from as string)?.[0] !== "c";
+    let required: LogError | undefined;
+    for (;;) {
+      try {
+        const messages = isPlain
+          ? logRecords({ ...reading, start: readStart(from) })
+          : (await import("./partitioned-read.ts")).readPartitions(log, reading, options, required);
+        for await (const received of messages) {
+          // If the topic is replaced by a partitioned one from here on, the read fails.
+          isPlain = false;
+          for (const one of received) {
+            stopping.throwIfAborted();
+            yield one;
+          }
         }
+        return;
+      } catch (thrown) {
+        // What follows a topic has no end that it could miss.
+        if (follow && thrown === closing.reason) return;
+        required = thrown as LogError;
+        if (!isPlain || required?.reason !== "PARTITION_REQUIRED") throw thrown;
+        isPlain = false;
       }
-    } catch (thrown) {
-      // What follows a topic has no end that it could miss.
-      if (!follow || thrown !== this.#log.closing.reason) throw thrown;
     }
-    return undefined;
   }
 
   group(name: string): Group {

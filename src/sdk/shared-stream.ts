@@ -1,6 +1,6 @@
 import { ByteWriter, readVarint, type Varint } from "../base/bytes.ts";
 import type { EncodedField } from "../client-core/wire.ts";
-import { encodeDuration, encodePacked } from "../client-core/wire.ts";
+import { encodeDuration, encodePacked, FieldCursor } from "../client-core/wire.ts";
 import {
   CHANGE_SUBSCRIPTIONS_REQUEST_ADDED_TAG,
   CHANGE_SUBSCRIPTIONS_REQUEST_ENDED_IDS_TAG,
@@ -11,6 +11,7 @@ import {
   FOLLOW_RESPONSE_READ_NUMBER,
   FOLLOW_RESPONSE_STREAM_ID_NUMBER,
   FOLLOW_RESPONSE_SUBSCRIPTION_ID_NUMBER,
+  SUBSCRIPTION_END_REASON_TAG,
   SUBSCRIPTION_ID_TAG,
   SUBSCRIPTION_READ_TAG,
   SUBSCRIPTION_TOKEN_TAG,
@@ -198,7 +199,7 @@ export class SharedStream {
       const content = data.subarray(size.next);
       if (no === FOLLOW_RESPONSE_SUBSCRIPTION_ID_NUMBER) id = size.value;
       else if (no === FOLLOW_RESPONSE_READ_NUMBER) this.#pass(id, content);
-      else if (no === FOLLOW_RESPONSE_END_NUMBER) this.#end(id, ended());
+      else if (no === FOLLOW_RESPONSE_END_NUMBER) this.#end(id, ended(content));
       else if (no === FOLLOW_RESPONSE_STREAM_ID_NUMBER) {
         this.#streamId = content;
         this.#advance();
@@ -226,7 +227,17 @@ export class SharedStream {
   }
 }
 
-/** Whatever the reason: readers go on by other calls, and learn there whether that is still possible. */
-function ended(): LogError {
-  return new LogError("the stream was closed", { code: "unavailable", isRetryable: true });
+/**
+ * Whatever the reason: readers go on by other calls, and learn there whether that is still possible.
+ * @param end the server's SubscriptionEnd
+ */
+function ended(end: Uint8Array = new Uint8Array()): LogError {
+  let reason: string | undefined;
+  const field = new FieldCursor();
+  field.reset(end);
+  while (field.next()) {
+    if (field.tag === SUBSCRIPTION_END_REASON_TAG)
+      reason = new TextDecoder().decode(end.subarray(field.start, field.end));
+  }
+  return new LogError("the stream was closed", { code: "unavailable", reason, isRetryable: true });
 }

@@ -53,7 +53,7 @@ const NEW_PROPERTIES: readonly string[] = [...PROPERTIES, "id", "delay", "notBef
 /** A record that was read gets another offset, append time and writer when it is appended. */
 const READ_PROPERTIES: readonly string[] = [
   ...NEW_PROPERTIES,
-  ...["offset", "time", "text", "json", "writer", "originalOffset"],
+  ...["offset", "time", "text", "json", "writer", "originalOffset", "partition"],
 ];
 
 /** The server adds headers with this prefix, and refuses them in an append. */
@@ -209,16 +209,20 @@ export class Received implements LogRecord {
   readonly value: Bytes;
   readonly headers: Readonly<Record<string, Bytes>>;
   readonly isDeletion: boolean;
+  declare readonly partition?: number;
   declare readonly notBefore?: Date;
   declare readonly writer?: string;
   declare readonly originalOffset?: number;
   readonly #id: string | undefined;
+  readonly #cursorAt: ((offset: number) => string) | undefined;
   /** Only of a record that has one. */
   declare readonly [REMAINDER]?: Remainder;
 
-  /** @param record is not kept: the next one is read into it */
-  constructor(record: ConsumedRecord) {
+  /** @param record is not kept: the next one is read into it @param cursorAt gets the offset after the record */
+  constructor(record: ConsumedRecord, partition?: number, cursorAt?: (offset: number) => string) {
+    this.#cursorAt = cursorAt;
     this.offset = record.offset;
+    if (partition !== undefined) this.partition = partition;
     this.time = new Date(record.appendTimeUs / 1_000);
     // Responses are never in shared memory.
     this.key = record.key as Bytes;
@@ -251,6 +255,10 @@ export class Received implements LogRecord {
   /** A getter, so that `{ ...record, value }` has no ID and is not discarded as a duplicate of this record. */
   get id(): string | undefined {
     return this.#id;
+  }
+
+  get cursor(): string | undefined {
+    return this.#cursorAt?.(this.offset + 1);
   }
 
   text(): string {

@@ -6,7 +6,7 @@ import { join, resolve } from "node:path";
 import { after, test } from "node:test";
 import { gzipSync } from "node:zlib";
 
-const BYTES_MAX = 11_500;
+const BYTES_MAX = 11_700;
 
 const PROGRAM = `import { connect } from ${JSON.stringify(resolve("npm/gen/sdk/index.js"))};
 const topic = connect(location.origin).topic("t");
@@ -20,6 +20,7 @@ after(() => rmSync(dir, { recursive: true, force: true }));
 test("append and read are about 11 KB in a page", () => {
   // What a page loads at once. The code of the other methods, and of schemas and record options, comes when it is used.
   const later = ["append-extras", "bulk", "create-topic", "follow", "group", "keys", "schema"];
+  later.push("partitioned-read", "partitioned-appends");
   const flags = ["--minify", "--target=browser", "--outfile=page.js"];
   const externals = later.map((name) => `--external=./${name}.j*`);
   writeFileSync(join(dir, "main.js"), PROGRAM);

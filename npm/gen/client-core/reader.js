@@ -13,27 +13,27 @@ const EVERYTHING = { key: new Uint8Array(0), isNewestFirst: false };
 /** What a server that is older than a selection is to be told of: it returns other records than were asked for. */
 export const SELECTION_IGNORED = "the server is too old to read by key or newest first; upgrade it";
 export class ReadMessage {
-    #fields;
-    resumeOffset;
-    highWatermark;
-    /** The server has applied the selection. Only in the first message of a stream. */
-    isFiltered;
-    /** To be passed on when the stream is begun again. Only in the first message of a stream. */
-    cleanOffset;
-    /** Only in the first message of a stream. */
-    topicId;
     constructor(fields) {
-        this.#fields = fields;
-        this.resumeOffset = this.#number(/* CONSUME_STREAM_RESPONSE_RESUME_OFFSET_NUMBER */ 2);
-        this.highWatermark = this.#number(/* CONSUME_STREAM_RESPONSE_HIGH_WATERMARK_NUMBER */ 3);
-        this.isFiltered = this.#number(/* CONSUME_STREAM_RESPONSE_FILTERED_NUMBER */ 7) === 1;
-        this.cleanOffset = this.#number(/* CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER */ 13);
-        this.topicId = this.#number(/* CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER */ 4);
+        const numbers = [];
+        const found = { value: 0, next: 0 };
+        for (const { no, data } of fields) {
+            if (no === /* CONSUME_STREAM_RESPONSE_RECORDS_NUMBER */ 1)
+                continue;
+            readVarint(data, 0, found);
+            numbers[no] = found.value;
+        }
+        this.fields = fields;
+        this.resumeOffset = numbers[/* CONSUME_STREAM_RESPONSE_RESUME_OFFSET_NUMBER */ 2] ?? 0;
+        this.highWatermark = numbers[/* CONSUME_STREAM_RESPONSE_HIGH_WATERMARK_NUMBER */ 3] ?? 0;
+        this.isFiltered = numbers[/* CONSUME_STREAM_RESPONSE_FILTERED_NUMBER */ 7] === 1;
+        this.cleanOffset = numbers[/* CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER */ 13] ?? 0;
+        this.topicId = numbers[/* CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER */ 4] ?? 0;
+        this.partition = numbers[/* CONSUME_STREAM_RESPONSE_PARTITION_NUMBER */ 14];
     }
     /** Calls `visit` for each record until it returns false. The record is one object, filled anew. */
     forEachRecord(record, visit) {
         const size = { value: 0, next: 0 };
-        for (const { no, data } of this.#fields) {
+        for (const { no, data } of this.fields) {
             if (no !== /* CONSUME_STREAM_RESPONSE_RECORDS_NUMBER */ 1)
                 continue;
             readVarint(data, 0, size);
@@ -41,13 +41,6 @@ export class ReadMessage {
             if (!visit(record))
                 return;
         }
-    }
-    #number(wanted) {
-        const field = this.#fields.find(({ no }) => no === wanted);
-        const found = { value: 0, next: 0 };
-        if (field !== undefined)
-            readVarint(field.data, 0, found);
-        return found.value;
     }
 }
 /**
@@ -66,13 +59,15 @@ export async function* read(options) {
     let mayRetry = options.waitsForServer;
     let isLost = false;
     let tries = 0;
+    let partition;
     for (;;) {
         try {
             for await (const message of readOnce(options, position)) {
                 const offset = message.resumeOffset;
                 position.start = { offset };
-                position.topicId ||= message.topicId;
-                position.cleanOffset = message.cleanOffset || position.cleanOffset;
+                message.topicId = position.topicId ||= message.topicId;
+                message.cleanOffset = position.cleanOffset = message.cleanOffset || position.cleanOffset;
+                message.partition = partition ??= message.partition;
                 if (position.end === "end")
                     position.end = message.highWatermark;
                 if (isLost)
@@ -104,7 +99,7 @@ export async function* read(options) {
     }
 }
 /** One stream, until it ends, fails, or is silent for too long. */
-async function* readOnce(options, position) {
+export async function* readOnce(options, position) {
     const { calls } = options;
     const silence = new AbortController();
     const signal = AbortSignal.any([options.signal, silence.signal]);
@@ -135,7 +130,8 @@ async function* readOnce(options, position) {
 function silenceMsOf({ answerMs = 0 }) {
     return Math.min(Math.max(answerMs || SILENCE_MS_MAX, SILENCE_MS_MIN), SILENCE_MS_MAX);
 }
-function encodeRequest(options, { start, end, topicId, cleanOffset }) {
+/** Encodes a ConsumeStreamRequest. */
+export function encodeRequest(options, { start, end, topicId, cleanOffset }) {
     const { key, isNewestFirst } = options.selection ?? EVERYTHING;
     const writer = new ByteWriter().u8(/* CONSUME_STREAM_REQUEST_TOPIC_TAG */ 0x0a).text(options.topic);
     if (start.offset !== undefined)

@@ -14,6 +14,10 @@ const ELSEWHERE = new Set([
     "NO_QUORUM",
     "DISK_FAILED",
 ]);
+/** True if the server could not be reached, or could not reach the partition. */
+export function isUnavailable({ isRetryable, reason }) {
+    return isRetryable && (reason === undefined || ELSEWHERE.has(reason));
+}
 /** Several servers, of which one is called: the next one in turn when it cannot be reached or stops. */
 export class Servers {
     #servers;
@@ -56,8 +60,8 @@ export class Servers {
         }
     }
     /** Calls the next server from now on, if another one may do better. @returns whether that is so */
-    leave(server, { isRetryable, reason }) {
-        const mayMove = isRetryable && (reason === undefined || ELSEWHERE.has(reason));
+    leave(server, failure) {
+        const mayMove = isUnavailable(failure);
         if (mayMove && server === this.current)
             this.#at += 1;
         return mayMove;

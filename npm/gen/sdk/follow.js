@@ -27,7 +27,6 @@ export function followCalls(calls, worker) {
     const link = worker && linkTo(worker, calls.clock);
     /** False: the server is older than FollowService, and each read has a stream of its own. */
     let isShared = true;
-    /** The messages of a subscription. Ends when the reader has to catch up. */
     async function* follow(request, signal) {
         const queue = new Queue();
         const subscription = link?.isUsable
@@ -67,6 +66,7 @@ export function followCalls(calls, worker) {
         get watchesSilence() {
             return isShared;
         },
+        subscribe: follow,
         failureOf: calls.failureOf,
         error: calls.error,
         async *consumeStream(request, signal) {

@@ -1,10 +1,8 @@
 // Generated from src/sdk/open-topic.ts by "npm run generate". Do not edit.
-import { ConsumedRecord } from "../client-core/consumed-record.js";
-import { read } from "../client-core/reader.js";
 import { Appender } from "./appender.js";
 import { checkName, readStart, schemaOf, toKey } from "./arguments.js";
 import { BatchSender } from "./batch-sender.js";
-import { Received } from "./values.js";
+import { logRecords } from "./log-records.js";
 /** How often in a row a lost connection is made again while a part of a topic is read. */
 const TRIES_MAX = 10;
 /** A handle to a topic. Only `append` and `read` are here. The code of the other methods is loaded on first use. */
@@ -64,40 +62,50 @@ export class OpenTopic {
         })();
     }
     async *#read(options) {
-        const { from = "start", key, follow, signal } = options;
-        const selected = key === undefined ? undefined : toKey(key);
-        const record = new ConsumedRecord();
-        const { calls, waitsForServer } = this.#log;
+        const { from = "start", key, follow, partition, signal } = options;
+        const log = this.#log;
+        const { calls, closing } = log;
         const stopping = this.#orClosing(signal);
-        const messages = read({
-            calls: follow ? await this.#log.following() : calls,
+        const reading = {
+            ...(key !== undefined && { selection: { key: toKey(key), isNewestFirst: false } }),
+            calls: follow ? await log.following() : calls,
             clock: calls.clock,
             random: calls.random,
             topic: this.name,
             topicId: 0,
-            start: readStart(from),
-            ...(selected && { selection: { key: selected, isNewestFirst: false } }),
             end: follow ? undefined : "end",
             triesMax: TRIES_MAX,
-            waitsForServer,
+            waitsForServer: log.waitsForServer,
             signal: stopping,
-        });
-        try {
-            for await (const message of messages) {
-                const received = [];
-                message.forEachRecord(record, () => received.push(new Received(record)) > 0);
-                for (const one of received) {
-                    stopping.throwIfAborted();
-                    yield one;
+        };
+        // A cursor begins with "c". Such a read is not tried as a plain one.
+        let isPlain = partition === undefined && from?.[0] !== "c";
+        let required;
+        for (;;) {
+            try {
+                const messages = isPlain
+                    ? logRecords({ ...reading, start: readStart(from) })
+                    : (await import("./partitioned-read.js")).readPartitions(log, reading, options, required);
+                for await (const received of messages) {
+                    // If the topic is replaced by a partitioned one from here on, the read fails.
+                    isPlain = false;
+                    for (const one of received) {
+                        stopping.throwIfAborted();
+                        yield one;
+                    }
                 }
+                return;
+            }
+            catch (thrown) {
+                // What follows a topic has no end that it could miss.
+                if (follow && thrown === closing.reason)
+                    return;
+                required = thrown;
+                if (!isPlain || required?.reason !== "PARTITION_REQUIRED")
+                    throw thrown;
+                isPlain = false;
             }
         }
-        catch (thrown) {
-            // What follows a topic has no end that it could miss.
-            if (!follow || thrown !== this.#log.closing.reason)
-                throw thrown;
-        }
-        return undefined;
     }
     group(name) {
         checkName(name, "consumer group");

@@ -1,6 +1,6 @@
 // Generated from src/sdk/shared-stream.ts by "npm run generate". Do not edit.
 import { ByteWriter, readVarint } from "../base/bytes.js";
-import { encodeDuration, encodePacked } from "../client-core/wire.js";
+import { encodeDuration, encodePacked, FieldCursor } from "../client-core/wire.js";
 import { LogError, withMore } from "./log-error.js";
 const ANSWER_SILENCE_MS = 10_000;
 const SUBSCRIPTIONS_MAX = 1_000;
@@ -164,7 +164,7 @@ export class SharedStream {
             else if (no === /* FOLLOW_RESPONSE_READ_NUMBER */ 4)
                 this.#pass(id, content);
             else if (no === /* FOLLOW_RESPONSE_END_NUMBER */ 5)
-                this.#end(id, ended());
+                this.#end(id, ended(content));
             else if (no === /* FOLLOW_RESPONSE_STREAM_ID_NUMBER */ 1) {
                 this.#streamId = content;
                 this.#advance();
@@ -192,7 +192,17 @@ export class SharedStream {
         this.#advance();
     }
 }
-/** Whatever the reason: readers go on by other calls, and learn there whether that is still possible. */
-function ended() {
-    return new LogError("the stream was closed", { code: "unavailable", isRetryable: true });
+/**
+ * Whatever the reason: readers go on by other calls, and learn there whether that is still possible.
+ * @param end the server's SubscriptionEnd
+ */
+function ended(end = new Uint8Array()) {
+    let reason;
+    const field = new FieldCursor();
+    field.reset(end);
+    while (field.next()) {
+        if (field.tag === /* SUBSCRIPTION_END_REASON_TAG */ 0x0a)
+            reason = new TextDecoder().decode(end.subarray(field.start, field.end));
+    }
+    return new LogError("the stream was closed", { code: "unavailable", reason, isRetryable: true });
 }

@@ -75,8 +75,10 @@ export type Bytes = ReturnType<Uint8Array["slice"]>;
  * are referenced. Copy any bytes that you keep for a long time.
  */
 export interface LogRecord {
-    /** The position of the record in the topic. */
+    /** The position of the record in the topic, or in its partition. */
     readonly offset: number;
+    /** The partition that holds the record, starting at 0. Present only if the topic is partitioned. */
+    readonly partition?: number | undefined;
     /** The time at which the server appended the record. */
     readonly time: Date;
     /** The key, or an empty array if the record has no key. */
@@ -94,6 +96,8 @@ export interface LogRecord {
     readonly writer?: string | undefined;
     /** A consumer group receives a delayed record under a new offset. This is the offset that `append` returned. */
     readonly originalOffset?: number | undefined;
+    /** See {@link Resumable}. Only the records of `read` have one. */
+    readonly cursor?: string | undefined;
     /** Decodes the value as UTF-8. */
     text(): string;
     /**
@@ -102,6 +106,15 @@ export interface LogRecord {
      * @throws {SyntaxError} if the value is not valid JSON
      */
     json<T = unknown>(): T;
+}
+/** What the records of `read` have besides the properties of a {@link LogRecord}. */
+export interface Resumable {
+    /**
+     * The position of the read after this record, in all partitions that it covers. Pass it as `from` to resume without a
+     * gap or a repeat. It is a URL-safe text that is valid only for this topic, and not for a later one of the same name.
+     * The text is made when you get this property, and a spread of the record does not copy it.
+     */
+    readonly cursor: string;
 }
 /**
  * The offset and append time of an acknowledged record. With the default settings, the record has been synced to disk,
@@ -144,13 +157,16 @@ export interface ReadOptions {
      *
      * - `"start"` (default): at the oldest retained record.
      * - `"end"`: after the newest record.
-     * - An offset: at that offset.
+     * - The `cursor` of a record: after that record.
+     * - An offset: at that offset. A partitioned topic needs `partition` for this, or a `key` that determines one.
      * - A negative number `-n`: at the last `n` records.
      * - A `Date`: at the first record appended at or after that time.
      */
-    readonly from?: "start" | "end" | number | Date;
+    readonly from?: "start" | "end" | number | Date | (string & {});
     /** Reads only the records with this key, which must be 1 to 1,024 bytes long. */
     readonly key?: string | Uint8Array;
+    /** Reads only this partition, starting at 0. By default, the read merges all partitions. */
+    readonly partition?: number | undefined;
     /**
      * If true, keeps waiting for new records. By default, the read stops at the offset where the topic ended when the
      * read started.
@@ -239,10 +255,13 @@ export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOpti
      * Reads records in offset order. After a lost connection, the read resumes without skipping or repeating a record.
      * All reads with `follow: true` share one connection, regardless of their topics and keys.
      *
+     * The partitions of a topic are merged, in order within each partition and so within each key. If one cannot be read,
+     * a read with `follow` continues with the others while it retries, and any other read fails with an error that names it.
+     *
      * @throws {LogError} if the first request fails or an error is not retryable. Without `follow`, the read also fails
      *   after 10 consecutive retries.
      */
-    read(options?: Reading): AsyncIterableIterator<Read>;
+    read(options?: Reading): AsyncIterableIterator<Read & Resumable>;
     /**
      * Returns the latest record of each key, in the order of `keys`, from one consistent snapshot of the topic. The
      * result is undefined for a key that has no record.
@@ -371,5 +390,5 @@ export interface Log {
     close(): Promise<void>;
 }
 /** The error reasons that applications most often handle. See docs/reference/errors.md for the full list. */
-export type KnownReason = "OFFSET_MISMATCH" | "KEY_CHANGED" | "OFFSET_OUT_OF_RANGE" | "TOPIC_NOT_FOUND" | "TOPIC_EXISTS" | "GROUP_NOT_FOUND" | "GROUP_EXISTS" | "TOKEN_EXISTS" | "RECORD_TOO_LARGE" | "CREDENTIALS_MISSING" | "CREDENTIALS_INVALID" | "CREDENTIALS_EXPIRED" | "ACCESS_DENIED" | "DISK_FULL" | "RATE_LIMITED" | "NO_QUORUM";
+export type KnownReason = "OFFSET_MISMATCH" | "KEY_CHANGED" | "OFFSET_OUT_OF_RANGE" | "TOPIC_NOT_FOUND" | "TOPIC_EXISTS" | "TOPIC_REPLACED" | "PARTITION_REQUIRED" | "KEYS_SPAN_PARTITIONS" | "WRONG_PARTITION" | "GROUP_NOT_FOUND" | "GROUP_EXISTS" | "TOKEN_EXISTS" | "RECORD_TOO_LARGE" | "CREDENTIALS_MISSING" | "CREDENTIALS_INVALID" | "CREDENTIALS_EXPIRED" | "ACCESS_DENIED" | "DISK_FULL" | "RATE_LIMITED" | "NO_QUORUM";
 export {};

@@ -8,7 +8,7 @@ const NEW_PROPERTIES = [...PROPERTIES, "id", "delay", "notBefore"];
 /** A record that was read gets another offset, append time and writer when it is appended. */
 const READ_PROPERTIES = [
     ...NEW_PROPERTIES,
-    ...["offset", "time", "text", "json", "writer", "originalOffset"],
+    ...["offset", "time", "text", "json", "writer", "originalOffset", "partition"],
 ];
 /** The server adds headers with this prefix, and refuses them in an append. */
 const RESERVED_PREFIX = "proglog-";
@@ -151,9 +151,13 @@ export class Received {
     headers;
     isDeletion;
     #id;
-    /** @param record is not kept: the next one is read into it */
-    constructor(record) {
+    #cursorAt;
+    /** @param record is not kept: the next one is read into it @param cursorAt gets the offset after the record */
+    constructor(record, partition, cursorAt) {
+        this.#cursorAt = cursorAt;
         this.offset = record.offset;
+        if (partition !== undefined)
+            this.partition = partition;
         this.time = new Date(record.appendTimeUs / 1_000);
         // Responses are never in shared memory.
         this.key = record.key;
@@ -188,6 +192,9 @@ export class Received {
     /** A getter, so that `{ ...record, value }` has no ID and is not discarded as a duplicate of this record. */
     get id() {
         return this.#id;
+    }
+    get cursor() {
+        return this.#cursorAt?.(this.offset + 1);
     }
     text() {
         return UTF8.decode(this.value);

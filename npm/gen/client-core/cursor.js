@@ -1,0 +1,94 @@
+// Generated from src/client-core/cursor.ts by "npm run generate". Do not edit.
+/**
+ * A cursor is a position in all partitions of a topic. Its text is safe in URLs, shells and file names:
+ *
+ *     c POSITION - POSITION - ... - [TIME _] TOPIC_ID        POSITION = [OFFSET [_ CLEAN_OFFSET]]
+ *
+ * Numbers are in base 36. There is one position for each partition, in order. An empty one belongs to a partition that
+ * has not been read yet, which starts at TIME, or at its first record. The ID comes last, so that a text that was cut
+ * short is refused. A read of a single partition gives a cursor with one position and the ID of that partition.
+ */
+import { PARTITION_COUNT_MAX } from "../base/partitions.js";
+const RADIX = 36;
+const PAIR = /^([0-9a-z]{1,11})(?:_([0-9a-z]{1,11}))?$/;
+export function formatCursor({ topicId, positions, timeUs }) {
+    const parts = Array.from(positions, (position) => {
+        if (position === undefined)
+            return "";
+        const { offset, cleanOffset } = position;
+        return cleanOffset === 0 ? digits(offset) : `${digits(offset)}_${digits(cleanOffset)}`;
+    });
+    const time = timeUs > 0 && parts.includes("") ? `${digits(timeUs)}_` : "";
+    return `c${parts.join("-")}-${time}${digits(topicId)}`;
+}
+/** Returns undefined if `text` is not a cursor. */
+export function parseCursor(text) {
+    if (!text.startsWith("c"))
+        return undefined;
+    const parts = text.slice(1).split("-", PARTITION_COUNT_MAX + 2);
+    const last = numbersIn(parts.pop() ?? "");
+    if (last === undefined || parts.length === 0 || parts.length > PARTITION_COUNT_MAX) {
+        return undefined;
+    }
+    const positions = [];
+    for (const part of parts) {
+        const numbers = numbersIn(part);
+        if (numbers === undefined && part !== "")
+            return undefined;
+        positions.push(numbers && { offset: numbers[0], cleanOffset: numbers[1] ?? 0 });
+    }
+    const [timeUs, topicId] = last[1] === undefined ? [0, last[0]] : [last[0], last[1]];
+    // A request with the ID 0 would accept any topic.
+    return topicId === 0 ? undefined : { topicId, positions, timeUs };
+}
+/** Changes after which the positions are copied, if the topic has fewer partitions than this. */
+const CHANGES_MIN = 256;
+/**
+ * Tracks a reader's positions, and gives a cursor for any moment at a constant cost. It keeps a copy of the positions
+ * and a list of the changes since, which a mark shares. The cost of the copy is spread over as many changes.
+ */
+export class CursorTracker {
+    #base;
+    /** The partition, offset and clean offset of each change. */
+    #changes = [];
+    constructor(start) {
+        this.#base = start;
+    }
+    move(partition, offset, cleanOffset) {
+        if (this.#changes.length >= 3 * Math.max(CHANGES_MIN, this.#base.positions.length)) {
+            this.#base = this.cursor;
+            this.#changes = [];
+        }
+        this.#changes.push(partition, offset, cleanOffset);
+    }
+    get cursor() {
+        return withChanges(this.#base, this.#changes, this.#changes.length);
+    }
+    /** @returns a function that makes the text of the present cursor, however the reader has moved since */
+    mark() {
+        const base = this.#base;
+        const changes = this.#changes;
+        const { length } = changes;
+        return () => formatCursor(withChanges(base, changes, length));
+    }
+}
+function withChanges(base, changes, length) {
+    const positions = [...base.positions];
+    for (let at = 0; at < length; at += 3) {
+        const position = { offset: changes[at + 1] ?? 0, cleanOffset: changes[at + 2] ?? 0 };
+        positions[changes[at] ?? 0] = position;
+    }
+    return { ...base, positions };
+}
+function digits(value) {
+    return value.toString(RADIX);
+}
+function numbersIn(part) {
+    const [, first, second] = PAIR.exec(part) ?? [];
+    if (first === undefined)
+        return undefined;
+    const [one, other] = [Number.parseInt(first, RADIX), Number.parseInt(second ?? "0", RADIX)];
+    if (!Number.isSafeInteger(one) || !Number.isSafeInteger(other))
+        return undefined;
+    return [one, second === undefined ? undefined : other];
+}

@@ -1,0 +1,245 @@
+/**
+ * Reads a partitioned topic as one: in order within each partition, and so within each key. Between partitions it goes by
+ * append time. It waits for a page that is on its way, but not for a partition that has caught up, fails or is slow.
+ */
+import { onAbort } from "../base/abortable.ts";
+import { deferred } from "../base/deferred.ts";
+import type { ConsumedRecord } from "./consumed-record.ts";
+import { type Cursor, CursorTracker } from "./cursor.ts";
+import {
+  type Feed,
+  type FeedOptions,
+  type FeedStart,
+  PartitionFeeds,
+  startAt,
+} from "./partition-feeds.ts";
+import type { ReadStart } from "./reader.ts";
+
+export type { PartitionCalls } from "./partition-feeds.ts";
+
+/** What the metadata of PARTITION_REQUIRED says about a topic. */
+export interface PartitionLayout {
+  readonly topicId: number;
+  readonly partitionCount: number;
+  /** The hash of a key determines its partition. Otherwise clients choose. */
+  readonly isByKey: boolean;
+}
+
+export interface PartitionedReadOptions
+  extends FeedOptions,
+    Pick<PartitionLayout, "topicId" | "partitionCount"> {
+  /**
+   * A cursor must have this topic's ID and partition count. `lastRecords` counts the records of all partitions together,
+   * by append time. Newest first, a read starts at the end, at a time or at the cursor of such a read.
+   */
+  readonly start: Omit<ReadStart, "offset"> | Cursor;
+  /** The partitions to read. Default: all. */
+  readonly partitions?: readonly number[];
+}
+
+/** Records that are ready. */
+export interface MergedMessage {
+  /** Calls `visit` for each record until it returns false. The record is valid only during the call. */
+  forEachRecord(visit: (record: ConsumedRecord, partition: number) => boolean): void;
+}
+
+/** If no awaited page arrives for this time, the records of the other partitions are delivered without them. */
+const PATIENCE_MS = 1_000;
+const MESSAGE_RECORDS_MAX = 1_000;
+
+/** @param metadata of the error PARTITION_REQUIRED */
+export function layoutOf(metadata: Readonly<Record<string, string>>): PartitionLayout {
+  return {
+    topicId: Number(metadata["topicId"]),
+    partitionCount: Number(metadata["partitionCount"]),
+    isByKey: metadata["partitioning"] !== "client",
+  };
+}
+
+export class PartitionedReader {
+  readonly #options: PartitionedReadOptions;
+  #tracker: CursorTracker;
+
+  constructor(options: PartitionedReadOptions) {
+    this.#options = options;
+    const { start, clock } = options;
+    if ("positions" in start) this.#tracker = new CursorTracker(start);
+    else {
+      const timeUs = start.lastRecords === 0 ? clock.wallUs() : start.timeUs;
+      this.#tracker = new CursorTracker(this.#unread(timeUs));
+    }
+  }
+
+  /**
+   * Takes constant time. Within `visit`, the cursor lies after the record that is being visited.
+   * @returns a function that makes the text of the present cursor
+   */
+  mark(): () => string {
+    return this.#tracker.mark();
+  }
+
+  /**
+   * Reads, once. A partition that cannot be read ends a finite read, while a follower retries it and reads the others.
+   * @throws what `calls.inPartition` returns, or the signal's reason
+   */
+  async *messages(): AsyncGenerator<MergedMessage> {
+    const options = this.#options;
+    const { start, selection } = options;
+    const { lastRecords } = "positions" in start ? ({} as ReadStart) : start;
+    const starts =
+      lastRecords && !selection?.isNewestFirst
+        ? await this.#findLast(lastRecords)
+        : this.#starts(lastRecords === undefined ? undefined : { lastRecords });
+    yield* merge(options, starts, this.#tracker);
+  }
+
+  /** Reads newest first to find where the last `count` records begin in each partition. */
+  async #findLast(count: number): Promise<FeedStart[]> {
+    const { selection, follows } = this.#options;
+    const { key = new Uint8Array() } = selection ?? {};
+    const options = { ...this.#options, selection: { key, isNewestFirst: true } };
+    const backwards = this.#starts({});
+    const tracker = new CursorTracker(this.#unread());
+    let [left, timeUs] = [count, 0];
+    let feeds: readonly Feed[] = [];
+    for await (const message of merge(options, backwards, tracker, count, (all) => {
+      feeds = all;
+    })) {
+      message.forEachRecord(({ appendTimeUs }) => {
+        left -= 1;
+        if (left === 0) timeUs = appendTimeUs;
+        return left > 0;
+      });
+      if (left === 0) break;
+    }
+    this.#tracker = new CursorTracker({ ...tracker.cursor, timeUs });
+    const starts = this.#starts(left > 0 ? { lastRecords: count } : undefined);
+    return follows ? starts : starts.map((one, at) => ({ ...one, end: feeds[at]?.position.end }));
+  }
+
+  /** @param unread the start of partitions without a position. Default: the time of the cursor */
+  #starts(unread: ReadStart | undefined): FeedStart[] {
+    const { topicId, partitions } = this.#options;
+    const { positions, timeUs } = this.#tracker.cursor;
+    return (partitions ?? [...positions.keys()]).map((partition) => {
+      const { offset, cleanOffset = 0 } = positions[partition] ?? {};
+      const start = offset === undefined ? (unread ?? startAt(timeUs)) : { offset };
+      return { partition, start, end: undefined, topicId, cleanOffset };
+    });
+  }
+
+  #unread(timeUs = 0): Cursor {
+    const { topicId, partitionCount } = this.#options;
+    return { topicId, timeUs, positions: Array.from({ length: partitionCount }, () => undefined) };
+  }
+}
+
+/**
+ * @param count is given to find the newest records. That needs every partition, except those that a follower has lost
+ */
+async function* merge(
+  options: FeedOptions,
+  starts: readonly FeedStart[],
+  tracker: CursorTracker,
+  count?: number,
+  onStart?: (feeds: readonly Feed[]) => void,
+): AsyncGenerator<MergedMessage> {
+  const { clock, follows, selection, signal } = options;
+  signal.throwIfAborted();
+  let changed = deferred<void>();
+  const wake = () => changed.resolve();
+  const feeds = new PartitionFeeds(options, starts, tracker, wake, count);
+  const { awaited, filled } = feeds;
+  onStart?.(feeds.all);
+  const ready = new ByTime(selection?.isNewestFirst === true);
+  const isLost = () => count !== undefined && !follows && feeds.all.some((feed) => feed.isLost);
+  const mayDeliver = () => awaited.size === 0 || feeds.isFull;
+  const message: MergedMessage = {
+    forEachRecord(visit) {
+      for (const feed of filled.splice(0)) ready.add(feed);
+      for (let left = MESSAGE_RECORDS_MAX; left > 0 && mayDeliver(); left -= 1) {
+        const feed = ready.take();
+        if (feed === undefined) return;
+        feeds.pass(feed);
+        const wantsMore = visit(feed.head, feed.partition);
+        if (feeds.advance(feed)) ready.add(feed);
+        if (!wantsMore) return;
+      }
+    },
+  };
+  const stopListening = onAbort(signal, wake);
+  let cancel = () => {};
+  /** The number of awaited feeds when the timer was set. */
+  let timedCount = 0;
+  try {
+    for (;;) {
+      changed = deferred();
+      signal.throwIfAborted();
+      const hasRecords = ready.size + filled.length > 0;
+      if (feeds.failed !== undefined) throw feeds.failed.error;
+      if (awaited.size !== timedCount) {
+        cancel();
+        timedCount = awaited.size;
+        if (timedCount > 0 && count === undefined) {
+          cancel = clock.schedule(PATIENCE_MS, () => {
+            awaited.clear();
+            wake();
+          });
+        }
+      }
+      if (hasRecords && mayDeliver() && !isLost()) {
+        cancel();
+        timedCount = 0;
+        yield message;
+        continue;
+      }
+      const isExhausted =
+        count !== undefined && follows ? awaited.size === 0 : feeds.openCount === 0;
+      if (isExhausted && !hasRecords) return;
+      await changed.promise;
+    }
+  } finally {
+    cancel();
+    stopListening();
+    feeds.close();
+  }
+}
+
+/** The feeds that have records, ordered by the append time of their heads. */
+class ByTime {
+  /** The next one is last. */
+  readonly #feeds: Feed[] = [];
+  readonly #sign: number;
+
+  constructor(isNewestFirst: boolean) {
+    this.#sign = isNewestFirst ? -1 : 1;
+  }
+
+  get size(): number {
+    return this.#feeds.length;
+  }
+
+  take(): Feed | undefined {
+    return this.#feeds.pop();
+  }
+
+  add(feed: Feed): void {
+    const feeds = this.#feeds;
+    let [low, high] = [0, feeds.length];
+    // The records of a batch have one time, so a feed usually stays the next one.
+    if (high === 0 || this.#precedes(feed, feeds[high - 1] as Feed)) low = high;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (this.#precedes(feed, feeds[middle] as Feed)) low = middle + 1;
+      else high = middle;
+    }
+    if (low === feeds.length) feeds.push(feed);
+    else feeds.splice(low, 0, feed);
+  }
+
+  #precedes(one: Feed, other: Feed): boolean {
+    const order =
+      one.head.appendTimeUs - other.head.appendTimeUs || one.partition - other.partition;
+    return order * this.#sign < 0;
+  }
+}
