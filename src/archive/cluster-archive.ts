@@ -1,14 +1,34 @@
 import { ProglogError } from "../base/errors.ts";
+import { parsePartitionName } from "../base/partitions.ts";
+import { topicIdOf } from "../topics/partitioning.ts";
 import { Heads } from "./heads.ts";
 import type { ArchiveStore } from "./store.ts";
+
+interface ListedTopic {
+  readonly name: string;
+  readonly topicId: number;
+}
 
 /** The topics of a cluster at one moment, and its tokens and grants. */
 export interface ArchivedCluster {
   readonly clusterId: string;
   readonly timeUs: number;
-  readonly topics: readonly { readonly name: string; readonly topicId: number }[];
+  /** A partitioned topic is listed once, with its own name and ID. */
+  readonly topics: readonly ListedTopic[];
   /** As AccessService.CaptureAccess gives it, in base64; absent: who made the backup might not see it. */
   readonly access?: string | undefined;
+}
+
+/** The topic that a partition belongs to. Any other topic stands for itself. */
+export function topicOf({ name, topicId }: ListedTopic): ListedTopic {
+  const parsed = parsePartitionName(name);
+  if (parsed === undefined) return { name, topicId };
+  return { name: parsed.topic, topicId: topicIdOf(topicId, parsed.partition) };
+}
+
+/** The topics that these topics and partitions belong to, each once. */
+export function listedTopics(entries: readonly ListedTopic[]): ListedTopic[] {
+  return [...new Map(entries.map(topicOf).map((topic) => [topic.topicId, topic])).values()];
 }
 
 /** Attempts in a row that may fail because of other writers. */

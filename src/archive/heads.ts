@@ -93,6 +93,8 @@ export interface ArchiveHead extends ArchivedRecords {
   readonly name: string;
   /** Missing when release 0.2.0 wrote the head or captured the topic. */
   readonly createTimeUs?: number | undefined;
+  /** Set for a partition, whose name and ID the head has. */
+  readonly partitionCount?: number | undefined;
   /** The last one; the parts may go further. Undefined: the first backup has not ended. */
   readonly state: ArchivedState | undefined;
   /** Of the first complete backup, whose own head may be deleted. Missing in archives that release 0.2.0 began. */
@@ -131,7 +133,10 @@ interface EarlierRecords extends StoredRecords {
 /** A head in JSON; bytes are base64. */
 export interface StoredHead
   extends StoredRecords,
-    Pick<ArchiveHead, "clusterId" | "topicId" | "name" | "createTimeUs" | "trims" | "origin"> {
+    Pick<
+      ArchiveHead,
+      "clusterId" | "topicId" | "name" | "createTimeUs" | "partitionCount" | "trims" | "origin"
+    > {
   readonly state?: Omit<ArchivedState, "bytes"> & { readonly bytes: string };
   readonly renewal?: StoredRecords;
   readonly earlier?: readonly EarlierRecords[];
@@ -146,8 +151,11 @@ export function endOf({ parts }: ArchivedRecords): number | undefined {
   return parts.at(-1)?.end;
 }
 
-/** Format 2 has lists of parts (`topic-archive.ts`). A head is of the first one that can express it. */
-const FORMAT_MAX = 2;
+/**
+ * Format 2 has lists of parts (`topic-archive.ts`). Format 3 is that of a partition, which earlier versions would take
+ * for a whole topic. A head is of the first one that can express it.
+ */
+const FORMAT_MAX = 3;
 
 /** Heads that are always kept: writers that are slow must not find a sequence free again. */
 const KEPT_MIN = 32;

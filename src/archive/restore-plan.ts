@@ -31,6 +31,8 @@ export interface RestorePlan {
   readonly endOffset: number;
   /** Why the result may differ from the topic at that time; undefined: it is exact. */
   readonly flaw: string | undefined;
+  /** See {@link RestorePlanner.planPartition}: it ends at the time of {@link state}. */
+  readonly isEarlier?: true;
 }
 
 /** When a topic was created, relative to a time; "earlier" includes that time. */
@@ -38,6 +40,9 @@ export type Creation = "earlier" | "later" | "unknown";
 
 /** A creation time that is further after the topic's first backup comes from a wrong clock. */
 const CLOCK_SKEW_US = 60_000_000;
+
+/** Backups that are tried in the search for one that is exact in all partitions. */
+const TRIED_BACKUPS_MAX = 4;
 
 /** One way to read a topic's records from the archive. */
 interface RecordView {
@@ -120,12 +125,35 @@ export class RestorePlanner {
     return nearest;
   }
 
-  /** The error for a plan with a flaw. It names the nearest backups that can be restored exactly. */
-  async refusal(flaw: string, untilUs: number | undefined): Promise<ProglogError> {
+  /**
+   * As {@link plan}, for a partition. A backup saves the partitions in order, so the time of the last one's snapshot stands
+   * for the whole backup. If this partition is not exact at such a time, the plan is that of its own, earlier snapshot.
+   * Otherwise no backup of a compacted topic but the newest could be restored.
+   */
+  async planPartition(untilUs: number | undefined, last: RestorePlanner): Promise<RestorePlan> {
+    const plan = await this.plan(untilUs);
+    if (plan.flaw === undefined || untilUs === undefined) return plan;
+    if ((await last.#neighbours(untilUs)).before?.state.timeUs !== untilUs) return plan;
+    const { before } = await this.#neighbours(untilUs);
+    const earlier = before && (await this.plan(before.state.timeUs));
+    return earlier === undefined || earlier.flaw !== undefined
+      ? plan
+      : { ...earlier, isEarlier: true };
+  }
+
+  /**
+   * The error for a plan with a flaw. It names the nearest backups that can be restored exactly.
+   * @param siblings all partitions that are restored, in order, if this is one of them
+   */
+  async refusal(
+    flaw: string,
+    untilUs: number | undefined,
+    siblings: readonly RestorePlanner[] = [],
+  ): Promise<ProglogError> {
     const { name: topic } = this.#head;
     const atUs = untilUs ?? this.newestUs;
-    const earlierUs = await this.#nearestExact(atUs, -1);
-    const laterUs = await this.#nearestExact(atUs, 1);
+    const earlierUs = await this.#nearestExactWith(siblings, atUs, -1);
+    const laterUs = await this.#nearestExactWith(siblings, atUs, 1);
     const [earlierTime, laterTime] = [earlierUs, laterUs].map((timeUs) => {
       return timeUs === undefined ? undefined : printTime(timeUs);
     });
@@ -163,6 +191,25 @@ export class RestorePlanner {
     return (await this.#neighbours(timeUs - 1)).after?.state.topicsMade;
   }
 
+  /** As {@link #nearestExact}, for a backup of the last partition at which the siblings are exact too. */
+  async #nearestExactWith(
+    siblings: readonly RestorePlanner[],
+    atUs: number,
+    direction: -1 | 1,
+  ): Promise<number | undefined> {
+    const last = siblings.at(-1) ?? this;
+    let fromUs = atUs;
+    for (let tried = 0; tried < TRIED_BACKUPS_MAX; tried += 1) {
+      const timeUs = await last.#nearestExact(fromUs, direction);
+      if (timeUs === undefined) return undefined;
+      let isExact = true;
+      for (const sibling of siblings) isExact &&= await sibling.#isExact(timeUs, last);
+      if (isExact) return timeUs;
+      fromUs = direction < 0 ? timeUs - 1 : timeUs;
+    }
+    return undefined;
+  }
+
   /** The time of the nearest backup in that direction that can be restored exactly. */
   async #nearestExact(atUs: number, direction: -1 | 1): Promise<number | undefined> {
     const sequences = await this.#sequences();
@@ -177,9 +224,10 @@ export class RestorePlanner {
     return isLeft && (await this.#isExact(this.newestUs)) ? this.newestUs : undefined;
   }
 
-  async #isExact(untilUs: number): Promise<boolean> {
+  async #isExact(untilUs: number, last?: RestorePlanner): Promise<boolean> {
     try {
-      return (await this.plan(untilUs)).flaw === undefined;
+      const plan = last === undefined ? this.plan(untilUs) : this.planPartition(untilUs, last);
+      return (await plan).flaw === undefined;
     } catch (error) {
       if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
       return false;

@@ -2,7 +2,7 @@ import { EMPTY_BYTES } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
 import { encodeBlock, sliceBlock } from "../storage/record-block.ts";
 import type { ArchivedState } from "./heads.ts";
-import { RestorePlanner, readSlices, type SlicedBlock } from "./restore-plan.ts";
+import { type RestorePlan, RestorePlanner, readSlices, type SlicedBlock } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";
 import { type ArchivedTopic, TopicArchive } from "./topic-archive.ts";
 
@@ -12,13 +12,37 @@ export interface TargetProgress {
   readonly isDone: boolean;
 }
 
-/** Where a topic is restored to. All methods may be repeated. */
-export interface RestoreTarget {
-  /** Makes the topic, unless there is one of that name. */
-  begin(name: string, state: ArchivedState): Promise<void>;
+/** A topic or a partition that is being restored. All methods may be repeated. */
+export interface RestoreSteps {
   /** Takes a block if it is the next one, in the order of the calls. @param source names what is restored */
   restore(source: string, block: Uint8Array): Promise<TargetProgress>;
   end(source: string, endOffset: number, state: ArchivedState): Promise<void>;
+}
+
+/** Where a topic with one partition is restored to. */
+export interface RestoreTarget extends RestoreSteps {
+  /** Makes the topic, unless there is one of that name. */
+  begin(name: string, state: ArchivedState): Promise<void>;
+}
+
+export interface RestoreOptions {
+  /** Of the new topic; default: the archived one. */
+  readonly name?: string | undefined;
+  /** Only records that were appended up to this time, in microseconds since 1970. */
+  readonly untilUs?: number | undefined;
+  /** Restores what there is when the archive lacks records of that time. */
+  readonly mayBeInexact?: boolean;
+  readonly onProgress?: (progress: RestoredTopic) => void;
+}
+
+/** What is sent to one topic or partition. */
+export interface PlannedRestore {
+  /** Of the target. */
+  readonly name: string;
+  readonly archive: TopicArchive;
+  readonly plan: RestorePlan;
+  /** When the last backup was captured. */
+  readonly newestTimeUs: number;
 }
 
 export interface RestoredTopic {
@@ -89,9 +113,6 @@ async function directoriesIn(store: ArchiveStore, parent: string): Promise<reado
  * Restores an archived topic. Until all of it is there, the new topic cannot be used; a restore that was interrupted
  * goes on where it has ended.
  *
- * @param options.name of the new topic; default: the archived one
- * @param options.untilUs only records that were appended up to this time, in microseconds since 1970
- * @param options.mayBeInexact restores what there is when the archive lacks records of that time
  * @throws ARCHIVE_INCOMPLETE when the first backup has not ended; ARCHIVE_INEXACT, before the target is changed;
  *   ARCHIVE_DAMAGED; what store and target throw
  */
@@ -99,28 +120,36 @@ export async function restoreTopic(
   store: ArchiveStore,
   topic: Pick<ArchivedTopic, "clusterId" | "topicId" | "name">,
   target: RestoreTarget,
-  options: {
-    readonly name?: string | undefined;
-    readonly untilUs?: number | undefined;
-    readonly mayBeInexact?: boolean;
-    readonly onProgress?: (progress: RestoredTopic) => void;
-  } = {},
+  options: RestoreOptions = {},
 ): Promise<RestoredTopic> {
-  const { name = topic.name, untilUs, mayBeInexact = false, onProgress = () => {} } = options;
+  const { name = topic.name, untilUs, mayBeInexact = false, onProgress } = options;
   const archive = await TopicArchive.open(store, topic.clusterId, topic.topicId);
   const planner = RestorePlanner.of(archive);
   if (planner === undefined) throw incomplete(store, topic.name);
   const plan = await planner.plan(untilUs);
-  const { source, state, savedStartOffset, startOffset, endOffset, flaw } = plan;
+  const { source, state, endOffset, flaw } = plan;
   if (flaw !== undefined && !mayBeInexact) throw await planner.refusal(flaw, untilUs);
   await target.begin(name, state);
+  const planned = { name, archive, plan, newestTimeUs: planner.newestUs };
+  const restored = await sendRecords(planned, target, onProgress);
+  if (!restored.wasRestored) await target.end(source, endOffset, state);
+  return restored;
+}
+
+/** Sends the records that the target does not have yet. It stays unavailable until the restore is ended. */
+export async function sendRecords(
+  { name, archive, plan, newestTimeUs }: PlannedRestore,
+  target: RestoreSteps,
+  onProgress: (progress: RestoredTopic) => void = () => {},
+): Promise<RestoredTopic> {
+  const { source, state, savedStartOffset, startOffset, endOffset, flaw } = plan;
   // Says where the topic begins, and asks how far an earlier attempt has come.
   const begun = await target.restore(source, emptyBlock(startOffset));
   let { nextOffset } = begun;
   let restoredRecords = 0;
   let restoredBytes = 0;
   const wasRestored = begun.isDone;
-  const times = { stateTimeUs: state.timeUs, newestTimeUs: planner.newestUs };
+  const times = { stateTimeUs: state.timeUs, newestTimeUs };
   const place = { name, startOffset, savedStartOffset, wasRestored, flaw, ...times };
   const progress = () => ({ ...place, nextOffset, restoredRecords, restoredBytes });
   if (wasRestored) return progress();
@@ -150,7 +179,6 @@ export async function restoreTopic(
     while (sent.length > 0) await settleOldest();
     if (nextOffset >= endOffset) break;
   }
-  await target.end(source, endOffset, state);
   return progress();
 }
 

@@ -40,6 +40,7 @@ export interface ArchivedTopic {
   readonly name: string;
   /** See {@link ArchiveHead}. */
   readonly createTimeUs?: number | undefined;
+  readonly partitionCount?: number | undefined;
   /** Undefined: its first backup has not ended, so that it cannot be restored. */
   readonly state: ArchivedState | undefined;
   /** See {@link ArchivedRecords}. */
@@ -127,18 +128,29 @@ export class TopicArchive {
    * @param isRenewed the records of `head` replace the present ones, which are kept for restores of an earlier time
    */
   async commit(head: ArchiveHead, isRenewed = false): Promise<boolean> {
-    const { state, renewal, clusterId, topicId, name, createTimeUs, trims, origin } = head;
+    const {
+      state,
+      renewal,
+      clusterId,
+      topicId,
+      name,
+      createTimeUs,
+      partitionCount,
+      trims,
+      origin,
+    } = head;
     const earlier = [...head.earlier, ...(isRenewed ? this.#replacedBy(head) : [])];
     const save = (records: ArchivedRecords) => this.#lists.save(records, this.#hasLists);
     const stored: StoredHead = {
-      ...{ clusterId, topicId, name, createTimeUs, trims, origin },
+      ...{ clusterId, topicId, name, createTimeUs, partitionCount, trims, origin },
       ...(await save(head)),
       ...(state && { state: { ...state, bytes: Buffer.from(state.bytes).toString("base64") } }),
       ...(renewal && { renewal: await save(renewal) }),
       ...(earlier.length > 0 && { earlier }),
     };
     const hasLists = recordsIn(stored).some(({ lists }) => lists !== undefined);
-    const isFirst = await this.heads.commit(stored, hasLists ? 2 : 1);
+    const plainFormat = hasLists ? 2 : 1;
+    const isFirst = await this.heads.commit(stored, partitionCount === undefined ? plainFormat : 3);
     if (isFirst) this.head = { ...head, earlier };
     else await this.#load();
     return isFirst;
@@ -245,7 +257,7 @@ export class TopicArchive {
     const records = await this.recordsOf(newest);
     this.#hasLists ||= recordsIn(newest).some(({ lists }) => lists !== undefined);
     const state = stateOf(newest);
-    const topic = { clusterId, topicId, name, createTimeUs };
+    const topic = { clusterId, topicId, name, createTimeUs, partitionCount: newest.partitionCount };
     this.head = { ...topic, trims, origin, ...records, state, renewal, earlier };
   }
 
@@ -273,8 +285,8 @@ export class TopicArchive {
 }
 
 function describe(head: StoredHead): ArchivedTopic {
-  const { clusterId, topicId, name, createTimeUs, life = 0 } = head;
-  return { clusterId, topicId, name, createTimeUs, state: stateOf(head), life };
+  const { clusterId, topicId, name, createTimeUs, partitionCount, life = 0 } = head;
+  return { clusterId, topicId, name, createTimeUs, partitionCount, state: stateOf(head), life };
 }
 
 /** What a damaged head or list names cannot be restored from it anyway. */

@@ -2,11 +2,12 @@ import { ProglogError } from "../base/errors.ts";
 import { printTime } from "../base/units.ts";
 import { DEFAULT_TOPIC_NAME } from "../topics/names.ts";
 import type { ArchivedCluster } from "./cluster-archive.ts";
+import type { WholeTopic } from "./partitioned-topics.ts";
 import { type Creation, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";
-import { type ArchivedTopic, TopicArchive } from "./topic-archive.ts";
+import { TopicArchive } from "./topic-archive.ts";
 
-export interface ChosenTopic extends ArchivedTopic {
+export interface ChosenTopic extends WholeTopic {
   /** Why it may be the wrong one; only with `mayBeInexact`. */
   readonly doubt?: string;
 }
@@ -27,7 +28,7 @@ interface Evidence {
  */
 export class TopicChoice {
   readonly #store: ArchiveStore;
-  readonly #topics: readonly ArchivedTopic[];
+  readonly #topics: readonly WholeTopic[];
   readonly #cluster: ArchivedCluster | undefined;
   readonly #untilUs: number | undefined;
   readonly #evidence = new Map<number, Evidence>();
@@ -38,7 +39,7 @@ export class TopicChoice {
    */
   constructor(
     store: ArchiveStore,
-    topics: readonly ArchivedTopic[],
+    topics: readonly WholeTopic[],
     cluster: ArchivedCluster | undefined,
     untilUs: number | undefined,
   ) {
@@ -85,8 +86,8 @@ export class TopicChoice {
       .filter(({ topicId }) => topicId <= (surviving?.topicId ?? topicId))
       .filter((topic) => !isOneOfAll || id !== undefined || this.#isAfterList(topic));
     if (possible.length === 1 && !isOneOfAll) return possible[0];
-    let chosen: ArchivedTopic | undefined;
-    let uncertain: ArchivedTopic | undefined;
+    let chosen: WholeTopic | undefined;
+    let uncertain: WholeTopic | undefined;
     for (const topic of possible.toReversed()) {
       const creation = topic === listed ? "earlier" : await this.#creationOf(topic, untilUs);
       if (creation === "later") continue;
@@ -106,24 +107,24 @@ export class TopicChoice {
   }
 
   /** The other topics that have had the name of this one, by rising id. */
-  namesakesOf({ name, topicId }: ArchivedTopic): readonly ArchivedTopic[] {
+  namesakesOf({ name, topicId }: WholeTopic): readonly WholeTopic[] {
     return this.#topics.filter((other) => other.name === name && other.topicId !== topicId);
   }
 
   /** True when the archive shows that the topic did not exist yet. @param untilUs that of the constructor */
-  async isCreatedAfter(topic: ArchivedTopic, untilUs: number): Promise<boolean> {
+  async isCreatedAfter(topic: WholeTopic, untilUs: number): Promise<boolean> {
     return (await this.#evidenceOf(topic, untilUs)).creation === "later";
   }
 
   /** True for a topic that is too new for the list of topics, and for all when there is no list. */
-  #isAfterList({ topicId, state, createTimeUs = 0 }: ArchivedTopic): boolean {
+  #isAfterList({ topicId, state, createTimeUs = 0 }: WholeTopic): boolean {
     if (this.#cluster === undefined) return true;
     const isLater = (state?.timeUs ?? createTimeUs) > this.#cluster.timeUs;
     return isLater && this.#cluster.topics.every((listed) => listed.topicId < topicId);
   }
 
   /** Where a topic's own archive does not decide it, those of the others may: ids count up from that of `default`. */
-  async #creationOf(topic: ArchivedTopic, timeUs: number): Promise<Creation> {
+  async #creationOf(topic: WholeTopic, timeUs: number): Promise<Creation> {
     const { creation } = await this.#evidenceOf(topic, timeUs);
     if (creation !== "unknown") return creation;
     if (topic.name === DEFAULT_TOPIC_NAME) return "earlier";
@@ -138,7 +139,7 @@ export class TopicChoice {
     return "unknown";
   }
 
-  async #evidenceOf(topic: ArchivedTopic, timeUs: number): Promise<Evidence> {
+  async #evidenceOf(topic: WholeTopic, timeUs: number): Promise<Evidence> {
     const known = this.#evidence.get(topic.topicId);
     if (known !== undefined) return known;
     const planner = await this.#plannerOf(topic);
@@ -153,7 +154,8 @@ export class TopicChoice {
     return evidence;
   }
 
-  async #plannerOf({ clusterId, topicId }: ArchivedTopic): Promise<RestorePlanner | undefined> {
+  async #plannerOf(topic: WholeTopic): Promise<RestorePlanner | undefined> {
+    const { clusterId, topicId } = topic.newestPartition ?? topic;
     return RestorePlanner.of(await TopicArchive.open(this.#store, clusterId, topicId));
   }
 }

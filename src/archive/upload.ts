@@ -33,8 +33,10 @@ interface UploadProgress {
   readonly doneOffsets: number;
 }
 
-interface BackedUpTopic {
+export interface BackedUpTopic {
   readonly name: string;
+  /** Set for a partition. */
+  readonly partitionCount: number | undefined;
   readonly clusterId: string;
   readonly topicId: number;
   readonly startOffset: number;
@@ -62,7 +64,7 @@ export async function backUpTopic(
   onProgress: (progress: UploadProgress) => void = () => {},
 ): Promise<BackedUpTopic> {
   let uploadedBytes = 0;
-  const { clusterId, topicId, name, hasPartLists } = await source.capture();
+  const { clusterId, topicId, name, partitionCount, hasPartLists } = await source.capture();
   const archive = await TopicArchive.openToWrite(store, clusterId, topicId, hasPartLists);
   let fault: string | undefined;
   let isRenewed = false;
@@ -86,7 +88,16 @@ export async function backUpTopic(
       await archive.tidy(captured.timeUs / 1_000, retentionMs);
       const nextOffset = archive.head?.state?.nextOffset ?? 0;
       const { startOffset } = captured;
-      return { name, clusterId, topicId, startOffset, nextOffset, uploadedBytes, fault };
+      return {
+        name,
+        partitionCount,
+        clusterId,
+        topicId,
+        startOffset,
+        nextOffset,
+        uploadedBytes,
+        fault,
+      };
     } catch (error) {
       // The topic has removed records before they were read: it begins later now.
       if (!hasReason(error, "OFFSET_OUT_OF_RANGE") || attempt >= ATTEMPTS_MAX) throw error;
@@ -212,15 +223,15 @@ export class Upload {
 
   /** The present head, without what was removed from the topic long ago. */
   async #begin(): Promise<ArchiveHead> {
-    const { clusterId, topicId, name } = this.#captured;
+    const { clusterId, topicId, name, partitionCount } = this.#captured;
     const { head } = this.#archive;
     const createTimeUs = this.#captured.createTimeUs ?? head?.createTimeUs;
     if (head === undefined) {
       const nothing = { state: undefined, renewal: undefined, earlier: [], trims: [] };
-      return { clusterId, topicId, name, createTimeUs, ...NO_RECORDS, ...nothing };
+      return { clusterId, topicId, name, createTimeUs, partitionCount, ...NO_RECORDS, ...nothing };
     }
     const kept = await withoutExpired(this.#archive, head, this.#captured, this.#retentionMs);
-    return { ...kept, name, createTimeUs };
+    return { ...kept, name, createTimeUs, partitionCount };
   }
 
   #isTooLarge({ parts, earlier }: ArchiveHead): boolean {

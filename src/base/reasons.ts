@@ -140,7 +140,7 @@ const TABLE = {
   },
   TOPIC_NOT_EMPTY: {
     code: "failed_precondition",
-    when: "The target topic of a restore has already been used, or was restored from a different archive.",
+    when: "The target topic of a restore has already been used, or was restored from a different archive. A partitioned topic must be created by its restore.",
     fix: "Restore under another name, or delete the topic first.",
     metadata: ["topic"],
   },
@@ -152,9 +152,9 @@ const TABLE = {
   },
   ARCHIVE_INCOMPLETE: {
     code: "failed_precondition",
-    when: "The first backup of the topic did not finish, so the archive has only some of its records.",
+    when: "The first backup of the topic did not finish, so the archive has only some of its records, or only some of its partitions.",
     fix: "Run `proglog backup` again. It resumes where it stopped.",
-    metadata: ["topic"],
+    metadata: ["topic", "missingPartitions"],
   },
   ARCHIVE_INEXACT: {
     code: "failed_precondition",

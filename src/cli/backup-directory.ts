@@ -1,15 +1,21 @@
 import { realpath } from "node:fs/promises";
 import { dirname, isAbsolute, relative, resolve, sep } from "node:path";
-import { backUpCluster } from "../archive/cluster-archive.ts";
+import { backUpCluster, listedTopics, topicOf } from "../archive/cluster-archive.ts";
 import { archivedTopics } from "../archive/restore.ts";
 import type { ArchiveStore } from "../archive/store.ts";
-import type { TopicSource } from "../archive/upload.ts";
+import type { BackedUpTopic, TopicSource } from "../archive/upload.ts";
 import { type LogFields, SILENT_LOGGER } from "../base/environment.ts";
 import { hasReason, ifThere } from "../base/errors.ts";
-import { readStoppedServer, type StoppedServer } from "../cluster/backup/stopped-server.ts";
+import { topicOfName } from "../base/partitions.ts";
+import {
+  readStoppedServer,
+  type StoppedServer,
+  type StoppedTopic,
+} from "../cluster/backup/stopped-server.ts";
 import { isAlive, processIdentity } from "../platform/process.ts";
 import { SystemClock, SystemRandom } from "../platform/runtime.ts";
 import { openRaftCore } from "../server/raft-core.ts";
+import { printSaved } from "./backup-output.ts";
 import type { CommandContext } from "./context.ts";
 import { type DataFolder, isInUse, openFolder } from "./data-folder.ts";
 import { CommandError, EXIT, UsageError } from "./errors.ts";
@@ -21,8 +27,8 @@ interface DirectoryBackup {
   /** Empty: all topics, with their list and access. */
   readonly names: readonly string[];
   readonly retentionMs: number;
-  /** Uploads one topic and prints the result. */
-  save(name: string, source: TopicSource): Promise<{ readonly nextOffset: number }>;
+  /** Uploads one topic or partition. */
+  save(name: string, source: TopicSource): Promise<BackedUpTopic>;
 }
 
 /**
@@ -81,56 +87,82 @@ async function backUpServer(
   context: CommandContext,
 ): Promise<void> {
   const { archiveId: clusterId, access } = server;
-  const unknown = names.find((name) => !server.topics.some((topic) => topic.name === name));
+  const unknown = names.find((name) => !server.topics.some((topic) => isNamed(topic.name, name)));
   if (unknown !== undefined) {
     const message = `There is no topic "${unknown}" in the data directory`;
     throw new CommandError(message, { exitCode: EXIT.notFound });
   }
-  const isWanted = ({ name }: { name: string }) => names.length === 0 || names.includes(name);
+  const isWanted = ({ name }: { name: string }) =>
+    names.length === 0 || names.some((given) => isNamed(name, given));
   /** The next offset of each saved topic, by its id. */
   const saved = new Map<number, number>();
-  const sayMissing = (name: string, why: string) => {
-    context.say(`Topic ${name} is not in the backup: ${why}`);
-    context.exitCode = EXIT.failed;
-  };
-  for (const topic of server.topics.filter(isWanted)) {
-    if ("missing" in topic) {
-      sayMissing(topic.name, topic.missing);
-      continue;
-    }
-    try {
-      saved.set(topic.topicId, (await save(topic.name, topic.source)).nextOffset);
-      await context.stdout.flush();
-      if (topic.lastEntry !== undefined) {
-        const { term, index } = topic.lastEntry;
-        context.say(`Topic ${topic.name}: the last Raft entry has term ${term} and index ${index}`);
-      }
-      for (const doubt of topic.doubts) context.say(`Topic ${topic.name}: ${doubt}`);
-    } catch (error) {
-      if (!hasReason(error, "STORE_CORRUPT")) throw error;
-      sayMissing(topic.name, `${error.message}. Repair a copy of the directory: ${RUNBOOK}`);
-    }
+  const byTopic = Map.groupBy(server.topics.filter(isWanted), (topic) => topicOf(topic).topicId);
+  for (const partitions of byTopic.values()) {
+    for (const done of await backUpPartitions(partitions, save, context))
+      saved.set(done.topicId, done.nextOffset);
   }
   if (names.length === 0) {
-    // A restore of everything takes the listed topics, so those that are missing here do not make it fail.
+    // A restore of everything takes the listed topics, so those that are missing here do not make it fail. A topic
+    // that lacks only some partitions is listed, so that the restore names them.
     await backUpCluster(store, clusterId, retentionMs, async (newest) => {
       const listed = new Set(newest?.topics.map(({ topicId }) => topicId));
-      const topics = server.topics
-        .filter(
-          ({ topicId, isDeleted }) => !isDeleted && (saved.has(topicId) || listed.has(topicId)),
-        )
-        .map(({ name, topicId }) => ({ name, topicId }));
-      return { clusterId, timeUs: Date.now() * 1_000, topics, access };
+      const topics = server.topics.filter(
+        (topic) =>
+          !topic.isDeleted && (saved.has(topic.topicId) || listed.has(topicOf(topic).topicId)),
+      );
+      return { clusterId, timeUs: Date.now() * 1_000, topics: listedTopics(topics), access };
     });
   }
   for (const doubt of server.doubts) context.say(doubt);
   for (const { name, nextOffset } of (await topicsAhead(store, server, saved)).filter(isWanted)) {
+    const cluster = `--cluster ${server.clusterId}`;
+    const words = name.startsWith("-") ? `${cluster} -- ${name}` : `${name} ${cluster}`;
     context.say(
-      `The cluster's own archive has newer records of topic ${name}, up to offset ${nextOffset}. To restore them: proglog restore ${store.name} ${name} --cluster ${server.clusterId}`,
+      `The cluster's own archive has newer records of topic ${name}, up to offset ${nextOffset}. To restore them: proglog restore ${store.name} ${words}`,
     );
   }
   if (saved.size === 0) return;
   context.say(`To restore this backup: proglog restore ${store.name} --cluster ${clusterId}`);
+}
+
+/** Saves one topic, and prints the result. @param partitions the topic itself, if it is not partitioned */
+async function backUpPartitions(
+  partitions: readonly StoppedTopic[],
+  save: DirectoryBackup["save"],
+  context: CommandContext,
+): Promise<readonly BackedUpTopic[]> {
+  const saved: BackedUpTopic[] = [];
+  const notes: string[] = [];
+  const noteMissing = (name: string, why: string) => {
+    notes.push(`Topic ${name} is not in the backup: ${why}`);
+    context.exitCode = EXIT.failed;
+  };
+  for (const topic of partitions.toSorted((left, right) => left.topicId - right.topicId)) {
+    if ("missing" in topic) {
+      noteMissing(topic.name, topic.missing);
+      continue;
+    }
+    try {
+      saved.push(await save(topic.name, topic.source));
+      if (topic.lastEntry !== undefined) {
+        const { term, index } = topic.lastEntry;
+        notes.push(`Topic ${topic.name}: the last Raft entry has term ${term} and index ${index}`);
+      }
+      for (const doubt of topic.doubts) notes.push(`Topic ${topic.name}: ${doubt}`);
+    } catch (error) {
+      if (!hasReason(error, "STORE_CORRUPT")) throw error;
+      noteMissing(topic.name, `${error.message}. Repair a copy of the directory: ${RUNBOOK}`);
+    }
+  }
+  printSaved(topicOfName(partitions[0]?.name ?? ""), saved, context);
+  await context.stdout.flush();
+  for (const note of notes) context.say(note);
+  return saved;
+}
+
+/** Whether an argument names this topic or partition, or the topic of this partition. */
+function isNamed(name: string, given: string): boolean {
+  return name === given || topicOfName(name) === given;
 }
 
 /** The topics of which the cluster's own archive in `store` has more than this backup. */

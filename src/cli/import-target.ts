@@ -1,6 +1,7 @@
 import { fromBinary } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
 import { EMPTY_BYTES, encodeText } from "../base/bytes.ts";
+import { KIB, MIB } from "../base/units.ts";
 import { WEB_RANDOM } from "../client-core/random.ts";
 import { BatchEncoder, encodeFrame } from "../client-core/records.ts";
 import { type GetLatestResponse, LogService } from "../gen/proglog/v1/log_service_pb.ts";
@@ -13,12 +14,16 @@ import { withoutServerHeaders } from "../topics/record.ts";
 import { BatchOptions } from "./batch-options.ts";
 import { failureOf } from "./client/failure.ts";
 import { PipelinedWriter } from "./client/pipelined-writer.ts";
-import { CopiedHeaders } from "./copied-headers.ts";
+import type { CopiedHeaders } from "./copied-headers.ts";
 import { ImportPositions } from "./import-positions.ts";
 import { hidesRecords, ImportedStreams, stateKeyOf } from "./imported-streams.ts";
+import { STREAMS_MAX } from "./partitioned-writer.ts";
 import { type ServerConnection, withLimits } from "./server-connection.ts";
 
-const BATCH_LIMITS = { recordsMax: 10_000, bytesMax: 256 * 1024 };
+const BATCH_LIMITS = { recordsMax: 10_000, bytesMax: 256 * KIB };
+
+/** The open batches of all partitions of a topic share this memory. */
+const BATCHES_BYTES_MAX = 16 * MIB;
 
 /** Of one call of GetLatest. */
 const KEYS_MAX = 1_000;
@@ -30,12 +35,20 @@ export type ImportedRecord =
 
 const NO_KEY = encodeFrame({ key: EMPTY_BYTES, headers: [] });
 
-/** The topic that an import appends to. Its methods throw what {@link PipelinedWriter} throws. */
+/** What the target was before the import. */
+interface FoundTarget {
+  readonly topicId: bigint;
+  readonly isCompacted: boolean;
+  readonly nextOffset: number;
+  /** Of its topic. */
+  readonly partitionCount: number;
+}
+
+/** The topic or the partition that an import appends to. Its methods throw what {@link PipelinedWriter} throws. */
 export class ImportTarget {
   readonly topic: string;
   readonly isCompacted: boolean;
   readonly positions = new ImportPositions();
-  readonly headers = new CopiedHeaders();
   readonly streams: ImportedStreams;
   readonly writer: PipelinedWriter;
   /** The topic had streams with these names, and imported ones have replaced them. */
@@ -46,20 +59,30 @@ export class ImportTarget {
   readonly #server: ServerConnection;
   readonly #topicId: bigint;
   readonly #firstOffset: number;
-  readonly #encoder = new BatchEncoder(BATCH_LIMITS);
-  readonly #batch = new BatchOptions(this.#encoder);
+  readonly #headers: CopiedHeaders;
+  readonly #encoder: BatchEncoder;
+  readonly #batch: BatchOptions;
 
-  private constructor(
+  /** @param signal abandons the batches in flight */
+  constructor(
     server: ServerConnection,
     topic: string,
-    found: Awaited<ReturnType<ServerConnection["topics"]["getTopic"]>>,
+    found: FoundTarget,
+    headers: CopiedHeaders,
     signal: AbortSignal,
   ) {
     this.#server = server;
     this.topic = topic;
-    this.#topicId = found.topic?.id ?? 0n;
-    this.isCompacted = found.topic?.effectiveSettings?.compaction === true;
-    this.#firstOffset = Number(found.status?.nextOffset ?? 0n);
+    this.#topicId = found.topicId;
+    this.isCompacted = found.isCompacted;
+    this.#firstOffset = found.nextOffset;
+    this.#headers = headers;
+    const share = Math.floor(BATCHES_BYTES_MAX / found.partitionCount);
+    this.#encoder = new BatchEncoder({
+      ...BATCH_LIMITS,
+      bytesMax: Math.min(BATCH_LIMITS.bytesMax, share),
+    });
+    this.#batch = new BatchOptions(this.#encoder);
     this.streams = new ImportedStreams(this.positions, this.#firstOffset);
     this.writer = new PipelinedWriter({
       ...server.toWrite(topic, false),
@@ -69,17 +92,9 @@ export class ImportTarget {
       topicId: Number(this.#topicId),
       answerMs: server.callOptions.timeoutMs,
       retryMs: 0,
+      endsIdleStream: found.partitionCount > STREAMS_MAX,
       signal,
     });
-  }
-
-  /** @param signal abandons the batches in flight @throws TOPIC_NOT_FOUND */
-  static async open(
-    server: ServerConnection,
-    topic: string,
-    signal: AbortSignal,
-  ): Promise<ImportTarget> {
-    return new ImportTarget(server, topic, await server.topics.getTopic({ topic }), signal);
   }
 
   /** True when others have appended meanwhile, so that the records did not get the offsets that streams refer to. */
@@ -111,7 +126,7 @@ export class ImportTarget {
     if (!this.#encoder.addEncoded(this.streams.translate(sent, offset, appendTimeUs))) return false;
     if (sent.length === body.length) return true;
     const { headers } = fromBinary(RecordSchema, body.subarray(sent.length));
-    this.#batch.set(this.headers.split(headers).options);
+    this.#batch.set(this.#headers.split(headers).options);
     return true;
   }
 

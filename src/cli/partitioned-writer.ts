@@ -27,7 +27,7 @@ const BYTES_MAX = 32 * MIB;
 const BATCH_BYTES_MIN = 16 * KIB;
 
 /** Open streams, well below what a server allows on one connection or to one user. */
-const STREAMS_MAX = 64;
+export const STREAMS_MAX = 64;
 
 /**
  * A piece of input fills the batches of many partitions only in part, and each batch has a fixed cost. So they are sent

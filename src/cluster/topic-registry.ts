@@ -53,14 +53,17 @@ export class TopicRegistry implements Topics {
   constructor(node: LocalNode, view: NodeView) {
     this.#node = node;
     this.#view = view;
-    this.backups = new ClusterBackups(node, (name, settings) => this.create(name, settings));
+    this.backups = new ClusterBackups(node, (name, settings, source) =>
+      this.create(name, settings, source),
+    );
   }
 
   topic(name: string, topicId?: number): Topic {
     return this.#handle(name, topicId);
   }
 
-  async create(name: string, settings: TopicSettings): Promise<TopicInfo> {
+  /** @param restoreSource creates the partitions of a partitioned topic unavailable, for the restore that it identifies */
+  async create(name: string, settings: TopicSettings, restoreSource = ""): Promise<TopicInfo> {
     checkTopicName(name);
     if (!isOriginalTopicName(name)) {
       const what = `create topic "${name}", whose name is not valid before version 0.5.0`;
@@ -70,7 +73,7 @@ export class TopicRegistry implements Topics {
     const isPartitioned = (given.partitions ?? 1) > 1;
     const checked = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
     this.#refuseNewer(Object.keys(checked));
-    const entries = await this.#createEntries(name, checked);
+    const entries = await this.#createEntries(name, checked, restoreSource);
     try {
       await forEachOf(entries, SETTLING_MAX, ({ id }) => this.#node.replicas.settle(id));
       await this.#untilLed(entries);
@@ -147,7 +150,11 @@ export class TopicRegistry implements Topics {
   }
 
   /** Plans again where servers came or went between the plan and its turn. */
-  async #createEntries(name: string, settings: TopicSettings): Promise<readonly CatalogueEntry[]> {
+  async #createEntries(
+    name: string,
+    settings: TopicSettings,
+    restoreSource: string,
+  ): Promise<readonly CatalogueEntry[]> {
     const { topicDefaults, topicCountMax } = this.#node.settings;
     const { partitions: count, replicationFactor } = effectiveSettings(settings, topicDefaults);
     this.#refuseTooLarge(name, count);
@@ -160,6 +167,7 @@ export class TopicRegistry implements Topics {
           : {
               kind: "createPartitioned",
               ...topic,
+              restoreSource,
               partitions: planPartitions(layout, name, replicationFactor, count),
             };
       try {

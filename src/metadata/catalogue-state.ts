@@ -117,6 +117,8 @@ const COMMANDS = {
       topicCountMax: INTEGER,
       settings: TOPIC_SETTING_TABLE,
       partitions: listOf(PLACES),
+      /** See {@link CatalogueEntry}. Empty unless a restore creates the topic. */
+      restoreSource: TEXT,
     }),
   ],
 } as const;
@@ -312,7 +314,10 @@ export class CatalogueState {
    */
   wasDeleted(topicId: number): boolean {
     const isSkipped = this.#skippedIds.some(([first, end]) => topicId >= first && topicId < end);
-    return this.wasGiven(topicId) && !isSkipped && this.byId(topicId) === undefined;
+    // The ID of a partitioned topic has no entry. It precedes that of the first partition.
+    const isPartitioned = parsePartitionName(this.byId(topicId + 1)?.name ?? "")?.partition === 0;
+    const exists = isPartitioned || this.byId(topicId) !== undefined;
+    return this.wasGiven(topicId) && !isSkipped && !exists;
   }
 
   /** Id of the topic that is always there. */
@@ -320,7 +325,7 @@ export class CatalogueState {
     return this.#topics.get(DEFAULT_TOPIC_NAME)?.id ?? this.#nextTopicId;
   }
 
-  /** How many topics were made, or skipped, so far. */
+  /** How many IDs topics and partitions have taken, or restores have skipped, so far. */
   get topicsMade(): number {
     return this.topicsBefore(this.#nextTopicId);
   }
@@ -532,7 +537,7 @@ export class CatalogueState {
   #createPartitioned(
     command: CommandOf<"createPartitioned"> & { readonly clockUs: number },
   ): CatalogueOutcome {
-    const { name, topicCountMax, settings, partitions } = command;
+    const { name, topicCountMax, settings, partitions, restoreSource } = command;
     if (partitions.length < 2 || partitions.length !== settings.partitions)
       return refuse("FIELD_INVALID", { field: "partitions" });
     const refusal = this.#refusalOfTopic(name, topicCountMax, partitions);
@@ -541,7 +546,7 @@ export class CatalogueState {
     // The topic has an ID of its own, so that it is never mistaken for its first partition.
     this.#nextTopicId += 1;
     const entries = partitions.map((places, partition) =>
-      this.#addEntry(partitionName(name, partition), settings, places),
+      this.#addEntry(partitionName(name, partition), settings, places, restoreSource),
     );
     return { kind: "createdPartitioned", entries };
   }
@@ -560,7 +565,12 @@ export class CatalogueState {
     return refuse("PLACEMENT_STALE", { topic: name });
   }
 
-  #addEntry(name: string, settings: TopicSettings, places: readonly WantedPlace[]): CatalogueEntry {
+  #addEntry(
+    name: string,
+    settings: TopicSettings,
+    places: readonly WantedPlace[],
+    restoreSource = "",
+  ): CatalogueEntry {
     const entry: CatalogueEntry = {
       name,
       id: this.#nextTopicId,
@@ -568,6 +578,7 @@ export class CatalogueState {
       settings,
       replicationFactor: settings.replicationFactor ?? 0,
       ...newPartition(places, () => this.#giveReplicaId()),
+      ...(restoreSource !== "" && { restoreSource }),
     };
     this.#nextTopicId += 1;
     this.#topics.set(entry);

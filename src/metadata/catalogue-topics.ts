@@ -1,14 +1,13 @@
 import { ByteWriter } from "../base/bytes.ts";
-import { type Decoded, INTEGER, struct, TEXT } from "../base/codec.ts";
-import { partitionName } from "../base/partitions.ts";
+import { type Codec, type Decoded, INTEGER, struct, TEXT } from "../base/codec.ts";
+import { parsePartitionName, partitionName } from "../base/partitions.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { type PartitionedTopic, partitionOf } from "../topics/partitioning.ts";
 import { TOPIC_SETTING_TABLE } from "../topics/settings.ts";
 import type { TopicFilter } from "../topics/topics.ts";
 import { PLACEMENT } from "./members.ts";
 
-/** A topic with one partition, or one partition of a partitioned topic under a name such as `events~3`. */
-export const TOPIC_ENTRY = struct({
+const ENTRY_FIELDS = struct({
   name: TEXT,
   id: INTEGER,
   createTimeUs: INTEGER,
@@ -18,7 +17,25 @@ export const TOPIC_ENTRY = struct({
   replicationFactor: INTEGER,
   ...PLACEMENT,
 });
-export type CatalogueEntry = Decoded<typeof TOPIC_ENTRY>;
+
+/** A topic with one partition, or one partition of a partitioned topic under a name such as `events~3`. */
+export type CatalogueEntry = Decoded<typeof ENTRY_FIELDS> & {
+  /** Identifies the archived topic, if a restore has created this partition. */
+  readonly restoreSource?: string;
+};
+
+/** {@link ENTRY_FIELDS}, and for a partition `[restore source: text]`, which is empty if there is none. */
+export const TOPIC_ENTRY: Codec<CatalogueEntry> = {
+  write: (writer, entry) => {
+    ENTRY_FIELDS.write(writer, entry);
+    if (parsePartitionName(entry.name) !== undefined) writer.text(entry.restoreSource ?? "");
+  },
+  read: (reader) => {
+    const entry = ENTRY_FIELDS.read(reader);
+    const restoreSource = parsePartitionName(entry.name) === undefined ? "" : reader.text();
+    return restoreSource === "" ? entry : { ...entry, restoreSource };
+  },
+};
 
 /** Most bytes of a topic in the catalogue, with all names of the greatest length and as many places as may be. */
 export const TOPIC_ENTRY_BYTES_MAX = 2_048;

@@ -60,12 +60,13 @@ export const FIND_DELETED_TOPICS = operation(
 interface BeginRequest extends TopicRequest {
   readonly state: Uint8Array;
   readonly topicsMade: number;
+  readonly source: string;
 }
 
 export const BEGIN_RESTORE = operation(
   TOPIC_TO_CATALOGUE,
-  (node, { topic, state, topicsMade }: BeginRequest, caller) =>
-    node.present.backups.begin(topic, state, topicsMade, { caller }),
+  (node, { topic, state, topicsMade, source }: BeginRequest, caller) =>
+    node.present.backups.begin(topic, state, topicsMade, { caller }, source),
 );
 
 /** One step of a restore. All steps must name the same archived topic as their `source`. */

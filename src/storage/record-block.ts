@@ -21,6 +21,8 @@ export interface CapturedTopic {
   readonly name: string;
   /** When the topic was created. A server of release 0.2.0 does not report it. */
   readonly createTimeUs?: number | undefined;
+  /** Set for a partition of a partitioned topic. */
+  readonly partitionCount?: number | undefined;
   /** By the clock of the topic's leader, and not before the last record's append time. */
   readonly timeUs: number;
   readonly startOffset: number;

@@ -273,6 +273,12 @@ export function decodeEviction(
   return isOwn && isStoredPlace(stored) ? fromStored(stored) : undefined;
 }
 
+/** The key of the stream that a record of {@link evictionOf} belongs to; undefined for any other value. */
+export function streamOfEviction(value: Uint8Array): string | undefined {
+  const stored = parseJson(value);
+  return Array.isArray(stored) && typeof stored[3] === "string" ? stored[3] : undefined;
+}
+
 /** No state has the prefix twice. A name and an id together may not fit into a key, so the name is in the value. */
 export function producerKeyOf({ key }: StreamPlace, id: string): Uint8Array {
   const hash = toNumber(hashOfKey(encodeText(key))).toString(16);

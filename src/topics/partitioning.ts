@@ -25,13 +25,18 @@ interface Entry {
   readonly settings: TopicSettings;
 }
 
+/** The ID of the topic whose partition `index` has the ID `partitionId`. */
+export function topicIdOf(partitionId: number, index: number): number {
+  return partitionId - 1 - index;
+}
+
 /** Returns undefined for a topic that is not partitioned. */
 export function partitionOf({ id, name, settings }: Entry): Partition | undefined {
   const parsed = parsePartitionName(name);
   if (parsed === undefined) return undefined;
   const topic = {
     name: parsed.topic,
-    id: id - 1 - parsed.partition,
+    id: topicIdOf(id, parsed.partition),
     partitionCount: settings.partitions ?? 1,
     isByKey: settings.partitioning !== PARTITIONED_BY_CLIENT,
   };

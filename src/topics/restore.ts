@@ -7,7 +7,7 @@ import type { CommandOf } from "./commands.ts";
 import { ID_BASE_MIN, IDS_LOST_MAX } from "./id-base.ts";
 
 const POINT = struct({
-  /** Names the archived topic, and up to when: a restore that is begun again must be of the same one. */
+  /** Names the archived topic, and up to when: a restore that is begun again must be of the same one. Empty before the first block. */
   source: TEXT,
   /** False while the restore is under way: nobody else may use the topic. */
   isDone: FLAG,
@@ -80,6 +80,11 @@ export function wholeState({ partialState }: RestorePoint): Uint8Array {
 export function restoredMarksBefore(point: RestorePoint | undefined): number {
   if (point === undefined || point.gapEnd === 0) return 0;
   return Math.min(Number(/~(\d+)/.exec(point.source)?.[1] ?? 0), point.gapEnd);
+}
+
+/** What the source of every step begins with when a partition is restored. @param source that of the whole topic */
+export function partitionSourcePrefix(source: string, partition: number): string {
+  return `${source}#${partition}/`;
 }
 
 /** The floor for epochs after a restore below feature level 8: above all that the archived topic has issued. */

@@ -198,6 +198,13 @@ export class TopicState {
     });
   }
 
+  /** The state of a partition that a restore has created. It is unavailable before it has its first block. */
+  static awaitingRestore(settings: TopicSettings): TopicState {
+    const state = TopicState.empty(settings);
+    state.#restore = { source: "", isDone: false, epochFloor: 0, gapEnd: 0 };
+    return state;
+  }
+
   get settings(): TopicSettings {
     return this.#settings;
   }
@@ -564,7 +571,7 @@ export class TopicState {
   /** Only a topic that never had anything takes the first block, and then only those that follow. */
   #restoreBlock({ source, block }: CommandOf<"restore">): TopicOutcome {
     const { firstOffset, endOffset, count, appendTimesUs } = block;
-    if (this.#restore === undefined) {
+    if (this.#restore === undefined || this.#restore.source === "") {
       const isUnused = this.#producers.count === 0 && this.#groups.isUnused;
       if (this.#nextOffset > 0 || !isUnused) return refuse("TOPIC_NOT_EMPTY", {});
       this.#restore = { source, isDone: false, epochFloor: 0, gapEnd: 0 };

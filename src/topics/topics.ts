@@ -301,13 +301,16 @@ export interface TopicBackups {
    * Makes the topic, unless there is one of that name. To be called at the leader of the catalogue.
    * @param state archived: the new topic gets its settings
    * @param topicsMade of the archived cluster: later ids are above those that it has given since
-   * @throws FIELD_INVALID when `state` cannot be read; FEATURE_LEVEL_LOW; as {@link Topics.create}
+   * @param source identifies an archived topic that is partitioned. All of its partitions are created unavailable
+   * @throws FIELD_INVALID when `state` cannot be read; FEATURE_LEVEL_LOW; as {@link Topics.create}; TOPIC_NOT_EMPTY if
+   *   either topic is partitioned, and the existing one was not created for this source
    */
   begin(
     topic: string,
     state: Uint8Array,
     topicsMade: number,
     waiting: Waiting,
+    source?: string,
   ): Promise<BegunRestore>;
   /**
    * Appends a block if it is the next one. Safe to repeat. To be called at the topic's

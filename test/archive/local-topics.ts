@@ -5,7 +5,9 @@ import {
   type RestoreTarget,
   restoreTopic,
 } from "../../src/archive/restore.ts";
+import type { PartitionedTarget } from "../../src/archive/restore-partitions.ts";
 import type { TopicSource } from "../../src/archive/upload.ts";
+import { partitionName } from "../../src/base/partitions.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { readToEnd } from "../support/topic-reads.ts";
 import type { MemoryStore } from "./memory-store.ts";
@@ -30,6 +32,27 @@ export function targetOf({ topics }: Node, keepsRecords = false): RestoreTarget 
     restore: (source, block) => topics.backups.restore(topic, id, source, block, {}),
     async end(source, endOffset, { bytes: state }) {
       await topics.backups.end(topic, id, source, { endOffset, keepsRecords, state }, {});
+    },
+  };
+}
+
+/** As {@link targetOf}, for a partitioned topic. @param onCall is called before each call, and may throw */
+export function partitionsOf({ topics: { backups } }: Node, onCall = () => {}): PartitionedTarget {
+  return {
+    async begin(name, { bytes, topicsMade }, topicSource) {
+      onCall();
+      const { topicId } = await backups.begin(name, bytes, topicsMade, {}, topicSource);
+      return (partition) => ({
+        async restore(source, block) {
+          onCall();
+          return await backups.restore(partitionName(name, partition), topicId, source, block, {});
+        },
+        async end(source, endOffset, { bytes: state }) {
+          onCall();
+          const end = { endOffset, keepsRecords: false, state };
+          await backups.end(partitionName(name, partition), topicId, source, end, {});
+        },
+      });
     },
   };
 }

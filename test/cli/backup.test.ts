@@ -6,7 +6,7 @@ import { after, before, test } from "node:test";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { emptyBlock } from "../../src/archive/restore.ts";
 import { KIB } from "../../src/base/units.ts";
-import { remoteTarget, remoteTopic } from "../../src/cli/commands/backup.ts";
+import { remoteTarget, remoteTopic } from "../../src/cli/backup-client.ts";
 import { PRODUCER_ID } from "../../src/topics/names.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producers.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";

@@ -5,7 +5,7 @@ import { after, before, test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { ImportPositions } from "../../src/cli/import-positions.ts";
-import { ImportTarget } from "../../src/cli/import-target.ts";
+import { ImportTopic } from "../../src/cli/import-topic.ts";
 import type { ServerConnection } from "../../src/cli/server-connection.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
@@ -224,13 +224,11 @@ test("an import notices that others have appended to its topic", async () => {
     callOptions: { timeoutMs: 10_000, signal },
   };
   for (const isBusy of [false, true]) {
-    const target = await ImportTarget.open(
-      connection as unknown as ServerConnection,
-      "busy",
-      signal,
-    );
+    const topic = await ImportTopic.open(connection as unknown as ServerConnection, "busy", signal);
     if (isBusy) await send(server, "POST", "busy", "other");
-    assert.ok(target.add(0, { value: Uint8Array.of(1) }));
+    const record = { value: Uint8Array.of(1) };
+    const target = topic.targetOf(0, record);
+    assert.ok(target.add(0, record));
     await target.finish(undefined);
     assert.equal(target.isInterleaved, isBusy);
   }

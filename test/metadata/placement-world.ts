@@ -93,7 +93,10 @@ export class PlacementWorld {
     const partitions = planPartitions(this.layout(), name, replicationFactor, count);
     const settings = { replicationFactor, partitions: count };
     const topic = { name, topicCountMax: 100_000, settings, partitions };
-    assert.equal(this.apply({ kind: "createPartitioned", ...topic }).kind, "createdPartitioned");
+    assert.equal(
+      this.apply({ kind: "createPartitioned", restoreSource: "", ...topic }).kind,
+      "createdPartitioned",
+    );
   }
 
   happen(event: Event): void {

@@ -107,7 +107,7 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
   },
   skip: { kind: "skip", clockUs: 13, topicsBefore: 9 },
   createPartitioned: {
-    ...{ kind: "createPartitioned", clockUs: 14, name: "p", topicCountMax: 9 },
+    ...{ kind: "createPartitioned", clockUs: 14, name: "p", topicCountMax: 9, restoreSource: "" },
     ...{ settings: { partitions: 2 }, partitions: [placesOf("n1"), placesOf("n1")] },
   },
 };

@@ -1,53 +1,47 @@
-import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
+import { Code, ConnectError } from "@connectrpc/connect";
 import { AccessState } from "../../access/access-state.ts";
 import { archivedCluster, backUpCluster } from "../../archive/cluster-archive.ts";
-import { hashOf } from "../../archive/heads.ts";
+import {
+  lostPartitionIds,
+  printPartitions,
+  type WholeTopic,
+  wholeTopics,
+} from "../../archive/partitioned-topics.ts";
 import { purgeDeletedTopics } from "../../archive/purge.ts";
 import {
   archivedClusters,
   archivedTopicIds,
   archivedTopics,
   type RestoredTopic,
-  type RestoreTarget,
+  type RestoreOptions,
   restoreTopic,
 } from "../../archive/restore.ts";
+import { restorePartitions } from "../../archive/restore-partitions.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import { openStore } from "../../archive/target.ts";
-import type { ArchivedTopic } from "../../archive/topic-archive.ts";
-import { TopicChoice } from "../../archive/topic-choice.ts";
-import { backUpTopic, type TopicSource } from "../../archive/upload.ts";
-import { Backoff } from "../../base/backoff.ts";
-import { ByteReader, EMPTY_BYTES, MalformedBytesError } from "../../base/bytes.ts";
-import { ProglogError } from "../../base/errors.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
+import { type ChosenTopic, TopicChoice } from "../../archive/topic-choice.ts";
+import { type BackedUpTopic, backUpTopic, type TopicSource } from "../../archive/upload.ts";
+import { ByteReader, MalformedBytesError } from "../../base/bytes.ts";
+import { parsePartitionName, partitionName, topicOfName } from "../../base/partitions.ts";
 import { DAY_MS } from "../../base/units.ts";
-import { WEB_RANDOM } from "../../client-core/random.ts";
-import { BackupService } from "../../gen/proglog/v1/backup_service_pb.ts";
 import type { Topic } from "../../gen/proglog/v1/topic_service_pb.ts";
-import { SystemClock } from "../../platform/runtime.ts";
 import { duration } from "../../server/setting-types.ts";
-import { type ArchivedBlock, BLOCK_BYTES_MAX } from "../../storage/record-block.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
-import { TopicState } from "../../topics/topic-state.ts";
+import { remotePartitions, remoteTarget, remoteTopic, repeating } from "../backup-client.ts";
 import { backUpDirectory, openBackupSource } from "../backup-directory.ts";
+import {
+  describePartitions,
+  printArchive,
+  printRestored,
+  printSaved,
+  withProgress,
+} from "../backup-output.ts";
 import { failureOf } from "../client/failure.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, endingOf, UsageError } from "../errors.ts";
-import {
-  type Cell,
-  countRecords,
-  plural,
-  printSizeRoughly,
-  progressOf,
-  table,
-} from "../results.ts";
-import {
-  SERVER_FLAGS,
-  type ServerConnection,
-  withLimits,
-  withServer,
-} from "../server-connection.ts";
+import { plural } from "../results.ts";
+import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
 import { printTime, time } from "../time.ts";
 
 const ARCHIVE_HELP = "A local directory, or an S3 bucket as s3://BUCKET/PREFIX.";
@@ -90,7 +84,7 @@ export const backupCommand: Command = {
     ...SERVER_FLAGS,
   ],
   details: [
-    "Each topic is saved as a consistent snapshot of its records, settings, consumer groups, producers and fencing tokens. Topics are saved one after another, so their snapshots can be minutes apart.",
+    "Each topic is saved as a consistent snapshot of its records, settings, consumer groups, producers and fencing tokens. Topics are saved one after another, so their snapshots can be minutes apart. So are the partitions of a topic.",
     "To resume an interrupted backup, run the command again.",
     "With --from-dir, the backup includes the journal, even entries that the server did not know were committed. The backup gets its own cluster ID, so it never modifies the cluster's archive in TARGET. The command reports what may be missing. If it has to skip a topic, it exits with code 1, and the other topics can still be restored.",
   ],
@@ -129,13 +123,18 @@ async function backUpRunning(
   const names = given.length === 0 ? topics.map(({ name }) => name) : given;
   let clusterId = "";
   await each(names, context, async (topic) => {
-    const source = remoteTopic(server.transport, topic, server.callOptions);
+    const saved: BackedUpTopic[] = [];
     try {
-      ({ clusterId } = await saveTopic(store, topic, source, retentionMs, context));
+      await withPartitions(topic, context, async (name, topicId) => {
+        const source = remoteTopic(server.transport, name, server.callOptions, topicId);
+        saved.push(await saveTopic(store, name, source, retentionMs, context));
+      });
     } catch (thrown) {
-      const isGone = GONE.includes(failureOf(thrown).reason ?? "");
-      if (given.length > 0 || !isGone) throw thrown;
+      if (given.length > 0 || !isGone(thrown)) throw thrown;
       context.say(`Topic ${topic} was deleted during the backup`);
+    } finally {
+      clusterId = saved[0]?.clusterId ?? clusterId;
+      printSaved(topic, saved, context);
     }
   });
   if (given.length === 0 && clusterId !== "") {
@@ -144,25 +143,53 @@ async function backUpRunning(
   }
 }
 
-/** Uploads one topic and prints the result. */
+function isGone(thrown: unknown): boolean {
+  return GONE.includes(failureOf(thrown).reason ?? "");
+}
+
+/** Runs `save` for a topic, or for each of its partitions. A partition that fails does not stop the others. */
+async function withPartitions(
+  topic: string,
+  context: CommandContext,
+  save: (name: string, topicId: bigint) => Promise<void>,
+): Promise<void> {
+  const metadata = await save(topic, 0n).catch((thrown) => {
+    const failure = failureOf(thrown);
+    if (failure.reason !== "PARTITION_REQUIRED") throw thrown;
+    return failure.metadata;
+  });
+  if (metadata === undefined) return;
+  const failed: number[] = [];
+  let ending: ReturnType<typeof endingOf> | undefined;
+  for (let partition = 0; partition < Number(metadata["partitionCount"]); partition += 1) {
+    try {
+      await save(partitionName(topic, partition), BigInt(metadata["topicId"] ?? 0));
+    } catch (thrown) {
+      if (isGone(thrown) || context.interrupted.aborted) throw thrown;
+      failed.push(partition);
+      ending ??= endingOf(thrown);
+    }
+  }
+  if (ending === undefined) return;
+  const lines = [`Cannot back up ${printPartitions(failed)} of topic "${topic}"`, ...ending.lines];
+  throw new CommandError(lines.join("\n"), { exitCode: ending.exitCode });
+}
+
+/** Uploads one topic or partition. */
 async function saveTopic(
   store: ArchiveStore,
-  topic: string,
+  name: string,
   source: TopicSource,
   retentionMs: number,
   context: CommandContext,
-): ReturnType<typeof backUpTopic> {
-  const done = await withProgress(topic, "records copied", context, (show) =>
+): Promise<BackedUpTopic> {
+  const done = await withProgress(name, "records copied", context, (show) =>
     backUpTopic(store, source, retentionMs, ({ doneOffsets, offsets }) => {
       show(doneOffsets, doneOffsets / Math.max(1, offsets));
     }),
   );
-  const { name: _, fault, ...fields } = done;
-  const { startOffset, nextOffset, uploadedBytes } = fields;
-  if (fault !== undefined) context.say(`All records of topic ${topic} were copied again. ${fault}`);
-  const copied = `${printSizeRoughly(uploadedBytes)} copied`;
-  const text = `${topic}  offsets ${startOffset} to ${nextOffset}  ${copied}\n`;
-  context.print(toJson({ topic, ...fields }), text);
+  if (done.fault !== undefined)
+    context.say(`All records of topic ${name} were copied again. ${done.fault}`);
   return done;
 }
 
@@ -254,7 +281,7 @@ export const restoreCommand: Command = {
     { name: "SOURCE", help: ARCHIVE_HELP },
     {
       name: "TOPIC",
-      help: "Topics to restore. Default: all topics.",
+      help: "Topics to restore, or single partitions such as events~3. Default: all topics.",
       isOptional: true,
       isRepeatable: true,
     },
@@ -265,7 +292,14 @@ export const restoreCommand: Command = {
       "--inexact",
       "If a topic cannot be restored exactly as it was, restore what the archive has instead of failing.",
     ),
-    flag("--as NAME", "Restore the topic under this name. Requires exactly one TOPIC."),
+    flag(
+      "--allow-missing",
+      "If the archive lacks partitions of a topic, restore the others and leave these empty, instead of failing.",
+    ),
+    flag(
+      "--as NAME",
+      "Restore the topic under this name. Requires exactly one TOPIC, or partitions of one.",
+    ),
     flag(
       "--cluster ID",
       "Cluster whose topics to restore. Required if the archive contains several clusters.",
@@ -285,16 +319,18 @@ export const restoreCommand: Command = {
   details: [
     "A restored topic has the same records, offsets and append times as the original, but a new ID. Consumer groups resume from their saved positions. Idempotent producers must be opened again.",
     "If the archive lacks records that a topic had at the --until time, the topic is not restored, and the error gives the nearest times that can be restored exactly.",
+    "A partitioned topic is restored only if the archive has all of its partitions, and the topic must not exist yet. If you name single partitions, the others stay unavailable until you restore them too, for example from the backup of another stopped server.",
     "A topic cannot be used until it is completely restored. To resume an interrupted restore, run the command again. To abandon it, run `proglog topic delete`.",
   ],
   async run(input, context) {
     const name = input.value("as");
     const given = input.repeatedArgument("TOPIC");
-    if (name !== undefined && given.length !== 1)
+    if (name !== undefined && new Set(given.map(topicOfName)).size !== 1)
       throw new UsageError("--as requires exactly one TOPIC");
     const untilUs = input.read("until", time());
     const keepsRecords = input.has("keep-records");
     const mayBeInexact = input.has("inexact");
+    const allowsMissing = input.has("allow-missing");
     await withStore(input.argument("SOURCE"), context, async (store) => {
       const wanted = input.value("cluster");
       if (input.has("list")) return await list(store, wanted, context);
@@ -302,27 +338,24 @@ export const restoreCommand: Command = {
         return withServer(input, context, clusterIdOf);
       });
       const cluster = await archivedCluster(store, clusterId, untilUs);
-      const topics = await archivedTopics(store, clusterId);
+      const topics = wholeTopics(await archivedTopics(store, clusterId));
       const choice = new TopicChoice(store, topics, cluster, untilUs);
-      const names = given.length > 0 ? given : await choice.names();
+      const names = given.length > 0 ? given.map(topicOfName) : await choice.names();
       if (names.length === 0 && untilUs !== undefined) throw noTopicYet(untilUs, store);
       await withServer(input, context, async (server) => {
+        const lostIds = lostPartitionIds(topics);
+        const options = { name, untilUs, mayBeInexact, allowsMissing, keepsRecords, lostIds };
         await each([...new Set(names)], context, async (named) => {
           const topic = await choice.topicNamed(named, given.length === 0, mayBeInexact);
           if (topic === undefined) throw notArchived(named, store);
           for (const line of await describeChoice(topic, choice, untilUs)) context.say(line);
-          const target = remoteTarget(server.transport, keepsRecords, server.callOptions);
-          const done = await withProgress(named, "records restored", context, (show) => {
-            const onProgress = (progress: RestoredTopic) => show(progress.restoredRecords);
-            return restoreTopic(store, topic, target, { name, untilUs, mayBeInexact, onProgress });
-          });
-          const { name: restored, startOffset, nextOffset, restoredRecords, restoredBytes } = done;
-          const flaws = [topic.doubt, done.flaw].filter((flaw) => flaw !== undefined);
-          sayDifferences({ ...done, flaw: flaws.join("; ") || undefined }, untilUs, context);
-          if (!keepsRecords) await warnOfRetention(restored, server, context);
-          const text = `${restored}  offsets ${startOffset} to ${nextOffset}  ${countRecords(restoredRecords)} restored\n`;
-          const fields = { startOffset, nextOffset, restoredRecords, restoredBytes };
-          context.print(toJson({ topic: restored, ...fields }), text);
+          const restore = { ...options, store, server, only: namedPartitions(topic, given) };
+          await (topic.partitions === undefined ? restorePlain : restorePartitioned)(
+            topic,
+            restore,
+            context,
+          );
+          if (!keepsRecords) await warnOfRetention(name ?? named, server, context);
         });
         // Last, since the caller may not exist in the restored access. Always the newest one, whatever --until
         // says: what was revoked since stays revoked.
@@ -333,28 +366,98 @@ export const restoreCommand: Command = {
   },
 };
 
-/** Shows on the terminal how far `work` is with a topic. @param counted `records copied` */
-async function withProgress<T>(
-  topic: string,
-  counted: string,
+interface Restore extends RestoreOptions {
+  readonly store: ArchiveStore;
+  readonly server: ServerConnection;
+  readonly keepsRecords: boolean;
+  readonly allowsMissing: boolean;
+  /** See {@link lostPartitionIds}. */
+  readonly lostIds: number;
+  /** See {@link namedPartitions}. */
+  readonly only: readonly number[] | undefined;
+}
+
+/** The partitions of a topic that the arguments name, rising. Undefined if they mean the whole topic. */
+function namedPartitions(
+  { name, partitionCount = 0 }: WholeTopic,
+  given: readonly string[],
+): number[] | undefined {
+  if (given.length === 0 || given.includes(name)) return undefined;
+  const named = [...new Set(given)]
+    .flatMap((one) => parsePartitionName(one) ?? [])
+    .filter(({ topic }) => topic === name);
+  const partitions = named.map(({ partition }) => partition).sort((left, right) => left - right);
+  const unknown = partitions.find((partition) => partition >= partitionCount);
+  if (unknown === undefined) return partitions;
+  throw new CommandError(`The archived topic "${name}" has no partition ${unknown}`, {
+    exitCode: EXIT.notFound,
+  });
+}
+
+async function restorePlain(
+  topic: ChosenTopic,
+  restore: Restore,
   context: CommandContext,
-  work: (show: (count: number, share?: number) => void) => Promise<T>,
-): Promise<T> {
-  const progress = progressOf(counted);
-  let line = "";
-  const endProgress = context.showProgress("none", () => `${topic}: ${line}`);
-  try {
-    return await work((count, share) => {
-      line = progress(count, share);
-    });
-  } finally {
-    endProgress();
+): Promise<void> {
+  const { store, server, keepsRecords, lostIds, untilUs } = restore;
+  const target = remoteTarget(server.transport, keepsRecords, server.callOptions, lostIds);
+  const done = await withProgress(topic.name, "records restored", context, (show) => {
+    const onProgress = (progress: RestoredTopic) => show(progress.restoredRecords);
+    return restoreTopic(store, topic, target, { ...restore, onProgress });
+  });
+  const flaws = [topic.doubt, done.flaw].filter((flaw) => flaw !== undefined);
+  sayDifferences({ ...done, flaw: flaws.join("; ") || undefined }, untilUs, context);
+  printRestored(done.name, [done], undefined, context);
+}
+
+async function restorePartitioned(
+  topic: ChosenTopic,
+  restore: Restore,
+  context: CommandContext,
+): Promise<void> {
+  const { store, server, keepsRecords, lostIds, untilUs, only, name = topic.name } = restore;
+  const target = remotePartitions(server.transport, keepsRecords, server.callOptions, lostIds);
+  const partitions = await withProgress(topic.name, "records restored", context, (show) => {
+    const counts = new Map<string, number>();
+    let total = 0;
+    const onProgress = ({ name: partition, restoredRecords }: RestoredTopic) => {
+      total += restoredRecords - (counts.get(partition) ?? 0);
+      counts.set(partition, restoredRecords);
+      show(total);
+    };
+    return restorePartitions(store, topic, target, { ...restore, onProgress });
+  });
+  const latestOf = (timeOf: (partition: RestoredTopic) => number) =>
+    Math.max(...partitions.map(timeOf));
+  const flaws = partitions.flatMap(({ partition, flaw }) =>
+    flaw === undefined ? [] : `in partition ${partition}, ${flaw}`,
+  );
+  const whole = {
+    name,
+    wasRestored: partitions.every(({ wasRestored }) => wasRestored),
+    flaw: [...(topic.doubt === undefined ? [] : [topic.doubt]), ...flaws].join("; ") || undefined,
+    stateTimeUs: latestOf(({ stateTimeUs }) => stateTimeUs),
+    newestTimeUs: latestOf(({ newestTimeUs }) => newestTimeUs),
+  };
+  sayDifferences(whole, untilUs, context);
+  for (const line of describePartitions(name, partitions)) context.say(line);
+  if (only !== undefined && only.length !== topic.partitionCount) {
+    context.say(
+      `Topic ${name}: this command has restored only ${printPartitions(only)}. Any other partition is unavailable until it is restored too`,
+    );
   }
+  printRestored(name, partitions, topic.partitionCount, context);
 }
 
 /** Says how a restored topic differs, or may differ, from what was asked for. */
 function sayDifferences(
-  { name, wasRestored, flaw, stateTimeUs, newestTimeUs }: RestoredTopic,
+  {
+    name,
+    wasRestored,
+    flaw,
+    stateTimeUs,
+    newestTimeUs,
+  }: Pick<RestoredTopic, "name" | "wasRestored" | "flaw" | "stateTimeUs" | "newestTimeUs">,
   untilUs: number | undefined,
   context: CommandContext,
 ): void {
@@ -384,9 +487,11 @@ async function warnOfRetention(
   context: CommandContext,
 ): Promise<void> {
   // The restore is complete even when the caller may not ask for the topic.
-  const found = await topics.getTopic({ topic }).catch(() => undefined);
+  const found = await topics.getTopic({ topic, includePartitions: true }).catch(() => undefined);
   const retentionMs = Number(found?.topic?.effectiveSettings?.retentionAge?.seconds ?? 0) * 1_000;
-  const lastMs = Number(found?.status?.lastAppendTimeUnixUs ?? 0) / 1_000;
+  const statuses = [found?.status, ...(found?.partitions ?? []).map(({ status }) => status)];
+  const lastMs =
+    Math.max(...statuses.map((status) => Number(status?.lastAppendTimeUnixUs ?? 0))) / 1_000;
   if (retentionMs === 0 || lastMs === 0 || Date.now() - lastMs < retentionMs) return;
   context.say(
     `All records of topic ${topic} are older than its retention age and will be removed. To keep them, delete the topic and restore it with --keep-records`,
@@ -530,7 +635,7 @@ const NAMESAKES_MAX = 10;
 
 /** Says which other topics have had the name, and when the chosen one did not exist yet. */
 async function describeChoice(
-  topic: ArchivedTopic,
+  topic: WholeTopic,
   choice: TopicChoice,
   untilUs: number | undefined,
 ): Promise<readonly string[]> {
@@ -568,154 +673,10 @@ async function list(
   wanted: string | undefined,
   context: CommandContext,
 ): Promise<void> {
-  const rows: Cell[][] = [];
-  const lines: string[] = [];
+  const clusters: WholeTopic[][] = [];
   for (const clusterId of await archivedClusters(store)) {
     if (wanted !== undefined && clusterId !== wanted) continue;
-    for (const { name: topic, topicId, state } of await archivedTopics(store, clusterId)) {
-      const { startOffset, nextOffset, timeUs } = state ?? {};
-      const saved = timeUs === undefined ? "unfinished" : printTime(timeUs);
-      rows.push([topic, startOffset, nextOffset, saved, clusterId, topicId]);
-      const place = state === undefined ? {} : { startOffset, nextOffset, timeUs };
-      lines.push(toJson({ topic, clusterId, topicId, ...place }));
-    }
+    clusters.push(wholeTopics(await archivedTopics(store, clusterId)));
   }
-  const head = ["TOPIC", "FIRST", "NEXT", "SAVED", "CLUSTER", "ID"];
-  context.print(lines.join("\n"), table(head, rows));
-}
-
-/** As the API writes JSON: numbers of 64 bits are texts. */
-function toJson(fields: Readonly<Record<string, string | number | undefined>>): string {
-  const texts = Object.entries(fields).map(([name, value]) => [name, `${value}`]);
-  return JSON.stringify(Object.fromEntries(texts));
-}
-
-type CallLimits = ServerConnection["callOptions"];
-
-/** Makes calls of BackupService. All of them may be repeated, so a fail-over is no reason to give up. */
-function repeating(transport: Transport, limits: CallLimits) {
-  const client = createClient(BackupService, withLimits(transport, limits));
-  const clock = new SystemClock();
-  return async <T>(call: (service: typeof client) => Promise<T>): Promise<T> => {
-    const startMs = performance.now();
-    const backoff = new Backoff(WEB_RANDOM);
-    for (;;) {
-      try {
-        return await call(client);
-      } catch (thrown) {
-        const { isRetryable, reason } = failureOf(thrown);
-        const leftMs = startMs + limits.timeoutMs - performance.now();
-        const mayPass = isRetryable && reason !== "TOPIC_RESTORING";
-        if (!mayPass || leftMs <= 0 || limits.signal.aborted) throw thrown;
-        await pauseUnlessAborted(clock, Math.min(backoff.nextDelayMs(), leftMs), limits.signal);
-      }
-    }
-  };
-}
-
-/** A topic of a cluster, to be saved. */
-export function remoteTopic(transport: Transport, topic: string, limits: CallLimits): TopicSource {
-  const repeat = repeating(transport, limits);
-  let topicId = 0n;
-  /** The next block, which is requested while the caller uses this one. */
-  let ahead: { from: number; to: number; block: Promise<ArchivedBlock> } | undefined;
-  const ask = async (firstOffset: number, endOffset: number): Promise<ArchivedBlock> => {
-    const range = { firstOffset: BigInt(firstOffset), endOffset: BigInt(endOffset) };
-    const request = { topic, topicId, ...range };
-    const read = await repeat((client) => client.readBlock(request)).catch((cause) => {
-      const { reason, message } = failureOf(cause);
-      if (reason !== "OFFSET_OUT_OF_RANGE") throw cause;
-      throw new ProglogError(reason, message, { cause });
-    });
-    const { block, endOffset: next, marksBefore } = read;
-    const cleanOffset = read.cleanOffset === undefined ? undefined : Number(read.cleanOffset);
-    return { block, endOffset: Number(next), marksBefore: Number(marksBefore), cleanOffset };
-  };
-  return {
-    async capture() {
-      const captured = await repeat((client) => client.captureTopic({ topic, topicId }));
-      topicId = captured.topicId;
-      return {
-        clusterId: captured.clusterId,
-        topicId: Number(captured.topicId),
-        name: topic,
-        createTimeUs: Number(captured.createTimeUnixUs) || undefined,
-        timeUs: Number(captured.captureTimeUnixUs),
-        startOffset: Number(captured.firstOffset),
-        nextOffset: Number(captured.nextOffset),
-        diskBytes: Number(captured.diskBytes),
-        topicsMade: Number(captured.topicsMade),
-        state: captured.state,
-        hasPartLists: captured.partLists,
-      };
-    },
-    async read(firstOffset, endOffset) {
-      const isNext = ahead?.from === firstOffset && ahead.to === endOffset;
-      const asked = isNext ? ahead?.block : undefined;
-      ahead = undefined;
-      const read = await (asked ?? ask(firstOffset, endOffset));
-      if (read.endOffset < endOffset) {
-        const block = ask(read.endOffset, endOffset);
-        block.catch(() => {}); // whoever asks for it gets the error
-        ahead = { from: read.endOffset, to: endOffset, block };
-      }
-      return read;
-    },
-  };
-}
-
-/** A larger state is sent in pieces. They are as large as the blocks of records. */
-const PIECE_BYTES = BLOCK_BYTES_MAX;
-
-/**
- * A topic of a cluster, to be restored.
- * @param keepRecords without retention, which might remove old records at once
- */
-export function remoteTarget(
-  transport: Transport,
-  keepRecords: boolean,
-  limits: CallLimits,
-): RestoreTarget {
-  const repeat = repeating(transport, limits);
-  let topic = { topic: "", topicId: 0n };
-  let takesPieces = false;
-  const sendState = async (source: string, state: Uint8Array) => {
-    const stateId = hashOf([state]);
-    const totalBytes = BigInt(state.length);
-    // Another restore of the same topic may send its own state: then this one begins anew, a few times.
-    let callsLeft = 4 * Math.ceil(state.length / PIECE_BYTES);
-    for (let position = 0; position < state.length; callsLeft -= 1) {
-      if (callsLeft === 0) {
-        const message = `Cannot restore topic "${topic.topic}": another restore of this topic is in progress`;
-        throw new ProglogError("TOPIC_NOT_EMPTY", message);
-      }
-      const piece = state.subarray(position, position + PIECE_BYTES);
-      const part = { source, stateId, totalBytes, position: BigInt(position), piece };
-      const answer = await repeat((client) => client.restoreState({ ...topic, ...part }));
-      position = Number(answer.nextPosition);
-    }
-  };
-  return {
-    async begin(name, { bytes, topicsMade }) {
-      // The new topic needs its settings only.
-      const isLarge = bytes.length > PIECE_BYTES;
-      const state = isLarge ? TopicState.empty(TopicState.decode(bytes).settings).encode() : bytes;
-      const request = { topic: name, state, topicsMade: BigInt(topicsMade) };
-      const begun = await repeat((client) => client.beginRestore(request));
-      topic = { topic: name, topicId: begun.topicId };
-      takesPieces = begun.statePieces;
-    },
-    async restore(source, block) {
-      const request = { ...topic, source, block };
-      const { nextOffset, isDone } = await repeat((client) => client.restoreBlock(request));
-      return { nextOffset: Number(nextOffset), isDone };
-    },
-    async end(source, endOffset, { bytes }) {
-      const isInPieces = takesPieces && bytes.length > PIECE_BYTES;
-      if (isInPieces) await sendState(source, bytes);
-      const state = isInPieces ? EMPTY_BYTES : bytes;
-      const request = { ...topic, source, endOffset: BigInt(endOffset), state, keepRecords };
-      await repeat((client) => client.endRestore(request));
-    },
-  };
+  printArchive(clusters.flat(), context);
 }

@@ -17,7 +17,8 @@ import { type Command, type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { type DataFolder, dataFolderOf, openFolder, takeFolder, topicIds } from "../data-folder.ts";
 import { CommandError, exitCodeOf, InterruptedError, withFix } from "../errors.ts";
-import { type ImportedRecord, ImportTarget } from "../import-target.ts";
+import type { ImportedRecord } from "../import-target.ts";
+import { ImportTopic } from "../import-topic.ts";
 import { plural, progressOf } from "../results.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
 import { readJournal } from "../verify-folder.ts";
@@ -45,7 +46,10 @@ export const logImportCommand: Command = {
   },
   arguments: [
     { name: "DIR", help: "Directory that contains the log's segment files, NNN.log and NNN.idx." },
-    { name: "TOPIC", help: "Topic to append to. It must exist." },
+    {
+      name: "TOPIC",
+      help: "Topic to append to, or one partition such as events~3. It must exist.",
+    },
   ],
   flags: [
     flag("--raw", "Import each frame as a raw value, even if proglog wrote it."),
@@ -58,6 +62,7 @@ export const logImportCommand: Command = {
   details: [
     "From a proglog topic directory, each record is imported with its key, value, headers and client time. Records that were removed or trimmed are not imported. To find out which directory belongs to which topic, run `proglog log inspect DATA-DIR`; it shows topic names if the cluster metadata is intact.",
     "From a log in the proglog-rs format, each record becomes the value of a new record. Trailing empty records that are not in the index are ignored, because proglog-rs pads its files with zeros, which look like empty records.",
+    "In a topic that is partitioned by key, each record goes to the partition of its key, and records without a key are spread over all partitions. If the topic is partitioned by client, name a partition. Each partition of a source topic has its own directory, so import them one after another.",
     "Unless you set --skip-damaged, the import stops at the first corrupt record, after appending the records before it.",
     "Imported records get new offsets and append times. Settings, consumer groups, producers, fencing tokens and the headers proglog-id and proglog-writer are not imported. To preserve all of these, use `proglog backup --from-dir` and `proglog restore` instead.",
     "HTTP streams keep their data, their closed state and their producers, but get new offsets. No other client may append to TOPIC while streams are being imported.",
@@ -270,16 +275,16 @@ async function importTo(
   context: CommandContext,
 ): Promise<void> {
   const abandoned = new AbortController();
-  const target = await ImportTarget.open(server, input.argument("TOPIC"), abandoned.signal);
+  const topic = await ImportTopic.open(server, input.argument("TOPIC"), abandoned.signal);
   const progress = progressOf("records appended");
   const endProgress = context.showProgress("none", () => {
-    const { records } = target.writer.summary;
+    const records = topic.recordCount;
     return progress(records, records / Math.max(1, source.end - source.start));
   });
   try {
-    await copy(source, target, input.has("skip-damaged"), context);
+    await copy(source, topic, input.has("skip-damaged"), context);
   } catch (thrown) {
-    throw thrown instanceof WriteError ? explain(thrown, target) : thrown;
+    throw thrown instanceof WriteError ? explain(thrown, topic) : thrown;
   } finally {
     endProgress();
     abandoned.abort();
@@ -289,7 +294,7 @@ async function importTo(
 /** Appends what can be read, then says what could not. @throws {WriteError}, {@link CommandError} */
 async function copy(
   source: ImportSource,
-  target: ImportTarget,
+  topic: ImportTopic,
   skipsDamaged: boolean,
   context: CommandContext,
 ): Promise<void> {
@@ -303,7 +308,10 @@ async function copy(
         if (frame.offset >= end || context.interrupted.aborted) break;
         at = frame.offset;
         const record = source.decode(frame);
-        while (record !== undefined && !target.add(at, record)) await target.send();
+        if (record !== undefined) {
+          const target = topic.targetOf(at, record);
+          while (!target.add(at, record)) await target.send();
+        }
         at = frame.offset + 1;
       }
       break;
@@ -318,26 +326,27 @@ async function copy(
     }
   }
   const isRead = fault === undefined && !context.interrupted.aborted;
-  const expiredCount = await target.finish(isRead ? Date.now() * 1_000 : undefined);
-  const { records, firstOffset, lastOffset } = target.writer.summary;
-  const offsets = firstOffset === undefined ? "" : `, offsets ${firstOffset}-${lastOffset}`;
-  context.say(`Imported ${plural(records - expiredCount, "record")} to ${target.topic}${offsets}`);
+  const expiredCount = await topic.finish(isRead ? Date.now() * 1_000 : undefined);
+  context.say(
+    `Imported ${plural(topic.recordCount - expiredCount, "record")} to ${topic.name}${placeOf(topic)}`,
+  );
   if (expiredCount > 0)
     context.say(`Added ${plural(expiredCount, "record")} to delete expired streams`);
-  if (target.headers.notice !== undefined) context.say(target.headers.notice);
-  for (const warning of warningsOf(source, target)) context.say(`Warning: ${warning}`);
+  if (topic.headers.notice !== undefined) context.say(topic.headers.notice);
+  for (const warning of warningsOf(source, topic)) context.say(`Warning: ${warning}`);
   for (const { from, to } of missing) {
     context.say(`Missing: the records from offset ${from} to ${to} are corrupt`);
   }
   const count = missing.reduce((sum, { from, to }) => sum + to - from + 1, 0);
   const failures = count > 0 ? [`Cannot import ${plural(count, "corrupt record")}`] : [];
   if (isRead) failures.push(...leftOut(source, context));
-  if (target.streams.hasAny && (failures.length > 0 || !isRead)) {
+  const withStreams = topic.targets.filter(({ streams }) => streams.hasAny);
+  if (withStreams.length > 0 && (failures.length > 0 || !isRead)) {
     context.say("Streams may be incomplete or out of date, because not all records were imported");
   }
-  if (target.streams.hasAny && target.isInterleaved) {
+  if (withStreams.some(({ isInterleaved }) => isInterleaved)) {
     failures.push(
-      `Cannot import the streams: another client appended to ${target.topic} during the import, so the streams may be incomplete. Import them again while no other client is appending`,
+      `Cannot import the streams: another client appended to ${topic.name} during the import, so the streams may be incomplete. Import them again while no other client is appending`,
     );
   }
   if (fault !== undefined) throw fault;
@@ -345,12 +354,23 @@ async function copy(
   if (context.interrupted.aborted) throw new InterruptedError();
 }
 
+/** Where the records were appended, as the end of a sentence. */
+function placeOf({ targets }: ImportTopic): string {
+  const used = targets.map(({ writer }) => writer.summary).filter(({ records }) => records > 0);
+  if (targets.length > 1) return `, in ${used.length} of its ${targets.length} partitions`;
+  const { firstOffset, lastOffset } = used[0] ?? {};
+  return firstOffset === undefined ? "" : `, offsets ${firstOffset}-${lastOffset}`;
+}
+
 /** How the target differs from the imported topic, besides offsets and append times. */
 function warningsOf(
   { kind, state, orphanCount }: ImportSource,
-  target: ImportTarget,
+  { name: topic, targets }: ImportTopic,
 ): readonly string[] {
-  const { topic, isCompacted, replacedStreams, hiddenKeys, lookupFailure } = target;
+  const isCompacted = targets.some((target) => target.isCompacted);
+  const replacedStreams = targets.flatMap((target) => [...target.replacedStreams]);
+  const hiddenKeys = targets.flatMap((target) => target.hiddenKeys);
+  const [lookupFailure] = targets.flatMap((target) => target.lookupFailure ?? []);
   const warnings: string[] = [];
   if (kind === "records" && state === undefined) {
     warnings.push(
@@ -359,6 +379,12 @@ function warningsOf(
   }
   if (state?.isRestoring === true) {
     warnings.push("the topic was being restored, and has only some of its records");
+  }
+  const { partitions = 1 } = state?.settings ?? {};
+  if (partitions > 1) {
+    warnings.push(
+      `the source is one of the ${partitions} partitions of its topic. Import the directories of the others too`,
+    );
   }
   if (state?.groups.isEmpty === false) warnings.push("consumer groups are not imported");
   if (orphanCount > 0) {
@@ -376,8 +402,8 @@ function warningsOf(
       `${topic} is compacted, so only the latest record of each key or stream will be kept`,
     );
   }
-  if (replacedStreams.size > 0) {
-    const list = listOf([...replacedStreams]);
+  if (replacedStreams.length > 0) {
+    const list = listOf(replacedStreams);
     warnings.push(`imported streams have replaced those of the same name in ${topic}: ${list}`);
   }
   if (hiddenKeys.length > 0) {
@@ -445,13 +471,36 @@ function leftOut(source: ImportSource, context: CommandContext): readonly string
   return failures;
 }
 
-function explain(thrown: WriteError, { writer, positions }: ImportTarget): CommandError {
+function explain(thrown: WriteError, topic: ImportTopic): CommandError {
   const { failure, refused } = thrown;
+  const [target, ...others] = topic.targets;
+  if (target === undefined || others.length > 0) return explainPartitioned(thrown, topic);
+  const { writer, positions } = target;
   const { records } = writer.summary;
   const place =
     refused === undefined ? "" : ` the records from offset ${positions.offsetAt(records)} onward`;
   const lines = withFix(`Cannot append${place}: ${failure.message}`, failure.reason);
   const done = `Imported ${plural(records, "record")}, up to offset ${positions.offsetAt(records - 1)} of the source log`;
   const message = [...lines, records === 0 ? "Imported nothing" : done].join("\n");
+  return new CommandError(message, { exitCode: exitCodeOf(failure), cause: thrown });
+}
+
+/** The partitions have stopped at different offsets of the source log. */
+function explainPartitioned(
+  thrown: WriteError,
+  { targets, recordCount }: ImportTopic,
+): CommandError {
+  const { failure } = thrown;
+  const openOffsets = targets.flatMap(({ writer: { summary }, positions }) => {
+    return summary.records < positions.count ? [positions.offsetAt(summary.records)] : [];
+  });
+  const upTo =
+    openOffsets.length === 0
+      ? ""
+      : `: all before offset ${Math.min(...openOffsets)} of the source log, and possibly later ones`;
+  const lines = withFix(`Cannot append: ${failure.message}`, failure.reason);
+  const message = [...lines, `Imported at least ${plural(recordCount, "record")}${upTo}`].join(
+    "\n",
+  );
   return new CommandError(message, { exitCode: exitCodeOf(failure), cause: thrown });
 }

@@ -1,6 +1,9 @@
+import { printPartitions } from "../../archive/partitioned-topics.ts";
 import { hasReason } from "../../base/errors.ts";
+import { topicOfName } from "../../base/partitions.ts";
 import { toOffset } from "../../base/units.ts";
 import { CATALOGUE_PARTITION_ID, CatalogueState } from "../../metadata/catalogue-state.ts";
+import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { readCheckpoint } from "../../storage/checkpoint.ts";
 import { checkFrame } from "../../storage/frame.ts";
@@ -8,6 +11,7 @@ import { topicDir } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
 import { readNodeFile } from "../../storage/node-file.ts";
 import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
+import { partitionOf } from "../../topics/partitioning.ts";
 import { COUNT, type Command, OUTPUT_FLAG, readValue } from "../command.ts";
 import {
   type DataFolder,
@@ -34,7 +38,7 @@ export const logInspectCommand: Command = {
   ],
   flags: [OUTPUT_FLAG],
   details: [
-    "This command modifies nothing, and works whether or not a server is using the directory. Topic names are taken from the last checkpoint.",
+    "This command modifies nothing, and works whether or not a server is using the directory. Topic names are taken from the last checkpoint. Each partition of a partitioned topic has its own ID, and a name such as events~3.",
   ],
   async run(input, context) {
     const folder = await openFolder(input.argument("DIR"));
@@ -110,7 +114,18 @@ function describeTopics(topics: readonly TopicSurvey[]): string {
     describeCheckpoint(topic),
   ]);
   const head = ["ID", "NAME", "FIRST", "NEXT", "SEGMENTS", "BYTES", "CHECKPOINT"];
-  return table(head, rows) + topics.map(describeRecovery).join("");
+  return table(head, rows) + describePartitioned(topics) + topics.map(describeRecovery).join("");
+}
+
+/** Says which partitions of each partitioned topic the directory has. The others are on other servers. */
+function describePartitioned(topics: readonly TopicSurvey[]): string {
+  const partitions = topics.filter(({ partition }) => partition !== undefined);
+  const byTopic = Map.groupBy(partitions, ({ name = "" }) => topicOfName(name));
+  const lines = [...byTopic].map(([topic, held]) => {
+    const here = printPartitions(held.flatMap(({ partition }) => partition ?? []));
+    return `topic ${topic} has ${held[0]?.partitionCount} partitions; this directory has ${here}\n`;
+  });
+  return lines.join("");
 }
 
 function describeLog(survey: LogSurvey): string {
@@ -181,18 +196,28 @@ export async function surveyNode(folder: DataFolder) {
 
 /** All topics, or only that one, by id. */
 export async function surveyTopics(folder: DataFolder, only?: number) {
-  const names = await readNames(folder.fs);
+  const entries = await readEntries(folder.fs);
   const surveys = [];
   for (const id of await topicIds(folder)) {
     if (only !== undefined && id !== only) continue;
     const dir = topicDir(id);
     const checkpoint = await readCheckpoint(folder.fs, dir);
     // As the last checkpoint of the catalogue knows it: a newer topic has none.
-    const name = id === CATALOGUE_PARTITION_ID ? CLUSTER_TOPIC_NAME : names.get(id);
+    const entry = entries.get(id);
+    const name = id === CATALOGUE_PARTITION_ID ? CLUSTER_TOPIC_NAME : entry?.name;
+    const { index: partition, topic } = (entry && partitionOf(entry)) ?? {};
     const log = await surveyLog(folder.fs, dir, checkFrame);
     const start = typeof checkpoint === "object" ? checkpoint.startOffset : 0;
     const firstOffset = toOffset(Math.max(log.firstOffset, start));
-    surveys.push({ ...log, firstOffset, id, name, checkpoint });
+    surveys.push({
+      ...log,
+      firstOffset,
+      id,
+      name,
+      partition,
+      partitionCount: topic?.partitionCount,
+      checkpoint,
+    });
   }
   return surveys;
 }
@@ -208,11 +233,11 @@ async function surveyLog(fs: FileSystem, dir: string, check?: typeof checkFrame)
   }
 }
 
-async function readNames(fs: FileSystem): Promise<Map<number, string>> {
+async function readEntries(fs: FileSystem): Promise<Map<number, CatalogueEntry>> {
   const checkpoint = await readCheckpoint(fs, topicDir(CATALOGUE_PARTITION_ID));
   if (checkpoint === undefined || checkpoint === "damaged") return new Map();
   const topics = CatalogueState.decode(checkpoint.state).entries();
-  return new Map(topics.map(({ id, name }) => [id, name]));
+  return new Map(topics.map((entry) => [entry.id, entry]));
 }
 
 async function orFault<T>(faults: string[], work: () => Promise<T>): Promise<T | undefined> {

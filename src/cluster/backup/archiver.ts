@@ -1,4 +1,4 @@
-import { backUpCluster } from "../../archive/cluster-archive.ts";
+import { backUpCluster, listedTopics } from "../../archive/cluster-archive.ts";
 import { awaitsExpiry, needsRenewal } from "../../archive/expiry.ts";
 import { type ArchivedRecords, endOf } from "../../archive/heads.ts";
 import { purgeDeletedTopics } from "../../archive/purge.ts";
@@ -447,7 +447,7 @@ export class Archiver {
   /** An `ArchivedCluster` without its time. */
   #clusterText(): string {
     const { state } = this.#node.catalogue;
-    const topics = state.entries().map(({ name, id }) => ({ name, topicId: id }));
+    const topics = listedTopics(state.entries().map(({ name, id }) => ({ name, topicId: id })));
     const writer = new ByteWriter();
     if (state.access.isGuarded) state.access.write(writer);
     const access = Buffer.from(writer.bytes).toString("base64");

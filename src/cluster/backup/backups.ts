@@ -10,6 +10,8 @@
  * | 5 | `archive/restore.ts` | The blocks, and then the state, are sent to a topic that was created for the restore. |
  * | 6 | this file | The leader checks them (`topics/restore-limits.ts`), and proposes them as entries of the topic's partition. |
  * | 7 | `topics/topic-state.ts` | Every replica applies the blocks in order, and refuses all other commands until the restore is complete. |
+ *
+ * Each partition of a partitioned topic passes through these steps. `archive/restore-partitions.ts` combines them.
  */
 
 import { MalformedBytesError } from "../../base/bytes.ts";
@@ -34,6 +36,7 @@ import {
 import type { ProposedCommand } from "../../topics/commands.ts";
 import { hasDelayed } from "../../topics/delays/copies.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/errors.ts";
+import { checkRecordsBelong, partitionOf } from "../../topics/partitioning.ts";
 import { type RestoredOutcome, STATE_BYTES_MAX, wholeState } from "../../topics/restore.ts";
 import { checkRestoredBlock, checkRestoredState } from "../../topics/restore-limits.ts";
 import { storedIdsOf } from "../../topics/server-headers.ts";
@@ -53,13 +56,27 @@ import type {
   Waiting,
 } from "../../topics/topics.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import {
+  checkExisting,
+  checkSameLayout,
+  checkStepSource,
+  checkTopicSource,
+} from "./restored-partitions.ts";
 
 type BlockSource = Parameters<TopicBackups["read"]>[0];
+type CreateTopic = (
+  name: string,
+  settings: TopicSettings,
+  restoreSource: string,
+) => Promise<TopicInfo>;
 
 /** Memory of a proposal besides its bytes. */
 const PROPOSAL_BYTES = 1_024;
 
-/** A cluster makes fewer topics between its last backup and its end. */
+/**
+ * A cluster uses fewer IDs between its last backup and its end. For a cluster with partitioned topics, which take an ID
+ * for each partition, the caller adds to this (`archive/partitioned-topics.ts`).
+ */
 const TOPICS_LOST_MAX = 1_024;
 
 /**
@@ -70,13 +87,10 @@ const SKIPPED_TO_MAX = 2 ** 19;
 
 export class ClusterBackups implements TopicBackups {
   readonly #node: LocalNode;
-  readonly #create: (name: string, settings: TopicSettings) => Promise<TopicInfo>;
+  readonly #create: CreateTopic;
 
   /** @param create see `Topics.create` */
-  constructor(
-    node: LocalNode,
-    create: (name: string, settings: TopicSettings) => Promise<TopicInfo>,
-  ) {
+  constructor(node: LocalNode, create: CreateTopic) {
     this.#node = node;
     this.#create = create;
   }
@@ -101,22 +115,25 @@ export class ClusterBackups implements TopicBackups {
     state: Uint8Array,
     topicsMade: number,
     { caller }: Waiting,
+    source = "",
   ): Promise<BegunRestore> {
     const { hasLevel } = this.#node;
     needLevel(hasLevel, RESTORE_LEVEL, "restore a topic");
     const takesPieces = hasLevel(STATE_PIECES_LEVEL);
     const { settings } = readState(state);
+    checkTopicSource(topic, settings, source);
     const topicsBefore = Math.min(topicsMade + TOPICS_LOST_MAX, SKIPPED_TO_MAX);
     if (this.#node.catalogue.state.topicsMade < topicsBefore) {
       await this.#node.catalogue.propose({ kind: "skip", topicsBefore }, { topic, caller });
     }
     try {
-      const { id: topicId } = await this.#create(topic, settings);
+      const { id: topicId } = await this.#create(topic, settings, source);
       return { topicId, takesPieces };
     } catch (error) {
-      const known = this.#node.catalogue.state.get(topic);
+      const [known] = this.#node.catalogue.state.partitionsOf(topic);
       if (!hasReason(error, "TOPIC_EXISTS") || known === undefined) throw error;
-      return { topicId: known.id, takesPieces };
+      checkExisting(known, settings, source);
+      return { topicId: partitionOf(known)?.topic.id ?? known.id, takesPieces };
     }
   }
 
@@ -129,6 +146,8 @@ export class ClusterBackups implements TopicBackups {
   ): Promise<RestoreProgress> {
     const decoded = reading("block", () => decodeBlock(block));
     reading("block", () => checkRestoredBlock(decoded));
+    const partition = partitionOf(this.#node.replicas.find(topic, topicId).entry);
+    if (partition !== undefined) checkRecordsBelong(partition, decoded);
     if (!this.#node.hasLevel(RECORD_OPTIONS_LEVEL) && hasDelayed(decoded)) {
       needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore delayed records");
     }
@@ -170,6 +189,7 @@ export class ClusterBackups implements TopicBackups {
     const isInPieces = end.state.length === 0 && point?.isDone === false;
     if (point?.isDone !== true) {
       const archived = readState(isInPieces ? wholeState(point) : end.state);
+      checkSameLayout(open.entry, archived.settings);
       if (archived.deduplicationAt(0) !== undefined) {
         needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore records with IDs");
       }
@@ -212,7 +232,9 @@ export class ClusterBackups implements TopicBackups {
     { caller }: Waiting,
   ): Promise<RestoredOutcome> {
     needLevel(this.#node.hasLevel, RESTORE_LEVEL, "restore a topic");
-    const { raft } = this.#node.replicas.find(topic, topicId).partition;
+    const { entry, partition } = this.#node.replicas.find(topic, topicId);
+    checkStepSource(entry, command.source);
+    const { raft } = partition;
     const { length } = bytesOf(command);
     const outcome = await raft.propose(command, { bytes: PROPOSAL_BYTES + length, caller });
     if (outcome.kind === "refused") throw refusalError(outcome, topic);
@@ -278,6 +300,7 @@ export function captureTopic(
     topicId: entry.id,
     name: entry.name,
     createTimeUs: entry.createTimeUs,
+    partitionCount: entry.settings.partitions,
     timeUs: Math.max(clock.wallUs(), lastAppendTimeUs),
     ...{ startOffset, nextOffset, diskBytes: partition.machine.status.diskBytes },
     topicsMade: catalogue.topicsMade,

@@ -82,7 +82,7 @@ export async function createTopic(
   const isBegun = context.journal.replica(entry.replicaId) !== undefined;
   if (isBegun) return await openTopic(context, entry);
   const isEmpty = await clearFolder(context, entry);
-  const state = TopicState.empty(entry.settings).encode();
+  const state = firstStateOf(entry).encode();
   // Version 0.1.0 takes a topic whose folder is missing for a damaged one.
   const isFolderSynced = !isEmpty || !context.hasLevel(2);
   await addReplica(context, placeOf(entry), beginningOf(entry), state, isFolderSynced);
@@ -176,9 +176,15 @@ interface FoundTopic extends ReplicaBeginning {
   readonly isUnsaved: boolean;
 }
 
+function firstStateOf({ settings, restoreSource }: LocalTopic): TopicState {
+  return restoreSource === undefined
+    ? TopicState.empty(settings)
+    : TopicState.awaitingRestore(settings);
+}
+
 /** A replica without any applied entry in its files. */
 function nothingApplied(entry: LocalTopic): FoundTopic {
-  const state = TopicState.empty(entry.settings);
+  const state = firstStateOf(entry);
   return { state, extent: { segments: [] }, ...beginningOf(entry), isUnsaved: true };
 }
 

@@ -29,6 +29,7 @@ export function backupService(): Readonly<Record<string, Method>> {
       state: captured.state,
       partLists: captured.hasPartLists,
       createTimeUnixUs: BigInt(captured.createTimeUs ?? 0),
+      partitionCount: captured.partitionCount ?? 0,
     })),
 
     readBlock: {
@@ -58,7 +59,12 @@ export function backupService(): Readonly<Record<string, Method>> {
     beginRestore: messages(
       method.beginRestore,
       BEGIN_RESTORE,
-      ({ topic, state, topicsMade }) => ({ topic, state, topicsMade: Number(topicsMade) }),
+      ({ topic, state, topicsMade, source }) => ({
+        topic,
+        state,
+        source,
+        topicsMade: Number(topicsMade),
+      }),
       ({ topicId, takesPieces }) => ({ topicId: BigInt(topicId), statePieces: takesPieces }),
     ),
 

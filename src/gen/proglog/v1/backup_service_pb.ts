@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/backup_service.proto.
  */
 export const file_proglog_v1_backup_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIjYKE0NhcHR1cmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQi7gEKFENhcHR1cmVUb3BpY1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEAoIdG9waWNfaWQYAiABKAQSHAoUY2FwdHVyZV90aW1lX3VuaXhfdXMYAyABKAMSFAoMZmlyc3Rfb2Zmc2V0GAQgASgEEhMKC25leHRfb2Zmc2V0GAUgASgEEhMKC3RvcGljc19tYWRlGAYgASgEEg0KBXN0YXRlGAcgASgMEhIKCmRpc2tfYnl0ZXMYCCABKAQSEgoKcGFydF9saXN0cxgJIAEoCBIbChNjcmVhdGVfdGltZV91bml4X3VzGAogASgDIl0KEFJlYWRCbG9ja1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSFAoMZmlyc3Rfb2Zmc2V0GAMgASgEEhIKCmVuZF9vZmZzZXQYBCABKAQieAoRUmVhZEJsb2NrUmVzcG9uc2USDQoFYmxvY2sYASABKAwSEgoKZW5kX29mZnNldBgCIAEoBBIUCgxtYXJrc19iZWZvcmUYAyABKAQSGQoMY2xlYW5fb2Zmc2V0GAQgASgESACIAQFCDwoNX2NsZWFuX29mZnNldCJBChhGaW5kRGVsZXRlZFRvcGljc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIRCgl0b3BpY19pZHMYAiADKAQiLgoZRmluZERlbGV0ZWRUb3BpY3NSZXNwb25zZRIRCgl0b3BpY19pZHMYASADKAQiSAoTQmVnaW5SZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVzdGF0ZRgCIAEoDBITCgt0b3BpY3NfbWFkZRgDIAEoBCI+ChRCZWdpblJlc3RvcmVSZXNwb25zZRIQCgh0b3BpY19pZBgBIAEoBBIUCgxzdGF0ZV9waWVjZXMYAiABKAgiVQoTUmVzdG9yZUJsb2NrUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSDQoFYmxvY2sYBCABKAwiPAoUUmVzdG9yZUJsb2NrUmVzcG9uc2USEwoLbmV4dF9vZmZzZXQYASABKAQSDwoHaXNfZG9uZRgCIAEoCCKOAQoTUmVzdG9yZVN0YXRlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSEAoIc3RhdGVfaWQYBCABKAkSEwoLdG90YWxfYnl0ZXMYBSABKAQSEAoIcG9zaXRpb24YBiABKAQSDQoFcGllY2UYByABKAwiLQoUUmVzdG9yZVN0YXRlUmVzcG9uc2USFQoNbmV4dF9wb3NpdGlvbhgBIAEoBCJ9ChFFbmRSZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIOCgZzb3VyY2UYAyABKAkSEgoKZW5kX29mZnNldBgEIAEoBBINCgVzdGF0ZRgFIAEoDBIUCgxrZWVwX3JlY29yZHMYBiABKAgiFAoSRW5kUmVzdG9yZVJlc3BvbnNlMvcECg1CYWNrdXBTZXJ2aWNlElYKDENhcHR1cmVUb3BpYxIfLnByb2dsb2cudjEuQ2FwdHVyZVRvcGljUmVxdWVzdBogLnByb2dsb2cudjEuQ2FwdHVyZVRvcGljUmVzcG9uc2UiA5ACARJNCglSZWFkQmxvY2sSHC5wcm9nbG9nLnYxLlJlYWRCbG9ja1JlcXVlc3QaHS5wcm9nbG9nLnYxLlJlYWRCbG9ja1Jlc3BvbnNlIgOQAgESZQoRRmluZERlbGV0ZWRUb3BpY3MSJC5wcm9nbG9nLnYxLkZpbmREZWxldGVkVG9waWNzUmVxdWVzdBolLnByb2dsb2cudjEuRmluZERlbGV0ZWRUb3BpY3NSZXNwb25zZSIDkAIBElYKDEJlZ2luUmVzdG9yZRIfLnByb2dsb2cudjEuQmVnaW5SZXN0b3JlUmVxdWVzdBogLnByb2dsb2cudjEuQmVnaW5SZXN0b3JlUmVzcG9uc2UiA5ACAhJWCgxSZXN0b3JlQmxvY2sSHy5wcm9nbG9nLnYxLlJlc3RvcmVCbG9ja1JlcXVlc3QaIC5wcm9nbG9nLnYxLlJlc3RvcmVCbG9ja1Jlc3BvbnNlIgOQAgISVgoMUmVzdG9yZVN0YXRlEh8ucHJvZ2xvZy52MS5SZXN0b3JlU3RhdGVSZXF1ZXN0GiAucHJvZ2xvZy52MS5SZXN0b3JlU3RhdGVSZXNwb25zZSIDkAICElAKCkVuZFJlc3RvcmUSHS5wcm9nbG9nLnYxLkVuZFJlc3RvcmVSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5FbmRSZXN0b3JlUmVzcG9uc2UiA5ACAkICUAFiBnByb3RvMw");
+  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIjYKE0NhcHR1cmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQihwIKFENhcHR1cmVUb3BpY1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEAoIdG9waWNfaWQYAiABKAQSHAoUY2FwdHVyZV90aW1lX3VuaXhfdXMYAyABKAMSFAoMZmlyc3Rfb2Zmc2V0GAQgASgEEhMKC25leHRfb2Zmc2V0GAUgASgEEhMKC3RvcGljc19tYWRlGAYgASgEEg0KBXN0YXRlGAcgASgMEhIKCmRpc2tfYnl0ZXMYCCABKAQSEgoKcGFydF9saXN0cxgJIAEoCBIbChNjcmVhdGVfdGltZV91bml4X3VzGAogASgDEhcKD3BhcnRpdGlvbl9jb3VudBgLIAEoDSJdChBSZWFkQmxvY2tSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEIngKEVJlYWRCbG9ja1Jlc3BvbnNlEg0KBWJsb2NrGAEgASgMEhIKCmVuZF9vZmZzZXQYAiABKAQSFAoMbWFya3NfYmVmb3JlGAMgASgEEhkKDGNsZWFuX29mZnNldBgEIAEoBEgAiAEBQg8KDV9jbGVhbl9vZmZzZXQiQQoYRmluZERlbGV0ZWRUb3BpY3NSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSEQoJdG9waWNfaWRzGAIgAygEIi4KGUZpbmREZWxldGVkVG9waWNzUmVzcG9uc2USEQoJdG9waWNfaWRzGAEgAygEIlgKE0JlZ2luUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFc3RhdGUYAiABKAwSEwoLdG9waWNzX21hZGUYAyABKAQSDgoGc291cmNlGAQgASgJIj4KFEJlZ2luUmVzdG9yZVJlc3BvbnNlEhAKCHRvcGljX2lkGAEgASgEEhQKDHN0YXRlX3BpZWNlcxgCIAEoCCJVChNSZXN0b3JlQmxvY2tSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRINCgVibG9jaxgEIAEoDCI8ChRSZXN0b3JlQmxvY2tSZXNwb25zZRITCgtuZXh0X29mZnNldBgBIAEoBBIPCgdpc19kb25lGAIgASgIIo4BChNSZXN0b3JlU3RhdGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRIQCghzdGF0ZV9pZBgEIAEoCRITCgt0b3RhbF9ieXRlcxgFIAEoBBIQCghwb3NpdGlvbhgGIAEoBBINCgVwaWVjZRgHIAEoDCItChRSZXN0b3JlU3RhdGVSZXNwb25zZRIVCg1uZXh0X3Bvc2l0aW9uGAEgASgEIn0KEUVuZFJlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg4KBnNvdXJjZRgDIAEoCRISCgplbmRfb2Zmc2V0GAQgASgEEg0KBXN0YXRlGAUgASgMEhQKDGtlZXBfcmVjb3JkcxgGIAEoCCIUChJFbmRSZXN0b3JlUmVzcG9uc2Uy9wQKDUJhY2t1cFNlcnZpY2USVgoMQ2FwdHVyZVRvcGljEh8ucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXF1ZXN0GiAucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXNwb25zZSIDkAIBEk0KCVJlYWRCbG9jaxIcLnByb2dsb2cudjEuUmVhZEJsb2NrUmVxdWVzdBodLnByb2dsb2cudjEuUmVhZEJsb2NrUmVzcG9uc2UiA5ACARJlChFGaW5kRGVsZXRlZFRvcGljcxIkLnByb2dsb2cudjEuRmluZERlbGV0ZWRUb3BpY3NSZXF1ZXN0GiUucHJvZ2xvZy52MS5GaW5kRGVsZXRlZFRvcGljc1Jlc3BvbnNlIgOQAgESVgoMQmVnaW5SZXN0b3JlEh8ucHJvZ2xvZy52MS5CZWdpblJlc3RvcmVSZXF1ZXN0GiAucHJvZ2xvZy52MS5CZWdpblJlc3RvcmVSZXNwb25zZSIDkAICElYKDFJlc3RvcmVCbG9jaxIfLnByb2dsb2cudjEuUmVzdG9yZUJsb2NrUmVxdWVzdBogLnByb2dsb2cudjEuUmVzdG9yZUJsb2NrUmVzcG9uc2UiA5ACAhJWCgxSZXN0b3JlU3RhdGUSHy5wcm9nbG9nLnYxLlJlc3RvcmVTdGF0ZVJlcXVlc3QaIC5wcm9nbG9nLnYxLlJlc3RvcmVTdGF0ZVJlc3BvbnNlIgOQAgISUAoKRW5kUmVzdG9yZRIdLnByb2dsb2cudjEuRW5kUmVzdG9yZVJlcXVlc3QaHi5wcm9nbG9nLnYxLkVuZFJlc3RvcmVSZXNwb25zZSIDkAICQgJQAWIGcHJvdG8z");
 
 /**
  * Request message for BackupService.CaptureTopic.
@@ -82,7 +82,8 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
   nextOffset: bigint;
 
   /**
-   * Number of topics that the cluster has ever created.
+   * Number of topics that the cluster has ever created. A partitioned topic counts once for
+   * itself and once for each partition.
    *
    * @generated from field: uint64 topics_made = 6;
    */
@@ -115,6 +116,13 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
    * @generated from field: int64 create_time_unix_us = 10;
    */
   createTimeUnixUs: bigint;
+
+  /**
+   * For a partition, the number of partitions of its topic. Otherwise 0.
+   *
+   * @generated from field: uint32 partition_count = 11;
+   */
+  partitionCount: number;
 };
 
 /**
@@ -288,6 +296,14 @@ export type BeginRestoreRequest = Message<"proglog.v1.BeginRestoreRequest"> & {
    * @generated from field: uint64 topics_made = 3;
    */
   topicsMade: bigint;
+
+  /**
+   * Identifies an archived topic that is partitioned: 1 to 64 characters. It must be empty
+   * for any other topic.
+   *
+   * @generated from field: string source = 4;
+   */
+  source: string;
 };
 
 /**
@@ -348,7 +364,8 @@ export type RestoreBlockRequest = Message<"proglog.v1.RestoreBlockRequest"> & {
   /**
    * Identifies the archived topic: 1 to 200 characters, the same for every block of the
    * topic. If tombstones may be missing, it contains `~` followed by the `marks_before` of
-   * the first block that was read, in decimal.
+   * the first block that was read, in decimal. For partition N, it begins with
+   * BeginRestoreRequest.source, followed by `#N/`.
    *
    * @generated from field: string source = 3;
    */
@@ -563,6 +580,9 @@ export const EndRestoreResponseSchema: GenMessage<EndRestoreResponse> = /*@__PUR
  * Their encoding is described in docs/reference/formats.md. Every method can fail with the
  * common errors of LogService.
  *
+ * A partitioned topic is captured, read and restored one partition at a time, under names
+ * such as `events~3`. Only BeginRestore takes the name of the whole topic.
+ *
  * @generated from service proglog.v1.BackupService
  */
 export const BackupService: GenService<{
@@ -610,6 +630,13 @@ export const BackupService: GenService<{
    * BeginRestore creates the topic to restore into, or returns it if it already exists. It
    * is safe to retry. All four restore methods require the MANAGE permission on the topic.
    *
+   * It creates all partitions of a partitioned topic at once. Each of them is unavailable
+   * until its EndRestore.
+   *
+   * Errors:
+   * - FAILED_PRECONDITION (TOPIC_NOT_EMPTY): the topic exists, it or the archived topic is
+   *   partitioned, and it was not created by a restore with the same `source`.
+   *
    * @generated from rpc proglog.v1.BackupService.BeginRestore
    */
   beginRestore: {
@@ -624,7 +651,8 @@ export const BackupService: GenService<{
    *
    * Errors:
    * - FAILED_PRECONDITION (TOPIC_NOT_EMPTY): the topic has been used, or was restored from
-   *   a different archive.
+   *   a different archive, or `source` does not name this partition.
+   * - INVALID_ARGUMENT (WRONG_PARTITION): a key belongs to another partition.
    *
    * @generated from rpc proglog.v1.BackupService.RestoreBlock
    */
@@ -656,6 +684,8 @@ export const BackupService: GenService<{
    *
    * Errors:
    * - FAILED_PRECONDITION (OFFSET_MISMATCH): some records have not been restored.
+   * - FAILED_PRECONDITION (TOPIC_NOT_EMPTY): the state has another partition count or
+   *   partitioning than the topic.
    *
    * @generated from rpc proglog.v1.BackupService.EndRestore
    */

@@ -113,8 +113,8 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
   retentionAge?: Duration | undefined;
 
   /**
-   * Size of the topic to retain on disk. Beyond it, the oldest records are removed. The
-   * topic can exceed this size by one eighth or 1 MiB, whichever is larger, plus whatever
+   * Size to retain on disk in each partition. Beyond it, the oldest records are removed. A
+   * partition can exceed this size by one eighth or 1 MiB, whichever is larger, plus whatever
    * is appended between two retention checks. The default, 0, disables retention by size.
    *
    * @generated from field: optional uint64 retention_bytes = 5;

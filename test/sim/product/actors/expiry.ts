@@ -1,6 +1,6 @@
 import { decodePart } from "../../../../src/archive/heads.ts";
 import { DAY_MS } from "../../../../src/base/units.ts";
-import { remoteTopic } from "../../../../src/cli/commands/backup.ts";
+import { remoteTopic } from "../../../../src/cli/backup-client.ts";
 import { decodeBlock } from "../../../../src/storage/record-block.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import { ARCHIVE_RETENTION_MS } from "../cluster.ts";

@@ -1,0 +1,64 @@
+import { parsePartitionName } from "../base/partitions.ts";
+import { topicOf } from "./cluster-archive.ts";
+import type { ArchivedTopic } from "./topic-archive.ts";
+
+/**
+ * A topic in an archive. Each partition of a partitioned topic has an archive of its own. The topic then has its own name
+ * and ID here, and the state of {@link newestPartition}.
+ */
+export interface WholeTopic extends ArchivedTopic {
+  /** By their numbers. An element is undefined if the archive has nothing of that partition. */
+  readonly partitions?: readonly (ArchivedTopic | undefined)[];
+  /** The partition that was saved last. */
+  readonly newestPartition?: ArchivedTopic;
+}
+
+/**
+ * Combines partitions by the ID of their topic, so those of two topics with one name stay apart.
+ * @param archived by rising ID, as the result is
+ */
+export function wholeTopics(archived: readonly ArchivedTopic[]): WholeTopic[] {
+  const byId = Map.groupBy(archived, (one) => topicOf(one).topicId);
+  return [...byId.values()].map((found) => {
+    const timeOf = ({ state }: ArchivedTopic) => state?.timeUs ?? 0;
+    const newest = found.reduce((best, one) => (timeOf(one) > timeOf(best) ? one : best));
+    if (parsePartitionName(newest.name) === undefined) return newest;
+    // Version 0.4.0 can back up a partition by its name, but does not record the count.
+    const partitionCount = found.find((one) => one.partitionCount !== undefined)?.partitionCount;
+    const byNumber = new Map(found.map((one) => [parsePartitionName(one.name)?.partition, one]));
+    const partitions = Array.from({ length: partitionCount ?? 0 }, (_, at) => byNumber.get(at));
+    return { ...newest, ...topicOf(newest), partitionCount, partitions, newestPartition: newest };
+  });
+}
+
+/** The partitions that have no complete backup. */
+export function missingPartitions({ partitions = [] }: WholeTopic): number[] {
+  return partitions.flatMap((partition, at) => (partition?.state === undefined ? [at] : []));
+}
+
+/** A cluster creates fewer topics of its largest size between its last backup and its end. */
+const PARTITIONED_TOPICS_LOST_MAX = 16;
+
+/**
+ * The IDs that a cluster may have given to partitions after its last backup. A restore skips them, in addition to those
+ * that the server skips, so that fencing tokens keep rising.
+ */
+export function lostPartitionIds(topics: readonly WholeTopic[]): number {
+  const largest = topics.reduce(
+    (most, { partitionCount = 0 }) => Math.max(most, partitionCount),
+    0,
+  );
+  return largest * PARTITIONED_TOPICS_LOST_MAX;
+}
+
+/** Such as `partition 3` or `partitions 0-5, 9`. @param partitions rising */
+export function printPartitions(partitions: readonly number[]): string {
+  const ranges: string[] = [];
+  let first = 0;
+  for (const [at, partition] of partitions.entries()) {
+    if (partitions[at + 1] === partition + 1) continue;
+    ranges.push(at === first ? `${partition}` : `${partitions[first]}-${partition}`);
+    first = at + 1;
+  }
+  return `${partitions.length === 1 ? "partition" : "partitions"} ${ranges.join(", ")}`;
+}

@@ -1,0 +1,160 @@
+/*
+ * The restore of a partitioned topic:
+ *
+ * 1. Every partition is planned. If one is missing or inexact, nothing is created.
+ * 2. One command creates all partitions, unavailable.
+ * 3. Each partition gets its records.
+ * 4. Only then does each get its state (`shared-state.ts`), which makes it available.
+ */
+
+import { ProglogError } from "../base/errors.ts";
+import { partitionName } from "../base/partitions.ts";
+import { partitionSourcePrefix } from "../topics/restore.ts";
+import type { ArchivedState } from "./heads.ts";
+import { missingPartitions, printPartitions, type WholeTopic } from "./partitioned-topics.ts";
+import {
+  type RestoredTopic,
+  type RestoreOptions,
+  type RestoreSteps,
+  sendRecords,
+} from "./restore.ts";
+import { type RestorePlan, RestorePlanner } from "./restore-plan.ts";
+import { type AlignedState, SharedState } from "./shared-state.ts";
+import type { ArchiveStore } from "./store.ts";
+import { TopicArchive } from "./topic-archive.ts";
+
+/** Where a partitioned topic is restored to. */
+export interface PartitionedTarget {
+  /**
+   * Creates the topic, unless a restore with the same source has. It may be repeated.
+   * @returns the target of each partition
+   */
+  begin(
+    name: string,
+    state: ArchivedState,
+    source: string,
+  ): Promise<(partition: number) => RestoreSteps>;
+}
+
+interface PartitionOptions extends RestoreOptions {
+  /** Restores only these partitions, which must be below the count. The others stay unavailable. */
+  readonly only?: readonly number[] | undefined;
+  /** Partitions without a complete backup become empty ones. */
+  readonly allowsMissing?: boolean;
+}
+
+export interface RestoredPartition extends RestoredTopic, Omit<AlignedState, "state"> {
+  readonly partition: number;
+  /** The archive has no complete backup of it, so it is empty. */
+  readonly isMissing: boolean;
+  /** It is restored to its snapshot at `stateTimeUs`, in the backup that ended at the requested time. */
+  readonly isEarlier: boolean;
+}
+
+interface FoundPartition {
+  readonly partition: number;
+  readonly archive: TopicArchive;
+  /** Both are undefined for a missing partition. */
+  readonly planner: RestorePlanner | undefined;
+  readonly plan: RestorePlan | undefined;
+}
+
+/**
+ * As `restoreTopic`, for a partitioned topic. `onProgress` is called for each partition.
+ * @throws ARCHIVE_INCOMPLETE, which names the missing partitions, before the target is changed
+ */
+export async function restorePartitions(
+  store: ArchiveStore,
+  topic: WholeTopic,
+  target: PartitionedTarget,
+  options: PartitionOptions = {},
+): Promise<RestoredPartition[]> {
+  const { name = topic.name, untilUs, onProgress } = options;
+  const found = await planPartitions(store, topic, options);
+  const states = found.flatMap(({ plan }) => plan?.state ?? []);
+  const shared = new SharedState(topic.name, states.length > 0 ? states : [stateOf(store, topic)]);
+  // Without the cluster's ID: the backups of several stopped servers may each have some of the partitions.
+  const source = `${topic.topicId}.${topic.createTimeUs}${untilUs === undefined ? "" : `@${untilUs}`}`;
+  const stepsOf = await target.begin(name, shared.empty, source);
+  const restored: RestoredPartition[] = [];
+  const endings: (() => Promise<void>)[] = [];
+  for (const { partition, archive, planner, plan: own = emptyPlan(shared.empty) } of found) {
+    const { state, ...changes } = shared.align(own.state);
+    const plan = { ...own, source: partitionSourcePrefix(source, partition) + own.source };
+    const newestTimeUs = planner?.newestUs ?? state.timeUs;
+    const steps = stepsOf(partition);
+    const planned = { name: partitionName(name, partition), archive, plan, newestTimeUs };
+    const sent = await sendRecords(planned, steps, onProgress);
+    restored.push({
+      ...sent,
+      ...changes,
+      partition,
+      isMissing: planner === undefined,
+      isEarlier: own.isEarlier === true,
+    });
+    if (!sent.wasRestored) endings.push(() => steps.end(plan.source, plan.endOffset, state));
+  }
+  for (const end of endings) await end();
+  return restored;
+}
+
+async function planPartitions(
+  store: ArchiveStore,
+  topic: WholeTopic,
+  { only, untilUs, mayBeInexact = false, allowsMissing = false }: PartitionOptions,
+): Promise<FoundPartition[]> {
+  const wanted = only ?? [...(topic.partitions?.keys() ?? [])];
+  const opened: Omit<FoundPartition, "plan">[] = [];
+  for (const partition of wanted) {
+    const archive = await TopicArchive.open(store, topic.clusterId, topic.topicId + 1 + partition);
+    opened.push({ partition, archive, planner: RestorePlanner.of(archive) });
+  }
+  const missing = opened
+    .filter(({ planner }) => planner === undefined)
+    .map(({ partition }) => partition);
+  if (opened.length === 0 || (missing.length > 0 && !allowsMissing))
+    throw incomplete(store, topic, missing);
+  const planners = opened.flatMap(({ planner }) => planner ?? []);
+  const last = planners.at(-1);
+  const found: FoundPartition[] = [];
+  for (const one of opened)
+    found.push({ ...one, plan: last && (await one.planner?.planPartition(untilUs, last)) });
+  for (const { planner, plan } of mayBeInexact ? [] : found) {
+    if (planner !== undefined && plan?.flaw !== undefined)
+      throw await planner.refusal(plan.flaw, untilUs, planners);
+  }
+  return found;
+}
+
+/** Without any complete backup, even the settings of the topic are unknown. */
+function stateOf(store: ArchiveStore, topic: WholeTopic): ArchivedState {
+  if (topic.state === undefined) throw incomplete(store, topic, missingPartitions(topic));
+  return topic.state;
+}
+
+function emptyPlan(state: ArchivedState): RestorePlan {
+  const offsets = { savedStartOffset: 0, startOffset: 0, endOffset: 0 };
+  return { source: "missing", slices: [], state, ...offsets, flaw: undefined };
+}
+
+function incomplete(
+  store: ArchiveStore,
+  { name: topic, partitionCount, state }: WholeTopic,
+  missing: readonly number[],
+): ProglogError {
+  const why =
+    partitionCount === undefined
+      ? "the archive does not record its number of partitions"
+      : `the archive has no complete backup of ${printPartitions(missing)} (the topic has ${partitionCount})`;
+  const other =
+    state === undefined || partitionCount === undefined
+      ? ""
+      : ", or use --allow-missing to restore the others and leave these empty";
+  return new ProglogError(
+    "ARCHIVE_INCOMPLETE",
+    `Cannot restore topic "${topic}" from ${store.name}: ${why}. Run the backup again${other}`,
+    {
+      metadata: { topic, missingPartitions: missing.join(",") },
+    },
+  );
+}
