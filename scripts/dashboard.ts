@@ -39,20 +39,25 @@ function byMethod(expr: string): Query {
   return { expr: replaced, legend: "{{method}}" };
 }
 
-/** Only the leader of a topic has metrics of its groups. */
-function byGroup(metric: string): Query {
+/** Each server has the metrics of a group for the partitions that it leads. */
+function byGroup(metric: string, combined: "max" | "sum" = "max"): Query {
   return {
-    expr: `topk(10, max by (topic, group) (${metric}{${OF}}))`,
+    expr: `topk(10, ${combined} by (topic, group) (${metric}{${OF}}))`,
     legend: "{{topic}} {{group}}",
   };
+}
+
+/** Servers before 0.5.0 count only topics, each of which has one partition. */
+function partitions(state: string): string {
+  return `proglog_cluster_partitions_${state}{${OF}} or proglog_cluster_topics_${state}{${OF}}`;
 }
 
 const ROWS: readonly (readonly [string, readonly Panel[]])[] = [
   [
     "Cluster health",
     [
-      panel("Topics without a leader", "count", `proglog_cluster_topics_leaderless{${OF}}`),
-      panel("Under-replicated topics", "count", `proglog_cluster_topics_under_replicated{${OF}}`),
+      panel("Partitions without a leader", "count", partitions("leaderless")),
+      panel("Under-replicated partitions", "count", partitions("under_replicated")),
       panel(
         "Topics that need more servers",
         "count",
@@ -112,7 +117,9 @@ const ROWS: readonly (readonly [string, readonly Panel[]])[] = [
         legend: "{{topic}}",
       }),
       panel("Size by topic", "bytes", {
-        expr: `topk(10, max by (topic) (proglog_topic_size_bytes{${OF}}))`,
+        expr:
+          // The second half is for servers before 0.5.0.
+          `topk(10, sum by (topic) (proglog_topic_led_size_bytes{${OF}}) > 0 or max by (topic) (proglog_topic_size_bytes{${OF}}))`,
         legend: "{{topic}}",
       }),
     ],
@@ -126,7 +133,7 @@ const ROWS: readonly (readonly [string, readonly Panel[]])[] = [
         "s",
         byGroup("proglog_group_oldest_open_age_seconds"),
       ),
-      panel("Dead letters", "count", byGroup("proglog_group_aside_records")),
+      panel("Dead letters", "count", byGroup("proglog_group_aside_records", "sum")),
     ],
   ],
   [

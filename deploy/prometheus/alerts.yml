@@ -17,7 +17,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} reports {{ $value }} topics that have no leader and cannot accept writes."
-          description: "Run `proglog cluster status`, and start the servers that are down. A topic needs a majority of its voters to elect a leader."
+          description: "Run `proglog cluster status`, and start the servers that are down. A topic needs a majority of its voters to elect a leader. A partitioned topic counts if any partition has no leader; the status names those partitions."
       - alert: ProglogNoClusterLeader
         expr: proglog_cluster_has_leader == 0
         for: 1m
@@ -107,12 +107,12 @@ groups:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} has {{ $value }} dead-lettered records."
           description: "List the records and their failure reasons with `proglog group aside`. Then redeliver them with `proglog group retry`, or skip them with `proglog group skip`."
       - alert: ProglogGroupStopped
-        expr: proglog_group_aside_records >= proglog_group_aside_records_max
+        expr: proglog_group_aside_records >= proglog_group_aside_records_max or (proglog_group_aside_records and proglog_group_stopped_partitions > 0)
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} has stopped delivering because it has reached its limit of dead-lettered records ({{ $value }})."
-          description: "List the records and their failure reasons with `proglog group aside`. Redeliver them with `proglog group retry`, or skip them with `proglog group skip`. The workers have received an error, so also check that they are still running."
+          description: "List the records and their failure reasons with `proglog group aside`. Redeliver them with `proglog group retry`, or skip them with `proglog group skip`. In a partitioned topic, the limit applies to each partition. The workers have received an error, so also check that they are still running."
       - alert: ProglogGroupBehind
         expr: proglog_group_lag_seconds > 900 or (proglog_group_oldest_open_age_seconds > 900 unless proglog_group_aside_records > 0)
         for: 5m
@@ -164,7 +164,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is overloaded: its p99 event loop delay is {{ $value | humanizeDuration }}."
-          description: "The server needs more CPU than one core provides. Spread the topics and their leaders with `proglog cluster rebalance`, or add a server."
+          description: "The server needs more CPU than one core provides. Spread the topics and their leaders with `proglog cluster rebalance`, or add a server. If one topic causes the load, it needs partitions."
       - alert: ProglogClockWrong
         expr: proglog_log_append_time_ahead_seconds > 60
         for: 5m

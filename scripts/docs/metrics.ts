@@ -22,6 +22,10 @@ export function metricsPage(): string {
       "authentication, so it reports per-topic metrics only for the topics listed in `--metrics-topics`.",
     ),
     lines(
+      "The metrics of a partitioned topic [combine its partitions](../operations/monitoring.md#partitioned-topics) on each",
+      "server. Descriptions of other metrics that mention topics on a server apply to each partition.",
+    ),
+    lines(
       "The repository includes a [Grafana dashboard](../../deploy/grafana/proglog.json) and",
       "[Prometheus alerting rules](../../deploy/prometheus/alerts.yml), each with a suggested action. See",
       "[Monitoring](../operations/monitoring.md) for how to use them.",

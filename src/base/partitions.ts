@@ -34,6 +34,11 @@ export function topicOfName(name: string): string {
   return parsePartitionName(name)?.topic ?? name;
 }
 
+/** The number of topics that the names of topics and partitions belong to. */
+export function countTopics(named: readonly { readonly name: string }[]): number {
+  return new Set(named.map(({ name }) => topicOfName(name))).size;
+}
+
 /**
  * The partition of the key in `bytes` from `start` to `end`, which must not be empty. It is the one that Kafka's Java
  * client selects, except for the state of an HTTP stream, which stays with the records of its stream.

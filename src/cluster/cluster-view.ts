@@ -182,8 +182,13 @@ export interface ClusterStatus {
   readonly members: number;
   readonly membersDown: number;
   readonly topics: number;
+  /** A partitioned topic counts once if any of its partitions is affected. */
   readonly topicsLeaderless: number;
   readonly topicsUnderReplicated: number;
+  /** A topic that is not partitioned has one. */
+  readonly partitions: number;
+  readonly partitionsLeaderless: number;
+  readonly partitionsUnderReplicated: number;
   /** Topics that shall have more replicas than there are servers for. */
   readonly topicsWantingServers: number;
 }

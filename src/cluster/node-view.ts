@@ -1,6 +1,7 @@
 import type { AccessCommand, AccessOutcome } from "../access/access-state.ts";
 import { bytesEqual } from "../base/bytes.ts";
 import { isContainable, ProglogError } from "../base/errors.ts";
+import { countTopics } from "../base/partitions.ts";
 import { Serial } from "../base/serial.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "../metadata/catalogue-state.ts";
 import type { CatalogueEntry } from "../metadata/catalogue-topics.ts";
@@ -16,7 +17,7 @@ import {
 } from "../metadata/rebalance.ts";
 import { refusalError, topicNotFound } from "../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../topics/names.ts";
-import type { PartitionedTopic } from "../topics/partitioning.ts";
+import { type PartitionedTopic, partitionRequired } from "../topics/partitioning.ts";
 import type { Waiting } from "../topics/topics.ts";
 import type {
   ClusterStatus,
@@ -136,6 +137,7 @@ export class NodeView implements ClusterView {
   status(): ClusterStatus {
     const { state } = this.#node.catalogue;
     const members = this.members();
+    const [leaderless, underReplicated] = [this.leaderless(), this.underReplicated()];
     return {
       clusterId: this.clusterId,
       nodeId: this.nodeId,
@@ -144,8 +146,11 @@ export class NodeView implements ClusterView {
       members: members.length,
       membersDown: members.filter(({ isUp }) => isUp === false).length,
       topics: state.topicCount,
-      topicsLeaderless: this.leaderlessCount(),
-      topicsUnderReplicated: this.underReplicated().length,
+      topicsLeaderless: countTopics(leaderless),
+      topicsUnderReplicated: countTopics(underReplicated),
+      partitions: state.partitionCount,
+      partitionsLeaderless: leaderless.length,
+      partitionsUnderReplicated: underReplicated.length,
       topicsWantingServers: this.#countWantingServers(),
     };
   }
@@ -156,7 +161,7 @@ export class NodeView implements ClusterView {
   }
 
   leaderlessCount(): number {
-    return this.leaderless().length;
+    return countTopics(this.leaderless());
   }
 
   /** Topics that have fewer replicas than the servers could hold, as far as is known here. */
@@ -178,7 +183,11 @@ export class NodeView implements ClusterView {
     const { topic, nodeId, after, limit = Number.POSITIVE_INFINITY } = filter;
     const { state } = this.#node.catalogue;
     const infos: ReplicaInfo[] = [];
-    for (const name of topic === undefined ? partitionNames(state, after?.topic) : [topic]) {
+    const names =
+      topic === undefined
+        ? partitionNames(state, after?.topic)
+        : namesIn(state, topic, after?.topic);
+    for (const name of names) {
       const partitionId =
         name === CLUSTER_TOPIC_NAME ? CATALOGUE_PARTITION_ID : state.get(name)?.id;
       const placement = partitionId === undefined ? undefined : state.partition(partitionId);
@@ -250,6 +259,9 @@ export class NodeView implements ClusterView {
 
   async moveReplica(move: ReplicaMove, { caller }: Waiting): Promise<void> {
     const { topic, sourceNodeId, targetNodeId } = move;
+    const partitioned = this.partitioned(topic);
+    if (partitioned !== undefined)
+      throw partitionRequired(partitioned, "each has its own replicas");
     const entry = this.#node.catalogue.state.get(topic);
     if (entry === undefined) throw topicNotFound(topic);
     const request = { partitionId: entry.id, sourceNodeId, targetNodeId };
@@ -372,9 +384,8 @@ export class NodeView implements ClusterView {
     // A single server is enough, unless a topic has a replication factor of its own.
     const isAlone = this.#node.catalogue.state.members().length < 2;
     const fallback = isAlone ? 1 : this.#node.settings.topicDefaults.replicationFactor;
-    return this.#node.catalogue.state
-      .entries()
-      .filter(({ replicationFactor }) => (replicationFactor || fallback) > serverCount).length;
+    const entries = this.#node.catalogue.state.entries();
+    return countTopics(entries.filter((one) => (one.replicationFactor || fallback) > serverCount));
   }
 
   /** @param serverCount those that hold replicas: that there are too few of them is no reason to wait */
@@ -392,6 +403,13 @@ export class NodeView implements ClusterView {
       replicas.filter(({ role }) => role === "voter");
     return voters.length < voterCountOf(factor, serverCount);
   }
+}
+
+/** The names of one topic's partitions by their numbers, from `first` on. */
+function namesIn(state: CatalogueState, topic: string, first = ""): readonly string[] {
+  if (state.partitioned(topic) === undefined) return [topic];
+  const names = state.partitionsOf(topic).map(({ name }) => name);
+  return names.slice(Math.max(0, names.indexOf(first)));
 }
 
 /** Names of all partitions in order, from `first` on; only as many are looked at as are asked for. */

@@ -194,7 +194,11 @@ export class Service {
         return { partition, error: context.toError(thrown) };
       }
     };
-    return span({ topic, request, serve: settle, serveAll: () => onAllPartitions(topic, settle) });
+    const serveAll = () => onAllPartitions(topic, settle);
+    // The trace of the request must not name the partition that was started last.
+    return span({ topic, request, serve: settle, serveAll }).finally(() => {
+      context.partition = target;
+    });
   }
 
   /** @param partition set if this server has selected it */

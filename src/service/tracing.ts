@@ -1,4 +1,5 @@
 import type { Tracer } from "../base/environment.ts";
+import { parsePartitionName, topicOfName } from "../base/partitions.ts";
 import { REASONS } from "../base/reasons.ts";
 import { traceparentOf } from "../topics/record.ts";
 import type { RequestContext } from "./context.ts";
@@ -30,12 +31,21 @@ export function tracingHook(tracer: Tracer): (context: RequestContext) => void {
     context.whenOver(() => {
       const { outcome } = context;
       const code = outcome === undefined ? "ok" : REASONS[outcome.reason].code;
-      const topic = context.resource && { "messaging.destination.name": context.resource.topic };
+      const topic = destinationOf(context);
       const failure = FAULTS.has(code) ? outcome?.reason : undefined;
       const method = { "rpc.system.name": system, "rpc.method": context.method };
       const status = { "rpc.status_code": code.toUpperCase() };
       span.end({ ...method, ...topic, ...status }, failure);
     });
+  };
+}
+
+function destinationOf({ resource, partition }: RequestContext) {
+  if (resource === undefined) return undefined;
+  const named = parsePartitionName(partition?.topic ?? resource.topic);
+  return {
+    "messaging.destination.name": topicOfName(resource.topic),
+    ...(named && { "messaging.destination.partition.id": String(named.partition) }),
   };
 }
 

@@ -22,6 +22,10 @@ export function parsePartitionName(name) {
 export function topicOfName(name) {
     return parsePartitionName(name)?.topic ?? name;
 }
+/** The number of topics that the names of topics and partitions belong to. */
+export function countTopics(named) {
+    return new Set(named.map(({ name }) => topicOfName(name))).size;
+}
 /**
  * The partition of the key in `bytes` from `start` to `end`, which must not be empty. It is the one that Kafka's Java
  * client selects, except for the state of an HTTP stream, which stays with the records of its stream.

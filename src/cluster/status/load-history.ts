@@ -1,3 +1,4 @@
+import { partitionOf } from "../../topics/partitioning.ts";
 import type { History, Rates } from "../cluster-view.ts";
 import type { NodeView } from "../node-view.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
@@ -6,15 +7,22 @@ import { intervalAt, Recent } from "./recent.ts";
 
 const ANSWER_MS = 1_000;
 
-/** The busiest topics of an interval that are kept. With this many in every interval, the history takes about 2 MB. */
+/** The busiest topics of an interval that are kept, and as many partitions. Either takes up to about 2 MB in all. */
 const TOPICS_MAX = 100;
+
+/** Rates by ID. One that is missing was idle, unless `isCut`. */
+interface Busiest {
+  readonly rates: ReadonlyMap<number, Rates>;
+  readonly isCut: boolean;
+}
 
 /** The load on this server during one interval. */
 interface Interval {
   readonly total: Rates;
-  /** By topic ID. A topic that is missing was idle, unless `isCut`. */
-  readonly topics: ReadonlyMap<number, Rates>;
-  readonly isCut: boolean;
+  /** A partitioned topic has the sum of its partitions. */
+  readonly topics: Busiest;
+  /** Of partitioned topics. */
+  readonly partitions: Busiest;
   /** The members that were not down. The cluster's load is unknown without the part of each of them. */
   readonly running: readonly string[];
 }
@@ -40,23 +48,29 @@ export class LoadHistory {
     const interval = intervalAt(now.atMs);
     if (now === before || !this.#recent.isDue(interval)) return;
     this.#before = now;
-    const { total, topics } = this.#meter.between(before, now);
-    const recordsOf = ({ appendedRecords, readRecords }: Rates) => appendedRecords + readRecords;
-    const busiest = [...topics].sort(([, left], [, right]) => recordsOf(right) - recordsOf(left));
+    const { total, topics: used } = this.#meter.between(before, now);
+    const [topics, partitions] = [new Map<number, Rates>(), new Map<number, Rates>()];
+    for (const [id, rates] of used) {
+      const topicId = this.#topicOfPartition(id);
+      if (topicId !== undefined) partitions.set(id, rates);
+      const others = topics.get(topicId ?? id);
+      topics.set(topicId ?? id, others === undefined ? rates : sumOf(others, rates));
+    }
     const running = this.#view.members().filter(({ isUp }) => isUp !== false);
     this.#recent.add(interval, {
       total,
-      topics: new Map(busiest.slice(0, TOPICS_MAX)),
-      isCut: busiest.length > TOPICS_MAX,
+      topics: busiestOf(topics),
+      partitions: busiestOf(partitions),
       running: running.map(({ nodeId }) => nodeId),
     });
   }
 
   /** The load on this server. @param topicId 0 selects all topics */
   here(topicId: number): History<Rates> {
+    const kind = this.#topicOfPartition(topicId) === undefined ? "topics" : "partitions";
     return this.#intervals().map((one) => {
       if (one === undefined || topicId === 0) return one?.total;
-      return one.topics.get(topicId) ?? (one.isCut ? undefined : IDLE);
+      return one[kind].rates.get(topicId) ?? (one[kind].isCut ? undefined : IDLE);
     });
   }
 
@@ -76,6 +90,12 @@ export class LoadHistory {
     });
   }
 
+  /** Returns undefined unless `id` is that of a partition of a partitioned topic. */
+  #topicOfPartition(id: number): number | undefined {
+    const entry = this.#node.catalogue.state.byId(id);
+    return entry && partitionOf(entry)?.topic.id;
+  }
+
   #intervals(): History<Interval> {
     return this.#recent.upTo(intervalAt(this.#node.clock.monotonicMs()));
   }
@@ -89,4 +109,10 @@ export class LoadHistory {
       return [];
     }
   }
+}
+
+function busiestOf(rates: ReadonlyMap<number, Rates>): Busiest {
+  const recordsOf = ({ appendedRecords, readRecords }: Rates) => appendedRecords + readRecords;
+  const sorted = [...rates].sort(([, left], [, right]) => recordsOf(right) - recordsOf(left));
+  return { rates: new Map(sorted.slice(0, TOPICS_MAX)), isCut: sorted.length > TOPICS_MAX };
 }

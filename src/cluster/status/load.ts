@@ -1,4 +1,5 @@
 import type { Histogram } from "../../base/environment.ts";
+import { topicOfName } from "../../base/partitions.ts";
 import type { TopicUsage } from "../../topics/usage.ts";
 import type { Rates, ServerLoad, TopicRates } from "../cluster-view.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
@@ -81,7 +82,7 @@ export class LoadMeter {
     };
   }
 
-  /** Those that clients use here, the busiest by bytes. */
+  /** Those that clients use here, the busiest by bytes. The partitions of a topic are added up. */
   #topics(now: Moment, seconds: number): readonly TopicRates[] {
     const loads: TopicRates[] = [];
     const open = new Map(this.#node.replicas.topics().map((topic) => [topic.entry.id, topic]));
@@ -92,9 +93,9 @@ export class LoadMeter {
       if (topic === undefined || !isUsed) continue;
       const { appendDurations } = topic.handle.usage;
       const rates = ratesOf(before, sample, seconds, appendDurations);
-      loads.push({ topic: topic.entry.name, rates, lagEntries: lagOf(topic) });
+      loads.push({ topic: topicOfName(topic.entry.name), rates, lagEntries: lagOf(topic) });
     }
-    return busiest(loads, TOPICS_MAX);
+    return busiest(ratesOfAll(loads), TOPICS_MAX);
   }
 
   #sample(): Moment {
@@ -161,7 +162,7 @@ export function sumOf(left: Rates, right: Rates): Rates {
     one === undefined || other === undefined ? (one ?? other) : Math.max(one, other);
   return {
     ...amounts((name) => left[name] + right[name]),
-    // Only the leader appends: there are two for a moment at most.
+    // The latency of a topic is that of its slowest partition.
     appendP50Seconds: larger(left.appendP50Seconds, right.appendP50Seconds),
     appendP99Seconds: larger(left.appendP99Seconds, right.appendP99Seconds),
   };

@@ -5,14 +5,17 @@ import type {
   MetricSource,
   Reading,
 } from "../../base/environment.ts";
+import { topicOfName } from "../../base/partitions.ts";
 import { toOffset } from "../../base/units.ts";
 import { type Lag, lagOf, oldestLaggingOf } from "../../topics/groups/lag.ts";
 import type { GroupState } from "../../topics/groups/state.ts";
+import { partitionOf } from "../../topics/partitioning.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { ClusterStatus, ClusterView } from "../cluster-view.ts";
 import type { Retention } from "../maintenance/retention.ts";
 import type { Checkpoints } from "../replicas/checkpoints.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import { CounterSums } from "./partition-sums.ts";
 import type { Survey } from "./survey.ts";
 
 /** An open node, with the parts that count what they do. */
@@ -31,6 +34,8 @@ export interface NodeWork extends LocalNode {
 interface Measure<T, V> extends MetricInfo {
   /** Absent: it has a reading for each value of its labels, which are made elsewhere. Undefined: not known yet. */
   readonly value?: (from: T) => V | undefined;
+  /** A partitioned topic has the largest value of its partitions, and not their sum. */
+  readonly isLargest?: boolean;
 }
 
 /** Metrics by name, as `MetricTable`. */
@@ -42,6 +47,10 @@ function counter<T>(help: string, value: (from: T) => number): Measure<T, number
 
 function gauge<T>(help: string, value: (from: T) => number | undefined): Measure<T, number> {
   return { kind: "gauge", help, value };
+}
+
+function largest<T>(help: string, value: (from: T) => number | undefined): Measure<T, number> {
+  return { ...gauge(help, value), isLargest: true };
 }
 
 function labelled<T>(labels: readonly string[], measures: Measures<T>): Measures<T> {
@@ -208,8 +217,21 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     ({ status }) => Number(status.leader !== undefined),
   ),
   proglog_cluster_topics: gauge("Topics in the cluster.", ({ status }) => status.topics),
-  proglog_cluster_topics_led: gauge("Topics that this server leads.", ({ topics }) =>
-    sumOf(topics, ({ partition }) => Number(partition.raft.role === "leader")),
+  proglog_cluster_partitions: gauge(
+    "Partitions in the cluster. A topic that is not partitioned has one.",
+    ({ status }) => status.partitions,
+  ),
+  proglog_cluster_partitions_leaderless: gauge(
+    "As proglog_cluster_topics_leaderless, but every affected partition of a topic counts.",
+    ({ status }) => status.partitionsLeaderless,
+  ),
+  proglog_cluster_partitions_under_replicated: gauge(
+    "As proglog_cluster_topics_under_replicated, but every affected partition of a topic counts.",
+    ({ status }) => status.partitionsUnderReplicated,
+  ),
+  proglog_cluster_topics_led: gauge(
+    "Topics that this server leads. Each partition of a partitioned topic counts as one.",
+    ({ topics }) => sumOf(topics, isLed),
   ),
   proglog_cluster_topics_leaderless: gauge(
     "Topics with a replica on this server that cannot accept writes, because they have no known leader or are corrupt on too many servers.",
@@ -305,6 +327,10 @@ function sumOf<T>(items: readonly T[], numberOf: (item: T) => number): number {
   return items.reduce((sum, item) => sum + numberOf(item), 0);
 }
 
+function isLed({ partition }: OpenTopic): number {
+  return Number(partition.raft.role === "leader");
+}
+
 function lastAppendUs({ partition }: OpenTopic): number {
   return partition.machine.state.lastAppendTimeUs ?? 0;
 }
@@ -338,6 +364,11 @@ const TOPICS = labelled<OpenTopic>(["topic"], {
     "Size of the topic's files on this server.",
     ({ partition }) => partition.machine.status.diskBytes,
   ),
+  proglog_topic_led_size_bytes: gauge(
+    "Size of the files of the topic's partitions that this server leads. The sum over all servers is the size of one copy of the topic.",
+    (open) => isLed(open) * open.partition.machine.status.diskBytes,
+  ),
+  proglog_topic_led_partitions: gauge("Partitions of the topic that this server leads.", isLed),
   proglog_topic_delayed_records: gauge(
     "Delayed records of the topic that consumer groups cannot receive yet. They do not count in any lag.",
     ({ partition }) => partition.machine.state.delays.waiting.count,
@@ -350,7 +381,7 @@ const TOPICS = labelled<OpenTopic>(["topic"], {
     "Client streams that are tailing the topic on this server.",
     ({ handle }) => handle.usage.tails.size,
   ),
-  proglog_topic_tail_lag_records: gauge(
+  proglog_topic_tail_lag_records: largest(
     "Largest number of records that any stream tailing the topic on this server has yet to receive.",
     tailLagOf,
   ),
@@ -364,7 +395,7 @@ interface GroupAges {
   readonly lag: number;
 }
 
-interface GroupNow {
+interface GroupNow extends Pick<OpenTopic, "entry"> {
   readonly lag: Lag;
   readonly state: GroupState;
   readonly ages: GroupAges | undefined;
@@ -379,7 +410,7 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
     "Records in the lag that are waiting for earlier records with the same key. Absent while they are being counted, for example after a restart.",
     ({ lag }) => lag.blockedRecords,
   ),
-  proglog_group_lag_seconds: gauge(
+  proglog_group_lag_seconds: largest(
     "Age of the oldest record in the lag, as of the previous scrape. 0 if there is no lag.",
     ({ ages }) => ages?.lag,
   ),
@@ -395,7 +426,11 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
     "Maximum number of dead letters for the consumer group. At this limit, it stops delivering records.",
     ({ state }) => state.settings.asideMax,
   ),
-  proglog_group_oldest_open_age_seconds: gauge(
+  proglog_group_stopped_partitions: gauge(
+    "Partitions in which the consumer group has reached its maximum number of dead letters, and delivers no records.",
+    ({ state }) => Number(state.aside >= state.settings.asideMax),
+  ),
+  proglog_group_oldest_open_age_seconds: largest(
     "Age of the oldest record that the consumer group has neither completed nor skipped, as of the previous scrape. 0 if all records are done.",
     ({ ages }) => ages?.oldestOpen,
   ),
@@ -427,6 +462,11 @@ async function agesOf(
 
 const GROUPS_MAX = 200;
 
+const NO_AGES: GroupAges = { oldestOpen: 0, lag: 0 };
+
+/** The replicas of one topic on this server. */
+type Replicas = readonly [topic: string, partitions: readonly OpenTopic[]];
+
 /** Most topics in the metrics that no setting names. */
 export const BUSIEST_TOPICS_MAX = 100;
 
@@ -445,6 +485,7 @@ export class TopicMetrics implements MetricSource<number> {
   /** How much each topic was used, the last minutes most. */
   #activities = new Map<number, { readonly bytes: number; readonly score: number }>();
   #readMs = 0;
+  readonly #sums = new CounterSums();
 
   /**
    * @param node undefined as long as it is not open
@@ -464,25 +505,37 @@ export class TopicMetrics implements MetricSource<number> {
   }
 
   read(): readonly Reading<string, number>[] {
-    const topics = this.busiest(Number.POSITIVE_INFINITY);
-    const isNamed = ({ entry }: OpenTopic) => this.#named.has(entry.name);
-    const others = topics.filter((topic) => !isNamed(topic)).slice(0, this.#othersMax);
+    const topics = this.#busiest();
+    const isNamed = ([topic]: Replicas) => this.#named.has(topic);
+    const others = topics.filter((one) => !isNamed(one)).slice(0, this.#othersMax);
     const shown = [...topics.filter(isNamed), ...others];
-    const readings = shown.flatMap((open) => readAll(TOPICS, open, { topic: open.entry.name }));
+    this.#sums.begin();
+    const readings = shown.flatMap(([topic, all]) => this.#combine(TOPICS, all, { topic }));
     return [...readings, ...this.#readGroups(shown)];
   }
 
-  #readGroups(topics: readonly OpenTopic[]): readonly Reading<string, number>[] {
+  #readGroups(topics: readonly Replicas[]): readonly Reading<string, number>[] {
     const nowUs = this.#clock.wallUs();
     const before = this.#ages;
     const next = new Map<string, GroupAges>();
     this.#ages = next;
-    const led = topics.filter(({ partition }) => partition.raft.isLeaderReady);
-    const groups = led.flatMap((open) => {
-      return [...open.partition.machine.state.groups.all()].map((group) => ({ open, ...group }));
+    const groups = topics.flatMap(([topic, partitions]) => {
+      const led = partitions.filter(({ partition }) => partition.raft.isLeaderReady);
+      const all = led.flatMap((open) => {
+        return [...open.partition.machine.state.groups.all()].map((group) => ({ open, ...group }));
+      });
+      return [...Map.groupBy(all, ({ name }) => name)].map(([group, parts]) => {
+        return { labels: { topic, group }, parts };
+      });
     });
-    return groups.slice(0, GROUPS_MAX).flatMap(({ open, name, state }) => {
+    const look = (open: OpenTopic, name: string, state: GroupState): GroupNow => {
       const { entry, partition } = open;
+      const { nextOffset, delays } = partition.machine.state;
+      const lag = lagOf(state, nextOffset, delays.originals);
+      // Asking thousands of partitions for the ages of no records would keep them awake.
+      const isDone = lag.lagRecords + state.inFlight + state.waiting + state.aside === 0;
+      if (isDone && lag.blockedRecords !== undefined && partitionOf(entry) !== undefined)
+        return { entry, lag, state, ages: NO_AGES };
       const key = `${entry.id} ${name}`;
       const ages = before.get(key);
       // Another reading may come before the answer.
@@ -491,20 +544,50 @@ export class TopicMetrics implements MetricSource<number> {
         (found) => next.set(key, found),
         () => next.delete(key), // another server leads now
       );
-      const { nextOffset, delays } = partition.machine.state;
-      const now = { lag: lagOf(state, nextOffset, delays.originals), state, ages };
-      return readAll(GROUPS, now, { topic: entry.name, group: name });
+      return { entry, lag, state, ages };
+    };
+    return groups.slice(0, GROUPS_MAX).flatMap(({ labels, parts }) => {
+      const all = parts.map(({ open, name, state }) => look(open, name, state));
+      return this.#combine(GROUPS, all, labels);
+    });
+  }
+
+  /** One reading of each measure for the partitions of a topic. It is absent if the value of one of them is unknown. */
+  #combine<T extends Pick<OpenTopic, "entry">>(
+    measures: Measures<T>,
+    parts: readonly T[],
+    labels: Readonly<Record<string, string>>,
+  ): readonly Reading<string, number>[] {
+    const [first] = parts;
+    if (first === undefined) return [];
+    const topic = partitionOf(first.entry)?.topic;
+    if (topic === undefined) return readAll(measures, first, labels);
+    return Object.entries(measures).flatMap(([name, { kind, isLargest, value: read }]) => {
+      const byId = new Map<number, number>();
+      for (const part of parts) {
+        const value = read?.(part);
+        if (value === undefined) return [];
+        byId.set(part.entry.id, value);
+      }
+      if (kind === "counter") {
+        const series = `${name} ${topic.id} ${labels["group"] ?? ""}`;
+        return [{ name, value: this.#sums.sum(series, byId), labels }];
+      }
+      const values = [...byId.values()];
+      return [{ name, value: isLargest ? Math.max(...values) : sumOf(values, Number), labels }];
     });
   }
 
   /** Topics with a replica here, the one first that was used most in the last minutes. */
-  busiest(countMax: number): readonly OpenTopic[] {
-    const topics = this.#node()?.work.replicas.topics() ?? [];
-    this.#lookAtUse(topics);
+  #busiest(): readonly Replicas[] {
+    const all = this.#node()?.work.replicas.topics() ?? [];
+    this.#lookAtUse(all);
     const scoreOf = ({ entry }: OpenTopic) => this.#activities.get(entry.id)?.score ?? 0;
-    return topics
-      .sort((left, right) => scoreOf(right) - scoreOf(left) || left.entry.id - right.entry.id)
-      .slice(0, countMax);
+    const byId = all.toSorted((left, right) => left.entry.id - right.entry.id);
+    return [...Map.groupBy(byId, ({ entry }) => topicOfName(entry.name))]
+      .map((replicas) => ({ replicas, score: sumOf(replicas[1], scoreOf) }))
+      .sort((left, right) => right.score - left.score)
+      .map(({ replicas }) => replicas);
   }
 
   #lookAtUse(topics: readonly OpenTopic[]): void {

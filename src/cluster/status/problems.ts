@@ -1,3 +1,4 @@
+import { parsePartitionName } from "../../base/partitions.ts";
 import { DAY_MS } from "../../base/units.ts";
 import type { Behind, ClusterStatus, MemberInfo, Problem, ServerReport } from "../cluster-view.ts";
 import type { Quarantine } from "./quarantines.ts";
@@ -16,6 +17,7 @@ export type Answer = ServerReport | "silent" | "unable";
  * @param status its counts leave out the topics whose state `quarantines` explain
  * @param answers by node id, of all members that are not down
  * @param nowMs since 1970
+ * @param affected the names of the partitions that `status` counts, as far as they are known
  */
 export function problemsOf(
   status: ClusterStatus,
@@ -23,13 +25,15 @@ export function problemsOf(
   answers: ReadonlyMap<string, Answer>,
   nowMs: number,
   quarantines: readonly Quarantine[] = [],
+  affected?: Readonly<Record<"leaderless" | "underReplicated", readonly string[]>>,
 ): readonly Problem[] {
   const problems: Problem[] = [];
   const add = (kind: Problem["kind"], message: string, nodeId = "", blocksRestart = true) =>
     problems.push({ kind, nodeId, message: sentence(message), blocksRestart });
   const { leader, topicsLeaderless, topicsUnderReplicated, topicsWantingServers } = status;
   if (topicsLeaderless > 0) {
-    const what = `${topicsHave(topicsLeaderless)} no leader and cannot accept writes`;
+    const who = whoHas(topicsLeaderless, status.partitionsLeaderless, affected?.leaderless);
+    const what = `${who} no leader and cannot accept writes`;
     add("topicsLeaderless", `${what}: start the servers that are down`);
   }
   if (leader === undefined) {
@@ -77,7 +81,8 @@ export function problemsOf(
     );
   }
   if (topicsUnderReplicated > 0) {
-    const what = topicsHave(topicsUnderReplicated);
+    const { partitionsUnderReplicated: count } = status;
+    const what = whoHas(topicsUnderReplicated, count, affected?.underReplicated);
     add(
       "topicsUnderReplicated",
       `${what} too few healthy replicas: some replicas are down or still being copied`,
@@ -109,7 +114,9 @@ export function problemsOf(
       [answer.stoppedGroups, "it has too many dead letters: retry or skip some of them"],
     ] as const) {
       for (const { topic, group } of groups) {
-        const message = `Consumer group ${group} of topic ${topic} has stopped delivering records because ${why}`;
+        const named = parsePartitionName(topic);
+        const where = named === undefined ? "" : ` in partition ${named.partition}`;
+        const message = `Consumer group ${group} of topic ${named?.topic ?? topic} has stopped delivering records${where} because ${why}`;
         add("groupStopped", message, "", false);
       }
     }
@@ -143,6 +150,17 @@ function sentence(text: string): string {
 
 function nameOf({ nodeId, address }: MemberInfo): string {
   return `server ${nodeId} at ${address}`;
+}
+
+/** `2 topics have`, or if a partitioned topic is among them, `2 partitions (events~3, orders) have`. */
+function whoHas(topicCount: number, partitionCount: number, names: readonly string[] = []): string {
+  if (!names.some((name) => parsePartitionName(name))) return topicsHave(topicCount);
+  const named = names.slice(0, TOPICS_NAMED_MAX);
+  const more = partitionCount - named.length;
+  const list = `${named.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+  return partitionCount === 1
+    ? `Partition ${list} has`
+    : `${partitionCount} partitions (${list}) have`;
 }
 
 function topicsHave(count: number): string {

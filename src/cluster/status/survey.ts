@@ -1,4 +1,5 @@
 import { hasReason } from "../../base/errors.ts";
+import { countTopics } from "../../base/partitions.ts";
 import { topicNotFound } from "../../topics/errors.ts";
 import type { Group } from "../../topics/groups/table.ts";
 import type { Archiver } from "../backup/archiver.ts";
@@ -35,7 +36,8 @@ export class Survey {
   readonly loadHistory: LoadHistory;
   readonly histories: Histories = {
     load: async (topic) => {
-      const topicId = topic === "" ? 0 : this.#node.catalogue.state.get(topic)?.id;
+      const { state } = this.#node.catalogue;
+      const topicId = topic === "" ? 0 : (state.partitioned(topic) ?? state.get(topic))?.id;
       if (topicId === undefined) throw topicNotFound(topic);
       return await this.loadHistory.ofCluster(topicId);
     },
@@ -122,8 +124,12 @@ export class Survey {
     }
     const survey = await this.#last.survey;
     const { topicsLeaderless, topicsUnderReplicated } = survey.status;
+    const { partitionsLeaderless, partitionsUnderReplicated } = survey.status;
     // From the catalogue of this node, so that callers see their own changes.
-    const status = { ...this.#view.status(), topicsLeaderless, topicsUnderReplicated };
+    const status = {
+      ...{ ...this.#view.status(), topicsLeaderless, topicsUnderReplicated },
+      ...{ partitionsLeaderless, partitionsUnderReplicated },
+    };
     return { ...survey, status };
   }
 
@@ -151,21 +157,24 @@ export class Survey {
         .filter(({ isUp }) => isUp !== false)
         .map(async ({ nodeId }) => answers.set(nodeId, await this.#askMember(nodeId))),
     );
-    const status = {
-      ...this.#view.status(),
-      topicsLeaderless: this.#countLeaderless(answers),
-      topicsUnderReplicated: this.#countUnderReplicated(answers),
-    };
+    const known = this.#view.status();
+    const statusOf = (leaderless: Affected, underReplicated: Affected) => ({
+      ...known,
+      topicsLeaderless: leaderless.topicCount,
+      topicsUnderReplicated: underReplicated.topicCount,
+      partitionsLeaderless: leaderless.count,
+      partitionsUnderReplicated: underReplicated.count,
+    });
+    const status = statusOf(this.#leaderless(answers), this.#underReplicated(answers));
     const nowMs = this.#node.clock.wallUs() / 1_000;
     const reports = new Map([...answers].filter((answer) => isReport(answer)));
     const quarantines = quarantinesOf(this.#node.catalogue.state, reports, (id) => answers.has(id));
     const withoutQuorum = quarantines.filter(({ quorum }) => quorum === "lost");
-    const unexplained = {
-      ...status,
-      topicsLeaderless: this.#countLeaderless(answers, withoutQuorum),
-      topicsUnderReplicated: this.#countUnderReplicated(answers, quarantines),
-    };
-    const problems = problemsOf(unexplained, members, answers, nowMs, quarantines);
+    const leaderless = this.#leaderless(answers, withoutQuorum);
+    const underReplicated = this.#underReplicated(answers, quarantines);
+    const unexplained = statusOf(leaderless, underReplicated);
+    const names = { leaderless: leaderless.names, underReplicated: underReplicated.names };
+    const problems = problemsOf(unexplained, members, answers, nowMs, quarantines, names);
     return { status, problems, reports };
   }
 
@@ -182,10 +191,7 @@ export class Survey {
   }
 
   /** A topic has no leader when none of the servers with a replica that have answered knows one. */
-  #countLeaderless(
-    answers: ReadonlyMap<string, Answer>,
-    except: readonly Quarantine[] = [],
-  ): number {
+  #leaderless(answers: ReadonlyMap<string, Answer>, except: readonly Quarantine[] = []): Affected {
     const sets = setsOf(answers, ({ leaderless }) => leaderless, except);
     /** False when a server with a replica knows a leader. Those that it could not name are only counted. */
     const isLeaderless = (topicId: number) => {
@@ -197,18 +203,37 @@ export class Survey {
     };
     const ids = new Set([...sets.values()].flatMap(({ topicIds }) => [...topicIds]));
     const cut = [...sets.values()].filter(isCut);
-    return Math.max([...ids].filter(isLeaderless).length, ...cut.map(({ count }) => count));
+    return this.#affected([...ids].filter(isLeaderless), cut);
   }
 
   /** Some replicas are known to be behind by their leader alone. */
-  #countUnderReplicated(
+  #underReplicated(
     answers: ReadonlyMap<string, Answer>,
     except: readonly Quarantine[] = [],
-  ): number {
+  ): Affected {
     const sets = [...setsOf(answers, ({ underReplicated }) => underReplicated, except).values()];
     const ids = new Set(sets.flatMap(({ topicIds }) => [...topicIds]));
-    return Math.max(ids.size, ...sets.map(({ count }) => count));
+    return this.#affected([...ids], sets);
   }
+
+  /** @param sets may count more partitions than they name. Each of those is assumed to belong to another topic */
+  #affected(ids: readonly number[], sets: readonly NamedTopics[]): Affected {
+    const { state } = this.#node.catalogue;
+    const count = Math.max(ids.length, ...sets.map((set) => set.count));
+    const entries = ids
+      .toSorted((left, right) => left - right)
+      .flatMap((id) => state.byId(id) ?? []);
+    const topicCount = Math.min(countTopics(entries) + count - entries.length, state.topicCount);
+    return { count, topicCount, names: entries.map(({ name }) => name) };
+  }
+}
+
+/** The partitions that have a problem. */
+interface Affected {
+  readonly count: number;
+  readonly topicCount: number;
+  /** Of those that the reports name. */
+  readonly names: readonly string[];
 }
 
 interface NamedTopics {

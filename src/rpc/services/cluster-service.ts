@@ -44,9 +44,11 @@ export function clusterService(): Readonly<Record<string, Method>> {
       ({ status, problems }) => {
         const { clusterId, nodeId: serverId, leader, featureLevel, members, membersDown } = status;
         const { topics, topicsLeaderless, topicsUnderReplicated } = status;
+        const { partitions, partitionsLeaderless, partitionsUnderReplicated } = status;
         return {
           ...{ clusterId, serverId, featureLevel, servers: members, serversDown: membersDown },
           ...{ topics, topicsLeaderless, topicsUnderReplicated },
+          ...{ partitions, partitionsLeaderless, partitionsUnderReplicated },
           ...(leader !== undefined && { leader: toLeaderHint(leader) }),
           problems: problems.map(({ kind, nodeId, ...same }) => ({
             ...same,
