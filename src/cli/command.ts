@@ -158,6 +158,7 @@ export function parseCommandLine(args: readonly string[], commands: readonly Com
   const every = flagsFor(args, commands);
   const { words, options } = tokensOf(args, every);
   const command = findCommand(words, commands);
+  checkDashedName(args, options, words, command);
   checkKnown(options, every, command);
   if (words[0] === "help") return { kind: "help", words: checkedTopic(words.slice(1), commands) };
   if (options.some((option) => option.name === "version")) return { kind: "version" };
@@ -236,6 +237,25 @@ export function findCommand(
 export function spellingsOf({ words, aliases = [] }: Command): string[] {
   const last = words.at(-1) ?? "";
   return [last, ...aliases.filter((alias) => alias.length >= last.length)];
+}
+
+/** A topic such as `-orders` would be read as the flag `-o`, or as several unknown ones. */
+function checkDashedName(
+  args: readonly string[],
+  options: readonly OptionToken[],
+  words: readonly string[],
+  command: Command | undefined,
+): void {
+  const lacking = command?.arguments[words.length - command.words.length];
+  if (lacking === undefined || lacking.isOptional === true) return;
+  if (lacking.name !== "TOPIC" && command?.words[0] !== "topic") return;
+  const name = options
+    .map(({ index }) => args[index] ?? "")
+    .find((arg) => /^-\w[\w.-]+$/.test(arg));
+  if (name === undefined) return;
+  throw new UsageError(
+    `"proglog ${command?.words.join(" ")}" needs ${lacking.name}. If that is ${name}, put it after the flags and --, as in: -- ${name}`,
+  );
 }
 
 /** @param command whose flags are proposed; those of all when it is not known */

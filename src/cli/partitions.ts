@@ -1,11 +1,13 @@
 import { PARTITION_COUNT_MAX, parsePartitionName, partitionName } from "../base/partitions.ts";
+import { layoutOf, type PartitionLayout } from "../client-core/partitioned-reader.ts";
+import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency } from "../gen/proglog/v1/record_pb.ts";
 import type { GetTopicResponse } from "../gen/proglog/v1/topic_service_pb.ts";
 import { integer } from "../server/setting-types.ts";
 import { failureOf } from "./client/failure.ts";
 import type { CommandInput } from "./command.ts";
 import { CommandError, EXIT, UsageError } from "./errors.ts";
-import type { ServerConnection } from "./server-connection.ts";
+import { itemsOf, type ServerConnection } from "./server-connection.ts";
 
 /* How commands find out that a topic is partitioned, and how they select and name its partitions. */
 
@@ -17,25 +19,19 @@ const PARTITIONS_MS = 5_000;
 /** The most partitions that one message names. */
 const NAMED_MAX = 10;
 
+/** Partitions that are asked at the same time. */
+const CALLS_AT_ONCE = 32;
+
 /** A topic with several partitions. */
-export interface Layout {
+export interface Layout extends PartitionLayout {
   readonly topic: string;
-  readonly topicId: number;
-  readonly partitionCount: number;
-  /** The hash of a key determines its partition. Otherwise clients choose the partitions. */
-  readonly isByKey: boolean;
 }
 
 /** What the error PARTITION_REQUIRED says about its topic. @throws any other error */
 export function layoutIn(thrown: unknown): Layout {
   const { reason, metadata } = failureOf(thrown);
   if (reason !== "PARTITION_REQUIRED") throw thrown;
-  return {
-    topic: metadata["topic"] ?? "",
-    topicId: Number(metadata["topicId"]),
-    partitionCount: Number(metadata["partitionCount"]),
-    isByKey: metadata["partitioning"] !== "client",
-  };
+  return { topic: metadata["topic"] ?? "", ...layoutOf(metadata) };
 }
 
 /** The topic and the partition that a command names, with `--partition 3` or as `events~3`. @throws {UsageError} */
@@ -79,17 +75,47 @@ export async function addressOf(
 
 /** GetTopic for a topic with any number of partitions. Servers before 0.5.0 refuse `include_partitions`. */
 export async function getTopic(
-  { topics, callOptions }: ServerConnection,
+  server: ServerConnection,
   request: { readonly topic: string; readonly consistency?: ReadConsistency },
-  timeoutMs = callOptions.timeoutMs,
+  timeoutMs = server.callOptions.timeoutMs,
 ): Promise<GetTopicResponse> {
+  const { topics, callOptions } = server;
   try {
     return await topics.getTopic(request, { ...callOptions, timeoutMs });
   } catch (thrown) {
     layoutIn(thrown);
-    const options = { ...callOptions, timeoutMs: Math.min(timeoutMs || Infinity, PARTITIONS_MS) };
+    const options = partitionsOptions(server, timeoutMs);
     return await topics.getTopic({ ...request, includePartitions: true }, options);
   }
+}
+
+/** The consumer groups of a partitioned topic. */
+export async function listGroups(server: ServerConnection, topic: string): Promise<Group[]> {
+  const options = partitionsOptions(server);
+  return await itemsOf("groups", (page) =>
+    server.groups.listGroups({ topic, includePartitions: true, ...page }, options),
+  );
+}
+
+/** The server waits for the leaders of partitions until the deadline, and then reports the others. */
+function partitionsOptions({ callOptions }: ServerConnection, timeoutMs = callOptions.timeoutMs) {
+  return { ...callOptions, timeoutMs: Math.min(timeoutMs || PARTITIONS_MS, PARTITIONS_MS) };
+}
+
+/** Calls `work` for every partition, for several at a time. After an error it begins no more. */
+export async function forEachPartition(
+  partitionCount: number,
+  work: (partition: number) => Promise<void>,
+): Promise<void> {
+  let next = 0;
+  const run = async () => {
+    try {
+      while (next < partitionCount) await work(next++);
+    } finally {
+      next = partitionCount;
+    }
+  };
+  await Promise.all(Array.from({ length: CALLS_AT_ONCE }, run));
 }
 
 /** `partition 3`, `partitions 3, 7`. */

@@ -11,7 +11,15 @@ import { LineError } from "./line-splitter.ts";
 import type { Output } from "./output.ts";
 import { printTime } from "./time.ts";
 
-export type RecordFormat = (record: ConsumedRecord, output: Output) => void;
+/** Where a record was read. */
+export interface RecordPlace {
+  /** Undefined for a topic with one partition. */
+  readonly partition?: number | undefined;
+  /** Makes the cursor that lies after the record. Absent where there is none to continue from. */
+  readonly cursor?: () => string;
+}
+
+export type RecordFormat = (record: ConsumedRecord, output: Output, place?: RecordPlace) => void;
 
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const LINE_FEED = 10;
@@ -22,14 +30,21 @@ export function showMessage(record: ConsumedRecord, message: ConsumedRecordMessa
   record.decode(bytes, 0, bytes.length);
 }
 
-/** `text`, `json`, or a pattern. @throws {UsageError} for a pattern that is none. */
-export function parseFormat(format: string, topic: string): RecordFormat {
+/**
+ * `text`, `json`, or a pattern.
+ * @param hasCursors the places of the records will have cursors
+ * @throws {UsageError} for a pattern that is none
+ */
+export function parseFormat(format: string, topic: string, hasCursors = false): RecordFormat {
   if (format === "text") return writeText;
   if (format === "json") return writeJson;
   if (!/[%\\]/.test(format)) {
     throw new UsageError(
       `Cannot read --format: unknown format "${format}", expected text, json or a pattern such as '%o %v\\n'`,
     );
+  }
+  if (!hasCursors && format.match(/[%\\][\s\S]/g)?.includes("%c")) {
+    throw new UsageError("Cannot use %c in --format: only consume without --group has a cursor");
   }
   return parsePattern(format, topic);
 }
@@ -41,8 +56,12 @@ function writeText(record: ConsumedRecord, output: Output): void {
 }
 
 /** One object a line, exact: what `produce --input json` reads. */
-function writeJson(record: ConsumedRecord, output: Output): void {
-  output.appendForeignText(JSON.stringify(toJson(record)));
+function writeJson(record: ConsumedRecord, output: Output, place?: RecordPlace): void {
+  const partition = place?.partition;
+  const json = JSON.stringify(toJson(record));
+  output.appendForeignText(
+    partition === undefined ? json : `{"partition":${partition},${json.slice(1)}`,
+  );
   output.appendByte(LINE_FEED);
 }
 
@@ -72,10 +91,15 @@ function bytesToJson(name: string, bytes: Uint8Array): Record<string, string> {
   }
 }
 
+type Placeholder = (
+  record: ConsumedRecord,
+  output: Output,
+  topic: string,
+  place?: RecordPlace,
+) => void;
+
 /** What a `%` and a letter stand for, and how it is written. */
-const PLACEHOLDERS: Readonly<
-  Record<string, readonly [string, (record: ConsumedRecord, output: Output, topic: string) => void]>
-> = {
+const PLACEHOLDERS: Readonly<Record<string, readonly [string, Placeholder]>> = {
   o: ["offset", ({ offset }, output) => output.appendText(String(offset))],
   v: [
     "value",
@@ -99,6 +123,11 @@ const PLACEHOLDERS: Readonly<
     (record, output) => output.appendText(record.isDeletion() ? "deleted" : ""),
   ],
   h: ["headers as comma-separated name=value pairs", writeHeaders],
+  p: ["partition", (_, output, _topic, place) => output.appendText(String(place?.partition ?? 0))],
+  c: [
+    "cursor that lies after the record",
+    (_, output, _topic, place) => output.appendText(place?.cursor?.() ?? ""),
+  ],
   "%": ["a percent sign", (_, output) => output.appendText("%")],
 };
 
@@ -121,7 +150,7 @@ function parsePattern(pattern: string, topic: string): RecordFormat {
     if (part.startsWith("%")) {
       const [, write] = PLACEHOLDERS[part.slice(1)] ?? [];
       if (write === undefined) throw unknownPart(part, PATTERN_HELP.join(", "));
-      writers.push((record, output) => write(record, output, topic));
+      writers.push((record, output, place) => write(record, output, topic, place));
     } else {
       const literal = part.startsWith("\\") ? ESCAPES[part.slice(1)] : part;
       if (literal === undefined) throw unknownPart(part, "\\n, \\t, \\r, \\0 and \\\\");
@@ -129,8 +158,8 @@ function parsePattern(pattern: string, topic: string): RecordFormat {
       writers.push((_, output) => output.append(bytes));
     }
   }
-  return (record, output) => {
-    for (const write of writers) write(record, output);
+  return (record, output, place) => {
+    for (const write of writers) write(record, output, place);
   };
 }
 

@@ -14,7 +14,7 @@ export function ignoredSelection(): ConnectError {
 }
 
 /** A place in a topic, as `consume --offset` and `topic trim --before` take it. */
-type StartPlace =
+export type StartPlace =
   | { readonly at: "offset"; readonly offset: number }
   /** So many records before the end; 0 is the end. */
   | { readonly at: "last"; readonly count: number }

@@ -90,7 +90,11 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
       tls,
       token ?? (urls.includes(url) ? ownToken(url, tls, context, onFound) : undefined),
     );
-  const places = urls.map((url, at) => ({ name: names[at] ?? url, connection: connect(url) }));
+  const places = urls.map((url, at) => ({
+    name: names[at] ?? url,
+    connection: connect(url),
+    connect: () => connect(url),
+  }));
   const timeoutMs = input.read("timeout", DURATION) ?? TIMEOUT_MS;
   const isTls = urls.some((url) => url.startsWith("https:"));
   const doubt = tls.certificate === undefined ? "" : "; the server may have rejected --client-cert";
@@ -304,6 +308,7 @@ export function serverConnection(
   const routing =
     leaders && leaderRouting(usual, () => leaders.urls[names.indexOf(all.name)] ?? "", leaders);
   const transport = routing?.transport ?? usual;
+  const extras: { close(): void }[] = [];
   const limited = withLimits(transport, callOptions);
   const log = createClient(LogService, limited);
   const topics = createClient(TopicService, limited);
@@ -325,6 +330,14 @@ export function serverConnection(
     /** The route of a stream of appends. @param isRepeatable the writer has a producer */
     toWrite: (topic: string, isRepeatable: boolean): WriteRoute =>
       routing?.toWrite(topic, isRepeatable) ?? { transport },
+    /** Further connections to the same servers, for more streams than one can carry. */
+    connectAgain(): Transport {
+      const again = failover(
+        places.map((place) => ({ ...place, connection: place.connect?.() ?? place.connection })),
+      );
+      extras.push(again);
+      return again;
+    },
     listTopics: (namePrefix = "") =>
       itemsOf("topics", (page) => topics.listTopics({ namePrefix, ...page })),
     listGroups: (topic: string) =>
@@ -355,13 +368,13 @@ export function serverConnection(
     },
     close(): void {
       routing?.close();
-      all.close();
+      for (const connections of [all, ...extras]) connections.close();
     },
   };
 }
 
 /** All items of a list that the server gives page by page. @param field of a page that has them */
-async function itemsOf<
+export async function itemsOf<
   K extends string,
   P extends { readonly nextPageToken: string } & Readonly<Record<K, readonly unknown[]>>,
 >(

@@ -3,6 +3,7 @@
 // Goal: the commands treat a partitioned topic as one, and never pass off a part of it as the whole.
 // Method: one server in this process. The partitions are also read one by one, through the API.
 import assert from "node:assert/strict";
+import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { partitionOfId, partitionOfKey } from "../../src/base/partitions.ts";
 import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
@@ -116,4 +117,72 @@ test("--partition and conditions apply to one partition", async () => {
 test("bench appends to the partitions of its topic", async () => {
   const { stdout } = await run("bench --partitions 3 --rate 30 --duration 1s -o json");
   assert.equal(JSON.parse(stdout).partitions, 3);
+});
+
+const linesOf = ({ stdout }: { readonly stdout: string }) => stdout.split("\n").slice(0, -1);
+
+test("consume merges all partitions, and resumes from a cursor without a gap or a repeat", async () => {
+  await run("topic create merged --partitions 4");
+  await run("produce merged --key-separator : --batch-records 7", keyedLines(200));
+  const file = join(dir, "cursor");
+  const resume = `consume merged --cursor-file ${file} --format %p:%k:%v\\n`;
+  const seen = [...linesOf(await run(`${resume} -n 63`)), ...linesOf(await run(resume))];
+  assert.equal((await run(resume)).stdout, "");
+  await run("produce merged --key k5 -m 200");
+  assert.deepEqual(linesOf(await run(`${resume} --follow -n 1`)), [`${placeOf("k5", 4)}:k5:200`]);
+  const byKey = (lines: string[]) => Map.groupBy(lines, (line) => line.split(":")[1]);
+  const all = numbers(200).map((index) => `${placeOf(keyOf(index), 4)}:${keyOf(index)}:${index}`);
+  assert.deepEqual(byKey(seen), byKey(all));
+
+  const cursor = linesOf(await run("consume merged -n 150 --format %c\\n")).at(-1);
+  assert.equal(linesOf(await run(`consume merged --cursor ${cursor}`)).length, 51);
+  await run(`consume keyed4 --cursor ${cursor}`, "", 3);
+  await run(`consume default --cursor ${cursor}`, "", 3);
+});
+
+test("consume selects by partition, key, count and time, and refuses what needs a partition", async () => {
+  await run("topic create chosen --partitions 3 --partitioning client");
+  for (const index of numbers(6)) {
+    await run(`produce chosen --partition ${index % 3} --key k${index % 2} -m ${index}`);
+  }
+  const read = async (flags: string) => linesOf(await run(`consume chosen ${flags}`)).join("");
+  assert.equal(await read("--key k1"), "135");
+  assert.equal(await read("--offset -4"), "2345");
+  assert.equal(await read("--newest-first -n 3"), "543");
+  assert.equal(await read("--partition 1 --offset 1"), "4");
+  const [, , third] = linesOf(await run("consume chosen --format json")).map((one) =>
+    JSON.parse(one),
+  );
+  assert.deepEqual([third.partition, third.offset, third.value], [2, 0, "2"]);
+  assert.equal(await read(`--offset @${third.time}`), "2345");
+  assert.match((await run("consume chosen --offset 1", "", 2)).stderr, /Add --partition N/);
+  assert.match((await run("latest chosen --key k1", "", 4)).stderr, /--partition N/);
+  assert.equal((await run("latest chosen --key k1 --partition 2 --format %p%v")).stdout, "25");
+  const ofOne = await read("--partition 1 -n 1 --format %c\\n");
+  assert.match((await run(`consume chosen --cursor ${ofOne}`, "", 2)).stderr, /--partition 1/);
+  assert.equal(await read(`--cursor ${ofOne} --partition 1`), "4");
+  assert.deepEqual(linesOf(await run("consume keyed4 --key k3 --offset -2")), ["391", "488"]);
+});
+
+test("a topic with one partition has cursors too, and its JSON has no partition", async () => {
+  await run("produce default", "a\nb\nc\n");
+  const resume = `consume default --cursor-file ${join(dir, "single")}`;
+  assert.equal((await run(`${resume} -n 2 --format %p%v`)).stdout, "0a0b");
+  assert.match((await run(`${resume} --format json`)).stdout, /^\{"offset":2,[^\n]*\n$/);
+  assert.doesNotMatch((await run("topic get default")).stdout, /partition/);
+});
+
+test("the topic commands show a partitioned topic as one, and trim all of it", async () => {
+  await run("topic create --partitions 2 -- -Wide_");
+  assert.match((await run("topic get -Wide_", "", 2)).stderr, /-- -Wide_/);
+  await run("produce --batch-records 2 -- -Wide_", "a\nb\nc\n");
+  const { stdout } = await run("topic describe -- -Wide_");
+  assert.match(stdout, /^records +3$/m);
+  assert.match(stdout, /^PARTITION +FIRST +NEXT.*\n0 +0 +[12] .*\n1 +0 +[12] /m);
+  assert.match((await run("topic list --prefix=-")).stdout, /PARTITIONS\n-Wide_ .* 2\n$/);
+  assert.match((await run("topic trim --before 1 --yes -- -Wide_", "", 2)).stderr, /--partition N/);
+  await run("topic trim --before end --yes -- -Wide_");
+  assert.equal((await run("consume -- -Wide_")).stdout, "");
+  await run("topic delete --yes -- -Wide_~1", "", 2);
+  await run("topic delete --yes -- -Wide_");
 });

@@ -1,8 +1,13 @@
 import { fromBinary } from "@bufbuild/protobuf";
 import { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { Code, ConnectError, createContextValues, type Transport } from "@connectrpc/connect";
+import type { PartitionCalls } from "../../client-core/partitioned-reader.ts";
 import type { ReadCalls } from "../../client-core/reader.ts";
-import { ConsumeStreamRequestSchema, LogService } from "../../gen/proglog/v1/log_service_pb.ts";
+import {
+  ConsumeRequestSchema,
+  ConsumeStreamRequestSchema,
+  LogService,
+} from "../../gen/proglog/v1/log_service_pb.ts";
 import { failureOf } from "./failure.ts";
 import { each } from "./transport.ts";
 
@@ -12,20 +17,37 @@ import { each } from "./transport.ts";
  * object of each key, value and header.
  */
 const RAW_CONSUME_STREAM = { ...LogService.method.consumeStream, output: EmptySchema };
+const RAW_CONSUME = { ...LogService.method.consume, output: EmptySchema };
 
-/** The reader's calls over a transport of the Connect library. */
-export function connectCalls(transport: Transport): ReadCalls {
+/** The call for the pages of a partitioned topic. */
+export function consumeCall(transport: Transport, timeoutMs: number): PartitionCalls["consume"] {
+  return async (request, signal) => {
+    const input = fromBinary(ConsumeRequestSchema, request);
+    const { message } = await transport.unary(RAW_CONSUME, signal, timeoutMs, undefined, input);
+    return message.$unknown ?? [];
+  };
+}
+
+/** The reader's calls over transports of the Connect library. A stream takes the one that has the fewest. */
+export function connectCalls(...transports: readonly Transport[]): ReadCalls {
+  const routes = transports.map((transport) => ({ transport, streamCount: 0 }));
   return {
     async *consumeStream(request, signal) {
-      const response = await transport.stream(
-        RAW_CONSUME_STREAM,
-        signal,
-        0,
-        undefined,
-        each([fromBinary(ConsumeStreamRequestSchema, request)]),
-        createContextValues(),
-      );
-      for await (const message of response.message) yield message.$unknown ?? [];
+      const route = routes.reduce((best, one) => (one.streamCount < best.streamCount ? one : best));
+      route.streamCount += 1;
+      try {
+        const response = await route.transport.stream(
+          RAW_CONSUME_STREAM,
+          signal,
+          0,
+          undefined,
+          each([fromBinary(ConsumeStreamRequestSchema, request)]),
+          createContextValues(),
+        );
+        for await (const message of response.message) yield message.$unknown ?? [];
+      } finally {
+        route.streamCount -= 1;
+      }
     },
     failureOf,
     error(code, message) {

@@ -10,6 +10,8 @@ export interface Place {
   /** As the user wrote it. */
   readonly name: string;
   readonly connection: Connection;
+  /** Opens another connection to it. */
+  readonly connect?: () => Connection;
 }
 
 /**

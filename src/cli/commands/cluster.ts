@@ -1,3 +1,4 @@
+import { partitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { printHostPort } from "../../base/text.ts";
 import {
@@ -24,6 +25,7 @@ import {
 } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, UsageError } from "../errors.ts";
+import { checkPartition, readPartition } from "../partitions.ts";
 import { checkRestart } from "../restart-check.ts";
 import { columns, plural, protoJson, protoLines, table } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
@@ -41,6 +43,11 @@ const SERVER_ARGUMENT = {
   name: "SERVER",
   help: "The server's ID, a prefix of its ID, or its address.",
 };
+
+const PARTITION_FLAG = flag(
+  "--partition N",
+  "The partition, which is required if the topic is partitioned.",
+);
 
 const SECRET_BYTES = 32;
 
@@ -232,9 +239,9 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
         isOptional: true,
       },
     ],
-    flags: [OUTPUT_FLAG],
+    flags: [PARTITION_FLAG, OUTPUT_FLAG],
     async call(server, input, context) {
-      const topic = input.argument("TOPIC");
+      const topic = await readAddress(server, input);
       const wanted = input.optionalArgument("SERVER");
       const serverId = wanted === undefined ? "" : await serverIdOf(server, wanted);
       const answer = await server.cluster.transferLeadership({ topic, serverId });
@@ -255,11 +262,12 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
       { name: "FROM", help: "Server that has the replica now." },
       { name: "TO", help: "Server that will receive the replica." },
     ],
+    flags: [PARTITION_FLAG],
     details: [
       "The move continues in the background, and the old replica is kept until the new one has caught up. To see its progress, run `topic describe`.",
     ],
     async call(server, input, context) {
-      const topic = input.argument("TOPIC");
+      const topic = await readAddress(server, input);
       const sourceServerId = await serverIdOf(server, input.argument("FROM"));
       const targetServerId = await serverIdOf(server, input.argument("TO"));
       const request = { topic, sourceServerId, targetServerId };
@@ -367,6 +375,15 @@ async function serverIdOf(connection: ServerConnection, text: string): Promise<s
   throw new UsageError(`Cannot identify the server: "${text}" matches ${ids}`);
 }
 
+/** The name of the topic or partition. It asks for no status, which a partition in need of repair may not give. */
+async function readAddress(server: ServerConnection, input: CommandInput): Promise<string> {
+  const { topic, partition } = readPartition(input, input.argument("TOPIC"));
+  if (partition === undefined) return topic;
+  const names = new Set((await server.listReplicas({ topic })).map((replica) => replica.topic));
+  if (names.size > 0) checkPartition(topic, { partitionCount: names.size }, partition);
+  return names.size > 1 ? partitionName(topic, partition) : topic;
+}
+
 function noSuchServer(which: string): CommandError {
   return new CommandError(
     `There is no server ${which}\nTo list the servers, run \`proglog cluster servers\`.`,
@@ -424,11 +441,13 @@ function describeStatus(
   levelKnown: number,
 ): readonly (readonly string[])[] {
   const { leader, serversDown, topicsLeaderless, topicsUnderReplicated, featureLevel } = answer;
-  const topics = [
-    `${answer.topics}`,
-    ...(topicsLeaderless > 0 ? [`${topicsLeaderless} without a leader`] : []),
-    ...(topicsUnderReplicated > 0 ? [`${topicsUnderReplicated} with too few replicas`] : []),
-  ];
+  const { topics, partitions, partitionsLeaderless, partitionsUnderReplicated } = answer;
+  const counts = (all: number, leaderless: number, underReplicated: number) =>
+    [
+      `${all}`,
+      ...(leaderless > 0 ? [`${leaderless} without a leader`] : []),
+      ...(underReplicated > 0 ? [`${underReplicated} with too few replicas`] : []),
+    ].join(", ");
   const canRaise = levelKnown > featureLevel;
   const hint = canRaise ? `; all servers support ${levelKnown}, run proglog cluster upgrade` : "";
   return [
@@ -436,7 +455,12 @@ function describeStatus(
     ["answered by", answer.serverId],
     ["leader", leader === undefined ? "none" : `${leader.serverId} at ${leader.address}`],
     ["servers", `${answer.servers}${serversDown === 0 ? "" : `, ${serversDown} down`}`],
-    ["topics", topics.join(", ")],
+    ...(partitions > topics
+      ? [
+          ["topics", `${topics}`],
+          ["partitions", counts(partitions, partitionsLeaderless, partitionsUnderReplicated)],
+        ]
+      : [["topics", counts(topics, topicsLeaderless, topicsUnderReplicated)]]),
     ["feature level", `${featureLevel}${hint}`],
   ];
 }

@@ -163,7 +163,7 @@ function offerAt(before: readonly string[], typed: string, commands: readonly Co
   if (command === undefined) {
     return typed.startsWith("-") ? flagsOf(GLOBAL_FLAGS) : nextWords(given, isHelp, commands);
   }
-  if (typed.startsWith("-")) {
+  if (typed.startsWith("-") && !before.includes("--")) {
     const used = options.map((option) => option.name);
     const left = command.flags.filter(
       ({ name, isRepeatable }) => isRepeatable === true || !used.includes(name),

@@ -2,21 +2,22 @@ import { isUtf8 } from "node:buffer";
 import { spawn } from "node:child_process";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { onAbort } from "../../base/abortable.ts";
+import { partitionName } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
 import { type Delivery, groupMember } from "../../client-core/group-member.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
-import { read } from "../../client-core/reader.ts";
 import { Outcome, type ReceivedRecord } from "../../gen/proglog/v1/group_service_pb.ts";
 import { SystemClock } from "../../platform/runtime.ts";
-import { connectCalls } from "../client/connect-calls.ts";
 import { failureOf } from "../client/failure.ts";
 import { COUNT, type CommandInput, flag } from "../command.ts";
 import type { CommandContext, StandardStreams } from "../context.ts";
+import { CursorFile } from "../cursor-file.ts";
 import { CommandError, OutputClosedError, UsageError } from "../errors.ts";
+import { addressOf, readPartition } from "../partitions.ts";
 import { PATTERN_HELP, parseFormat, type RecordFormat, showMessage } from "../record-formats.ts";
 import { plural, progressOf } from "../results.ts";
 import {
-  findSelectedPlace,
   ignoredSelection,
   parseStartPlace,
   printKey,
@@ -27,6 +28,7 @@ import {
 } from "../selection.ts";
 import { lossReport, type ServerConnection, serverCommand } from "../server-connection.ts";
 import { printTime } from "../time.ts";
+import { openReader, type TopicReader } from "../topic-reader.ts";
 
 /** What a command finds in its environment, for help. */
 const RECORD_VARIABLES =
@@ -37,9 +39,6 @@ const KEY_BYTES_MAX = 32_768;
 
 /** Written at once: smaller pieces cost calls, larger ones delay the reader of a pipe. */
 const FLUSH_BYTES = 256 * 1024;
-
-/** With several servers: attempts in a row to reach one. */
-const TRIES_MAX = 10;
 
 export const consumeCommand = serverCommand({
   words: ["consume"],
@@ -52,6 +51,8 @@ export const consumeCommand = serverCommand({
       "Print the offset, key and value of each record since that time.",
     "proglog consume orders --key order-17 --follow":
       "Print the records of one key, then wait for new ones.",
+    "proglog consume events --cursor-file events.cursor --format '%p %o %v\\n'":
+      "Print the records of all partitions that have arrived since the last run.",
     "proglog consume orders --group billing --follow --exec './bill'":
       "Run a program for each record, sharing the work with the other members of a consumer group.",
   },
@@ -65,6 +66,15 @@ export const consumeCommand = serverCommand({
     flag(
       "--anew",
       "With --offset N, start from scratch as a new reader that has seen no earlier records. This skips the check for missed tombstones.",
+    ),
+    flag("--partition N", "Read only this partition."),
+    flag(
+      "--cursor CURSOR",
+      "Resume after the record for which the placeholder %c printed this cursor.",
+    ),
+    flag(
+      "--cursor-file FILE",
+      "Resume from the cursor in this file, and keep it up to date. --offset applies only while the file does not exist.",
     ),
     flag("-n, --count COUNT", "Exit after this many records."),
     flag("-f, --follow", "Keep running, and print new records as they are appended."),
@@ -83,10 +93,12 @@ export const consumeCommand = serverCommand({
   details: [
     `A pattern can contain these placeholders: ${PATTERN_HELP.join("; ")}. It can also contain the escapes \\n \\t \\r \\0 \\\\. No line feed is added, so end the pattern with \\n.`,
     "On a terminal, control characters in records are escaped, for example as `\\u001b`. Pipes and files receive the bytes unchanged.",
-    "The json format has the fields offset, time (the append time in RFC 3339), key, value, headers, clientTimeUnixUs, and deletion (true for a tombstone). Data that is not valid UTF-8 is printed in keyBase64 and valueBase64. `produce --input json` reads this format.",
+    "The json format has the fields partition (only for a partitioned topic), offset, time (the append time in RFC 3339), key, value, headers, clientTimeUnixUs, and deletion (true for a tombstone). Data that is not valid UTF-8 is printed in keyBase64 and valueBase64. `produce --input json` reads this format.",
     "TIME is an RFC 3339 timestamp or a date (in UTC unless it includes a time zone), a Unix time in seconds, milliseconds or microseconds, or a relative time such as @-1h30m. The @ is optional for dates and relative times.",
     "With --follow, or with several servers, the command reconnects after a lost connection, reports this on standard error, and resumes where it stopped.",
-    "With --key, -N and --count count only the records that have the key. The key can be at most 1,024 bytes. The first reads by key in a large topic are slower, because the server has to scan the topic once.",
+    "The partitions of a partitioned topic are merged by append time, and the records of each key stay in order. -N and @TIME apply to the whole topic. An offset belongs to one partition, so --offset N needs --partition or --key. If a partition cannot be read, the command fails and names it; with --follow, it reports the partition and keeps retrying while it reads the others.",
+    "A cursor is a position in all partitions that are read. --cursor-file saves it at the end and about once a second, and only after the records before it have been written to standard output. If the command is killed, the next run repeats the records since then.",
+    "With --key, -N and --count count only the records that have the key. The key can be at most 1,024 bytes. The first reads by key in a large topic are slower, because the server has to scan the topic once. In a topic that is partitioned by client, all partitions are searched.",
     "--offset N assumes that you are resuming an earlier read. In a compacted topic, the command fails with exit code 3 if tombstones at or after N may have been removed, because you would miss those deletions. Add --anew to read from there anyway. Compaction leaves gaps in the offsets, so the first record printed may come after N.",
     "A consumer group keeps its own position, which you set with `proglog group create` or `proglog group move`. A record is acknowledged once it has been written to standard output, or once the --exec command exits with code 0. Otherwise it is delivered again, to this member or another one. Without --follow, the command exits as soon as no record is ready for delivery.",
     "When the --exec command has failed for a record as many times as the group's `--max-attempts` (5 by default), the record is dead-lettered, and its key is blocked until you run `group retry` or `group skip`. The command should therefore fail only when the record itself is the problem. If a database is down, for example, it should wait instead.",
@@ -96,12 +108,13 @@ export const consumeCommand = serverCommand({
     `PROGLOG_DELETION is 1 for a tombstone and unset for other records. Neither key variable is set if the record has no key, or if the key is longer than ${KEY_BYTES_MAX.toLocaleString("en-US")} bytes. An omitted key is reported on standard error.`,
   ],
   async call(server, input, context) {
-    const topic = input.argument("TOPIC");
+    const named = readPartition(input, input.argument("TOPIC"));
+    const { topic } = named;
     const selection = readSelection(input);
     const { isNewestFirst } = selection;
     const offsetText = input.value("offset") ?? (isNewestFirst ? "end" : "start");
     const place = parseStartPlace(offsetText, "--offset");
-    const format = parseFormat(input.value("format") ?? "text", topic);
+    const format = parseFormat(input.value("format") ?? "text", topic, !input.has("group"));
     const countMax = input.read("count", COUNT) ?? Number.POSITIVE_INFINITY;
     const isFollowing = input.has("follow");
     const group = input.value("group");
@@ -110,69 +123,92 @@ export const consumeCommand = serverCommand({
       refuseWithGroup(input);
       // A blank command succeeds: each record would count as done.
       if (exec?.trim() === "") throw new UsageError("Cannot use --exec: the command is empty");
-      const what = { topic, group, format, exec, countMax, isFollowing };
+      const address = await addressOf(server, topic, named.partition);
+      const what = { topic: address, group, format, exec, countMax, isFollowing };
       return await consumeGroup(server, context, what);
     }
     if (exec !== undefined) throw new UsageError("Cannot use --exec without --group");
-    const { stdout } = context;
-    const { offset, nextOffset, topicId, cleanOffset } = await findSelectedPlace(
-      server,
-      topic,
-      place,
-      selection,
-    );
-    // A reader that names an offset may have read the records before it at any time in the past.
-    const isContinuing = place.at === "offset" && !input.has("anew");
-    const isAtEnd = offset === (isNewestFirst ? 0 : nextOffset);
-    if (countMax === 0 || (!isFollowing && isAtEnd)) return;
-    const record = new ConsumedRecord();
-    let count = 0;
-    const print = () => {
-      format(record, stdout);
-      count += 1;
-      return count < countMax;
-    };
     const closed = new AbortController();
-    const unwatch = stdout.watch(() => closed.abort(new OutputClosedError()));
-    const progress = progressOf("records");
-    const hasKnownCount = !isFollowing && !isNewestFirst && selection.key.length === 0;
-    const wanted = Math.min(
-      countMax,
-      hasKnownCount ? nextOffset - offset : Number.POSITIVE_INFINITY,
-    );
-    const share = () => (Number.isFinite(wanted) ? count / wanted : undefined);
-    const endProgress = context.showProgress("output", () => progress(count, share()));
+    const path = input.value("cursor-file");
+    const file =
+      path === undefined ? undefined : new CursorFile(path, (error) => closed.abort(error));
+    const cursor = readCursor(input) ?? file?.read();
+    const reader = await openReader(server, context, {
+      ...{ ...named, selection, isFollowing, start: cursor ?? place },
+      isAnew: input.has("anew") && cursor === undefined,
+      signal: AbortSignal.any([context.interrupted, closed.signal]),
+    });
+    if (countMax === 0) return;
+    const unwatch = context.stdout.watch(() => closed.abort(new OutputClosedError()));
     try {
-      const messages = read({
-        calls: connectCalls(server.transport),
-        clock: new SystemClock(),
-        random: WEB_RANDOM,
-        topic,
-        topicId: Number(topicId),
-        start: { offset },
-        cleanOffset: isContinuing ? 0 : cleanOffset,
-        selection,
-        end: isFollowing || isNewestFirst ? undefined : nextOffset,
-        triesMax: server.names.length > 1 ? TRIES_MAX : 0,
-        answerMs: server.callOptions.timeoutMs,
-        signal: AbortSignal.any([context.interrupted, closed.signal]),
-        ...lossReport(server, context),
-      });
-      for await (const message of messages) {
-        message.forEachRecord(record, print);
-        if (isFollowing || stdout.pendingBytes >= FLUSH_BYTES) await stdout.flush();
-        if (count >= countMax) break;
-      }
-      await stdout.flush();
+      await printRecords(reader, context, { format, countMax, isFollowing, file });
     } finally {
       unwatch();
-      endProgress();
+      file?.save();
     }
   },
 });
 
+function readCursor(input: CommandInput): Cursor | undefined {
+  const text = input.value("cursor");
+  if (text === undefined) return undefined;
+  const other = ["offset", "anew", "cursor-file"].find((name) => input.has(name));
+  if (other !== undefined) {
+    throw new UsageError(`Cannot use --cursor with --${other}: specify only one of them`);
+  }
+  const cursor = parseCursor(text.trim());
+  if (cursor !== undefined) return cursor;
+  throw new UsageError("Cannot read --cursor: expected a cursor as the placeholder %c prints it");
+}
+
+interface Printing {
+  readonly format: RecordFormat;
+  readonly countMax: number;
+  readonly isFollowing: boolean;
+  readonly file: CursorFile | undefined;
+}
+
+async function printRecords(
+  reader: TopicReader,
+  context: CommandContext,
+  { format, countMax, isFollowing, file }: Printing,
+): Promise<void> {
+  const { stdout } = context;
+  const place = { partition: undefined as number | undefined, cursor: () => reader.mark()() };
+  let count = 0;
+  const print = (record: ConsumedRecord, partition?: number) => {
+    place.partition = partition;
+    format(record, stdout, place);
+    count += 1;
+    return count < countMax;
+  };
+  const flush = async () => {
+    const cursor = file && reader.mark();
+    await stdout.flush();
+    if (cursor !== undefined) file?.set(cursor);
+  };
+  const progress = progressOf("records");
+  const wanted = Math.min(countMax, reader.recordCount ?? Number.POSITIVE_INFINITY);
+  const share = () => (Number.isFinite(wanted) ? count / wanted : undefined);
+  const endProgress = context.showProgress("output", () => progress(count, share()));
+  try {
+    for await (const message of reader.messages()) {
+      message.forEachRecord(print);
+      if (isFollowing || stdout.pendingBytes >= FLUSH_BYTES) await flush();
+      if (count >= countMax) break;
+    }
+    await flush();
+  } catch (thrown) {
+    // These records are printed in any case, so the cursor must lie after them. A failed flush leaves none.
+    if (file !== undefined && stdout.pendingBytes > 0) await flush();
+    throw thrown;
+  } finally {
+    endProgress();
+  }
+}
+
 function refuseWithGroup(input: CommandInput): void {
-  const placing = ["offset", "anew"].find((name) => input.has(name));
+  const placing = ["offset", "anew", "cursor", "cursor-file"].find((name) => input.has(name));
   if (placing !== undefined) {
     throw new UsageError(
       `Cannot use --${placing} with --group: to change the group's position, run \`proglog group move\``,
@@ -205,19 +241,23 @@ export const latestCommand = serverCommand({
     flag("--key-base64 BASE64", "Like --key, for a binary key encoded in base64.", {
       isRepeatable: true,
     }),
+    flag("--partition N", "Partition to look in. Required if the topic is partitioned by client."),
     flag("--format text|json|PATTERN", "Output format, as for `proglog consume`.", {
       fallback: "text",
     }),
   ],
   details: [
     "Nothing is printed for a key that has no record. Standard error reports the offset of the snapshot and the number of such keys.",
+    "A snapshot covers one partition, so in a partitioned topic all keys must belong to the same one.",
     "The latest record of a deleted key is its tombstone, until compaction removes it. A tombstone is printed with an empty value, and standard error reports that the key is deleted.",
   ],
-  async call({ log }, input, context) {
-    const topic = input.argument("TOPIC");
+  async call(server, input, context) {
+    const named = readPartition(input, input.argument("TOPIC"));
     const keys = readKeys(input);
     if (keys.length === 0) throw new UsageError("Cannot read without a key: add --key");
-    const format = parseFormat(input.value("format") ?? "text", topic);
+    const format = parseFormat(input.value("format") ?? "text", named.topic);
+    let topic = await addressOf(server, named.topic, named.partition);
+    let where = "";
     const record = new ConsumedRecord();
     let readOffset: bigint | undefined;
     let topicId = 0n;
@@ -226,13 +266,17 @@ export const latestCommand = serverCommand({
     for (let at = 0; at < keys.length; ) {
       const request = { topic, topicId, keys: keys.slice(at, at + 1_000) };
       const asOf = readOffset === undefined ? {} : { readOffset };
-      const answer = await log.getLatest({ ...request, ...asOf }).catch(namingAge);
+      const answer = await server.log.getLatest({ ...request, ...asOf }).catch(namingAge);
       ({ readOffset, topicId } = answer);
+      if (answer.partition !== undefined) {
+        topic = partitionName(named.topic, answer.partition);
+        where = ` of partition ${answer.partition}`;
+      }
       for (const result of answer.results) {
         if (result.record === undefined) missing += 1;
         else {
           showMessage(record, result.record);
-          format(record, context.stdout);
+          format(record, context.stdout, answer);
           if (record.isDeletion()) {
             deletions.push(
               `Key ${printKey(record.key)} is deleted: offset ${record.offset} is a tombstone`,
@@ -246,7 +290,7 @@ export const latestCommand = serverCommand({
     for (const deletion of deletions) context.say(deletion);
     const without =
       missing === 0 ? "" : `; no record for ${missing} of ${plural(keys.length, "key")}`;
-    context.say(`As of offset ${readOffset}${without}`);
+    context.say(`As of offset ${readOffset}${where}${without}`);
   },
 });
 

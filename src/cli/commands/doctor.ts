@@ -24,22 +24,13 @@ import { readNodeFile } from "../../storage/node-file.ts";
 import type { TransportTls } from "../client/transport.ts";
 import { type Command, commandInput, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
+import { type Diagnosis, fine, problem, warning } from "../diagnosis.ts";
 import { measureSyncs, percentile, printMs, readDisk } from "../disk.ts";
 import { CommandError, EXIT, InterruptedError } from "../errors.ts";
+import { examinePartitions } from "../partition-checks.ts";
 import { columns, plural, printSizeRoughly } from "../results.ts";
 import { readTls, SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
 import { printRoughly } from "../time.ts";
-
-/** One thing that `proglog doctor` has looked at. */
-interface Diagnosis {
-  /** "problem": writes fail or data is lost, now or soon. "warning": it works, and may not always. */
-  readonly severity: "ok" | "warning" | "problem";
-  /** What was looked at, a word or two. */
-  readonly check: string;
-  readonly what: string;
-  /** What to do; undefined when it is well. */
-  readonly fix?: string;
-}
 
 export const doctorCommand: Command = {
   words: ["doctor"],
@@ -47,7 +38,7 @@ export const doctorCommand: Command = {
   examples: {
     "proglog doctor /var/lib/proglog": "Check a data directory and its disk.",
     "proglog doctor 10.0.0.7:8400":
-      "Check a cluster's servers, replicas, versions, clocks and certificates.",
+      "Check a cluster's servers, replicas, partitions, versions, clocks and certificates.",
   },
   arguments: [
     { name: "DIR|ADDRESS", help: "A data directory on this machine, or the address of a server." },
@@ -105,18 +96,6 @@ function isAddress(target: string): boolean {
   const names = splitList(target);
   const isOne = (name: string) => /^https?:\/\//i.test(name) || parseHostPort(name) !== undefined;
   return names.length > 0 && names.every(isOne);
-}
-
-function fine(check: string, what: string): Diagnosis {
-  return { severity: "ok", check, what };
-}
-
-function warning(check: string, what: string, fix: string): Diagnosis {
-  return { severity: "warning", check, what, fix };
-}
-
-function problem(check: string, what: string, fix: string): Diagnosis {
-  return { severity: "problem", check, what, fix };
 }
 
 const SYNC_MS = 1_000;
@@ -347,6 +326,7 @@ async function* examineServers(
   const status = await cluster.getStatus({});
   const servers = await connection.listServers();
   yield* examineProblems(status);
+  if (status.partitions > status.topics) yield* examinePartitions(connection);
   yield examineVersions(servers, status.featureLevel);
   const signs = new Map<string, Sign>();
   const waiting = servers.values();

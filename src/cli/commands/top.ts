@@ -40,6 +40,7 @@ export const topCommand = serverCommand({
   ],
   details: [
     "Rates cover the last two to four seconds. P50 and P99 are the median and 99th percentile of the time from an append to its acknowledgement. LAG is the number of Raft entries by which the slowest replica is behind.",
+    "A partitioned topic has one line, with the sums of its partitions, and the latencies and the lag of the slowest.",
   ],
   async call(server, input, context) {
     const intervalMs = input.read("interval", INTERVAL) ?? INTERVAL_MS;

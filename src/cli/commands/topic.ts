@@ -1,5 +1,6 @@
 import { durationMs, timestampDate, timestampMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
+import { parsePartitionName, partitionName } from "../../base/partitions.ts";
 import { printSize } from "../../base/units.ts";
 import { type Replica, ReplicaSchema } from "../../gen/proglog/v1/cluster_service_pb.ts";
 import { type Group, GroupSchema } from "../../gen/proglog/v1/group_service_pb.ts";
@@ -15,9 +16,24 @@ import {
 } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { choice } from "../../server/setting-types.ts";
 import { type Failure, failureOf } from "../client/failure.ts";
-import { type Command, flag, OUTPUT_FLAG, readChanges, YES_FLAG } from "../command.ts";
+import {
+  type Command,
+  type CommandInput,
+  flag,
+  OUTPUT_FLAG,
+  readChanges,
+  YES_FLAG,
+} from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, UsageError } from "../errors.ts";
+import {
+  noticesOf,
+  partitionTable,
+  recordCountOf,
+  statusesOf,
+  sumOf,
+} from "../partition-reports.ts";
+import { addressOf, forEachPartition, getTopic, listGroups, readPartition } from "../partitions.ts";
 import {
   type Cell,
   columns,
@@ -29,12 +45,12 @@ import {
   protoLines,
   table,
 } from "../results.ts";
-import { findPlace, parseStartPlace } from "../selection.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { TOPIC_SETTINGS } from "../settings.ts";
 import { printRoughly, printTime } from "../time.ts";
 import { printHealth, printRole } from "./cluster.ts";
 import { groupTable } from "./group.ts";
+import { trimCommand } from "./topic-trim.ts";
 
 /** Longest wait for the leader, where the command can go on without it. */
 const LEADER_MS = 5_000;
@@ -44,6 +60,8 @@ const CALLS_AT_ONCE = 16;
 
 const NAME_ARGUMENT = { name: "NAME", help: "Name of the topic.", offers: "topics" } as const;
 
+const PARTITION_FLAG = flag("--partition N", "Show only this partition, in full.");
+
 export const TOPIC_COMMANDS: readonly Command[] = [
   serverCommand({
     words: ["topic", "create"],
@@ -52,18 +70,23 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       "proglog topic create orders": "Create a topic with the server's default settings.",
       "proglog topic create clicks --retention-age 7d --retention-bytes 10GiB":
         "Remove records after a week, or when the topic exceeds 10 GiB.",
+      "proglog topic create events --partitions 16":
+        "Create a topic whose load can be spread over up to 16 leaders.",
     },
     arguments: [{ name: "NAME", help: "Name of the new topic." }],
     flags: [...TOPIC_SETTINGS.flags, OUTPUT_FLAG],
     details: [
-      "A topic name has 1 to 128 characters from [a-z0-9._-], and must begin and end with a letter or digit.",
+      "A topic name has 1 to 249 characters from [A-Za-z0-9._-], and is case-sensitive. The names `.`, `..` and `_cluster`, and those that begin with `_proglog`, are reserved. In every command, put a name that begins with `-` last, after `--`.",
+      "The other settings of a partitioned topic, including --retention-bytes, apply to each partition.",
       "Settings that you omit use the server's defaults, and follow any later change to those defaults.",
     ],
     async call({ topics }, input, context) {
       const name = input.argument("NAME");
       const settings = TOPIC_SETTINGS.read(input);
       const { topic } = await topics.createTopic({ topic: name, settings });
-      context.say(`Created topic ${name}, id ${topic?.id}`);
+      const count = topic === undefined ? 1 : partitionCountOf(topic);
+      const partitions = count > 1 ? ` with ${count} partitions` : "";
+      context.say(`Created topic ${name}${partitions}, id ${topic?.id}`);
       context.print(protoJson(TopicSchema, topic));
       refuseUnknown(name, TOPIC_SETTINGS.missing(settings, topic?.settings));
     },
@@ -82,15 +105,21 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       OUTPUT_FLAG,
     ],
     details: [
-      "On a terminal, the table shows each topic's record count, size on disk and age. In a pipe or file, it shows the name, ID and creation time.",
+      "On a terminal, the table shows each topic's record count, size on disk and age. In a pipe or file, it shows the name, ID and creation time. If a topic is partitioned, a last column shows the number of partitions.",
     ],
     async call(server, input, context) {
       const topics = await server.listTopics(input.value("prefix"));
       const width = context.isJson ? undefined : context.columns;
-      const rows = topics.map((topic) => [topic.name, topic.id, printCreateTime(topic)]);
+      const last = partitionColumn(topics);
+      const rows = topics.map((topic) => [
+        topic.name,
+        topic.id,
+        printCreateTime(topic),
+        ...last.cellsOf(topic),
+      ]);
       const text =
         width === undefined
-          ? table(["NAME", "ID", "CREATED"], rows)
+          ? table(["NAME", "ID", "CREATED", ...last.head], rows)
           : await sizedTable(server, topics, width, context);
       context.print(protoLines(TopicSchema, topics), text);
     },
@@ -104,11 +133,19 @@ export const TOPIC_COMMANDS: readonly Command[] = [
         "Print the offset that the next record will get.",
     },
     arguments: [NAME_ARGUMENT],
-    flags: [OUTPUT_FLAG],
-    async call({ topics }, input, context) {
-      const topic = input.argument("NAME");
-      const answer = await topics.getTopic({ topic });
-      context.print(protoJson(GetTopicResponseSchema, answer), columns(describeTopic(answer)));
+    flags: [PARTITION_FLAG, OUTPUT_FLAG],
+    details: [
+      "For a partitioned topic, the command shows the totals and a line for each partition, and the JSON has `partitions` in place of `status`. If a partition cannot be reached, standard error names it, and the totals are unknown.",
+    ],
+    async call(server, input, context) {
+      const answer = await getTopic(server, { topic: await readAddress(server, input) });
+      for (const notice of noticesOf(answer)) context.say(notice);
+      const { partitions } = answer;
+      const details = partitions.length === 0 ? "" : `\n${partitionTable(partitions)}`;
+      context.print(
+        protoJson(GetTopicResponseSchema, answer),
+        columns(describeTopic(answer)) + details,
+      );
     },
   }),
   serverCommand({
@@ -120,15 +157,23 @@ export const TOPIC_COMMANDS: readonly Command[] = [
         "Print the lag of each replica.",
     },
     arguments: [NAME_ARGUMENT],
-    flags: [OUTPUT_FLAG],
+    flags: [PARTITION_FLAG, OUTPUT_FLAG],
     details: [
       "A replica's LAG is the number of Raft entries that the leader has committed and the replica has not yet confirmed. An entry contains one or more batches. The lag is known only while the topic has a leader.",
     ],
     async call(server, input, context) {
-      const topic = input.argument("NAME");
+      const topic = await readAddress(server, input);
       const answer = await getFromLeaderOrAny(server, topic, context);
-      const replicas = await server.listReplicas({ topic });
-      const groups = await groupsOf(server, topic, context);
+      for (const notice of noticesOf(answer)) context.say(notice);
+      const isPartitioned = answer.partitions.length > 0;
+      const [replicas, groups] = await Promise.all([
+        replicasOf(server, topic, answer),
+        groupsOf(
+          isPartitioned ? listGroups(server, topic) : server.listGroups(topic),
+          topic,
+          context,
+        ),
+      ]);
       if (context.isJson) {
         const json = protoJson(GetTopicResponseSchema, answer);
         const items = replicas.map((replica) => protoJson(ReplicaSchema, replica));
@@ -140,8 +185,10 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       const { leader } = answer.status ?? {};
       const named = leader === undefined ? "none" : `${leader.serverId} at ${leader.address}`;
       const parts = [
-        columns([...describeTopic(answer), ["leader", named]]),
-        await replicaTable(server, replicas),
+        columns([...describeTopic(answer), ...(isPartitioned ? [] : [["leader", named]])]),
+        isPartitioned
+          ? partitionTable(answer.partitions, replicas)
+          : await replicaTable(server, replicas),
         ...(groups.length > 0 ? [groupTable(groups)] : []),
       ];
       context.print("", parts.join("\n"));
@@ -186,6 +233,12 @@ export const TOPIC_COMMANDS: readonly Command[] = [
     flags: [YES_FLAG],
     async call(server, input, context) {
       const topic = input.argument("NAME");
+      const named = parsePartitionName(topic);
+      if (named !== undefined) {
+        throw new UsageError(
+          `Cannot delete one partition: to remove its records, run proglog topic trim ${topic} --before end`,
+        );
+      }
       // With its id, a retry or a late answer cannot delete a newer topic of the same name.
       const { topicId, content } = await findContent(server, topic);
       await context.confirm(`Delete topic ${topic} ${content}`, input.has("yes"));
@@ -193,52 +246,27 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       context.say(`Deleted topic ${topic}, id ${topicId}`);
     },
   }),
-  serverCommand({
-    words: ["topic", "trim"],
-    summary: "Remove the oldest records of a topic.",
-    examples: {
-      "proglog topic trim orders --before 500": "Remove the records before offset 500.",
-      "proglog topic trim orders --before @2026-11-01 --yes":
-        "Remove the records appended before November, without a prompt.",
-    },
-    arguments: [NAME_ARGUMENT],
-    flags: [
-      flag(
-        "--before end|N|-N|@TIME",
-        "First record to keep. N is an offset, -N keeps the last N records, @TIME keeps those appended at or after TIME, and end removes all records.",
-      ),
-      YES_FLAG,
-    ],
-    details: [
-      "Disk space is freed later, one whole segment at a time. TIME cannot be in the future; for its formats, see `proglog consume --help`.",
-    ],
-    async call(server, input, context) {
-      const topic = input.argument("NAME");
-      const before = input.value("before");
-      if (before === undefined) {
-        throw new UsageError("Cannot trim without --before: specify the first record to keep");
-      }
-      const place = parseStartPlace(before, "--before");
-      if (place.at === "start")
-        throw new UsageError(
-          'Cannot trim before "start": there are no records before the start of a topic',
-        );
-      if (place.at === "time" && Math.floor(place.timeUs / 1_000) > Date.now()) {
-        throw new UsageError(
-          `Cannot trim before ${printTime(place.timeUs)}: that is in the future. To remove all records, use --before end`,
-        );
-      }
-      const { offset, firstOffset, topicId } = await findPlace(server, topic, place);
-      const removed = countRecords(Math.max(0, offset - firstOffset));
-      const time = place.at === "time" ? `, appended before ${printTime(place.timeUs)}` : "";
-      const what = `Remove ${removed} of topic ${topic}, below offset ${offset}${time}`;
-      await context.confirm(what, input.has("yes"));
-      const request = { topic, topicId, beforeOffset: BigInt(offset) };
-      const answer = await server.topics.trimTopic(request);
-      context.say(`Trimmed topic ${topic}: its first offset is ${answer.firstOffset}`);
-    },
-  }),
+  trimCommand,
 ];
+
+/** The name of the topic, or of the partition that the command selects. */
+function readAddress(server: ServerConnection, input: CommandInput): Promise<string> {
+  const { topic, partition } = readPartition(input, input.argument("NAME"));
+  return addressOf(server, topic, partition);
+}
+
+function partitionCountOf({ settings }: Topic): number {
+  return settings?.partitions ?? 1;
+}
+
+/** The last column of a list, which is there only if a topic is partitioned. */
+function partitionColumn(topics: readonly Topic[]) {
+  const isShown = topics.some((topic) => partitionCountOf(topic) > 1);
+  return {
+    head: isShown ? ["PARTITIONS"] : [],
+    cellsOf: (topic: Topic) => (isShown ? [partitionCountOf(topic)] : []),
+  };
+}
 
 /** Older servers ignore settings that they do not know. */
 function refuseUnknown(topic: string, names: readonly string[]): void {
@@ -256,57 +284,107 @@ async function sizedTable(
   width: number,
   context: CommandContext,
 ): Promise<string> {
-  const statuses = new Map<string, TopicStatus>();
+  const statuses = new Map<string, readonly TopicStatus[]>();
   // One deadline for all, so that topics without an answer do not add up.
   const endMs = Date.now() + Math.min(callOptions.timeoutMs, LEADER_MS);
   const waiting = topics.values();
   const ask = async () => {
-    for (const { name: topic } of waiting) {
+    for (const one of waiting) {
+      const topic = one.name;
       const timeoutMs = endMs - Date.now();
       if (timeoutMs <= 0) return;
-      const request = { topic, consistency: ReadConsistency.COMMITTED };
+      const includePartitions = partitionCountOf(one) > 1;
+      const request = { topic, includePartitions, consistency: ReadConsistency.COMMITTED };
       const answer = service.getTopic(request, { ...callOptions, timeoutMs });
-      const status = await answer.then((found) => found.status).catch(() => undefined);
+      const status = await answer.then(statusesOf).catch(() => undefined);
       if (status !== undefined) statuses.set(topic, status);
     }
   };
   await Promise.all(Array.from({ length: CALLS_AT_ONCE }, ask));
-  const rows = topics.map(({ name, createTime }) => {
+  const last = partitionColumn(topics);
+  const rows = topics.map((topic) => {
+    const { name, createTime } = topic;
     const status = statuses.get(name);
     return [
       name,
-      status && status.nextOffset - status.firstOffset,
-      status && printSizeRoughly(Number(status.diskBytes)),
+      status && sumOf(status, recordCountOf),
+      status && printSizeRoughly(Number(sumOf(status, ({ diskBytes }) => diskBytes))),
       createTime && printRoughly(Date.now() - timestampMs(createTime)),
+      ...last.cellsOf(topic),
     ];
   });
   const missing = topics.length - statuses.size;
   if (missing > 0)
     context.say(`Timed out getting the status of ${missing} of ${plural(topics.length, "topic")}`);
-  return fittedTable(["NAME", "RECORDS", "SIZE", "AGE"], rows, width);
+  return fittedTable(["NAME", "RECORDS", "SIZE", "AGE", ...last.head], rows, width);
 }
 
 /** A topic's extent and settings, for people. */
-function describeTopic({ topic, status }: GetTopicResponse): readonly (readonly Cell[])[] {
-  const lastUs = status?.lastAppendTimeUnixUs;
+function describeTopic(answer: GetTopicResponse): readonly (readonly Cell[])[] {
+  const { topic, status, partitions } = answer;
+  const isPartitioned = topic !== undefined && partitionCountOf(topic) > 1;
+  const settings = TOPIC_SETTINGS.describe(topic?.settings, topic?.effectiveSettings);
   return [
     ["name", topic?.name ?? ""],
     ["id", topic?.id ?? ""],
     ["created", topic === undefined ? "" : printCreateTime(topic)],
+    ...(partitions.length === 0 ? describeStatus(status) : describeTotals(statusesOf(answer))),
+    ...settings.filter(([name]) => isPartitioned || !name.startsWith("partition")),
+  ];
+}
+
+function describeStatus(status: TopicStatus | undefined): readonly (readonly Cell[])[] {
+  const lastUs = status?.lastAppendTimeUnixUs;
+  return [
     ["first offset", status?.firstOffset ?? ""],
     ["next offset", status?.nextOffset ?? ""],
     ["disk bytes", status === undefined ? "" : approximateSize(Number(status.diskBytes))],
     ["last append", lastUs === undefined ? "never" : printTime(Number(lastUs))],
     ...describeCompaction(status?.compaction),
     ...describeIds(status?.deduplication),
-    ...TOPIC_SETTINGS.describe(topic?.settings, topic?.effectiveSettings),
   ];
 }
 
+/** @param statuses of all partitions; undefined if one is unknown */
+function describeTotals(
+  statuses: readonly TopicStatus[] | undefined,
+): readonly (readonly Cell[])[] {
+  if (statuses === undefined)
+    return ["records", "disk bytes", "last append"].map((name) => [name, "unknown"]);
+  const lastUs = Math.max(...statuses.map((one) => Number(one.lastAppendTimeUnixUs ?? -1)));
+  const compactions = statuses.flatMap(({ compaction }) => compaction ?? []);
+  const total = (name: keyof Compacted) => sumOf(compactions, (one) => one[name]);
+  const compaction = {
+    ...{ removedRecords: total("removedRecords"), freedBytes: total("freedBytes") },
+    ...{ pendingBytes: total("pendingBytes"), deletionMarks: total("deletionMarks") },
+  };
+  const ids = statuses.flatMap(({ deduplication }) => deduplication ?? []);
+  const count = (name: "ids" | "maxIds" | "evictedIds") => sumOf(ids, (one) => one[name]);
+  const windows = ids.flatMap(({ shortenedWindow }) => shortenedWindow ?? []);
+  const [shortenedWindow] = windows.sort((one, other) => durationMs(one) - durationMs(other));
+  const remembered = {
+    ids: count("ids"),
+    maxIds: count("maxIds"),
+    evictedIds: count("evictedIds"),
+  };
+  return [
+    ["records", sumOf(statuses, recordCountOf)],
+    ["disk bytes", approximateSize(Number(sumOf(statuses, ({ diskBytes }) => diskBytes)))],
+    ["last append", lastUs < 0 ? "never" : printTime(lastUs)],
+    ...describeCompaction(compactions.length === 0 ? undefined : compaction),
+    ...describeIds(
+      ids.length === 0 ? undefined : { ...remembered, ...(shortenedWindow && { shortenedWindow }) },
+    ),
+  ];
+}
+
+type Compacted = Pick<
+  CompactionStatus,
+  "removedRecords" | "freedBytes" | "pendingBytes" | "deletionMarks"
+>;
+
 /** What compaction has freed on the server that answers, and what it may free next. */
-function describeCompaction(
-  status: CompactionStatus | undefined,
-): readonly (readonly [string, string])[] {
+function describeCompaction(status: Compacted | undefined): readonly (readonly [string, string])[] {
   if (status === undefined) return [];
   const { removedRecords, freedBytes, pendingBytes, deletionMarks } = status;
   const freed = `${countRecords(Number(removedRecords))} removed, ${printSizeRoughly(Number(freedBytes))} freed`;
@@ -317,7 +395,11 @@ function describeCompaction(
   ];
 }
 
-function describeIds(status: DeduplicationStatus | undefined): readonly (readonly Cell[])[] {
+function describeIds(
+  status:
+    | Pick<DeduplicationStatus, "ids" | "maxIds" | "evictedIds" | "shortenedWindow">
+    | undefined,
+): readonly (readonly Cell[])[] {
   if (status === undefined) return [];
   const { ids, maxIds, evictedIds, shortenedWindow } = status;
   const rows = [["record IDs", `${ids} of at most ${maxIds}, ${evictedIds} evicted early`]];
@@ -339,18 +421,17 @@ function approximateSize(bytes: number): string {
 
 /** Asks the leader; without one, the server that is called. */
 async function getFromLeaderOrAny(
-  { topics, callOptions }: ServerConnection,
+  server: ServerConnection,
   topic: string,
   context: CommandContext,
 ): Promise<GetTopicResponse> {
-  const timeoutMs = Math.min(callOptions.timeoutMs, LEADER_MS);
   try {
-    return await topics.getTopic({ topic }, { ...callOptions, timeoutMs });
+    return await getTopic(server, { topic }, Math.min(server.callOptions.timeoutMs, LEADER_MS));
   } catch (thrown) {
     const why = whyNoLeader(failureOf(thrown));
     if (why === undefined) throw thrown;
     const request = { topic, consistency: ReadConsistency.COMMITTED };
-    const answer = await topics.getTopic(request);
+    const answer = await getTopic(server, request);
     context.say(`${why} topic ${topic}: its offsets and size may be out of date`);
     return answer;
   }
@@ -364,12 +445,12 @@ function whyNoLeader({ code, reason }: Pick<Failure, "code" | "reason">): string
 
 /** Empty when the server has no groups yet, or the caller may not see them. */
 async function groupsOf(
-  server: ServerConnection,
+  listed: Promise<readonly Group[]>,
   topic: string,
   context: CommandContext,
 ): Promise<readonly Group[]> {
   try {
-    return await server.listGroups(topic);
+    return await listed;
   } catch (thrown) {
     const { code, reason } = failureOf(thrown);
     if (code === Code.Unimplemented || code === Code.PermissionDenied) return [];
@@ -378,6 +459,20 @@ async function groupsOf(
     context.say(`${why} topic ${topic}: cannot list its consumer groups`);
     return [];
   }
+}
+
+/** Only the leader of a partition knows the lag of its replicas, so each partition is asked. */
+async function replicasOf(
+  server: ServerConnection,
+  topic: string,
+  { partitions }: GetTopicResponse,
+): Promise<readonly Replica[]> {
+  if (partitions.length === 0) return await server.listReplicas({ topic });
+  const found: Replica[][] = [];
+  await forEachPartition(partitions.length, async (partition) => {
+    found[partition] = await server.listReplicas({ topic: partitionName(topic, partition) });
+  });
+  return found.flat();
 }
 
 async function replicaTable(
@@ -403,13 +498,15 @@ async function findContent(
   server: ServerConnection,
   topic: string,
 ): Promise<{ topicId: bigint; content: string }> {
-  const { topics, callOptions } = server;
   try {
-    const timeoutMs = Math.min(callOptions.timeoutMs, LEADER_MS);
-    const found = await topics.getTopic({ topic }, { ...callOptions, timeoutMs });
-    const { firstOffset = 0n, nextOffset = 0n } = found.status ?? {};
-    const content = `with ${countRecords(Number(nextOffset - firstOffset))}`;
-    return { topicId: found.topic?.id ?? 0n, content };
+    const timeoutMs = Math.min(server.callOptions.timeoutMs, LEADER_MS);
+    const found = await getTopic(server, { topic }, timeoutMs);
+    const statuses = statusesOf(found);
+    const records = statuses
+      ? countRecords(sumOf(statuses, recordCountOf))
+      : "an unknown number of records";
+    const where = found.partitions.length === 0 ? "" : ` in ${found.partitions.length} partitions`;
+    return { topicId: found.topic?.id ?? 0n, content: `with ${records}${where}` };
   } catch (error) {
     const { reason, code } = failureOf(error);
     const isUnreadable =

@@ -77,7 +77,10 @@ test("a topic that is left out for busier ones has an unknown load, not none", (
   });
   const clock = { monotonicMs: () => nowMs };
   const parts = { clock, usage: new TopicUsage(), replicas: { topics: () => topics } };
-  const node = { ...parts, catalogue: { state: { byId: () => undefined } } } as unknown as LocalNode;
+  const node = {
+    ...parts,
+    catalogue: { state: { byId: () => undefined } },
+  } as unknown as LocalNode;
   const meter = new LoadMeter(node, () => 0);
   const history = new LoadHistory(node, { members: () => [] } as unknown as NodeView, meter);
   for (const used of [topics, []]) {

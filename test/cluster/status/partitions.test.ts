@@ -63,7 +63,10 @@ test("the status counts a topic once, and names its partitions that have a probl
   const { status, problems } = await cluster.run(view.survey());
   assert.deepEqual([status.topics, status.topicsLeaderless], [2, 2]);
   assert.deepEqual([status.partitions, status.partitionsLeaderless], [13, 13]);
-  assert.match(problems[0]?.message ?? "", /^13 partitions \(default, events~0, .* 8 more\) have no/);
+  assert.match(
+    problems[0]?.message ?? "",
+    /^13 partitions \(default, events~0, .* 8 more\) have no/,
+  );
 });
 
 test("a sum of counters neither falls nor jumps when partitions move", () => {

@@ -1,0 +1,124 @@
+import { partitionName } from "../../base/partitions.ts";
+import { failureOf } from "../client/failure.ts";
+import { flag, YES_FLAG } from "../command.ts";
+import type { CommandContext } from "../context.ts";
+import { CommandError, exitCodeOf, UsageError, withFix } from "../errors.ts";
+import {
+  addressOf,
+  forEachPartition,
+  type Layout,
+  layoutIn,
+  namePartitions,
+  readPartition,
+} from "../partitions.ts";
+import { countRecords } from "../results.ts";
+import { findPlace, parseStartPlace, type StartPlace } from "../selection.ts";
+import { type ServerConnection, serverCommand } from "../server-connection.ts";
+import { printTime } from "../time.ts";
+
+export const trimCommand = serverCommand({
+  words: ["topic", "trim"],
+  summary: "Remove the oldest records of a topic.",
+  examples: {
+    "proglog topic trim orders --before 500": "Remove the records before offset 500.",
+    "proglog topic trim orders --before @2026-11-01 --yes":
+      "Remove the records appended before November, without a prompt.",
+  },
+  arguments: [{ name: "NAME", help: "Name of the topic.", offers: "topics" }],
+  flags: [
+    flag(
+      "--before end|N|-N|@TIME",
+      "First record to keep. N is an offset, -N keeps the last N records, @TIME keeps those appended at or after TIME, and end removes all records.",
+    ),
+    flag("--partition N", "Trim only this partition."),
+    YES_FLAG,
+  ],
+  details: [
+    "Disk space is freed later, one whole segment at a time. TIME cannot be in the future; for its formats, see `proglog consume --help`.",
+    "In a partitioned topic, @TIME and end apply to all partitions, while N and -N need --partition.",
+  ],
+  async call(server, input, context) {
+    const named = readPartition(input, input.argument("NAME"));
+    const place = readPlace(input.value("before"));
+    const topic = await addressOf(server, named.topic, named.partition);
+    const found = await findPlace(server, topic, place).catch(layoutIn);
+    const time = place.at === "time" ? `, appended before ${printTime(place.timeUs)}` : "";
+    if ("partitionCount" in found) {
+      return await trimPartitions(server, context, found, place, (removed) => {
+        const what = `Remove ${countRecords(removed)} from all ${found.partitionCount} partitions of topic ${topic}${time}`;
+        return context.confirm(what, input.has("yes"));
+      });
+    }
+    const { offset, firstOffset, topicId } = found;
+    const removed = countRecords(Math.max(0, offset - firstOffset));
+    const what = `Remove ${removed} of topic ${topic}, below offset ${offset}${time}`;
+    await context.confirm(what, input.has("yes"));
+    const answer = await server.topics.trimTopic({ topic, topicId, beforeOffset: BigInt(offset) });
+    context.say(`Trimmed topic ${topic}: its first offset is ${answer.firstOffset}`);
+  },
+});
+
+function readPlace(before: string | undefined): StartPlace {
+  if (before === undefined) {
+    throw new UsageError("Cannot trim without --before: specify the first record to keep");
+  }
+  const place = parseStartPlace(before, "--before");
+  if (place.at === "start")
+    throw new UsageError(
+      'Cannot trim before "start": there are no records before the start of a topic',
+    );
+  if (place.at === "time" && Math.floor(place.timeUs / 1_000) > Date.now()) {
+    throw new UsageError(
+      `Cannot trim before ${printTime(place.timeUs)}: that is in the future. To remove all records, use --before end`,
+    );
+  }
+  return place;
+}
+
+/** Nothing is removed unless every partition has said what it would lose. */
+async function trimPartitions(
+  server: ServerConnection,
+  context: CommandContext,
+  { topic, topicId, partitionCount }: Layout,
+  place: StartPlace,
+  confirm: (recordCount: number) => Promise<void>,
+): Promise<void> {
+  if (place.at === "offset" || (place.at === "last" && place.count > 0)) {
+    throw new UsageError(
+      `Cannot trim topic ${topic} by an offset or a count: each of its ${partitionCount} partitions has its own offsets. Add --partition N, or use --before @TIME`,
+    );
+  }
+  const fail = (cause: unknown, partition: number, outcome: string) => {
+    const failure = failureOf(cause);
+    const what = `Cannot trim partition ${partition} of ${topic}: ${failure.message}`;
+    const message = [...withFix(what, failure.reason), outcome].join("\n");
+    return new CommandError(message, { exitCode: exitCodeOf(failure), cause });
+  };
+  const offsets: number[] = [];
+  let removed = 0;
+  await forEachPartition(partitionCount, async (partition) => {
+    const { offset, firstOffset } = await findPlace(
+      server,
+      partitionName(topic, partition),
+      place,
+    ).catch((cause: unknown) => {
+      throw fail(cause, partition, "Nothing was removed");
+    });
+    offsets[partition] = offset;
+    removed += Math.max(0, offset - firstOffset);
+  });
+  await confirm(removed);
+  const failed: { readonly partition: number; readonly cause: unknown }[] = [];
+  await forEachPartition(partitionCount, async (partition) => {
+    const beforeOffset = BigInt(offsets[partition] ?? 0);
+    await server.topics
+      .trimTopic({ topic: partitionName(topic, partition), topicId: BigInt(topicId), beforeOffset })
+      .catch((cause: unknown) => failed.push({ partition, cause }));
+  });
+  const [first] = failed.sort((one, other) => one.partition - other.partition);
+  if (first !== undefined) {
+    const which = namePartitions(failed.map(({ partition }) => partition));
+    throw fail(first.cause, first.partition, `The trim may be missing only in ${which}`);
+  }
+  context.say(`Trimmed all ${partitionCount} partitions of topic ${topic}`);
+}
