@@ -4,7 +4,8 @@
  *
  * The response to a forwarded call names the leader. The client then looks for that server in the background, among the
  * listed URLs and at its advertised address if the configured trust covers that. Until a health check has returned the
- * server's ID, and again after any doubt, calls take the usual route. The states of a server:
+ * server's ID, and again after any doubt, calls take the usual route. A call for a partition of a partitioned topic
+ * waits for the search instead, unless the last one has failed: most of such calls would be forwarded. The states of a server:
  *
  *                  HINTS_MIN hints, and               a probe has
  *                  the backoff has passed             returned its ID
@@ -15,6 +16,7 @@
  */
 import { Backoff, type JitterSource } from "../base/backoff.ts";
 import type { Clock } from "../base/environment.ts";
+import { parsePartitionName } from "../base/partitions.ts";
 import type { CallFailure } from "./servers.ts";
 
 /** A program that makes fewer forwarded calls to a server gains nothing from another connection. */
@@ -99,6 +101,12 @@ interface Known {
   hintCount: number;
   /** It is not sought before this time, which is infinite while it is being sought. */
   seekMs: number;
+  /** Its advertised address, and the URL of the server that has named it last. */
+  hint: readonly [address: string, forwarder: string];
+  /** The search that is in progress. */
+  seeking?: Promise<void> | undefined;
+  /** True from a failed search or call until it is found again. */
+  isLost?: boolean;
   found: Leader | undefined;
   heardMs: number;
   /** The probe that checks whether it still responds. */
@@ -123,7 +131,7 @@ export class Leaders {
     this.#options = options;
   }
 
-  /** The server to which the next call goes; undefined: the usual one. @param partition today, the name of a topic */
+  /** The server to which the next call goes; undefined: the usual one. @param partition its name, or that of a topic */
   leaderOf(partition: string): Leader | undefined {
     const known = this.#servers.get(this.#partitions.get(partition) ?? "");
     if (known === undefined) return undefined;
@@ -142,6 +150,13 @@ export class Leaders {
     isRepeatable: boolean,
     send: (attempt: Attempt) => Promise<T>,
   ): Promise<T> {
+    const search = this.#searchFor(partition);
+    if (search !== undefined) {
+      // The wait counts as a call, so that the probes continue.
+      const waiting = this.begin(partition, method, false, undefined);
+      await search;
+      waiting.end();
+    }
     for (let leader = this.leaderOf(partition); ; leader = undefined) {
       const attempt = this.begin(partition, method, isRepeatable, leader);
       try {
@@ -205,24 +220,41 @@ export class Leaders {
     for (const probe of this.#probes) probe.abort();
   }
 
+  /** The search for the leader of a partition of a partitioned topic, if a call should wait for it. */
+  #searchFor(partition: string): Promise<void> | undefined {
+    const known = this.#servers.get(this.#partitions.get(partition) ?? "");
+    if (known === undefined || known.isLost || this.leaderOf(partition)) return undefined;
+    return parsePartitionName(partition) && this.#startSearch(known);
+  }
+
+  #startSearch(known: Known): Promise<void> {
+    known.seeking ??= this.#seek(known).then(() => {
+      known.seeking = undefined;
+    });
+    return known.seeking;
+  }
+
   /** @param forwarder the URL of the server that has forwarded a call, and is therefore not the leader */
   #learn(partition: string, forwarder: string, hint: string): void {
     const [, id, address] = HINT.exec(hint) ?? [];
     if (id === undefined || address === undefined) return;
     const { clock, random } = this.#options;
     put(this.#partitions, partition, id, PARTITIONS_MAX);
-    const known = this.#servers.get(id) ?? {
+    const known: Known = this.#servers.get(id) ?? {
       ...{ id, backoff: new Backoff(random, BACKOFF_MS_MIN, BACKOFF_MS_MAX), hintCount: 0 },
       ...{ seekMs: Number.NEGATIVE_INFINITY, found: undefined, heardMs: 0, checking: undefined },
+      hint: [address, forwarder],
     };
+    known.hint = [address, forwarder];
     put(this.#servers, id, known, SERVERS_MAX);
     known.hintCount += 1;
     const isDue = known.hintCount >= HINTS_MIN && clock.monotonicMs() >= known.seekMs;
-    if (isDue && known.found === undefined) void this.#seek(known, address, forwarder);
+    if (isDue && known.found === undefined) void this.#startSearch(known);
   }
 
   /** Never rejects. */
-  async #seek(known: Known, address: string, forwarder: string): Promise<void> {
+  async #seek(known: Known): Promise<void> {
+    const [address, forwarder] = known.hint;
     const { clock, trusts, urls } = this.#options;
     known.seekMs = Number.POSITIVE_INFINITY;
     const scheme = urls.some((url) => url.startsWith("https:")) ? "https" : "http";
@@ -238,12 +270,14 @@ export class Leaders {
     }
     if (url === undefined) return this.#lose(known);
     known.found = { id: known.id, url };
+    known.isLost = false;
     known.heardMs = clock.monotonicMs();
     known.seekMs = known.heardMs;
   }
 
   #lose(known: Known): void {
     known.found = undefined;
+    known.isLost = true;
     known.seekMs = this.#options.clock.monotonicMs() + known.backoff.nextDelayMs();
   }
 

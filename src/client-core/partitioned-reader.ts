@@ -13,17 +13,11 @@ import {
   PartitionFeeds,
   startAt,
 } from "./partition-feeds.ts";
+import type { PartitionLayout } from "./partition-layout.ts";
 import type { ReadStart } from "./reader.ts";
 
 export type { PartitionCalls } from "./partition-feeds.ts";
-
-/** What the metadata of PARTITION_REQUIRED says about a topic. */
-export interface PartitionLayout {
-  readonly topicId: number;
-  readonly partitionCount: number;
-  /** The hash of a key determines its partition. Otherwise clients choose. */
-  readonly isByKey: boolean;
-}
+export { layoutOf, type PartitionLayout } from "./partition-layout.ts";
 
 export interface PartitionedReadOptions
   extends FeedOptions,
@@ -46,15 +40,6 @@ export interface MergedMessage {
 /** If no awaited page arrives for this time, the records of the other partitions are delivered without them. */
 const PATIENCE_MS = 1_000;
 const MESSAGE_RECORDS_MAX = 1_000;
-
-/** @param metadata of the error PARTITION_REQUIRED */
-export function layoutOf(metadata: Readonly<Record<string, string>>): PartitionLayout {
-  return {
-    topicId: Number(metadata["topicId"]),
-    partitionCount: Number(metadata["partitionCount"]),
-    isByKey: metadata["partitioning"] !== "client",
-  };
-}
 
 export class PartitionedReader {
   readonly #options: PartitionedReadOptions;

@@ -10,6 +10,7 @@ import type {
   GroupInfo,
   GroupSettings,
   Limits,
+  LogStatus,
   NewToken,
   Reported,
   TokenInfo,
@@ -53,6 +54,11 @@ const ORDER: Codec = {
   },
 };
 
+const PARTITIONING: Codec = {
+  encode: (value, name) => toEnum("PARTITIONING", toChoice(value, name, ["key", "client"])),
+  decode: (json) => (fromEnum("PARTITIONING", json) === "client" ? "client" : "key"),
+};
+
 /** Each option with its codec, and the name of its field if that differs. */
 export type Fields<T> = { readonly [Name in keyof T]-?: readonly [Codec, field?: string] };
 type AnyFields = Fields<Record<string, unknown>>;
@@ -72,6 +78,8 @@ export const TOPIC_FIELDS: Fields<TopicSettings> = {
   deduplicationWindow: [DURATION],
   stampWriter: [FLAG],
   maxDelay: [DURATION],
+  partitions: [COUNT],
+  partitioning: [PARTITIONING],
 };
 
 export const GROUP_FIELDS: Fields<GroupSettings> = {
@@ -171,12 +179,34 @@ export function decodeTopic(json: unknown): TopicInfo {
   };
 }
 
-export function decodeTopicDetails({ topic, status }: Json): TopicDetails {
+export function decodeTopicDetails({ topic, status, partitions = [] }: Json): TopicDetails {
+  if (status !== undefined) return { ...decodeTopic(topic), ...decodeStatus(status) };
+  const all = (partitions as Json[]).map(({ partition, status, error, settingsDiffer }) => ({
+    partition: countOf(partition),
+    status: status === undefined ? undefined : decodeStatus(status),
+    error: status === undefined ? `${error}` : undefined,
+    settingsDiffer: settingsDiffer === true,
+  }));
+  const known = all.flatMap((one) => one.status ?? []);
+  const isComplete = known.length === all.length;
+  const timesMs = known.flatMap(({ lastAppendTime }) => lastAppendTime?.getTime() ?? []);
+  const windows = known.flatMap((one) => one.shortenedDeduplicationWindow ?? []);
+  return {
+    ...decodeTopic(topic),
+    firstOffset: undefined,
+    nextOffset: undefined,
+    diskBytes: isComplete ? known.reduce((sum, one) => sum + one.diskBytes, 0) : undefined,
+    lastAppendTime: isComplete && timesMs.length > 0 ? new Date(Math.max(...timesMs)) : undefined,
+    shortenedDeduplicationWindow: windows.length > 0 ? Math.min(...windows) : undefined,
+    partitions: all,
+  };
+}
+
+function decodeStatus(status: unknown): LogStatus {
   const { firstOffset, nextOffset, diskBytes, lastAppendTimeUnixUs, deduplication } =
     status as Json;
   const { shortenedWindow } = (deduplication ?? {}) as Json;
   return {
-    ...decodeTopic(topic),
     firstOffset: countOf(firstOffset),
     nextOffset: countOf(nextOffset),
     diskBytes: countOf(diskBytes),

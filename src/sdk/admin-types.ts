@@ -34,6 +34,10 @@ export interface TopicSettings {
   readonly stampWriter?: boolean;
   /** The longest `delay` that a record may have. Defaults to 30 days. */
   readonly maxDelay?: Duration;
+  /** The number of partitions, from 1 to 1,024. Defaults to 1, and cannot be changed. Other settings apply to each. */
+  readonly partitions?: number;
+  /** Whether a key's hash determines its partition, or clients choose it. Defaults to `"key"`, and cannot be changed. */
+  readonly partitioning?: "key" | "client";
 }
 
 /** The settings of a consumer group. docs/reference/api.md has their ranges, under `GroupSettings`. */
@@ -89,6 +93,29 @@ export interface TopicInfo {
 }
 
 export interface TopicDetails extends TopicInfo {
+  /** As in {@link LogStatus}. Undefined for a partitioned topic, whose offsets are in `partitions`. */
+  readonly firstOffset: number | undefined;
+  readonly nextOffset: number | undefined;
+  /** These two cover all partitions, and are undefined while the status of any of them is unknown. */
+  readonly diskBytes: number | undefined;
+  readonly lastAppendTime: Date | undefined;
+  /** As in {@link LogStatus}; the shortest one of any partition. */
+  readonly shortenedDeduplicationWindow: number | undefined;
+  /** All partitions, in order. Present only if the topic is partitioned. */
+  readonly partitions?: readonly PartitionDetails[];
+}
+
+export interface PartitionDetails {
+  readonly partition: number;
+  /** Undefined if it is unknown, for example because the partition has no leader. `error` then says why. */
+  readonly status: LogStatus | undefined;
+  readonly error: string | undefined;
+  /** True if an `updateTopic` has not reached all partitions. Repeat that call. */
+  readonly settingsDiffer: boolean;
+}
+
+/** The state of a partition, or of a topic with one partition. */
+export interface LogStatus {
   /** The offset of the oldest retained record. */
   readonly firstOffset: number;
   /** The offset that the next record will get. */
@@ -225,11 +252,22 @@ export interface Admin {
   getTopic(name: string): Promise<TopicDetails>;
   /** Lists the topics that the caller may see, sorted by name. */
   listTopics(options?: { readonly prefix?: string }): Promise<TopicInfo[]>;
-  updateTopic(name: string, changes: Changes<TopicSettings>): Promise<TopicInfo>;
+  updateTopic(
+    name: string,
+    changes: Changes<Omit<TopicSettings, "partitions" | "partitioning">>,
+  ): Promise<TopicInfo>;
   /** Permanently deletes a topic with its records and consumer groups. */
   deleteTopic(name: string): Promise<void>;
-  /** Permanently removes the records before a position. @returns the topic's new first offset */
-  trimTopic(name: string, before: Position): Promise<number>;
+  /**
+   * Permanently removes the records before a position.
+   * @param options a partitioned topic needs `partition`, and is trimmed only there
+   * @returns the new first offset of the topic or the partition
+   */
+  trimTopic(
+    name: string,
+    before: Position,
+    options?: { readonly partition?: number },
+  ): Promise<number>;
 
   /** @param options `from` defaults to `"start"` */
   createGroup(

@@ -2,6 +2,8 @@
  * Manages topics, consumer groups and access from a program. It is an entry of its own, so that pages that only append and
  * read do not load it. See docs/guides/typescript.md for examples.
  */
+import { partitionName } from "../base/partitions.ts";
+import { layoutOf } from "../client-core/partition-layout.ts";
 import { AdminCalls } from "./admin-calls.ts";
 import {
   countOf,
@@ -27,6 +29,7 @@ import { readStart } from "./arguments.ts";
 import { listDeadLetters } from "./dead-letters.ts";
 import { checkKnown, invalid, toChoice, toCount, toName } from "./input.ts";
 import type { LogError } from "./log-error.ts";
+import { partitionRequired } from "./partition-errors.ts";
 import type { Session } from "./session.ts";
 import type { Log } from "./types.ts";
 
@@ -49,7 +52,8 @@ export function createAdmin(log: Log): Admin {
 type Methods<Suffix extends string> = Pick<Admin, keyof Admin & `${string}${Suffix}`>;
 
 function topicMethods(calls: AdminCalls): Methods<"Topic" | "Topics"> {
-  const get = (name: string) => calls.repeatable("TopicService/GetTopic", topicOf(name));
+  const get = (name: string) =>
+    calls.repeatable("TopicService/GetTopic", { ...topicOf(name), includePartitions: true });
   const updateTopic = async (name: string, changes: object) => {
     const change = encodeChanges(TOPIC_FIELDS, changes);
     const request = { ...topicOf(name), ...change };
@@ -64,10 +68,18 @@ function topicMethods(calls: AdminCalls): Methods<"Topic" | "Topics"> {
         ...topicOf(name),
         settings: encodeFields(TOPIC_FIELDS, options, "ifExists"),
       };
-      const { ifExists, ...settings } = options;
+      const { ifExists, partitions, partitioning, ...settings } = options;
       const created = await create(calls, "TopicService/CreateTopic", request, ifExists);
       if (created !== undefined) return decodeTopic(created["topic"]);
-      return await updateTopic(name, ifExists === "update" ? settings : {});
+      if (ifExists !== "update") return await updateTopic(name, {});
+      if ((partitions ?? partitioning) === undefined) return await updateTopic(name, settings);
+      // The server explains why other partitions are refused.
+      const { partitions: count = 1, partitioning: kind } = (await updateTopic(name, {})).settings;
+      return await updateTopic(name, {
+        ...settings,
+        ...(partitions !== count && { partitions }),
+        ...(count > 1 && partitioning !== kind && { partitioning }),
+      });
     },
     getTopic: async (name) => decodeTopicDetails(await get(name)),
     async listTopics(options = {}) {
@@ -79,10 +91,23 @@ function topicMethods(calls: AdminCalls): Methods<"Topic" | "Topics"> {
     async deleteTopic(name) {
       await calls.once("TopicService/DeleteTopic", topicOf(name));
     },
-    async trimTopic(name, before) {
-      const { offset: beforeOffset, topicId } = await resolve(calls, name, before);
-      const request = { ...topicOf(name), beforeOffset, topicId };
-      return countOf((await calls.repeatable("TopicService/TrimTopic", request))["firstOffset"]);
+    async trimTopic(name, before, options = {}) {
+      checkKnown(options, ["partition"]);
+      const { partition } = options;
+      const isNamed =
+        partition !== undefined &&
+        (toCount(partition, "partition") > 0 || (await get(name))["status"] === undefined);
+      // The only partition of a topic has the topic's own name.
+      const topic = isNamed ? partitionName(topicOf(name).topic, partition) : name;
+      try {
+        const { offset: beforeOffset, topicId } = await resolve(calls, topic, before);
+        const request = { ...topicOf(topic), beforeOffset, topicId };
+        return countOf((await calls.repeatable("TopicService/TrimTopic", request))["firstOffset"]);
+      } catch (thrown) {
+        const { reason, metadata } = thrown as LogError;
+        if (reason !== "PARTITION_REQUIRED") throw thrown;
+        throw partitionRequired(name, layoutOf(metadata), "trim the topic");
+      }
     },
   };
 }

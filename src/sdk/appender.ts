@@ -7,13 +7,14 @@ import { canceled, LogError } from "./log-error.ts";
 import type { AnyRecord, Appended, AppendOptions, Schema } from "./types.ts";
 import { checkOptions, encodeParts, optionsOf, partsOf } from "./values.ts";
 
-const BATCH_LIMITS = { recordsMax: 10_000, bytesMax: 2 ** 20 };
+const BATCH_RECORDS_MAX = 10_000;
+const BATCH_BYTES_MAX = 2 ** 20;
 
 /** After a batch that was too large, the next ones grow again by this factor each. */
 const GROWTH = 1.1;
 
-/** Memory of the records that wait to be sent to one topic. Only a program that does not await its appends reaches it. */
-const WAITING_BYTES_MAX = 64 * 2 ** 20;
+/** Memory of the records that wait to be sent to one topic, in all its partitions. Only a program that does not await its appends reaches it. */
+export const WAITING_BYTES_MAX = 64 * 2 ** 20;
 
 /** Memory of a waiting append besides its encoded record: its buffer's objects, promises and closures, on Node.js 24. */
 const APPEND_OVERHEAD_BYTES = 640;
@@ -30,15 +31,17 @@ const DEADLINE_SPREAD = 0.1;
 const TOO_MUCH: readonly unknown[] = ["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"];
 
 /** A record whose caller waits. */
-interface Waiting {
+export interface Waiting {
   /** Encoded. */
   readonly bytes: Uint8Array;
   readonly memoryBytes: number;
   /** The deadline, in monotonic time. */
   readonly endMs: number;
   readonly nextOffset: number | undefined;
-  readonly resolve: (appended: Appended) => void;
-  readonly reject: (error: unknown) => void;
+  /** The one that the caller has named. It is not checked yet. */
+  readonly partition: number | undefined;
+  resolve(appended: Appended): void;
+  reject(error: unknown): void;
   /** Nobody waits for it any more, and it was not sent. */
   isDropped: boolean;
   isSent: boolean;
@@ -50,24 +53,26 @@ interface Waiting {
 
 /** Appends to one topic: what comes while a batch is under way makes up the next one. */
 export class Appender {
-  readonly sender: BatchSender;
-  #waiting: Waiting[] = [];
-  #waitingBytes = 0;
-  #recordsMax = BATCH_LIMITS.recordsMax;
+  declare readonly sender: BatchSender;
+  protected waiting: Waiting[] = [];
+  readonly #memory: BatchSender;
+  #recordsMax = BATCH_RECORDS_MAX;
   #running: Promise<void> | undefined;
   /** Loaded for the first record that needs it. */
-  #extras: typeof import("./append-extras.ts") | undefined;
+  declare protected extras: typeof import("./append-extras.ts") | undefined;
 
-  constructor(sender: BatchSender) {
+  /** @param memory the sender that counts the waiting records of the topic */
+  constructor(sender: BatchSender, memory = sender) {
     this.sender = sender;
+    this.#memory = memory;
   }
 
-  async whenIdle(): Promise<void> {
-    await this.#running;
+  whenIdle(): Promise<void> | undefined {
+    return this.#running;
   }
 
   append(record: AnyRecord, options: AppendOptions, schema?: Schema): Promise<Appended> {
-    const { ifNextOffset, signal } = options;
+    const { ifNextOffset, partition, signal } = options;
     const parts = partsOf(record, schema !== undefined);
     const bytes = encodeParts(parts);
     checkOptions(options);
@@ -76,8 +81,9 @@ export class Appender {
     }
     if (signal?.aborted) throw canceled(signal, false);
     const memoryBytes = bytes.length + APPEND_OVERHEAD_BYTES + (signal ? SIGNAL_OVERHEAD_BYTES : 0);
-    if (this.#waitingBytes + memoryBytes > WAITING_BYTES_MAX && this.#waiting.length > 0) {
-      const message = `Cannot append: ${this.#waiting.length} pending appends fill the buffer of ${WAITING_BYTES_MAX} bytes; await them or use appendAll`;
+    const { waitingBytes } = this.#memory;
+    if (waitingBytes + memoryBytes > WAITING_BYTES_MAX && waitingBytes > 0) {
+      const message = `Cannot append: the pending appends fill the buffer of ${WAITING_BYTES_MAX} bytes; await them or use appendAll`;
       throw new LogError(message, { code: "resource_exhausted", isRetryable: true });
     }
     const { promise, resolve, reject } = deferred<Appended>();
@@ -86,6 +92,7 @@ export class Appender {
       memoryBytes,
       endMs: this.sender.deadlineMs(),
       nextOffset: ifNextOffset,
+      partition,
       resolve,
       reject,
       isDropped: false,
@@ -93,9 +100,7 @@ export class Appender {
     };
     const given = optionsOf(options);
     if (schema ?? given ?? parts.options) one.checked = this.#check(one, parts, given, schema);
-    this.#waiting.push(one);
-    this.#waitingBytes += memoryBytes;
-    this.#running ??= this.#run();
+    this.push(one);
     if (signal === undefined) return promise;
     const stop = onAbort(signal, () => {
       one.isDropped = true;
@@ -104,10 +109,16 @@ export class Appender {
     return promise.finally(stop);
   }
 
+  protected push(one: Waiting): void {
+    this.waiting.push(one);
+    this.#memory.waitingBytes += one.memoryBytes;
+    this.#running ??= this.#run();
+  }
+
   async #check(one: Waiting, ...checked: Parameters<typeof check>): Promise<void> {
     try {
-      this.#extras ??= await import("./append-extras.ts");
-      one.options = await this.#extras.check(...checked);
+      this.extras ??= await import("./append-extras.ts");
+      one.options = await this.extras.check(...checked);
     } catch (error) {
       one.isDropped = true;
       one.reject(error);
@@ -118,11 +129,11 @@ export class Appender {
   async #run(): Promise<void> {
     // What is appended in the same turn goes together.
     await undefined;
-    while (this.#waiting.length > 0) {
+    while (this.waiting.length > 0) {
       const taken = this.#take();
       for (const { checked } of taken) if (checked) await checked;
       const batch = taken.filter(({ isDropped }) => !isDropped);
-      if (batch.length > 0) await this.#send(batch);
+      if (batch.length > 0) await this.send(batch);
     }
     this.#running = undefined;
   }
@@ -131,48 +142,73 @@ export class Appender {
   #take(): Waiting[] {
     let count = 0;
     let bytes = 0;
-    const endMsMax = (this.#waiting[0]?.endMs ?? 0) + this.sender.timeoutMs * DEADLINE_SPREAD;
-    for (const { nextOffset, bytes: encoded, endMs } of this.#waiting) {
+    const endMsMax = (this.waiting[0]?.endMs ?? 0) + this.sender.timeoutMs * DEADLINE_SPREAD;
+    for (const { nextOffset, bytes: encoded, endMs } of this.waiting) {
       const isAlone = count > 0 && nextOffset !== undefined;
       if (isAlone || count === this.#recordsMax || endMs > endMsMax) break;
-      if (count > 0 && bytes + encoded.length > BATCH_LIMITS.bytesMax) break;
+      if (count > 0 && bytes + encoded.length > BATCH_BYTES_MAX) break;
       count += 1;
       bytes += encoded.length;
       if (nextOffset !== undefined) break;
     }
-    const taken = this.#waiting.splice(0, count);
-    for (const { memoryBytes } of taken) this.#waitingBytes -= memoryBytes;
+    const taken = this.waiting.splice(0, count);
+    for (const { memoryBytes } of taken) this.#memory.waitingBytes -= memoryBytes;
     return taken;
   }
 
-  async #send(records: readonly Waiting[]): Promise<void> {
-    for (const record of records) record.isSent = true;
+  /** Never rejects. */
+  protected async send(records: readonly Waiting[]): Promise<void> {
+    const { sender } = this;
+    let required: LogError | undefined;
     try {
-      const parts = records.map(({ bytes }) => bytes);
-      if (this.#extras) parts.push(this.#extras.optionFields(records));
-      const nextOffset = records[0]?.nextOffset;
-      const endMs = records.at(-1)?.endMs;
-      const batch = await this.sender.send(concat(parts), { nextOffset }, endMs);
-      const results = this.#extras?.resultsOf(batch, records.length);
-      // The limit may have been one of bytes, and the next records smaller.
-      this.#recordsMax = Math.min(Math.ceil(this.#recordsMax * GROWTH), BATCH_LIMITS.recordsMax);
-      for (const [at, { resolve }] of records.entries()) {
-        resolve(results?.[at] ?? { offset: batch.firstOffset + at, time: batch.time });
+      if (!sender.partitions && records.every(({ partition }) => partition === undefined)) {
+        try {
+          return await this.deliver(records);
+        } catch (thrown) {
+          required = thrown as LogError;
+          if (required.reason !== "PARTITION_REQUIRED" || required.mayBeDone) throw thrown;
+        }
       }
+      (
+        sender.partitions ??
+        (await import("./partitioned-appends.ts")).partitionsOf(sender, required)
+      ).add(records);
     } catch (thrown) {
-      const error = thrown as LogError;
-      const refused = new Set(this.#refusedOf(records, error));
-      for (const { reject } of refused) reject(error);
-      const others = records.filter((record) => !refused.has(record));
-      for (const { memoryBytes } of others) this.#waitingBytes += memoryBytes;
-      this.#waiting.unshift(...others);
+      this.refuse(records, thrown as LogError);
     }
+  }
+
+  /** Appends the records as one batch, and tells their callers. @throws {LogError} */
+  protected async deliver(records: readonly Waiting[]): Promise<void> {
+    for (const record of records) record.isSent = true;
+    const parts = records.map(({ bytes }) => bytes);
+    if (this.extras) parts.push(this.extras.optionFields(records));
+    const nextOffset = records[0]?.nextOffset;
+    const endMs = records.at(-1)?.endMs;
+    const batch = await this.sender.send(concat(parts), { nextOffset }, endMs);
+    const results = this.extras?.resultsOf(batch, records.length);
+    // The limit may have been one of bytes, and the next records smaller.
+    this.#recordsMax = Math.min(Math.ceil(this.#recordsMax * GROWTH), BATCH_RECORDS_MAX);
+    for (const [at, record] of records.entries()) {
+      record.resolve(results?.[at] ?? { offset: batch.firstOffset + at, time: batch.time });
+    }
+  }
+
+  protected refuse(records: readonly Waiting[], error: LogError): void {
+    const refused = new Set(this.#refusedOf(records, error));
+    for (const record of refused) record.reject(error);
+    this.requeue(records.filter((record) => !refused.has(record)));
+  }
+
+  protected requeue(records: readonly Waiting[]): void {
+    for (const { memoryBytes } of records) this.#memory.waitingBytes += memoryBytes;
+    this.waiting.unshift(...records);
   }
 
   /** The records that an error is about; the others are sent again without them. */
   #refusedOf(records: readonly Waiting[], error: LogError): readonly Waiting[] {
     if (error.mayBeDone || records.length === 1) return records;
-    const wrong = records[Number(error.metadata["recordNumber"])];
+    const wrong = records[Number(error.metadata?.["recordNumber"])];
     if (wrong !== undefined) return [wrong];
     if (!TOO_MUCH.includes(error.reason)) return records;
     this.#recordsMax = Math.ceil(records.length / 2);

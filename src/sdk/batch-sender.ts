@@ -17,6 +17,7 @@ import {
 } from "../gen/fields.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
 import { LogError, withMore } from "./log-error.ts";
+import type { PartitionedAppends } from "./partitioned-appends.ts";
 
 /** Reasons for which a condition does not hold. */
 export const REFUSALS: readonly unknown[] = ["OFFSET_MISMATCH", "KEY_CHANGED", "CONDITION_EXPIRED"];
@@ -41,9 +42,13 @@ export interface AppendedBatch {
  * passed. It is an idempotent producer, so a batch that is sent again is appended once.
  */
 export class BatchSender {
-  readonly calls: FetchCalls;
-  readonly topic: { readonly name: string };
-  readonly timeoutMs: number;
+  declare readonly calls: FetchCalls;
+  declare readonly topic: { readonly name: string };
+  declare readonly timeoutMs: number;
+  /** Set once the topic has proved to be partitioned, or a call has named a partition. All appends then go there. */
+  declare partitions?: PartitionedAppends;
+  /** The memory of the appends that wait to be sent, here or to a partition. */
+  waitingBytes = 0;
   /** Only work that runs {@link inTurn} may use this state. */
   readonly producer = new ProducerState();
   readonly #id: string;
@@ -153,9 +158,7 @@ export class BatchSender {
         await this.open(endMs);
         const { topicId = 0 } = conditions;
         const head = encodeRequestHead(this.topic.name, topicId, producer.stamp(0), conditions);
-        const request = concat([head, records]);
-        const leftMs = endMs - calls.clock.monotonicMs();
-        return this.appended(await calls.callOnce("LogService/Produce", request, leftMs));
+        return this.appended(await this.call("LogService/Produce", concat([head, records]), endMs));
       } catch (thrown) {
         const error = calls.failureOf(thrown);
         this.#failure = error.isRetryable ? error : undefined;
@@ -206,10 +209,13 @@ export class BatchSender {
     if (this.producer.isOpen) return;
     const request = new ByteWriter().u8(OPEN_PRODUCER_REQUEST_TOPIC_TAG).text(this.topic.name);
     request.u8(OPEN_PRODUCER_REQUEST_PRODUCER_ID_TAG).text(this.#id);
-    const leftMs = endMs - this.calls.clock.monotonicMs();
-    const answer = await this.calls.callOnce("LogService/OpenProducer", request.finish(), leftMs);
+    const answer = await this.call("LogService/OpenProducer", request.finish(), endMs);
     this.producer.open({ id: this.#id, epoch: numberIn(answer, OPEN_PRODUCER_RESPONSE_EPOCH_TAG) });
     this.#timeUs = 0;
+  }
+
+  protected call(method: string, request: Uint8Array, endMs: number): Promise<Uint8Array> {
+    return this.calls.callOnce(method, request, endMs - this.calls.clock.monotonicMs());
   }
 
   /** Gives up the oldest batch, and returns the error for its caller. */

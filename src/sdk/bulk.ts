@@ -4,7 +4,9 @@ import type { EncodedBatch } from "../client-core/records.ts";
 import { BatchCalls } from "./batch-calls.ts";
 import type { BatchSender } from "./batch-sender.ts";
 import { BatchWriter } from "./batch-writer.ts";
+import { toCount } from "./input.ts";
 import { canceled, type LogError, withMore } from "./log-error.ts";
+import type { PartitionedBulk } from "./partitioned-bulk.ts";
 import { checkRecordOptions, NOTHING_APPENDED, withBatch } from "./record-options.ts";
 import { checked } from "./schema.ts";
 import type { TopicCall } from "./session.ts";
@@ -34,8 +36,9 @@ export async function appendAll(
 ): Promise<AppendedAll> {
   checkOptions(options, "ifNextOffset");
   checkRecordOptions(options);
+  if (options.partition !== undefined) toCount(options.partition, "partition");
   const records = schema === undefined ? given : allChecked(schema, given);
-  const bulk = new Bulk(sender);
+  const bulk = new Bulk(sender, options.partition);
   const aborted = deferred<never>();
   const stop = onAbort(signal, () => aborted.reject(bulk.abort(signal)));
   try {
@@ -79,7 +82,11 @@ async function take(
 }
 
 class Bulk {
+  readonly #sender: BatchSender;
+  readonly #partition: number | undefined;
   readonly #calls: BatchCalls;
+  /** Takes all batches once the topic has proved to be partitioned. */
+  #split: PartitionedBulk | undefined;
   readonly #writer = new BatchWriter();
   #appended: AppendedAll = { ...NOTHING_APPENDED };
   /** The full batches that wait for the call in flight. */
@@ -91,7 +98,9 @@ class Bulk {
   /** Resolves at the next change. */
   #changed = deferred<void>();
 
-  constructor(sender: BatchSender) {
+  constructor(sender: BatchSender, partition: number | undefined) {
+    this.#sender = sender;
+    this.#partition = partition;
     this.#calls = new BatchCalls(sender);
   }
 
@@ -123,13 +132,14 @@ class Bulk {
   async finish(): Promise<AppendedAll> {
     this.sendNext();
     while (this.#isSending && this.#error === undefined) await this.#changed.promise;
+    const appended = (await this.#split?.finish(this.#appended)) ?? this.#appended;
     if (this.#error !== undefined) throw this.#error;
-    return this.#appended;
+    return appended;
   }
 
   /** @returns why nothing more is sent */
   abort(signal: AbortSignal): LogError {
-    return this.#fail(canceled(signal, this.#isSending));
+    return this.#fail(canceled(signal, this.#isSending && !this.#split));
   }
 
   /** Resolves when there is room for another batch. */
@@ -151,9 +161,7 @@ class Bulk {
   /** Never rejects. */
   async #send(batches: readonly EncodedBatch[]): Promise<void> {
     try {
-      await this.#calls.append(batches, (appended, { recordCount }) => {
-        this.#appended = withBatch(this.#appended, appended, recordCount);
-      });
+      await this.#append(batches);
     } catch (thrown) {
       this.#fail(thrown as LogError);
     }
@@ -162,9 +170,39 @@ class Bulk {
     this.#wake();
   }
 
+  async #append(batches: readonly EncodedBatch[]): Promise<void> {
+    let doneCount = 0;
+    let required: LogError | undefined;
+    if (this.#sender.partitions === undefined && this.#partition === undefined) {
+      try {
+        return await this.#calls.append(batches, (appended, { recordCount }) => {
+          this.#appended = withBatch(this.#appended, appended, recordCount);
+          doneCount += 1;
+        });
+      } catch (thrown) {
+        required = thrown as LogError;
+        if (required.reason !== "PARTITION_REQUIRED" || required.mayBeDone) throw thrown;
+      }
+    }
+    if (this.#split === undefined) {
+      const { PartitionedBulk } = await import("./partitioned-bulk.ts");
+      if (this.#error !== undefined) return;
+      const onError = (error: LogError) => this.#fail(error);
+      this.#split = new PartitionedBulk(this.#sender, required, this.#partition, onError);
+    }
+    await this.#split.add(batches.slice(doneCount));
+    // The records of an asynchronous source gather meanwhile, instead of making a batch each.
+    await nextTurn();
+  }
+
   #fail(error: LogError): LogError {
+    if (this.#error !== undefined) return this.#error;
     const { count, duplicateCount = 0 } = this.#appended;
-    this.#error ??= withMore(error, { appendedCount: count + duplicateCount });
+    const { appendedCount = 0, mayBeDone = error.mayBeDone } = this.#split?.stop(error) ?? {};
+    this.#error = withMore(error, {
+      appendedCount: count + duplicateCount + appendedCount,
+      mayBeDone,
+    });
     this.#wake();
     return this.#error;
   }

@@ -10,9 +10,9 @@ import type { ConnectOptions, Log, Topic, TopicOptions } from "./types.ts";
 const TOPICS_MIN = 1_000;
 
 export class Connected implements Log, Session {
-  readonly calls: FetchCalls;
-  readonly timeoutMs: number;
-  readonly waitsForServer: boolean;
+  declare readonly calls: FetchCalls;
+  declare readonly timeoutMs: number;
+  declare readonly waitsForServer: boolean;
   readonly #worker: ConnectOptions["worker"];
   /** Those in use, by the program or by their own work: a name has one order of appends. */
   readonly #topics = new Map<string, WeakRef<OpenTopic>>();

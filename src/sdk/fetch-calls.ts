@@ -36,13 +36,13 @@ export type Platform = [
 
 /** Calls one of several servers with `fetch`, by the Connect protocol, with messages in their encoding. */
 export class FetchCalls implements ReadCalls {
-  readonly urls: readonly string[];
+  declare readonly urls: readonly string[];
   readonly #servers: Servers<string>;
   readonly #token: ConnectOptions["token"] | (() => string | undefined);
-  protected readonly send: Fetch;
+  declare protected readonly send: Fetch;
   /** Everything that uses these calls takes its time and its jitter from here. */
-  readonly clock: Clock;
-  readonly random: JitterSource;
+  declare readonly clock: Clock;
+  declare readonly random: JitterSource;
   readonly failureOf = (thrown: unknown) => toLogError(thrown);
 
   /** @param urls without a slash at the end; one at least */

@@ -14,6 +14,7 @@ export type {
   AnyRecord,
   Appended,
   AppendedAll,
+  AppendedToPartition,
   AppendOptions,
   Bytes,
   ConnectOptions,

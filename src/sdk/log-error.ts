@@ -20,22 +20,25 @@ interface Failed extends Partial<Omit<CallFailure, "message">> {
 export class LogError extends Error {
   override readonly name = "LogError";
   /** The Connect (gRPC) status code, such as `not_found`. */
-  readonly code: string;
+  declare readonly code: string;
   /**
    * The reason that the server gave, such as `TOPIC_NOT_FOUND`. Undefined if the error did not come from a server, as
    * with a lost connection. See docs/reference/errors.md.
    */
-  readonly reason: KnownReason | (string & {}) | undefined;
+  declare readonly reason: KnownReason | (string & {}) | undefined;
   /** The values mentioned in the message, such as the topic name, in a form that programs can use. */
-  readonly metadata: Readonly<Record<string, string>>;
+  declare readonly metadata: Readonly<Record<string, string>>;
   /** True if the same call may succeed later. */
-  readonly isRetryable: boolean;
+  declare readonly isRetryable: boolean;
   /**
    * True if the outcome is unknown: the record may have been appended despite the error. False if it was not appended.
    */
-  readonly mayBeDone: boolean;
-  /** For `appendAll`, the number of records, counted from the first, that were appended before the failure. */
-  readonly appendedCount: number | undefined;
+  declare readonly mayBeDone: boolean;
+  /**
+   * For `appendAll`, the number of records, counted from the first, that were appended before the failure. In a
+   * partitioned topic, later records may have been appended too, and `mayBeDone` is then true.
+   */
+  declare readonly appendedCount: number | undefined;
 
   /** @internal */
   constructor(message: string, failed: Failed) {
@@ -50,12 +53,8 @@ export class LogError extends Error {
 }
 
 /** The same error, with more that is known of it. @internal */
-export function withMore(
-  { message, code, reason, metadata, isRetryable, mayBeDone, appendedCount, cause }: LogError,
-  more: Partial<Failed>,
-): LogError {
-  const known = { code, reason, metadata, isRetryable, mayBeDone, appendedCount, cause };
-  return new LogError(message, { ...known, ...more });
+export function withMore(error: LogError, more: Partial<Failed>): LogError {
+  return new LogError(error.message, { ...error, cause: error.cause, ...more });
 }
 
 /** The caller does not want to wait any more. @internal */

@@ -58,8 +58,10 @@ export class OpenTopic implements Topic {
   }
 
   async whenIdle(): Promise<void> {
+    const { sender } = this.#appender;
     await Promise.allSettled([...this.#runs, this.#appender.whenIdle()]);
-    await this.#appender.sender.whenIdle();
+    await sender.whenIdle();
+    await sender.partitions?.whenIdle();
   }
 
   append(record: AnyRecord, options: AppendOptions = {}): Promise<Appended> {

@@ -1,8 +1,10 @@
 import { Backoff } from "../base/backoff.ts";
 import { concat } from "../base/bytes.ts";
+import { layoutOf, type PartitionLayout } from "../client-core/partition-layout.ts";
 import { BatchSender } from "./batch-sender.ts";
 import type { Connected } from "./connected.ts";
 import { LogError } from "./log-error.ts";
+import { firstRun } from "./outbox-partitions.ts";
 import type { KeptBatch, KeptRecord, OutboxStore } from "./outbox-store.ts";
 import type { OutboxOptions } from "./outbox-types.ts";
 import { encodeOptions, optionFields } from "./record-options.ts";
@@ -24,6 +26,9 @@ const IDLE_MS = 2_000;
 const LEASE_POLL_MS = 500;
 /** How long to wait before a refused record is sent again. */
 const REFUSED_MS = 30_000;
+
+/** The topic is not the one whose partitions were used. */
+const REPLACED: readonly unknown[] = ["TOPIC_REPLACED", "TOPIC_NOT_FOUND", "WRONG_PARTITION"];
 
 /** @throws {TypeError} for what cannot be stored in full, or has no key */
 export function toKept(topic: string, record: AnyRecord, given?: RecordOptions): KeptRecord {
@@ -70,6 +75,8 @@ export function startSending(
 ) {
   /** By topics. None after another page may have sent. */
   const producers = new Map<string, BatchSender>();
+  /** Of the topics that have proved to be partitioned. */
+  const layouts = new Map<string, PartitionLayout>();
   const backoff = new Backoff(log.calls.random);
   let recordsMax = RECORDS_MAX;
   let isClosed = false;
@@ -95,7 +102,7 @@ export function startSending(
     return undefined;
   };
   /** @returns how long to wait */
-  const send = async (batch: KeptBatch) => {
+  const send = async (batch: KeptBatch, topicId: number) => {
     const { numbers, topic } = batch;
     const sender = producers.get(topic) ?? open(topic, store.id);
     producers.set(topic, sender);
@@ -110,10 +117,12 @@ export function startSending(
       return 0;
     }
     if (!(await store.setUnsure(page, batch))) return LEASE_POLL_MS;
-    const { firstOffset } = await sender.send(encode(batch)).catch(async (error: LogError) => {
-      if (!error.mayBeDone) await store.setUnsure(page, undefined);
-      throw error;
-    });
+    const { firstOffset } = await sender
+      .send(encode(batch), { topicId })
+      .catch(async (error: LogError) => {
+        if (!error.mayBeDone) await store.setUnsure(page, undefined);
+        throw error;
+      });
     await store.sent(batch, firstOffset + numbers.length);
     backoff.reset();
     recordsMax = Math.min(recordsMax * 2, RECORDS_MAX);
@@ -142,18 +151,25 @@ export function startSending(
   };
   /** Sends the oldest records. @returns how long to wait before the next ones */
   const sendNext = async () => {
-    const batch = await store.oldest(recordsMax, BYTES_MAX);
-    if (batch === undefined) return IDLE_MS;
+    const oldest = await store.oldest(recordsMax, BYTES_MAX);
+    if (oldest === undefined) return IDLE_MS;
+    const { topic } = oldest;
+    const layout = layouts.get(topic);
+    const batch = layout === undefined ? oldest : firstRun(oldest, layout);
     const lease = await store.lease(page, LEASE_MS);
     if (lease === "other") return LEASE_POLL_MS;
     if (lease === "new") producers.clear();
     const renewing = setInterval(() => store.lease(page, LEASE_MS).catch(() => {}), RENEW_MS);
     try {
-      return await send(batch);
+      return await send(batch, layout?.topicId ?? 0);
     } catch (thrown) {
       producers.clear();
       if (!(thrown instanceof LogError)) throw thrown;
-      return await failed(batch, thrown);
+      if (thrown.reason === "PARTITION_REQUIRED") layouts.set(topic, layoutOf(thrown.metadata));
+      else if (!REPLACED.includes(thrown.reason) || !layouts.delete(topic)) {
+        return await failed({ ...batch, topic }, thrown);
+      }
+      return layout === undefined ? 0 : backoff.nextDelayMs();
     } finally {
       clearInterval(renewing);
     }
@@ -202,7 +218,8 @@ export async function* readFrom(
       yield* log.topic(topic).read({ ...options, from });
       return;
     } catch (thrown) {
-      if ((thrown as { reason?: unknown }).reason !== "OFFSET_OUT_OF_RANGE") throw thrown;
+      const { reason } = thrown as { reason?: unknown };
+      if (reason !== "OFFSET_OUT_OF_RANGE" && reason !== "PARTITION_REQUIRED") throw thrown;
     }
   }
   yield* log.topic(topic).read(options);
@@ -229,6 +246,7 @@ export async function resumePoint(
     }
     return new Date(timeMs + 1);
   } catch (thrown) {
+    if ((thrown as LogError)?.reason === "PARTITION_REQUIRED") return new Date(timeMs + 1);
     // The read that follows meets the same error, unless it concerned only the record before the offset.
     if (!(thrown instanceof LogError) || thrown.code !== "out_of_range") throw thrown;
     return offset;

@@ -115,8 +115,10 @@ export async function openStore(outbox: string) {
     drop: (number: number) => change((records) => resultOf(records.delete(number))),
     /** The offset after the last record that is known to be in the topic. */
     endOf: async (topic: string) => ((await get(`end ${topic}`)) as number | undefined) ?? 0,
-    position: async (reader: string) => (await get(`reader ${reader}`)) as number | undefined,
-    setPositions: (offsets: ReadonlyMap<string, number>) =>
+    /** An offset or a time, or the cursor of a partitioned topic. */
+    position: async (reader: string) =>
+      (await get(`reader ${reader}`)) as number | string | undefined,
+    setPositions: (offsets: Iterable<readonly [string, number | string]>) =>
       change(async (_, state) => {
         for (const [reader, offset] of offsets) {
           await resultOf(state.put(offset, `reader ${reader}`));

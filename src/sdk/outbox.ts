@@ -4,10 +4,11 @@
  */
 import { randomId } from "../client-core/random.ts";
 import type { Connected } from "./connected.ts";
+import { readFromCursor } from "./outbox-partitions.ts";
 import { readFrom, resumePoint, startSending, toKept } from "./outbox-sender.ts";
 import { openStore } from "./outbox-store.ts";
 import type { Outbox, OutboxOptions } from "./outbox-types.ts";
-import type { Log } from "./types.ts";
+import type { Log, LogRecord } from "./types.ts";
 
 export type { Outbox, OutboxOptions, OutboxReadOptions, OutboxRecord } from "./outbox-types.ts";
 
@@ -24,15 +25,15 @@ export async function openOutbox(log: Log, options: OutboxOptions = {}): Promise
   }
   const store = await openStore(name);
   const sender = startSending(log as Connected, store, randomId(), onRefused);
-  /** Offsets and append times of readers that are not saved yet: the next time they are, all together. */
-  let positions = new Map<string, number>();
+  /** The last record of each reader whose position is not saved yet: the next time they are, all together. */
+  let unsaved = new Map<string, LogRecord>();
   let saving: Promise<void> | undefined;
 
   /** Never rejects: a position that is not saved only means that records are read again. */
   const save = async () => {
-    while (positions.size > 0) {
-      const saved = positions;
-      positions = new Map();
+    while (unsaved.size > 0) {
+      const saved = [...unsaved].flatMap(([name, record]) => positionsOf(name, record));
+      unsaved = new Map();
       await store.setPositions(saved).catch(() => {});
     }
     saving = undefined;
@@ -45,14 +46,24 @@ export async function openOutbox(log: Log, options: OutboxOptions = {}): Promise
     count: () => store.count(),
     async *read(topic, { reader, ...options }) {
       const name = `${topic} ${reader}`;
-      const timeName = `@${name}`;
-      const saved = async (key: string) => positions.get(key) ?? (await store.position(key));
-      const [offset, timeMs] = await Promise.all([saved(name), saved(timeName)]);
-      const from = offset && (await resumePoint(log.topic(topic), offset, timeMs, options.signal));
+      const last = unsaved.get(name);
+      const [position, time] = last
+        ? positionsOf(name, last).map(([, value]) => value)
+        : await Promise.all([store.position(name), store.position(`@${name}`)]);
+      const [handle, timeMs] = [log.topic(topic), time as number | undefined];
+      const records =
+        typeof position === "string"
+          ? readFromCursor(handle, options, position, timeMs)
+          : readFrom(
+              log,
+              topic,
+              options,
+              position && (await resumePoint(handle, position, timeMs, options.signal)),
+            );
       try {
-        for await (const record of readFrom(log, topic, options, from)) {
+        for await (const record of records) {
           yield record;
-          positions.set(name, record.offset + 1).set(timeName, record.time.getTime());
+          unsaved.set(name, record);
           saving ??= save();
         }
       } finally {
@@ -66,4 +77,13 @@ export async function openOutbox(log: Log, options: OutboxOptions = {}): Promise
       void sender.close().then(() => store.close());
     },
   };
+}
+
+/** What is saved for a reader that has got this record: its position, and the record's append time. */
+function positionsOf(name: string, record: LogRecord): [string, number | string][] {
+  const position = record.partition === undefined ? record.offset + 1 : (record.cursor as string);
+  return [
+    [name, position],
+    [`@${name}`, record.time.getTime()],
+  ];
 }

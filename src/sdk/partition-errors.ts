@@ -1,5 +1,5 @@
 /** The errors that the client reports itself for partitioned topics. They have the reasons that a server would give. */
-import type { PartitionLayout } from "../client-core/partitioned-reader.ts";
+import type { PartitionLayout } from "../client-core/partition-layout.ts";
 import { LogError } from "./log-error.ts";
 
 const SHOWN_CHARACTERS_MAX = 100;

@@ -82,14 +82,21 @@ export function optionFields(
 }
 
 /** The result of each of the `count` records of a batch. */
-export function resultsOf({ firstOffset, time, answer }: AppendedBatch, count: number): Appended[] {
+export function resultsOf(
+  { firstOffset, time, answer }: AppendedBatch,
+  count: number,
+  partition?: number,
+): Appended[] {
   const duplicates = duplicatesIn(answer);
   let nextOffset = firstOffset;
   return Array.from({ length: count }, (_, index) => {
     const offset = duplicates.get(index);
-    if (offset !== undefined) return { offset, time, isDuplicate: true };
+    if (offset !== undefined) {
+      return { offset, time, isDuplicate: true, ...(partition !== undefined && { partition }) };
+    }
+    const own = nextOffset;
     nextOffset += 1;
-    return { offset: nextOffset - 1, time };
+    return partition === undefined ? { offset: own, time } : { offset: own, time, partition };
   });
 }
 

@@ -225,10 +225,14 @@ export async function resumeStream(
   }
   const stop = new AbortController();
   const stopping = signal === undefined ? stop.signal : AbortSignal.any([signal, stop.signal]);
-  const chunks = chunksOf(follow(topic, key, start, stopping), start, skipBytes, () =>
-    CLOCK.schedule(idleMs, () => {
-      stop.abort(failure("deadline_exceeded", `its writer has been silent for ${idleMs} ms`));
-    }),
+  const chunks = chunksOf(
+    follow(topic, key, last.partition, start, stopping),
+    start,
+    skipBytes,
+    () =>
+      CLOCK.schedule(idleMs, () => {
+        stop.abort(failure("deadline_exceeded", `its writer has been silent for ${idleMs} ms`));
+      }),
   );
   const body = new ReadableStream<Uint8Array>({
     async pull(controller) {
@@ -280,13 +284,14 @@ async function* chunksOf(
 async function* follow(
   topic: Topic,
   key: string | Uint8Array,
+  partition: number | undefined,
   start: number,
   signal: AbortSignal,
 ): AsyncGenerator<LogRecord> {
   const backoff = new Backoff(WEB_RANDOM);
   for (let from = start; ; await pause(CLOCK, backoff.nextDelayMs(), signal)) {
     try {
-      for await (const record of topic.read({ key, from, follow: true, signal })) {
+      for await (const record of topic.read({ key, partition, from, follow: true, signal })) {
         from = record.offset + 1;
         yield record;
       }

@@ -151,6 +151,8 @@ export interface Resumable {
 export interface Appended {
   readonly offset: number;
   readonly time: Date;
+  /** The partition to which the offset belongs. Present only if the topic is partitioned. */
+  readonly partition?: number;
   /**
    * Present if nothing was appended because the record repeats an `id`. `offset` is then that of the first record with
    * this ID, and `time` may belong to another record.
@@ -161,9 +163,14 @@ export interface Appended {
 export interface AppendOptions extends RecordOptions {
   /**
    * Appends the record only if it would get this offset, that is, if the topic still ends here. Otherwise the append
-   * fails with the reason `OFFSET_MISMATCH`.
+   * fails with the reason `OFFSET_MISMATCH`. A partitioned topic also needs `partition`.
    */
   readonly ifNextOffset?: number;
+  /**
+   * Appends to this partition, starting at 0. By default, a record goes to the partition of its key, or else to that of
+   * its `id`, or else to any. In a topic that is partitioned by key, another partition than the key's is refused.
+   */
+  readonly partition?: number | undefined;
   /** Cancels the wait for the response. The record may still be appended: check `mayBeDone` on the error. */
   readonly signal?: AbortSignal;
 }
@@ -174,12 +181,22 @@ export interface AppendedAll {
   readonly count: number;
   /**
    * The offsets of the first and the last record, or undefined if no record was appended. With `appendAll`, records
-   * from other writers may lie between the two.
+   * from other writers may lie between the two. They are also undefined if the records went to several partitions.
    */
   readonly firstOffset: number | undefined;
   readonly lastOffset: number | undefined;
   /** The number of records that were not appended because they repeat an `id`. Present only if there were any. */
   readonly duplicateCount?: number;
+  /** What each partition got, in the order of their numbers. Present only if a partitioned topic got any record. */
+  readonly partitions?: readonly AppendedToPartition[];
+}
+
+/** The records that one call has appended to one partition. */
+export interface AppendedToPartition {
+  readonly partition: number;
+  readonly count: number;
+  readonly firstOffset: number;
+  readonly lastOffset: number;
 }
 
 export interface ReadOptions {
@@ -265,11 +282,13 @@ export interface Group<Read = LogRecord> {
 export type Decision<Written = AnyRecord> = readonly Written[] | undefined;
 
 export interface TransactOptions {
+  /** Uses only this partition, starting at 0. `transact` needs it in a topic that is partitioned by client. */
+  readonly partition?: number | undefined;
   /** Cancels the call. An append that is already in flight may still succeed: check `mayBeDone` on the error. */
   readonly signal?: AbortSignal;
 }
 
-/** A handle to a topic: an ordered, append-only sequence of records. */
+/** A handle to a topic: an ordered, append-only sequence of records, or one such sequence for each partition. */
 export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOptions> {
   readonly name: string;
   /**
@@ -283,12 +302,13 @@ export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOpti
   /**
    * Appends many records in order, taking them from `records` as fast as the server can store them. The call is not
    * atomic: if it fails, `appendedCount` on the error is the number of records that were appended before the failure.
+   * A partitioned topic keeps the order of the records within each key.
    *
    * @throws {LogError} if an append fails. An error thrown by `records` is rethrown.
    */
   appendAll(
     records: Iterable<Written> | AsyncIterable<Written>,
-    options?: { readonly signal?: AbortSignal },
+    options?: TransactOptions,
   ): Promise<AppendedAll>;
   /**
    * Reads records in offset order. After a lost connection, the read resumes without skipping or repeating a record.
@@ -305,6 +325,9 @@ export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOpti
    * Returns the latest record of each key, in the order of `keys`, from one consistent snapshot of the topic. The
    * result is undefined for a key that has no record.
    *
+   * In a topic that is partitioned by key, the keys must belong to one partition. In one that is partitioned by client,
+   * it searches all partitions, which is no snapshot, and returns the record with the latest append time.
+   *
    * @throws {LogError} if the server rejects the request or the timeout expires
    */
   latest(
@@ -315,6 +338,7 @@ export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOpti
    * Performs an atomic read-modify-write on 1 to 1,000 keys, using optimistic concurrency. It reads the latest record
    * of each key, passes the records to `decide`, and appends the result atomically if none of the keys has changed in
    * the meantime. On a conflict it reads the keys and calls `decide` again, so `decide` should have no side effects.
+   * The keys and the records must belong to one partition; otherwise the call fails with `KEYS_SPAN_PARTITIONS`.
    *
    * @throws {LogError} if the read or the append fails. If `decide` throws, nothing is appended and its error is
    *   rethrown.

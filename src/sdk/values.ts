@@ -203,12 +203,12 @@ export function bytesOf(content: Content): Uint8Array {
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
 export class Received implements LogRecord {
-  readonly offset: number;
-  readonly time: Date;
-  readonly key: Bytes;
-  readonly value: Bytes;
-  readonly headers: Readonly<Record<string, Bytes>>;
-  readonly isDeletion: boolean;
+  declare readonly offset: number;
+  declare readonly time: Date;
+  declare readonly key: Bytes;
+  declare readonly value: Bytes;
+  declare readonly headers: Readonly<Record<string, Bytes>>;
+  declare readonly isDeletion: boolean;
   declare readonly partition?: number;
   declare readonly notBefore?: Date;
   declare readonly writer?: string;

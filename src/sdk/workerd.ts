@@ -184,7 +184,8 @@ class WorkerdLog implements Log, Session {
     void scope.topic.whenIdle().then(() => {
       if (scope.callCount > 0 || !scope.sender.isIdle) return;
       this.#scopes.delete(scope);
-      if (!this.#writing.delete(scope) || !scope.sender.producer.isOpen) return;
+      const { producer, partitions } = scope.sender;
+      if (!this.#writing.delete(scope) || !(producer.isOpen || partitions)) return;
       if (this.#idle.push(scope.sender) > IDLE_PRODUCERS_MAX) this.#idle.shift();
     });
   }

@@ -21,7 +21,7 @@ test("a topic takes every setting of the API, and reports it", async () => {
     ...{ maxRecordBytes: 2_048, maxSegmentBytes: 4_096, maxSegmentRecords: 7 },
     ...{ conflictWindowRecords: 9, compaction: true, compactionMinLag: 1_500 },
     ...{ compactionMaxLag: 60_000, tombstoneRetention: 5_000, deduplicationWindow: 7_000 },
-    ...{ stampWriter: true, maxDelay: 0 },
+    ...{ stampWriter: true, maxDelay: 0, partitions: 2, partitioning: "client" as const },
   };
   assert.equal(Object.keys(settings).length, TopicSettingsSchema.fields.length);
   const created = await admin.createTopic("all", settings);

@@ -8,7 +8,7 @@ import { groupMember } from "../../src/client-core/group-member.ts";
 import { read } from "../../src/client-core/reader.ts";
 import { BatchSender } from "../../src/sdk/batch-sender.ts";
 import { FetchCalls } from "../../src/sdk/fetch-calls.ts";
-import { readLatest } from "../../src/sdk/keys.ts";
+import { readLatest } from "../../src/sdk/read-latest.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 

@@ -7,7 +7,20 @@ const log = connect(process.env.SERVER, { timeoutMs: 20_000 });
 const admin = createAdmin(log);
 const topic = log.topic("t");
 
+const events = log.topic("events");
+
 const ROUTES = {
+  partition: async () => (await admin.createTopic("events", { partitions: 3 })).name,
+  async spread(key) {
+    await events.append({ key, value: 1 });
+    await events.appendAll([{ key, value: 2 }, "without a key"]);
+    await events.transact([key], ([last]) => [{ key, value: last.json() + 1 }]);
+    const values = [];
+    for await (const record of events.read({ follow: true })) {
+      if (new TextDecoder().decode(record.key) === key && values.push(record.json()) === 3) break;
+    }
+    return values;
+  },
   setup: async () => (await admin.createGroup((await log.createTopic("t")).name, "g")).name,
   append: async (key) => (await topic.append({ key, value: key }, { id: key })).offset,
   /** Ends while its append is in flight, which workerd then drops. */

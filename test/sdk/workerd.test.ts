@@ -85,6 +85,14 @@ test("the appends of one request keep their order", async () => {
   for (const values of await several((at) => `ordered/o${at}`)) assert.deepEqual(values, expected);
 });
 
+test("concurrent requests use a partitioned topic, and later ones take over their producers", async () => {
+  await call("partition");
+  for (const round of ["a", "b"]) {
+    for (const values of await several((at) => `spread/${round}${at}`))
+      assert.deepEqual(values, [1, 2, 3]);
+  }
+});
+
 test("groups, streams and close work, and workerd reports nothing", async () => {
   assert.equal(await call("work"), "done");
   await call("write/answer");

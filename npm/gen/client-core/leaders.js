@@ -5,7 +5,8 @@
  *
  * The response to a forwarded call names the leader. The client then looks for that server in the background, among the
  * listed URLs and at its advertised address if the configured trust covers that. Until a health check has returned the
- * server's ID, and again after any doubt, calls take the usual route. The states of a server:
+ * server's ID, and again after any doubt, calls take the usual route. A call for a partition of a partitioned topic
+ * waits for the search instead, unless the last one has failed: most of such calls would be forwarded. The states of a server:
  *
  *                  HINTS_MIN hints, and               a probe has
  *                  the backoff has passed             returned its ID
@@ -15,6 +16,7 @@
  *           +------- a call has failed, it is silent, or it was not used -+
  */
 import { Backoff } from "../base/backoff.js";
+import { parsePartitionName } from "../base/partitions.js";
 /** A program that makes fewer forwarded calls to a server gains nothing from another connection. */
 const HINTS_MIN = 4;
 const PROBE_MS = 2_000;
@@ -62,7 +64,7 @@ export class Leaders {
     constructor(options) {
         this.#options = options;
     }
-    /** The server to which the next call goes; undefined: the usual one. @param partition today, the name of a topic */
+    /** The server to which the next call goes; undefined: the usual one. @param partition its name, or that of a topic */
     leaderOf(partition) {
         const known = this.#servers.get(this.#partitions.get(partition) ?? "");
         if (known === undefined)
@@ -77,6 +79,13 @@ export class Leaders {
      * @param send calls `attempt.leader`, and reports the response to the attempt
      */
     async call(partition, method, isRepeatable, send) {
+        const search = this.#searchFor(partition);
+        if (search !== undefined) {
+            // The wait counts as a call, so that the probes continue.
+            const waiting = this.begin(partition, method, false, undefined);
+            await search;
+            waiting.end();
+        }
         for (let leader = this.leaderOf(partition);; leader = undefined) {
             const attempt = this.begin(partition, method, isRepeatable, leader);
             try {
@@ -139,6 +148,19 @@ export class Leaders {
         for (const probe of this.#probes)
             probe.abort();
     }
+    /** The search for the leader of a partition of a partitioned topic, if a call should wait for it. */
+    #searchFor(partition) {
+        const known = this.#servers.get(this.#partitions.get(partition) ?? "");
+        if (known === undefined || known.isLost || this.leaderOf(partition))
+            return undefined;
+        return parsePartitionName(partition) && this.#startSearch(known);
+    }
+    #startSearch(known) {
+        known.seeking ??= this.#seek(known).then(() => {
+            known.seeking = undefined;
+        });
+        return known.seeking;
+    }
     /** @param forwarder the URL of the server that has forwarded a call, and is therefore not the leader */
     #learn(partition, forwarder, hint) {
         const [, id, address] = HINT.exec(hint) ?? [];
@@ -149,15 +171,18 @@ export class Leaders {
         const known = this.#servers.get(id) ?? {
             ...{ id, backoff: new Backoff(random, BACKOFF_MS_MIN, BACKOFF_MS_MAX), hintCount: 0 },
             ...{ seekMs: Number.NEGATIVE_INFINITY, found: undefined, heardMs: 0, checking: undefined },
+            hint: [address, forwarder],
         };
+        known.hint = [address, forwarder];
         put(this.#servers, id, known, SERVERS_MAX);
         known.hintCount += 1;
         const isDue = known.hintCount >= HINTS_MIN && clock.monotonicMs() >= known.seekMs;
         if (isDue && known.found === undefined)
-            void this.#seek(known, address, forwarder);
+            void this.#startSearch(known);
     }
     /** Never rejects. */
-    async #seek(known, address, forwarder) {
+    async #seek(known) {
+        const [address, forwarder] = known.hint;
         const { clock, trusts, urls } = this.#options;
         known.seekMs = Number.POSITIVE_INFINITY;
         const scheme = urls.some((url) => url.startsWith("https:")) ? "https" : "http";
@@ -176,11 +201,13 @@ export class Leaders {
         if (url === undefined)
             return this.#lose(known);
         known.found = { id: known.id, url };
+        known.isLost = false;
         known.heardMs = clock.monotonicMs();
         known.seekMs = known.heardMs;
     }
     #lose(known) {
         known.found = undefined;
+        known.isLost = true;
         known.seekMs = this.#options.clock.monotonicMs() + known.backoff.nextDelayMs();
     }
     /** @returns the first of the URLs at which the server responds in time. Never rejects */

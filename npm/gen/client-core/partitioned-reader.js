@@ -7,17 +7,10 @@ import { onAbort } from "../base/abortable.js";
 import { deferred } from "../base/deferred.js";
 import { CursorTracker } from "./cursor.js";
 import { PartitionFeeds, startAt, } from "./partition-feeds.js";
+export { layoutOf } from "./partition-layout.js";
 /** If no awaited page arrives for this time, the records of the other partitions are delivered without them. */
 const PATIENCE_MS = 1_000;
 const MESSAGE_RECORDS_MAX = 1_000;
-/** @param metadata of the error PARTITION_REQUIRED */
-export function layoutOf(metadata) {
-    return {
-        topicId: Number(metadata["topicId"]),
-        partitionCount: Number(metadata["partitionCount"]),
-        isByKey: metadata["partitioning"] !== "client",
-    };
-}
 export class PartitionedReader {
     #options;
     #tracker;

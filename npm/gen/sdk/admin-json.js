@@ -14,6 +14,10 @@ const ORDER = {
         return order === UNSPECIFIED ? undefined : order;
     },
 };
+const PARTITIONING = {
+    encode: (value, name) => toEnum("PARTITIONING", toChoice(value, name, ["key", "client"])),
+    decode: (json) => (fromEnum("PARTITIONING", json) === "client" ? "client" : "key"),
+};
 export const TOPIC_FIELDS = {
     retentionAge: [DURATION],
     retentionBytes: [SIZE],
@@ -29,6 +33,8 @@ export const TOPIC_FIELDS = {
     deduplicationWindow: [DURATION],
     stampWriter: [FLAG],
     maxDelay: [DURATION],
+    partitions: [COUNT],
+    partitioning: [PARTITIONING],
 };
 export const GROUP_FIELDS = {
     order: [ORDER],
@@ -118,11 +124,33 @@ export function decodeTopic(json) {
         ownSettings: decodeFields(TOPIC_FIELDS, settings),
     };
 }
-export function decodeTopicDetails({ topic, status }) {
+export function decodeTopicDetails({ topic, status, partitions = [] }) {
+    if (status !== undefined)
+        return { ...decodeTopic(topic), ...decodeStatus(status) };
+    const all = partitions.map(({ partition, status, error, settingsDiffer }) => ({
+        partition: countOf(partition),
+        status: status === undefined ? undefined : decodeStatus(status),
+        error: status === undefined ? `${error}` : undefined,
+        settingsDiffer: settingsDiffer === true,
+    }));
+    const known = all.flatMap((one) => one.status ?? []);
+    const isComplete = known.length === all.length;
+    const timesMs = known.flatMap(({ lastAppendTime }) => lastAppendTime?.getTime() ?? []);
+    const windows = known.flatMap((one) => one.shortenedDeduplicationWindow ?? []);
+    return {
+        ...decodeTopic(topic),
+        firstOffset: undefined,
+        nextOffset: undefined,
+        diskBytes: isComplete ? known.reduce((sum, one) => sum + one.diskBytes, 0) : undefined,
+        lastAppendTime: isComplete && timesMs.length > 0 ? new Date(Math.max(...timesMs)) : undefined,
+        shortenedDeduplicationWindow: windows.length > 0 ? Math.min(...windows) : undefined,
+        partitions: all,
+    };
+}
+function decodeStatus(status) {
     const { firstOffset, nextOffset, diskBytes, lastAppendTimeUnixUs, deduplication } = status;
     const { shortenedWindow } = (deduplication ?? {});
     return {
-        ...decodeTopic(topic),
         firstOffset: countOf(firstOffset),
         nextOffset: countOf(nextOffset),
         diskBytes: countOf(diskBytes),

@@ -3,11 +3,14 @@
  * Manages topics, consumer groups and access from a program. It is an entry of its own, so that pages that only append and
  * read do not load it. See docs/guides/typescript.md for examples.
  */
+import { partitionName } from "../base/partitions.js";
+import { layoutOf } from "../client-core/partition-layout.js";
 import { AdminCalls } from "./admin-calls.js";
 import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeNewToken, decodeToken, decodeTopic, decodeTopicDetails, encodeChanges, encodeDuration, encodeFields, encodeGrants, GROUP_FIELDS, LIMIT_FIELDS, TOPIC_FIELDS, timeOf, } from "./admin-json.js";
 import { readStart } from "./arguments.js";
 import { listDeadLetters } from "./dead-letters.js";
 import { checkKnown, invalid, toChoice, toCount, toName } from "./input.js";
+import { partitionRequired } from "./partition-errors.js";
 /** Returns the administration of the server that `log` is connected to. It uses that client's token and options. */
 export function createAdmin(log) {
     if (log?.calls === undefined) {
@@ -22,7 +25,7 @@ export function createAdmin(log) {
     };
 }
 function topicMethods(calls) {
-    const get = (name) => calls.repeatable("TopicService/GetTopic", topicOf(name));
+    const get = (name) => calls.repeatable("TopicService/GetTopic", { ...topicOf(name), includePartitions: true });
     const updateTopic = async (name, changes) => {
         const change = encodeChanges(TOPIC_FIELDS, changes);
         const request = { ...topicOf(name), ...change };
@@ -37,11 +40,21 @@ function topicMethods(calls) {
                 ...topicOf(name),
                 settings: encodeFields(TOPIC_FIELDS, options, "ifExists"),
             };
-            const { ifExists, ...settings } = options;
+            const { ifExists, partitions, partitioning, ...settings } = options;
             const created = await create(calls, "TopicService/CreateTopic", request, ifExists);
             if (created !== undefined)
                 return decodeTopic(created["topic"]);
-            return await updateTopic(name, ifExists === "update" ? settings : {});
+            if (ifExists !== "update")
+                return await updateTopic(name, {});
+            if ((partitions ?? partitioning) === undefined)
+                return await updateTopic(name, settings);
+            // The server explains why other partitions are refused.
+            const { partitions: count = 1, partitioning: kind } = (await updateTopic(name, {})).settings;
+            return await updateTopic(name, {
+                ...settings,
+                ...(partitions !== count && { partitions }),
+                ...(count > 1 && partitioning !== kind && { partitioning }),
+            });
         },
         getTopic: async (name) => decodeTopicDetails(await get(name)),
         async listTopics(options = {}) {
@@ -53,10 +66,24 @@ function topicMethods(calls) {
         async deleteTopic(name) {
             await calls.once("TopicService/DeleteTopic", topicOf(name));
         },
-        async trimTopic(name, before) {
-            const { offset: beforeOffset, topicId } = await resolve(calls, name, before);
-            const request = { ...topicOf(name), beforeOffset, topicId };
-            return countOf((await calls.repeatable("TopicService/TrimTopic", request))["firstOffset"]);
+        async trimTopic(name, before, options = {}) {
+            checkKnown(options, ["partition"]);
+            const { partition } = options;
+            const isNamed = partition !== undefined &&
+                (toCount(partition, "partition") > 0 || (await get(name))["status"] === undefined);
+            // The only partition of a topic has the topic's own name.
+            const topic = isNamed ? partitionName(topicOf(name).topic, partition) : name;
+            try {
+                const { offset: beforeOffset, topicId } = await resolve(calls, topic, before);
+                const request = { ...topicOf(topic), beforeOffset, topicId };
+                return countOf((await calls.repeatable("TopicService/TrimTopic", request))["firstOffset"]);
+            }
+            catch (thrown) {
+                const { reason, metadata } = thrown;
+                if (reason !== "PARTITION_REQUIRED")
+                    throw thrown;
+                throw partitionRequired(name, layoutOf(metadata), "trim the topic");
+            }
         },
     };
 }

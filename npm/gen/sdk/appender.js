@@ -4,11 +4,12 @@ import { concat } from "../base/bytes.js";
 import { deferred } from "../base/deferred.js";
 import { canceled, LogError } from "./log-error.js";
 import { checkOptions, encodeParts, optionsOf, partsOf } from "./values.js";
-const BATCH_LIMITS = { recordsMax: 10_000, bytesMax: 2 ** 20 };
+const BATCH_RECORDS_MAX = 10_000;
+const BATCH_BYTES_MAX = 2 ** 20;
 /** After a batch that was too large, the next ones grow again by this factor each. */
 const GROWTH = 1.1;
-/** Memory of the records that wait to be sent to one topic. Only a program that does not await its appends reaches it. */
-const WAITING_BYTES_MAX = 64 * 2 ** 20;
+/** Memory of the records that wait to be sent to one topic, in all its partitions. Only a program that does not await its appends reaches it. */
+export const WAITING_BYTES_MAX = 64 * 2 ** 20;
 /** Memory of a waiting append besides its encoded record: its buffer's objects, promises and closures, on Node.js 24. */
 const APPEND_OVERHEAD_BYTES = 640;
 /** The same for the listener and the further promises of an append with a signal. */
@@ -22,21 +23,20 @@ const DEADLINE_SPREAD = 0.1;
 const TOO_MUCH = ["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"];
 /** Appends to one topic: what comes while a batch is under way makes up the next one. */
 export class Appender {
-    sender;
-    #waiting = [];
-    #waitingBytes = 0;
-    #recordsMax = BATCH_LIMITS.recordsMax;
+    waiting = [];
+    #memory;
+    #recordsMax = BATCH_RECORDS_MAX;
     #running;
-    /** Loaded for the first record that needs it. */
-    #extras;
-    constructor(sender) {
+    /** @param memory the sender that counts the waiting records of the topic */
+    constructor(sender, memory = sender) {
         this.sender = sender;
+        this.#memory = memory;
     }
-    async whenIdle() {
-        await this.#running;
+    whenIdle() {
+        return this.#running;
     }
     append(record, options, schema) {
-        const { ifNextOffset, signal } = options;
+        const { ifNextOffset, partition, signal } = options;
         const parts = partsOf(record, schema !== undefined);
         const bytes = encodeParts(parts);
         checkOptions(options);
@@ -46,8 +46,9 @@ export class Appender {
         if (signal?.aborted)
             throw canceled(signal, false);
         const memoryBytes = bytes.length + APPEND_OVERHEAD_BYTES + (signal ? SIGNAL_OVERHEAD_BYTES : 0);
-        if (this.#waitingBytes + memoryBytes > WAITING_BYTES_MAX && this.#waiting.length > 0) {
-            const message = `Cannot append: ${this.#waiting.length} pending appends fill the buffer of ${WAITING_BYTES_MAX} bytes; await them or use appendAll`;
+        const { waitingBytes } = this.#memory;
+        if (waitingBytes + memoryBytes > WAITING_BYTES_MAX && waitingBytes > 0) {
+            const message = `Cannot append: the pending appends fill the buffer of ${WAITING_BYTES_MAX} bytes; await them or use appendAll`;
             throw new LogError(message, { code: "resource_exhausted", isRetryable: true });
         }
         const { promise, resolve, reject } = deferred();
@@ -56,6 +57,7 @@ export class Appender {
             memoryBytes,
             endMs: this.sender.deadlineMs(),
             nextOffset: ifNextOffset,
+            partition,
             resolve,
             reject,
             isDropped: false,
@@ -64,9 +66,7 @@ export class Appender {
         const given = optionsOf(options);
         if (schema ?? given ?? parts.options)
             one.checked = this.#check(one, parts, given, schema);
-        this.#waiting.push(one);
-        this.#waitingBytes += memoryBytes;
-        this.#running ??= this.#run();
+        this.push(one);
         if (signal === undefined)
             return promise;
         const stop = onAbort(signal, () => {
@@ -75,10 +75,15 @@ export class Appender {
         });
         return promise.finally(stop);
     }
+    push(one) {
+        this.waiting.push(one);
+        this.#memory.waitingBytes += one.memoryBytes;
+        this.#running ??= this.#run();
+    }
     async #check(one, ...checked) {
         try {
-            this.#extras ??= await import("./append-extras.js");
-            one.options = await this.#extras.check(...checked);
+            this.extras ??= await import("./append-extras.js");
+            one.options = await this.extras.check(...checked);
         }
         catch (error) {
             one.isDropped = true;
@@ -89,14 +94,14 @@ export class Appender {
     async #run() {
         // What is appended in the same turn goes together.
         await undefined;
-        while (this.#waiting.length > 0) {
+        while (this.waiting.length > 0) {
             const taken = this.#take();
             for (const { checked } of taken)
                 if (checked)
                     await checked;
             const batch = taken.filter(({ isDropped }) => !isDropped);
             if (batch.length > 0)
-                await this.#send(batch);
+                await this.send(batch);
         }
         this.#running = undefined;
     }
@@ -104,56 +109,78 @@ export class Appender {
     #take() {
         let count = 0;
         let bytes = 0;
-        const endMsMax = (this.#waiting[0]?.endMs ?? 0) + this.sender.timeoutMs * DEADLINE_SPREAD;
-        for (const { nextOffset, bytes: encoded, endMs } of this.#waiting) {
+        const endMsMax = (this.waiting[0]?.endMs ?? 0) + this.sender.timeoutMs * DEADLINE_SPREAD;
+        for (const { nextOffset, bytes: encoded, endMs } of this.waiting) {
             const isAlone = count > 0 && nextOffset !== undefined;
             if (isAlone || count === this.#recordsMax || endMs > endMsMax)
                 break;
-            if (count > 0 && bytes + encoded.length > BATCH_LIMITS.bytesMax)
+            if (count > 0 && bytes + encoded.length > BATCH_BYTES_MAX)
                 break;
             count += 1;
             bytes += encoded.length;
             if (nextOffset !== undefined)
                 break;
         }
-        const taken = this.#waiting.splice(0, count);
+        const taken = this.waiting.splice(0, count);
         for (const { memoryBytes } of taken)
-            this.#waitingBytes -= memoryBytes;
+            this.#memory.waitingBytes -= memoryBytes;
         return taken;
     }
-    async #send(records) {
-        for (const record of records)
-            record.isSent = true;
+    /** Never rejects. */
+    async send(records) {
+        const { sender } = this;
+        let required;
         try {
-            const parts = records.map(({ bytes }) => bytes);
-            if (this.#extras)
-                parts.push(this.#extras.optionFields(records));
-            const nextOffset = records[0]?.nextOffset;
-            const endMs = records.at(-1)?.endMs;
-            const batch = await this.sender.send(concat(parts), { nextOffset }, endMs);
-            const results = this.#extras?.resultsOf(batch, records.length);
-            // The limit may have been one of bytes, and the next records smaller.
-            this.#recordsMax = Math.min(Math.ceil(this.#recordsMax * GROWTH), BATCH_LIMITS.recordsMax);
-            for (const [at, { resolve }] of records.entries()) {
-                resolve(results?.[at] ?? { offset: batch.firstOffset + at, time: batch.time });
+            if (!sender.partitions && records.every(({ partition }) => partition === undefined)) {
+                try {
+                    return await this.deliver(records);
+                }
+                catch (thrown) {
+                    required = thrown;
+                    if (required.reason !== "PARTITION_REQUIRED" || required.mayBeDone)
+                        throw thrown;
+                }
             }
+            (sender.partitions ??
+                (await import("./partitioned-appends.js")).partitionsOf(sender, required)).add(records);
         }
         catch (thrown) {
-            const error = thrown;
-            const refused = new Set(this.#refusedOf(records, error));
-            for (const { reject } of refused)
-                reject(error);
-            const others = records.filter((record) => !refused.has(record));
-            for (const { memoryBytes } of others)
-                this.#waitingBytes += memoryBytes;
-            this.#waiting.unshift(...others);
+            this.refuse(records, thrown);
         }
+    }
+    /** Appends the records as one batch, and tells their callers. @throws {LogError} */
+    async deliver(records) {
+        for (const record of records)
+            record.isSent = true;
+        const parts = records.map(({ bytes }) => bytes);
+        if (this.extras)
+            parts.push(this.extras.optionFields(records));
+        const nextOffset = records[0]?.nextOffset;
+        const endMs = records.at(-1)?.endMs;
+        const batch = await this.sender.send(concat(parts), { nextOffset }, endMs);
+        const results = this.extras?.resultsOf(batch, records.length);
+        // The limit may have been one of bytes, and the next records smaller.
+        this.#recordsMax = Math.min(Math.ceil(this.#recordsMax * GROWTH), BATCH_RECORDS_MAX);
+        for (const [at, record] of records.entries()) {
+            record.resolve(results?.[at] ?? { offset: batch.firstOffset + at, time: batch.time });
+        }
+    }
+    refuse(records, error) {
+        const refused = new Set(this.#refusedOf(records, error));
+        for (const record of refused)
+            record.reject(error);
+        this.requeue(records.filter((record) => !refused.has(record)));
+    }
+    requeue(records) {
+        for (const { memoryBytes } of records)
+            this.#memory.waitingBytes += memoryBytes;
+        this.waiting.unshift(...records);
     }
     /** The records that an error is about; the others are sent again without them. */
     #refusedOf(records, error) {
         if (error.mayBeDone || records.length === 1)
             return records;
-        const wrong = records[Number(error.metadata["recordNumber"])];
+        const wrong = records[Number(error.metadata?.["recordNumber"])];
         if (wrong !== undefined)
             return [wrong];
         if (!TOO_MUCH.includes(error.reason))

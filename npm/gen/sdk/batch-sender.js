@@ -16,9 +16,8 @@ const OUT_OF_STEP = ["PRODUCER_UNKNOWN", "SEQUENCE_GAP", "SEQUENCE_TOO_OLD"];
  * passed. It is an idempotent producer, so a batch that is sent again is appended once.
  */
 export class BatchSender {
-    calls;
-    topic;
-    timeoutMs;
+    /** The memory of the appends that wait to be sent, here or to a partition. */
+    waitingBytes = 0;
     /** Only work that runs {@link inTurn} may use this state. */
     producer = new ProducerState();
     #id;
@@ -112,9 +111,7 @@ export class BatchSender {
                 await this.open(endMs);
                 const { topicId = 0 } = conditions;
                 const head = encodeRequestHead(this.topic.name, topicId, producer.stamp(0), conditions);
-                const request = concat([head, records]);
-                const leftMs = endMs - calls.clock.monotonicMs();
-                return this.appended(await calls.callOnce("LogService/Produce", request, leftMs));
+                return this.appended(await this.call("LogService/Produce", concat([head, records]), endMs));
             }
             catch (thrown) {
                 const error = calls.failureOf(thrown);
@@ -165,10 +162,12 @@ export class BatchSender {
             return;
         const request = new ByteWriter().u8(/* OPEN_PRODUCER_REQUEST_TOPIC_TAG */ 0x0a).text(this.topic.name);
         request.u8(/* OPEN_PRODUCER_REQUEST_PRODUCER_ID_TAG */ 0x12).text(this.#id);
-        const leftMs = endMs - this.calls.clock.monotonicMs();
-        const answer = await this.calls.callOnce("LogService/OpenProducer", request.finish(), leftMs);
+        const answer = await this.call("LogService/OpenProducer", request.finish(), endMs);
         this.producer.open({ id: this.#id, epoch: numberIn(answer, /* OPEN_PRODUCER_RESPONSE_EPOCH_TAG */ 0x08) });
         this.#timeUs = 0;
+    }
+    call(method, request, endMs) {
+        return this.calls.callOnce(method, request, endMs - this.calls.clock.monotonicMs());
     }
     /** Gives up the oldest batch, and returns the error for its caller. */
     #giveUp(error) {

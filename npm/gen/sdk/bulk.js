@@ -3,6 +3,7 @@ import { onAbort } from "../base/abortable.js";
 import { deferred } from "../base/deferred.js";
 import { BatchCalls } from "./batch-calls.js";
 import { BatchWriter } from "./batch-writer.js";
+import { toCount } from "./input.js";
 import { canceled, withMore } from "./log-error.js";
 import { checkRecordOptions, NOTHING_APPENDED, withBatch } from "./record-options.js";
 import { checked } from "./schema.js";
@@ -24,8 +25,10 @@ const CALL_BYTES_MAX = 4 * 2 ** 20;
 export async function appendAll({ sender, schema, options, signal }, given) {
     checkOptions(options, "ifNextOffset");
     checkRecordOptions(options);
+    if (options.partition !== undefined)
+        toCount(options.partition, "partition");
     const records = schema === undefined ? given : allChecked(schema, given);
-    const bulk = new Bulk(sender);
+    const bulk = new Bulk(sender, options.partition);
     const aborted = deferred();
     const stop = onAbort(signal, () => aborted.reject(bulk.abort(signal)));
     try {
@@ -66,7 +69,11 @@ async function take(records, bulk) {
     return await bulk.finish();
 }
 class Bulk {
+    #sender;
+    #partition;
     #calls;
+    /** Takes all batches once the topic has proved to be partitioned. */
+    #split;
     #writer = new BatchWriter();
     #appended = { ...NOTHING_APPENDED };
     /** The full batches that wait for the call in flight. */
@@ -77,7 +84,9 @@ class Bulk {
     #error;
     /** Resolves at the next change. */
     #changed = deferred();
-    constructor(sender) {
+    constructor(sender, partition) {
+        this.#sender = sender;
+        this.#partition = partition;
         this.#calls = new BatchCalls(sender);
     }
     /** @returns undefined if the next record may follow at once, or else a promise to await first */
@@ -111,13 +120,14 @@ class Bulk {
         this.sendNext();
         while (this.#isSending && this.#error === undefined)
             await this.#changed.promise;
+        const appended = (await this.#split?.finish(this.#appended)) ?? this.#appended;
         if (this.#error !== undefined)
             throw this.#error;
-        return this.#appended;
+        return appended;
     }
     /** @returns why nothing more is sent */
     abort(signal) {
-        return this.#fail(canceled(signal, this.#isSending));
+        return this.#fail(canceled(signal, this.#isSending && !this.#split));
     }
     /** Resolves when there is room for another batch. */
     async #whenTaken() {
@@ -138,9 +148,7 @@ class Bulk {
     /** Never rejects. */
     async #send(batches) {
         try {
-            await this.#calls.append(batches, (appended, { recordCount }) => {
-                this.#appended = withBatch(this.#appended, appended, recordCount);
-            });
+            await this.#append(batches);
         }
         catch (thrown) {
             this.#fail(thrown);
@@ -149,9 +157,42 @@ class Bulk {
         this.sendNext();
         this.#wake();
     }
+    async #append(batches) {
+        let doneCount = 0;
+        let required;
+        if (this.#sender.partitions === undefined && this.#partition === undefined) {
+            try {
+                return await this.#calls.append(batches, (appended, { recordCount }) => {
+                    this.#appended = withBatch(this.#appended, appended, recordCount);
+                    doneCount += 1;
+                });
+            }
+            catch (thrown) {
+                required = thrown;
+                if (required.reason !== "PARTITION_REQUIRED" || required.mayBeDone)
+                    throw thrown;
+            }
+        }
+        if (this.#split === undefined) {
+            const { PartitionedBulk } = await import("./partitioned-bulk.js");
+            if (this.#error !== undefined)
+                return;
+            const onError = (error) => this.#fail(error);
+            this.#split = new PartitionedBulk(this.#sender, required, this.#partition, onError);
+        }
+        await this.#split.add(batches.slice(doneCount));
+        // The records of an asynchronous source gather meanwhile, instead of making a batch each.
+        await nextTurn();
+    }
     #fail(error) {
+        if (this.#error !== undefined)
+            return this.#error;
         const { count, duplicateCount = 0 } = this.#appended;
-        this.#error ??= withMore(error, { appendedCount: count + duplicateCount });
+        const { appendedCount = 0, mayBeDone = error.mayBeDone } = this.#split?.stop(error) ?? {};
+        this.#error = withMore(error, {
+            appendedCount: count + duplicateCount + appendedCount,
+            mayBeDone,
+        });
         this.#wake();
         return this.#error;
     }

@@ -5,9 +5,6 @@ import { OpenTopic } from "./open-topic.js";
 /** After so many other topics were opened, those are forgotten that nobody uses any more. */
 const TOPICS_MIN = 1_000;
 export class Connected {
-    calls;
-    timeoutMs;
-    waitsForServer;
     #worker;
     /** Those in use, by the program or by their own work: a name has one order of appends. */
     #topics = new Map();

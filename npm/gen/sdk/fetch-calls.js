@@ -14,13 +14,8 @@ const UNSENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ConnectionRefused|
 const globalFetch = (url, init) => fetch(url, init);
 /** Calls one of several servers with `fetch`, by the Connect protocol, with messages in their encoding. */
 export class FetchCalls {
-    urls;
     #servers;
     #token;
-    send;
-    /** Everything that uses these calls takes its time and its jitter from here. */
-    clock;
-    random;
     failureOf = (thrown) => toLogError(thrown);
     /** @param urls without a slash at the end; one at least */
     constructor(urls, token, ...[fetch = globalFetch, clock = CLOCK, random = WEB_RANDOM]) {

@@ -18,6 +18,9 @@ export declare class LogError extends Error {
      * True if the outcome is unknown: the record may have been appended despite the error. False if it was not appended.
      */
     readonly mayBeDone: boolean;
-    /** For `appendAll`, the number of records, counted from the first, that were appended before the failure. */
+    /**
+     * For `appendAll`, the number of records, counted from the first, that were appended before the failure. In a
+     * partitioned topic, later records may have been appended too, and `mayBeDone` is then true.
+     */
     readonly appendedCount: number | undefined;
 }

@@ -4,23 +4,6 @@ import { FieldCursor } from "../client-core/wire.js";
 /** The error thrown when a request fails. Check `reason` or `code` rather than the message, which may change. */
 export class LogError extends Error {
     name = "LogError";
-    /** The Connect (gRPC) status code, such as `not_found`. */
-    code;
-    /**
-     * The reason that the server gave, such as `TOPIC_NOT_FOUND`. Undefined if the error did not come from a server, as
-     * with a lost connection. See docs/reference/errors.md.
-     */
-    reason;
-    /** The values mentioned in the message, such as the topic name, in a form that programs can use. */
-    metadata;
-    /** True if the same call may succeed later. */
-    isRetryable;
-    /**
-     * True if the outcome is unknown: the record may have been appended despite the error. False if it was not appended.
-     */
-    mayBeDone;
-    /** For `appendAll`, the number of records, counted from the first, that were appended before the failure. */
-    appendedCount;
     /** @internal */
     constructor(message, failed) {
         super(message, failed.cause === undefined ? undefined : { cause: failed.cause });
@@ -33,9 +16,8 @@ export class LogError extends Error {
     }
 }
 /** The same error, with more that is known of it. @internal */
-export function withMore({ message, code, reason, metadata, isRetryable, mayBeDone, appendedCount, cause }, more) {
-    const known = { code, reason, metadata, isRetryable, mayBeDone, appendedCount, cause };
-    return new LogError(message, { ...known, ...more });
+export function withMore(error, more) {
+    return new LogError(error.message, { ...error, cause: error.cause, ...more });
 }
 /** The caller does not want to wait any more. @internal */
 export function canceled({ reason }, mayBeDone) {

@@ -28,8 +28,10 @@ export class OpenTopic {
         return schema ? new OpenTopic(this.#log, this.name, undefined, schema, this) : this;
     }
     async whenIdle() {
+        const { sender } = this.#appender;
         await Promise.allSettled([...this.#runs, this.#appender.whenIdle()]);
-        await this.#appender.sender.whenIdle();
+        await sender.whenIdle();
+        await sender.partitions?.whenIdle();
     }
     append(record, options = {}) {
         // Not an async function, whose frame would take more memory than a short record.

@@ -1,8 +1,10 @@
 // Generated from src/sdk/outbox-sender.ts by "npm run generate". Do not edit.
 import { Backoff } from "../base/backoff.js";
 import { concat } from "../base/bytes.js";
+import { layoutOf } from "../client-core/partition-layout.js";
 import { BatchSender } from "./batch-sender.js";
 import { LogError } from "./log-error.js";
+import { firstRun } from "./outbox-partitions.js";
 import { encodeOptions, optionFields } from "./record-options.js";
 import { bytesOf, encodeParts, fieldsAfterValue, optionsOf, partsOf } from "./values.js";
 const ID_HEADER = "outbox-id";
@@ -17,6 +19,8 @@ const IDLE_MS = 2_000;
 const LEASE_POLL_MS = 500;
 /** How long to wait before a refused record is sent again. */
 const REFUSED_MS = 30_000;
+/** The topic is not the one whose partitions were used. */
+const REPLACED = ["TOPIC_REPLACED", "TOPIC_NOT_FOUND", "WRONG_PARTITION"];
 /** @throws {TypeError} for what cannot be stored in full, or has no key */
 export function toKept(topic, record, given) {
     const parts = partsOf(record);
@@ -54,6 +58,8 @@ export function encodeKept({ key, value, headers, after }, id) {
 export function startSending(log, store, page, onRefused, open = (name, id) => new BatchSender(log.calls, { name }, log.timeoutMs, id)) {
     /** By topics. None after another page may have sent. */
     const producers = new Map();
+    /** Of the topics that have proved to be partitioned. */
+    const layouts = new Map();
     const backoff = new Backoff(log.calls.random);
     let recordsMax = RECORDS_MAX;
     let isClosed = false;
@@ -79,7 +85,7 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
         return undefined;
     };
     /** @returns how long to wait */
-    const send = async (batch) => {
+    const send = async (batch, topicId) => {
         const { numbers, topic } = batch;
         const sender = producers.get(topic) ?? open(topic, store.id);
         producers.set(topic, sender);
@@ -97,7 +103,9 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
         }
         if (!(await store.setUnsure(page, batch)))
             return LEASE_POLL_MS;
-        const { firstOffset } = await sender.send(encode(batch)).catch(async (error) => {
+        const { firstOffset } = await sender
+            .send(encode(batch), { topicId })
+            .catch(async (error) => {
             if (!error.mayBeDone)
                 await store.setUnsure(page, undefined);
             throw error;
@@ -133,9 +141,12 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
     };
     /** Sends the oldest records. @returns how long to wait before the next ones */
     const sendNext = async () => {
-        const batch = await store.oldest(recordsMax, BYTES_MAX);
-        if (batch === undefined)
+        const oldest = await store.oldest(recordsMax, BYTES_MAX);
+        if (oldest === undefined)
             return IDLE_MS;
+        const { topic } = oldest;
+        const layout = layouts.get(topic);
+        const batch = layout === undefined ? oldest : firstRun(oldest, layout);
         const lease = await store.lease(page, LEASE_MS);
         if (lease === "other")
             return LEASE_POLL_MS;
@@ -143,13 +154,18 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
             producers.clear();
         const renewing = setInterval(() => store.lease(page, LEASE_MS).catch(() => { }), RENEW_MS);
         try {
-            return await send(batch);
+            return await send(batch, layout?.topicId ?? 0);
         }
         catch (thrown) {
             producers.clear();
             if (!(thrown instanceof LogError))
                 throw thrown;
-            return await failed(batch, thrown);
+            if (thrown.reason === "PARTITION_REQUIRED")
+                layouts.set(topic, layoutOf(thrown.metadata));
+            else if (!REPLACED.includes(thrown.reason) || !layouts.delete(topic)) {
+                return await failed({ ...batch, topic }, thrown);
+            }
+            return layout === undefined ? 0 : backoff.nextDelayMs();
         }
         finally {
             clearInterval(renewing);
@@ -195,7 +211,8 @@ export async function* readFrom(log, topic, options, from) {
             return;
         }
         catch (thrown) {
-            if (thrown.reason !== "OFFSET_OUT_OF_RANGE")
+            const { reason } = thrown;
+            if (reason !== "OFFSET_OUT_OF_RANGE" && reason !== "PARTITION_REQUIRED")
                 throw thrown;
         }
     }
@@ -220,6 +237,8 @@ export async function resumePoint(topic, offset, timeMs, signal) {
         return new Date(timeMs + 1);
     }
     catch (thrown) {
+        if (thrown?.reason === "PARTITION_REQUIRED")
+            return new Date(timeMs + 1);
         // The read that follows meets the same error, unless it concerned only the record before the offset.
         if (!(thrown instanceof LogError) || thrown.code !== "out_of_range")
             throw thrown;

@@ -87,6 +87,7 @@ export async function openStore(outbox) {
         drop: (number) => change((records) => resultOf(records.delete(number))),
         /** The offset after the last record that is known to be in the topic. */
         endOf: async (topic) => (await get(`end ${topic}`)) ?? 0,
+        /** An offset or a time, or the cursor of a partitioned topic. */
         position: async (reader) => (await get(`reader ${reader}`)),
         setPositions: (offsets) => change(async (_, state) => {
             for (const [reader, offset] of offsets) {

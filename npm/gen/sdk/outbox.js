@@ -4,6 +4,7 @@
  * them, so they survive a reload. See docs/guides/browsers.md for examples.
  */
 import { randomId } from "../client-core/random.js";
+import { readFromCursor } from "./outbox-partitions.js";
 import { readFrom, resumePoint, startSending, toKept } from "./outbox-sender.js";
 import { openStore } from "./outbox-store.js";
 /**
@@ -19,14 +20,14 @@ export async function openOutbox(log, options = {}) {
     }
     const store = await openStore(name);
     const sender = startSending(log, store, randomId(), onRefused);
-    /** Offsets and append times of readers that are not saved yet: the next time they are, all together. */
-    let positions = new Map();
+    /** The last record of each reader whose position is not saved yet: the next time they are, all together. */
+    let unsaved = new Map();
     let saving;
     /** Never rejects: a position that is not saved only means that records are read again. */
     const save = async () => {
-        while (positions.size > 0) {
-            const saved = positions;
-            positions = new Map();
+        while (unsaved.size > 0) {
+            const saved = [...unsaved].flatMap(([name, record]) => positionsOf(name, record));
+            unsaved = new Map();
             await store.setPositions(saved).catch(() => { });
         }
         saving = undefined;
@@ -39,14 +40,18 @@ export async function openOutbox(log, options = {}) {
         count: () => store.count(),
         async *read(topic, { reader, ...options }) {
             const name = `${topic} ${reader}`;
-            const timeName = `@${name}`;
-            const saved = async (key) => positions.get(key) ?? (await store.position(key));
-            const [offset, timeMs] = await Promise.all([saved(name), saved(timeName)]);
-            const from = offset && (await resumePoint(log.topic(topic), offset, timeMs, options.signal));
+            const last = unsaved.get(name);
+            const [position, time] = last
+                ? positionsOf(name, last).map(([, value]) => value)
+                : await Promise.all([store.position(name), store.position(`@${name}`)]);
+            const [handle, timeMs] = [log.topic(topic), time];
+            const records = typeof position === "string"
+                ? readFromCursor(handle, options, position, timeMs)
+                : readFrom(log, topic, options, position && (await resumePoint(handle, position, timeMs, options.signal)));
             try {
-                for await (const record of readFrom(log, topic, options, from)) {
+                for await (const record of records) {
                     yield record;
-                    positions.set(name, record.offset + 1).set(timeName, record.time.getTime());
+                    unsaved.set(name, record);
                     saving ??= save();
                 }
             }
@@ -61,4 +66,12 @@ export async function openOutbox(log, options = {}) {
             void sender.close().then(() => store.close());
         },
     };
+}
+/** What is saved for a reader that has got this record: its position, and the record's append time. */
+function positionsOf(name, record) {
+    const position = record.partition === undefined ? record.offset + 1 : record.cursor;
+    return [
+        [name, position],
+        [`@${name}`, record.time.getTime()],
+    ];
 }

@@ -65,15 +65,17 @@ export function optionFields(records) {
     return request.bytes;
 }
 /** The result of each of the `count` records of a batch. */
-export function resultsOf({ firstOffset, time, answer }, count) {
+export function resultsOf({ firstOffset, time, answer }, count, partition) {
     const duplicates = duplicatesIn(answer);
     let nextOffset = firstOffset;
     return Array.from({ length: count }, (_, index) => {
         const offset = duplicates.get(index);
-        if (offset !== undefined)
-            return { offset, time, isDuplicate: true };
+        if (offset !== undefined) {
+            return { offset, time, isDuplicate: true, ...(partition !== undefined && { partition }) };
+        }
+        const own = nextOffset;
         nextOffset += 1;
-        return { offset: nextOffset - 1, time };
+        return partition === undefined ? { offset: own, time } : { offset: own, time, partition };
     });
 }
 /** Adds a batch of `recordCount` records to the result of the batches before it. */

@@ -182,7 +182,7 @@ export async function resumeStream(topic, key, options = {}) {
     }
     const stop = new AbortController();
     const stopping = signal === undefined ? stop.signal : AbortSignal.any([signal, stop.signal]);
-    const chunks = chunksOf(follow(topic, key, start, stopping), start, skipBytes, () => CLOCK.schedule(idleMs, () => {
+    const chunks = chunksOf(follow(topic, key, last.partition, start, stopping), start, skipBytes, () => CLOCK.schedule(idleMs, () => {
         stop.abort(failure("deadline_exceeded", `its writer has been silent for ${idleMs} ms`));
     }));
     const body = new ReadableStream({
@@ -233,11 +233,11 @@ async function* chunksOf(records, start, skipBytes, watch) {
     }
 }
 /** Follows a key. Unlike `read`, it also retries its first request, which may fall into a failover. */
-async function* follow(topic, key, start, signal) {
+async function* follow(topic, key, partition, start, signal) {
     const backoff = new Backoff(WEB_RANDOM);
     for (let from = start;; await pause(CLOCK, backoff.nextDelayMs(), signal)) {
         try {
-            for await (const record of topic.read({ key, from, follow: true, signal })) {
+            for await (const record of topic.read({ key, partition, from, follow: true, signal })) {
                 from = record.offset + 1;
                 yield record;
             }

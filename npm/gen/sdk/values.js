@@ -144,12 +144,6 @@ export function bytesOf(content) {
 }
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 export class Received {
-    offset;
-    time;
-    key;
-    value;
-    headers;
-    isDeletion;
     #id;
     #cursorAt;
     /** @param record is not kept: the next one is read into it @param cursorAt gets the offset after the record */

@@ -161,7 +161,8 @@ class WorkerdLog {
             if (scope.callCount > 0 || !scope.sender.isIdle)
                 return;
             this.#scopes.delete(scope);
-            if (!this.#writing.delete(scope) || !scope.sender.producer.isOpen)
+            const { producer, partitions } = scope.sender;
+            if (!this.#writing.delete(scope) || !(producer.isOpen || partitions))
                 return;
             if (this.#idle.push(scope.sender) > IDLE_PRODUCERS_MAX)
                 this.#idle.shift();

@@ -1,0 +1,292 @@
+// Generated from src/sdk/partitioned-appends.ts by "npm run generate". Do not edit.
+/**
+ * Distributes the appends to a topic over its partitions. This code is loaded when a server first refuses an append with
+ * PARTITION_REQUIRED, or a call names a partition.
+ *
+ *     Appender of the topic --> queue --> a lane for each partition in use, with its own batches and producer
+ *                                 ^                |
+ *                                 +----------------+   records without a key that a partition could not take,
+ *                                                      and all records if the topic was replaced
+ *
+ * The records of a key stay in order because they take one lane. After a replacement, nothing leaves the queue until
+ * every old lane has returned its records, which go first.
+ */
+import { partitionName } from "../base/partitions.js";
+import { pause } from "../base/pause.js";
+import { layoutOf } from "../client-core/partition-layout.js";
+import * as extras from "./append-extras.js";
+import { Appender, WAITING_BYTES_MAX } from "./appender.js";
+import { toCount } from "./input.js";
+import { withMore } from "./log-error.js";
+import { inPartition, noSuchPartition, partitionRequired, wrongPartition, } from "./partition-errors.js";
+import { CallLimits, isGivenUp, PartitionSender } from "./partition-sender.js";
+import { placeOf } from "./placement.js";
+import { withRetries } from "./retry.js";
+/** That of a topic with one partition. */
+const UNPARTITIONED = { topicId: 0, partitionCount: 1, isByKey: true };
+/** The topic is not the one whose layout was used. */
+const REPLACED = ["TOPIC_REPLACED", "TOPIC_NOT_FOUND", "PARTITION_REQUIRED"];
+/** The wait for a server that still reports the layout that another one has refused. */
+const OUTDATED_MS = 100;
+/** @param sender that of the topic's own name @param required its refusal, which has the layout */
+export function partitionsOf(sender, required) {
+    sender.partitions ??= new PartitionedAppends(sender, required && layoutOf(required.metadata));
+    return sender.partitions;
+}
+export class PartitionedAppends {
+    root;
+    limits = new CallLimits();
+    /** Undefined while it has to be found. */
+    #layout;
+    #finding;
+    #retiredId;
+    #lanes = new Map();
+    /** The records that lanes have given back, and the newer ones. */
+    #returned = [];
+    #queue = [];
+    #routing;
+    /** The partition that took the last records without a key. */
+    #turn;
+    constructor(root, layout) {
+        this.root = root;
+        this.#layout = layout;
+        this.#turn = root.calls.random.safeInteger() % 2 ** 30;
+    }
+    add(records) {
+        this.#hold(this.#queue, records);
+    }
+    /** Takes back records that a lane has not appended. */
+    takeBack(records) {
+        this.#hold(this.#returned, records);
+    }
+    async whenIdle() {
+        do {
+            await this.#routing;
+            await this.#whenLanesIdle();
+        } while (this.#routing !== undefined || [...this.#lanes.values()].some((lane) => !lane.isIdle));
+    }
+    /** @throws {LogError} */
+    async layout() {
+        while (this.#layout === undefined) {
+            this.#finding ??= this.#find().finally(() => {
+                this.#finding = undefined;
+            });
+            await this.#finding;
+        }
+        return this.#layout;
+    }
+    isCurrent(layout) {
+        return layout === this.#layout;
+    }
+    /** Forgets a layout that has proved to be outdated. */
+    retire(layout) {
+        if (!this.isCurrent(layout))
+            return;
+        this.#layout = undefined;
+        this.#retiredId = layout.topicId;
+    }
+    /** The lane of an outdated layout is not kept. The server refuses what it sends. */
+    laneOf(layout, partition) {
+        if (!this.isCurrent(layout))
+            return new Lane(this, layout, partition);
+        const lane = this.#lanes.get(partition) ?? new Lane(this, layout, partition);
+        this.#lanes.set(partition, lane);
+        return lane;
+    }
+    /** True if a partition other than this one can probably take records. */
+    hasOther({ partitionCount }, partition) {
+        if (this.#lanes.size < partitionCount)
+            return true;
+        return [...this.#lanes].some(([other, { sender }]) => other !== partition && sender.isHealthy);
+    }
+    #hold(list, records) {
+        for (const one of records) {
+            one.isSent = false;
+            this.root.waitingBytes += one.memoryBytes;
+            list.push(one);
+        }
+        this.#routing ??= this.#route();
+    }
+    /** Never rejects. */
+    async #route() {
+        do {
+            const queuedCount = this.#queue.length;
+            try {
+                const layout = await this.layout();
+                if (this.isCurrent(layout))
+                    this.#dispatch(layout, this.#take(this.#queue.length));
+            }
+            catch (thrown) {
+                // Later records have time left for another attempt.
+                const error = withMore(this.root.calls.failureOf(thrown), { mayBeDone: false });
+                for (const one of this.#take(queuedCount))
+                    one.reject(error);
+            }
+        } while (this.#returned.length + this.#queue.length > 0);
+        this.#routing = undefined;
+    }
+    /** Removes the returned records, and the first ones of the queue. */
+    #take(queuedCount) {
+        const taken = this.#returned.concat(this.#queue.slice(0, queuedCount));
+        this.#returned = [];
+        this.#queue = this.#queue.slice(queuedCount);
+        for (const { memoryBytes } of taken)
+            this.root.waitingBytes -= memoryBytes;
+        return taken;
+    }
+    #dispatch(layout, records) {
+        let spread;
+        for (const one of records) {
+            if (one.isDropped)
+                continue;
+            try {
+                let partition = this.#partitionOf(layout, one);
+                if (partition === undefined)
+                    partition = spread ??= this.#next(layout);
+                this.laneOf(layout, partition).accept(one);
+            }
+            catch (thrown) {
+                one.reject(thrown);
+            }
+        }
+    }
+    /** @returns undefined if any partition can take the record @throws {LogError} @throws {TypeError} */
+    #partitionOf(layout, one) {
+        const { name } = this.root.topic;
+        const { partitionCount, isByKey } = layout;
+        const placed = placeOf(one, partitionCount);
+        if (one.partition === undefined) {
+            if (one.nextOffset === undefined || partitionCount === 1)
+                return placed?.partition;
+            throw partitionRequired(name, layout, "append with ifNextOffset");
+        }
+        const partition = toCount(one.partition, "partition");
+        if (partition >= partitionCount)
+            throw noSuchPartition(name, partition, partitionCount);
+        // The server would refuse the whole batch, with the records of other callers.
+        if (isByKey && placed?.selector instanceof Uint8Array && placed.partition !== partition) {
+            throw wrongPartition(name, placed, partition);
+        }
+        return partition;
+    }
+    /** Takes the partitions in turn. It prefers an idle one, and then any that works. */
+    #next({ partitionCount }) {
+        let busy;
+        for (let step = 1; step <= partitionCount; step += 1) {
+            const partition = (this.#turn + step) % partitionCount;
+            const lane = this.#lanes.get(partition);
+            if (lane?.sender.isHealthy === false)
+                continue;
+            if (lane === undefined || lane.isIdle) {
+                this.#turn = partition;
+                return partition;
+            }
+            busy ??= partition;
+        }
+        this.#turn = busy ?? (this.#turn + 1) % partitionCount;
+        return this.#turn;
+    }
+    /** Opens a producer on the topic's own name, which only a topic with one partition accepts. */
+    async #find() {
+        const { root } = this;
+        const { calls } = root;
+        await this.#whenLanesIdle();
+        this.#lanes.clear();
+        let layout = { ...UNPARTITIONED };
+        try {
+            const never = new AbortController().signal;
+            await withRetries(calls, root.timeoutMs, never, () => true, () => root.fence());
+        }
+        catch (thrown) {
+            const { reason, metadata } = calls.failureOf(thrown);
+            if (reason !== "PARTITION_REQUIRED")
+                throw thrown;
+            layout = layoutOf(metadata);
+        }
+        if (layout.topicId === this.#retiredId)
+            await pause(calls.clock, OUTDATED_MS);
+        this.#layout = layout;
+        return layout;
+    }
+    async #whenLanesIdle() {
+        for (const lane of this.#lanes.values()) {
+            await lane.whenIdle();
+            await lane.sender.whenIdle();
+        }
+    }
+}
+/** The appends to one partition. */
+class Lane extends Appender {
+    #owner;
+    #layout;
+    #partition;
+    #inFlight = [];
+    constructor(owner, layout, partition) {
+        const { root, limits } = owner;
+        const isPartitioned = layout.partitionCount > 1;
+        const name = isPartitioned ? partitionName(root.topic.name, partition) : root.topic.name;
+        super(new PartitionSender(root, name, layout.topicId, limits), root);
+        this.#owner = owner;
+        this.#layout = layout;
+        this.#partition = partition;
+        this.extras = isPartitioned
+            ? { ...extras, resultsOf: (batch, count) => extras.resultsOf(batch, count, partition) }
+            : extras;
+        this.sender.givesUp = () => this.#inFlight.some(this.#isMovable) && owner.hasOther(layout, partition);
+        this.sender.onUnavailable = () => this.#releaseWaiting();
+    }
+    get isIdle() {
+        return this.waiting.length + this.#inFlight.length === 0;
+    }
+    /** @throws {LogError} if the partition fails, and the others need the rest of the topic's buffer */
+    accept(one) {
+        const isTight = one.memoryBytes > 0 && this.#owner.root.waitingBytes > WAITING_BYTES_MAX / 2;
+        if (isTight && this.sender.isFailing && !this.isIdle)
+            throw this.#named(this.sender.expired());
+        this.push(one);
+    }
+    async send(records) {
+        const owner = this.#owner;
+        if (!owner.isCurrent(this.#layout))
+            return owner.takeBack(records);
+        // The batches in flight count too, because there may be one for each partition.
+        const memoryBytes = records.reduce((sum, one) => sum + one.memoryBytes, 0);
+        owner.root.waitingBytes += memoryBytes;
+        this.#inFlight = records;
+        try {
+            await this.deliver(records);
+        }
+        catch (thrown) {
+            const error = thrown;
+            for (const one of records)
+                one.isSent = error.mayBeDone;
+            if (isGivenUp(error)) {
+                this.requeue(records.filter((one) => !this.#isMovable(one)));
+                owner.takeBack(records.filter(this.#isMovable));
+            }
+            else if (REPLACED.includes(error.reason) && !error.mayBeDone) {
+                owner.retire(this.#layout);
+                owner.takeBack(records);
+            }
+            else
+                this.refuse(records, this.#named(error));
+        }
+        this.#inFlight = [];
+        owner.root.waitingBytes -= memoryBytes;
+    }
+    #isMovable = (one) => one.partition === undefined && placeOf(one, this.#layout.partitionCount) === undefined;
+    /** Gives back the waiting records that another partition can take. */
+    #releaseWaiting() {
+        const movable = this.waiting.filter(this.#isMovable);
+        if (movable.length === 0 || !this.#owner.hasOther(this.#layout, this.#partition))
+            return;
+        this.waiting = this.waiting.filter((one) => !this.#isMovable(one));
+        for (const { memoryBytes } of movable)
+            this.#owner.root.waitingBytes -= memoryBytes;
+        this.#owner.takeBack(movable);
+    }
+    #named(error) {
+        const { name } = this.#owner.root.topic;
+        return this.#layout.partitionCount > 1 ? inPartition(error, name, this.#partition) : error;
+    }
+}

@@ -1,0 +1,16 @@
+/** What the metadata of PARTITION_REQUIRED says about a topic. */
+export interface PartitionLayout {
+  readonly topicId: number;
+  readonly partitionCount: number;
+  /** The hash of a key determines its partition. Otherwise clients choose. */
+  readonly isByKey: boolean;
+}
+
+/** @param metadata of the error PARTITION_REQUIRED */
+export function layoutOf(metadata: Readonly<Record<string, string>>): PartitionLayout {
+  return {
+    topicId: Number(metadata["topicId"]),
+    partitionCount: Number(metadata["partitionCount"]),
+    isByKey: metadata["partitioning"] !== "client",
+  };
+}
