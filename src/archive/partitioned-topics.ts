@@ -2,6 +2,9 @@ import { parsePartitionName } from "../base/partitions.ts";
 import { topicOf } from "./cluster-archive.ts";
 import type { ArchivedTopic } from "./topic-archive.ts";
 
+/** Partitions that are copied at the same time. Each holds up to two parts in memory. */
+export const CONCURRENT_PARTITIONS_MAX = 4;
+
 /**
  * A topic in an archive. Each partition of a partitioned topic has an archive of its own. The topic then has its own name
  * and ID here, and the state of {@link newestPartition}.

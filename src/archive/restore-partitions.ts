@@ -8,10 +8,16 @@
  */
 
 import { ProglogError } from "../base/errors.ts";
+import { forEachOf } from "../base/for-each.ts";
 import { partitionName } from "../base/partitions.ts";
 import { partitionSourcePrefix } from "../topics/restore.ts";
 import type { ArchivedState } from "./heads.ts";
-import { missingPartitions, printPartitions, type WholeTopic } from "./partitioned-topics.ts";
+import {
+  CONCURRENT_PARTITIONS_MAX,
+  missingPartitions,
+  printPartitions,
+  type WholeTopic,
+} from "./partitioned-topics.ts";
 import {
   type RestoredTopic,
   type RestoreOptions,
@@ -78,7 +84,8 @@ export async function restorePartitions(
   const stepsOf = await target.begin(name, shared.empty, source);
   const restored: RestoredPartition[] = [];
   const endings: (() => Promise<void>)[] = [];
-  for (const { partition, archive, planner, plan: own = emptyPlan(shared.empty) } of found) {
+  await forEachOf(found, CONCURRENT_PARTITIONS_MAX, async (one) => {
+    const { partition, archive, planner, plan: own = emptyPlan(shared.empty) } = one;
     const { state, ...changes } = shared.align(own.state);
     const plan = { ...own, source: partitionSourcePrefix(source, partition) + own.source };
     const newestTimeUs = planner?.newestUs ?? state.timeUs;
@@ -93,9 +100,9 @@ export async function restorePartitions(
       isEarlier: own.isEarlier === true,
     });
     if (!sent.wasRestored) endings.push(() => steps.end(plan.source, plan.endOffset, state));
-  }
-  for (const end of endings) await end();
-  return restored;
+  });
+  await forEachOf(endings, CONCURRENT_PARTITIONS_MAX, (end) => end());
+  return restored.sort((left, right) => left.partition - right.partition);
 }
 
 async function planPartitions(
@@ -149,10 +156,10 @@ function incomplete(
   const other =
     state === undefined || partitionCount === undefined
       ? ""
-      : ", or use --allow-missing to restore the others and leave these empty";
+      : ". To restore the others and leave these empty, use --allow-missing";
   return new ProglogError(
     "ARCHIVE_INCOMPLETE",
-    `Cannot restore topic "${topic}" from ${store.name}: ${why}. Run the backup again${other}`,
+    `Cannot restore topic "${topic}" from ${store.name}: ${why}${other}`,
     {
       metadata: { topic, missingPartitions: missing.join(",") },
     },

@@ -126,7 +126,7 @@ export class RestorePlanner {
   }
 
   /**
-   * As {@link plan}, for a partition. A backup saves the partitions in order, so the time of the last one's snapshot stands
+   * As {@link plan}, for a partition. A backup saves the last partition after all others, so the time of its snapshot stands
    * for the whole backup. If this partition is not exact at such a time, the plan is that of its own, earlier snapshot.
    * Otherwise no backup of a compacted topic but the newest could be restored.
    */

@@ -1,6 +1,7 @@
 import type { AccessCommand, AccessOutcome } from "../access/access-state.ts";
 import { bytesEqual } from "../base/bytes.ts";
 import { isContainable, ProglogError } from "../base/errors.ts";
+import { forEachOf } from "../base/for-each.ts";
 import { countTopics } from "../base/partitions.ts";
 import { Serial } from "../base/serial.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "../metadata/catalogue-state.ts";
@@ -41,7 +42,6 @@ import { type CataloguePartition, foreignOutcome } from "./replicas/catalogue-re
 import type { LocalNode } from "./replicas/reconciler.ts";
 import type { TopicPartition } from "./replicas/topic-partition.ts";
 import { isRefusedInvitation } from "./startup/bootstrap.ts";
-import { forEachOf } from "./waiting.ts";
 
 const INVITE_TIMEOUT_MS = 5_000;
 /** Until a server that was asked to join is a member: it may wait for a seed that does not answer. */

@@ -18,6 +18,7 @@
 import { poisoningPool } from "../base/buffer-pool.ts";
 import { bytesEqual } from "../base/bytes.ts";
 import { hasReason, isContainable, ProglogError } from "../base/errors.ts";
+import { forEachOf } from "../base/for-each.ts";
 import { CATALOGUE_PARTITION_ID, CatalogueState } from "../metadata/catalogue-state.ts";
 import { ACCESS_LEVEL } from "../metadata/feature-levels.ts";
 import { LogContradictedError } from "../raft/errors.ts";
@@ -54,7 +55,7 @@ import { type DataFolder, openDataFolder } from "./startup/data-folder.ts";
 import type { NodeWork } from "./status/metrics.ts";
 import { Survey } from "./status/survey.ts";
 import { TopicRegistry } from "./topic-registry.ts";
-import { atMost, ChangeNotifier, callerOf, forEachOf, orDiskFull } from "./waiting.ts";
+import { atMost, ChangeNotifier, callerOf, orDiskFull } from "./waiting.ts";
 
 const NEEDS_DAMAGED =
   "a record that is needed to replay a conditional append from the journal is corrupt";

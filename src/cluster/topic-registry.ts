@@ -1,4 +1,5 @@
 import { assert, hasReason, isFatal, ProglogError, withOutcome } from "../base/errors.ts";
+import { forEachOf } from "../base/for-each.ts";
 import { isOriginalTopicName } from "../base/topic-names.ts";
 import type { ProposedCatalogueCommand } from "../metadata/catalogue-state.ts";
 import { type CatalogueEntry, TOPIC_ENTRY_BYTES_MAX } from "../metadata/catalogue-topics.ts";
@@ -28,7 +29,6 @@ import { ClusterBackups } from "./backup/backups.ts";
 import type { NodeView } from "./node-view.ts";
 import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import type { LocalNode } from "./replicas/reconciler.ts";
-import { forEachOf } from "./waiting.ts";
 
 /** Plans for a new topic, each after the one before was out of date. */
 const PLANS_MAX = 3;

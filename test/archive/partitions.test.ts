@@ -124,10 +124,12 @@ test("after an interruption at any call and a restart, every partition is comple
       if (left < 0) throw new Error("The command has ended");
     });
     await assert.rejects(restorePartitions(store, topic, target), /has ended/);
-    const restoring = ALL.map((partition) => partition >= calls - firstEnd);
+    const restoring = ALL.map((partition) => isRestoring(first, partition));
+    const available = ALL.filter((partition) => !restoring[partition]);
+    assert.equal(available.length, Math.max(0, calls - firstEnd));
     assert.deepEqual(
-      ALL.map((partition) => isRestoring(first, partition)),
-      restoring,
+      await contents(first, "events", available),
+      available.map((partition) => expected[partition]),
     );
     await first.close();
     const { node: next } = await start(t, 30 + calls, { fs });

@@ -2,6 +2,7 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { AccessState } from "../../access/access-state.ts";
 import { archivedCluster, backUpCluster } from "../../archive/cluster-archive.ts";
 import {
+  CONCURRENT_PARTITIONS_MAX,
   lostPartitionIds,
   printPartitions,
   type WholeTopic,
@@ -22,6 +23,7 @@ import { openStore } from "../../archive/target.ts";
 import { type ChosenTopic, TopicChoice } from "../../archive/topic-choice.ts";
 import { type BackedUpTopic, backUpTopic, type TopicSource } from "../../archive/upload.ts";
 import { ByteReader, MalformedBytesError } from "../../base/bytes.ts";
+import { forEachOf } from "../../base/for-each.ts";
 import { parsePartitionName, partitionName, topicOfName } from "../../base/partitions.ts";
 import { DAY_MS } from "../../base/units.ts";
 import type { Topic } from "../../gen/proglog/v1/topic_service_pb.ts";
@@ -84,7 +86,7 @@ export const backupCommand: Command = {
     ...SERVER_FLAGS,
   ],
   details: [
-    "Each topic is saved as a consistent snapshot of its records, settings, consumer groups, producers and fencing tokens. Topics are saved one after another, so their snapshots can be minutes apart. So are the partitions of a topic.",
+    "Each topic is saved as a consistent snapshot of its records, settings, consumer groups, producers and fencing tokens. Topics are saved one after another, so their snapshots can be minutes apart. The partitions of a topic are saved at different times too.",
     "To resume an interrupted backup, run the command again.",
     "With --from-dir, the backup includes the journal, even entries that the server did not know were committed. The backup gets its own cluster ID, so it never modifies the cluster's archive in TARGET. The command reports what may be missing. If it has to skip a topic, it exits with code 1, and the other topics can still be restored.",
   ],
@@ -134,6 +136,7 @@ async function backUpRunning(
       context.say(`Topic ${topic} was deleted during the backup`);
     } finally {
       clusterId = saved[0]?.clusterId ?? clusterId;
+      saved.sort((left, right) => left.topicId - right.topicId);
       printSaved(topic, saved, context);
     }
   });
@@ -161,7 +164,7 @@ async function withPartitions(
   if (metadata === undefined) return;
   const failed: number[] = [];
   let ending: ReturnType<typeof endingOf> | undefined;
-  for (let partition = 0; partition < Number(metadata["partitionCount"]); partition += 1) {
+  const savePartition = async (partition: number) => {
     try {
       await save(partitionName(topic, partition), BigInt(metadata["topicId"] ?? 0));
     } catch (thrown) {
@@ -169,7 +172,12 @@ async function withPartitions(
       failed.push(partition);
       ending ??= endingOf(thrown);
     }
-  }
+  };
+  const last = Number(metadata["partitionCount"]) - 1;
+  await forEachOf([...Array(last).keys()], CONCURRENT_PARTITIONS_MAX, savePartition);
+  // After all others, because its time stands for the whole backup (`RestorePlanner.planPartition`).
+  await savePartition(last);
+  failed.sort((left, right) => left - right);
   if (ending === undefined) return;
   const lines = [`Cannot back up ${printPartitions(failed)} of topic "${topic}"`, ...ending.lines];
   throw new CommandError(lines.join("\n"), { exitCode: ending.exitCode });

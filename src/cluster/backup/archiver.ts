@@ -7,12 +7,13 @@ import { TopicArchive } from "../../archive/topic-archive.ts";
 import { beginRenewal, findFault, type TopicSource, Upload } from "../../archive/upload.ts";
 import { ByteWriter } from "../../base/bytes.ts";
 import { hasReason } from "../../base/errors.ts";
+import { forEachOf } from "../../base/for-each.ts";
 import { Serial } from "../../base/serial.ts";
 import { HOUR_MS, MIB } from "../../base/units.ts";
 import { PART_LISTS_LEVEL } from "../../metadata/feature-levels.ts";
 import type { ArchiveOptions } from "../node-options.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
-import { atMost, callerOf, forEachOf, repeat } from "../waiting.ts";
+import { atMost, callerOf, repeat } from "../waiting.ts";
 import { ArchiveFailures, type ArchiveTask } from "./archive-failures.ts";
 import { captureTopic, readBlock } from "./backups.ts";
 

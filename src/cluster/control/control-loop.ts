@@ -30,6 +30,7 @@
 
 import { SILENT_LOGGER } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
+import { forEachOf } from "../../base/for-each.ts";
 import { CATALOGUE_PARTITION_ID, CATALOGUE_REPLICA_ID } from "../../metadata/catalogue-state.ts";
 import { FIRST_GUARDED_LEVEL } from "../../metadata/feature-levels.ts";
 import { type PlaceProposal, planChange, planTopic } from "../../metadata/placement.ts";
@@ -43,7 +44,7 @@ import { inspectFolders } from "../replicas/replica-files.ts";
 import type { TopicPartition } from "../replicas/topic-partition.ts";
 import { joinCluster } from "../startup/bootstrap.ts";
 import type { Survey } from "../status/survey.ts";
-import { callerOf, forEachOf } from "../waiting.ts";
+import { callerOf } from "../waiting.ts";
 import { MembershipController } from "./membership.ts";
 import { TransferBackoff } from "./transfer-backoff.ts";
 

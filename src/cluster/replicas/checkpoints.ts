@@ -1,6 +1,7 @@
 import { Histogram } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
-import { forEachOf, orDiskFull } from "../waiting.ts";
+import { forEachOf } from "../../base/for-each.ts";
+import { orDiskFull } from "../waiting.ts";
 import type { LocalNode } from "./reconciler.ts";
 import type { TopicPartition } from "./topic-partition.ts";
 

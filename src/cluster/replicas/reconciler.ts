@@ -1,4 +1,5 @@
 import { hasReason, type InvariantError, isFatal, ProglogError } from "../../base/errors.ts";
+import { forEachOf } from "../../base/for-each.ts";
 import { Serial } from "../../base/serial.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import {
@@ -16,7 +17,7 @@ import { checkKnownTopicName } from "../../topics/names.ts";
 import { partitionOf, partitionRequired } from "../../topics/partitioning.ts";
 import { TopicHandle } from "../../topics/topic.ts";
 import type { NodeContext } from "../context.ts";
-import { forEachOf, orDiskFull } from "../waiting.ts";
+import { orDiskFull } from "../waiting.ts";
 import type { CatalogueClient, CataloguePartition } from "./catalogue-replica.ts";
 import { removeReplica } from "./replica-files.ts";
 import {
