@@ -16,7 +16,7 @@ export const OUTCOME = {
 } as const satisfies Readonly<Record<string, Outcome>>;
 
 /** A google.protobuf.Duration. */
-interface Duration {
+export interface Duration {
   readonly seconds: bigint;
   readonly nanos: number;
 }
@@ -40,7 +40,7 @@ export interface SettleCall {
 type ReceiveCall = SettleCall & { readonly maxRecords: number; readonly wait: Duration };
 
 /** A record with its offset. */
-type Delivered = { readonly record?: { readonly offset: bigint } | undefined };
+export type Delivered = { readonly record?: { readonly offset: bigint } | undefined };
 
 interface CallOptions {
   readonly timeoutMs: number;
@@ -79,7 +79,7 @@ export interface Delivery<R extends Delivered> {
   openOffset: bigint;
 }
 
-interface GroupMemberOptions<R extends Delivered> {
+export interface GroupMemberOptions<R extends Delivered> {
   readonly groups: GroupCalls<R>;
   /** Reads what these calls threw. */
   readonly failureOf: (thrown: unknown) => CallFailure;
@@ -87,6 +87,8 @@ interface GroupMemberOptions<R extends Delivered> {
   readonly random: JitterSource;
   readonly topic: string;
   readonly group: string;
+  /** Its name, which no earlier member of this partition may have had. The default is a random one. */
+  readonly member?: string;
   /** Longest wait for an answer beyond the time that the call may wait for records. */
   readonly answerMs: number;
   /** How long a lost connection is made again; the first call must succeed, so that a wrong address fails. */
@@ -101,20 +103,10 @@ interface GroupMemberOptions<R extends Delivered> {
   readonly onTaken?: (count: number) => void;
 }
 
-/** One member of a group: receives records, and says what became of them. Not for several loops at once. */
-export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>) {
-  const { groups, clock, topic, group, answerMs, signal } = options;
-  /** Never used again, so that a new process does not get what an old one had. */
-  const member = randomId();
-  let receives = 0n;
-  let settles = 0n;
-  /** They go with the next call. */
-  let waiting: Settlement[] = [];
-  /** The last call of Receive, as long as it has no answer: it may have settled them, and got records. */
-  let unanswered: ReceiveCall | undefined;
-  let wasAnswered = false;
-
-  /** Retries a call with backoff until it has a response. The server recognizes a retry by its sequence number. */
+/** `repeat` retries a call with backoff until it has a response, which it returns with the time of the last attempt. */
+export function retrier(options: Omit<GroupMemberOptions<Delivered>, "groups">) {
+  const { clock, signal } = options;
+  const state = { wasAnswered: false };
   const repeat = async <T>(
     call: (onSend: () => void) => Promise<T>,
   ): Promise<[answer: T, sentMs: number]> => {
@@ -129,13 +121,13 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
       try {
         const answer = await call(onSend);
         if (lostMs !== undefined) options.onResumed?.();
-        wasAnswered = true;
+        state.wasAnswered = true;
         return [answer, sentMs];
       } catch (thrown) {
         signal.throwIfAborted();
         const failure = options.failureOf(thrown);
         const isLate = lostMs !== undefined && sentMs - lostMs > options.giveUpMs;
-        if (!(wasAnswered || options.waitsForServer) || !failure.isRetryable || isLate)
+        if (!(state.wasAnswered || options.waitsForServer) || !failure.isRetryable || isLate)
           throw thrown;
         if (lostMs === undefined) options.onLost?.(failure);
         lostMs ??= sentMs;
@@ -143,6 +135,25 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
       await pause(clock, backoff.nextDelayMs(), signal);
     }
   };
+  return { repeat, state };
+}
+
+export type GroupMember<R extends Delivered> = ReturnType<typeof groupMember<R>>;
+
+/** One member of a group: receives records, and says what became of them. Not for several loops at once. */
+export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>) {
+  const { groups, clock, topic, group, answerMs, signal } = options;
+  /** Never used again, so that a new process does not get what an old one had. */
+  const member = options.member ?? randomId();
+  let receives = 0n;
+  let settles = 0n;
+  /** They go with the next call. */
+  let waiting: Settlement[] = [];
+  /** The last call of Receive, as long as it has no answer: it may have settled them, and got records. */
+  let unanswered: ReceiveCall | undefined;
+  // The server recognizes a retry by its sequence number.
+  const { repeat, state } = retrier(options);
+
   const sendSettlements = (settlements: Settlement[], timeoutMs: number) => {
     settles += 1n;
     return groups.settle({ topic, group, member, sequence: settles, settlements }, { timeoutMs });
@@ -186,7 +197,7 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
       const request = {
         ...{ topic, group, member, sequence: receives, settlements: waiting, maxRecords },
         // The first answer tells that the server is the right one: then it may be lost while a call waits.
-        wait: toDuration(wasAnswered ? waitMs : 0),
+        wait: toDuration(state.wasAnswered ? waitMs : 0),
       };
       const call = { timeoutMs: waitMs + answerMs, signal };
       unanswered = request;
@@ -223,6 +234,15 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
       } catch {
         waiting = [...sent, ...waiting];
       }
+    },
+    /** Tells the server what was passed to `settle`, with the retries of `receive`. @throws as `receive` */
+    async drain(): Promise<void> {
+      if (waiting.length === 0) return;
+      settles += 1n;
+      const request = { topic, group, member, sequence: settles, settlements: waiting };
+      const [{ lostCount }] = await repeat(() => groups.settle(request, { timeoutMs: answerMs }));
+      waiting = [];
+      if (lostCount > 0) options.onTaken?.(lostCount);
     },
     /**
      * Settles what was passed to `settle`, and gives back what an interrupted call has got: others would wait for it
@@ -268,7 +288,7 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
   };
 }
 
-function toDuration(ms: number): Duration {
+export function toDuration(ms: number): Duration {
   const seconds = Math.floor(ms / 1_000);
   return { seconds: BigInt(seconds), nanos: Math.round((ms - seconds * 1_000) * 1_000_000) };
 }

@@ -128,6 +128,16 @@ export function numberIn(message: Uint8Array, tag: number): number {
   return found;
 }
 
+/** The contents of all fields with this tag, which has a length. */
+export function contentsOf(message: Uint8Array, tag: number): Uint8Array[] {
+  const contents: Uint8Array[] = [];
+  const field = new FieldCursor();
+  field.reset(message);
+  while (field.next())
+    if (field.tag === tag) contents.push(message.subarray(field.start, field.end));
+  return contents;
+}
+
 /** Encodes the content of a repeated integer field. */
 export function encodePacked(numbers: readonly number[]): Uint8Array {
   const writer = new ByteWriter();

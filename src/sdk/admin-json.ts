@@ -8,6 +8,7 @@ import type {
   Caller,
   Grant,
   GroupInfo,
+  GroupProgress,
   GroupSettings,
   Limits,
   LogStatus,
@@ -217,17 +218,32 @@ function decodeStatus(status: unknown): LogStatus {
 }
 
 export function decodeGroup(json: unknown): GroupInfo {
-  const { topic, name, createTime, settings, effectiveSettings, status = {} } = json as Json;
-  const field = (key: string) => (status as Json)[key];
-  const count = (key: string) => countOf(field(key));
-  const optional = (key: string) => (field(key) === undefined ? undefined : count(key));
-  const limit = fromEnum("REACHED_LIMIT", field("reachedLimit") ?? UNSPECIFIED);
+  const { topic, name, createTime, settings, effectiveSettings, status = {}, ...rest } = json as Json;
+  const partitions = (rest["partitions"] as Json[] | undefined)?.map((one) => ({
+    partition: countOf(one["partition"]),
+    progress: one["status"] === undefined ? undefined : decodeProgress(one["status"]),
+    error: one["error"] === undefined ? undefined : `${one["error"]}`,
+    isMissing: one["missing"] === true,
+    hasOtherSettings: one["settingsDiffer"] === true,
+  }));
   return {
     topic: `${topic}`,
     name: `${name}`,
     createTime: timeOf(createTime),
     settings: decodeFields(GROUP_FIELDS, effectiveSettings),
     ownSettings: decodeFields(GROUP_FIELDS, settings),
+    ...decodeProgress(status),
+    isIncomplete: rest["incomplete"] === true,
+    ...(partitions && { partitions, position: undefined, oldestOpenOffset: undefined }),
+  };
+}
+
+function decodeProgress(status: unknown): GroupProgress {
+  const field = (key: string) => (status as Json)[key];
+  const count = (key: string) => countOf(field(key));
+  const optional = (key: string) => (field(key) === undefined ? undefined : count(key));
+  const limit = fromEnum("REACHED_LIMIT", field("reachedLimit") ?? UNSPECIFIED);
+  return {
     lag: count("lagRecords"),
     position: count("position"),
     oldestOpenOffset: count("oldestOpenOffset"),

@@ -2,7 +2,7 @@
  * Manages topics, consumer groups and access from a program. It is an entry of its own, so that pages that only append and
  * read do not load it. See docs/guides/typescript.md for examples.
  */
-import { partitionName } from "../base/partitions.ts";
+import { partitionName, topicOfName } from "../base/partitions.ts";
 import { layoutOf } from "../client-core/partition-layout.ts";
 import { AdminCalls } from "./admin-calls.ts";
 import {
@@ -24,7 +24,7 @@ import {
   TOPIC_FIELDS,
   timeOf,
 } from "./admin-json.ts";
-import type { Admin, CreateOptions, Limits, Position } from "./admin-types.ts";
+import type { Admin, CreateOptions, DeadLetterRef, Limits, Position } from "./admin-types.ts";
 import { readStart } from "./arguments.ts";
 import { listDeadLetters } from "./dead-letters.ts";
 import { checkKnown, invalid, toChoice, toCount, toName } from "./input.ts";
@@ -112,14 +112,24 @@ function topicMethods(calls: AdminCalls): Methods<"Topic" | "Topics"> {
   };
 }
 
+const ALL_PARTITIONS = { includePartitions: true };
+
+/** Makes a change whose request must say that it accepts a partitioned topic. Servers before 0.5.0 refuse that field. */
+function changeGroup<T>(request: object, call: (request: object) => Promise<T>): Promise<T> {
+  return call(request).catch((thrown: LogError) => {
+    if (thrown.reason !== "PARTITION_REQUIRED") throw thrown;
+    return call({ ...request, ...ALL_PARTITIONS });
+  });
+}
+
 function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
   const get = (topic: string, group: string) =>
-    calls.repeatable("GroupService/GetGroup", groupOf(topic, group));
+    calls.repeatable("GroupService/GetGroup", { ...groupOf(topic, group), ...ALL_PARTITIONS });
   const updateGroup = async (topic: string, name: string, changes: object) => {
     const change = encodeChanges(GROUP_FIELDS, changes);
     const request = { ...groupOf(topic, name), ...change };
     const { group } = await (change
-      ? calls.repeatable("GroupService/UpdateGroup", request)
+      ? changeGroup(request, (sent) => calls.repeatable("GroupService/UpdateGroup", sent))
       : get(topic, name));
     return decodeGroup(group);
   };
@@ -128,7 +138,7 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
       const encoded = encodeFields(GROUP_FIELDS, options, "from", "ifExists");
       const { from = "start", ifExists, order, ...settings } = options;
       const request = { ...groupOf(topic, group), ...startOf(from), settings: encoded };
-      const created = await create(calls, "GroupService/CreateGroup", request, ifExists);
+      const created = await changeGroup(request, (sent) => create(calls, "GroupService/CreateGroup", sent, ifExists));
       if (created !== undefined) return decodeGroup(created["group"]);
       const existing = await updateGroup(topic, group, {});
       if (ifExists !== "update") return existing;
@@ -147,17 +157,24 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
       };
     },
     listGroups: async (topic) =>
-      (await calls.list("GroupService/ListGroups", topicOf(topic), "groups")).map(decodeGroup),
+      (await calls.list("GroupService/ListGroups", { ...topicOf(topic), ...ALL_PARTITIONS }, "groups")).map(decodeGroup),
     updateGroup,
     async deleteGroup(topic, group) {
       await calls.once("GroupService/DeleteGroup", groupOf(topic, group));
     },
     async seekGroup(topic, group, to) {
       const names = groupOf(topic, group);
-      // A retry must not skip the records that were appended in the meantime.
-      const start = to === "start" ? {} : await resolve(calls, topic, to);
-      const moved = await calls.repeatable("GroupService/MoveGroup", { ...names, ...start });
-      return countOf(moved["offset"]);
+      try {
+        // A retry must not skip the records that were appended in the meantime.
+        const start = to === "start" ? {} : await resolve(calls, topic, to);
+        const moved = await calls.repeatable("GroupService/MoveGroup", { ...names, ...start });
+        return countOf(moved["offset"]);
+      } catch (thrown) {
+        if ((thrown as LogError).reason !== "PARTITION_REQUIRED") throw thrown;
+        const request = { ...names, ...(to !== "start" && startOf(to)), ...ALL_PARTITIONS };
+        await calls[to === "end" ? "once" : "repeatable"]("GroupService/MoveGroup", request);
+        return undefined;
+      }
     },
   };
 }
@@ -165,6 +182,13 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
 function deadLetterMethods(calls: AdminCalls): Methods<"DeadLetters"> {
   const settle = async (method: string, request: object) =>
     countOf((await calls.once(`GroupService/${method}`, request))["count"]);
+  /** Makes no call for an empty list, which for the server means all. */
+  const settleEach = async (method: string, names: { readonly topic: string }, which: readonly DeadLetterRef[]) => {
+    let count = 0;
+    for (const [topic, offsets] of offsetsByPartition(names.topic, which))
+      count += await settle(method, { ...names, topic, offsets });
+    return count;
+  };
   return {
     async listDeadLetters(topic, group, options = {}) {
       checkKnown(options, ["limit"]);
@@ -174,18 +198,17 @@ function deadLetterMethods(calls: AdminCalls): Methods<"DeadLetters"> {
     async retryDeadLetters(topic, group, which) {
       const names = groupOf(topic, group);
       if (which === "all") return await settle("RetryAside", names);
-      // For the server, an empty list means all.
-      const offsets = offsetsOf(which);
-      return offsets.length === 0 ? 0 : await settle("RetryAside", { ...names, offsets });
+      return await settleEach("RetryAside", names, which);
     },
     async skipDeadLetters(topic, group, which) {
       const names = groupOf(topic, group);
-      const all = async () =>
-        (await calls.list("GroupService/ListAside", names, "records")).map(({ offset }) =>
-          countOf(offset),
-        );
-      const offsets = which === "all" ? await all() : offsetsOf(which);
-      return offsets.length === 0 ? 0 : await settle("SkipAside", { ...names, offsets });
+      if (which !== "all") return await settleEach("SkipAside", names, which);
+      const listed = await calls.list("GroupService/ListAside", { ...names, ...ALL_PARTITIONS }, "records");
+      const letters = listed.map(({ offset, partition }) => ({
+        offset: countOf(offset),
+        partition: partition === undefined ? undefined : countOf(partition),
+      }));
+      return await settleEach("SkipAside", names, letters);
     },
   };
 }
@@ -283,9 +306,21 @@ function startOf(position: Position) {
   return { offset, lastRecords, appendTimeUnixUs: timeUs };
 }
 
-function offsetsOf(offsets: readonly number[]): number[] {
-  if (!Array.isArray(offsets)) throw invalid(offsets, "offsets", 'an array of offsets, or "all"');
-  return offsets.map((offset) => toCount(offset, "an offset"));
+/** The offsets of dead letters, by the name of their topic or partition. */
+function offsetsByPartition(topic: string, letters: readonly DeadLetterRef[]) {
+  if (!Array.isArray(letters)) throw invalid(letters, "offsets", 'an array of offsets, or "all"');
+  const byName = new Map<string, number[]>();
+  for (const letter of letters) {
+    const { offset = letter, partition } = Object(letter);
+    const name =
+      partition === undefined
+        ? topic
+        : partitionName(topicOfName(topic), toCount(partition, "a partition"));
+    const offsets = byName.get(name) ?? [];
+    offsets.push(toCount(offset, "an offset"));
+    byName.set(name, offsets);
+  }
+  return byName;
 }
 
 function topicOf(topic: string) {

@@ -1,13 +1,14 @@
-import { ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
+import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
+import { parsePartitionName } from "../base/partitions.ts";
 import { ConsumedRecord } from "../client-core/consumed-record.ts";
 import {
-  type GroupCalls,
   lengthOf,
   type SettleCall,
   type Settlement,
 } from "../client-core/group-member.ts";
+import type { PartitionedGroupCalls } from "../client-core/group-scheduler.ts";
 import type { ReadStart } from "../client-core/reader.ts";
-import { encodeDuration, encodePacked, FieldCursor, int64At } from "../client-core/wire.ts";
+import { encodeDuration, encodePacked, FieldCursor, int64At, contentsOf, numberIn } from "../client-core/wire.ts";
 import {
   CREATE_GROUP_REQUEST_APPEND_TIME_UNIX_US_TAG,
   CREATE_GROUP_REQUEST_GROUP_TAG,
@@ -15,6 +16,8 @@ import {
   CREATE_GROUP_REQUEST_OFFSET_TAG,
   CREATE_GROUP_REQUEST_TOPIC_TAG,
   DURATION_NANOS_TAG,
+CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG, GET_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG, GET_GROUP_RESPONSE_GROUP_TAG, GROUP_PARTITIONS_TAG, GROUP_PARTITION_MISSING_TAG,
+FIND_READY_PARTITIONS_REQUEST_TOPIC_TAG, FIND_READY_PARTITIONS_REQUEST_GROUP_TAG, FIND_READY_PARTITIONS_REQUEST_WAIT_TAG, FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG, FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG, UNAVAILABLE_PARTITION_PARTITION_TAG, UNAVAILABLE_PARTITION_REASON_TAG, UNAVAILABLE_PARTITION_ERROR_TAG,
   DURATION_SECONDS_TAG,
   GET_GROUP_REQUEST_GROUP_TAG,
   GET_GROUP_REQUEST_TOPIC_TAG,
@@ -68,7 +71,7 @@ export interface GroupRecord {
 }
 
 /** The calls of a member with `fetch`. */
-export function groupCalls(calls: FetchCalls): GroupCalls<GroupRecord> {
+export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord> {
   return {
     async receive(request, { signal, onSend }) {
       const body = encodeSettleCall(request)
@@ -78,13 +81,38 @@ export function groupCalls(calls: FetchCalls): GroupCalls<GroupRecord> {
       body.u8(RECEIVE_REQUEST_WAIT_TAG).sized(encodeDuration(waitMs));
       const method = "GroupService/Receive";
       const answer = await calls.call(method, body.finish(), signal, waitMs, onSend);
-      return decodeAnswer(answer, RECEIVED);
+      return decodeAnswer(answer, RECEIVED, parsePartitionName(request.topic)?.partition);
     },
     async settle(request) {
       const body = encodeSettleCall(request).finish();
       return decodeAnswer(await calls.call("GroupService/Settle", body), SETTLED);
     },
+    async findReadyPartitions({ topic, group, wait }, { signal }) {
+      const waitMs = lengthOf(wait);
+      const body = new ByteWriter().u8(FIND_READY_PARTITIONS_REQUEST_TOPIC_TAG).text(topic);
+      body.u8(FIND_READY_PARTITIONS_REQUEST_GROUP_TAG).text(group);
+      body.u8(FIND_READY_PARTITIONS_REQUEST_WAIT_TAG).sized(encodeDuration(waitMs));
+      const method = "GroupService/FindReadyPartitions";
+      return decodeReady(await calls.call(method, body.finish(), signal, waitMs));
+    },
   };
+}
+
+function decodeReady(answer: Uint8Array) {
+  const readyPartitions: number[] = [];
+  for (const packed of contentsOf(answer, FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG)) {
+    const reader = new ByteReader(packed);
+    while (reader.remaining > 0) readyPartitions.push(reader.varint());
+  }
+  const textIn = (message: Uint8Array, tag: number) =>
+    new TextDecoder().decode(contentsOf(message, tag)[0]);
+  const unavailable = contentsOf(answer, FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG);
+  const unavailablePartitions = unavailable.map((message) => ({
+    partition: numberIn(message, UNAVAILABLE_PARTITION_PARTITION_TAG),
+    reason: textIn(message, UNAVAILABLE_PARTITION_REASON_TAG),
+    error: textIn(message, UNAVAILABLE_PARTITION_ERROR_TAG),
+  }));
+  return { readyPartitions, unavailablePartitions };
 }
 
 /** Encodes a SettleRequest. A ReceiveRequest has the same fields with the same tags, and more. */
@@ -122,7 +150,7 @@ function encodeSettlement({
   return writer.u8(SETTLEMENT_REASON_TAG).text(reason.toWellFormed()).finish();
 }
 
-function decodeAnswer(answer: Uint8Array, tags: ResponseTags) {
+function decodeAnswer(answer: Uint8Array, tags: ResponseTags, partition?: number) {
   const records: GroupRecord[] = [];
   let deliveryId = 0n;
   let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
@@ -131,7 +159,7 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags) {
   field.reset(answer);
   while (field.next()) {
     const content = () => answer.subarray(field.start, field.end);
-    if (field.tag === tags.records) records.push(decodeRecord(content()));
+    if (field.tag === tags.records) records.push(decodeRecord(content(), partition));
     else if (field.tag === tags.deliveryId) deliveryId = int64At(answer, field);
     else if (field.tag === tags.lease) leaseEndsAfter = decodeDuration(content());
     else if (field.tag === tags.lostCount) lostCount = field.safeInteger();
@@ -139,7 +167,7 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags) {
   return { records, deliveryId, leaseEndsAfter, lostCount };
 }
 
-function decodeRecord(message: Uint8Array): GroupRecord {
+function decodeRecord(message: Uint8Array, partition: number | undefined): GroupRecord {
   const record = new ConsumedRecord();
   let attempt = 0;
   const field = new FieldCursor();
@@ -148,7 +176,7 @@ function decodeRecord(message: Uint8Array): GroupRecord {
     if (field.tag === RECEIVED_RECORD_RECORD_TAG) record.decode(message, field.start, field.end);
     else if (field.tag === RECEIVED_RECORD_ATTEMPT_TAG) attempt = field.safeInteger();
   }
-  return { record: { offset: BigInt(record.offset) }, received: new Received(record), attempt };
+  return { record: { offset: BigInt(record.offset) }, received: new Received(record, partition), attempt };
 }
 
 function decodeDuration(message: Uint8Array) {
@@ -168,7 +196,7 @@ const START = {
   timeUs: CREATE_GROUP_REQUEST_APPEND_TIME_UNIX_US_TAG,
 } as const;
 
-/** Creates the consumer group unless it exists. */
+/** Creates the consumer group unless it exists. It completes one that exists in only some partitions. */
 export async function createGroup(
   calls: FetchCalls,
   topic: string,
@@ -180,10 +208,15 @@ export async function createGroup(
     .text(topic)
     .u8(GET_GROUP_REQUEST_GROUP_TAG)
     .text(group)
+    .u8(GET_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG)
+    .u8(1)
     .finish();
   try {
-    await calls.call("GroupService/GetGroup", names);
-    return;
+    const answer = await calls.call("GroupService/GetGroup", names);
+    const partitions = contentsOf(answer, GET_GROUP_RESPONSE_GROUP_TAG).flatMap((found) =>
+      contentsOf(found, GROUP_PARTITIONS_TAG),
+    );
+    if (partitions.every((one) => numberIn(one, GROUP_PARTITION_MISSING_TAG) === 0)) return;
   } catch (thrown) {
     if (calls.failureOf(thrown).reason !== "GROUP_NOT_FOUND") throw thrown;
   }
@@ -193,8 +226,14 @@ export async function createGroup(
     const value = start[name as keyof typeof START];
     if (value !== undefined) request.u8(tag).varint(value);
   }
+  const create = (body: Uint8Array) => calls.call("GroupService/CreateGroup", body);
+  const plain = request.finish();
   try {
-    await calls.call("GroupService/CreateGroup", request.finish());
+    await create(plain).catch((thrown) => {
+      if (calls.failureOf(thrown).reason !== "PARTITION_REQUIRED") throw thrown;
+      // Older servers refuse this field.
+      return create(Uint8Array.of(...plain, CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG, 1));
+    });
   } catch (thrown) {
     if (calls.failureOf(thrown).reason !== "GROUP_EXISTS") throw thrown;
   }

@@ -12,19 +12,10 @@ export const OUTCOME = {
 };
 /** A lease is renewed when half of it is left, and then as often as this while that fails. */
 const RENEW_MS_MIN = 200;
-/** One member of a group: receives records, and says what became of them. Not for several loops at once. */
-export function groupMember(options) {
-    const { groups, clock, topic, group, answerMs, signal } = options;
-    /** Never used again, so that a new process does not get what an old one had. */
-    const member = randomId();
-    let receives = 0n;
-    let settles = 0n;
-    /** They go with the next call. */
-    let waiting = [];
-    /** The last call of Receive, as long as it has no answer: it may have settled them, and got records. */
-    let unanswered;
-    let wasAnswered = false;
-    /** Retries a call with backoff until it has a response. The server recognizes a retry by its sequence number. */
+/** `repeat` retries a call with backoff until it has a response, which it returns with the time of the last attempt. */
+export function retrier(options) {
+    const { clock, signal } = options;
+    const state = { wasAnswered: false };
     const repeat = async (call) => {
         const backoff = new Backoff(options.random);
         let lostMs;
@@ -38,14 +29,14 @@ export function groupMember(options) {
                 const answer = await call(onSend);
                 if (lostMs !== undefined)
                     options.onResumed?.();
-                wasAnswered = true;
+                state.wasAnswered = true;
                 return [answer, sentMs];
             }
             catch (thrown) {
                 signal.throwIfAborted();
                 const failure = options.failureOf(thrown);
                 const isLate = lostMs !== undefined && sentMs - lostMs > options.giveUpMs;
-                if (!(wasAnswered || options.waitsForServer) || !failure.isRetryable || isLate)
+                if (!(state.wasAnswered || options.waitsForServer) || !failure.isRetryable || isLate)
                     throw thrown;
                 if (lostMs === undefined)
                     options.onLost?.(failure);
@@ -54,6 +45,21 @@ export function groupMember(options) {
             await pause(clock, backoff.nextDelayMs(), signal);
         }
     };
+    return { repeat, state };
+}
+/** One member of a group: receives records, and says what became of them. Not for several loops at once. */
+export function groupMember(options) {
+    const { groups, clock, topic, group, answerMs, signal } = options;
+    /** Never used again, so that a new process does not get what an old one had. */
+    const member = options.member ?? randomId();
+    let receives = 0n;
+    let settles = 0n;
+    /** They go with the next call. */
+    let waiting = [];
+    /** The last call of Receive, as long as it has no answer: it may have settled them, and got records. */
+    let unanswered;
+    // The server recognizes a retry by its sequence number.
+    const { repeat, state } = retrier(options);
     const sendSettlements = (settlements, timeoutMs) => {
         settles += 1n;
         return groups.settle({ topic, group, member, sequence: settles, settlements }, { timeoutMs });
@@ -101,7 +107,7 @@ export function groupMember(options) {
             const request = {
                 ...{ topic, group, member, sequence: receives, settlements: waiting, maxRecords },
                 // The first answer tells that the server is the right one: then it may be lost while a call waits.
-                wait: toDuration(wasAnswered ? waitMs : 0),
+                wait: toDuration(state.wasAnswered ? waitMs : 0),
             };
             const call = { timeoutMs: waitMs + answerMs, signal };
             unanswered = request;
@@ -135,6 +141,17 @@ export function groupMember(options) {
             catch {
                 waiting = [...sent, ...waiting];
             }
+        },
+        /** Tells the server what was passed to `settle`, with the retries of `receive`. @throws as `receive` */
+        async drain() {
+            if (waiting.length === 0)
+                return;
+            settles += 1n;
+            const request = { topic, group, member, sequence: settles, settlements: waiting };
+            const [{ lostCount }] = await repeat(() => groups.settle(request, { timeoutMs: answerMs }));
+            waiting = [];
+            if (lostCount > 0)
+                options.onTaken?.(lostCount);
         },
         /**
          * Settles what was passed to `settle`, and gives back what an interrupted call has got: others would wait for it
@@ -184,7 +201,7 @@ export function groupMember(options) {
         },
     };
 }
-function toDuration(ms) {
+export function toDuration(ms) {
     const seconds = Math.floor(ms / 1_000);
     return { seconds: BigInt(seconds), nanos: Math.round((ms - seconds * 1_000) * 1_000_000) };
 }

@@ -114,6 +114,16 @@ export function numberIn(message, tag) {
             found = field.safeInteger();
     return found;
 }
+/** The contents of all fields with this tag, which has a length. */
+export function contentsOf(message, tag) {
+    const contents = [];
+    const field = new FieldCursor();
+    field.reset(message);
+    while (field.next())
+        if (field.tag === tag)
+            contents.push(message.subarray(field.start, field.end));
+    return contents;
+}
 /** Encodes the content of a repeated integer field. */
 export function encodePacked(numbers) {
     const writer = new ByteWriter();

@@ -159,17 +159,31 @@ function decodeStatus(status) {
     };
 }
 export function decodeGroup(json) {
-    const { topic, name, createTime, settings, effectiveSettings, status = {} } = json;
-    const field = (key) => status[key];
-    const count = (key) => countOf(field(key));
-    const optional = (key) => (field(key) === undefined ? undefined : count(key));
-    const limit = fromEnum("REACHED_LIMIT", field("reachedLimit") ?? UNSPECIFIED);
+    const { topic, name, createTime, settings, effectiveSettings, status = {}, ...rest } = json;
+    const partitions = rest["partitions"]?.map((one) => ({
+        partition: countOf(one["partition"]),
+        progress: one["status"] === undefined ? undefined : decodeProgress(one["status"]),
+        error: one["error"] === undefined ? undefined : `${one["error"]}`,
+        isMissing: one["missing"] === true,
+        hasOtherSettings: one["settingsDiffer"] === true,
+    }));
     return {
         topic: `${topic}`,
         name: `${name}`,
         createTime: timeOf(createTime),
         settings: decodeFields(GROUP_FIELDS, effectiveSettings),
         ownSettings: decodeFields(GROUP_FIELDS, settings),
+        ...decodeProgress(status),
+        isIncomplete: rest["incomplete"] === true,
+        ...(partitions && { partitions, position: undefined, oldestOpenOffset: undefined }),
+    };
+}
+function decodeProgress(status) {
+    const field = (key) => status[key];
+    const count = (key) => countOf(field(key));
+    const optional = (key) => (field(key) === undefined ? undefined : count(key));
+    const limit = fromEnum("REACHED_LIMIT", field("reachedLimit") ?? UNSPECIFIED);
+    return {
         lag: count("lagRecords"),
         position: count("position"),
         oldestOpenOffset: count("oldestOpenOffset"),

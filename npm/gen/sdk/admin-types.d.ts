@@ -117,7 +117,8 @@ export interface LogStatus {
     /** Set while the topic has so many IDs that it remembers them for less than `deduplicationWindow`, in milliseconds. */
     readonly shortenedDeduplicationWindow: number | undefined;
 }
-export interface GroupInfo {
+/** For a partitioned topic, the counts are sums over its partitions. */
+export interface GroupInfo extends GroupProgress {
     readonly topic: string;
     readonly name: string;
     readonly createTime: Date | undefined;
@@ -125,15 +126,31 @@ export interface GroupInfo {
     readonly settings: Reported<GroupSettings>;
     /** The settings that were set for this group. */
     readonly ownSettings: Reported<GroupSettings>;
+    /** The group in each partition. Present only for a partitioned topic. */
+    readonly partitions?: readonly GroupPartition[];
+    /** True if the progress of a partition is unknown. All counts are then lower bounds. */
+    readonly isIncomplete: boolean;
+}
+export interface GroupPartition {
+    readonly partition: number;
+    /** Undefined if it is unknown, for the reason in `error`. */
+    readonly progress: GroupProgress | undefined;
+    readonly error: string | undefined;
+    /** True if an interrupted `createGroup` or `deleteGroup` has left the partition without the group. Repeat that call. */
+    readonly isMissing: boolean;
+    /** True if an interrupted `updateGroup` has left the partition with other settings. Repeat that call. */
+    readonly hasOtherSettings: boolean;
+}
+export interface GroupProgress {
     /**
      * The number of records that the group still has to process, without dead letters and records that are not due. It is a
      * lower bound while `blockedRecords` is undefined.
      */
     readonly lag: number;
-    /** The group has read the topic up to this offset. */
-    readonly position: number;
-    /** The offset of the oldest record that is neither done nor skipped, or the topic's next offset. */
-    readonly oldestOpenOffset: number;
+    /** The group has read the topic up to this offset. Undefined for a whole partitioned topic. */
+    readonly position: number | undefined;
+    /** The offset of the oldest record that is neither done nor skipped, or the next offset. Undefined like `position`. */
+    readonly oldestOpenOffset: number | undefined;
     readonly oldestOpenTime: Date | undefined;
     readonly inFlightRecords: number;
     /** The number of records that await redelivery. */
@@ -164,8 +181,12 @@ export interface GroupDetails extends GroupInfo {
         readonly inFlightRecords: number;
     }[];
 }
+/** An offset, or a dead letter as `listDeadLetters` returns it. A partitioned topic needs the partition. */
+export type DeadLetterRef = number | Pick<DeadLetter, "offset" | "partition">;
 export interface DeadLetter {
     readonly offset: number;
+    /** Present only if the topic is partitioned. */
+    readonly partition?: number | undefined;
     /** The number of failed attempts. */
     readonly attempts: number;
     /** What the handler threw, truncated to 200 bytes, or a note that the lease expired. */
@@ -247,17 +268,18 @@ export interface Admin {
     deleteGroup(topic: string, group: string): Promise<void>;
     /**
      * Moves a consumer group, to replay or skip records. It continues there once its records in flight are settled.
-     * @returns the offset at which it continues
+     * On a partitioned topic, an offset or a number of last records needs the name of one partition, such as `events~3`.
+     * @returns the offset at which it continues, or undefined for a whole partitioned topic
      */
-    seekGroup(topic: string, group: string, to: Position): Promise<number>;
-    /** Lists the dead letters of a consumer group in offset order. @param options `limit` defaults to all of them */
+    seekGroup(topic: string, group: string, to: Position): Promise<number | undefined>;
+    /** Lists the dead letters of a consumer group by partition and offset. @param options `limit` defaults to all of them */
     listDeadLetters(topic: string, group: string, options?: {
         readonly limit?: number;
     }): Promise<DeadLetter[]>;
     /** Delivers dead letters again, starting at attempt 1. @returns how many of the offsets were dead letters */
-    retryDeadLetters(topic: string, group: string, offsets: readonly number[] | "all"): Promise<number>;
+    retryDeadLetters(topic: string, group: string, offsets: readonly DeadLetterRef[] | "all"): Promise<number>;
     /** Marks dead letters as done, which unblocks their keys. @returns how many of the offsets were dead letters */
-    skipDeadLetters(topic: string, group: string, offsets: readonly number[] | "all"): Promise<number>;
+    skipDeadLetters(topic: string, group: string, offsets: readonly DeadLetterRef[] | "all"): Promise<number>;
     /** Creates an access token. After the first token or grant, the server refuses callers without a grant. */
     createToken(name: string, options: {
         readonly grants: readonly Grant[];

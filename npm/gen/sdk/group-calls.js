@@ -1,8 +1,9 @@
 // Generated from src/sdk/group-calls.ts by "npm run generate". Do not edit.
-import { ByteWriter, EMPTY_BYTES } from "../base/bytes.js";
+import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.js";
+import { parsePartitionName } from "../base/partitions.js";
 import { ConsumedRecord } from "../client-core/consumed-record.js";
 import { lengthOf, } from "../client-core/group-member.js";
-import { encodeDuration, encodePacked, FieldCursor, int64At } from "../client-core/wire.js";
+import { encodeDuration, encodePacked, FieldCursor, int64At, contentsOf, numberIn } from "../client-core/wire.js";
 import { Received } from "./values.js";
 const RECEIVED = {
     records: /* RECEIVE_RESPONSE_RECORDS_TAG */ 0x0a,
@@ -25,13 +26,37 @@ export function groupCalls(calls) {
             body.u8(/* RECEIVE_REQUEST_WAIT_TAG */ 0x4a).sized(encodeDuration(waitMs));
             const method = "GroupService/Receive";
             const answer = await calls.call(method, body.finish(), signal, waitMs, onSend);
-            return decodeAnswer(answer, RECEIVED);
+            return decodeAnswer(answer, RECEIVED, parsePartitionName(request.topic)?.partition);
         },
         async settle(request) {
             const body = encodeSettleCall(request).finish();
             return decodeAnswer(await calls.call("GroupService/Settle", body), SETTLED);
         },
+        async findReadyPartitions({ topic, group, wait }, { signal }) {
+            const waitMs = lengthOf(wait);
+            const body = new ByteWriter().u8(/* FIND_READY_PARTITIONS_REQUEST_TOPIC_TAG */ 0x0a).text(topic);
+            body.u8(/* FIND_READY_PARTITIONS_REQUEST_GROUP_TAG */ 0x12).text(group);
+            body.u8(/* FIND_READY_PARTITIONS_REQUEST_WAIT_TAG */ 0x4a).sized(encodeDuration(waitMs));
+            const method = "GroupService/FindReadyPartitions";
+            return decodeReady(await calls.call(method, body.finish(), signal, waitMs));
+        },
     };
+}
+function decodeReady(answer) {
+    const readyPartitions = [];
+    for (const packed of contentsOf(answer, /* FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG */ 0x0a)) {
+        const reader = new ByteReader(packed);
+        while (reader.remaining > 0)
+            readyPartitions.push(reader.varint());
+    }
+    const textIn = (message, tag) => new TextDecoder().decode(contentsOf(message, tag)[0]);
+    const unavailable = contentsOf(answer, /* FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG */ 0x12);
+    const unavailablePartitions = unavailable.map((message) => ({
+        partition: numberIn(message, /* UNAVAILABLE_PARTITION_PARTITION_TAG */ 0x08),
+        reason: textIn(message, /* UNAVAILABLE_PARTITION_REASON_TAG */ 0x12),
+        error: textIn(message, /* UNAVAILABLE_PARTITION_ERROR_TAG */ 0x1a),
+    }));
+    return { readyPartitions, unavailablePartitions };
 }
 /** Encodes a SettleRequest. A ReceiveRequest has the same fields with the same tags, and more. */
 function encodeSettleCall(request) {
@@ -61,7 +86,7 @@ function encodeSettlement({ deliveryId, offsets, outcome, reason = "", delay, })
         writer.u8(/* SETTLEMENT_DELAY_TAG */ 0x22).sized(encodeDuration(lengthOf(delay)));
     return writer.u8(/* SETTLEMENT_REASON_TAG */ 0x2a).text(reason.toWellFormed()).finish();
 }
-function decodeAnswer(answer, tags) {
+function decodeAnswer(answer, tags, partition) {
     const records = [];
     let deliveryId = 0n;
     let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
@@ -71,7 +96,7 @@ function decodeAnswer(answer, tags) {
     while (field.next()) {
         const content = () => answer.subarray(field.start, field.end);
         if (field.tag === tags.records)
-            records.push(decodeRecord(content()));
+            records.push(decodeRecord(content(), partition));
         else if (field.tag === tags.deliveryId)
             deliveryId = int64At(answer, field);
         else if (field.tag === tags.lease)
@@ -81,7 +106,7 @@ function decodeAnswer(answer, tags) {
     }
     return { records, deliveryId, leaseEndsAfter, lostCount };
 }
-function decodeRecord(message) {
+function decodeRecord(message, partition) {
     const record = new ConsumedRecord();
     let attempt = 0;
     const field = new FieldCursor();
@@ -92,7 +117,7 @@ function decodeRecord(message) {
         else if (field.tag === /* RECEIVED_RECORD_ATTEMPT_TAG */ 0x10)
             attempt = field.safeInteger();
     }
-    return { record: { offset: BigInt(record.offset) }, received: new Received(record), attempt };
+    return { record: { offset: BigInt(record.offset) }, received: new Received(record, partition), attempt };
 }
 function decodeDuration(message) {
     const duration = { seconds: 0n, nanos: 0 };
@@ -111,17 +136,21 @@ const START = {
     lastRecords: /* CREATE_GROUP_REQUEST_LAST_RECORDS_TAG */ 0x20,
     timeUs: /* CREATE_GROUP_REQUEST_APPEND_TIME_UNIX_US_TAG */ 0x28,
 };
-/** Creates the consumer group unless it exists. */
+/** Creates the consumer group unless it exists. It completes one that exists in only some partitions. */
 export async function createGroup(calls, topic, group, start) {
     const names = new ByteWriter()
         .u8(/* GET_GROUP_REQUEST_TOPIC_TAG */ 0x0a)
         .text(topic)
         .u8(/* GET_GROUP_REQUEST_GROUP_TAG */ 0x12)
         .text(group)
+        .u8(/* GET_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG */ 0x20)
+        .u8(1)
         .finish();
     try {
-        await calls.call("GroupService/GetGroup", names);
-        return;
+        const answer = await calls.call("GroupService/GetGroup", names);
+        const partitions = contentsOf(answer, /* GET_GROUP_RESPONSE_GROUP_TAG */ 0x0a).flatMap((found) => contentsOf(found, /* GROUP_PARTITIONS_TAG */ 0x4a));
+        if (partitions.every((one) => numberIn(one, /* GROUP_PARTITION_MISSING_TAG */ 0x20) === 0))
+            return;
     }
     catch (thrown) {
         if (calls.failureOf(thrown).reason !== "GROUP_NOT_FOUND")
@@ -134,8 +163,15 @@ export async function createGroup(calls, topic, group, start) {
         if (value !== undefined)
             request.u8(tag).varint(value);
     }
+    const create = (body) => calls.call("GroupService/CreateGroup", body);
+    const plain = request.finish();
     try {
-        await calls.call("GroupService/CreateGroup", request.finish());
+        await create(plain).catch((thrown) => {
+            if (calls.failureOf(thrown).reason !== "PARTITION_REQUIRED")
+                throw thrown;
+            // Older servers refuse this field.
+            return create(Uint8Array.of(...plain, /* CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG */ 0x40, 1));
+        });
     }
     catch (thrown) {
         if (calls.failureOf(thrown).reason !== "GROUP_EXISTS")

@@ -2,6 +2,7 @@
 import { Serial } from "../base/serial.js";
 import { DAY_MS } from "../base/units.js";
 import { groupMember, OUTCOME } from "../client-core/group-member.js";
+import { runPartitions } from "../client-core/group-scheduler.js";
 import { readStart } from "./arguments.js";
 import { failureReason } from "./failure-reason.js";
 import { createGroup, groupCalls } from "./group-calls.js";
@@ -24,7 +25,8 @@ const CONCURRENCY_MAX = 1_000;
 const RETRY_AFTER_MS_MAX = 7 * DAY_MS;
 /**
  * Works on the records of a group until the call's signal is aborted, with as many members as records may be in work at once: the
- * server shares the records out, those of a key to one member at a time.
+ * server shares the records out, those of a key to one member at a time. If it refuses them because the topic is
+ * partitioned, a scheduler takes their place.
  *
  * @throws {LogError} when it cannot go on
  */
@@ -53,8 +55,22 @@ export async function run(call, group, handle) {
     const turns = hasFewConnections(calls.urls) ? new Serial() : undefined;
     const members = Array.from({ length: concurrency }, () => runMember(call, group, handle, signal, turns).catch((error) => failed.abort(error)));
     await Promise.all(members);
-    if (failed.signal.aborted)
-        throw failed.signal.reason;
+    if (!failed.signal.aborted)
+        return;
+    const { reason } = failed.signal;
+    if (calls.failureOf(reason).reason !== "PARTITION_REQUIRED")
+        throw reason;
+    const worker = new Worker(call, handle, stopping);
+    await runPartitions({
+        ...memberOptions(call, group, stopping),
+        concurrency,
+        recordsMax: () => worker.atOnce,
+        work: (member, delivery) => worker.work(member, delivery),
+        onUnavailable(partitions) {
+            for (const { partition, error } of partitions)
+                call.options.onUnavailable?.(partition, error);
+        },
+    });
 }
 /** Passes one record to the handler. Never rejects. */
 async function attemptRecord({ received, attempt }, handle, schema, signal) {
@@ -82,18 +98,31 @@ function hasFewConnections(urls) {
     const isPage = Reflect.get(globalThis, "location") !== undefined;
     return isPage && urls.some((url) => url.startsWith("http:"));
 }
-/**
- * One member: works on one record after the other.
- * @param turns of the members, if only one at a time may wait for records: the others' calls would wait for it
- */
-async function runMember({ log: { calls, waitsForServer }, sender, schema }, group, handle, stopping, turns) {
-    const { clock, random, failureOf } = calls;
-    const topic = sender.topic.name;
-    const member = groupMember({
-        ...{ groups: groupCalls(calls), clock, random, failureOf, topic, group, signal: stopping },
-        ...{ answerMs: ANSWER_MS, giveUpMs: Number.POSITIVE_INFINITY, waitsForServer },
-    });
-    const work = async (delivery, leaseEnded) => {
+/** Works on the deliveries of one or more members, and adapts their size to the speed of the handler. */
+class Worker {
+    /** How many records to ask for. */
+    atOnce = 1;
+    #call;
+    #handle;
+    #stopping;
+    constructor(call, handle, stopping) {
+        this.#call = call;
+        this.#handle = handle;
+        this.#stopping = stopping;
+    }
+    async work(member, delivery) {
+        const { clock } = this.#call.log.calls;
+        const startMs = clock.monotonicMs();
+        await member.whileLeased(delivery, (leaseEnded) => this.#attempt(member, delivery, leaseEnded));
+        const tookMs = clock.monotonicMs() - startMs;
+        if (tookMs < QUICK_MS)
+            this.atOnce = Math.min(this.atOnce * 2, AT_ONCE_MAX);
+        else if (tookMs > SLOW_MS)
+            this.atOnce = Math.ceil(this.atOnce / 2);
+    }
+    async #attempt(member, delivery, leaseEnded) {
+        const { log, schema } = this.#call;
+        const { clock } = log.calls;
         const startMs = clock.monotonicMs();
         const { records } = delivery;
         let begun = 0;
@@ -115,11 +144,11 @@ async function runMember({ log: { calls, waitsForServer }, sender, schema }, gro
                 if (begun === end)
                     return;
                 // A handler that computes holds up the timer.
-                if (stopping.aborted || clock.monotonicMs() - startMs > SLOW_MS)
+                if (this.#stopping.aborted || clock.monotonicMs() - startMs > SLOW_MS)
                     return release();
                 begun += 1;
                 delivery.openOffset = record.offset;
-                const { outcome, reason, delayMs } = await attemptRecord(one, handle, schema, leaseEnded);
+                const { outcome, reason, delayMs } = await attemptRecord(one, this.#handle, schema, leaseEnded);
                 // Others may have the records already.
                 if (leaseEnded.aborted)
                     return;
@@ -133,25 +162,34 @@ async function runMember({ log: { calls, waitsForServer }, sender, schema }, gro
             cancel();
             await flushed;
         }
+    }
+}
+function memberOptions({ log, sender }, group, signal) {
+    const { calls, waitsForServer } = log;
+    const { clock, random, failureOf } = calls;
+    const topic = sender.topic.name;
+    return {
+        ...{ groups: groupCalls(calls), clock, random, failureOf, topic, group, signal },
+        ...{ answerMs: ANSWER_MS, giveUpMs: Number.POSITIVE_INFINITY, waitsForServer },
     };
-    let atOnce = 1;
+}
+/**
+ * One member: works on one record after the other.
+ * @param turns of the members, if only one at a time may wait for records: the others' calls would wait for it
+ */
+async function runMember(call, group, handle, stopping, turns) {
+    const member = groupMember(memberOptions(call, group, stopping));
+    const worker = new Worker(call, handle, stopping);
     const receive = async () => {
-        return stopping.aborted ? undefined : await member.receive(atOnce, WAIT_MS);
+        return stopping.aborted ? undefined : await member.receive(worker.atOnce, WAIT_MS);
     };
     try {
         while (!stopping.aborted) {
             if (turns !== undefined)
                 await member.flush();
             const delivery = await (turns === undefined ? receive() : turns.run(receive));
-            if (delivery === undefined)
-                continue;
-            const startMs = clock.monotonicMs();
-            await member.whileLeased(delivery, (leaseEnded) => work(delivery, leaseEnded));
-            const tookMs = clock.monotonicMs() - startMs;
-            if (tookMs < QUICK_MS)
-                atOnce = Math.min(atOnce * 2, AT_ONCE_MAX);
-            else if (tookMs > SLOW_MS)
-                atOnce = Math.ceil(atOnce / 2);
+            if (delivery !== undefined)
+                await worker.work(member, delivery);
         }
     }
     catch (thrown) {

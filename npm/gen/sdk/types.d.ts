@@ -225,6 +225,11 @@ export interface RunOptions {
      * this option, `run` fails with `GROUP_NOT_FOUND` if the group does not exist.
      */
     readonly from?: ReadOptions["from"];
+    /**
+     * Called when a partition of a partitioned topic has become unavailable, for example because it has no leader. The
+     * worker continues with the other partitions, and resumes this one when it is back.
+     */
+    readonly onUnavailable?: (partition: number, message: string) => void;
     /** Stops the worker gracefully: `run` waits for the handlers in progress and then resolves. */
     readonly signal?: AbortSignal;
 }

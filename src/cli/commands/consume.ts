@@ -2,10 +2,11 @@ import { isUtf8 } from "node:buffer";
 import { spawn } from "node:child_process";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { onAbort } from "../../base/abortable.ts";
-import { partitionName } from "../../base/partitions.ts";
+import { parsePartitionName, partitionName, topicOfName } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
-import { type Delivery, groupMember } from "../../client-core/group-member.ts";
+import { type Delivery, type GroupMember, groupMember } from "../../client-core/group-member.ts";
+import { runPartitions } from "../../client-core/group-scheduler.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import { Outcome, type ReceivedRecord } from "../../gen/proglog/v1/group_service_pb.ts";
 import { SystemClock } from "../../platform/runtime.ts";
@@ -14,7 +15,7 @@ import { COUNT, type CommandInput, flag } from "../command.ts";
 import type { CommandContext, StandardStreams } from "../context.ts";
 import { CursorFile } from "../cursor-file.ts";
 import { CommandError, OutputClosedError, UsageError } from "../errors.ts";
-import { addressOf, readPartition } from "../partitions.ts";
+import { addressOf, namePartitions, readPartition } from "../partitions.ts";
 import { PATTERN_HELP, parseFormat, type RecordFormat, showMessage } from "../record-formats.ts";
 import { plural, progressOf } from "../results.ts";
 import {
@@ -32,7 +33,7 @@ import { openReader, type TopicReader } from "../topic-reader.ts";
 
 /** What a command finds in its environment, for help. */
 const RECORD_VARIABLES =
-  "PROGLOG_TOPIC, PROGLOG_OFFSET, PROGLOG_TIME, PROGLOG_ATTEMPT and PROGLOG_KEY (or PROGLOG_KEY_BASE64 for a binary key)";
+  "PROGLOG_TOPIC, PROGLOG_PARTITION, PROGLOG_OFFSET, PROGLOG_TIME, PROGLOG_ATTEMPT and PROGLOG_KEY (or PROGLOG_KEY_BASE64 for a binary key)";
 
 /** Systems limit the environment: longer keys are left out. */
 const KEY_BYTES_MAX = 32_768;
@@ -300,6 +301,8 @@ const PRINTED_AT_ONCE = 1_000;
 /** With `--follow`: one call waits so long for records. */
 const WAIT_MS = 20_000;
 
+type Work = (member: GroupMember<ReceivedRecord>, delivery: Delivery<ReceivedRecord>, partition: number | undefined) => Promise<void>;
+
 interface GroupConsumption {
   readonly topic: string;
   readonly group: string;
@@ -331,29 +334,29 @@ export async function consumeGroup(
     if ((signal.reason as Error | undefined)?.cause !== "SIGTERM") cancelled.abort();
   });
   const { timeoutMs } = server.callOptions;
-  const member = groupMember<ReceivedRecord>({
+  const options = {
     ...{ groups: server.groups, failureOf, topic, group, signal },
     ...{ clock: new SystemClock(), random: WEB_RANDOM },
     answerMs: timeoutMs,
     giveUpMs: isFollowing ? Number.POSITIVE_INFINITY : timeoutMs,
     ...lossReport(server, context),
-    onTaken: (count) => {
+    onTaken: (count: number) => {
       context.say(
         `The lease expired for ${plural(count, "record")}, which the group redelivered to other members`,
       );
     },
-  });
+  };
   const record = new ConsumedRecord();
   let failedCount = 0;
   /** A command has been found and run, so that a missing one later is the record's fault. */
   let hasRun = false;
 
-  const print = async (delivery: Delivery<ReceivedRecord>) => {
+  const print: Work = async (member, delivery, partition) => {
     const offsets: bigint[] = [];
     for (const { record: message } of delivery.records) {
       if (message === undefined) continue;
       showMessage(record, message);
-      format(record, stdout);
+      format(record, stdout, { partition });
       offsets.push(message.offset);
     }
     let outcome: Outcome = Outcome.RELEASED;
@@ -365,17 +368,18 @@ export async function consumeGroup(
     }
   };
 
-  const execute = async (delivery: Delivery<ReceivedRecord>, command: string) => {
+  const execute = (command: string): Work => async (member, delivery, partition) => {
+    const place = partition === undefined ? "Offset" : `Partition ${partition}, offset`;
     for (const { record: message, attempt } of delivery.records) {
       if (message === undefined) continue;
       showMessage(record, message);
       if (record.key.length > KEY_BYTES_MAX) {
         context.say(
-          `Offset ${message.offset}: running the command without the key, because it is ${record.key.length} bytes and the limit is ${KEY_BYTES_MAX}`,
+          `${place} ${message.offset}: running the command without the key, because it is ${record.key.length} bytes and the limit is ${KEY_BYTES_MAX}`,
         );
       }
       const [failure, wasLeased] = await member.whileLeased(delivery, async (leaseEnded) => {
-        const env = variablesOf(record, topic, attempt);
+        const env = variablesOf(record, topicOfName(topic), partition, attempt);
         const ended = AbortSignal.any([cancelled.signal, leaseEnded]);
         const found = await runCommand(command, record.value, env, context.streams, ended);
         return [found, !leaseEnded.aborted];
@@ -385,7 +389,7 @@ export async function consumeGroup(
       if (!wasLeased) {
         failedCount += 1;
         context.say(
-          `Offset ${message.offset}, attempt ${attempt}: stopped the command because the lease expired; another member may receive the record`,
+          `${place} ${message.offset}, attempt ${attempt}: stopped the command because the lease expired; another member may receive the record`,
         );
       } else if (failure === undefined) {
         member.settle(delivery, offsets, Outcome.DONE);
@@ -398,32 +402,58 @@ export async function consumeGroup(
         );
       } else {
         failedCount += 1;
-        context.say(`Offset ${message.offset}, attempt ${attempt}: ${failure}`);
+        context.say(`${place} ${message.offset}, attempt ${attempt}: ${failure}`);
         member.settle(delivery, offsets, Outcome.FAILED, failure);
       }
       signal.throwIfAborted();
     }
   };
 
-  try {
-    // A server that stops, or leads no more, also answers without records: one more question decides.
-    let emptyCount = 0;
-    for (let count = 0; count < countMax && (isFollowing || emptyCount < 2); ) {
-      // One at a time, since a command may take long: other members get the next records.
-      const wanted = Math.min(exec === undefined ? PRINTED_AT_ONCE : 1, countMax - count);
-      const delivery = await member.receive(wanted, isFollowing ? WAIT_MS : 0);
-      emptyCount = delivery === undefined ? emptyCount + 1 : 0;
-      if (delivery === undefined) continue;
-      count += delivery.records.length;
-      await (exec === undefined ? print(delivery) : execute(delivery, exec));
+  const processRecords = exec === undefined ? print : execute(exec);
+  let count = 0;
+  // One at a time, since a command may take long: other members get the next records.
+  const recordsMax = () => Math.min(exec === undefined ? PRINTED_AT_ONCE : 1, countMax - count);
+  const work: Work = async (member, delivery, partition) => {
+    // A partition that responds late may deliver more records than are still wanted.
+    const records = delivery.records.slice(0, countMax - count);
+    const surplus = delivery.records.slice(records.length).map((one) => one.record?.offset ?? 0n);
+    count += records.length;
+    await processRecords(member, { ...delivery, records }, partition);
+    member.settle(delivery, surplus, Outcome.RELEASED);
+  };
+
+  const runMember = async () => {
+    const member = groupMember<ReceivedRecord>(options);
+    try {
+      // A server that stops, or leads no more, also answers without records: one more question decides.
+      for (let emptyCount = 0; count < countMax && (isFollowing || emptyCount < 2); ) {
+        const delivery = await member.receive(recordsMax(), isFollowing ? WAIT_MS : 0);
+        emptyCount = delivery === undefined ? emptyCount + 1 : 0;
+        if (delivery !== undefined) await work(member, delivery, parsePartitionName(topic)?.partition);
+      }
+    } finally {
+      // Even if this fails nothing is lost: the lease ends, and the records are delivered again.
+      await member.close().catch((error: unknown) => {
+        if (!signal.aborted) throw error;
+      });
     }
+  };
+
+  try {
+    await runMember().catch(async (thrown: unknown) => {
+      if (failureOf(thrown).reason !== "PARTITION_REQUIRED") throw thrown;
+      await runPartitions<ReceivedRecord>({
+        ...{ ...options, concurrency: 1, recordsMax, work, endsWhenIdle: !isFollowing },
+        onUnavailable(partitions) {
+          const named = namePartitions(partitions.map(({ partition }) => partition));
+          context.say(`Continuing without ${named} for now. ${partitions[0]?.error}`);
+        },
+      });
+      signal.throwIfAborted();
+    });
   } finally {
     unwatch();
     stopListening();
-    // Even if this fails nothing is lost: the lease ends, and the records are delivered again.
-    await member.close().catch((error: unknown) => {
-      if (!signal.aborted) throw error;
-    });
   }
   if (failedCount === 0) return;
   const times = failedCount === 1 ? "once" : `${failedCount} times`;
@@ -487,12 +517,13 @@ function runCommand(
 }
 
 /** The environment of a command: what the record says does not become part of the command's text. */
-function variablesOf(record: ConsumedRecord, topic: string, attempt: number): NodeJS.ProcessEnv {
+function variablesOf(record: ConsumedRecord, topic: string, partition: number | undefined, attempt: number): NodeJS.ProcessEnv {
   // This process may be the command of another member: the variables of that record must not be passed on.
   const { PROGLOG_KEY, PROGLOG_KEY_BASE64, PROGLOG_DELETION, ...inherited } = process.env;
   return {
     ...inherited,
     PROGLOG_TOPIC: topic,
+    PROGLOG_PARTITION: String(partition ?? 0),
     PROGLOG_OFFSET: String(record.offset),
     PROGLOG_TIME: printTime(record.appendTimeUs),
     PROGLOG_ATTEMPT: String(attempt),

@@ -1,26 +1,17 @@
-import {
-  AsideRecordSchema,
-  type Group,
-  GroupSchema,
-  ReachedLimit,
-} from "../../gen/proglog/v1/group_service_pb.ts";
+import { create } from "@bufbuild/protobuf";
+import { partitionName, topicOfName } from "../../base/partitions.ts";
+import { type AsideRecord, AsideRecordSchema, GroupSchema } from "../../gen/proglog/v1/group_service_pb.ts";
 import { choice } from "../../server/setting-types.ts";
 import { GROUP_NAME } from "../../topics/names.ts";
-import { type Command, flag, OUTPUT_FLAG, readChanges, YES_FLAG } from "../command.ts";
+import { type Command, type CommandInput, flag, OUTPUT_FLAG, readChanges, YES_FLAG } from "../command.ts";
 import { UsageError } from "../errors.ts";
-import {
-  type Cell,
-  columns,
-  countRecords,
-  plural,
-  protoJson,
-  protoLines,
-  table,
-} from "../results.ts";
-import { findPlace, parseStartPlace, START_PLACES } from "../selection.ts";
-import { serverCommand } from "../server-connection.ts";
+import { describeGroup, groupTable, printLag, warningsOf } from "../group-reports.ts";
+import { addressOf, layoutIn, readPartition } from "../partitions.ts";
+import { countRecords, plural, protoJson, protoLines, table } from "../results.ts";
+import { findPlace, parseStartPlace, START_PLACES, type StartPlace } from "../selection.ts";
+import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { GROUP_SETTINGS } from "../settings.ts";
-import { printRoughly, printTime } from "../time.ts";
+import { printTime } from "../time.ts";
 
 const TOPIC_ARGUMENT = {
   name: "TOPIC",
@@ -31,6 +22,8 @@ const ARGUMENTS = [TOPIC_ARGUMENT, { name: "GROUP", help: "Name of the consumer 
 const OFFSETS_FLAG = flag("--offsets N,...", "Offsets of the dead letters.", {
   isRepeatable: true,
 });
+
+const PARTITION_FLAG = flag("--partition N", "Only this partition of a partitioned topic.");
 
 /** Those that `group update` can change. What it is not given stays as it is: no default applies. */
 const CHANGEABLE_FLAGS = GROUP_SETTINGS.flags
@@ -61,19 +54,16 @@ export const GROUP_COMMANDS: readonly Command[] = [
     ],
     details: [
       `A consumer group name has ${GROUP_NAME.form}.`,
+      "On a partitioned topic, the group spans all partitions. Its --offset must be start, end or a time, and its order cannot be total. If a partition is unavailable, repeat the command to complete the group.",
       "To join the group from the command line, run `proglog consume TOPIC --group GROUP`. Applications use GroupService.",
     ],
     async call(server, input, context) {
       const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
       const place = parseStartPlace(input.value("offset") ?? "start", "--offset");
       const settings = GROUP_SETTINGS.read(input);
-      const { offset, topicId } = await findPlace(server, topic, place);
-      const start = { case: "offset", value: BigInt(offset) } as const;
-      const request = { topic, topicId, group, start, settings };
-      const answer = await server.groups.createGroup(request);
-      context.say(
-        `Created consumer group ${group} of topic ${topic}, starting at offset ${offset}`,
-      );
+      const { request, text } = await resolvePlace(server, topic, place);
+      const answer = await server.groups.createGroup({ ...request, group, settings });
+      context.say(`Created consumer group ${group} of topic ${topic}, starting at ${text}`);
       context.print(protoJson(GroupSchema, answer.group));
     },
   }),
@@ -87,9 +77,10 @@ export const GROUP_COMMANDS: readonly Command[] = [
         "Print the name and lag of each consumer group.",
     },
     arguments: [TOPIC_ARGUMENT],
-    flags: [OUTPUT_FLAG],
+    flags: [PARTITION_FLAG, OUTPUT_FLAG],
     async call(server, input, context) {
-      const groups = await server.listGroups(input.argument("TOPIC"));
+      const groups = await server.listGroups(await readAddress(server, input));
+      for (const warning of groups.flatMap(warningsOf)) context.say(warning);
       context.print(protoLines(GroupSchema, groups), groupTable(groups));
     },
   }),
@@ -102,12 +93,12 @@ export const GROUP_COMMANDS: readonly Command[] = [
         "Print its number of dead letters.",
     },
     arguments: ARGUMENTS,
-    flags: [OUTPUT_FLAG],
-    async call({ groups }, input, context) {
-      const request = { topic: input.argument("TOPIC"), group: input.argument("GROUP") };
-      const { group } = await groups.getGroup(request);
-      if (group === undefined) return;
-      context.print(protoJson(GroupSchema, group), columns(describeGroup(group)));
+    flags: [PARTITION_FLAG, OUTPUT_FLAG],
+    details: ["For a partitioned topic, the totals are followed by one row for each partition."],
+    async call(server, input, context) {
+      const group = await getGroup(server, await readAddress(server, input), input.argument("GROUP"));
+      for (const warning of warningsOf(group)) context.say(warning);
+      context.print(protoJson(GroupSchema, group), describeGroup(group));
     },
   }),
   serverCommand({
@@ -132,7 +123,11 @@ export const GROUP_COMMANDS: readonly Command[] = [
       const settings = GROUP_SETTINGS.read(input);
       const { changed, paths } = readChanges(input, CHANGEABLE_NAMES);
       const request = { topic, group, settings, updateMask: { paths } };
-      const answer = await groups.updateGroup(request);
+      const answer = await groups.updateGroup(request).catch((thrown: unknown) => {
+        layoutIn(thrown);
+        // Servers before 0.5.0 refuse this field.
+        return groups.updateGroup({ ...request, includePartitions: true });
+      });
       context.say(`Updated consumer group ${group} of topic ${topic}: ${changed.join(", ")}`);
       context.print(protoJson(GroupSchema, answer.group));
     },
@@ -151,30 +146,30 @@ export const GROUP_COMMANDS: readonly Command[] = [
         `--offset ${START_PLACES}`,
         "The new position, in the same form as for `proglog consume`.",
       ),
+      PARTITION_FLAG,
       YES_FLAG,
     ],
     details: [
       "The move takes effect once members have acknowledged their in-flight records. Dead letters before the new position remain dead letters. Those at or after it are delivered again.",
+      "On a partitioned topic, start, end and a time move all partitions. An offset or -N needs --partition.",
     ],
     async call(server, input, context) {
-      const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
+      const group = input.argument("GROUP");
       const text = input.value("offset");
       if (text === undefined)
         throw new UsageError("Cannot move the group: specify the new position with --offset");
       const place = parseStartPlace(text, "--offset");
-      const { offset, topicId } = await findPlace(server, topic, place);
-      const found = await server.groups.getGroup({ topic, group });
-      const now = found.group?.status?.position ?? 0n;
-      const what = `Move consumer group ${group} of topic ${topic} from offset ${now} to ${offset}`;
-      await context.confirm(what, input.has("yes"));
-      const start = { case: "offset", value: BigInt(offset) } as const;
-      const request = { topic, topicId, group, start };
-      const { inFlightRecords } = await server.groups.moveGroup(request);
+      const topic = await readAddress(server, input);
+      const { request, offset, text: target } = await resolvePlace(server, topic, place);
+      const now = (await getGroup(server, topic, group)).status?.position ?? 0n;
+      const move = offset === undefined ? `to ${target}` : `from offset ${now} to ${offset}`;
+      await context.confirm(`Move consumer group ${group} of topic ${topic} ${move}`, input.has("yes"));
+      const { inFlightRecords } = await server.groups.moveGroup({ ...request, group });
       const waits =
         inFlightRecords === 0
           ? ""
           : `, once members have acknowledged ${countRecords(inFlightRecords)}`;
-      context.say(`Consumer group ${group} continues at offset ${offset}${waits}`);
+      context.say(`Consumer group ${group} continues at ${target}${waits}`);
     },
   }),
   serverCommand({
@@ -188,20 +183,20 @@ export const GROUP_COMMANDS: readonly Command[] = [
         "Print only their offsets.",
     },
     arguments: ARGUMENTS,
-    flags: [OUTPUT_FLAG],
+    flags: [PARTITION_FLAG, OUTPUT_FLAG],
     details: [
-      "To view a dead-lettered record with its key, run `proglog consume TOPIC --offset N --anew --count 1 --format json`.",
-      "To skip all dead letters, run `proglog group skip TOPIC GROUP --offsets $(proglog group aside TOPIC GROUP -o json | jq -r .offset | paste -sd,)`.",
+      "To view a dead-lettered record with its key, run `proglog consume TOPIC --offset N --anew --count 1 --format json`. For a partitioned topic, add --partition.",
     ],
     async call(server, input, context) {
-      const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
+      const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
       const records = await server.listAside(topic, group);
-      const rows = records.map(({ offset, attempts, reason }) => {
-        return [offset, attempts, reason.replaceAll(/\s+/g, " ")];
+      const from = records[0]?.partition === undefined ? 1 : 0;
+      const rows = records.map(({ partition, offset, attempts, reason }) => {
+        return [partition, offset, attempts, reason.replaceAll(/\s+/g, " ")].slice(from);
       });
       context.print(
         protoLines(AsideRecordSchema, records),
-        table(["OFFSET", "ATTEMPTS", "REASON"], rows),
+        table(["PARTITION", "OFFSET", "ATTEMPTS", "REASON"].slice(from), rows),
       );
     },
   }),
@@ -214,11 +209,11 @@ export const GROUP_COMMANDS: readonly Command[] = [
         "Retry the dead letters at offsets 17 and 42.",
     },
     arguments: ARGUMENTS,
-    flags: [{ ...OFFSETS_FLAG, fallback: "all" }],
-    async call({ groups }, input, context) {
-      const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
+    flags: [{ ...OFFSETS_FLAG, fallback: "all" }, PARTITION_FLAG],
+    async call(server, input, context) {
+      const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
       const offsets = readOffsets(input.values("offsets"));
-      const { count } = await groups.retryAside({ topic, group, offsets });
+      const { count } = await server.groups.retryAside({ topic, group, offsets });
       context.say(
         `Consumer group ${group} will retry ${countRecords(count)}${notAside(offsets, count)}`,
       );
@@ -234,17 +229,20 @@ export const GROUP_COMMANDS: readonly Command[] = [
         "Skip one dead letter without a prompt.",
     },
     arguments: ARGUMENTS,
-    flags: [OFFSETS_FLAG, YES_FLAG],
-    async call({ groups }, input, context) {
-      const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
+    flags: [OFFSETS_FLAG, flag("--all", "Skip all dead letters that the group has now."), PARTITION_FLAG, YES_FLAG],
+    async call(server, input, context) {
       const offsets = readOffsets(input.values("offsets"));
-      if (offsets.length === 0)
+      const isAll = input.has("all");
+      if (isAll && offsets.length > 0) throw new UsageError("Cannot use --all with --offsets");
+      if (offsets.length === 0 && !isAll)
         throw new UsageError(
           "Cannot skip without --offsets. To list the dead letters, run `proglog group dead-letters`",
         );
-      const what = `Skip ${countRecords(offsets.length)} that consumer group ${group} has not processed`;
+      const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
+      const letters = isAll ? await server.listAside(topic, group) : offsets.map((offset) => ({ offset }));
+      const what = `Skip ${countRecords(letters.length)} that consumer group ${group} has not processed`;
       await context.confirm(what, input.has("yes"));
-      const { count } = await groups.skipAside({ topic, group, offsets });
+      const count = await skip(server, topic, group, letters);
       context.say(
         `Consumer group ${group} skipped ${countRecords(count)}${notAside(offsets, count)}`,
       );
@@ -259,13 +257,12 @@ export const GROUP_COMMANDS: readonly Command[] = [
     },
     arguments: ARGUMENTS,
     flags: [YES_FLAG],
-    async call({ groups }, input, context) {
+    async call(server, input, context) {
       const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
-      const status = (await groups.getGroup({ topic, group })).group?.status;
-      const lag = `${lagPrefix(status)}${countRecords(status?.lagRecords ?? 0n)}`;
+      const lag = printLag(await getGroup(server, topic, group));
       const what = `Delete consumer group ${group} of topic ${topic}, which has a lag of ${lag}`;
       await context.confirm(what, input.has("yes"));
-      await groups.deleteGroup({ topic, group });
+      await server.groups.deleteGroup({ topic, group });
       context.say(`Deleted consumer group ${group} of topic ${topic}`);
     },
   }),
@@ -288,70 +285,48 @@ function notAside(offsets: readonly bigint[], count: number): string {
   return given <= count ? "" : `; ignored ${plural(given - count, "offset")} with no dead letter`;
 }
 
-/** While the records that wait behind their keys are not counted, the lag is a lower bound. */
-function lagPrefix(status: Group["status"]): string {
-  const isCounted = status?.blockedRecords !== undefined || status?.keysBehind === 0;
-  return isCounted ? "" : "at least ";
+/** The name that requests use: that of the topic, or of the partition that the command selects. */
+async function readAddress(server: ServerConnection, input: CommandInput): Promise<string> {
+  const { topic, partition } = readPartition(input, input.argument("TOPIC"));
+  return await addressOf(server, topic, partition);
 }
 
-export function groupTable(groups: readonly Group[]): string {
-  const hasDelayed = groups.some(({ status }) => (status?.delayedRecords ?? 0n) > 0n);
-  const rows = groups.map(({ name, status }) => {
-    const { lagRecords, inFlightRecords, waitingRecords, asideRecords } = status ?? {};
-    const oldestUs = status?.oldestOpenTimeUnixUs;
-    const ageMs = oldestUs === undefined ? undefined : Date.now() - Number(oldestUs) / 1_000;
-    const age = ageMs === undefined ? undefined : printRoughly(ageMs);
-    const prefix = lagPrefix(status);
-    const lag = prefix === "" ? lagRecords : `${prefix}${lagRecords?.toLocaleString("en")}`;
-    const blocked = status?.blockedRecords ?? "unknown";
-    const label = status?.failed ? `${name} (failed)` : name;
-    const row = [label, lag, blocked, inFlightRecords, waitingRecords, asideRecords, age];
-    return hasDelayed ? [...row, status?.delayedRecords] : row;
-  });
-  const columns = ["GROUP", "LAG", "BLOCKED", "IN FLIGHT", "WAITING", "ASIDE", "OLDEST"];
-  return table(hasDelayed ? [...columns, "DELAYED"] : columns, rows);
+async function getGroup({ groups }: ServerConnection, topic: string, name: string) {
+  const { group } = await groups.getGroup({ topic, group: name, includePartitions: true });
+  return group ?? create(GroupSchema);
 }
 
-const LIMITS: Readonly<Record<ReachedLimit, string>> = {
-  [ReachedLimit.UNSPECIFIED]: "nothing",
-  [ReachedLimit.OPEN_RECORDS]: "max-open-records",
-  [ReachedLimit.ASIDE_RECORDS]: "max-aside-records",
-  [ReachedLimit.KEYS_BEHIND]: "max-keys-behind",
-};
-
-const FAILURE = "a failed internal check (a bug in proglog); the server log has the cause";
-
-function describeGroup(group: Group): readonly (readonly [string, Cell])[] {
-  const { name, topic, settings, effectiveSettings, status } = group;
-  const rows: (readonly [string, Cell])[] = [
-    ["name", name],
-    ["topic", topic],
-  ];
-  if (status !== undefined) {
-    const { oldestOpenTimeUnixUs: oldestUs, reachedLimit, blockingOffset } = status;
-    const reached = LIMITS[reachedLimit] ?? String(reachedLimit);
-    const limit = status.moving
-      ? "a move, until members acknowledge their in-flight records"
-      : reached;
-    const blocking = blockingOffset === undefined ? "" : `, because of offset ${blockingOffset}`;
-    const { activeMembers, blockedRecords, delayedRecords: delayed } = status;
-    const blocked =
-      blockedRecords === undefined ? "unknown" : `${countRecords(blockedRecords)} of the lag`;
-    const members = plural(activeMembers, "member");
-    const since = oldestUs === undefined ? "" : `, appended ${printTime(Number(oldestUs))}`;
-    rows.push(
-      ["position", `${status.position}${status.moving ? ", moving" : ""}`],
-      ["lag", `${lagPrefix(status)}${countRecords(status.lagRecords)}`],
-      ["blocked", blocked],
-      ["delayed", delayed === undefined ? "unknown" : `${countRecords(delayed)} not due yet`],
-      ["oldest open", `offset ${status.oldestOpenOffset}${since}`],
-      ["in flight", `${countRecords(status.inFlightRecords)} of ${members}`],
-      ["waiting", countRecords(status.waitingRecords)],
-      ["set aside", countRecords(status.asideRecords)],
-      ["keys behind", status.keysBehind],
-      ["overtaken", `${countRecords(status.overtakenRecords)} removed by retention`],
-      ["held up by", status.failed ? FAILURE : `${limit}${blocking}`],
+/** Turns a place into the fields of a request, and into text. The partitions of a topic each find their own offset. */
+async function resolvePlace(server: ServerConnection, topic: string, place: StartPlace) {
+  try {
+    const { offset, topicId } = await findPlace(server, topic, place);
+    const start = { case: "offset", value: BigInt(offset) } as const;
+    return { request: { topic, topicId, start }, offset, text: `offset ${offset}` };
+  } catch (thrown) {
+    const { topicId, partitionCount } = layoutIn(thrown);
+    const request = { topic, topicId: BigInt(topicId), includePartitions: true };
+    if (place.at === "start") return { request, text: "the start of each partition" };
+    if (place.at === "time") {
+      const start = { case: "appendTimeUnixUs", value: BigInt(place.timeUs) } as const;
+      return { request: { ...request, start }, text: `${printTime(place.timeUs)} in each partition` };
+    }
+    if (place.at === "last" && place.count === 0) {
+      const start = { case: "lastRecords", value: 0n } as const;
+      return { request: { ...request, start }, text: "the end of each partition" };
+    }
+    throw new UsageError(
+      `Cannot use this --offset for all of topic ${topic}: each of its ${partitionCount} partitions has its own offsets. ` +
+        "Use start, end or a time, and move single partitions with `proglog group move --partition N`",
     );
   }
-  return [...rows, ...GROUP_SETTINGS.describe(settings, effectiveSettings)];
+}
+
+async function skip(server: ServerConnection, topic: string, group: string, letters: readonly Pick<AsideRecord, "offset" | "partition">[]): Promise<number> {
+  let count = 0;
+  for (const [partition, own] of Map.groupBy(letters, (letter) => letter.partition)) {
+    const name = partition === undefined ? topic : partitionName(topicOfName(topic), partition);
+    const offsets = own.map(({ offset }) => offset);
+    count += (await server.groups.skipAside({ topic: name, group, offsets })).count;
+  }
+  return count;
 }

@@ -49,7 +49,7 @@ import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { TOPIC_SETTINGS } from "../settings.ts";
 import { printRoughly, printTime } from "../time.ts";
 import { printHealth, printRole } from "./cluster.ts";
-import { groupTable } from "./group.ts";
+import { groupTable } from "../group-reports.ts";
 import { trimCommand } from "./topic-trim.ts";
 
 /** Longest wait for the leader, where the command can go on without it. */

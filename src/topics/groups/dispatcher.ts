@@ -106,6 +106,12 @@ export class Dispatcher implements WaitingReader {
     this.notify();
   }
 
+  /** Reports that the groups' clock has advanced, which may have ended leases. */
+  ticked(): void {
+    this.readiness.ticked();
+    this.notify();
+  }
+
   /** Reports a change that may allow a delivery or end a poll. */
   notify(): void {
     this.#isDirty = true;
@@ -352,7 +358,7 @@ export class Dispatcher implements WaitingReader {
       return true;
     }
     // If the dispatcher is dirty, a lane may have become free while the scan passed its records.
-    if (!this.#isDirty) this.readiness.foundNothing(this.#scanner.seenOffset, this.#roundMs);
+    if (!this.#isDirty) this.readiness.foundNothing(state, this.#scanner.seenOffset, this.#roundMs);
     this.polls.expire(state.isQuiet && !this.#isDirty && picker.to >= this.#scanner.seenOffset);
     return false;
   }

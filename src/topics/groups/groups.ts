@@ -80,7 +80,9 @@ export class GroupsHandle implements TopicGroups {
     this.#idBase = idBase;
     this.#topicsBefore = topicsBefore;
     this.#led = new LedGroups(topic, replica, raft, clock, levels, onBug);
-    this.#ticker = new Ticker(this.#led, () => this.#notifyAll());
+    this.#ticker = new Ticker(this.#led, () => {
+      for (const dispatcher of this.#dispatchers.values()) dispatcher.ticked();
+    });
     // A trim may remove the record that blocks a lane. No delivery may be picked while an entry is being applied.
     replica.onTrimmed = () => queueMicrotask(() => this.#notifyAll());
   }

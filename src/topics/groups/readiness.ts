@@ -1,9 +1,18 @@
 import type { ProglogError } from "../../base/errors.ts";
 import type { WaitingReader } from "../topics.ts";
 import type { LedGroups } from "./led-groups.ts";
+import type { GroupState } from "./state.ts";
 
 /** The longest time for which a timer is set. */
 const TIMER_MS_MAX = 60_000;
+
+/** A round of the dispatcher that found nothing for a waiting member. */
+interface EmptyRound extends Pick<GroupState, "inFlight" | "halt"> {
+  /** The topic's next offset at that time. */
+  readonly seenOffset: number;
+  /** When it began, by the groups' clock. */
+  readonly atMs: number;
+}
 
 /**
  * Says whether a Receive may get records from one consumer group, for workers that wait for many partitions at once.
@@ -16,8 +25,8 @@ export class Readiness implements WaitingReader {
   readonly #groups: LedGroups;
   readonly #name: string;
   readonly #listeners = new Set<() => void>();
-  /** The last round, if it found nothing and the state has not changed since. Its time is by the groups' clock. */
-  #emptyRound: { readonly seenOffset: number; readonly atMs: number } | undefined;
+  /** Undefined if the state has changed since. */
+  #emptyRound: EmptyRound | undefined;
   /** Ends the waits for an append and for a retry delay. */
   #cancel = () => {};
   #closed: ProglogError | undefined;
@@ -51,9 +60,9 @@ export class Readiness implements WaitingReader {
     };
   }
 
-  /** Reports that a round for a waiting member, which began at `atMs`, found nothing below `seenOffset`. */
-  foundNothing(seenOffset: number, atMs: number): void {
-    this.#emptyRound = { seenOffset, atMs };
+  /** Reports an {@link EmptyRound}. */
+  foundNothing({ inFlight, halt }: GroupState, seenOffset: number, atMs: number): void {
+    this.#emptyRound = { inFlight, halt, seenOffset, atMs };
     // The timer depends on the round.
     this.wake();
   }
@@ -62,6 +71,13 @@ export class Readiness implements WaitingReader {
   changed(): void {
     this.#emptyRound = undefined;
     this.wake();
+  }
+
+  /** Reports that the groups' clock has advanced. Most ticks end no lease. */
+  ticked(): void {
+    const state = this.#groups.table.get(this.#name)?.state;
+    const round = this.#emptyRound;
+    if (state?.inFlight !== round?.inFlight || state?.halt !== round?.halt) this.changed();
   }
 
   /** Checks again, but only after members that are already waiting have had their round. */

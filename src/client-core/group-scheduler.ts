@@ -1,0 +1,311 @@
+/*
+ * Lets one worker take part in a consumer group of a partitioned topic (ADR 58). The worker has `concurrency` slots and a
+ * queue of the partitions that may have records:
+ *
+ * 1. One FindReadyPartitions at a time fills the queue. It is called when a slot has nothing to do, and otherwise at most
+ *    every REFRESH_MS, so that a busy partition does not hide the others.
+ * 2. A free slot begins a *turn* at the first partition of the queue: it receives and works until a Receive is empty, or
+ *    until TURN_MS have passed and another partition waits.
+ * 3. A full delivery puts its partition at the end of the queue. So one partition can occupy all slots, and several
+ *    share them in rotation.
+ * 4. A Receive without a response after STALL_MS gives up its slot, so that a partition without a leader holds up no
+ *    other. If it gets records later, they take the next free slot.
+ */
+import { partitionName } from "../base/partitions.ts";
+import { pause } from "../base/pause.ts";
+import {
+  type Delivered,
+  type Delivery,
+  type Duration,
+  type GroupCalls,
+  type GroupMember,
+  type GroupMemberOptions,
+  groupMember,
+  OUTCOME,
+  retrier,
+  toDuration,
+} from "./group-member.ts";
+import { randomId } from "./random.ts";
+
+const WAIT_MS = 10_000;
+const REFRESH_MS = 50;
+const TURN_MS = 50;
+const STALL_MS = 500;
+
+/** A partition may lack the group for this long, while it is being created. Then the worker fails. */
+const MISSING_MS_MAX = 30_000;
+
+export interface UnavailablePartition {
+  readonly partition: number;
+  readonly reason: string;
+  readonly error: string;
+}
+
+export interface ReadyPartitions {
+  readonly readyPartitions: readonly number[];
+  readonly unavailablePartitions: readonly UnavailablePartition[];
+}
+
+export interface PartitionedGroupCalls<R extends Delivered> extends GroupCalls<R> {
+  findReadyPartitions(
+    request: { topic: string; group: string; wait: Duration },
+    options: { readonly timeoutMs: number; readonly signal: AbortSignal },
+  ): Promise<ReadyPartitions>;
+}
+
+export interface SchedulerOptions<R extends Delivered> extends GroupMemberOptions<R> {
+  readonly groups: PartitionedGroupCalls<R>;
+  readonly concurrency: number;
+  /** How many records the next Receive asks for. 0 ends the work. */
+  readonly recordsMax: () => number;
+  /** Processes the records, and passes their outcomes to `member.settle`. */
+  readonly work: (member: GroupMember<R>, delivery: Delivery<R>, partition: number) => Promise<void>;
+  /** Ends the work when no partition has a record that is ready. */
+  readonly endsWhenIdle?: boolean;
+  /** Is told of partitions that have become unavailable. */
+  readonly onUnavailable?: (partitions: readonly UnavailablePartition[]) => void;
+}
+
+/** What the worker keeps for one partition. */
+interface Partition<R extends Delivered> {
+  readonly index: number;
+  /** The members that are not in use. */
+  readonly idle: GroupMember<R>[];
+  memberCount: number;
+  /** The number of its calls of Receive that are in flight, and that have given up their slots. */
+  receiving: number;
+  stalled: number;
+  /** When it became unavailable, by the monotonic clock. */
+  unavailableMs: number | undefined;
+  /** Its last Receive was empty, although it was reported as unavailable. */
+  wasTried: boolean;
+}
+
+/**
+ * Works on all partitions until the signal is aborted, and then waits for the work in progress.
+ * @throws the first error that is not retried, from a call or from `work`
+ */
+export function runPartitions<R extends Delivered>(options: SchedulerOptions<R>): Promise<void> {
+  return new Scheduler(options).run();
+}
+
+class Scheduler<R extends Delivered> {
+  readonly #options: SchedulerOptions<R>;
+  /** All partitions use the same member names, which begin with this. */
+  readonly #id = randomId();
+  readonly #ended = new AbortController();
+  readonly #signal: AbortSignal;
+  readonly #repeat: ReturnType<typeof retrier>["repeat"];
+  readonly #partitions = new Map<number, Partition<R>>();
+  readonly #queue = new Set<Partition<R>>();
+  /** Turns that have records and wait for a slot. */
+  readonly #late: (() => void)[] = [];
+  readonly #done = Promise.withResolvers<void>();
+  #failure: { readonly error: unknown } | undefined;
+  #freeSlots: number;
+  /** The calls of Receive in flight that have a slot. */
+  #receiving = 0;
+  /** The turns that have not ended, and the poll. */
+  #tasks = 0;
+  #isPolling = false;
+  #polledMs = Number.NEGATIVE_INFINITY;
+
+  constructor(options: SchedulerOptions<R>) {
+    this.#options = options;
+    this.#freeSlots = options.concurrency;
+    this.#signal = AbortSignal.any([options.signal, this.#ended.signal]);
+    this.#repeat = retrier({ ...options, signal: this.#signal, waitsForServer: true }).repeat;
+  }
+
+  async run(): Promise<void> {
+    this.#advance();
+    await this.#done.promise;
+    if (this.#failure !== undefined) throw this.#failure.error;
+  }
+
+  /** Starts whatever can start now. It is called after every change. */
+  #advance(): void {
+    const { clock, endsWhenIdle, recordsMax } = this.#options;
+    if (recordsMax() === 0) this.#ended.abort();
+    while (this.#freeSlots > 0 && this.#late.length > 0) {
+      this.#freeSlots -= 1;
+      this.#late.shift()?.();
+    }
+    if (this.#signal.aborted) {
+      if (this.#tasks === 0) this.#done.resolve();
+      return;
+    }
+    for (const partition of this.#queue) {
+      if (this.#freeSlots === 0) break;
+      this.#freeSlots -= 1;
+      this.#queue.delete(partition);
+      void this.#track(this.#turn(partition));
+    }
+    if (this.#isPolling) return;
+    // A poll that does not wait would be repeated without a pause while other turns run.
+    const isIdle = endsWhenIdle ? this.#tasks === 0 : this.#freeSlots > 0 && this.#receiving === 0;
+    if (isIdle || clock.monotonicMs() - this.#polledMs >= REFRESH_MS) void this.#track(this.#poll());
+  }
+
+  async #track(task: Promise<void>): Promise<void> {
+    this.#tasks += 1;
+    await task.catch((error: unknown) => this.#fail(error));
+    this.#tasks -= 1;
+    this.#advance();
+  }
+
+  #fail(error: unknown): void {
+    if (this.#signal.aborted && error === this.#signal.reason) return;
+    this.#failure ??= { error };
+    this.#ended.abort();
+  }
+
+  async #poll(): Promise<void> {
+    const { answerMs, clock, endsWhenIdle, group, groups, topic } = this.#options;
+    const isAlone = this.#tasks === 0;
+    // The first response names the unavailable partitions at once.
+    const waitMs = endsWhenIdle || this.#polledMs === Number.NEGATIVE_INFINITY ? 0 : WAIT_MS;
+    const request = { topic, group, wait: toDuration(waitMs) };
+    const call = { timeoutMs: waitMs + answerMs, signal: this.#signal };
+    this.#isPolling = true;
+    const [answer] = await this.#repeat(() => groups.findReadyPartitions(request, call));
+    const ready = answer.readyPartitions.map((index) => this.#partition(index));
+    // A Receive in flight finds the same records.
+    for (const partition of ready) if (partition.receiving === 0) this.#queue.add(partition);
+    const isOver = endsWhenIdle === true && isAlone && ready.length === 0;
+    this.#noteUnavailable(answer.unavailablePartitions, isOver);
+    if (isOver && this.#queue.size === 0) this.#ended.abort();
+    // The server would name the same partitions again at once.
+    if (ready.length > 0 && ready.every(({ stalled }) => stalled > 0))
+      await pause(clock, REFRESH_MS, this.#signal);
+    this.#polledMs = clock.monotonicMs();
+    this.#isPolling = false;
+  }
+
+  /**
+   * A partition that must not be ignored any longer gets a turn, so that its own error ends the work.
+   * @param isOver the work ends unless these partitions have records
+   */
+  #noteUnavailable(unavailable: readonly UnavailablePartition[], isOver: boolean): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    const indexes = new Set(unavailable.map(({ partition }) => partition));
+    for (const partition of this.#partitions.values()) {
+      if (!indexes.has(partition.index)) partition.unavailableMs = undefined;
+    }
+    const news = unavailable.filter((one) => this.#partition(one.partition).unavailableMs === undefined);
+    for (const { partition: index, reason } of unavailable) {
+      const partition = this.#partition(index);
+      partition.unavailableMs ??= nowMs;
+      const isMissing =
+        reason === "GROUP_NOT_FOUND" && nowMs - partition.unavailableMs >= MISSING_MS_MAX;
+      if (isMissing || (isOver && !partition.wasTried)) this.#queue.add(partition);
+      else this.#queue.delete(partition);
+    }
+    if (news.length > 0) this.#options.onUnavailable?.(news);
+  }
+
+  /** It is called with a slot. */
+  async #turn(partition: Partition<R>): Promise<void> {
+    const { clock, recordsMax, work } = this.#options;
+    const member = partition.idle.pop() ?? this.#newMember(partition);
+    const endMs = clock.monotonicMs() + TURN_MS;
+    const slot = { isHeld: true };
+    try {
+      try {
+        do {
+          const wanted = recordsMax();
+          const delivery = await this.#receive(partition, member, wanted, slot);
+          if (delivery === undefined) break;
+          if (delivery.records.length === wanted) this.#queue.add(partition);
+          const isLeased = slot.isHeld || (await this.#regainSlot(member, delivery, slot));
+          this.#advance();
+          if (this.#signal.aborted) release(member, delivery);
+          else if (isLeased) await work(member, delivery, partition.index);
+          if (recordsMax() === 0) break;
+        } while (!this.#signal.aborted && (clock.monotonicMs() < endMs || !this.#isWanted(partition)));
+      } finally {
+        if (slot.isHeld) this.#freeSlots += 1;
+      }
+      this.#advance();
+      await member.drain();
+      partition.idle.push(member);
+    } catch (error) {
+      this.#fail(error);
+      // Turns that wait for a slot must end too.
+      this.#advance();
+      // If this fails nothing is lost: the lease ends, and the records are delivered again.
+      await member.close().catch(() => {});
+    }
+  }
+
+  /** Whether another partition waits for the slot of a turn. */
+  #isWanted(partition: Partition<R>): boolean {
+    return this.#late.length > 0 || this.#queue.size > (this.#queue.has(partition) ? 1 : 0);
+  }
+
+  async #receive(
+    partition: Partition<R>,
+    member: GroupMember<R>,
+    wanted: number,
+    slot: { isHeld: boolean },
+  ): Promise<Delivery<R> | undefined> {
+    partition.receiving += 1;
+    this.#receiving += 1;
+    const cancel = this.#options.clock.schedule(STALL_MS, () => {
+      slot.isHeld = false;
+      partition.stalled += 1;
+      this.#receiving -= 1;
+      this.#freeSlots += 1;
+      this.#queue.delete(partition);
+      this.#advance();
+    });
+    try {
+      const delivery = await member.receive(wanted, 0);
+      if (delivery === undefined) this.#queue.delete(partition);
+      partition.wasTried = delivery === undefined && partition.unavailableMs !== undefined;
+      return delivery;
+    } finally {
+      cancel();
+      partition.receiving -= 1;
+      if (slot.isHeld) this.#receiving -= 1;
+      else partition.stalled -= 1;
+    }
+  }
+
+  /** @returns false if the lease has ended meanwhile */
+  #regainSlot(member: GroupMember<R>, delivery: Delivery<R>, slot: { isHeld: boolean }) {
+    return member.whileLeased(delivery, async (leaseEnded) => {
+      await new Promise<void>((resolve) => {
+        this.#late.push(resolve);
+        this.#advance();
+      });
+      slot.isHeld = true;
+      return !leaseEnded.aborted;
+    });
+  }
+
+  #partition(index: number): Partition<R> {
+    const partition = this.#partitions.get(index) ?? {
+      ...{ index, idle: [], memberCount: 0, receiving: 0, stalled: 0 },
+      ...{ unavailableMs: undefined, wasTried: false },
+    };
+    this.#partitions.set(index, partition);
+    return partition;
+  }
+
+  #newMember(partition: Partition<R>): GroupMember<R> {
+    // Only the poll reports a lost connection, and a partition reports nothing but that it is unavailable.
+    const { onLost, onResumed, ...options } = this.#options;
+    partition.memberCount += 1;
+    return groupMember({
+      ...{ ...options, signal: this.#signal, waitsForServer: true },
+      topic: partitionName(options.topic, partition.index),
+      member: `${this.#id}-${partition.memberCount}`,
+    });
+  }
+}
+
+function release<R extends Delivered>(member: GroupMember<R>, delivery: Delivery<R>): void {
+  const offsets = delivery.records.map(({ record }) => record?.offset ?? 0n);
+  member.settle(delivery, offsets, OUTCOME.released);
+}
