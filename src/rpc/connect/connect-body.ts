@@ -195,9 +195,10 @@ export class BodySource implements AsyncIterable<Uint8Array>, BodyReader {
     const { clock, limits } = this.#call.server;
     const giveUp = () => this.#end(silentError(limits.bodyTimeoutMs));
     const cancel = this.mayBeSilent ? () => {} : clock.schedule(limits.bodyTimeoutMs, giveUp);
-    this.#call.stream.resume();
     await new Promise<void>((resolve) => {
       this.#wake = resolve;
+      // It may deliver at once what has already arrived.
+      this.#call.stream.resume();
     });
     cancel();
   }
