@@ -105,7 +105,10 @@ function partitionTable({ partitions }: Group): string {
   const rows = partitions.map(({ partition, status, missing }): Cell[] => {
     if (status !== undefined)
       return [partition, status.position, ...statusCells({ status }), holdUpOf(status)];
-    return [partition, ...Array<Cell>(STATUS_COLUMNS.length + 2).fill(missing ? "missing" : "unknown")];
+    return [
+      partition,
+      ...Array<Cell>(STATUS_COLUMNS.length + 2).fill(missing ? "missing" : "unknown"),
+    ];
   });
   return table(["PARTITION", "POSITION", ...STATUS_COLUMNS, "HELD UP BY"], rows);
 }

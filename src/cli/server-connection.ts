@@ -343,7 +343,9 @@ export function serverConnection(
     listGroups: (topic: string) =>
       itemsOf("groups", (page) => groups.listGroups({ topic, includePartitions: true, ...page })),
     listAside: (topic: string, group: string) =>
-      itemsOf("records", (page) => groups.listAside({ topic, group, includePartitions: true, ...page })),
+      itemsOf("records", (page) =>
+        groups.listAside({ topic, group, includePartitions: true, ...page }),
+      ),
     listTokens: () => itemsOf("tokens", access.listTokens),
     listAccess: () => itemsOf("names", access.listAccess),
     /** @param isDetailed each server is asked how it is */

@@ -59,7 +59,11 @@ export interface SchedulerOptions<R extends Delivered> extends GroupMemberOption
   /** How many records the next Receive asks for. 0 ends the work. */
   readonly recordsMax: () => number;
   /** Processes the records, and passes their outcomes to `member.settle`. */
-  readonly work: (member: GroupMember<R>, delivery: Delivery<R>, partition: number) => Promise<void>;
+  readonly work: (
+    member: GroupMember<R>,
+    delivery: Delivery<R>,
+    partition: number,
+  ) => Promise<void>;
   /** Ends the work when no partition has a record that is ready. */
   readonly endsWhenIdle?: boolean;
   /** Is told of partitions that have become unavailable. */
@@ -144,7 +148,8 @@ class Scheduler<R extends Delivered> {
     if (this.#isPolling) return;
     // A poll that does not wait would be repeated without a pause while other turns run.
     const isIdle = endsWhenIdle ? this.#tasks === 0 : this.#freeSlots > 0 && this.#receiving === 0;
-    if (isIdle || clock.monotonicMs() - this.#polledMs >= REFRESH_MS) void this.#track(this.#poll());
+    if (isIdle || clock.monotonicMs() - this.#polledMs >= REFRESH_MS)
+      void this.#track(this.#poll());
   }
 
   async #track(task: Promise<void>): Promise<void> {
@@ -192,7 +197,9 @@ class Scheduler<R extends Delivered> {
     for (const partition of this.#partitions.values()) {
       if (!indexes.has(partition.index)) partition.unavailableMs = undefined;
     }
-    const news = unavailable.filter((one) => this.#partition(one.partition).unavailableMs === undefined);
+    const news = unavailable.filter(
+      (one) => this.#partition(one.partition).unavailableMs === undefined,
+    );
     for (const { partition: index, reason } of unavailable) {
       const partition = this.#partition(index);
       partition.unavailableMs ??= nowMs;
@@ -222,7 +229,10 @@ class Scheduler<R extends Delivered> {
           if (this.#signal.aborted) release(member, delivery);
           else if (isLeased) await work(member, delivery, partition.index);
           if (recordsMax() === 0) break;
-        } while (!this.#signal.aborted && (clock.monotonicMs() < endMs || !this.#isWanted(partition)));
+        } while (
+          !this.#signal.aborted &&
+          (clock.monotonicMs() < endMs || !this.#isWanted(partition))
+        );
       } finally {
         if (slot.isHeld) this.#freeSlots += 1;
       }

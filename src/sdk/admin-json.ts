@@ -218,7 +218,15 @@ function decodeStatus(status: unknown): LogStatus {
 }
 
 export function decodeGroup(json: unknown): GroupInfo {
-  const { topic, name, createTime, settings, effectiveSettings, status = {}, ...rest } = json as Json;
+  const {
+    topic,
+    name,
+    createTime,
+    settings,
+    effectiveSettings,
+    status = {},
+    ...rest
+  } = json as Json;
   const partitions = (rest["partitions"] as Json[] | undefined)?.map((one) => ({
     partition: countOf(one["partition"]),
     progress: one["status"] === undefined ? undefined : decodeProgress(one["status"]),

@@ -138,7 +138,9 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
       const encoded = encodeFields(GROUP_FIELDS, options, "from", "ifExists");
       const { from = "start", ifExists, order, ...settings } = options;
       const request = { ...groupOf(topic, group), ...startOf(from), settings: encoded };
-      const created = await changeGroup(request, (sent) => create(calls, "GroupService/CreateGroup", sent, ifExists));
+      const created = await changeGroup(request, (sent) =>
+        create(calls, "GroupService/CreateGroup", sent, ifExists),
+      );
       if (created !== undefined) return decodeGroup(created["group"]);
       const existing = await updateGroup(topic, group, {});
       if (ifExists !== "update") return existing;
@@ -157,7 +159,13 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
       };
     },
     listGroups: async (topic) =>
-      (await calls.list("GroupService/ListGroups", { ...topicOf(topic), ...ALL_PARTITIONS }, "groups")).map(decodeGroup),
+      (
+        await calls.list(
+          "GroupService/ListGroups",
+          { ...topicOf(topic), ...ALL_PARTITIONS },
+          "groups",
+        )
+      ).map(decodeGroup),
     updateGroup,
     async deleteGroup(topic, group) {
       await calls.once("GroupService/DeleteGroup", groupOf(topic, group));
@@ -183,7 +191,11 @@ function deadLetterMethods(calls: AdminCalls): Methods<"DeadLetters"> {
   const settle = async (method: string, request: object) =>
     countOf((await calls.once(`GroupService/${method}`, request))["count"]);
   /** Makes no call for an empty list, which for the server means all. */
-  const settleEach = async (method: string, names: { readonly topic: string }, which: readonly DeadLetterRef[]) => {
+  const settleEach = async (
+    method: string,
+    names: { readonly topic: string },
+    which: readonly DeadLetterRef[],
+  ) => {
     let count = 0;
     for (const [topic, offsets] of offsetsByPartition(names.topic, which))
       count += await settle(method, { ...names, topic, offsets });
@@ -203,7 +215,11 @@ function deadLetterMethods(calls: AdminCalls): Methods<"DeadLetters"> {
     async skipDeadLetters(topic, group, which) {
       const names = groupOf(topic, group);
       if (which !== "all") return await settleEach("SkipAside", names, which);
-      const listed = await calls.list("GroupService/ListAside", { ...names, ...ALL_PARTITIONS }, "records");
+      const listed = await calls.list(
+        "GroupService/ListAside",
+        { ...names, ...ALL_PARTITIONS },
+        "records",
+      );
       const letters = listed.map(({ offset, partition }) => ({
         offset: countOf(offset),
         partition: partition === undefined ? undefined : countOf(partition),

@@ -5,10 +5,11 @@ import { contentsOf, FieldCursor, numberIn } from "../client-core/wire.ts";
 import {
   ASIDE_RECORD_ATTEMPTS_TAG,
   ASIDE_RECORD_OFFSET_TAG,
+  ASIDE_RECORD_PARTITION_TAG,
   ASIDE_RECORD_REASON_TAG,
-ASIDE_RECORD_PARTITION_TAG, LIST_ASIDE_REQUEST_INCLUDE_PARTITIONS_TAG,
   ASIDE_RECORD_RECORD_TAG,
   LIST_ASIDE_REQUEST_GROUP_TAG,
+  LIST_ASIDE_REQUEST_INCLUDE_PARTITIONS_TAG,
   LIST_ASIDE_REQUEST_INCLUDE_RECORDS_TAG,
   LIST_ASIDE_REQUEST_PAGE_SIZE_TAG,
   LIST_ASIDE_REQUEST_PAGE_TOKEN_TAG,
@@ -51,7 +52,8 @@ function decodeLetter(message: Uint8Array): DeadLetter {
   const field = new FieldCursor();
   field.reset(message);
   let partition: number | undefined;
-  while (field.next()) if (field.tag === ASIDE_RECORD_PARTITION_TAG) partition = field.safeInteger();
+  while (field.next())
+    if (field.tag === ASIDE_RECORD_PARTITION_TAG) partition = field.safeInteger();
   const [record] = contentsOf(message, ASIDE_RECORD_RECORD_TAG).map((bytes) => {
     const consumed = new ConsumedRecord();
     consumed.decode(bytes, 0, bytes.length);

@@ -1,26 +1,37 @@
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import { ConsumedRecord } from "../client-core/consumed-record.ts";
-import {
-  lengthOf,
-  type SettleCall,
-  type Settlement,
-} from "../client-core/group-member.ts";
+import { lengthOf, type SettleCall, type Settlement } from "../client-core/group-member.ts";
 import type { PartitionedGroupCalls } from "../client-core/group-scheduler.ts";
 import type { ReadStart } from "../client-core/reader.ts";
-import { encodeDuration, encodePacked, FieldCursor, int64At, contentsOf, numberIn } from "../client-core/wire.ts";
+import {
+  contentsOf,
+  encodeDuration,
+  encodePacked,
+  FieldCursor,
+  int64At,
+  numberIn,
+} from "../client-core/wire.ts";
 import {
   CREATE_GROUP_REQUEST_APPEND_TIME_UNIX_US_TAG,
   CREATE_GROUP_REQUEST_GROUP_TAG,
+  CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG,
   CREATE_GROUP_REQUEST_LAST_RECORDS_TAG,
   CREATE_GROUP_REQUEST_OFFSET_TAG,
   CREATE_GROUP_REQUEST_TOPIC_TAG,
   DURATION_NANOS_TAG,
-CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG, GET_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG, GET_GROUP_RESPONSE_GROUP_TAG, GROUP_PARTITIONS_TAG, GROUP_PARTITION_MISSING_TAG,
-FIND_READY_PARTITIONS_REQUEST_TOPIC_TAG, FIND_READY_PARTITIONS_REQUEST_GROUP_TAG, FIND_READY_PARTITIONS_REQUEST_WAIT_TAG, FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG, FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG, UNAVAILABLE_PARTITION_PARTITION_TAG, UNAVAILABLE_PARTITION_REASON_TAG, UNAVAILABLE_PARTITION_ERROR_TAG,
   DURATION_SECONDS_TAG,
+  FIND_READY_PARTITIONS_REQUEST_GROUP_TAG,
+  FIND_READY_PARTITIONS_REQUEST_TOPIC_TAG,
+  FIND_READY_PARTITIONS_REQUEST_WAIT_TAG,
+  FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG,
+  FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG,
   GET_GROUP_REQUEST_GROUP_TAG,
+  GET_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG,
   GET_GROUP_REQUEST_TOPIC_TAG,
+  GET_GROUP_RESPONSE_GROUP_TAG,
+  GROUP_PARTITION_MISSING_TAG,
+  GROUP_PARTITIONS_TAG,
   RECEIVE_REQUEST_MAX_RECORDS_TAG,
   RECEIVE_REQUEST_WAIT_TAG,
   RECEIVE_RESPONSE_DELIVERY_ID_TAG,
@@ -41,6 +52,9 @@ FIND_READY_PARTITIONS_REQUEST_TOPIC_TAG, FIND_READY_PARTITIONS_REQUEST_GROUP_TAG
   SETTLEMENT_OFFSETS_TAG,
   SETTLEMENT_OUTCOME_TAG,
   SETTLEMENT_REASON_TAG,
+  UNAVAILABLE_PARTITION_ERROR_TAG,
+  UNAVAILABLE_PARTITION_PARTITION_TAG,
+  UNAVAILABLE_PARTITION_REASON_TAG,
 } from "../gen/fields.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
 import { Received } from "./values.ts";
@@ -176,7 +190,11 @@ function decodeRecord(message: Uint8Array, partition: number | undefined): Group
     if (field.tag === RECEIVED_RECORD_RECORD_TAG) record.decode(message, field.start, field.end);
     else if (field.tag === RECEIVED_RECORD_ATTEMPT_TAG) attempt = field.safeInteger();
   }
-  return { record: { offset: BigInt(record.offset) }, received: new Received(record, partition), attempt };
+  return {
+    record: { offset: BigInt(record.offset) },
+    received: new Received(record, partition),
+    attempt,
+  };
 }
 
 function decodeDuration(message: Uint8Array) {

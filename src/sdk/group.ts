@@ -1,6 +1,11 @@
 import { Serial } from "../base/serial.ts";
 import { DAY_MS } from "../base/units.ts";
-import { type Delivery, type GroupMember, groupMember, OUTCOME } from "../client-core/group-member.ts";
+import {
+  type Delivery,
+  type GroupMember,
+  groupMember,
+  OUTCOME,
+} from "../client-core/group-member.ts";
 import { runPartitions } from "../client-core/group-scheduler.ts";
 import { readStart } from "./arguments.ts";
 import { failureReason } from "./failure-reason.ts";
@@ -170,7 +175,12 @@ class Worker {
         if (this.#stopping.aborted || clock.monotonicMs() - startMs > SLOW_MS) return release();
         begun += 1;
         delivery.openOffset = record.offset;
-        const { outcome, reason, delayMs } = await attemptRecord(one, this.#handle, schema, leaseEnded);
+        const { outcome, reason, delayMs } = await attemptRecord(
+          one,
+          this.#handle,
+          schema,
+          leaseEnded,
+        );
         // Others may have the records already.
         if (leaseEnded.aborted) return;
         member.settle(delivery, [record.offset], outcome, reason, delayMs);

@@ -4,6 +4,7 @@ import { ProglogError } from "../base/errors.ts";
 import { Serial } from "../base/serial.ts";
 import { KIB } from "../base/units.ts";
 import { HISTORY_INTERVAL_MS } from "../cluster/cluster-view.ts";
+import { refusalError, refuse } from "../topics/errors.ts";
 import type { Settlement } from "../topics/groups/commands.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
 import { type GroupSettingName, type GroupSettings, ORDER_TOTAL } from "../topics/settings.ts";
@@ -81,6 +82,15 @@ export const CREATE_GROUP = operation(
     return await topic.groups.create(request.group, offset, request.settings);
   },
 );
+
+/** The error that a topic or a partition with that name has for such a consumer group. */
+export function groupRefusal(
+  reason: "GROUP_EXISTS" | "GROUP_NOT_FOUND",
+  topic: string,
+  group: string,
+): ProglogError {
+  return refusalError(refuse(reason, { group }), topic);
+}
 
 function noTotalOrder({ name, partitionCount }: PartitionedTopic): ProglogError {
   return new ProglogError(

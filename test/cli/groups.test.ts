@@ -267,3 +267,43 @@ test("a failed consumer group does not look healthy", async (t) => {
   assert.match(await run("group", "get", "failing", "good"), /^held up by +nothing$/m);
   assert.match(await run("group", "list", "failing"), /^bad \(failed\) .*\ngood +1 /m);
 });
+
+test("a group on a partitioned topic is consumed, shown, moved and repaired as one", async () => {
+  await run("topic", "create", "parts", "--partitions", "4");
+  const lines = Array.from({ length: 12 }, (_, at) =>
+    JSON.stringify({ key: `k${at}`, value: "v" }),
+  );
+  await server.run(["produce", "parts", "--input", "json"], `${lines.join("\n")}\n`);
+  const names = ["parts", "g"];
+  await run("group", "create", ...names);
+  await run("group", "update", ...names, "--max-attempts", "1");
+  const shown = await run("group", "get", ...names);
+  assert.match(shown, /^lag +12 records$/m);
+  assert.match(shown, /^PARTITION +POSITION +LAG.*\n(\d +0 +\d.*\n){4}$/m);
+
+  const places = async (...args: string[]) =>
+    (await run("consume", "parts", "--format", "%p:%o\\n", ...args)).trim().split("\n");
+  const first = await places("--group", "g", "--count", "5");
+  assert.equal(first.length, 5);
+  const all = (await places()).sort();
+  assert.deepEqual([...first, ...(await places("--group", "g"))].sort(), all);
+
+  assert.equal((await server.run(["group", "move", ...names, "--offset", "1", "--yes"])).code, 2);
+  await run("group", "move", ...names, "--offset", "0", "--partition", "1", "--yes");
+  const ofOne = all.filter((place) => place.startsWith("1:"));
+  assert.deepEqual(await places("--group", "g", "--partition", "1"), ofOne);
+
+  await run("group", "move", ...names, "--offset", "start", "--yes");
+  await server.run(["consume", "parts", "--group", "g", "--exec", 'test "$PROGLOG_PARTITION" = 1']);
+  const letters = (await run("group", "aside", ...names)).matchAll(/^(\d) +(\d+)/gm);
+  const others = all.filter((place) => !ofOne.includes(place));
+  assert.deepEqual(
+    Array.from(letters, ([, partition, offset]) => `${partition}:${offset}`),
+    others,
+  );
+  const refused = await server.run(["group", "retry", ...names, "--offsets", "0"]);
+  assert.match(refused.stderr.toString(), /--partition N/);
+  await run("group", "skip", ...names, "--all", "--yes");
+  assert.match(await run("group", "list", "parts"), /^g +0 +0 +0 +0 +0 /m);
+  await run("group", "delete", ...names, "--yes");
+});

@@ -94,7 +94,11 @@ class World {
   }
 }
 
-async function simulated(seed: number, replicationFactor: number, play: (world: World) => Promise<void>) {
+async function simulated(
+  seed: number,
+  replicationFactor: number,
+  play: (world: World) => Promise<void>,
+) {
   await import("../../npm/gen/sdk/group.js" as string);
   const failures: string[] = [];
   const cluster = new Cluster({
@@ -143,7 +147,10 @@ test("a request is refused where its response or its effect would be wrong", () 
     await failsWith(groups.createGroup(NAMES), "PARTITION_REQUIRED");
     await failsWith(groups.createGroup({ ...ALL, topic: "events~1" }), "FIELD_INVALID");
     await failsWith(groups.getGroup(ALL), "GROUP_NOT_FOUND", /topic "events":/);
-    await failsWith(groups.findReadyPartitions({ ...NAMES, wait: { seconds: 60n } }), "GROUP_NOT_FOUND");
+    await failsWith(
+      groups.findReadyPartitions({ ...NAMES, wait: { seconds: 60n } }),
+      "GROUP_NOT_FOUND",
+    );
     await groups.createGroup(ALL);
     await failsWith(groups.createGroup(ALL), "GROUP_EXISTS", /topic "events":/);
     for (const call of [
@@ -192,7 +199,9 @@ test("a partition is ready after each event that frees records, and not after an
       const afterLease = await wakes(async () => {});
       await settleAs(afterLease, 1n, Outcome.FAILED);
       await settleAs(await wakes(async () => {}), 1n, Outcome.DONE);
-      const moved = await wakes(() => groups.moveGroup({ ...names, start: { case: "offset", value: 1n } }));
+      const moved = await wakes(() =>
+        groups.moveGroup({ ...names, start: { case: "offset", value: 1n } }),
+      );
       await settleAs(moved, 1n, Outcome.DONE);
       const afterTransfer = await wakes(async () => {
         await cluster.transferLeadership({ topic: names.topic });
@@ -281,15 +290,23 @@ test("a partition without a leader is named, holds up no other, and is completed
 
     const group = await admin.getGroup("events", "g");
     const unknown = group.partitions?.filter(({ progress }) => progress === undefined);
-    assert.deepEqual(unknown?.map(({ partition }) => partition), lost);
-    assert.deepEqual([group.lag, group.isIncomplete, group.blockedRecords], [others.length, true, undefined]);
+    assert.deepEqual(
+      unknown?.map(({ partition }) => partition),
+      lost,
+    );
+    assert.deepEqual(
+      [group.lag, group.isIncomplete, group.blockedRecords],
+      [others.length, true, undefined],
+    );
     await failsWith(rpc.groups.listAside(ALL), "NO_QUORUM", /events~0/);
     const late = { ...ALL, group: "late" };
     await failsWith(rpc.groups.createGroup(late), "NO_QUORUM", /except partitions? 0/);
 
     const handled: (number | undefined)[] = [];
     const named = new Set<number>();
-    world.work(({ partition }) => handled.push(partition), { onUnavailable: (one) => named.add(one) });
+    world.work(({ partition }) => handled.push(partition), {
+      onUnavailable: (one) => named.add(one),
+    });
     await world.until(() => handled.length === others.length && named.size === lost.length);
     assert.deepEqual([handled.toSorted(), [...named]], [others, lost]);
     leader.start();
@@ -297,8 +314,17 @@ test("a partition without a leader is named, holds up no other, and is completed
     await world.sleep(3_000);
 
     const [, listed] = await admin.listGroups("events");
-    assert.deepEqual(listed?.partitions?.flatMap((one) => (one.isMissing ? [one.partition] : [])), lost);
-    await assert.rejects(world.log.topic("events").group("late").run(() => {}), /"events~0"/);
+    assert.deepEqual(
+      listed?.partitions?.flatMap((one) => (one.isMissing ? [one.partition] : [])),
+      lost,
+    );
+    await assert.rejects(
+      world.log
+        .topic("events")
+        .group("late")
+        .run(() => {}),
+      /"events~0"/,
+    );
     await rpc.groups.createGroup(late);
     assert.equal((await admin.getGroup("events", "late")).isIncomplete, false);
   }));
@@ -325,7 +351,10 @@ test("lag, seeking and dead letters are available for the topic and for each par
     assert.equal((await admin.getGroup("events~4", "h")).settings.maxAttempts, 7);
     const first = await rpc.groups.listGroups({ ...ALL, pageSize: 2 });
     const rest = await rpc.groups.listGroups({ ...ALL, pageToken: first.nextPageToken });
-    assert.deepEqual([first, rest].map(({ groups }) => groups.map(({ name }) => name)), [["g", "h"], ["i"]]);
+    assert.deepEqual(
+      [first, rest].map(({ groups }) => groups.map(({ name }) => name)),
+      [["g", "h"], ["i"]],
+    );
     await admin.deleteGroup("events", "i");
     await assert.rejects(admin.getGroup("events~5", "i"), { reason: "GROUP_NOT_FOUND" });
 

@@ -3,7 +3,7 @@
  * Manages topics, consumer groups and access from a program. It is an entry of its own, so that pages that only append and
  * read do not load it. See docs/guides/typescript.md for examples.
  */
-import { partitionName } from "../base/partitions.js";
+import { partitionName, topicOfName } from "../base/partitions.js";
 import { layoutOf } from "../client-core/partition-layout.js";
 import { AdminCalls } from "./admin-calls.js";
 import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeNewToken, decodeToken, decodeTopic, decodeTopicDetails, encodeChanges, encodeDuration, encodeFields, encodeGrants, GROUP_FIELDS, LIMIT_FIELDS, TOPIC_FIELDS, timeOf, } from "./admin-json.js";
@@ -87,13 +87,22 @@ function topicMethods(calls) {
         },
     };
 }
+const ALL_PARTITIONS = { includePartitions: true };
+/** Makes a change whose request must say that it accepts a partitioned topic. Servers before 0.5.0 refuse that field. */
+function changeGroup(request, call) {
+    return call(request).catch((thrown) => {
+        if (thrown.reason !== "PARTITION_REQUIRED")
+            throw thrown;
+        return call({ ...request, ...ALL_PARTITIONS });
+    });
+}
 function groupMethods(calls) {
-    const get = (topic, group) => calls.repeatable("GroupService/GetGroup", groupOf(topic, group));
+    const get = (topic, group) => calls.repeatable("GroupService/GetGroup", { ...groupOf(topic, group), ...ALL_PARTITIONS });
     const updateGroup = async (topic, name, changes) => {
         const change = encodeChanges(GROUP_FIELDS, changes);
         const request = { ...groupOf(topic, name), ...change };
         const { group } = await (change
-            ? calls.repeatable("GroupService/UpdateGroup", request)
+            ? changeGroup(request, (sent) => calls.repeatable("GroupService/UpdateGroup", sent))
             : get(topic, name));
         return decodeGroup(group);
     };
@@ -102,7 +111,7 @@ function groupMethods(calls) {
             const encoded = encodeFields(GROUP_FIELDS, options, "from", "ifExists");
             const { from = "start", ifExists, order, ...settings } = options;
             const request = { ...groupOf(topic, group), ...startOf(from), settings: encoded };
-            const created = await create(calls, "GroupService/CreateGroup", request, ifExists);
+            const created = await changeGroup(request, (sent) => create(calls, "GroupService/CreateGroup", sent, ifExists));
             if (created !== undefined)
                 return decodeGroup(created["group"]);
             const existing = await updateGroup(topic, group, {});
@@ -122,22 +131,38 @@ function groupMethods(calls) {
                 })),
             };
         },
-        listGroups: async (topic) => (await calls.list("GroupService/ListGroups", topicOf(topic), "groups")).map(decodeGroup),
+        listGroups: async (topic) => (await calls.list("GroupService/ListGroups", { ...topicOf(topic), ...ALL_PARTITIONS }, "groups")).map(decodeGroup),
         updateGroup,
         async deleteGroup(topic, group) {
             await calls.once("GroupService/DeleteGroup", groupOf(topic, group));
         },
         async seekGroup(topic, group, to) {
             const names = groupOf(topic, group);
-            // A retry must not skip the records that were appended in the meantime.
-            const start = to === "start" ? {} : await resolve(calls, topic, to);
-            const moved = await calls.repeatable("GroupService/MoveGroup", { ...names, ...start });
-            return countOf(moved["offset"]);
+            try {
+                // A retry must not skip the records that were appended in the meantime.
+                const start = to === "start" ? {} : await resolve(calls, topic, to);
+                const moved = await calls.repeatable("GroupService/MoveGroup", { ...names, ...start });
+                return countOf(moved["offset"]);
+            }
+            catch (thrown) {
+                if (thrown.reason !== "PARTITION_REQUIRED")
+                    throw thrown;
+                const request = { ...names, ...(to !== "start" && startOf(to)), ...ALL_PARTITIONS };
+                await calls[to === "end" ? "once" : "repeatable"]("GroupService/MoveGroup", request);
+                return undefined;
+            }
         },
     };
 }
 function deadLetterMethods(calls) {
     const settle = async (method, request) => countOf((await calls.once(`GroupService/${method}`, request))["count"]);
+    /** Makes no call for an empty list, which for the server means all. */
+    const settleEach = async (method, names, which) => {
+        let count = 0;
+        for (const [topic, offsets] of offsetsByPartition(names.topic, which))
+            count += await settle(method, { ...names, topic, offsets });
+        return count;
+    };
     return {
         async listDeadLetters(topic, group, options = {}) {
             checkKnown(options, ["limit"]);
@@ -148,15 +173,18 @@ function deadLetterMethods(calls) {
             const names = groupOf(topic, group);
             if (which === "all")
                 return await settle("RetryAside", names);
-            // For the server, an empty list means all.
-            const offsets = offsetsOf(which);
-            return offsets.length === 0 ? 0 : await settle("RetryAside", { ...names, offsets });
+            return await settleEach("RetryAside", names, which);
         },
         async skipDeadLetters(topic, group, which) {
             const names = groupOf(topic, group);
-            const all = async () => (await calls.list("GroupService/ListAside", names, "records")).map(({ offset }) => countOf(offset));
-            const offsets = which === "all" ? await all() : offsetsOf(which);
-            return offsets.length === 0 ? 0 : await settle("SkipAside", { ...names, offsets });
+            if (which !== "all")
+                return await settleEach("SkipAside", names, which);
+            const listed = await calls.list("GroupService/ListAside", { ...names, ...ALL_PARTITIONS }, "records");
+            const letters = listed.map(({ offset, partition }) => ({
+                offset: countOf(offset),
+                partition: partition === undefined ? undefined : countOf(partition),
+            }));
+            return await settleEach("SkipAside", names, letters);
         },
     };
 }
@@ -238,10 +266,21 @@ function startOf(position) {
     const { offset, lastRecords, timeUs } = readStart(position);
     return { offset, lastRecords, appendTimeUnixUs: timeUs };
 }
-function offsetsOf(offsets) {
-    if (!Array.isArray(offsets))
-        throw invalid(offsets, "offsets", 'an array of offsets, or "all"');
-    return offsets.map((offset) => toCount(offset, "an offset"));
+/** The offsets of dead letters, by the name of their topic or partition. */
+function offsetsByPartition(topic, letters) {
+    if (!Array.isArray(letters))
+        throw invalid(letters, "offsets", 'an array of offsets, or "all"');
+    const byName = new Map();
+    for (const letter of letters) {
+        const { offset = letter, partition } = Object(letter);
+        const name = partition === undefined
+            ? topic
+            : partitionName(topicOfName(topic), toCount(partition, "a partition"));
+        const offsets = byName.get(name) ?? [];
+        offsets.push(toCount(offset, "an offset"));
+        byName.set(name, offsets);
+    }
+    return byName;
 }
 function topicOf(topic) {
     return { topic: toName(topic, "the topic") };

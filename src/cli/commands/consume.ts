@@ -301,7 +301,11 @@ const PRINTED_AT_ONCE = 1_000;
 /** With `--follow`: one call waits so long for records. */
 const WAIT_MS = 20_000;
 
-type Work = (member: GroupMember<ReceivedRecord>, delivery: Delivery<ReceivedRecord>, partition: number | undefined) => Promise<void>;
+type Work = (
+  member: GroupMember<ReceivedRecord>,
+  delivery: Delivery<ReceivedRecord>,
+  partition: number | undefined,
+) => Promise<void>;
 
 interface GroupConsumption {
   readonly topic: string;
@@ -368,46 +372,48 @@ export async function consumeGroup(
     }
   };
 
-  const execute = (command: string): Work => async (member, delivery, partition) => {
-    const place = partition === undefined ? "Offset" : `Partition ${partition}, offset`;
-    for (const { record: message, attempt } of delivery.records) {
-      if (message === undefined) continue;
-      showMessage(record, message);
-      if (record.key.length > KEY_BYTES_MAX) {
-        context.say(
-          `${place} ${message.offset}: running the command without the key, because it is ${record.key.length} bytes and the limit is ${KEY_BYTES_MAX}`,
-        );
+  const execute =
+    (command: string): Work =>
+    async (member, delivery, partition) => {
+      const place = partition === undefined ? "Offset" : `Partition ${partition}, offset`;
+      for (const { record: message, attempt } of delivery.records) {
+        if (message === undefined) continue;
+        showMessage(record, message);
+        if (record.key.length > KEY_BYTES_MAX) {
+          context.say(
+            `${place} ${message.offset}: running the command without the key, because it is ${record.key.length} bytes and the limit is ${KEY_BYTES_MAX}`,
+          );
+        }
+        const [failure, wasLeased] = await member.whileLeased(delivery, async (leaseEnded) => {
+          const env = variablesOf(record, topicOfName(topic), partition, attempt);
+          const ended = AbortSignal.any([cancelled.signal, leaseEnded]);
+          const found = await runCommand(command, record.value, env, context.streams, ended);
+          return [found, !leaseEnded.aborted];
+        });
+        const offsets = [message.offset];
+        hasRun ||= failure === undefined || !NOT_RUNNABLE.includes(failure);
+        if (!wasLeased) {
+          failedCount += 1;
+          context.say(
+            `${place} ${message.offset}, attempt ${attempt}: stopped the command because the lease expired; another member may receive the record`,
+          );
+        } else if (failure === undefined) {
+          member.settle(delivery, offsets, Outcome.DONE);
+        } else if (signal.aborted) {
+          member.settle(delivery, offsets, Outcome.RELEASED);
+        } else if (!hasRun) {
+          member.settle(delivery, offsets, Outcome.RELEASED);
+          throw new CommandError(
+            `Cannot run the --exec command: ${failure}, which means that it was not found or is not executable. The record was released for redelivery`,
+          );
+        } else {
+          failedCount += 1;
+          context.say(`${place} ${message.offset}, attempt ${attempt}: ${failure}`);
+          member.settle(delivery, offsets, Outcome.FAILED, failure);
+        }
+        signal.throwIfAborted();
       }
-      const [failure, wasLeased] = await member.whileLeased(delivery, async (leaseEnded) => {
-        const env = variablesOf(record, topicOfName(topic), partition, attempt);
-        const ended = AbortSignal.any([cancelled.signal, leaseEnded]);
-        const found = await runCommand(command, record.value, env, context.streams, ended);
-        return [found, !leaseEnded.aborted];
-      });
-      const offsets = [message.offset];
-      hasRun ||= failure === undefined || !NOT_RUNNABLE.includes(failure);
-      if (!wasLeased) {
-        failedCount += 1;
-        context.say(
-          `${place} ${message.offset}, attempt ${attempt}: stopped the command because the lease expired; another member may receive the record`,
-        );
-      } else if (failure === undefined) {
-        member.settle(delivery, offsets, Outcome.DONE);
-      } else if (signal.aborted) {
-        member.settle(delivery, offsets, Outcome.RELEASED);
-      } else if (!hasRun) {
-        member.settle(delivery, offsets, Outcome.RELEASED);
-        throw new CommandError(
-          `Cannot run the --exec command: ${failure}, which means that it was not found or is not executable. The record was released for redelivery`,
-        );
-      } else {
-        failedCount += 1;
-        context.say(`${place} ${message.offset}, attempt ${attempt}: ${failure}`);
-        member.settle(delivery, offsets, Outcome.FAILED, failure);
-      }
-      signal.throwIfAborted();
-    }
-  };
+    };
 
   const processRecords = exec === undefined ? print : execute(exec);
   let count = 0;
@@ -429,7 +435,8 @@ export async function consumeGroup(
       for (let emptyCount = 0; count < countMax && (isFollowing || emptyCount < 2); ) {
         const delivery = await member.receive(recordsMax(), isFollowing ? WAIT_MS : 0);
         emptyCount = delivery === undefined ? emptyCount + 1 : 0;
-        if (delivery !== undefined) await work(member, delivery, parsePartitionName(topic)?.partition);
+        if (delivery !== undefined)
+          await work(member, delivery, parsePartitionName(topic)?.partition);
       }
     } finally {
       // Even if this fails nothing is lost: the lease ends, and the records are delivered again.
@@ -517,7 +524,12 @@ function runCommand(
 }
 
 /** The environment of a command: what the record says does not become part of the command's text. */
-function variablesOf(record: ConsumedRecord, topic: string, partition: number | undefined, attempt: number): NodeJS.ProcessEnv {
+function variablesOf(
+  record: ConsumedRecord,
+  topic: string,
+  partition: number | undefined,
+  attempt: number,
+): NodeJS.ProcessEnv {
   // This process may be the command of another member: the variables of that record must not be passed on.
   const { PROGLOG_KEY, PROGLOG_KEY_BASE64, PROGLOG_DELETION, ...inherited } = process.env;
   return {

@@ -1,9 +1,20 @@
 import { create } from "@bufbuild/protobuf";
 import { partitionName, topicOfName } from "../../base/partitions.ts";
-import { type AsideRecord, AsideRecordSchema, GroupSchema } from "../../gen/proglog/v1/group_service_pb.ts";
+import {
+  type AsideRecord,
+  AsideRecordSchema,
+  GroupSchema,
+} from "../../gen/proglog/v1/group_service_pb.ts";
 import { choice } from "../../server/setting-types.ts";
 import { GROUP_NAME } from "../../topics/names.ts";
-import { type Command, type CommandInput, flag, OUTPUT_FLAG, readChanges, YES_FLAG } from "../command.ts";
+import {
+  type Command,
+  type CommandInput,
+  flag,
+  OUTPUT_FLAG,
+  readChanges,
+  YES_FLAG,
+} from "../command.ts";
 import { UsageError } from "../errors.ts";
 import { describeGroup, groupTable, printLag, warningsOf } from "../group-reports.ts";
 import { addressOf, layoutIn, readPartition } from "../partitions.ts";
@@ -96,7 +107,11 @@ export const GROUP_COMMANDS: readonly Command[] = [
     flags: [PARTITION_FLAG, OUTPUT_FLAG],
     details: ["For a partitioned topic, the totals are followed by one row for each partition."],
     async call(server, input, context) {
-      const group = await getGroup(server, await readAddress(server, input), input.argument("GROUP"));
+      const group = await getGroup(
+        server,
+        await readAddress(server, input),
+        input.argument("GROUP"),
+      );
       for (const warning of warningsOf(group)) context.say(warning);
       context.print(protoJson(GroupSchema, group), describeGroup(group));
     },
@@ -163,7 +178,10 @@ export const GROUP_COMMANDS: readonly Command[] = [
       const { request, offset, text: target } = await resolvePlace(server, topic, place);
       const now = (await getGroup(server, topic, group)).status?.position ?? 0n;
       const move = offset === undefined ? `to ${target}` : `from offset ${now} to ${offset}`;
-      await context.confirm(`Move consumer group ${group} of topic ${topic} ${move}`, input.has("yes"));
+      await context.confirm(
+        `Move consumer group ${group} of topic ${topic} ${move}`,
+        input.has("yes"),
+      );
       const { inFlightRecords } = await server.groups.moveGroup({ ...request, group });
       const waits =
         inFlightRecords === 0
@@ -229,7 +247,12 @@ export const GROUP_COMMANDS: readonly Command[] = [
         "Skip one dead letter without a prompt.",
     },
     arguments: ARGUMENTS,
-    flags: [OFFSETS_FLAG, flag("--all", "Skip all dead letters that the group has now."), PARTITION_FLAG, YES_FLAG],
+    flags: [
+      OFFSETS_FLAG,
+      flag("--all", "Skip all dead letters that the group has now."),
+      PARTITION_FLAG,
+      YES_FLAG,
+    ],
     async call(server, input, context) {
       const offsets = readOffsets(input.values("offsets"));
       const isAll = input.has("all");
@@ -239,7 +262,9 @@ export const GROUP_COMMANDS: readonly Command[] = [
           "Cannot skip without --offsets. To list the dead letters, run `proglog group dead-letters`",
         );
       const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
-      const letters = isAll ? await server.listAside(topic, group) : offsets.map((offset) => ({ offset }));
+      const letters = isAll
+        ? await server.listAside(topic, group)
+        : offsets.map((offset) => ({ offset }));
       const what = `Skip ${countRecords(letters.length)} that consumer group ${group} has not processed`;
       await context.confirm(what, input.has("yes"));
       const count = await skip(server, topic, group, letters);
@@ -308,7 +333,10 @@ async function resolvePlace(server: ServerConnection, topic: string, place: Star
     if (place.at === "start") return { request, text: "the start of each partition" };
     if (place.at === "time") {
       const start = { case: "appendTimeUnixUs", value: BigInt(place.timeUs) } as const;
-      return { request: { ...request, start }, text: `${printTime(place.timeUs)} in each partition` };
+      return {
+        request: { ...request, start },
+        text: `${printTime(place.timeUs)} in each partition`,
+      };
     }
     if (place.at === "last" && place.count === 0) {
       const start = { case: "lastRecords", value: 0n } as const;
@@ -321,7 +349,12 @@ async function resolvePlace(server: ServerConnection, topic: string, place: Star
   }
 }
 
-async function skip(server: ServerConnection, topic: string, group: string, letters: readonly Pick<AsideRecord, "offset" | "partition">[]): Promise<number> {
+async function skip(
+  server: ServerConnection,
+  topic: string,
+  group: string,
+  letters: readonly Pick<AsideRecord, "offset" | "partition">[],
+): Promise<number> {
   let count = 0;
   for (const [partition, own] of Map.groupBy(letters, (letter) => letter.partition)) {
     const name = partition === undefined ? topic : partitionName(topicOfName(topic), partition);

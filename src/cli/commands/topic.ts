@@ -26,6 +26,7 @@ import {
 } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, UsageError } from "../errors.ts";
+import { groupTable } from "../group-reports.ts";
 import {
   noticesOf,
   partitionTable,
@@ -49,7 +50,6 @@ import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { TOPIC_SETTINGS } from "../settings.ts";
 import { printRoughly, printTime } from "../time.ts";
 import { printHealth, printRole } from "./cluster.ts";
-import { groupTable } from "../group-reports.ts";
 import { trimCommand } from "./topic-trim.ts";
 
 /** Longest wait for the leader, where the command can go on without it. */

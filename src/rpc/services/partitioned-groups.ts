@@ -17,12 +17,12 @@ import {
   DEAD_LETTER_PAGE_BYTES,
   deadLetterKey,
   type GroupRequest,
+  groupRefusal,
   parseDeadLetterKey,
 } from "../../service/groups.ts";
 import type { StartRequest } from "../../service/log/selection.ts";
 import { type PartitionOutcome, requireAll } from "../../service/routing/all-partitions.ts";
 import type { SpanningRequest } from "../../service/service.ts";
-import { refusalError, refuse } from "../../topics/errors.ts";
 import { type PartitionedTopic, partitionRequired } from "../../topics/partitioning.ts";
 import { type Page, writePageToken } from "../fields.ts";
 import { sumGroup, sumHistory, sumMembers } from "./group-sums.ts";
@@ -117,8 +117,8 @@ export async function listFromPartitions(
       const value = byName[at]?.get(name);
       at += 1;
       if (value !== undefined) return { partition, value };
-      const refusal = refuse("GROUP_NOT_FOUND", { group: name });
-      return { partition, error: refusalError(refusal, partitionName(topic.name, partition)) };
+      const error = groupRefusal("GROUP_NOT_FOUND", partitionName(topic.name, partition), name);
+      return { partition, error };
     });
     return sumGroup(topic.name, ofGroup) ?? [];
   });
@@ -192,7 +192,7 @@ function refusalOf(
   { topic, request: { group } }: Spanning<unknown, unknown>,
   reason: "GROUP_EXISTS" | "GROUP_NOT_FOUND",
 ): ProglogError {
-  return refusalError(refuse(reason, { group }), topic.name);
+  return groupRefusal(reason, topic.name, group);
 }
 
 function groupOf(

@@ -1,7 +1,7 @@
 import { parsePartitionName } from "../../base/partitions.ts";
-import { refusalError, refuse, topicNotFound, topicReplaced } from "../../topics/errors.ts";
+import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
 import type { RequestContext } from "../context.ts";
-import { type GroupRequest, useOfGroup } from "../groups.ts";
+import { type GroupRequest, groupRefusal, useOfGroup } from "../groups.ts";
 import { CONSUME_WAIT_MS_MAX } from "../limits.ts";
 import type { NodeSource } from "../node-source.ts";
 import { ANYWHERE, type Operation, withUse } from "../operation.ts";
@@ -43,7 +43,7 @@ export function findReadyOperation(): Operation<FindReadyRequest, ReadyPartition
         // The topic may have been deleted meanwhile.
         await findTopic(node, topic, topicId, context);
         if (report.unavailable.some(({ error }) => error.reason === "GROUP_NOT_FOUND"))
-          throw refusalError(refuse("GROUP_NOT_FOUND", { group }), topic);
+          throw groupRefusal("GROUP_NOT_FOUND", topic, group);
       }
       return { ...report, partitionCount };
     },
