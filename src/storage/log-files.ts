@@ -45,13 +45,14 @@ export class LogFiles {
 
   /** Writes batches that follow each other. May be repeated when it rejects for lack of space. */
   async write(segment: Segment, batches: readonly { readonly batch: FrameBatch }[]): Promise<void> {
-    await this.#open.room();
-    await this.#create(segment);
-    try {
-      await segment.write(batches);
-    } finally {
-      this.touch(segment);
-    }
+    await this.#open.withRoom(segment, async () => {
+      await this.#create(segment);
+      try {
+        await segment.write(batches);
+      } finally {
+        this.touch(segment);
+      }
+    });
     if (segment.isSyncDue) this.#open.syncSoon(segment);
   }
 

@@ -11,6 +11,9 @@ type Sync = () => Promise<void>;
 /** For a log that shares this with no other one. */
 const OPEN_MAX_DEFAULT = 16;
 
+/** Writes that open their segment at the same time. By so many segments they can exceed the limit. */
+const OPENING_MAX = 16;
+
 /**
  * Segments whose files are open, of all logs that share this. When there are too many, the least recently used ones are
  * synced and closed. They are synced first because the system reports a failed write-back only to processes that have had
@@ -23,6 +26,9 @@ export class OpenSegments {
   /** The one that was used last is the last. */
   readonly #segments = new Map<OpenSegment, Sync>();
   #shrinking: Promise<void> | undefined;
+  #openingCount = 0;
+  /** Writes that wait for their turn to open a segment, in order of arrival. */
+  readonly #waiting = new Set<() => void>();
   /** Those that are to be synced soon. */
   readonly #due = new Set<OpenSegment>();
   #syncing: Promise<void> | undefined;
@@ -61,9 +67,33 @@ export class OpenSegments {
     }
   }
 
-  /** Resolves when there are not too many any more. Writers wait for it, so that they do not outrun the syncs. */
-  async room(): Promise<void> {
-    await this.#shrinking;
+  /**
+   * Runs a write when not too many segments are open, so that writers do not outrun the syncs. Writes to segments that
+   * are not open take turns: thousands of logs would otherwise open their files at the same moment.
+   *
+   * @param write must {@link touch} the segment
+   */
+  async withRoom(segment: OpenSegment, write: () => Promise<void>): Promise<void> {
+    const isOpening = !this.#segments.has(segment);
+    if (isOpening) {
+      if (this.#openingCount < OPENING_MAX) this.#openingCount += 1;
+      else await new Promise<void>((resolve) => this.#waiting.add(resolve));
+    }
+    try {
+      await this.#shrinking;
+      await write();
+    } finally {
+      if (isOpening) this.#passTurn();
+    }
+  }
+
+  #passTurn(): void {
+    const [next] = this.#waiting;
+    if (next === undefined) this.#openingCount -= 1;
+    else {
+      this.#waiting.delete(next);
+      next();
+    }
   }
 
   /** The owner closes `segment`. */
@@ -73,9 +103,9 @@ export class OpenSegments {
 
   async #shrink(): Promise<void> {
     // Those that are written to all the time stay open: each is tried once.
-    for (const [segment, sync] of [...this.#segments]) {
+    for (const [segment, sync] of this.#segments.entries().take(this.#segments.size)) {
       if (this.#segments.size <= this.#max) return;
-      if (!this.#segments.delete(segment)) continue;
+      this.#segments.delete(segment);
       const isSynced = await sync().then(
         () => true,
         () => false,

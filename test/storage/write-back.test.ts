@@ -111,3 +111,26 @@ test("much is synced soon, so that the next checkpoint does not keep the disk bu
   assert.deepEqual(synced, [STORE_0, INDEX_0]);
   await log.close();
 });
+
+test("many logs that write at the same moment do not open their segments all at once", async () => {
+  const open = new OpenSegments(4);
+  let [openCount, most] = [0, 0];
+  const write = () => {
+    const segment = {
+      isOpen: false,
+      rest: async () => {
+        openCount -= 1;
+      },
+    };
+    return open.withRoom(segment, async () => {
+      openCount += 1;
+      most = Math.max(most, openCount);
+      await settle();
+      open.touch(segment, settle);
+    });
+  };
+  await Promise.all(Array.from({ length: 200 }, write));
+  for (let turn = 0; turn < 50; turn += 1) await settle();
+  assert.ok(most <= 4 + 2 * 16, `${most} segments were open`);
+  assert.equal(openCount, 4);
+});
