@@ -131,9 +131,9 @@ export class ApiServer {
       restartBlockers: (address) => restartBlockers(node.view, address),
     };
     const service = new Service(node);
-    const forwarding = new ForwardingClient(options.forwarding ?? this.#client, service);
-    const methods = new MethodServer(service, forwarding);
     const stats = options.stats ?? new CallStats();
+    const forwarding = new ForwardingClient(options.forwarding ?? this.#client, service, stats);
+    const methods = new MethodServer(service, forwarding);
     const services = servicesOf(methods, limits, stats, options);
     this.#calls = new CallServer(services, {
       ...{ ...options, guard, hosts, limits, stats },

@@ -24,6 +24,10 @@ export const CALL_METRICS = {
     help: "Number of calls that were refused or failed, by error reason. docs/reference/errors.md explains each reason.",
     labels: ["reason"],
   },
+  proglog_rpc_forwarded_total: {
+    kind: "counter",
+    help: "Number of calls that this server has forwarded to other servers. Each attempt counts, and a stream counts once.",
+  },
 } as const satisfies MetricTable;
 
 /** The value of the label `rpc.system.name`. */
@@ -106,6 +110,7 @@ export class MethodStats {
 /** Counts the calls of a server by their results. */
 export class CallStats implements MetricSource {
   readonly table = CALL_METRICS;
+  forwardedCount = 0;
   readonly #methods = new Map<string, MethodStats>();
   readonly #reasons = new Map<Reason, number>();
 
@@ -130,6 +135,7 @@ export class CallStats implements MetricSource {
     for (const [reason, value] of this.#reasons) {
       readings.push({ name: "proglog_rpc_errors_total", value, labels: { reason } });
     }
+    readings.push({ name: "proglog_rpc_forwarded_total", value: this.forwardedCount });
     return readings;
   }
 }

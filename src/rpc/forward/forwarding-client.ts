@@ -43,8 +43,10 @@ interface Addressee {
 export class ForwardingClient {
   readonly #client: HttpCalls;
   readonly #service: Pick<Service, "nodeId">;
+  readonly #stats: { forwardedCount: number };
 
-  constructor(client: HttpCalls, service: Pick<Service, "nodeId">) {
+  constructor(client: HttpCalls, service: Pick<Service, "nodeId">, stats = { forwardedCount: 0 }) {
+    this.#stats = stats;
     this.#client = client;
     this.#service = service;
   }
@@ -111,6 +113,7 @@ export class ForwardingClient {
       messageBytesMax: MESSAGE_BYTES_MAX,
       caller,
     });
+    this.#stats.forwardedCount += 1;
     stream.send(requests);
     return stream;
   }
