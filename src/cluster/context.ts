@@ -61,9 +61,9 @@ export interface NodeListener extends ReplicaListener {
   partitionChanged(partitionId: number): void;
   /**
    * A command has changed the catalogue, or a snapshot has come.
-   * @param partitionId the only partition that has another placement now; undefined: servers have changed, or anything may have
+   * @param partitionIds the only partitions that have another placement now; undefined: servers have changed, or anything may have
    */
-  catalogueChanged(partitionId: number | undefined): void;
+  catalogueChanged(partitionIds: readonly number[] | undefined): void;
   /**
    * Quarantines a topic's partition on this node if `error` is a failed assertion that concerns nothing else.
    * @returns false if the error cannot be contained; the caller must then treat it as fatal

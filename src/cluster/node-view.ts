@@ -324,6 +324,8 @@ export class NodeView implements ClusterView {
     if (voters.length === 1 && voters[0] === replicaId) return HERE;
     if (raft.isLeaderReady) return { kind: "here", term: raft.term };
     if (need === "replica" && raft.appliedIndex > 0) return HERE;
+    // After a start with many partitions, its election may not have begun yet.
+    if (raft.leaderReplicaId === undefined) raft.wake();
     const leader = this.#node.directory.leaderOf(partition);
     return leader === undefined || leader.nodeId === this.nodeId
       ? UNKNOWN

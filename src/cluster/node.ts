@@ -65,6 +65,9 @@ const CONTRADICTED =
 /** Topics that are checkpointed at the same time at a stop. */
 const CHECKPOINTS_AT_STOP = 8;
 
+/** None is begun later, because thousands take longer than a service manager waits. The journal has their entries. */
+const CHECKPOINTS_AT_STOP_MS = 10_000;
+
 /** Longest time for leadership transfers at a stop. An election among the other servers takes about as long. */
 const TRANSFER_MS = 2_000;
 
@@ -308,7 +311,11 @@ export class Node implements NodeListener {
     await Promise.all([...draining, ...all.map(({ raft }) => raft.drain())]);
     await this.work.checkpoints.close();
     const unsaved = all.filter((replica) => replica.isWorthSaving);
-    await forEachOf(unsaved, CHECKPOINTS_AT_STOP, (replica) => replica.checkpoint());
+    const { clock } = this.work;
+    const endMs = clock.monotonicMs() + CHECKPOINTS_AT_STOP_MS;
+    await forEachOf(unsaved, CHECKPOINTS_AT_STOP, async (replica) => {
+      if (clock.monotonicMs() < endMs) await replica.checkpoint();
+    });
   }
 
   /** What works by itself, in the order in which it ends. */
@@ -359,8 +366,8 @@ export class Node implements NodeListener {
     this.work.changes.notify();
   }
 
-  catalogueChanged(partitionId: number | undefined): void {
-    this.#loop.catalogueChanged(partitionId);
+  catalogueChanged(partitionIds: readonly number[] | undefined): void {
+    this.#loop.catalogueChanged(partitionIds);
     this.work.changes.notify();
   }
 

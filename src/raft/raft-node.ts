@@ -40,6 +40,14 @@ export const DEFAULT_RAFT_LIMITS = {
   diskHungTicks: 50,
   /** Ticks without work after which a partition quiesces. */
   idleTicks: 50,
+  /** The same while more than `awakeCountMax` partitions are awake, whose heartbeats would otherwise fill the node. */
+  crowdedIdleTicks: 5,
+  awakeCountMax: 128,
+  /**
+   * While so many partitions are awake, those that have no work are woken slowly: replicas that were just opened, and
+   * leaders whose follower is back. For each further multiple of it, partitions skip one more tick: see `#tickAll`.
+   */
+  crowdCount: 1_000,
   /** Ticks after which a read that was not confirmed is asked for again. */
   readRetryTicks: 5,
   /** Ticks without a message from a majority after which that is the reason why an entry is late. */
@@ -77,6 +85,8 @@ interface ReplicaPlaces {
   nodeOf(partitionId: number, replicaId: number): string | undefined;
   /** Whether a replica is known to have left its partition for ever. Absent: none has. */
   isGone?(partitionId: number, replicaId: number): boolean;
+  /** Undefined when that is not known. Absent: no node is known to be down. */
+  isUp?(nodeId: string): boolean | undefined;
 }
 
 /** Gets the events of a node's replicas. Its methods must not throw. */
@@ -123,6 +133,13 @@ export interface RaftNodeOptions {
 /** Missed ticks that are made up. More would count time in which nothing could be received as silence. */
 const TICKS_MADE_UP_MAX = 2;
 
+/** Partitions without work that are woken in one tick; see `crowdCount`. The second applies to a crowded node. */
+const WAKES_PER_TICK = 100;
+const CROWDED_WAKES_PER_TICK = 5;
+
+/** A leader that gets only every fourth tick still sends heartbeats before a follower with all ticks campaigns. */
+const TICK_STRIDE_MAX = 4;
+
 /** So many ticks the node's disk counts as hung after a partition has reported it. The partition reports it at each tick. */
 const HUNG_TICKS = 2;
 
@@ -138,10 +155,16 @@ export class RaftNode implements RaftReceiver {
   readonly #partitions = new Map<number, NodePartition>();
   /** Partitions that are not quiesced. */
   readonly #awake = new Set<NodePartition>();
+  /** Partitions that were opened on a crowded node, and have not been woken yet. */
+  readonly #deferred = new Set<NodePartition>();
+  /** By node: the leaders that have quiesced without it, and are woken when it is back. */
+  readonly #awaiting = new Map<string, Set<NodePartition>>();
   /** The node from which each replica has sent its last message. */
   readonly #heardAt = new Map<number, string>();
   /** The tick of the last message of each other node. */
   readonly #heardTicks = new Map<string, number>();
+  /** The tick at which each other node was last reported as unreachable, if it was down then. */
+  readonly #downTicks = new Map<string, number>();
   /** The last one of {@link inTurn}, by node. */
   readonly #turns = new Map<string, Promise<void>>();
   #loading: Promise<RaftCore> | undefined;
@@ -177,6 +200,12 @@ export class RaftNode implements RaftReceiver {
     return this.#awake.size;
   }
 
+  /** Ticks without work after which a leader quiesces now. */
+  get idleTicks(): number {
+    const { idleTicks, crowdedIdleTicks, awakeCountMax } = this.limits;
+    return this.#awake.size > awakeCountMax ? crowdedIdleTicks : idleTicks;
+  }
+
   /**
    * True when a write to the disk takes too long: then no partition of this node can lead. Each partition asks at each tick.
    * One that finds it out tells all others, which may have no write in flight, and be quiesced.
@@ -187,7 +216,7 @@ export class RaftNode implements RaftReceiver {
     const wasHung = this.tick <= this.#hungUntilTick;
     const beganTick = oldestWriteTick ?? this.tick;
     if (this.tick - beganTick <= this.limits.diskHungTicks) return wasHung;
-    this.#hungUntilTick = this.tick + HUNG_TICKS;
+    this.#hungUntilTick = this.tick + HUNG_TICKS * this.#tickStride;
     if (!wasHung) for (const partition of this.#partitions.values()) partition.wake();
     return true;
   }
@@ -204,26 +233,55 @@ export class RaftNode implements RaftReceiver {
 
   open(partition: NodePartition): void {
     this.#partitions.set(partition.partitionId, partition);
-    this.#awake.add(partition);
+    const isCrowded = this.#awake.size >= this.limits.crowdCount && !this.#awake.has(partition);
+    (isCrowded ? this.#deferred : this.#awake).add(partition);
   }
 
   close(partition: NodePartition): void {
     if (this.#partitions.get(partition.partitionId) === partition)
       this.#partitions.delete(partition.partitionId);
-    this.#awake.delete(partition);
+    this.#deferred.delete(partition);
+    this.quiesce(partition);
   }
 
   wake(partition: NodePartition): void {
-    if (this.#partitions.get(partition.partitionId) === partition) this.#awake.add(partition);
+    if (this.#partitions.get(partition.partitionId) !== partition) return;
+    this.#awake.add(partition);
+    if (this.#deferred.size > 0) this.#deferred.delete(partition);
   }
 
   isAwake(partition: NodePartition): boolean {
     return this.#awake.has(partition);
   }
 
-  /** The partition gets no ticks until it is woken. */
-  quiesce(partition: NodePartition): void {
+  /**
+   * The partition gets no ticks until it is woken.
+   * @param absent replicas on nodes that are down: see {@link wakeWhenUp}
+   */
+  quiesce(partition: NodePartition, absent: readonly number[] = []): void {
     this.#awake.delete(partition);
+    for (const partitions of this.#awaiting.values()) partitions.delete(partition);
+    for (const replicaId of absent) {
+      this.wakeWhenUp(partition, this.nodeOf(partition.partitionId, replicaId) ?? "");
+    }
+  }
+
+  /** Wakes a quiesced leader as soon as that node is not down, since the replica there may lack entries. */
+  wakeWhenUp(partition: NodePartition, nodeId: string): void {
+    const partitions = this.#awaiting.get(nodeId) ?? new Set();
+    this.#awaiting.set(nodeId, partitions.add(partition));
+  }
+
+  /** True for a leader that has quiesced although a replica may lack entries. */
+  isAwaiting(partition: NodePartition): boolean {
+    for (const partitions of this.#awaiting.values()) if (partitions.has(partition)) return true;
+    return false;
+  }
+
+  /** True when the node of that replica is known to be down. */
+  isDown(partitionId: number, replicaId: number): boolean {
+    const nodeId = this.nodeOf(partitionId, replicaId);
+    return nodeId !== undefined && this.options.members.isUp?.(nodeId) === false;
   }
 
   nodeOf(partitionId: number, replicaId: number): string | undefined {
@@ -306,7 +364,15 @@ export class RaftNode implements RaftReceiver {
   }
 
   unreachable(nodeId: string): void {
-    for (const partition of [...this.#partitions.values()]) partition.unreachable(nodeId);
+    // This is called after every attempt to connect to a node that is down. Quiesced partitions need to know it once.
+    const isDown = this.options.members.isUp?.(nodeId) === false;
+    const isKnown = isDown && (this.#downTicks.get(nodeId) ?? -1) > (this.#heardTicks.get(nodeId) ?? -1);
+    if (isDown) this.#downTicks.set(nodeId, this.tick);
+    else this.#downTicks.delete(nodeId);
+    const told = isKnown ? this.#awake : this.#partitions;
+    for (const partition of [...told.values()]) {
+      if (!this.#deferred.has(partition)) partition.unreachable(nodeId);
+    }
   }
 
   #schedule(): void {
@@ -327,14 +393,43 @@ export class RaftNode implements RaftReceiver {
     }
   }
 
+  /** Each partition gets one of so many ticks. */
+  get #tickStride(): number {
+    return Math.min(Math.max(1, Math.floor(this.#awake.size / this.limits.crowdCount)), TICK_STRIDE_MAX);
+  }
+
+  /**
+   * On a crowded node, time passes more slowly for Raft. Otherwise heartbeats would arrive late because there are so many,
+   * and the resulting elections would keep the partitions awake for ever.
+   */
   #tickAll(): void {
     this.tick += 1;
+    this.#wakeSome();
+    const stride = this.#tickStride;
     const ticked = new Map<CorePartition, NodePartition>();
     for (const partition of [...this.#awake]) {
+      if (stride > 1 && (partition.partitionId + this.tick) % stride !== 0) continue;
       if (partition.beforeTick() && partition.core !== undefined)
         ticked.set(partition.core, partition);
     }
     if (ticked.size === 0) return;
     for (const core of this.#core?.tickAll(ticked.keys()) ?? []) ticked.get(core)?.afterTick();
+  }
+
+  #wakeSome(): void {
+    const isCrowded = this.#awake.size >= this.limits.crowdCount;
+    const wakeFirst = (partitions: Set<NodePartition>) => {
+      const count = isCrowded ? CROWDED_WAKES_PER_TICK : WAKES_PER_TICK;
+      for (const partition of partitions.values().take(count)) {
+        partitions.delete(partition);
+        this.wake(partition);
+        partition.wake();
+      }
+    };
+    if (this.#deferred.size > 0) wakeFirst(this.#deferred);
+    for (const [nodeId, partitions] of this.#awaiting) {
+      if (partitions.size === 0) this.#awaiting.delete(nodeId);
+      else if (this.options.members.isUp?.(nodeId) !== false) wakeFirst(partitions);
+    }
   }
 }

@@ -22,6 +22,7 @@ import {
   CoreRole,
   type CoreSnapshot,
   type CoreStatus,
+  isMajority,
   isOnlyVoter,
   isSoleMember,
   membersOf,
@@ -397,6 +398,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   #receive(fromNode: string, envelope: RaftEnvelope): void {
     const { fromReplica, message, isQuiesce = false } = envelope;
     const type = messageType(message);
+    if (!this.#isLeader) {
+      const isFromLeader = fromReplica === this.leaderReplicaId;
+      this.#quiescence.heard(isFromLeader, !isFromLeader && !this.#node.isAwake(this));
+    }
     // A heartbeat is no reason to stay awake for long, but its sender is awake, so this replica needs ticks.
     if (type === CoreMessageType.heartbeat) {
       if (!isQuiesce) this.#node.wake(this);
@@ -904,6 +909,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (!this.isLeaderReady && this.#isOnlyVoter) this.#changed();
     if (!this.#isLeader) {
       this.#eviction.reset();
+      // A read wakes the leader. Its outcome is of no interest.
+      if (this.#quiescence.missesLeader()) this.readIndex().catch(() => {});
       return !this.#node.isDiskHung(this.#writer.oldestTick);
     }
     this.#leaveJoint();
@@ -913,17 +920,18 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       return false;
     }
     this.#evict();
-    if (this.#isIdle && this.#quiescence.isDue(limits.idleTicks)) {
+    if (this.#isIdle && this.#quiescence.isDue(this.#node.idleTicks)) {
       const status = this.status();
       const isAsked = status !== undefined && this.#transferCount === 0;
-      if (isAsked) this.#quiescence.begin(status, this.#log.lastIndex);
+      const isDown = (replicaId: number) => this.#node.isDown(this.partitionId, replicaId);
+      if (isAsked) this.#quiescence.begin(status, this.#log.lastIndex, isDown);
     }
     return true;
   }
 
   afterTick(): void {
     this.#processReady();
-    if (this.#quiescence.hasAnnounced()) this.#node.quiesce(this);
+    if (this.#quiescence.hasAnnounced()) this.#node.quiesce(this, this.#quiescence.absent);
   }
 
   /** Transfers the leadership, or steps down, when this node's disk is full or hangs. */
@@ -945,10 +953,19 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   unreachable(nodeId: string): void {
     if (this.#core === undefined || this.#isHalted) return;
+    const node = this.#node;
+    const { partitionId, leaderReplicaId } = this;
+    const isQuiesced = !node.isAwake(this);
+    if (!this.#isLeader && leaderReplicaId !== undefined && isQuiesced) {
+      // A quiesced follower depends on its leader alone.
+      if ((node.nodeOf(partitionId, leaderReplicaId) ?? nodeId) !== nodeId) return;
+    }
     for (const replicaId of membersOf(this.conf)) {
       if (replicaId === this.replicaId) continue;
-      if (this.#node.nodeOf(this.partitionId, replicaId) !== nodeId) continue;
-      this.#unquiesce();
+      if (node.nodeOf(partitionId, replicaId) !== nodeId) continue;
+      const isLeft = (voter: number) => voter !== replicaId && !node.isDown(partitionId, voter);
+      if (!this.#isLeader || !isMajority(this.conf, isLeft)) this.#unquiesce();
+      else if (isQuiesced) node.wakeWhenUp(this, nodeId);
       this.#onSnapshotLost(replicaId);
       if (!this.#isLeader) continue;
       this.#sender.lost(replicaId);

@@ -84,8 +84,8 @@ export class Compactor {
     const { endOffset, endTimeUs, marksBefore } = compaction;
     // A restore sets the point after the last gap, also if that is a quarantined record of a topic without compaction.
     const isUnwanted = restore !== undefined && endTimeUs === 0 && settings.compaction !== 1;
-    if (isUnwanted || !this.#mayReplace()) return false;
-    return this.done.cleanOffset < endOffset || this.done.marksBefore < marksBefore;
+    const isBehind = this.done.cleanOffset < endOffset || this.done.marksBefore < marksBefore;
+    return isBehind && !isUnwanted && this.#mayReplace();
   }
 
   /**

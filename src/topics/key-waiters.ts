@@ -11,6 +11,9 @@ const hashes = new Int32Array(2 * HASHED_RECORDS);
 /** 64 KiB of them: with 10,000 waiting readers, one in 50 other keys finds its bit set. */
 const BITS = 2 ** 19;
 
+/** Shared by all topics that have had no waiting reader. It is never changed. */
+const NO_BITS = new Int32Array(BITS / 32);
+
 /** So many bits without a reader may be set, and as many again as there are hashes with one. */
 const STALE_BITS_MAX = 1000;
 
@@ -24,7 +27,7 @@ export class KeyWaiters {
    * A bit for each value of the lowest bits of a hash, set if a reader may wait for it. A reader that was woken mostly
    * waits again soon, so bits are cleared rarely, and then all at once.
    */
-  readonly #bits = new Int32Array(BITS / 32);
+  #bits = NO_BITS;
   #setCount = 0;
   #closed: ProglogError | undefined;
 
@@ -103,6 +106,7 @@ export class KeyWaiters {
   }
 
   #setBit(low: number): void {
+    if (this.#bits === NO_BITS) this.#bits = new Int32Array(BITS / 32);
     const at = (low & (BITS - 1)) >>> 5;
     const bits = this.#bits[at] ?? 0;
     const bit = 1 << (low & 31);

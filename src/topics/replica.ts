@@ -449,8 +449,8 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   /** Closes the open segment when it is old enough, so that retention by age can remove it in time. */
   async closeOldSegment(nowUs: number): Promise<void> {
     const { retentionAgeMs } = this.effectiveSettings;
-    const open = this.#log.segments().at(-1);
-    if (retentionAgeMs === 0 || open === undefined || open.nextOffset === open.base) return;
+    const open = retentionAgeMs === 0 ? undefined : this.#log.segments().at(-1);
+    if (open === undefined || open.nextOffset === open.base) return;
     const isOld = isSegmentOld(await this.timeAt(open.base), { retentionAgeMs, nowUs });
     if (isOld && this.#log.segments().at(-1)?.base === open.base) this.#log.roll();
   }

@@ -71,7 +71,7 @@ test("when the leader's node is gone, those who rest elect another one", async (
   await cluster.run(100);
   assert.equal(await settled(call), "did a");
   await cluster.run(5000);
-  assert.equal(awake(cluster).length, 2, "no rest while somebody is missing");
+  assert.equal(awake(cluster).length, 2, "no rest while a missing node is not known to be down");
   leader.start().catch(() => {});
   await cluster.run(10_000);
   assert.deepEqual(leader.machine.applied, ["a"]);
@@ -167,4 +167,73 @@ test("an old leader that slept through an election finds out before it answers a
   assert.deepEqual(leader.machine.applied, ["a"]);
   assert.notEqual(leader.partition?.role, "leader");
   assertWell(cluster);
+});
+
+/** Cuts the links between these pairs, and tells both ends. No pairs: all links work again. */
+function cut(cluster: RaftCluster, ...pairs: readonly (readonly [Member, Member])[]): void {
+  const isCut = (one: string, other: string) =>
+    pairs.some((pair) => [one, other].every((id) => pair.some(({ nodeId }) => nodeId === id)));
+  cluster.route = (from, to) => (isCut(from.nodeId, to.nodeId) ? [] : [1]);
+  cluster.isUp = (member, nodeId) => member.nodeId === nodeId || !isCut(member.nodeId, nodeId);
+  for (const [one, other] of pairs) {
+    one.node?.unreachable(other.nodeId);
+    other.node?.unreachable(one.nodeId);
+  }
+}
+
+test("a leader quiesces without a node that is down, and updates it when it is back", async () => {
+  const { cluster, leader } = await resting();
+  const [lost, other] = cluster.followers;
+  assert.ok(lost !== undefined && other !== undefined);
+  // The lost follower notices nothing, so only the leader can end its quiescence.
+  cluster.route = (from, to) => (from === lost || to === lost ? [] : [1]);
+  cluster.isUp = (_member, nodeId) => nodeId !== lost.nodeId;
+  const redial = () => {
+    for (const { node } of [leader, other]) node?.unreachable(lost.nodeId);
+  };
+  redial();
+  assert.deepEqual(awake(cluster), []);
+  leader.propose("a");
+  await cluster.run(5000);
+  redial();
+  assert.deepEqual(awake(cluster), []);
+  assert.deepEqual([other.machine.applied, lost.machine.applied], [["a"], []]);
+  cut(cluster);
+  await cluster.run(5000);
+  assert.deepEqual(lost.machine.applied, ["a"]);
+  assert.deepEqual(awake(cluster), []);
+  assertWell(cluster);
+});
+
+test("a quiesced leader that loses its followers one after the other steps down", async () => {
+  const { cluster, leader } = await resting();
+  const [first, second] = cluster.followers;
+  assert.ok(first !== undefined && second !== undefined);
+  first.crash();
+  cut(cluster, [leader, first]);
+  await cluster.run(3000);
+  assert.equal(cluster.leader, leader);
+  second.crash();
+  cut(cluster, [leader, first], [leader, second]);
+  await cluster.run(3000);
+  assert.equal(cluster.leader, undefined);
+  assertWell(cluster);
+});
+
+test("a follower that cannot reach a quiesced leader does not depose it", async () => {
+  const { cluster, leader } = await resting();
+  const term = leader.partition?.term;
+  cut(cluster, [leader, cluster.followers[0] ?? assert.fail()]);
+  await cluster.run(60_000);
+  assert.deepEqual([cluster.leader?.id, cluster.leader?.partition?.term], [leader.id, term]);
+  assertWell(cluster);
+});
+
+test("partitions quiesce sooner while too many are awake", async () => {
+  for (const [awakeCountMax, expected] of [[1, 3], [0, 0]] as const) {
+    const cluster = await RaftCluster.started({ limits: { awakeCountMax } });
+    cluster.leader?.propose("a");
+    await cluster.run(2000);
+    assert.equal(awake(cluster).length, expected);
+  }
 });

@@ -104,7 +104,7 @@ export class Member {
       clock: this.clock,
       logger: SILENT_LOGGER,
       limits: cluster.limits,
-      members: { nodeOf: (_topicId, replicaId) => `n${replicaId}` },
+      members: { nodeOf: (_topicId, replicaId) => `n${replicaId}`, isUp: (nodeId) => cluster.isUp(this, nodeId) },
       transport: {
         send: (nodeId, envelope) => {
           return life === this.#life && this.isUp && cluster.send(this, nodeId, envelope);
@@ -182,6 +182,8 @@ export class RaftCluster {
   route: (from: Member, to: Member, envelope: RaftEnvelope) => readonly number[] = () => [1];
   /** Of the network to a node. */
   whenRoom: (nodeId: string) => Promise<void> | undefined = () => undefined;
+  /** What a member knows of another node. */
+  isUp: (member: Member, nodeId: string) => boolean | undefined = () => undefined;
   onApply: (member: Member, index: number, term: number, text: string) => void = () => {};
   onStart: (member: Member) => void = () => {};
   onCrash: (member: Member) => void = () => {};

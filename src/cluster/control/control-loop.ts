@@ -109,6 +109,12 @@ export class ControlLoop {
   readonly #unplaced = new Set<number>();
   /** Which members were up when that was found out of the others. */
   #placedFor = "";
+  /** Counts the changes of the catalogue and of the replicas here. Steps that look at all partitions wait for one. */
+  #changeCount = 0;
+  /** {@link #changeCount} when all topics had a leader. */
+  #ledAt = -1;
+  /** {@link #changeCount}, and which members were up, when no leadership had to be transferred. */
+  #balancedAt = "";
   /** Topics had no leader at the last look. */
   #wasLeaderless = false;
   #isLeaderlessLogged = false;
@@ -175,11 +181,11 @@ export class ControlLoop {
   }
 
   /** See `NodeListener`. The cost does not depend on the number of topics, unless all may have changed. */
-  catalogueChanged(partitionId: number | undefined): void {
+  catalogueChanged(partitionIds: readonly number[] | undefined): void {
     // The start checks everything.
     if (!this.#node.catalogue.isOpen) return;
-    if (partitionId === undefined) this.#endIfRemoved();
-    this.#addChanged(partitionId === undefined ? this.#allPartitions() : [partitionId]);
+    if (partitionIds === undefined) this.#endIfRemoved();
+    this.#addChanged(partitionIds ?? this.#allPartitions());
     this.#hurry();
   }
 
@@ -204,6 +210,7 @@ export class ControlLoop {
   }
 
   #hurry(): void {
+    this.#changeCount += 1;
     // Nothing is scheduled before the start.
     if (this.#isHurried || this.#cancelRound === undefined) return;
     this.#isHurried = true;
@@ -282,7 +289,10 @@ export class ControlLoop {
   /** Logs when topics have lost their majority, once for all of them, and when all have a leader again. */
   async #checkLeaders(): Promise<void> {
     const { logger } = this.#node;
+    const isDamaged = this.#node.replicas.damagedReplicas().length > 0;
+    if (this.#ledAt === this.#changeCount && !isDamaged) return;
     const topics = this.#view.leaderlessCount();
+    this.#ledAt = topics === 0 ? this.#changeCount : -1;
     if (topics === 0 && this.#isLeaderlessLogged) {
       logger.info("All topics with a replica on this server have a leader again");
       this.#isLeaderlessLogged = false;
@@ -383,9 +393,7 @@ export class ControlLoop {
 
   /** Checks partitions until one has to be placed again. That one is checked again. */
   #nextChange(): PlaceProposal | undefined {
-    const { directory } = this.#node;
-    const { state } = this.#node.catalogue;
-    const up = `${state.members().map(({ nodeId }) => directory.isUp(nodeId) !== false)}`;
+    const up = this.#membersUp();
     if (up !== this.#placedFor) {
       this.#placedFor = up;
       for (const partitionId of this.#allPartitions()) this.#unplaced.add(partitionId);
@@ -400,6 +408,12 @@ export class ControlLoop {
       this.#unplaced.delete(partitionId);
     }
     return undefined;
+  }
+
+  /** A text that changes when a member goes down or comes up. */
+  #membersUp(): string {
+    const { directory, catalogue } = this.#node;
+    return `${catalogue.state.members().map(({ nodeId }) => directory.isUp(nodeId) !== false)}`;
   }
 
   /** The topic that exists from the start. */
@@ -423,7 +437,10 @@ export class ControlLoop {
     if (!this.#isCatalogueCurrent || this.#isLeaving) return;
     // There is no other server.
     if (this.#node.catalogue.state.members().length < 2) return;
+    const now = `${this.#changeCount} ${this.#membersUp()}`;
+    if (now === this.#balancedAt) return;
     const transfers = planLeaders(this.#view.layout());
+    if (transfers.length === 0) this.#balancedAt = now;
     await forEachOf(transfers, TRANSFERS_AT_ONCE, async ({ partitionId, targetNodeId }) => {
       const partition = this.#node.replicas.replica(partitionId);
       if (partition === undefined || !partition.raft.isLeaderReady || this.#isLeaving) return;
@@ -431,6 +448,9 @@ export class ControlLoop {
         directory.nodeOf(partitionId, replicaId) === targetNodeId;
       const target = partition.raft.conf.voters.find(isTarget);
       if (target === undefined || directory.isUp(targetNodeId) === false) return;
+      // A server that is starting is up before it has opened its replicas, and a failed transfer is not repeated soon.
+      const progress = partition.raft.status()?.progress.find((one) => one.replicaId === target);
+      if (progress?.state !== "replicate") return;
       if (!this.#transfers.mayTransfer(partitionId, targetNodeId, clock.monotonicMs())) return;
       await this.#transferred(partitionId, partition.raft.transferLeadership(target));
     });

@@ -1,6 +1,7 @@
 import { ProglogError } from "../../base/errors.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
+import type { CoreStatus } from "../../raft/core.ts";
 import { NODE_FILE_NAME, topicDir } from "../../storage/layout.ts";
 import { type Behind, TOPIC_IDS_MAX } from "../cluster-view.ts";
 import type { DamagedReplica, LocalNode } from "../replicas/reconciler.ts";
@@ -31,6 +32,8 @@ export class ReplicaHealth {
   stuck: ReadonlySet<number> = new Set();
   /** What each partition that is led here had committed at the last look. */
   #committed = new Map<number, number>();
+  /** The status of the leaders that had quiesced without a replica at the last look. It costs a call of the core. */
+  #quiesced = new Map<number, CoreStatus>();
   /** Nodes with replicas that lack what was committed at the look before the last one. */
   behind: readonly Behind[] = [];
   #replaceDueMs = 0;
@@ -84,11 +87,16 @@ export class ReplicaHealth {
     const behind = new Map<string, number>();
     const stuck = new Set<number>();
     const committed = new Map<number, number>();
+    const quiesced = new Map<number, CoreStatus>();
     const nodes = new Map<string, Behind & { readonly topicIds: number[] }>();
     for (const { entry, partition } of this.#node.replicas.topics()) {
-      // A partition does not quiesce while a replica lacks something.
-      if (!partition.raft.isLeaderReady || !raft.isAwake(partition.raft)) continue;
-      const status = partition.raft.status();
+      const mayLack = raft.isAwake(partition.raft) || raft.isAwaiting(partition.raft);
+      if (!partition.raft.isLeaderReady || !mayLack) continue;
+      const known = this.#quiesced.get(entry.id);
+      const isSame = known?.hardState.commit === partition.raft.hardState.commit;
+      const isQuiesced = !raft.isAwake(partition.raft);
+      const status = isQuiesced && isSame ? known : partition.raft.status();
+      if (isQuiesced && status !== undefined) quiesced.set(entry.id, status);
       const before = this.#committed.get(entry.id) ?? 0;
       committed.set(entry.id, status?.hardState.commit ?? 0);
       for (const { replicaId, match } of status?.progress ?? []) {
@@ -111,6 +119,7 @@ export class ReplicaHealth {
     }
     this.#behind = behind;
     this.#committed = committed;
+    this.#quiesced = quiesced;
     this.behind = [...nodes.values()];
     this.stuck = stuck;
   }

@@ -204,7 +204,8 @@ export class Retention {
     const before = this.#differenceUs;
     this.#differenceUs = nowUs - nowMs * 1_000;
     const times = topics.map(({ partition }) => partition.machine.state.lastAppendTimeUs ?? 0);
-    const newestUs = Math.max(0, ...times.filter((timeUs) => timeUs <= nowUs)) || nowUs;
+    const past = times.filter((timeUs) => timeUs <= nowUs);
+    const newestUs = past.reduce((newest, timeUs) => Math.max(newest, timeUs), 0) || nowUs;
     const aheadUs = before === undefined ? nowUs - newestUs : this.#differenceUs - before;
     if (aheadUs <= (before === undefined ? IDLE_US_MAX : CLOCK_FAR_US)) return;
     this.#doubtedUntilMs = nowMs + DOUBT_MS;

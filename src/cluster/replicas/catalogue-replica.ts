@@ -195,7 +195,7 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
     const outcome = this.state.apply(command);
     refuseNewer(this.state);
     if (outcome.kind !== "refused") {
-      this.#listener.catalogueChanged(changedPartition(command, outcome));
+      this.#listener.catalogueChanged(changedPartitions(command, outcome));
     }
     return [outcome];
   }
@@ -242,14 +242,15 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
 }
 
 /** See `NodeListener.catalogueChanged`. */
-function changedPartition(
+function changedPartitions(
   command: CatalogueCommand,
   outcome: CatalogueOutcome,
-): number | undefined {
-  if (outcome.kind === "created" || outcome.kind === "deleted") return outcome.entry.id;
-  if (outcome.kind === "deletedPartitioned") return undefined;
-  if ("partitionId" in command) return command.partitionId;
-  return "topicId" in command ? command.topicId : undefined;
+): readonly number[] | undefined {
+  if ("entries" in outcome) return outcome.entries.map(({ id }) => id);
+  if ("entry" in outcome) return [outcome.entry.id];
+  if ("partitionId" in command) return [command.partitionId];
+  if ("topicId" in command) return [command.topicId];
+  return command.kind === "access" ? [] : undefined;
 }
 
 /**

@@ -10,7 +10,7 @@ import {
   needLevel,
   RECORD_OPTIONS_LEVEL,
 } from "../../metadata/feature-levels.ts";
-import { placeOn, type ReplicaPlace } from "../../metadata/members.ts";
+import { placeOn } from "../../metadata/members.ts";
 import { clusterAheadUs, type DelayHost } from "../../topics/delays/releaser.ts";
 import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
 import { checkKnownTopicName } from "../../topics/names.ts";
@@ -33,7 +33,7 @@ const RETRY_MS = 1_000;
 const QUARANTINED =
   "An internal check failed, so this server has stopped serving the topic until its next start. The topic's data is kept. Report this bug";
 
-/** Topics that are opened at the same time at a start. */
+/** Replicas that are opened, created or deleted at the same time, so that they need few open files. */
 const OPENING_MAX = 16;
 
 /**
@@ -241,15 +241,12 @@ export class Reconciler {
    */
   async reconcile(partitionIds: Iterable<number>): Promise<void> {
     const { state } = this.#catalogue;
-    const settled: Promise<void>[] = [];
-    for (const partitionId of partitionIds) {
+    const due = [...partitionIds].filter((partitionId) => {
       const entry = state.byId(partitionId);
       const wanted = entry && placeOn(entry, this.#context.server.nodeId)?.replicaId;
-      if (wanted !== this.#replicaHere(partitionId)) {
-        settled.push(this.settle(partitionId).catch(() => {}));
-      }
-    }
-    await Promise.all(settled);
+      return wanted !== this.#replicaHere(partitionId);
+    });
+    await forEachOf(due, OPENING_MAX, (partitionId) => this.settle(partitionId).catch(() => {}));
   }
 
   /**
@@ -295,21 +292,23 @@ export class Reconciler {
       const partition = await createTopic(this.#context, entry);
       await this.#recoverOrClose(partition);
       this.#adopt(entry, partition);
-      if (this.#firstLeader(entry)?.replicaId === entry.replicaId) this.#elect(partition);
+      if (this.#leadsFirst(entry)) this.#elect(partition);
     } finally {
       this.#changing.delete(entry.id);
     }
   }
 
   /**
-   * The first leader of a new partition: the preferred one in a partitioned topic. Otherwise it is chosen by the topic's
-   * ID, so that the leaders of new topics are spread over the servers.
+   * Whether the replica here is the first leader of a new partition. In a partitioned topic that is the preferred
+   * leader. Otherwise it is chosen by the topic's ID, so that the leaders of new topics are spread over the servers.
    */
-  #firstLeader(entry: LocalTopic): ReplicaPlace | undefined {
+  #leadsFirst(entry: LocalTopic): boolean {
     const voters = entry.initial.filter(({ role }) => role === "voter");
+    if (!voters.some(({ replicaId }) => replicaId === entry.replicaId)) return false;
     const { preferredLeaders } = this.#context.directory;
     const preferred = partitionOf(entry) && preferredLeaders.guess(entry);
-    return voters.find(({ nodeId }) => nodeId === preferred) ?? voters[entry.id % voters.length];
+    const first = voters.find(({ nodeId }) => nodeId === preferred);
+    return (first ?? voters[entry.id % voters.length])?.replicaId === entry.replicaId;
   }
 
   /**

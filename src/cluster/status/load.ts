@@ -99,14 +99,27 @@ export class LoadMeter {
   }
 
   #sample(): Moment {
-    const topics = new Map<number, Sample>();
-    for (const { entry, handle } of this.#node.replicas.topics()) {
-      const { appendedBatches, readRecords } = handle.usage;
-      if (appendedBatches + readRecords > 0) topics.set(entry.id, sampleOf(handle.usage));
-    }
     const [atMs, total] = [this.#node.clock.monotonicMs(), sampleOf(this.#node.usage)];
+    const isIdle = isSame(this.#last.total, this.#node.usage);
+    const topics = isIdle ? this.#last.topics : this.#sampleTopics();
     return { atMs, calls: this.#callCount(), total, topics };
   }
+
+  #sampleTopics(): ReadonlyMap<number, Sample> {
+    const topics = new Map<number, Sample>();
+    for (const { entry, handle } of this.#node.replicas.topics()) {
+      const { usage } = handle;
+      if (isSame(NOTHING, usage)) continue;
+      const last = this.#last.topics.get(entry.id) ?? NOTHING;
+      topics.set(entry.id, isSame(last, usage) ? last : sampleOf(usage));
+    }
+    return topics;
+  }
+}
+
+/** True when clients have done nothing since the sample was taken. */
+function isSame({ appends, readRecords }: Sample, usage: TopicUsage): boolean {
+  return appends === usage.appendedBatches && readRecords === usage.readRecords;
 }
 
 function sampleOf(usage: TopicUsage): Sample {

@@ -72,11 +72,12 @@ test("the leader has the lag of a group, and a new group of that name does not i
 
 test("a topic that is left out for busier ones has an unknown load, not none", () => {
   let nowMs = 0;
+  const usage = new TopicUsage();
   const topics = Array.from({ length: 101 }, (_, at) => {
-    return { entry: { id: at + 1 }, handle: { usage: new TopicUsage() } };
+    return { entry: { id: at + 1 }, handle: { usage: new TopicUsage(usage) } };
   });
   const clock = { monotonicMs: () => nowMs };
-  const parts = { clock, usage: new TopicUsage(), replicas: { topics: () => topics } };
+  const parts = { clock, usage, replicas: { topics: () => topics } };
   const node = {
     ...parts,
     catalogue: { state: { byId: () => undefined } },
