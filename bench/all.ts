@@ -14,6 +14,7 @@ const RUNS: readonly (readonly string[])[] = [
   ["bun", "bench/keys.ts", "--rounds", "5", "--segments", "400"],
   ["node", "bench/rpc/idle.ts", "--rounds", "3"],
   ["node", "bench/rpc/many-topics.ts", "--rounds", "1", "--seconds", "1", "--created", "2000"],
+  ["node", "bench/partitions/run.ts", "--partitions", "1000", "--rounds", "1"],
   ["node", "bench/rpc/keys.ts", "--runtimes", "bun"],
   ["node", "bench/groups/beside-appends.ts", "--rounds", "3", "--seconds", "1"],
 ];

@@ -82,6 +82,6 @@ export function median(numbers: readonly number[]): number {
 }
 
 /** Three digits that count, or whole numbers. */
-function rounded(value: number): number {
+export function rounded(value: number): number {
   return Math.abs(value) >= 1000 ? Math.round(value) : Number(value.toPrecision(3));
 }

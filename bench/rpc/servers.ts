@@ -5,7 +5,7 @@ import { join, resolve } from "node:path";
 export type Runtime = "bun" | "node";
 export const RUNTIMES: readonly Runtime[] = ["bun", "node"];
 
-const READY_MS_MAX = 20_000;
+const READY_MS_MAX = 60_000;
 /** A server that does not end when asked is killed after so long. */
 const STOP_MS_MAX = 15_000;
 /** `utime` and `stime` of /proc/PID/stat count in hundredths of a second on Linux. */
