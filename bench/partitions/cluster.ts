@@ -58,7 +58,8 @@ export async function secondsUntil(
 ): Promise<number> {
   const beganMs = performance.now();
   while (!(await isSo())) {
-    if (performance.now() - beganMs > WAIT_MS_MAX) throw new Error(`Timed out waiting until ${what}`);
+    if (performance.now() - beganMs > WAIT_MS_MAX)
+      throw new Error(`Timed out waiting until ${what}`);
     await sleep(pollMs);
   }
   return (performance.now() - beganMs) / 1_000;
@@ -97,5 +98,6 @@ export async function usedBy(servers: readonly Server[], work: () => Promise<unk
   const before = await Promise.all(servers.map(usageOf));
   await work();
   const after = await Promise.all(servers.map(usageOf));
-  return (name: keyof Usage): number[] => after.map((one, at) => one[name] - (before[at]?.[name] ?? 0));
+  return (name: keyof Usage): number[] =>
+    after.map((one, at) => one[name] - (before[at]?.[name] ?? 0));
 }

@@ -1,12 +1,18 @@
 import { readdirSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Code, ConnectError } from "@connectrpc/connect";
+import { forEachOf } from "../../src/base/for-each.ts";
 import { partitionName } from "../../src/base/partitions.ts";
-import { forEachOf } from "../../src/cluster/waiting.ts";
 import { ReplicaRole } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
 import type { Bench } from "../rpc/bench-folder.ts";
 import { rounded, type Sample, say, sumOf } from "../rpc/rounds.ts";
-import { cpuSecondsOf, memoryBytesOf, type Runtime, type Server, startProglog } from "../rpc/servers.ts";
+import {
+  cpuSecondsOf,
+  memoryBytesOf,
+  type Runtime,
+  type Server,
+  startProglog,
+} from "../rpc/servers.ts";
 import { clientsOf, metricsOf, secondsOf, secondsUntil, startCluster } from "./cluster.ts";
 
 const TOPIC_PARTITIONS_MAX = 1_024;
@@ -30,7 +36,9 @@ export async function measureMany(bench: Bench, runtime: Runtime, count: number)
     while (names.length < count) {
       const topic = `many-${times.length}`;
       const partitions = Math.max(2, Math.min(TOPIC_PARTITIONS_MAX, count - names.length));
-      times.push(await secondsOf(() => topics.createTopic({ topic, settings: { partitions } }, CALL)));
+      times.push(
+        await secondsOf(() => topics.createTopic({ topic, settings: { partitions } }, CALL)),
+      );
       for (let at = 0; at < partitions; at += 1) names.push(partitionName(topic, at));
     }
     return { partitions: names.length, longestSeconds: Math.max(...times) };
@@ -53,7 +61,11 @@ export async function measureMany(bench: Bench, runtime: Runtime, count: number)
 
   const flags = ["--listen", third.address];
   const again = await bench.start(startProglog(runtime, bench.folder("many-2"), flags));
-  say({ what: "restart", readySeconds: rounded(again.readyMs / 1_000), cpuSeconds: cpuSecondsOf(again.pid) });
+  say({
+    what: "restart",
+    readySeconds: rounded(again.readyMs / 1_000),
+    cpuSeconds: cpuSecondsOf(again.pid),
+  });
   await step("catch up and balance", [...rest, again], () => untilSettled([...rest, again]));
   for (const { pid } of [...rest, again]) process.kill(pid, "SIGKILL");
 }
@@ -71,7 +83,9 @@ async function step(
   const used = servers.map(({ pid }, at) => cpuSecondsOf(pid) - (before[at] ?? 0));
   say({
     ...{ what, seconds: rounded(seconds) },
-    ...Object.fromEntries(Object.entries(fields ?? {}).map(([name, value]) => [name, rounded(value)])),
+    ...Object.fromEntries(
+      Object.entries(fields ?? {}).map(([name, value]) => [name, rounded(value)]),
+    ),
     cpuSeconds: used.map((one) => one.toFixed(1)).join(" "),
     cpuPercent: used.map((one) => ((100 * one) / seconds).toFixed(1)).join(" "),
     residentMb: servers.map(({ pid }) => Math.round(memoryBytesOf(pid, "VmRSS") / 1e6)).join(" "),

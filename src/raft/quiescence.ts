@@ -51,7 +51,9 @@ export class Quiescence {
     const { hardState, appliedIndex, role, transferee, conf, progress } = status;
     this.absent = progress
       // A replica counts as active for some ticks after it was last heard, and a quiesced leader has had no ticks.
-      .filter(({ replicaId, match, isActive }) => match !== lastIndex || !isActive || isDown(replicaId))
+      .filter(
+        ({ replicaId, match, isActive }) => match !== lastIndex || !isActive || isDown(replicaId),
+      )
       .map(({ replicaId }) => replicaId);
     this.#isQuiescing =
       role === CoreRole.leader &&

@@ -366,7 +366,8 @@ export class RaftNode implements RaftReceiver {
   unreachable(nodeId: string): void {
     // This is called after every attempt to connect to a node that is down. Quiesced partitions need to know it once.
     const isDown = this.options.members.isUp?.(nodeId) === false;
-    const isKnown = isDown && (this.#downTicks.get(nodeId) ?? -1) > (this.#heardTicks.get(nodeId) ?? -1);
+    const isKnown =
+      isDown && (this.#downTicks.get(nodeId) ?? -1) > (this.#heardTicks.get(nodeId) ?? -1);
     if (isDown) this.#downTicks.set(nodeId, this.tick);
     else this.#downTicks.delete(nodeId);
     const told = isKnown ? this.#awake : this.#partitions;
@@ -395,7 +396,10 @@ export class RaftNode implements RaftReceiver {
 
   /** Each partition gets one of so many ticks. */
   get #tickStride(): number {
-    return Math.min(Math.max(1, Math.floor(this.#awake.size / this.limits.crowdCount)), TICK_STRIDE_MAX);
+    return Math.min(
+      Math.max(1, Math.floor(this.#awake.size / this.limits.crowdCount)),
+      TICK_STRIDE_MAX,
+    );
   }
 
   /**
@@ -419,8 +423,10 @@ export class RaftNode implements RaftReceiver {
   #wakeSome(): void {
     const isCrowded = this.#awake.size >= this.limits.crowdCount;
     const wakeFirst = (partitions: Set<NodePartition>) => {
-      const count = isCrowded ? CROWDED_WAKES_PER_TICK : WAKES_PER_TICK;
-      for (const partition of partitions.values().take(count)) {
+      let left = isCrowded ? CROWDED_WAKES_PER_TICK : WAKES_PER_TICK;
+      for (const partition of partitions) {
+        if (left === 0) return;
+        left -= 1;
         partitions.delete(partition);
         this.wake(partition);
         partition.wake();

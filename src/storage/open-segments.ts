@@ -103,8 +103,10 @@ export class OpenSegments {
 
   async #shrink(): Promise<void> {
     // Those that are written to all the time stay open: each is tried once.
-    for (const [segment, sync] of this.#segments.entries().take(this.#segments.size)) {
-      if (this.#segments.size <= this.#max) return;
+    let left = this.#segments.size;
+    for (const [segment, sync] of this.#segments) {
+      if (this.#segments.size <= this.#max || left === 0) return;
+      left -= 1;
       this.#segments.delete(segment);
       const isSynced = await sync().then(
         () => true,

@@ -10,7 +10,11 @@ const TICK_MS = 100;
 /** A node with partitions that only count what they are told. */
 function crowded(count: number, isUp = true) {
   const clock = new SimClock();
-  const options = { clock, members: { nodeOf: () => "peer", isUp: () => isUp }, limits: { crowdCount: 10 } };
+  const options = {
+    clock,
+    members: { nodeOf: () => "peer", isUp: () => isUp },
+    limits: { crowdCount: 10 },
+  };
   const node = new RaftNode(options as unknown as RaftNodeOptions);
   const partitions = Array.from({ length: count }, (_, partitionId) => {
     const counts = { ticks: 0, losses: 0 };
@@ -46,7 +50,12 @@ test("replicas that are opened on a crowded node are woken gradually, or when th
 });
 
 test("the more partitions are awake, the fewer ticks each gets, but at least every fourth", async () => {
-  for (const [count, ticks] of [[19, 12], [20, 6], [30, 4], [500, 3]] as const) {
+  for (const [count, ticks] of [
+    [19, 12],
+    [20, 6],
+    [30, 4],
+    [500, 3],
+  ] as const) {
     const { clock, partitions } = crowded(count);
     for (const { partition } of partitions) partition.wake();
     await clock.advance(12 * TICK_MS);
@@ -59,6 +68,9 @@ test("quiesced partitions are told once that a node is down, and of every lost c
     const { node, partitions } = crowded(2, isUp);
     node.quiesce(partitions[0]?.partition ?? assert.fail());
     for (let attempt = 0; attempt < 3; attempt += 1) node.unreachable("peer");
-    assert.deepEqual(partitions.map(({ counts }) => counts.losses), [isUp ? 3 : 1, 3]);
+    assert.deepEqual(
+      partitions.map(({ counts }) => counts.losses),
+      [isUp ? 3 : 1, 3],
+    );
   }
 });

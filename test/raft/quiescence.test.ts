@@ -230,7 +230,10 @@ test("a follower that cannot reach a quiesced leader does not depose it", async 
 });
 
 test("partitions quiesce sooner while too many are awake", async () => {
-  for (const [awakeCountMax, expected] of [[1, 3], [0, 0]] as const) {
+  for (const [awakeCountMax, expected] of [
+    [1, 3],
+    [0, 0],
+  ] as const) {
     const cluster = await RaftCluster.started({ limits: { awakeCountMax } });
     cluster.leader?.propose("a");
     await cluster.run(2000);

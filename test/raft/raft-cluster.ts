@@ -104,7 +104,10 @@ export class Member {
       clock: this.clock,
       logger: SILENT_LOGGER,
       limits: cluster.limits,
-      members: { nodeOf: (_topicId, replicaId) => `n${replicaId}`, isUp: (nodeId) => cluster.isUp(this, nodeId) },
+      members: {
+        nodeOf: (_topicId, replicaId) => `n${replicaId}`,
+        isUp: (nodeId) => cluster.isUp(this, nodeId),
+      },
       transport: {
         send: (nodeId, envelope) => {
           return life === this.#life && this.isUp && cluster.send(this, nodeId, envelope);

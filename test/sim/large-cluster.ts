@@ -136,12 +136,16 @@ class LargeCluster {
     if (this.#writers !== undefined) this.startWriters();
     await work();
     if (spreadMax !== undefined) {
-      await this.until(() => this.isPlaced() && this.topics.every((one) => this.hasEvenLeaders(one)));
+      await this.until(
+        () => this.isPlaced() && this.topics.every((one) => this.hasEvenLeaders(one)),
+      );
     }
     const seconds = (clock.monotonicMs() - beganMs) / 1_000;
     this.#isWriting = false;
     await this.several.run(this.#writers ?? Promise.resolve());
-    await this.until(() => this.several.running().every(({ node }) => node.work.raft.awakeCount === 0));
+    await this.until(() =>
+      this.several.running().every(({ node }) => node.work.raft.awakeCount === 0),
+    );
     for (const { name, failures } of this.several.running()) assert.deepEqual(failures, [], name);
     assert.ok(this.#outageMs <= OUTAGE_MS_MAX, `${step}: an append took ${this.#outageMs} ms`);
     this.#checkMachines();
@@ -186,7 +190,8 @@ class LargeCluster {
     const entries = this.#entries();
     const isAsWanted = (entry: CatalogueEntry) => {
       const { id, replicas, leaving } = entry;
-      const voters = this.#leaderOf(entry)?.node.work.replicas.topic(id)?.partition.raft.conf.voters;
+      const voters =
+        this.#leaderOf(entry)?.node.work.replicas.topic(id)?.partition.raft.conf.voters;
       const isVoter = ({ nodeId, replicaId }: CatalogueEntry["replicas"][number]) =>
         state.member(nodeId)?.state === "active" && voters?.includes(replicaId) === true;
       return leaving.length === 0 && replicas.length === 3 && replicas.every(isVoter);
