@@ -179,7 +179,10 @@ export function withFix(
 ): readonly string[] {
   if (reason === undefined) return [message];
   const special = isServerTopic(topic) ? SERVER_TOPIC_FIXES[reason] : undefined;
-  return [message, special ?? FIXES[reason] ?? REASONS[reason].fix.replaceAll("`", "")];
+  // The server's own advice is for older clients.
+  const cause =
+    reason === "PARTITION_REQUIRED" ? message.replace(/\. Name a partition, .*/, "") : message;
+  return [cause, special ?? FIXES[reason] ?? REASONS[reason].fix.replaceAll("`", "")];
 }
 
 /** For the server's own topic, which users cannot create, read or delete. */

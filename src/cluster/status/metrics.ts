@@ -222,7 +222,7 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     ({ status }) => status.partitions,
   ),
   proglog_cluster_partitions_leaderless: gauge(
-    "As proglog_cluster_topics_leaderless, but every affected partition of a topic counts.",
+    "As proglog_cluster_topics_leaderless, but every affected partition of a topic counts. Both include the partitions of partitioned topics whose servers are all down.",
     ({ status }) => status.partitionsLeaderless,
   ),
   proglog_cluster_partitions_under_replicated: gauge(

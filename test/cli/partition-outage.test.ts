@@ -1,0 +1,60 @@
+// @runtimes bun
+
+// Goal: when one partition has no leader, the others keep working, and every command names it.
+// Method: two servers, each with the only replica of one partition. The second is stopped, and started again.
+import assert from "node:assert/strict";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { test } from "node:test";
+import { until } from "../e2e/cluster-processes.ts";
+import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
+
+test("commands name a partition without a leader, and doctor finds the changes that it has missed", async (t) => {
+  const dir = makeFolder();
+  const common = { "cluster-secret-file": join(dir, "secret"), sync: "none" };
+  await writeFile(common["cluster-secret-file"], "0123456789abcdef".repeat(4), { mode: 0o600 });
+  const first = await LocalServer.start(join(dir, "1"), common);
+  let second = await LocalServer.start(join(dir, "2"), { ...common, join: first.address });
+  t.after(async () => {
+    await Promise.all([first.stop(), second.stop()]);
+    removeFolder(dir);
+  });
+  const run = async (args: string, input = "") => {
+    const { code, stdout, stderr } = await first.run(args.split(" "), input);
+    return { code, text: `${stdout}${stderr}` };
+  };
+  const untilSaid = (args: string, pattern: RegExp) =>
+    until(`${pattern}`, 30_000, async () => pattern.exec((await run(args)).text) ?? undefined);
+  await untilSaid("cluster status", /active.* up .*\n.*active.* up /);
+  await run("topic create events --partitions 2 --replication-factor 1");
+  await run("produce events --batch-records 1", "a\nb\n");
+
+  await second.stop();
+  const [, lost] = await untilSaid("cluster status", /Partition events~(\d) has no leader/);
+  const quickly = "--timeout 1s";
+  const [shown, read, appended, trimmed] = await Promise.all([
+    run(`topic get events ${quickly}`),
+    run(`consume events ${quickly}`),
+    run(`produce events --key-separator : --retry-for 0 ${quickly}`, "a:1\nd:2\n"),
+    run(`topic trim events --before end --yes ${quickly}`),
+    run(`topic update events --retention-age 1d ${quickly}`),
+    fetch(`http://${first.address}/proglog.v1.GroupService/CreateGroup`, {
+      method: "POST",
+      headers: { "content-type": "application/json", "connect-timeout-ms": "1000" },
+      body: JSON.stringify({ topic: "events", group: "late", includePartitions: true }),
+    }),
+  ]);
+  assert.match(shown.text, new RegExp(`^records +unknown$.*status of partition ${lost} `, "ms"));
+  assert.deepEqual([read.code, appended.code, trimmed.code], [5, 5, 5]);
+  assert.match(read.text, new RegExp(`Cannot read partition ${lost} of events`));
+  assert.match(
+    appended.text,
+    new RegExp(`In partition ${lost}, line \\d was not.*Produced 1 `, "s"),
+  );
+  assert.match(trimmed.text, /Nothing was removed/);
+
+  second = await LocalServer.start(join(dir, "2"), { ...common, listen: second.address });
+  const [report] = await untilSaid(`doctor ${first.address}`, /^.*group late is missing in .*$/s);
+  assert.match(report, new RegExp(`missing in partition ${lost} of topic events`));
+  assert.match(report, /the settings of partition 1 of topic events differ/);
+});
