@@ -7,7 +7,7 @@ import type { NodeSource } from "./node-source.ts";
 import type { Operation, Target } from "./operation.ts";
 import { onAllPartitions, type PartitionOutcome } from "./routing/all-partitions.ts";
 import type { Forwarded } from "./routing/errors.ts";
-import { LeaderSearch } from "./routing/leader-search.ts";
+import { LeaderSearch, sharedWaitEndMs } from "./routing/leader-search.ts";
 import {
   checkWholeTopic,
   mayBeMisrouted,
@@ -173,11 +173,11 @@ export class Service {
     target: Target,
   ): Promise<Result | Other> {
     const { context, operation, request, span } = call;
-    const serve = (partition: number) => {
+    const serve = (partition: number, waitEndMs?: number) => {
       const routed = { ...call, request: toPartition(request, topic, partition) };
       const address = { ...target, topic: partitionName(topic.name, partition) };
       context.partition = address;
-      return this.#search(routed, address, partition);
+      return this.#search(routed, address, partition, undefined, waitEndMs);
     };
     const choose = () => operation.partitionOf?.(request, topic);
     const chosen = this.#router.select(topic, context.origin, this.#node.view, choose);
@@ -185,16 +185,22 @@ export class Service {
     // Every server can serve such a request for the whole topic.
     if (target.orHere === true) return operation.serve(this.#node, request, context, "replica");
     if (span === undefined) throw partitionRequired(topic);
-    const settle = async (partition: number): Promise<PartitionOutcome<Result | Other>> => {
+    const settle = async (
+      partition: number,
+      waitEndMs?: number,
+    ): Promise<PartitionOutcome<Result | Other>> => {
       try {
-        return { partition, value: await serve(partition) };
+        return { partition, value: await serve(partition, waitEndMs) };
       } catch (thrown) {
         // A failed assertion concerns this partition, and not the one that was started last.
         context.partition = { topic: partitionName(topic.name, partition) };
         return { partition, error: context.toError(thrown) };
       }
     };
-    const serveAll = () => onAllPartitions(topic, settle);
+    const serveAll = () => {
+      const waitEndMs = sharedWaitEndMs(context);
+      return onAllPartitions(topic, (partition) => settle(partition, waitEndMs));
+    };
     // The trace of the request must not name the partition that was started last.
     return span({ topic, request, serve: settle, serveAll }).finally(() => {
       context.partition = target;
@@ -207,10 +213,11 @@ export class Service {
     target: Target,
     partition: number | undefined,
     failed?: Failed,
+    waitEndMs?: number,
   ): Promise<Result | Other> {
     const { isWrite, serve } = operation;
     const node = this.#node;
-    const search = new LeaderSearch(target, isWrite, context, node.view);
+    const search = new LeaderSearch(target, isWrite, context, node.view, waitEndMs);
     return await search.run<Result | Other>(async (found) => {
       if (found === undefined) return await serve(node, request, context, search.need);
       const leader = partition === undefined ? found : { ...found, partition };

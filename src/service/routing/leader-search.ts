@@ -35,6 +35,15 @@ const PAUSE_MS_MIN = 25;
 const PAUSE_MS_MAX = 400;
 
 /**
+ * When a call for all partitions of a topic stops waiting for leaders, in monotonic time. It keeps half of its time for
+ * the partitions that are queued behind those without a leader.
+ */
+export function sharedWaitEndMs({ server, deadlineMs, giveUpMs }: RequestContext): number {
+  const nowMs = server.clock.monotonicMs();
+  return nowMs + (deadlineMs === undefined ? WAIT_MS_MAX : (giveUpMs - nowMs) / 2);
+}
+
+/**
  * Finds the server that can serve a call: this one, or the leader of its topic. Waits while there is no leader, and
  * decides after a failure whether another attempt is safe and may succeed.
  */
@@ -43,6 +52,7 @@ export class LeaderSearch {
   readonly #isWrite: boolean;
   readonly #context: RequestContext;
   readonly #view: ClusterView;
+  readonly #waitEndMs: number;
   /** Another server has forwarded the call: it is not forwarded again. */
   readonly #isForwarded: boolean;
   /** That of the target, or "leader" when a read that is served here must confirm that it sees everything. */
@@ -56,8 +66,18 @@ export class LeaderSearch {
   #waitedMs = 0;
   #pauseMs = PAUSE_MS_MIN;
 
-  /** @param isWrite the call changes something: then it is not repeated when its outcome is unknown */
-  constructor(target: Target, isWrite: boolean, context: RequestContext, view: ClusterView) {
+  /**
+   * @param isWrite the call changes something: then it is not repeated when its outcome is unknown
+   * @param waitEndMs from this monotonic time on, the search does not wait any more
+   */
+  constructor(
+    target: Target,
+    isWrite: boolean,
+    context: RequestContext,
+    view: ClusterView,
+    waitEndMs = Number.POSITIVE_INFINITY,
+  ) {
+    this.#waitEndMs = waitEndMs;
     this.#target = target;
     this.#isWrite = isWrite;
     this.#context = context;
@@ -233,8 +253,12 @@ export class LeaderSearch {
 
   #restMs(): number {
     const { server, deadlineMs, giveUpMs } = this.#context;
-    if (deadlineMs === undefined) return WAIT_MS_MAX - this.#waitedMs;
-    return giveUpMs - server.clock.monotonicMs() - marginOf(deadlineMs, MARGIN);
+    const nowMs = server.clock.monotonicMs();
+    const ownMs =
+      deadlineMs === undefined
+        ? WAIT_MS_MAX - this.#waitedMs
+        : giveUpMs - nowMs - marginOf(deadlineMs, MARGIN);
+    return Math.min(ownMs, this.#waitEndMs - nowMs);
   }
 }
 
