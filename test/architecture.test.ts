@@ -30,7 +30,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
   ],
   streams: ["base", "access", "storage", "topics", "http", "service", "frontend"],
   "client-core": ["base", "gen"],
-  console: ["base", "gen"],
+  console: ["base", "gen", "client-core"],
   sdk: ["base", "client-core"],
   server: [
     "base",

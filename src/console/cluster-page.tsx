@@ -1,9 +1,4 @@
-import {
-  type Replica,
-  ReplicaRole,
-  ServerHealth,
-  ServerState,
-} from "../gen/proglog/v1/cluster_service_pb.ts";
+import { ReplicaRole, ServerHealth, ServerState } from "../gen/proglog/v1/cluster_service_pb.ts";
 import { usePolled } from "./hooks.ts";
 import { LoadCharts, useLoads } from "./load-charts.tsx";
 import { Failure, Figures, Heading, Table } from "./parts.tsx";
@@ -12,7 +7,7 @@ import { asSentence, count, orUnknown, rate, size, UNKNOWN } from "./text.ts";
 
 const EVERY_MS = 3_000;
 const REPLICAS_MS = 10_000;
-const REPLICAS_MAX = 10_000;
+const REPLICAS_MAX = 100_000;
 
 const COLUMNS = [
   ...["Server", "State", "Leader of", "Replicas", "Calls/s", "Appended/s", "Lag (entries)"],
@@ -23,7 +18,7 @@ const MORE_COLUMNS = ["Replicas", "Calls/s", "Appended/s", "Version"];
 export function ClusterPage() {
   const loads = useLoads();
   const { value, error } = usePolled((signal) => cluster.getStatus({}, { signal }), EVERY_MS, "");
-  const replicas = usePolled(readReplicas, REPLICAS_MS, "").value;
+  const replicas = usePolled(countReplicas, REPLICAS_MS, "").value;
   const { servers = [], error: loadError } = loads;
   return (
     <>
@@ -33,6 +28,9 @@ export function ClusterPage() {
           all={[
             ["Servers", `${value.servers - value.serversDown} of ${value.servers} up`],
             ["Topics", count(value.topics)],
+            ...(value.partitions > value.topics
+              ? [["Partitions", count(value.partitions)] as const]
+              : []),
             ["Metadata leader", value.leader?.address ?? "none"],
           ]}
         />
@@ -60,8 +58,7 @@ export function ClusterPage() {
       <Table columns={COLUMNS} more={MORE_COLUMNS}>
         {servers.map((server) => {
           const { id, address, zone, disk, load } = server;
-          const own = replicas?.filter(({ serverId }) => serverId === id);
-          const led = own?.filter(({ role }) => role === ReplicaRole.LEADER).length;
+          const own = replicas && (replicas.get(id) ?? { held: 0, led: 0 });
           const lag = load?.lagEntries;
           return (
             <tr key={id}>
@@ -77,8 +74,8 @@ export function ClusterPage() {
                       : "up"}
                 </span>
               </td>
-              <td>{orUnknown(led, count)}</td>
-              <td class="more">{orUnknown(own?.length, count)}</td>
+              <td>{orUnknown(own?.led, count)}</td>
+              <td class="more">{orUnknown(own?.held, count)}</td>
               <td class="more">{orUnknown(load?.callsPerSecond, rate)}</td>
               <td class="more">{orUnknown(load?.rates?.appendedRecords, rate)}</td>
               <td class={lag ? "behind" : ""}>{orUnknown(lag, count)}</td>
@@ -99,14 +96,19 @@ export function ClusterPage() {
   );
 }
 
-/** Undefined when there are too many to count. */
-async function readReplicas(signal: AbortSignal): Promise<readonly Replica[] | undefined> {
-  const found: Replica[] = [];
+/** The replicas of partitions by server. Undefined when there are too many to count. */
+async function countReplicas(signal: AbortSignal) {
+  const counts = new Map<string, { held: number; led: number }>();
+  let total = 0;
   let pageToken = "";
   do {
     const page = await cluster.listReplicas({ pageSize: 1_000, pageToken }, { signal });
-    found.push(...page.replicas);
+    for (const { serverId, role } of page.replicas) {
+      const { held = 0, led = 0 } = counts.get(serverId) ?? {};
+      counts.set(serverId, { held: held + 1, led: led + Number(role === ReplicaRole.LEADER) });
+    }
+    total += page.replicas.length;
     pageToken = page.nextPageToken;
-  } while (pageToken !== "" && found.length < REPLICAS_MAX);
-  return pageToken === "" ? found : undefined;
+  } while (pageToken !== "" && total < REPLICAS_MAX);
+  return pageToken === "" ? counts : undefined;
 }

@@ -1,9 +1,10 @@
+import type { ComponentChildren } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
-import type { AsideRecord } from "../gen/proglog/v1/group_service_pb.ts";
-import { placeOf, usePolled } from "./hooks.ts";
+import { partitionName } from "../base/partitions.ts";
+import type { AsideRecord, Group } from "../gen/proglog/v1/group_service_pb.ts";
+import { usePolled } from "./hooks.ts";
 import { Failure } from "./parts.tsx";
-import { RecordFacts, RecordValue, readableOffsetOf } from "./record-view.tsx";
-import { queryOf } from "./record-window.ts";
+import { RecordFacts, RecordLink, RecordValue, readableOffsetOf } from "./record-view.tsx";
 import { groups, messageOf } from "./session.ts";
 import { count, formOf, visible } from "./text.ts";
 
@@ -12,19 +13,71 @@ const EVERY_MS = 15_000;
 const PAGE = 10;
 const SHOWN_CHARACTERS = 5_000;
 
-/** The records that a group has given up, which wait for a decision. @param props.total their number */
-export function DeadLetters(props: {
+/** The records that a group has given up, which wait for a decision. */
+export function DeadLetters(props: { readonly found: Group; readonly onChange: () => void }) {
+  const { topic, name: group, status, partitions, incomplete } = props.found;
+  const [chosen, setChosen] = useState<number>();
+  const holders = partitions.filter((one) => one.status?.asideRecords);
+  // The list of a whole topic ends at a partition that cannot be read.
+  const only =
+    holders.find(({ partition }) => partition === chosen) ?? (incomplete ? holders[0] : undefined);
+  if (incomplete && only === undefined) {
+    return (
+      <section class="card" aria-label="Dead letters">
+        <h2>Dead letters</h2>
+        <p class="soft">The partitions that could be read have no dead letters.</p>
+      </section>
+    );
+  }
+  return (
+    <Letters
+      key={only?.partition}
+      topic={topic}
+      partition={only?.partition}
+      group={group}
+      total={(only?.status ?? status)?.asideRecords ?? 0}
+      onChange={props.onChange}
+    >
+      {holders.length > 0 && (
+        <select
+          aria-label="Partition of the dead letters"
+          value={only?.partition ?? ""}
+          onInput={({ currentTarget: { value } }) =>
+            setChosen(value === "" ? undefined : Number(value))
+          }
+        >
+          {!incomplete && <option value="">All partitions</option>}
+          {holders.map((one) => (
+            <option key={one.partition} value={one.partition}>
+              Partition {one.partition} ({count(one.status?.asideRecords ?? 0)})
+            </option>
+          ))}
+        </select>
+      )}
+    </Letters>
+  );
+}
+
+/** @param props.partition the only one to list @param props.total the number of dead letters */
+function Letters(props: {
   readonly topic: string;
+  readonly partition: number | undefined;
   readonly group: string;
   readonly total: number;
   readonly onChange: () => void;
+  readonly children: ComponentChildren;
 }) {
   const { topic, group, total, onChange } = props;
+  const nameOf = (partition = props.partition) =>
+    partition === undefined ? topic : partitionName(topic, partition);
   const [mistake, setMistake] = useState<string>();
   /** The tokens of the pages after the first, up to the one that is shown. */
   const [pages, setPages] = useState<readonly string[]>([]);
   const pageToken = pages.at(-1) ?? "";
-  const request = { topic, group, pageSize: PAGE, pageToken, includeRecords: true };
+  const request = {
+    ...{ topic: nameOf(), group, pageSize: PAGE, pageToken },
+    ...{ includeRecords: true, includePartitions: true },
+  };
   const { value, error, refresh } = usePolled(
     (signal) => groups.listAside(request, { signal }),
     EVERY_MS,
@@ -35,9 +88,13 @@ export function DeadLetters(props: {
   useEffect(() => {
     if (value?.records.length === 0 && pages.length > 0) setPages(pages.slice(0, -1));
   }, [value]);
-  const decide = async (method: "retryAside" | "skipAside", offsets: bigint[]) => {
+  const decide = async (method: "retryAside" | "skipAside", letter?: AsideRecord) => {
     try {
-      await groups[method]({ topic, group, offsets });
+      await groups[method]({
+        topic: nameOf(letter?.partition),
+        group,
+        offsets: letter ? [letter.offset] : [],
+      });
       setMistake(undefined);
       refresh();
       onChange();
@@ -48,9 +105,10 @@ export function DeadLetters(props: {
   return (
     <section class="card" aria-label="Dead letters">
       <header>
-        <h2>Dead letters</h2>
+        <h2 class="gap">Dead letters</h2>
+        {props.children}
         {records.length > 0 && (
-          <button type="button" onClick={() => void decide("retryAside", [])}>
+          <button type="button" onClick={() => void decide("retryAside")}>
             Retry all {count(total)}
           </button>
         )}
@@ -61,11 +119,12 @@ export function DeadLetters(props: {
       )}
       {records.map((letter) => (
         <Letter
-          key={`${letter.offset}`}
+          key={`${letter.partition} ${letter.offset}`}
+          partition={letter.partition ?? props.partition}
           topic={topic}
           letter={letter}
-          onRetry={() => void decide("retryAside", [letter.offset])}
-          onSkip={() => void decide("skipAside", [letter.offset])}
+          onRetry={() => void decide("retryAside", letter)}
+          onSkip={() => void decide("skipAside", letter)}
         />
       ))}
       {(pages.length > 0 || nextPageToken !== "") && (
@@ -92,6 +151,7 @@ export function DeadLetters(props: {
 
 function Letter(props: {
   readonly topic: string;
+  readonly partition: number | undefined;
   readonly letter: AsideRecord;
   readonly onRetry: () => void;
   readonly onSkip: () => void;
@@ -99,15 +159,18 @@ function Letter(props: {
   const { offset, attempts, reason, record: found } = props.letter;
   const bytes = found?.record?.value;
   const form = useMemo(() => bytes && formOf(bytes), [bytes]);
-  const place = { offset: found === undefined ? offset : readableOffsetOf(found) };
-  const search = queryOf({ key: "", text: "", place });
+  const { topic, partition } = props;
+  const where = `${offset}${partition === undefined ? "" : ` of partition ${partition}`}`;
   return (
-    <article class="letter" aria-label={`Dead letter ${offset}`}>
+    <article class="letter" aria-label={`Dead letter ${where}`}>
       <div>
         <h3>
-          <a href={`${placeOf("topics", props.topic, "records")}?${search}`}>
-            Offset {`${offset}`}
-          </a>{" "}
+          <RecordLink
+            topic={topic}
+            partition={partition}
+            offset={offset}
+            target={found && readableOffsetOf(found)}
+          />{" "}
           <span class="badge">{attempts === 1 ? "1 attempt" : `${attempts} attempts`}</span>
         </h3>
         <p class="failure">{visible(reason) || "The member gave no reason."}</p>
@@ -119,7 +182,7 @@ function Letter(props: {
         <p class="soft">This record is a tombstone.</p>
       ) : (
         <RecordValue
-          label={`Value at offset ${offset}`}
+          label={`Value at offset ${where}`}
           bytes={bytes}
           form={form}
           charactersMax={SHOWN_CHARACTERS}

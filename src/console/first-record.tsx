@@ -1,20 +1,22 @@
 import { useState } from "preact/hooks";
+import { partitionName } from "../base/partitions.ts";
 import { Choice, CopyButton } from "./parts.tsx";
 import { BASE_URL, visitor } from "./session.ts";
+import type { Layout } from "./topic-state.ts";
 
 const WAYS = { curl: "curl", cli: "CLI", typescript: "TypeScript" };
 const VALUE = '{"hello":"world"}';
 
-/** Shows how to append to an empty topic. @param props.topic a name that the server has returned */
-export function FirstRecord({ topic }: { readonly topic: string }) {
+/** Shows how to append to an empty topic. @param props.layout with a name that the server has returned */
+export function FirstRecord({ layout }: { readonly layout: Layout }) {
   const [way, setWay] = useState<keyof typeof WAYS>("curl");
   const needsToken = visitor.value?.unguarded !== true;
-  const code = codeOf(way, topic, needsToken);
+  const code = codeOf(way, layout, needsToken);
   return (
     <section class="card first" aria-label="Append your first record">
       <h2>Append your first record</h2>
       <p class="soft">
-        Run this, and the record appears in the topic <code>{topic}</code>.
+        Run this, and the record appears in the topic <code>{layout.name}</code>.
         {needsToken && " Set PROGLOG_TOKEN to an access token first."}
       </p>
       <div class="bar">
@@ -27,15 +29,20 @@ export function FirstRecord({ topic }: { readonly topic: string }) {
   );
 }
 
-function codeOf(way: keyof typeof WAYS, topic: string, needsToken: boolean): string {
+function codeOf(way: keyof typeof WAYS, layout: Layout, needsToken: boolean): string {
+  const { name: topic, partitionCount, isByKey } = layout;
   if (way === "cli") {
     const { protocol, hostname, port } = location;
     const server = `${protocol}//${hostname}:${port || (protocol === "https:" ? 443 : 80)}`;
-    return `echo '${VALUE}' | proglog produce ${topic} --key greeting --server ${quoted(server)}`;
+    const flags = `--key greeting --server ${quoted(server)}`;
+    // A name may begin like a flag.
+    const rest = topic.startsWith("-") ? `${flags} -- ${topic}` : `${topic} ${flags}`;
+    return `echo '${VALUE}' | proglog produce ${rest}`;
   }
   if (way === "curl") {
+    const name = partitionCount > 1 && !isByKey ? partitionName(topic, 0) : topic;
     return [
-      `curl ${quoted(`${BASE_URL}/streams/${topic}/greeting`)}`,
+      `curl ${quoted(`${BASE_URL}/streams/${name}/greeting`)}`,
       ...(needsToken ? ['-H "authorization: Bearer $PROGLOG_TOKEN"'] : []),
       `-H 'content-type: application/json' -d '${VALUE}'`,
     ].join(" \\\n  ");

@@ -1,19 +1,27 @@
 import { useState } from "preact/hooks";
-import type { Group, GroupOrder } from "../gen/proglog/v1/group_service_pb.ts";
+import { parsePartitionName, partitionName } from "../base/partitions.ts";
+import { type Group, GroupOrder } from "../gen/proglog/v1/group_service_pb.ts";
+import { isPartitioned } from "./group-state.ts";
 import { placeOf } from "./hooks.ts";
-import { Dialog, Form } from "./parts.tsx";
-import { parsePlace } from "./record-window.ts";
+import { Dialog, Form, PartitionField } from "./parts.tsx";
+import { offsetNeedsPartition, type PartitionPlace, parsePlace, startOf } from "./search.ts";
 import { groups } from "./session.ts";
 import { ORDERS } from "./settings.ts";
-import { countRecords, orUnknown } from "./text.ts";
+import { count, countRecords, orUnknown } from "./text.ts";
+import { parsePartition } from "./topic-state.ts";
 
-export function NewGroupDialog(props: { readonly topic: string; readonly onClose: () => void }) {
-  const { topic, onClose } = props;
+export function NewGroupDialog(props: {
+  readonly topic: string;
+  readonly isPartitioned: boolean;
+  readonly onClose: () => void;
+}) {
+  const { topic, isPartitioned: includePartitions, onClose } = props;
+  const orders = [...ORDERS].filter(([order]) => !includePartitions || order !== GroupOrder.TOTAL);
   const send = async (fields: FormData) => {
     const group = `${fields.get("name")}`.trim();
-    const start = startOf(`${fields.get("place")}`);
+    const start = startOf(parseStart(`${fields.get("place")}`, !includePartitions));
     const settings = { order: Number(fields.get("order")) as GroupOrder };
-    await groups.createGroup({ topic, group, start, settings });
+    await groups.createGroup({ topic, group, start, settings, includePartitions });
     location.hash = placeOf("topics", topic, "groups", group);
   };
   return (
@@ -25,13 +33,13 @@ export function NewGroupDialog(props: { readonly topic: string; readonly onClose
         </label>
         <div class="fields">
           <label>
-            Position: start, end, an offset or a time
+            Position: start, end{includePartitions ? "" : ", an offset"} or a time
             <input name="place" required defaultValue="start" autocomplete="off" />
           </label>
           <label>
             Order
             <select name="order">
-              {[...ORDERS].map(([order, name]) => (
+              {orders.map(([order, name]) => (
                 <option key={name} value={order}>
                   {name}
                 </option>
@@ -51,24 +59,27 @@ export function MoveDialog(props: {
   readonly onClose: () => void;
 }) {
   const { group, onDone, onClose } = props;
-  const { topic, name, status } = group;
+  const { topic, name, status, partitions } = group;
   const [done, setDone] = useState<string>();
   const send = async (fields: FormData) => {
     setDone(undefined);
-    const start = startOf(`${fields.get("place")}`);
-    const { offset, inFlightRecords } = await groups.moveGroup({ topic, group: name, start });
+    const partition = parsePartition(`${fields.get("partition") ?? ""}`, partitions.length);
+    const place = parseStart(
+      `${fields.get("place")}`,
+      partition !== undefined || !isPartitioned(group),
+    );
     setDone(
-      inFlightRecords === 0
-        ? `The group was moved and continues at offset ${offset}.`
-        : `The group was moved. It will continue at offset ${offset} after its members finish ${countRecords(inFlightRecords)} in flight.`,
+      await move(group, partition === undefined ? topic : partitionName(topic, partition), place),
     );
     onDone();
   };
   return (
     <Dialog title={`Move consumer group ${name}`} onClose={onClose}>
       <p>
-        The group is at offset {orUnknown(status?.position, String)}. Move it back to replay
-        records, or forward to skip them.
+        {isPartitioned(group)
+          ? "The group has a position in each partition."
+          : `The group is at offset ${orUnknown(status?.position, String)}.`}{" "}
+        Move it back to replay records, or forward to skip them.
       </p>
       <Form action="Move" onSend={send}>
         <label>
@@ -80,17 +91,36 @@ export function MoveDialog(props: {
             autocomplete="off"
           />
         </label>
+        {isPartitioned(group) && (
+          <PartitionField partitionCount={partitions.length} none="All partitions" />
+        )}
         <p role="status">{done}</p>
       </Form>
     </Dialog>
   );
 }
 
-/** @throws {RangeError} */
-function startOf(text: string) {
+/** @returns a sentence that says where the group continues */
+async function move(group: Group, name: string, place: PartitionPlace): Promise<string> {
+  const partition = parsePartitionName(name)?.partition;
+  const { offset, inFlightRecords, partitions } = await groups.moveGroup({
+    ...{ topic: name, group: group.name, start: startOf(place) },
+    includePartitions: isPartitioned(group),
+  });
+  const where =
+    partitions.length > 0
+      ? `the new position in ${count(partitions.length)} partitions`
+      : `offset ${offset}${partition === undefined ? "" : ` of partition ${partition}`}`;
+  return inFlightRecords === 0
+    ? `The group was moved and continues at ${where}.`
+    : `The group was moved. It will continue at ${where} after its members finish ${countRecords(inFlightRecords)} in flight.`;
+}
+
+/** @param isOfOne the place is one in a single partition @throws {RangeError} */
+function parseStart(text: string, isOfOne: boolean): PartitionPlace {
   const place = parsePlace(text);
-  if (place === "start") return { case: "appendTimeUnixUs", value: 0n } as const;
-  if (place === "end") return { case: "lastRecords", value: 0n } as const;
-  if ("offset" in place) return { case: "offset", value: place.offset } as const;
-  return { case: "appendTimeUnixUs", value: place.timeUs } as const;
+  if (typeof place === "string") return place;
+  if ("cursor" in place) throw new RangeError("Cannot use a cursor as the position of a group.");
+  if ("offset" in place && !isOfOne) throw offsetNeedsPartition(place.offset);
+  return place;
 }

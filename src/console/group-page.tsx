@@ -9,17 +9,28 @@ import {
 import { Chart, type ChartKind } from "./chart.tsx";
 import { DeadLetters } from "./dead-letters.tsx";
 import { MoveDialog } from "./group-dialogs.tsx";
-import { exactLagOf, groupWarnings, lagText } from "./group-state.ts";
+import {
+  exactLagOf,
+  figureOf,
+  groupWarnings,
+  isPartitioned,
+  lagText,
+  oldestPendingText,
+} from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
+import { PartitionTable } from "./partition-table.tsx";
 import { Deletion, Failure, Figures, Heading, Table, Tabs } from "./parts.tsx";
 import { groups } from "./session.ts";
 import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
-import { ago, count, orUnknown } from "./text.ts";
+import { ago, count } from "./text.ts";
+import { PARTITIONS_MS } from "./topic-state.ts";
 import { useSeries } from "./use-series.ts";
 
 const EVERY_MS = 2_000;
-const TABS = { overview: "Overview", settings: "Settings" };
+
+const MORE_COLUMNS = ["Position", "Oldest pending", "In flight", "Awaiting retry"];
+const PARTITION_COLUMNS = ["Lag", ...MORE_COLUMNS, "Dead letters"];
 
 const LAG: ChartKind<number> = {
   title: "Lag",
@@ -37,11 +48,20 @@ export function GroupPage(props: {
   const { topic, group, part } = props;
   const [isMoving, setMoving] = useState(false);
   const { value, error, refresh } = usePolled(
-    (signal) => groups.getGroup({ topic, group }, { signal }),
+    (signal) =>
+      groups.getGroup(
+        { topic, group, includePartitions: true },
+        { signal, timeoutMs: PARTITIONS_MS },
+      ),
     EVERY_MS,
     "",
   );
   const found = value?.group;
+  const tabs = {
+    overview: "Overview",
+    ...(found && isPartitioned(found) && { partitions: "Partitions" }),
+    settings: "Settings",
+  };
   return (
     <>
       <Heading
@@ -59,12 +79,14 @@ export function GroupPage(props: {
       <Failure text={error} />
       <Tabs
         label="Group sections"
-        all={TABS}
+        all={tabs}
         chosen={part}
         placeOf={(name) => placeOf("topics", topic, "groups", group, name)}
       />
       {value === undefined || found === undefined ? null : part === "settings" ? (
         <SettingsPart found={found} onChange={refresh} />
+      ) : part === "partitions" && isPartitioned(found) ? (
+        <PartitionsPart found={found} />
       ) : (
         <Overview found={found} response={value} isStale={error !== undefined} onChange={refresh} />
       )}
@@ -92,13 +114,13 @@ function Overview(props: {
   readonly onChange: () => void;
 }) {
   const { found, response, isStale, onChange } = props;
-  const { topic, name: group, status } = found;
+  const { topic, name: group } = found;
   const latest = useMemo(
     () => ({ value: isStale ? undefined : exactLagOf(found) }),
     [found, isStale],
   );
   const points = useSeries(latest, async (signal) => {
-    const request = { topic, group, includeLagHistory: true };
+    const request = { topic, group, includeLagHistory: true, includePartitions: true };
     const { interval, samples = [] } =
       (await groups.getGroup(request, { signal })).lagHistory ?? {};
     const lags = samples.map(({ lagRecords }) => lagRecords);
@@ -114,25 +136,46 @@ function Overview(props: {
       <Figures
         all={[
           ["Lag", lagText(found)],
-          ["In flight", orUnknown(status?.inFlightRecords, count)],
-          ["Awaiting retry", orUnknown(status?.waitingRecords, count)],
-          ["Blocked", orUnknown(status?.blockedRecords, count)],
-          ["Delayed", orUnknown(status?.delayedRecords, count)],
-          ["Dead letters", orUnknown(status?.asideRecords, count)],
-          ["Oldest pending", orUnknown(status, (known) => ago(known.oldestOpenTimeUnixUs))],
+          ["In flight", figureOf(found, "inFlightRecords")],
+          ["Awaiting retry", figureOf(found, "waitingRecords")],
+          ["Blocked", figureOf(found, "blockedRecords")],
+          ["Delayed", figureOf(found, "delayedRecords")],
+          ["Dead letters", figureOf(found, "asideRecords")],
+          ["Oldest pending", oldestPendingText(found)],
         ]}
       />
       <div class="columns uneven">
         <Chart kind={LAG} points={points} />
         <Members response={response} />
       </div>
-      <DeadLetters
-        topic={topic}
-        group={group}
-        total={status?.asideRecords ?? 0}
-        onChange={onChange}
-      />
+      <DeadLetters found={found} onChange={onChange} />
     </>
+  );
+}
+
+function PartitionsPart({ found }: { readonly found: Group }) {
+  return (
+    <PartitionTable
+      topic={found.topic}
+      rows={found.partitions}
+      columns={PARTITION_COLUMNS}
+      more={MORE_COLUMNS}
+      largest="Highest lag first"
+      weightOf={({ lagRecords }) => Number(lagRecords)}
+      cellsOf={(status) => (
+        <>
+          <td class="wrapped">
+            {lagText({ status })}
+            {status.moving && " (moving)"}
+          </td>
+          <td class="more">{`${status.position}`}</td>
+          <td class="more">{ago(status.oldestOpenTimeUnixUs)}</td>
+          <td class="more">{count(status.inFlightRecords)}</td>
+          <td class="more">{count(status.waitingRecords)}</td>
+          <td class={status.asideRecords > 0 ? "behind" : ""}>{count(status.asideRecords)}</td>
+        </>
+      )}
+    />
   );
 }
 
@@ -153,7 +196,9 @@ function Members({ response: { members, group } }: { readonly response: GetGroup
         <p class="soft">
           {group?.status?.activeMembers
             ? "The topic's leader runs an older version, which does not list members."
-            : "No member has received records yet."}
+            : group?.incomplete
+              ? "The partitions that could be read have no members."
+              : "No member has received records yet."}
         </p>
       )}
     </section>
@@ -173,7 +218,13 @@ function SettingsPart(props: { readonly found: Group; readonly onChange: () => v
       <SettingsForm
         all={settingsOf(GroupSettingsSchema, settings, effectiveSettings)}
         onSave={async (edits) => {
-          await groups.updateGroup({ topic, group, ...updateOf(GroupSettingsSchema, edits) });
+          const includePartitions = isPartitioned(props.found);
+          await groups.updateGroup({
+            topic,
+            group,
+            includePartitions,
+            ...updateOf(GroupSettingsSchema, edits),
+          });
           props.onChange();
         }}
       />

@@ -1,17 +1,56 @@
-import { type Group, ReachedLimit } from "../gen/proglog/v1/group_service_pb.ts";
-import { count, countDeadLetters, countRecords, UNKNOWN } from "./text.ts";
+import {
+  type Group,
+  type GroupPartition,
+  type GroupStatus,
+  ReachedLimit,
+} from "../gen/proglog/v1/group_service_pb.ts";
+import { ago, count, countDeadLetters, countRecords, UNKNOWN } from "./text.ts";
+import { partitionsText, sumText } from "./topic-state.ts";
 
 /** A busy group reaches some of its limits for a moment: that holds nobody up. */
 const HELD_UP_MS = 60_000;
 
+/** The most warnings about single partitions of one group. */
+const WARNINGS_MAX = 3;
+
+/** A group in a whole topic, or in one partition. */
+interface Progress {
+  readonly status?: GroupStatus | undefined;
+  /** The status leaves out partitions. */
+  readonly incomplete?: boolean;
+}
+
+/** Requests that change a group set `include_partitions` only then, because servers before 0.5.0 reject it. */
+export function isPartitioned({ partitions }: Group): boolean {
+  return partitions.length > 0;
+}
+
+/** Prints a number of the status, which is a lower bound if partitions are left out. */
+export function figureOf(
+  { status, incomplete }: Group,
+  name:
+    | "inFlightRecords"
+    | "waitingRecords"
+    | "blockedRecords"
+    | "delayedRecords"
+    | "asideRecords"
+    | "activeMembers",
+): string {
+  return sumText(status?.[name], incomplete);
+}
+
+export function oldestPendingText({ status, incomplete }: Group): string {
+  return status === undefined || incomplete ? UNKNOWN : ago(status.oldestOpenTimeUnixUs);
+}
+
 /** Undefined while the server knows only a lower bound. */
-export function exactLagOf({ status }: Group): number | undefined {
-  if (status === undefined) return undefined;
+export function exactLagOf({ status, incomplete }: Progress): number | undefined {
+  if (status === undefined || incomplete) return undefined;
   const isCounting = status.blockedRecords === undefined && status.keysBehind > 0;
   return isCounting ? undefined : Number(status.lagRecords);
 }
 
-export function lagText(group: Group): string {
+export function lagText(group: Progress): string {
   const lagRecords = group.status?.lagRecords ?? 0n;
   if (exactLagOf(group) !== undefined) return count(lagRecords);
   return lagRecords > 0n ? `at least ${count(lagRecords)}` : UNKNOWN;
@@ -27,14 +66,52 @@ export function behindText(group: Group): string | undefined {
 /** By lag, then by others that are not finished. */
 export function furthestBehind(groups: readonly Group[]): Group | undefined {
   const lagOf = ({ status }: Group) => Number(status?.lagRecords ?? 0n);
-  const restOf = ({ status }: Group) => (status?.keysBehind ?? 0) + (status?.asideRecords ?? 0);
+  const restOf = ({ status, incomplete }: Group) =>
+    (status?.keysBehind ?? 0) + (status?.asideRecords ?? 0) + Number(incomplete);
   return [...groups].sort(
     (left, right) => lagOf(right) - lagOf(left) || restOf(right) - restOf(left),
   )[0];
 }
 
 /** What keeps a group from its work, and what it has lost, in sentences. @param nowMs since 1970 */
-export function groupWarnings({ name, status }: Group, nowMs: number): readonly string[] {
+export function groupWarnings(group: Group, nowMs: number): readonly string[] {
+  const { name, status, partitions } = group;
+  if (!isPartitioned(group)) return warningsOf(name, status, "", nowMs);
+  const subject = `consumer group "${name}"`;
+  const about = (has: (one: GroupPartition) => boolean, say: (which: string) => string) => {
+    const found = partitions.filter(has).map(({ partition }) => partition);
+    return found.length === 0 ? [] : [say(partitionsText(found))];
+  };
+  const own = partitions.flatMap((one) =>
+    warningsOf(name, one.status, ` in partition ${one.partition}`, nowMs),
+  );
+  const rest = own.length - WARNINGS_MAX;
+  return [
+    ...about(
+      (one) => one.status === undefined && !one.missing,
+      (which) => `The state of ${subject} in ${which} is unknown, so its totals are incomplete.`,
+    ),
+    ...about(
+      (one) => one.missing,
+      (which) =>
+        `Consumer group "${name}" does not exist in ${which}. Repeat its creation or deletion.`,
+    ),
+    ...about(
+      (one) => one.settingsDiffer,
+      (which) => `The settings of ${subject} differ in ${which}. Repeat their last change.`,
+    ),
+    ...own.slice(0, WARNINGS_MAX),
+    ...(rest > 0 ? [`Further warnings about partitions of ${subject}: ${count(rest)}.`] : []),
+  ];
+}
+
+/** @param where names the partition, after a space */
+function warningsOf(
+  name: string,
+  status: GroupStatus | undefined,
+  where: string,
+  nowMs: number,
+): readonly string[] {
   if (status === undefined) return [];
   const { asideRecords, blockingOffset, oldestOpenTimeUnixUs: oldestUs = 0n } = status;
   const { overtakenRecords, reachedLimit } = status;
@@ -45,19 +122,21 @@ export function groupWarnings({ name, status }: Group, nowMs: number): readonly 
     blockingOffset === undefined ? "" : ` The blocking record is at offset ${blockingOffset}.`;
   if (status.failed) {
     warnings.push(
-      `${subject} has stopped: an internal check failed. See the log of the topic's leader.`,
+      `${subject} has stopped${where}: an internal check failed. See the log of the ${where ? "partition" : "topic"}'s leader.`,
     );
   } else if (reachedLimit === ReachedLimit.ASIDE_RECORDS) {
     const what = `it has reached its limit of ${countDeadLetters(asideRecords)}`;
-    warnings.push(`${subject} has stopped: ${what}. Retry or skip some of them.${blocker}`);
+    warnings.push(`${subject} has stopped${where}: ${what}. Retry or skip some of them.${blocker}`);
   } else if (reachedLimit === ReachedLimit.OPEN_RECORDS && isHeldUp) {
-    warnings.push(`${subject} cannot advance: it has too many pending records.${blocker}`);
+    warnings.push(`${subject} cannot advance${where}: it has too many pending records.${blocker}`);
   } else if (reachedLimit === ReachedLimit.KEYS_BEHIND && isHeldUp) {
-    warnings.push(`${subject} cannot advance: it has too many blocked keys.${blocker}`);
+    warnings.push(`${subject} cannot advance${where}: it has too many blocked keys.${blocker}`);
   }
   if (overtakenRecords > 0n) {
     const what = countRecords(Number(overtakenRecords));
-    warnings.push(`Retention removed ${what} that consumer group "${name}" had not processed.`);
+    warnings.push(
+      `Retention removed ${what} that consumer group "${name}" had not processed${where}.`,
+    );
   }
   return warnings;
 }

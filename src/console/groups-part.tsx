@@ -1,21 +1,26 @@
 import { useState } from "preact/hooks";
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
 import { NewGroupDialog } from "./group-dialogs.tsx";
-import { behindText, groupWarnings } from "./group-state.ts";
+import { behindText, figureOf, groupWarnings, oldestPendingText } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
 import { Failure, Table } from "./parts.tsx";
 import { groups } from "./session.ts";
-import { ago, count, orUnknown } from "./text.ts";
+import { type Layout, PARTITIONS_MS } from "./topic-state.ts";
 
 const EVERY_MS = 2_000;
 
 const MORE_COLUMNS = ["Oldest pending", "In flight", "Awaiting retry", "Delayed", "Active members"];
 const COLUMNS = ["Group", "Lag", ...MORE_COLUMNS, "Dead letters"];
 
-export function GroupsPart({ topic }: { readonly topic: string }) {
+export function GroupsPart(props: { readonly topic: string; readonly layout: Layout | undefined }) {
+  const { topic, layout } = props;
   const [isNew, setNew] = useState(false);
   const { value, error } = usePolled(
-    (signal) => groups.listGroups({ topic, pageSize: 1_000 }, { signal }),
+    (signal) =>
+      groups.listGroups(
+        { topic, pageSize: 1_000, includePartitions: true },
+        { signal, timeoutMs: PARTITIONS_MS },
+      ),
     EVERY_MS,
     topic,
   );
@@ -44,7 +49,13 @@ export function GroupsPart({ topic }: { readonly topic: string }) {
           ))}
         </Table>
       )}
-      {isNew && <NewGroupDialog topic={topic} onClose={() => setNew(false)} />}
+      {isNew && (
+        <NewGroupDialog
+          topic={topic}
+          isPartitioned={(layout?.partitionCount ?? 1) > 1}
+          onClose={() => setNew(false)}
+        />
+      )}
     </section>
   );
 }
@@ -61,12 +72,12 @@ function Row({ topic, group }: { readonly topic: string; readonly group: Group }
         {behind ?? "up to date"}
         {status?.moving && " (moving)"}
       </td>
-      <td class="more">{orUnknown(status, (known) => ago(known.oldestOpenTimeUnixUs))}</td>
-      <td class="more">{orUnknown(status?.inFlightRecords, count)}</td>
-      <td class="more">{orUnknown(status?.waitingRecords, count)}</td>
-      <td class="more">{orUnknown(status?.delayedRecords, count)}</td>
-      <td class="more">{orUnknown(status?.activeMembers, count)}</td>
-      <td class={status?.asideRecords ? "behind" : ""}>{orUnknown(status?.asideRecords, count)}</td>
+      <td class="more">{oldestPendingText(group)}</td>
+      <td class="more">{figureOf(group, "inFlightRecords")}</td>
+      <td class="more">{figureOf(group, "waitingRecords")}</td>
+      <td class="more">{figureOf(group, "delayedRecords")}</td>
+      <td class="more">{figureOf(group, "activeMembers")}</td>
+      <td class={status?.asideRecords ? "behind" : ""}>{figureOf(group, "asideRecords")}</td>
     </tr>
   );
 }

@@ -1,5 +1,6 @@
 import { render } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { parsePartitionName } from "../base/partitions.ts";
 import { Action, CallerKind } from "../gen/proglog/v1/access_service_pb.ts";
 import { SecretDialog } from "./access-dialogs.tsx";
 import { AccessPage } from "./access-page.tsx";
@@ -61,6 +62,14 @@ function Page({ parts, query }: { readonly parts: readonly string[]; readonly qu
   if (section === "cluster") return <ClusterPage />;
   if (section === "access") return <AccessPage part={name ?? "tokens"} />;
   if (name === undefined) return <TopicsPage />;
+  const named = parsePartitionName(name);
+  if (named !== undefined) {
+    // Errors and log messages name a partition in this way.
+    const fields = new URLSearchParams(query);
+    fields.set("partition", `${named.partition}`);
+    location.replace(`${placeOf("topics", named.topic, ...parts.slice(2))}?${fields}`);
+    return null;
+  }
   if (part === "groups" && group !== undefined) {
     return <GroupPage key={`${name}/${group}`} topic={name} group={group} part={groupPart} />;
   }

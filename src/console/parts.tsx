@@ -206,8 +206,9 @@ export function Choice<Name extends string>(props: {
 }
 
 /** Browsers allow copying only on HTTPS and localhost. Elsewhere there is no button. */
-export function CopyButton({ text }: { readonly text: () => string }) {
-  const [title, setTitle] = useState("Copy");
+export function CopyButton(props: { readonly text: () => string; readonly title?: string }) {
+  const { text } = props;
+  const [title, setTitle] = useState(props.title ?? "Copy");
   const copy = () =>
     navigator.clipboard.writeText(text()).then(
       () => setTitle("Copied"),
@@ -250,6 +251,26 @@ export function Table(props: {
         <tbody>{children}</tbody>
       </table>
     </div>
+  );
+}
+
+/** Selects one partition of a topic in a form. @param props.none what an empty field means */
+export function PartitionField(props: {
+  readonly partitionCount: number;
+  readonly none: string;
+  readonly partition?: number | undefined;
+}) {
+  return (
+    <label>
+      Partition, from 0 to {props.partitionCount - 1}
+      <input
+        name="partition"
+        inputMode="numeric"
+        placeholder={props.none}
+        autocomplete="off"
+        defaultValue={`${props.partition ?? ""}`}
+      />
+    </label>
   );
 }
 

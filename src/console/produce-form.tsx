@@ -1,8 +1,10 @@
 import { useState } from "preact/hooks";
+import { partitionName, partitionOfKey } from "../base/partitions.ts";
 import type { Record as LogRecord } from "../gen/proglog/v1/record_pb.ts";
-import { Form } from "./parts.tsx";
+import { Form, PartitionField } from "./parts.tsx";
 import { log } from "./session.ts";
 import { formOf, textOf } from "./text.ts";
+import { type Layout, parsePartition } from "./topic-state.ts";
 
 const UTF8 = new TextEncoder();
 
@@ -11,12 +13,16 @@ const UTF8 = new TextEncoder();
  * none is appended at the second attempt only.
  */
 export function ProduceForm(props: {
-  readonly topic: string;
+  readonly layout: Layout;
+  /** The partition to suggest if clients choose it. */
+  readonly partition: number | undefined;
   readonly draft: LogRecord | undefined;
   readonly onDone: () => void;
 }) {
-  const { topic, draft, onDone } = props;
-  const [done, setDone] = useState<bigint>();
+  const { layout, draft, onDone } = props;
+  const { name: topic, partitionCount, isByKey } = layout;
+  const isByClient = partitionCount > 1 && !isByKey;
+  const [done, setDone] = useState<string>();
   /** A value that was refused as broken JSON. */
   const [refused, setRefused] = useState<string>();
   const key = textOf(draft?.key ?? new Uint8Array());
@@ -49,8 +55,17 @@ export function ProduceForm(props: {
       value: bytesOf("value", draft?.value),
       headers: given === null ? copied : parseHeaders(`${given}`),
     };
-    const { firstOffset } = await log.produce({ topic, records: [record] });
-    setDone(firstOffset);
+    const ofKey = () =>
+      record.key.length > 0 ? partitionOfKey(record.key, partitionCount) : undefined;
+    // In all other cases the server selects the partition.
+    const chosen = isByClient
+      ? (parsePartition(`${fields.get("partition")}`, partitionCount) ?? ofKey())
+      : undefined;
+    const name = chosen === undefined ? topic : partitionName(topic, chosen);
+    const { firstOffset, partition } = await log.produce({ topic: name, records: [record] });
+    setDone(
+      `Appended at offset ${firstOffset}${partition === undefined ? "" : ` of partition ${partition}`}.`,
+    );
     onDone();
   };
   // Fields that are not enabled are not sent: their bytes are appended as they are.
@@ -64,6 +79,13 @@ export function ProduceForm(props: {
         Key
         <input name="key" autocomplete="off" {...shown(key)} />
       </label>
+      {isByClient && (
+        <PartitionField
+          partitionCount={partitionCount}
+          partition={props.partition}
+          none="By the hash of the key"
+        />
+      )}
       <label>
         Value
         <textarea name="value" rows={8} {...shown(value)} />
@@ -72,7 +94,7 @@ export function ProduceForm(props: {
         Headers, one per line, as <code>name: value</code>
         <textarea name="headers" rows={2} {...shown(lines?.join("\n"))} />
       </label>
-      <p role="status">{done === undefined ? "" : `Appended at offset ${done}.`}</p>
+      <p role="status">{done}</p>
     </Form>
   );
 }

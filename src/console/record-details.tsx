@@ -1,7 +1,7 @@
 import { useMemo, useState } from "preact/hooks";
-import type { ConsumedRecord } from "../gen/proglog/v1/record_pb.ts";
 import { Choice, CopyButton } from "./parts.tsx";
-import { contentOf, RecordFacts, RecordValue } from "./record-view.tsx";
+import { contentOf, RecordFacts, RecordLink, RecordValue } from "./record-view.tsx";
+import type { ListedRecord } from "./record-window.ts";
 import { type Form, formOf, size } from "./text.ts";
 
 const FORMS: Readonly<Record<Form, string>> = { text: "Text", json: "JSON", bytes: "Bytes" };
@@ -9,18 +9,25 @@ const SHOWN_CHARACTERS = 200_000;
 const NO_BYTES = new Uint8Array();
 
 export function RecordDetails(props: {
-  readonly record: ConsumedRecord;
+  readonly topic: string;
+  readonly record: ListedRecord;
+  /** Makes the cursor that lies after this record. */
+  readonly cursor: (() => string) | undefined;
   readonly onAgain: () => void;
   readonly onClose: () => void;
 }) {
-  const { record: found, onAgain, onClose } = props;
+  const { topic, record: found, cursor, onAgain, onClose } = props;
+  const { partition, offset } = found;
+  const name = `Record ${offset}${partition === undefined ? "" : ` of partition ${partition}`}`;
   const { value: bytes = NO_BYTES, deletion } = found.record ?? {};
   const [form, setForm] = useState<Form>();
   const shown = useMemo(() => form ?? formOf(bytes), [form, bytes]);
   return (
-    <aside class="card details" aria-label={`Record ${found.offset}`}>
+    <aside class="card details" aria-label={name}>
       <header>
-        <h2>Offset {`${found.offset}`}</h2>
+        <h2>
+          <RecordLink topic={topic} partition={partition} offset={offset} />
+        </h2>
         <button type="button" class="quiet" aria-label="Close" onClick={onClose}>
           ✕
         </button>
@@ -35,7 +42,8 @@ export function RecordDetails(props: {
         <button type="button" onClick={onAgain}>
           Append a copy…
         </button>
-        <CopyButton key={`${found.offset} ${shown}`} text={() => contentOf(bytes, shown).text} />
+        <CopyButton key={`${name} ${shown}`} text={() => contentOf(bytes, shown).text} />
+        {cursor && <CopyButton key={name} title="Copy cursor" text={cursor} />}
       </div>
     </aside>
   );

@@ -1,6 +1,8 @@
 import { useMemo } from "preact/hooks";
 import type { ConsumedRecord } from "../gen/proglog/v1/record_pb.ts";
+import { placeOf } from "./hooks.ts";
 import { jsonTokens } from "./json-tokens.ts";
+import { queryOf } from "./search.ts";
 import { clockTime, dump, type Form, jsonOf, preview, textOf, visible } from "./text.ts";
 
 /** The record that a group gets for a delayed one is a copy, which readers skip. */
@@ -16,6 +18,22 @@ const RESERVED_HEADERS: ReadonlyMap<string, string> = new Map([
 
 /** A record may have thousands. */
 const HEADERS_MAX = 100;
+
+/** Names a record, and leads to it. @param props.target where readers find it, if not at `offset` */
+export function RecordLink(props: {
+  readonly topic: string;
+  readonly partition: number | undefined;
+  readonly offset: bigint;
+  readonly target?: bigint | undefined;
+}) {
+  const { topic, partition, offset, target = offset } = props;
+  const search = { key: "", text: "", partition: `${partition ?? ""}`, place: { offset: target } };
+  return (
+    <a href={`${placeOf("topics", topic, "records")}?${queryOf(search)}`}>
+      {partition === undefined ? `Offset ${offset}` : `Partition ${partition}, offset ${offset}`}
+    </a>
+  );
+}
 
 /** The time, the key and the headers of a record. */
 export function RecordFacts({ found }: { readonly found: ConsumedRecord }) {

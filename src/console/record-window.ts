@@ -1,17 +1,20 @@
 import type { Client } from "@connectrpc/connect";
+import { parsePartitionName } from "../base/partitions.ts";
 import type { ConsumeResponse, LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { type ConsumedRecord, ReadDirection } from "../gen/proglog/v1/record_pb.ts";
-import type { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
-import { clockTime, textOf } from "./text.ts";
+import type { TopicService, TopicStatus } from "../gen/proglog/v1/topic_service_pb.ts";
+import type { PartitionPlace } from "./search.ts";
+import { textOf } from "./text.ts";
 
-interface RecordFilter {
+export interface RecordFilter {
   /** Only records with exactly this key; the server picks them. Empty: all. */
   readonly key: Uint8Array;
   /** Only records with this in key, value or a header, in capitals or not. They are looked through here. */
   readonly text: string;
 }
 
-export type Place = "start" | "end" | { readonly offset: bigint } | { readonly timeUs: bigint };
+/** It has a partition only if its topic is partitioned. */
+export type ListedRecord = ConsumedRecord & { readonly partition?: number | undefined };
 
 const PAGE_RECORDS = 500;
 const FOLLOWED_RECORDS = 100;
@@ -19,21 +22,32 @@ const FOLLOWED_RECORDS = 100;
 const SEARCHED_RECORDS = 10_000;
 const PAGE_BYTES = 1_000_000;
 /** Most records in memory. Then those are dropped that are furthest from where records are added. */
-const KEPT_RECORDS = 100_000;
-const KEPT_BYTES = 64 * 1024 * 1024;
+export const KEPT_RECORDS = 100_000;
+export const KEPT_BYTES = 64 * 1024 * 1024;
 /** A follower that is further behind skips to near the end. */
 const BEHIND_MAX = 500n;
 const SHOWN_AFTER_SKIP = 50n;
+/** Later than any append time. */
+const NEVER_US = 2n ** 63n;
 
-/** A part of a topic in memory, that grows at both ends: offsets rise, and nothing between its ends is left out. */
+/**
+ * A part of one partition in memory, that grows at both ends: offsets rise, and nothing between its ends is left out.
+ * Where several windows are read together, a `share` is their number, by which each divides its pages.
+ */
 export class RecordWindow {
   readonly topic: string;
   readonly filter: RecordFilter;
-  records: readonly ConsumedRecord[] = [];
+  records: readonly ListedRecord[] = [];
   /** Records that a follower has not shown, since there were too many. */
   skipped = 0n;
   /** End of the topic, as last heard. */
   highWatermark = 0n;
+  /** See `ConsumeRequest.clean_offset`. */
+  cleanOffset = 0n;
+  /** The records before the window were appended at this time or earlier. */
+  olderUs = NEVER_US;
+  /** The records after the window were appended at this time or later. */
+  newerUs = 0n;
   readonly #log: Client<typeof LogService>;
   readonly #topics: Client<typeof TopicService>;
   /** Records below it come next, backwards; undefined: there are none. */
@@ -41,7 +55,6 @@ export class RecordWindow {
   /** Next offset to read forwards. */
   #after = 0n;
   #firstOffset = 0n;
-  #cleanOffset = 0n;
   #bytes = 0;
 
   constructor(
@@ -73,16 +86,29 @@ export class RecordWindow {
     return this.#after;
   }
 
-  /** Forgets all, and begins at a place. The first records are read by {@link older} and {@link newer}. */
-  async open(place: Place, signal: AbortSignal): Promise<void> {
+  /**
+   * Forgets all, and begins at a place. The first records are read by {@link older} and {@link newer}.
+   * @param status saves a call, unless a time has to be found among the records
+   */
+  async open(place: PartitionPlace, signal: AbortSignal, status?: TopicStatus): Promise<void> {
     const { topic } = this;
     const isTime = typeof place === "object" && "timeUs" in place;
     const start = isTime
       ? ({ case: "appendTimeUnixUs", value: place.timeUs } as const)
       : ({ case: "lastRecords", value: 0n } as const);
-    const found = await this.#topics.findOffset({ topic, start }, { signal });
+    const lastUs = status === undefined ? NEVER_US : (status.lastAppendTimeUnixUs ?? 0n);
+    const found =
+      status === undefined || (isTime && place.timeUs <= lastUs)
+        ? await this.#topics.findOffset({ topic, start }, { signal })
+        : {
+            ...status,
+            offset: status.nextOffset,
+            cleanOffset: status.compaction?.cleanOffset ?? 0n,
+          };
+    this.olderUs = isTime && place.timeUs < lastUs ? place.timeUs : lastUs;
+    this.newerUs = isTime ? place.timeUs : 0n;
     this.#firstOffset = found.firstOffset;
-    this.#cleanOffset = found.cleanOffset;
+    this.cleanOffset = found.cleanOffset;
     this.highWatermark = found.nextOffset;
     const wanted =
       place === "start"
@@ -98,42 +124,59 @@ export class RecordWindow {
   }
 
   /** Reads one page backwards. */
-  async older(signal: AbortSignal): Promise<void> {
+  async older(signal: AbortSignal, share = 1): Promise<void> {
     const offset = this.#before;
     if (offset === undefined) return;
-    const page = await this.#read(offset, ReadDirection.NEWEST_FIRST, signal);
+    const page = await this.#read(offset, ReadDirection.NEWEST_FIRST, signal, share);
+    this.olderUs = page.records.at(-1)?.appendTimeUnixUs ?? this.olderUs;
     this.#before = page.resumeOffset > this.#firstOffset ? page.resumeOffset : undefined;
     this.#add(page.records.filter(this.#matches).reverse(), true);
   }
 
   /** Reads one page forwards; at the end, what was appended since. */
-  async newer(signal: AbortSignal, isFollowing = false): Promise<void> {
+  async newer(signal: AbortSignal, isFollowing = false, share = 1): Promise<void> {
     const max = isFollowing ? FOLLOWED_RECORDS : undefined;
-    const page = await this.#read(this.#after, ReadDirection.OLDEST_FIRST, signal, max);
+    const page = await this.#read(this.#after, ReadDirection.OLDEST_FIRST, signal, share, max);
+    this.newerUs = page.records.at(-1)?.appendTimeUnixUs ?? this.newerUs;
     this.highWatermark = page.highWatermark;
     this.#after = page.resumeOffset;
     this.#add(page.records.filter(this.#matches), false);
     const behind = page.highWatermark - page.resumeOffset;
-    if (!isFollowing || behind < BEHIND_MAX || this.filter.text !== "") return;
-    this.#after = page.highWatermark - SHOWN_AFTER_SKIP;
-    this.skipped += behind - SHOWN_AFTER_SKIP;
+    if (!isFollowing || behind < BEHIND_MAX / BigInt(share) || this.filter.text !== "") return;
+    const shown = SHOWN_AFTER_SKIP / BigInt(share);
+    this.#after = page.highWatermark - shown;
+    this.skipped += behind - shown;
+  }
+
+  /** Drops the records below `from`, and those from `to` on. They can be read again. */
+  keep(from: bigint, to: bigint | undefined): void {
+    const older = this.records.findLast(({ offset }) => offset < from);
+    const newer = this.records.find(({ offset }) => to !== undefined && offset >= to);
+    if (older !== undefined)
+      [this.#before, this.olderUs] = [older.offset + 1n, older.appendTimeUnixUs];
+    if (newer !== undefined) [this.#after, this.newerUs] = [newer.offset, newer.appendTimeUnixUs];
+    this.records = this.records.filter(({ offset }) => offset >= from && offset < this.#after);
+    this.#bytes = this.records.reduce((sum, record) => sum + bytesOf(record), 0);
   }
 
   async #read(
     offset: bigint,
     direction: ReadDirection,
     signal: AbortSignal,
+    share: number,
     maxRecords = PAGE_RECORDS,
   ): Promise<ConsumeResponse> {
     const { topic, filter } = this;
     const request = {
-      ...{ topic, key: filter.key, direction, cleanOffset: this.#cleanOffset },
+      ...{ topic, key: filter.key, direction, cleanOffset: this.cleanOffset },
       start: { case: "offset", value: offset } as const,
-      maxRecords: filter.text === "" ? maxRecords : SEARCHED_RECORDS,
-      maxBytes: PAGE_BYTES,
+      maxRecords: Math.ceil((filter.text === "" ? maxRecords : SEARCHED_RECORDS) / share),
+      maxBytes: Math.ceil(PAGE_BYTES / share),
     };
     const page = await this.#log.consume(request, { signal });
-    this.#cleanOffset = page.cleanOffset;
+    this.cleanOffset = page.cleanOffset;
+    const partition = parsePartitionName(topic)?.partition;
+    for (const record of page.records) Object.assign(record, { partition });
     return page;
   }
 
@@ -161,10 +204,10 @@ export class RecordWindow {
       this.#bytes -= bytesOf(record);
       dropped += 1;
     }
-    const kept = isOlder ? records.slice(0, records.length - dropped) : records.slice(dropped);
-    if (dropped > 0 && isOlder) this.#after = (kept.at(-1)?.offset ?? 0n) + 1n;
-    if (dropped > 0 && !isOlder) this.#before = kept[0]?.offset;
-    this.records = kept;
+    this.records = records;
+    if (dropped === 0) return;
+    if (isOlder) this.keep(0n, records[records.length - dropped]?.offset);
+    else this.keep(records[dropped]?.offset ?? 0n, undefined);
   }
 }
 
@@ -173,79 +216,7 @@ function clamp(value: bigint, min: bigint, max: bigint): bigint {
   return value > max ? max : value;
 }
 
-function bytesOf({ record }: ConsumedRecord): number {
+export function bytesOf({ record }: ConsumedRecord): number {
   // Objects take about 200 bytes besides their content.
   return 200 + (record?.key.length ?? 0) + (record?.value.length ?? 0);
-}
-
-export interface Search {
-  readonly key: string;
-  readonly text: string;
-  readonly place: Place;
-}
-
-const UNITS_MS: Readonly<Record<string, number>> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
-const DAY =
-  /^(\d{4}-\d{2}-\d{2})(?:[ T](\d{1,2}:\d{2}(?::\d{2}(?:\.\d{1,6})?)?))?(Z|[+-]\d{2}:?\d{2})?$/i;
-const TIME = /^\d{1,2}:\d{2}(?::\d{2}(?:\.\d{1,6})?)?$/;
-
-/**
- * Reads a place in a topic: an offset, a time, or how long ago.
- * @param now for times without a day
- * @throws {RangeError} that says what can be written
- */
-export function parsePlace(text: string, now = new Date()): Place {
-  const given = text.trim().toLowerCase();
-  if (given === "" || given === "end") return "end";
-  if (given === "start") return "start";
-  if (/^\d[\d,_]*$/.test(given)) {
-    const offset = BigInt(given.replaceAll(/[,_]/g, ""));
-    if (offset <= 2n ** 53n) return { offset };
-  }
-  const [, amount, unit = ""] = /^(\d+(?:\.\d+)?) ?([smhd])[a-z]*(?: ago)?$/.exec(given) ?? [];
-  const unitMs = UNITS_MS[unit];
-  if (unitMs !== undefined) return atMs(now.getTime() - Number(amount) * unitMs);
-  const [, day, time = "00:00", zone = ""] = DAY.exec(text.trim()) ?? [];
-  const today = [now.getFullYear(), now.getMonth() + 1, now.getDate()]
-    .map((part) => `${part}`.padStart(2, "0"))
-    .join("-");
-  const whole = TIME.test(given)
-    ? `${today}T${twoDigits(given)}`
-    : `${day}T${twoDigits(time)}${zone}`;
-  const ms = Date.parse(whole.toUpperCase());
-  if (!Number.isNaN(ms)) return atMs(ms);
-  throw new RangeError(
-    `Cannot go to "${text}": enter an offset, a time such as 14:30 or 2026-12-24 14:30, or 10m for ten minutes ago`,
-  );
-}
-
-/** As {@link parsePlace} reads it; times are those of the visitor's clock. */
-export function printPlace(place: Place): string {
-  if (typeof place === "string") return place === "end" ? "" : place;
-  return "offset" in place ? `${place.offset}` : clockTime(place.timeUs);
-}
-
-/** The query of an address that can be shared: times are in UTC. */
-export function queryOf({ key, text, place }: Search): string {
-  const isTime = typeof place === "object" && "timeUs" in place;
-  const at = isTime ? new Date(Number(place.timeUs / 1_000n)).toISOString() : printPlace(place);
-  const fields = Object.entries({ text, key, at }).filter(([, value]) => value !== "");
-  return new URLSearchParams(fields).toString();
-}
-
-/** @throws {RangeError} for a place that somebody has typed, as {@link parsePlace} */
-export function parseQuery(query: string): Search {
-  const fields = new URLSearchParams(query);
-  const [key = "", text = "", at = ""] = ["key", "text", "at"].map(
-    (name) => fields.get(name) ?? "",
-  );
-  return { key, text, place: parsePlace(at) };
-}
-
-function atMs(ms: number): Place {
-  return { timeUs: BigInt(Math.round(ms)) * 1_000n };
-}
-
-function twoDigits(time: string): string {
-  return time.replace(/^\d:/, "0$&");
 }

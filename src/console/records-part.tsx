@@ -1,43 +1,54 @@
 import type { ComponentChildren } from "preact";
 import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks";
-import type { Record as LogRecord } from "../gen/proglog/v1/record_pb.ts";
 import { placeOf } from "./hooks.ts";
 import { Dialog, download, Failure } from "./parts.tsx";
 import { ProduceForm } from "./produce-form.tsx";
 import { RecordDetails } from "./record-details.tsx";
 import { ValuePreview } from "./record-view.tsx";
-import { parsePlace, parseQuery, printPlace, queryOf, type Search } from "./record-window.ts";
+import type { ListedRecord } from "./record-window.ts";
+import {
+  parsePlace,
+  parseQuery,
+  partitionOfSearch,
+  printPlace,
+  queryOf,
+  type Search,
+} from "./search.ts";
 import { clockTime, count, countRecords, preview, toCsv } from "./text.ts";
-import { useRecords } from "./use-records.ts";
+import type { Layout } from "./topic-state.ts";
+import { type Source, useRecords } from "./use-records.ts";
 import { VirtualList } from "./virtual-list.tsx";
 
-const LATEST: Search = { key: "", text: "", place: "end" };
+const LATEST: Search = { key: "", text: "", partition: "", place: "end" };
 
 /**
  * A topic's records as they come, or those that a search finds.
+ * @param props.layout the same object for as long as the topic exists
  * @param props.query the search, as the page's address has it
  * @param props.children shown above the list while it is empty
  */
 export function RecordsPart(props: {
-  readonly topic: string;
+  readonly layout: Layout;
   readonly query: string;
   readonly children: ComponentChildren;
 }) {
-  const { topic, query } = props;
+  const { layout, query } = props;
+  const topic = layout.name;
   const form = useRef<HTMLFormElement>(null);
   /** Grows when the same search begins anew. */
   const [turn, setTurn] = useState(0);
-  const { search, fault } = useMemo(() => searchIn(query), [query, turn]);
+  const source = useMemo(() => sourceOf(layout, query), [layout, query, turn]);
+  const { search, fault } = source;
   const [follows, setFollows] = useState(search.place === "end");
-  const [chosen, setChosen] = useState<bigint>();
+  const [chosen, setChosen] = useState<string>();
   const [mistake, setMistake] = useState<string>();
   /** A record to start from in the form for a new one; true: an empty form. */
-  const [draft, setDraft] = useState<LogRecord | true>();
-  const { found, want, stop } = useRecords(topic, search, follows);
+  const [draft, setDraft] = useState<ListedRecord | true>();
+  const { found, want, stop } = useRecords(source, follows);
   const { records } = found;
 
-  const keyOf = useCallback((row: number) => `${records[row]?.offset}`, [records]);
-  const row = chosen === undefined ? -1 : records.findIndex(({ offset }) => offset === chosen);
+  const keyOf = useCallback((row: number) => idOf(records[row]), [records]);
+  const row = chosen === undefined ? -1 : records.findIndex((one) => idOf(one) === chosen);
   const record = records[row];
 
   useEffect(() => {
@@ -56,8 +67,12 @@ export function RecordsPart(props: {
     const fields = new FormData(event.currentTarget as HTMLFormElement);
     try {
       const place = parsePlace(`${fields.get("place")}`);
+      const [key, text] = [`${fields.get("key")}`, `${fields.get("text")}`];
+      const wanted = { key, text, partition: `${fields.get("partition") ?? ""}`.trim(), place };
+      // A search that does not fit the topic leaves the list as it is.
+      partitionOfSearch(wanted, layout);
       setMistake(undefined);
-      find({ key: `${fields.get("key")}`, text: `${fields.get("text")}`, place });
+      find(wanted);
     } catch (thrown) {
       setMistake((thrown as RangeError).message);
     }
@@ -67,7 +82,12 @@ export function RecordsPart(props: {
     if (!follows && !found.isAtEnd) find({ ...search, place: "end" });
     setFollows(!follows);
   };
-  const offsetDigits = `${records.at(-1)?.offset ?? 0}`.length;
+  const offsetDigits = useMemo(
+    () => `${records.reduce((most, { offset }) => (offset > most ? offset : most), 0n)}`.length,
+    [records],
+  );
+  const isPartitioned = layout.partitionCount > 1;
+  const { cursorAfter } = found;
   const isFiltered = search.key !== "" || search.text !== "";
 
   return (
@@ -88,11 +108,24 @@ export function RecordsPart(props: {
           autocomplete="off"
           defaultValue={search.key}
         />
+        {isPartitioned && (
+          <input
+            name="partition"
+            type="search"
+            class="short"
+            inputMode="numeric"
+            placeholder="Partition"
+            aria-label="Partition"
+            title={`0 to ${layout.partitionCount - 1}, or empty for all partitions`}
+            autocomplete="off"
+            defaultValue={search.partition}
+          />
+        )}
         <input
           name="place"
           placeholder="Offset or time"
           aria-label="Go to an offset or a time"
-          title="An offset, 14:30, 2026-12-24 14:30, or 10m for ten minutes ago"
+          title="An offset, a cursor, 14:30, 2026-12-24 14:30, or 10m for ten minutes ago"
           autocomplete="off"
           defaultValue={printPlace(search.place)}
         />
@@ -113,12 +146,21 @@ export function RecordsPart(props: {
         </button>
       </form>
       <Failure text={mistake ?? fault ?? found.error} />
+      {found.warning !== undefined && (
+        <p class="warning" role="alert">
+          {found.warning}
+        </p>
+      )}
       {records.length === 0 && props.children}
       <div class="split">
-        <div class="list" style={{ "--offset-width": `${offsetDigits}ch` }}>
+        <div
+          class={isPartitioned ? "list partitioned" : "list"}
+          style={{ "--offset-width": `${offsetDigits}ch` }}
+        >
           <div class="head row" aria-hidden="true">
-            <span>Offset</span>
-            <span>Time</span>
+            {isPartitioned && <span class="partition">Part.</span>}
+            <span class="offset">Offset</span>
+            <span class="time">Time</span>
             <span>Key</span>
             <span>Value</span>
           </div>
@@ -130,7 +172,7 @@ export function RecordsPart(props: {
             onChoose={(at) => {
               // It would move away.
               setFollows(false);
-              setChosen(records[at]?.offset);
+              setChosen(idOf(records[at]));
             }}
             sticks={follows}
             onEnd={(isAtEnd) => {
@@ -138,12 +180,18 @@ export function RecordsPart(props: {
             }}
             onNear={want}
             rowOf={(at) => {
-              const { offset, appendTimeUnixUs, record: content } = records[at] ?? {};
+              const { partition, offset, appendTimeUnixUs, record: content } = records[at] ?? {};
               if (offset === undefined || content === undefined) return null;
               return (
                 <>
-                  <span>{`${offset}`}</span>
-                  <span>{clockTime(appendTimeUnixUs ?? 0n)}</span>
+                  {isPartitioned && (
+                    <span class="partition">
+                      <span class="unseen">Partition </span>
+                      {partition}
+                    </span>
+                  )}
+                  <span class="offset">{`${offset}`}</span>
+                  <span class="time">{clockTime(appendTimeUnixUs ?? 0n)}</span>
                   <span>{preview(content.key, 60)}</span>
                   <span>
                     {content.deletion ? <i>tombstone</i> : <ValuePreview bytes={content.value} />}
@@ -155,8 +203,7 @@ export function RecordsPart(props: {
           <p class="state" role="status">
             {found.isBusy && isFiltered ? (
               <>
-                Searched offsets {count(found.searched[0])} to {count(found.searched[1])},{" "}
-                {count(records.length)} found.{" "}
+                Searched {found.searched}, {count(records.length)} found.{" "}
                 <button type="button" class="quiet" onClick={stop}>
                   Stop
                 </button>
@@ -166,6 +213,8 @@ export function RecordsPart(props: {
             ) : records.length === 0 ? (
               found.error !== undefined ? (
                 "The records could not be read."
+              ) : found.warning !== undefined ? (
+                "No records were found in the partitions that could be read."
               ) : isFiltered ? (
                 "No records match the search."
               ) : (
@@ -180,8 +229,10 @@ export function RecordsPart(props: {
         </div>
         {record !== undefined && (
           <RecordDetails
+            topic={topic}
             record={record}
-            onAgain={() => setDraft(record.record)}
+            cursor={cursorAfter && !isFiltered ? () => cursorAfter(record) : undefined}
+            onAgain={() => setDraft(record)}
             onClose={() => setChosen(undefined)}
           />
         )}
@@ -189,8 +240,9 @@ export function RecordsPart(props: {
       {draft !== undefined && (
         <Dialog title={`Append to ${topic}`} onClose={() => setDraft(undefined)}>
           <ProduceForm
-            topic={topic}
-            draft={draft === true ? undefined : draft}
+            layout={layout}
+            partition={draft === true ? source.partition : draft.partition}
+            draft={draft === true ? undefined : draft.record}
             onDone={() => {
               // It comes next in a list that is at the end; another one keeps its place.
               if (found.isAtEnd) setFollows(true);
@@ -202,11 +254,16 @@ export function RecordsPart(props: {
   );
 }
 
+function idOf(record: ListedRecord | undefined): string {
+  return `${record?.partition ?? 0}-${record?.offset}`;
+}
+
 /** @returns with `fault` the latest records: somebody has typed an address that cannot be read */
-function searchIn(query: string): { readonly search: Search; readonly fault?: string } {
+function sourceOf(layout: Layout, query: string): Source & { readonly fault?: string } {
   try {
-    return { search: parseQuery(query) };
+    const search = parseQuery(query);
+    return { layout, search, partition: partitionOfSearch(search, layout) };
   } catch (thrown) {
-    return { search: LATEST, fault: (thrown as RangeError).message };
+    return { layout, search: LATEST, partition: undefined, fault: (thrown as RangeError).message };
   }
 }

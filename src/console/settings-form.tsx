@@ -4,6 +4,9 @@ import type { Setting } from "./settings.ts";
 
 /** What each setting does, in the order of the page. */
 const HELP: Readonly<Record<string, string>> = {
+  partitions:
+    "Number of partitions. It cannot be changed. The other settings apply to each partition.",
+  partitioning: "Whether the key or the client selects a record's partition. It cannot be changed.",
   "retention-age": "Remove records older than this. 0 keeps them for ever.",
   "retention-bytes": "Remove the oldest records beyond this size on disk. 0 means no limit.",
   "replication-factor": "Number of servers that store the topic.",
@@ -28,6 +31,9 @@ const HELP: Readonly<Record<string, string>> = {
   "max-aside-records": "Maximum number of dead letters. The group stops at this limit.",
   "max-keys-behind": "Maximum number of blocked keys.",
 };
+
+/** These are set at creation. */
+const FIXED = ["partitions", "partitioning", "order"];
 
 /** A slip in these settings loses records, so a change must be confirmed. */
 const REMOVING = ["retention-age", "retention-bytes", "compaction", "holds-retention"];
@@ -125,7 +131,12 @@ function Field(props: {
           <option value="off">off</option>
         </select>
       ) : (
-        <input {...shared} placeholder={fallback} disabled={kind === "order"} autocomplete="off" />
+        <input
+          {...shared}
+          placeholder={fallback}
+          disabled={FIXED.includes(name)}
+          autocomplete="off"
+        />
       )}
     </div>
   );

@@ -10,6 +10,7 @@ import {
 import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import { parseDuration, parseSize, printDuration, printSize } from "../base/units.ts";
 import { GroupOrder } from "../gen/proglog/v1/group_service_pb.ts";
+import { Partitioning } from "../gen/proglog/v1/topic_service_pb.ts";
 
 /* The settings of topics and groups as text, with the names and units of the CLI. Their types come from the schema. */
 
@@ -21,7 +22,7 @@ export const ORDERS: ReadonlyMap<GroupOrder, string> = new Map([
   [GroupOrder.NONE, "none"],
 ]);
 
-export type SettingKind = "duration" | "size" | "count" | "switch" | "order";
+export type SettingKind = "duration" | "size" | "count" | "switch" | "order" | "partitioning";
 
 export interface Setting {
   /** The name of its flag, such as `retention-age`. */
@@ -91,7 +92,7 @@ function nameOf({ name }: DescField): string {
 
 function kindOf({ fieldKind, scalar, name }: DescField): SettingKind {
   if (fieldKind === "message") return "duration";
-  if (fieldKind === "enum") return "order";
+  if (fieldKind === "enum") return name === "partitioning" ? name : "order";
   if (scalar === ScalarType.BOOL) return "switch";
   return name.endsWith("_bytes") ? "size" : "count";
 }
@@ -108,6 +109,8 @@ function print(field: DescField, message: Message | undefined): string {
       return value ? "on" : "off";
     case "order":
       return ORDERS.get(value as GroupOrder) ?? `${value}`;
+    case "partitioning":
+      return value === Partitioning.CLIENT ? "client" : "key";
     case "count":
       return `${value}`;
   }

@@ -1,4 +1,4 @@
-import type { ConsumedRecord } from "../gen/proglog/v1/record_pb.ts";
+import type { ListedRecord } from "./record-window.ts";
 
 /** How numbers, times and bytes are written on the page. */
 
@@ -180,11 +180,13 @@ export function dump(bytes: Uint8Array, bytesMax = 64 * 1024): string {
 const FORMULA = /^\s*[=+\-@\t\r＝＋－＠]/u;
 
 /** A table of records that spreadsheets read: UTF-8 with a mark, so that Excel sees it. */
-export function toCsv(records: readonly ConsumedRecord[]): string {
-  const lines = [["offset", "time", "key", "value", "headers"]];
-  for (const { offset, appendTimeUnixUs, record } of records) {
+export function toCsv(records: readonly ListedRecord[]): string {
+  const first = records[0]?.partition === undefined ? [] : ["partition"];
+  const lines = [[...first, "offset", "time", "key", "value", "headers"]];
+  for (const { partition, offset, appendTimeUnixUs, record } of records) {
     const headers = record?.headers.map(({ name, value }) => `${name}: ${cellOf(value)}`) ?? [];
     lines.push([
+      ...first.map(() => `${partition}`),
       `${offset}`,
       new Date(Number(appendTimeUnixUs / 1_000n)).toISOString(),
       ...[cellOf(record?.key), cellOf(record?.value), headers.join("\n")],

@@ -1,15 +1,30 @@
+import { useMemo } from "preact/hooks";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
-import { type Topic, TopicSettingsSchema } from "../gen/proglog/v1/topic_service_pb.ts";
+import {
+  type GetTopicResponse,
+  type Topic,
+  TopicSettingsSchema,
+} from "../gen/proglog/v1/topic_service_pb.ts";
 import { FirstRecord } from "./first-record.tsx";
 import { GroupsPart } from "./groups-part.tsx";
 import { placeOf, usePolled } from "./hooks.ts";
 import { LoadCharts, useLoads } from "./load-charts.tsx";
+import { PartitionsPart } from "./partitions-part.tsx";
 import { Deletion, Failure, Figures, Heading, Tabs } from "./parts.tsx";
 import { RecordsPart } from "./records-part.tsx";
 import { may, topics } from "./session.ts";
 import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
 import { count, size } from "./text.ts";
+import {
+  type Layout,
+  layoutOf,
+  partitionsText,
+  readTopic,
+  sumText,
+  totalsOf,
+} from "./topic-state.ts";
+import { Trimming } from "./trimming.tsx";
 
 const STATUS_MS = 4_000;
 
@@ -20,31 +35,38 @@ export function TopicPage(props: {
 }) {
   const { topic, part, query } = props;
   const { value, error, refresh } = usePolled(
-    (signal) => topics.getTopic({ topic }, { signal }),
+    (signal) => readTopic(topics, topic, signal),
     STATUS_MS,
     topic,
   );
-  const { status, topic: found } = value ?? {};
+  const { topic: found, partitions = [] } = value ?? {};
+  const layout = useMemo(() => found && layoutOf(found), [found?.id]);
+  const totals = value && totalsOf(value);
+  const differing = partitions.flatMap((one) => (one.settingsDiffer ? one.partition : []));
   const tabs = {
-    ...{ records: "Records", groups: "Consumer groups" },
+    records: "Records",
+    ...(partitions.length > 0 && { partitions: "Partitions" }),
+    groups: "Consumer groups",
     ...(may(Action.MONITOR) && { load: "Load" }),
     settings: "Settings",
   };
   return (
     <>
       <Heading title={topic} above={[["Topics", placeOf()]]}>
-        {status !== undefined && (
-          <Figures
-            all={[
-              ["Records", count(status.nextOffset - status.firstOffset)],
-              ["Next offset", `${status.nextOffset}`],
-              ["Size", size(status.diskBytes)],
-              ["Leader", status.leader?.address ?? "none"],
-            ]}
-          />
-        )}
+        {value !== undefined && <TopicFigures response={value} layout={layout} />}
       </Heading>
       <Failure text={error} />
+      {totals !== undefined && totals.unknown.length > 0 && (
+        <p class="warning">
+          The status of {partitionsText(totals.unknown)} is unknown, so the totals are incomplete.
+        </p>
+      )}
+      {differing.length > 0 && (
+        <p class="warning">
+          The settings of {partitionsText(differing)} differ from the topic's, because a change has
+          not reached all partitions. Repeat that change.
+        </p>
+      )}
       <Tabs
         label="Topic sections"
         all={tabs}
@@ -52,18 +74,42 @@ export function TopicPage(props: {
         placeOf={(name) => placeOf("topics", topic, name)}
       />
       {part === "groups" ? (
-        <GroupsPart topic={topic} />
+        <GroupsPart topic={topic} layout={layout} />
+      ) : part === "partitions" && partitions.length > 0 ? (
+        <PartitionsPart topic={topic} partitions={partitions} />
       ) : part === "load" ? (
         <LoadPart topic={topic} />
       ) : part === "settings" ? (
         found && <SettingsPart found={found} onChange={refresh} />
       ) : (
-        <RecordsPart topic={topic} query={query}>
-          {found && status?.nextOffset === 0n && <FirstRecord topic={found.name} />}
-        </RecordsPart>
+        layout !== undefined && (
+          <RecordsPart layout={layout} query={query}>
+            {totals?.isUnused && <FirstRecord layout={layout} />}
+          </RecordsPart>
+        )
       )}
     </>
   );
+}
+
+function TopicFigures(props: {
+  readonly response: GetTopicResponse;
+  readonly layout: Layout | undefined;
+}) {
+  const { status, partitions } = props.response;
+  const totals = totalsOf(props.response);
+  if (totals === undefined) return null;
+  const isPartial = totals.unknown.length > 0;
+  const records = ["Records", sumText(totals.records, isPartial)] as const;
+  const bytes = ["Size", sumText(totals.diskBytes, isPartial, size)] as const;
+  if (status === undefined) {
+    const rule = props.layout?.isByKey ? "by key" : "by client";
+    return (
+      <Figures all={[records, bytes, ["Partitions", `${count(partitions.length)}, ${rule}`]]} />
+    );
+  }
+  const leader = ["Leader", status.leader?.address ?? "none"] as const;
+  return <Figures all={[records, ["Next offset", `${status.nextOffset}`], bytes, leader]} />;
 }
 
 function LoadPart({ topic }: { readonly topic: string }) {
@@ -87,6 +133,7 @@ function SettingsPart(props: { readonly found: Topic; readonly onChange: () => v
           props.onChange();
         }}
       />
+      <Trimming layout={layoutOf(props.found)} onChange={props.onChange} />
       <Deletion
         kind="topic"
         name={topic}

@@ -1,7 +1,9 @@
 import { useState } from "preact/hooks";
+import { PARTITION_COUNT_MAX } from "../base/partitions.ts";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
-import type { TopicStatus } from "../gen/proglog/v1/topic_service_pb.ts";
+import { Partitioning } from "../gen/proglog/v1/topic_service_pb.ts";
+import { askEach } from "./ask-each.ts";
 import { FirstRecord } from "./first-record.tsx";
 import { behindText, furthestBehind } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
@@ -10,11 +12,19 @@ import { loadOf } from "./load-samples.ts";
 import { Dialog, Failure, Form, Heading, Table } from "./parts.tsx";
 import { groups, may, topics } from "./session.ts";
 import { ago, count, orUnknown, rate, size } from "./text.ts";
+import {
+  type Layout,
+  layoutOf,
+  PARTITIONS_MS,
+  partitionsText,
+  readTopic,
+  sumText,
+  type Totals,
+  totalsOf,
+} from "./topic-state.ts";
 
 const PAGE = 100;
 const SIZES_MS = 5_000;
-/** Questions about single topics at one time: a browser has six connections to a server without TLS. */
-const AT_ONCE = 3;
 
 const COLUMNS = [
   ...["Name", "Appended/s", "Read/s", "Records", "Size", "Last append"],
@@ -25,7 +35,8 @@ const MORE_COLUMNS = ["Read/s", "Size", "Last append"];
 /** What the servers did not report is undefined. */
 interface Row {
   readonly name: string;
-  readonly status: TopicStatus | undefined;
+  readonly layout: Layout | undefined;
+  readonly totals: Totals | undefined;
   readonly groups: readonly Group[] | undefined;
 }
 
@@ -40,7 +51,7 @@ export function TopicsPage() {
     `${prefix}/${shown}`,
   );
   const { rows, hasMore } = list.value ?? { rows: undefined, hasMore: false };
-  const isEmpty = prefix === "" && !hasMore && rows?.every((row) => row.status?.nextOffset === 0n);
+  const isEmpty = prefix === "" && !hasMore && rows?.every((row) => row.totals?.isUnused);
   // The topic that was created, if there is one beside `default`.
   const first = isEmpty ? (rows?.find(({ name }) => name !== "default") ?? rows?.[0]) : undefined;
   return (
@@ -58,8 +69,8 @@ export function TopicsPage() {
         </button>
       </Heading>
       <Failure text={list.error ?? loads.error} />
-      {first !== undefined ? (
-        <FirstRecord topic={first.name} />
+      {first?.layout !== undefined ? (
+        <FirstRecord layout={first.layout} />
       ) : (
         may(Action.MONITOR) && <LoadCharts topic="" loads={loads} />
       )}
@@ -74,43 +85,82 @@ export function TopicsPage() {
           Show more
         </button>
       )}
-      {isNew && (
-        <Dialog title="New topic" onClose={() => setNew(false)}>
-          <Form
-            action="Create"
-            onSend={async (fields) => {
-              const topic = `${fields.get("name")}`.trim();
-              await topics.createTopic({ topic });
-              location.hash = placeOf("topics", topic);
-            }}
-          >
-            <label>
-              Name
-              <input name="name" required autocomplete="off" />
-            </label>
-          </Form>
-        </Dialog>
-      )}
+      {isNew && <NewTopicDialog onClose={() => setNew(false)} />}
     </>
+  );
+}
+
+function NewTopicDialog({ onClose }: { readonly onClose: () => void }) {
+  const [partitions, setPartitions] = useState("1");
+  const isPartitioned = Number(partitions) > 1;
+  const send = async (fields: FormData) => {
+    const topic = `${fields.get("name")}`.trim();
+    const partitioning = Number(fields.get("partitioning")) as Partitioning;
+    // A cluster below the feature level of partitions refuses these settings.
+    const settings = isPartitioned ? { partitions: Number(partitions), partitioning } : {};
+    await topics.createTopic({ topic, settings });
+    location.hash = placeOf("topics", topic);
+  };
+  return (
+    <Dialog title="New topic" onClose={onClose}>
+      <Form action="Create" onSend={send}>
+        <label>
+          Name
+          <input name="name" required autocomplete="off" autocapitalize="off" />
+        </label>
+        <div class="fields">
+          <label>
+            Partitions
+            <input
+              type="number"
+              required
+              min={1}
+              max={PARTITION_COUNT_MAX}
+              value={partitions}
+              onInput={(event) => setPartitions(event.currentTarget.value)}
+            />
+          </label>
+          <label>
+            Partitioning
+            <select name="partitioning" disabled={!isPartitioned}>
+              <option value={Partitioning.KEY}>by key</option>
+              <option value={Partitioning.CLIENT}>by client</option>
+            </select>
+          </label>
+        </div>
+        <p class="soft">
+          Partitions spread a topic over several servers, and records are ordered only within each.
+          Select "by client" if your producers have their own partitioner. Neither setting can be
+          changed later.
+        </p>
+      </Form>
+    </Dialog>
   );
 }
 
 function TopicTable({ rows, loads }: { readonly rows: readonly Row[]; readonly loads: Loads }) {
   return (
     <Table columns={COLUMNS} more={MORE_COLUMNS}>
-      {rows.map(({ name, status, groups: found }) => {
+      {rows.map(({ name, layout, totals, groups: found }) => {
+        const { partitionCount = 1 } = layout ?? {};
+        const { unknown = [] } = totals ?? {};
+        const isPartial = unknown.length > 0;
         const now = loadOf(loads.servers ?? [], name);
         const slowest = furthestBehind(found ?? []);
         return (
           <tr key={name}>
             <th scope="row">
-              <a href={placeOf("topics", name)}>{name}</a>
+              <a href={placeOf("topics", name)}>{name}</a>{" "}
+              {partitionCount > 1 && <small class="soft">{count(partitionCount)} partitions</small>}
+              {isPartial && <small class="behind">No status for {partitionsText(unknown)}</small>}
             </th>
             <td>{orUnknown(now.appended, rate)}</td>
             <td class="more">{orUnknown(now.read, rate)}</td>
-            <td>{orUnknown(status && status.nextOffset - status.firstOffset, count)}</td>
-            <td class="more">{orUnknown(status?.diskBytes, size)}</td>
-            <td class="more">{orUnknown(status, (known) => ago(known.lastAppendTimeUnixUs))}</td>
+            <td class={isPartial ? "wrapped" : ""}>{sumText(totals?.records, isPartial)}</td>
+            <td class="more">{sumText(totals?.diskBytes, isPartial, size)}</td>
+            <td class="more">
+              {orUnknown(isPartial ? undefined : totals, (all) => ago(all.lastAppendUs))}
+            </td>
             <td class="wrapped">
               {slowest === undefined ? (
                 orUnknown(found, () => "–")
@@ -138,21 +188,26 @@ async function readRows(namePrefix: string, wanted: number, signal: AbortSignal)
     names.push(...page.topics.map(({ name }) => name));
     pageToken = page.nextPageToken;
   } while (pageToken !== "" && names.length < wanted);
-  const rows: Row[] = [];
-  const next = names.entries();
-  const work = async () => {
-    for (const [at, name] of next) rows[at] = await readRow(name, signal);
-  };
-  await Promise.all(Array.from({ length: AT_ONCE }, work));
+  const rows = await askEach(names, (name) => readRow(name, signal));
   return { rows, hasMore: pageToken !== "" };
 }
 
 async function readRow(name: string, signal: AbortSignal): Promise<Row> {
   // A topic may be deleted since it was listed, or have no leader: the list shows its name all the same.
   const [topic, listed] = await Promise.all([
-    topics.getTopic({ topic: name }, { signal }).catch(() => undefined),
-    groups.listGroups({ topic: name, pageSize: 1_000 }, { signal }).catch(() => undefined),
+    readTopic(topics, name, signal).catch(() => undefined),
+    groups
+      .listGroups(
+        { topic: name, pageSize: 1_000, includePartitions: true },
+        { signal, timeoutMs: PARTITIONS_MS },
+      )
+      .catch(() => undefined),
   ]);
   signal.throwIfAborted();
-  return { name, status: topic?.status, groups: listed?.groups };
+  return {
+    name,
+    layout: topic?.topic && layoutOf(topic.topic),
+    totals: topic && totalsOf(topic),
+    groups: listed?.groups,
+  };
 }

@@ -1,14 +1,20 @@
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { ConsumedRecord } from "../gen/proglog/v1/record_pb.ts";
+import { partitionName } from "../base/partitions.ts";
 import { pause } from "./hooks.ts";
-import { type Place, RecordWindow, type Search } from "./record-window.ts";
+import { MergedWindow } from "./merged-window.ts";
+import { type ListedRecord, RecordWindow } from "./record-window.ts";
+import { placeInPartition, type Search } from "./search.ts";
 import { log, messageOf, topics } from "./session.ts";
+import { asSentence, count } from "./text.ts";
+import { type Layout, partitionsText } from "./topic-state.ts";
 
 /** Interval of requests for new records. */
 const LOOK_MS = 500;
 /** The same while there are more than anybody can read, which costs the server little. */
 const BUSY_LOOK_MS = 1_000;
 const BUSY_RECORDS = 50;
+/** The server checks every partition for each such request, so the interval grows with their number. */
+const LOOK_PARTITION_MS = 2;
 /** After a failure. */
 const RETRY_MS = 2_000;
 /** Rows to read ahead; a search continues until it has so many. */
@@ -17,23 +23,37 @@ const ROWS_WANTED = 300;
 const UTF8 = new TextEncoder();
 
 interface Found {
-  readonly records: readonly ConsumedRecord[];
+  readonly records: readonly ListedRecord[];
   readonly hasOlder: boolean;
   readonly isAtEnd: boolean;
   /** A search or a page is on its way. */
   readonly isBusy: boolean;
-  readonly searched: readonly [from: bigint, to: bigint];
+  /** How far a search has come, in words. */
+  readonly searched: string;
   readonly skipped: bigint;
   readonly error: string | undefined;
+  /** Names the partitions whose records the list may lack. */
+  readonly warning?: string | undefined;
+  /** Set for a list of several partitions. */
+  readonly cursorAfter?: ((record: ListedRecord) => string) | undefined;
 }
 
 const NOTHING: Found = {
   ...{ records: [], hasOlder: false, isAtEnd: false, isBusy: true },
-  ...{ searched: [0n, 0n], skipped: 0n, error: undefined },
+  ...{ searched: "no offsets", skipped: 0n, error: undefined },
 };
 
+/** What a list shows. */
+export interface Source {
+  readonly layout: Layout;
+  readonly search: Search;
+  /** The only partition to read. */
+  readonly partition: number | undefined;
+}
+
 /** The records that a search has found so far. It goes on where the list is scrolled to. */
-export function useRecords(topic: string, search: Search, follows: boolean) {
+export function useRecords(source: Source, follows: boolean) {
+  const { search } = source;
   const [found, setFound] = useState(NOTHING);
   const wanted = useRef({ older: 0, newer: 0, follows, wake: () => {} });
   wanted.current.follows = follows;
@@ -46,19 +66,18 @@ export function useRecords(topic: string, search: Search, follows: boolean) {
       older: isFromEnd ? ROWS_WANTED : 0,
       newer: isFromEnd ? 0 : ROWS_WANTED,
     });
-    const filter = { key: UTF8.encode(search.key), text: search.text };
-    const window = new RecordWindow(log, topics, topic, filter);
-    void read(window, search.place, wanted.current, stop.signal, (error) => {
+    const window = windowOf(source);
+    void read(window, source, wanted.current, stop.signal, (error) => {
       const { older, newer } = wanted.current;
       const { records, hasOlder, isAtEnd, skipped } = window;
       setFound({
         ...{ records, hasOlder, isAtEnd, skipped, error },
         isBusy: (older > 0 && hasOlder) || (newer > 0 && !isAtEnd),
-        searched: [window.searchedFrom, window.searchedTo],
+        ...detailsOf(window),
       });
     });
     return () => stop.abort();
-  }, [topic, search]);
+  }, [source]);
   const want = (end: "first" | "last") => {
     const { current } = wanted;
     if (end === "first") current.older = ROWS_WANTED;
@@ -67,6 +86,31 @@ export function useRecords(topic: string, search: Search, follows: boolean) {
   };
   const stop = () => Object.assign(wanted.current, { older: 0, newer: 0 });
   return { found, want, stop };
+}
+
+function windowOf({ layout, search, partition }: Source): RecordWindow | MergedWindow {
+  const topic = layout.name;
+  const filter = { key: UTF8.encode(search.key), text: search.text };
+  if (partition !== undefined) {
+    return new RecordWindow(log, topics, partitionName(topic, partition), filter);
+  }
+  return layout.partitionCount === 1
+    ? new RecordWindow(log, topics, topic, filter)
+    : new MergedWindow(log, topics, layout, filter);
+}
+
+function detailsOf(window: RecordWindow | MergedWindow) {
+  if (window instanceof RecordWindow) {
+    return { searched: `offsets ${count(window.searchedFrom)} to ${count(window.searchedTo)}` };
+  }
+  const { missing } = window;
+  const which = partitionsText(missing.map(({ partition }) => partition));
+  return {
+    searched: `${count(window.searchedCount)} offsets`,
+    warning:
+      missing[0] && `This list may lack records of ${which}. ${asSentence(missing[0].error)}`,
+    cursorAfter: (record: ListedRecord) => window.cursorAfter(record),
+  };
 }
 
 interface Wanted {
@@ -78,16 +122,22 @@ interface Wanted {
 }
 
 async function read(
-  window: RecordWindow,
-  place: Place,
+  window: RecordWindow | MergedWindow,
+  { search, layout, partition }: Source,
   wanted: Wanted,
   stop: AbortSignal,
   show: (error?: string) => void,
 ): Promise<void> {
+  const isMerged = window instanceof MergedWindow;
+  const leastMs = isMerged ? layout.partitionCount * LOOK_PARTITION_MS : 0;
+  const open = () =>
+    isMerged
+      ? window.open(search.place, stop)
+      : window.open(placeInPartition(search.place, partition ?? 0), stop);
   for (let isOpen = false; !stop.aborted; ) {
     let restMs = LOOK_MS;
     try {
-      if (!isOpen) await window.open(place, stop);
+      if (!isOpen) await open();
       isOpen = true;
       const before = window.records.length;
       if (wanted.older > 0 && window.hasOlder) {
@@ -99,6 +149,10 @@ async function read(
         wanted.newer -= window.records.length - before;
         const isBusy = window.records.length - before > BUSY_RECORDS;
         restMs = !window.isAtEnd && !wanted.follows ? 0 : isBusy ? BUSY_LOOK_MS : LOOK_MS;
+      } else if (isMerged && window.missing.length > 0) {
+        show();
+        await window.retry(stop);
+        restMs = RETRY_MS;
       }
       if (!stop.aborted) show();
     } catch (thrown) {
@@ -109,6 +163,6 @@ async function read(
     if (restMs === 0) continue;
     const woken = new AbortController();
     wanted.wake = () => woken.abort();
-    await pause(restMs, AbortSignal.any([stop, woken.signal]));
+    await pause(Math.max(restMs, leastMs), AbortSignal.any([stop, woken.signal]));
   }
 }

@@ -385,7 +385,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     assert.equal(shown.replaceAll(/\s/g, "").length, value.length);
     for (const width of [400, 800, 1280]) {
       await page.setViewportSize({ width, height: 800 });
-      const cell = `document.querySelector(".rows .row span")`;
+      const cell = `document.querySelector(".rows .offset")`;
       const isWhole = await page.evaluate(`${cell}.scrollWidth <= ${cell}.clientWidth + 1`);
       assert.equal(isWhole, true, `the offset is cut at ${width} pixels`);
     }
@@ -431,6 +431,124 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await dialog.getByRole("button", { name: "Delete" }).click();
     await page.getByRole("link", { name: "orders", exact: true }).waitFor();
     assert.equal(await page.getByRole("link", { name: "short-lived" }).count(), 0);
+  });
+
+  const WIDE = `_Events.${"X".repeat(241)}`;
+  const dialogButton = (name: string) =>
+    page.getByRole("dialog").getByRole("button", { name, exact: true });
+  const listed = async () => {
+    const rows = await page.getByRole("listbox").getByRole("option").allTextContents();
+    return rows.map((row) => /v\d+$/.exec(row)?.[0]).join(" ");
+  };
+
+  test("a partitioned topic is created, appended to, and read as one", async () => {
+    await visit("");
+    await button("New topic").click();
+    const dialog = page.getByRole("dialog");
+    await dialog.getByLabel("Name").fill(WIDE);
+    await dialog.getByLabel("Partitions").fill("40");
+    await dialog.getByLabel("Partitioning").selectOption("by client");
+    await examine("new-topic");
+    await dialogButton("Create").click();
+    await page.getByText("40, by client").waitFor();
+    await button("Append…").click();
+    for (const [at, partition] of [37, 2, 37].entries()) {
+      await dialog.getByRole("textbox", { name: "Key", exact: true }).fill("k");
+      await dialog.getByLabel("Partition").fill(`${partition}`);
+      await dialog.getByRole("textbox", { name: /^Value/ }).fill(`v${at}`);
+      await dialogButton("Append").click();
+      await dialog.getByText(`Appended at offset ${at >> 1} of partition ${partition}.`).waitFor();
+    }
+    await page.keyboard.press("Escape");
+    await page.getByText("3 records, waiting").waitFor();
+    assert.equal(await listed(), "v0 v1 v2");
+    // The key is in two partitions.
+    await visit(`#/topics/${WIDE}/records?key=k`);
+    await page.getByText("3 records, waiting").waitFor();
+    await option("v2").click();
+    await examine("partitioned-records");
+    await page.getByRole("link", { name: "Partition 37, offset 1" }).click();
+    await page.getByText("1 record").waitFor();
+    assert.equal(await listed(), "v2");
+    await page.getByRole("searchbox", { name: "Partition" }).fill("");
+    await button("Find").click();
+    await page.getByRole("alert").getByText("offset 1 without a partition").waitFor();
+    await visit(`#/topics/${WIDE}~37`);
+    await page.getByText("2 records").waitFor();
+    await page.getByRole("link", { name: "Settings" }).click();
+    for (const name of ["partitions", "partitioning"]) {
+      assert.equal(await page.getByLabel(name, { exact: true }).isDisabled(), true);
+    }
+  });
+
+  test("a partition without a status is named, and the totals are lower bounds", async () => {
+    const response = await server
+      .clients()
+      .topics.getTopic({ topic: WIDE, includePartitions: true });
+    Object.assign(response.partitions[37] ?? {}, { status: undefined, error: "It has no leader" });
+    await respond(GetTopicResponseSchema, response);
+    await visit(`#/topics/${WIDE}`);
+    await page
+      .getByRole("alert")
+      .getByText("lack records of partition 37. It has no leader.")
+      .waitFor();
+    await page.getByText("Recordsat least 1").waitFor();
+    await page.getByRole("link", { name: "Partitions" }).click();
+    assert.equal(await page.getByRole("row").nth(1).textContent(), "37Unknown. It has no leader");
+    await examine("partitions");
+    await button("Next").click();
+    await page.getByText("Rows 33 to 40 of 40").waitFor();
+  });
+
+  test("a group spans the partitions, and is repaired and moved in one or in all", async () => {
+    const { groups } = server.clients();
+    const dialog = page.getByRole("dialog");
+    await visit(`#/topics/${WIDE}/groups`);
+    await page.getByText("40, by client").waitFor();
+    await button("New group").click();
+    await dialog.getByLabel("Name").fill("audit");
+    await dialogButton("Create").click();
+    await page.getByText("Lag3").waitFor();
+    for (const partition of [2, 37]) {
+      const member = { topic: `${WIDE}~${partition}`, group: "audit", member: "worker-1" };
+      const { deliveryId } = await groups.receive({ ...member, maxRecords: 1 });
+      const settlements = [{ deliveryId, offsets: [0n], outcome: Outcome.SET_ASIDE }];
+      await groups.settle({ ...member, settlements });
+    }
+    const letter = (partition: number) =>
+      page.getByRole("article", { name: `Dead letter 0 of partition ${partition}` });
+    await letter(37).waitFor();
+    await examine("partitioned-group");
+    await letter(37).getByRole("button", { name: "Skip" }).click();
+    await letter(37).waitFor({ state: "detached" });
+    await letter(2).waitFor();
+    await page.getByRole("link", { name: "Partitions" }).click();
+    await page.getByLabel("Highest lag first").check();
+    assert.match(await page.getByRole("row").nth(1).innerText(), /^37\s+1\s/);
+    await button("Move…").click();
+    await dialog.getByLabel("New position").fill("end");
+    await dialogButton("Move").click();
+    await dialog.getByText("the new position in 40 partitions").waitFor();
+    await dialog.getByLabel("New position").fill("1");
+    await dialog.getByLabel("Partition").fill("37");
+    await dialogButton("Move").click();
+    await dialog.getByText("continues at offset 1 of partition 37.").waitFor();
+  });
+
+  test("one partition is trimmed, and then all of them", async () => {
+    const dialog = page.getByRole("dialog");
+    await visit(`#/topics/${WIDE}/settings`);
+    await button("Trim topic…").click();
+    await dialog.getByLabel("Enter the topic name to confirm").fill(WIDE);
+    for (const [place, partition, left] of [
+      ["1", "37", 2],
+      ["end", "", 0],
+    ]) {
+      await dialog.getByLabel("Remove the records before").fill(`${place}`);
+      await dialog.getByLabel("Partition").fill(`${partition}`);
+      await dialogButton("Trim").click();
+      await page.getByText(`Records${left}`, { exact: true }).waitFor();
+    }
   });
 
   test("the first token closes the server, and its owner manages tokens and grants", async () => {

@@ -35,6 +35,18 @@ test("the group that is furthest behind is found, also when its records are set 
   assert.equal(furthestBehind([done, closed, group("slow", { lagRecords: 1n })])?.name, "slow");
 });
 
+test("a group names its partitions that are unknown or have stopped, and its lag is a lower bound", () => {
+  const stopped = { reachedLimit: ReachedLimit.ASIDE_RECORDS, asideRecords: 5, blockingOffset: 9n };
+  const partitions = [{ status: stopped }, { partition: 1 }, { partition: 2, missing: true }];
+  const group = create(GroupSchema, { name: "billing", status: {}, partitions, incomplete: true });
+  assert.equal(behindText(group), "unknown");
+  assert.deepEqual(groupWarnings(group, NOW_MS), [
+    'The state of consumer group "billing" in partition 1 is unknown, so its totals are incomplete.',
+    'Consumer group "billing" does not exist in partition 2. Repeat its creation or deletion.',
+    'Consumer group "billing" has stopped in partition 0: it has reached its limit of 5 dead letters. Retry or skip some of them. The blocking record is at offset 9.',
+  ]);
+});
+
 test("a group that works has no warnings, also when it is busy", () => {
   assert.deepEqual(warnings({ lagRecords: 900n, asideRecords: 3 }), []);
   const oldestOpenTimeUnixUs = BigInt(NOW_MS - 5_000) * 1_000n;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
-import { parsePlace, parseQuery, printPlace, queryOf } from "../../src/console/record-window.ts";
+import { parsePlace, parseQuery, printPlace, queryOf } from "../../src/console/search.ts";
 import {
   asSentence,
   countRecords,
@@ -129,9 +129,11 @@ test("a search is read again from an address, in any time zone", () => {
     [{ key: "", text: "", place: "end" }, ""],
     [{ key: "a&b", text: "50 %?", place: "start" }, "text=50+%25%3F&key=a%26b&at=start"],
     [{ key: "", text: "", place: { offset: 7n } }, "at=7"],
+    [{ key: "", text: "", partition: "3", place: { offset: 7n } }, "partition=3&at=7"],
     [{ key: "", text: "", place: time }, "at=2026-12-24T13%3A30%3A00.000Z"],
   ] as const;
-  for (const [search, query] of searches) {
+  for (const [given, query] of searches) {
+    const search = { partition: "", ...given };
     assert.equal(queryOf(search), query);
     assert.deepEqual(parseQuery(query), search);
     assert.deepEqual(parsePlace(printPlace(search.place)), search.place);

@@ -172,7 +172,8 @@ class Scheduler {
                         await work(member, delivery, partition.index);
                     if (recordsMax() === 0)
                         break;
-                } while (!this.#signal.aborted && (clock.monotonicMs() < endMs || !this.#isWanted(partition)));
+                } while (!this.#signal.aborted &&
+                    (clock.monotonicMs() < endMs || !this.#isWanted(partition)));
             }
             finally {
                 if (slot.isHeld)

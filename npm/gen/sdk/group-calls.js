@@ -2,8 +2,8 @@
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.js";
 import { parsePartitionName } from "../base/partitions.js";
 import { ConsumedRecord } from "../client-core/consumed-record.js";
-import { lengthOf, } from "../client-core/group-member.js";
-import { encodeDuration, encodePacked, FieldCursor, int64At, contentsOf, numberIn } from "../client-core/wire.js";
+import { lengthOf } from "../client-core/group-member.js";
+import { contentsOf, encodeDuration, encodePacked, FieldCursor, int64At, numberIn, } from "../client-core/wire.js";
 import { Received } from "./values.js";
 const RECEIVED = {
     records: /* RECEIVE_RESPONSE_RECORDS_TAG */ 0x0a,
@@ -117,7 +117,11 @@ function decodeRecord(message, partition) {
         else if (field.tag === /* RECEIVED_RECORD_ATTEMPT_TAG */ 0x10)
             attempt = field.safeInteger();
     }
-    return { record: { offset: BigInt(record.offset) }, received: new Received(record, partition), attempt };
+    return {
+        record: { offset: BigInt(record.offset) },
+        received: new Received(record, partition),
+        attempt,
+    };
 }
 function decodeDuration(message) {
     const duration = { seconds: 0n, nanos: 0 };

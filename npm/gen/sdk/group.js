@@ -1,7 +1,7 @@
 // Generated from src/sdk/group.ts by "npm run generate". Do not edit.
 import { Serial } from "../base/serial.js";
 import { DAY_MS } from "../base/units.js";
-import { groupMember, OUTCOME } from "../client-core/group-member.js";
+import { groupMember, OUTCOME, } from "../client-core/group-member.js";
 import { runPartitions } from "../client-core/group-scheduler.js";
 import { readStart } from "./arguments.js";
 import { failureReason } from "./failure-reason.js";

@@ -1,0 +1,150 @@
+import { partitionOfKey } from "../base/partitions.ts";
+import { type Cursor, formatCursor, parseCursor } from "../client-core/cursor.ts";
+import { clockTime } from "./text.ts";
+import { type Layout, parsePartition } from "./topic-state.ts";
+
+/** A place in one partition. */
+export type PartitionPlace =
+  | "start"
+  | "end"
+  | { readonly offset: bigint }
+  | { readonly timeUs: bigint };
+
+export type Place = PartitionPlace | { readonly cursor: Cursor };
+
+export interface Search {
+  readonly key: string;
+  readonly text: string;
+  /** As it was entered. Empty: all. */
+  readonly partition: string;
+  readonly place: Place;
+}
+
+const UNITS_MS: Readonly<Record<string, number>> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
+const DAY =
+  /^(\d{4}-\d{2}-\d{2})(?:[ T](\d{1,2}:\d{2}(?::\d{2}(?:\.\d{1,6})?)?))?(Z|[+-]\d{2}:?\d{2})?$/i;
+const TIME = /^\d{1,2}:\d{2}(?::\d{2}(?:\.\d{1,6})?)?$/;
+
+/**
+ * Reads a place in a topic: an offset, a time, how long ago, or a cursor.
+ * @param now for times without a day
+ * @throws {RangeError} that says what can be written
+ */
+export function parsePlace(text: string, now = new Date()): Place {
+  const given = text.trim().toLowerCase();
+  if (given === "" || given === "end") return "end";
+  if (given === "start") return "start";
+  const cursor = parseCursor(given);
+  if (cursor !== undefined) return { cursor };
+  if (/^\d[\d,_]*$/.test(given)) {
+    const offset = BigInt(given.replaceAll(/[,_]/g, ""));
+    if (offset <= 2n ** 53n) return { offset };
+  }
+  const [, amount, unit = ""] = /^(\d+(?:\.\d+)?) ?([smhd])[a-z]*(?: ago)?$/.exec(given) ?? [];
+  const unitMs = UNITS_MS[unit];
+  if (unitMs !== undefined) return atMs(now.getTime() - Number(amount) * unitMs);
+  const [, day, time = "00:00", zone = ""] = DAY.exec(text.trim()) ?? [];
+  const today = [now.getFullYear(), now.getMonth() + 1, now.getDate()]
+    .map((part) => `${part}`.padStart(2, "0"))
+    .join("-");
+  const whole = TIME.test(given)
+    ? `${today}T${twoDigits(given)}`
+    : `${day}T${twoDigits(time)}${zone}`;
+  const ms = Date.parse(whole.toUpperCase());
+  if (!Number.isNaN(ms)) return atMs(ms);
+  throw new RangeError(
+    `Cannot go to "${text}": enter an offset, a time such as 14:30 or 2026-12-24 14:30, or 10m for ten minutes ago`,
+  );
+}
+
+/** As {@link parsePlace} reads it; times are those of the visitor's clock. */
+export function printPlace(place: Place): string {
+  if (typeof place === "string") return place === "end" ? "" : place;
+  if ("cursor" in place) return formatCursor(place.cursor);
+  return "offset" in place ? `${place.offset}` : clockTime(place.timeUs);
+}
+
+/** The query of an address that can be shared: times are in UTC. */
+export function queryOf({ key, text, partition, place }: Search): string {
+  const isTime = typeof place === "object" && "timeUs" in place;
+  const at = isTime ? new Date(Number(place.timeUs / 1_000n)).toISOString() : printPlace(place);
+  const fields = Object.entries({ text, key, partition, at }).filter(([, value]) => value !== "");
+  return new URLSearchParams(fields).toString();
+}
+
+/** @throws {RangeError} for a place that somebody has typed, as {@link parsePlace} */
+export function parseQuery(query: string): Search {
+  const fields = new URLSearchParams(query);
+  const [key = "", text = "", partition = "", at = ""] = ["key", "text", "partition", "at"].map(
+    (name) => fields.get(name) ?? "",
+  );
+  return { key, text, partition, place: parsePlace(at) };
+}
+
+function atMs(ms: number): Place {
+  return { timeUs: BigInt(Math.round(ms)) * 1_000n };
+}
+
+function twoDigits(time: string): string {
+  return time.replace(/^\d:/, "0$&");
+}
+
+export function placeInPartition(place: Place, partition: number): PartitionPlace {
+  if (typeof place === "string" || !("cursor" in place)) return place;
+  const { positions, timeUs } = place.cursor;
+  const position = positions[positions.length === 1 ? 0 : partition];
+  return position === undefined ? { timeUs: BigInt(timeUs) } : { offset: BigInt(position.offset) };
+}
+
+/**
+ * The only partition that a search has to read. Undefined if it reads all of them, or the topic has only one.
+ * @throws {RangeError} if the search does not fit the topic
+ */
+export function partitionOfSearch(search: Search, layout: Layout): number | undefined {
+  const { key, place } = search;
+  const { partitionCount, isByKey } = layout;
+  const ofKey =
+    key !== "" && isByKey
+      ? partitionOfKey(new TextEncoder().encode(key), partitionCount)
+      : undefined;
+  const partition =
+    parsePartition(search.partition, partitionCount) ?? partitionOfPlace(place, layout) ?? ofKey;
+  checkPlace(place, layout, partition);
+  return partitionCount === 1 ? undefined : partition;
+}
+
+/** @throws {RangeError} if the place is none in that partition, or in the whole topic */
+export function checkPlace(place: Place, layout: Layout, partition: number | undefined): void {
+  if (typeof place === "string") return;
+  if ("offset" in place && partition === undefined && layout.partitionCount > 1) {
+    throw offsetNeedsPartition(place.offset);
+  }
+  if (!("cursor" in place)) return;
+  const { topicId, positions } = place.cursor;
+  const isOfTopic = BigInt(topicId) === layout.id && positions.length === layout.partitionCount;
+  if (isOfTopic || (partition !== undefined && partition === partitionOfPlace(place, layout)))
+    return;
+  throw new RangeError("Cannot use this cursor: it belongs to another topic or partition");
+}
+
+export function offsetNeedsPartition(offset: bigint): RangeError {
+  return new RangeError(
+    `Cannot use offset ${offset} without a partition: each partition has its own offsets`,
+  );
+}
+
+/** The cursor of a single partition has that partition's ID, which follows from the topic's. */
+function partitionOfPlace(place: Place, { id, partitionCount }: Layout): number | undefined {
+  if (typeof place === "string" || !("cursor" in place)) return undefined;
+  const partition = place.cursor.topicId - Number(id) - 1;
+  const isOfTopic = partitionCount > 1 && partition >= 0 && partition < partitionCount;
+  return isOfTopic && place.cursor.positions.length === 1 ? partition : undefined;
+}
+
+/** The `start` of a request. */
+export function startOf(place: PartitionPlace) {
+  if (place === "start") return { case: "appendTimeUnixUs", value: 0n } as const;
+  if (place === "end") return { case: "lastRecords", value: 0n } as const;
+  if ("offset" in place) return { case: "offset", value: place.offset } as const;
+  return { case: "appendTimeUnixUs", value: place.timeUs } as const;
+}

@@ -1,0 +1,92 @@
+import type { Client } from "@connectrpc/connect";
+import {
+  type GetTopicResponse,
+  Partitioning,
+  type Topic,
+  type TopicService,
+  type TopicStatus,
+} from "../gen/proglog/v1/topic_service_pb.ts";
+import { count, UNKNOWN } from "./text.ts";
+
+/** The server waits for a partition without a leader for half of this deadline, and then reports the others. */
+export const PARTITIONS_MS = 6_000;
+/** The most partitions that one sentence names. */
+const NAMED_MAX = 10;
+
+/** What never changes about a topic. */
+export interface Layout {
+  readonly name: string;
+  readonly id: bigint;
+  readonly partitionCount: number;
+  /** The hash of a key determines its partition. Otherwise clients choose. */
+  readonly isByKey: boolean;
+}
+
+export function layoutOf({ name, id, settings }: Topic): Layout {
+  const isByKey = settings?.partitioning !== Partitioning.CLIENT;
+  return { name, id, partitionCount: settings?.partitions || 1, isByKey };
+}
+
+/** Gets a topic with the status of all of its partitions. */
+export function readTopic(
+  topics: Client<typeof TopicService>,
+  topic: string,
+  signal: AbortSignal,
+): Promise<GetTopicResponse> {
+  return topics.getTopic({ topic, includePartitions: true }, { signal, timeoutMs: PARTITIONS_MS });
+}
+
+/** The sums over the partitions of a topic whose status is known. */
+export interface Totals {
+  readonly records: bigint;
+  readonly diskBytes: bigint;
+  readonly lastAppendUs: bigint | undefined;
+  /** The partitions that the sums leave out. */
+  readonly unknown: readonly number[];
+  /** No partition has ever had a record. */
+  readonly isUnused: boolean;
+}
+
+export function totalsOf({ status, partitions }: GetTopicResponse): Totals | undefined {
+  const known = status === undefined ? partitions.flatMap((one) => one.status ?? []) : [status];
+  if (known.length === 0) return undefined;
+  const sum = (of: (one: TopicStatus) => bigint) => known.reduce((all, one) => all + of(one), 0n);
+  const times = known.flatMap((one) => one.lastAppendTimeUnixUs ?? []);
+  const unknown = partitions.flatMap((one) => (one.status === undefined ? one.partition : []));
+  return {
+    records: sum((one) => one.nextOffset - one.firstOffset),
+    diskBytes: sum((one) => one.diskBytes),
+    lastAppendUs: times.length === 0 ? undefined : times.reduce((a, b) => (a > b ? a : b)),
+    unknown,
+    isUnused: unknown.length === 0 && sum((one) => one.nextOffset) === 0n,
+  };
+}
+
+/** Prints a sum. One that leaves out partitions is only a lower bound. */
+export function sumText(
+  sum: number | bigint | undefined,
+  isPartial: boolean,
+  print: (known: number | bigint) => string = count,
+): string {
+  if (sum === undefined) return UNKNOWN;
+  if (!isPartial) return print(sum);
+  return sum > 0 ? `at least ${print(sum)}` : UNKNOWN;
+}
+
+/** For example `partition 3`, or `partitions 3, 7 and 2 more`. */
+export function partitionsText(partitions: readonly number[]): string {
+  const named = partitions.slice(0, NAMED_MAX).join(", ");
+  const rest = partitions.length - NAMED_MAX;
+  if (partitions.length === 1) return `partition ${named}`;
+  return `partitions ${named}${rest > 0 ? ` and ${count(rest)} more` : ""}`;
+}
+
+/** Reads the number of a partition. An empty text selects none. @throws {RangeError} */
+export function parsePartition(text: string, partitionCount: number): number | undefined {
+  const given = text.trim();
+  if (given === "") return undefined;
+  const last = partitionCount - 1;
+  if (/^\d+$/.test(given) && Number(given) <= last) return Number(given);
+  const which = last === 0 ? "only partition 0" : `partitions 0 to ${last}`;
+  throw new RangeError(`Cannot select partition "${given}": the topic has ${which}`);
+}
