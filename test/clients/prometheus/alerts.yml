@@ -35,6 +35,12 @@ tests:
         values: 3x180
       - series: 'proglog_group_aside_records_max{instance="a", topic="t", group="g"}'
         values: 3x180
+      - series: 'proglog_group_aside_records{instance="a", topic="two partitions", group="g"}'
+        values: 3x180
+      - series: 'proglog_group_aside_records_max{instance="a", topic="two partitions", group="g"}'
+        values: 6x180
+      - series: 'proglog_group_stopped_partitions{instance="a", topic="two partitions", group="g"}'
+        values: 1x180
       - series: 'proglog_group_lag_seconds{instance="a", topic="t", group="g"}'
         values: 0+60x180
       - series: 'proglog_group_oldest_open_age_seconds{instance="a", topic="t", group="g"}'
@@ -108,9 +114,9 @@ tests:
           - labels: '{alertname="ProglogGroupOvertaken"}'
             value: 1
           - labels: '{alertname="ProglogGroupSetsAside"}'
-            value: 1
+            value: 2
           - labels: '{alertname="ProglogGroupStopped"}'
-            value: 1
+            value: 2
           - labels: '{alertname="ProglogNoClusterLeader"}'
             value: 1
           - labels: '{alertname="ProglogPeerBehind"}'
