@@ -310,16 +310,21 @@ export interface Admin {
   deleteGroup(topic: string, group: string): Promise<void>;
   /**
    * Moves a consumer group, to replay or skip records. It continues there once its records in flight are settled.
-   * On a partitioned topic, an offset or a number of last records needs the name of one partition, such as `events~3`.
+   * On a partitioned topic, an offset or a number of last records needs `options.partition`.
    * @returns the offset at which it continues, or undefined for a whole partitioned topic
    */
-  seekGroup(topic: string, group: string, to: Position): Promise<number | undefined>;
+  seekGroup(
+    topic: string,
+    group: string,
+    to: Position,
+    options?: { readonly partition?: number },
+  ): Promise<number | undefined>;
 
   /** Lists the dead letters of a consumer group by partition and offset. @param options `limit` defaults to all of them */
   listDeadLetters(
     topic: string,
     group: string,
-    options?: { readonly limit?: number },
+    options?: { readonly limit?: number; readonly partition?: number },
   ): Promise<DeadLetter[]>;
   /** Delivers dead letters again, starting at attempt 1. @returns how many of the offsets were dead letters */
   retryDeadLetters(

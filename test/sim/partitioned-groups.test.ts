@@ -34,6 +34,7 @@ class World {
   readonly rpc: ServerConnection;
   readonly log: Log;
   readonly admin: Admin;
+  workerCalls = 0;
   readonly #stop = new AbortController();
   readonly #runs: Promise<void>[] = [];
 
@@ -72,7 +73,13 @@ class World {
     options: RunOptions = {},
     token = this.cluster.administratorToken,
   ): void {
-    const log = this.cluster.addHost(`worker-${this.#runs.length}`).connect(token);
+    const host = this.cluster.addHost(`worker-${this.#runs.length}`);
+    const open = host.http.open.bind(host.http);
+    host.http.open = (address, fields) => {
+      this.workerCalls += 1;
+      return open(address, fields);
+    };
+    const log = host.connect(token);
     const running = log
       .topic("events")
       .group("g")
@@ -251,6 +258,25 @@ test("workers with a grant on the group handle all records in order per key whil
     assert.deepEqual([...handled.values()], Array(keys.flat().length).fill(rounds));
   }));
 
+test("idle workers make no calls, and one record does not wake all of them", () =>
+  simulated(7, 3, async (world) => {
+    await world.admin.createGroup("events", "g");
+    const [workerCount, recordCount] = [18, 12];
+    let handled = 0;
+    for (let count = 0; count < workerCount; count += 1)
+      world.work(() => (handled += 1), { concurrency: 3 });
+    await world.sleep(1_000);
+    world.workerCalls = 0;
+    await world.sleep(1_000);
+    assert.equal(world.workerCalls, 0);
+    for (let count = 0; count < recordCount; count += 1) {
+      await world.produce([keyIn(count % COUNT)]);
+      await world.sleep(100);
+      assert.equal(handled, count + 1);
+    }
+    assert.ok(world.workerCalls < (recordCount * workerCount) / 2, `${world.workerCalls} calls`);
+  }));
+
 for (const concurrency of [1, 5]) {
   test(`a flooded partition uses all ${concurrency} slots, and the others do not wait for its backlog`, () =>
     simulated(4, 3, async (world) => {
@@ -343,7 +369,7 @@ test("lag, seeking and dead letters are available for the topic and for each par
     const { lagHistory } = await rpc.groups.getGroup({ ...ALL, includeLagHistory: true });
     assert.equal(lagHistory?.samples.at(-1)?.lagRecords, 9n);
     assert.equal(await admin.seekGroup("events", "h", "end"), undefined);
-    assert.equal(await admin.seekGroup("events~2", "h", 1), 1);
+    assert.equal(await admin.seekGroup("events", "h", 1, { partition: 2 }), 1);
     assert.deepEqual(await lags(), [2, 0, 0, 2, 0, 0, 0]);
     await admin.seekGroup("events", "h", new Date(1));
     assert.deepEqual(await lags(), [9, 0, 3, 3, 0, 0, 3]);
@@ -368,6 +394,7 @@ test("lag, seeking and dead letters are available for the topic and for each par
       pageToken = page.nextPageToken;
     }
     assert.deepEqual(paged, ["1:0 1:1", "1:2 2:0", "2:1 2:2", "5:0 5:1", "5:2"]);
+    assert.deepEqual(await admin.listDeadLetters("events", "g", { partition: 0 }), []);
     const letters = await admin.listDeadLetters("events", "g");
     assert.deepEqual([letters[3]?.partition, letters[3]?.record?.text()], [2, "bad"]);
     assert.equal(await admin.skipDeadLetters("events", "g", letters.slice(2, 4)), 2);

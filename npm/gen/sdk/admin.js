@@ -68,11 +68,7 @@ function topicMethods(calls) {
         },
         async trimTopic(name, before, options = {}) {
             checkKnown(options, ["partition"]);
-            const { partition } = options;
-            const isNamed = partition !== undefined &&
-                (toCount(partition, "partition") > 0 || (await get(name))["status"] === undefined);
-            // The only partition of a topic has the topic's own name.
-            const topic = isNamed ? partitionName(topicOf(name).topic, partition) : name;
+            const topic = await addressOf(calls, name, options.partition);
             try {
                 const { offset: beforeOffset, topicId } = await resolve(calls, topic, before);
                 const request = { ...topicOf(topic), beforeOffset, topicId };
@@ -88,6 +84,15 @@ function topicMethods(calls) {
     };
 }
 const ALL_PARTITIONS = { includePartitions: true };
+/** The name by which requests address a topic, or one of its partitions. The only partition of a topic has the topic's own name. */
+async function addressOf(calls, name, partition) {
+    if (partition === undefined)
+        return name;
+    const named = partitionName(topicOf(name).topic, toCount(partition, "partition"));
+    if (partition > 0)
+        return named;
+    return await calls.repeatable("TopicService/GetTopic", topicOf(name)).then(() => name, (thrown) => (thrown.reason === "PARTITION_REQUIRED" ? named : Promise.reject(thrown)));
+}
 /** Makes a change whose request must say that it accepts a partitioned topic. Servers before 0.5.0 refuse that field. */
 function changeGroup(request, call) {
     return call(request).catch((thrown) => {
@@ -136,7 +141,9 @@ function groupMethods(calls) {
         async deleteGroup(topic, group) {
             await calls.once("GroupService/DeleteGroup", groupOf(topic, group));
         },
-        async seekGroup(topic, group, to) {
+        async seekGroup(name, group, to, options = {}) {
+            checkKnown(options, ["partition"]);
+            const topic = await addressOf(calls, name, options.partition);
             const names = groupOf(topic, group);
             try {
                 // A retry must not skip the records that were appended in the meantime.
@@ -164,8 +171,9 @@ function deadLetterMethods(calls) {
         return count;
     };
     return {
-        async listDeadLetters(topic, group, options = {}) {
-            checkKnown(options, ["limit"]);
+        async listDeadLetters(name, group, options = {}) {
+            checkKnown(options, ["limit", "partition"]);
+            const topic = await addressOf(calls, name, options.partition);
             const { limit = Number.MAX_SAFE_INTEGER } = options;
             return await listDeadLetters(calls, groupOf(topic, group), toCount(limit, "limit"));
         },
