@@ -142,10 +142,12 @@ export class Appender {
   #take(): Waiting[] {
     let count = 0;
     let bytes = 0;
-    const endMsMax = (this.waiting[0]?.endMs ?? 0) + this.sender.timeoutMs * DEADLINE_SPREAD;
+    const firstEndMs = this.waiting[0]?.endMs ?? 0;
     for (const { nextOffset, bytes: encoded, endMs } of this.waiting) {
       const isAlone = count > 0 && nextOffset !== undefined;
-      if (isAlone || count === this.#recordsMax || endMs > endMsMax) break;
+      // A record that another partition has given back is older than those before it.
+      const isApart = Math.abs(endMs - firstEndMs) > this.sender.timeoutMs * DEADLINE_SPREAD;
+      if (isAlone || isApart || count === this.#recordsMax) break;
       if (count > 0 && bytes + encoded.length > BATCH_BYTES_MAX) break;
       count += 1;
       bytes += encoded.length;

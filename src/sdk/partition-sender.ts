@@ -7,8 +7,10 @@ import { LogError, withMore } from "./log-error.ts";
 const CALLS_MAX = 32;
 /** A call that takes longer probably waits for a leader. */
 const SLOW_MS = 1_000;
-/** After a failure, a partition gets no records that can go elsewhere for this time. */
-const AVOIDED_MS = 10_000;
+/** The time for opening a producer, if the records can go elsewhere or there are none. */
+const TEST_MS = 2_000;
+/** A partition that has failed is tested again after this time. */
+const RETEST_MS = 5_000;
 
 /** Limits concurrent calls. A slow one no longer counts, so that partitions without a leader do not block the others. */
 class CallLimit {
@@ -46,6 +48,8 @@ export class CallLimits {
 export class PartitionSender extends BatchSender {
   /** Asked when a plain batch has failed without effect. If it returns true, the batch is not retried here. */
   givesUp = () => false;
+  /** True if another partition is known to work, so that a slow start is not the fault of the connection. */
+  isOtherOpen = () => false;
   /** Told whenever a call finds the partition unavailable. */
   onUnavailable = () => {};
   readonly #topicId: number;
@@ -63,12 +67,26 @@ export class PartitionSender extends BatchSender {
     this.#limits = limits;
   }
 
-  /** False if it has failed recently, or is slow to respond. */
+  /** False if its last call has failed, or it is slow to respond. */
   get isHealthy(): boolean {
     const nowMs = this.calls.clock.monotonicMs();
-    if (this.#failedMs !== undefined && (!this.isIdle || nowMs - this.#failedMs < AVOIDED_MS))
-      return false;
-    return nowMs - (this.#calledMs ?? nowMs) < SLOW_MS;
+    return this.#failedMs === undefined && nowMs - (this.#calledMs ?? nowMs) < SLOW_MS;
+  }
+
+  /** Finds out in the background whether a partition that has failed works again, without putting records at risk. */
+  retest(): void {
+    const { clock } = this.calls;
+    if (
+      !this.isIdle ||
+      clock.monotonicMs() - (this.#failedMs ?? Number.POSITIVE_INFINITY) < RETEST_MS
+    )
+      return;
+    // `inTurn` handles the rejection, and `call` has noted the outcome.
+    void this.inTurn(() => {
+      this.#failedMs = clock.monotonicMs();
+      this.producer.close();
+      return this.open(this.#failedMs + TEST_MS);
+    });
   }
 
   override deliver(
@@ -88,9 +106,8 @@ export class PartitionSender extends BatchSender {
         const nowMs = clock.monotonicMs();
         if (nowMs >= endMs) throw this.expired();
         this.#calledMs = nowMs;
-        // Opening the producer tests a partition that has failed, without putting records at risk.
-        const isTest = hasFailed && !producer.isOpen && mayGiveUp();
-        return super.call(method, request, isTest ? Math.min(endMs, nowMs + SLOW_MS) : endMs);
+        const isTest = !producer.isOpen && mayGiveUp() && this.isOtherOpen();
+        return super.call(method, request, isTest ? Math.min(endMs, nowMs + TEST_MS) : endMs);
       });
       this.#failedMs = undefined;
       return answer;
@@ -100,7 +117,9 @@ export class PartitionSender extends BatchSender {
       if (!isLate && !isUnavailable(error)) throw thrown;
       this.#failedMs = clock.monotonicMs();
       this.onUnavailable();
-      if ((producer.isOpen && error.mayBeDone) || !mayGiveUp()) throw thrown;
+      // If no server can be reached, another partition is no better.
+      const isOwn = isLate || error.reason !== undefined;
+      if (!isOwn || (producer.isOpen && error.mayBeDone) || !mayGiveUp()) throw thrown;
       producer.close();
       throw withMore(error, { isRetryable: false, cause: GIVEN_UP });
     } finally {

@@ -115,6 +115,13 @@ export class PartitionedAppends {
     return [...this.#lanes].some(([other, { sender }]) => other !== partition && sender.isHealthy);
   }
 
+  /** True if any partition is known to work. */
+  hasOpen(): boolean {
+    for (const { sender } of this.#lanes.values())
+      if (sender.producer.isOpen && sender.isHealthy) return true;
+    return false;
+  }
+
   #hold(list: Waiting[], records: readonly Waiting[]): void {
     for (const one of records) {
       one.isSent = false;
@@ -187,7 +194,10 @@ export class PartitionedAppends {
     for (let step = 1; step <= partitionCount; step += 1) {
       const partition = (this.#turn + step) % partitionCount;
       const lane = this.#lanes.get(partition);
-      if (lane?.sender.isHealthy === false) continue;
+      if (lane?.sender.isHealthy === false) {
+        lane.sender.retest();
+        continue;
+      }
       if (lane === undefined || lane.isIdle) {
         this.#turn = partition;
         return partition;
@@ -253,6 +263,7 @@ class Lane extends Appender {
       : extras;
     this.sender.givesUp = () =>
       this.#inFlight.some(this.#isMovable) && owner.hasOther(layout, partition);
+    this.sender.isOtherOpen = () => owner.hasOpen();
     this.sender.onUnavailable = () => this.#releaseWaiting();
   }
 

@@ -4,6 +4,7 @@ import { connect, type Log, type LogError, type LogRecord, type Topic } from "pr
 import { type Admin, createAdmin } from "proglog/admin";
 import { resumeStream, writeStream } from "proglog/streams";
 import { partitionOfId, partitionOfKey } from "../../src/base/partitions.ts";
+import { CLOCK } from "../../src/sdk/clock.ts";
 import type { Connected } from "../../src/sdk/connected.ts";
 import { connect as connectSource } from "../../src/sdk/index.ts";
 import { readFromCursor } from "../../src/sdk/outbox-partitions.ts";
@@ -108,6 +109,7 @@ test("records without a key are spread by batch, and close waits for all partiti
   await create("spread", 3);
   const client = connect(server.address);
   const topic = client.topic("spread");
+  for (const partition of range(3)) await topic.append("first", { partition });
   const used: unknown[] = [];
   for (const _ of range(3)) {
     const [one, other] = await Promise.all([topic.append("a"), topic.append("b")]);
@@ -142,16 +144,21 @@ test("a partition without a leader fails only its own keys, and its error names 
   await client.close();
 });
 
-test("records without a key leave a partition that has just failed", async () => {
-  const topic = await create("leaving", 2);
+test("records without a key leave a partition that fails, and return when it works", async () => {
+  await create("leaving", 2);
+  let [isDown, aheadMs] = [false, 0];
+  const send = async (url: string, init: RequestInit) =>
+    isDown && names(init, "leaving~1") ? noQuorum() : fetch(url, init);
+  const clock = { ...CLOCK, monotonicMs: () => CLOCK.monotonicMs() + aheadMs };
+  const client = connectSource(server.address, {}, send, clock);
+  const topic = client.topic("leaving");
   for (const partition of [0, 1]) await topic.append("first", { partition });
-  await withFetch(
-    async (real, url, init) => (names(init, "leaving~1") ? noQuorum() : real(url, init)),
-    async () => {
-      for (const _ of range(3)) assert.equal((await topic.append("any")).partition, 0);
-    },
-  );
-  assert.equal((await textsOf(topic.read())).length, 5);
+  isDown = true;
+  for (const _ of range(3)) assert.equal((await topic.append("any")).partition, 0);
+  assert.equal((await textsOf(log.topic("leaving").read())).length, 5);
+  [isDown, aheadMs] = [false, 5_000];
+  while ((await topic.append("any")).partition === 0);
+  await client.close();
 });
 
 test("the buffer of pending appends is one for all partitions", async () => {

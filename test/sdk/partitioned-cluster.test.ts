@@ -20,7 +20,7 @@ after(async () => {
   removeFolder(dir);
 });
 
-test("appends go straight to the leader of each partition, and avoid those that have none", async () => {
+test("appends go straight to the leader of each partition, and others work while some have none", async () => {
   const addresses: string[] = [];
   for (let count = 0; count < 3; count += 1) addresses.push(`127.0.0.1:${await freePort()}`);
   const start = (address: string, at: number) => {

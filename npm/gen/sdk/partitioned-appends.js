@@ -99,6 +99,13 @@ export class PartitionedAppends {
             return true;
         return [...this.#lanes].some(([other, { sender }]) => other !== partition && sender.isHealthy);
     }
+    /** True if any partition is known to work. */
+    hasOpen() {
+        for (const { sender } of this.#lanes.values())
+            if (sender.producer.isOpen && sender.isHealthy)
+                return true;
+        return false;
+    }
     #hold(list, records) {
         for (const one of records) {
             one.isSent = false;
@@ -175,8 +182,10 @@ export class PartitionedAppends {
         for (let step = 1; step <= partitionCount; step += 1) {
             const partition = (this.#turn + step) % partitionCount;
             const lane = this.#lanes.get(partition);
-            if (lane?.sender.isHealthy === false)
+            if (lane?.sender.isHealthy === false) {
+                lane.sender.retest();
                 continue;
+            }
             if (lane === undefined || lane.isIdle) {
                 this.#turn = partition;
                 return partition;
@@ -233,6 +242,7 @@ class Lane extends Appender {
             ? { ...extras, resultsOf: (batch, count) => extras.resultsOf(batch, count, partition) }
             : extras;
         this.sender.givesUp = () => this.#inFlight.some(this.#isMovable) && owner.hasOther(layout, partition);
+        this.sender.isOtherOpen = () => owner.hasOpen();
         this.sender.onUnavailable = () => this.#releaseWaiting();
     }
     get isIdle() {
