@@ -1,5 +1,5 @@
 /** The public types of `proglog/admin`. Editors show these comments as the API documentation. */
-import type { Duration, LogRecord, ReadOptions } from "./types.ts";
+import type { Duration, LogRecord } from "./types.ts";
 
 /** A number of bytes, or a text in the units of the CLI, such as `"64MiB"`. */
 export type Size = number | string;
@@ -71,7 +71,7 @@ export type Reported<Settings> = {
 export type Changes<Settings> = { readonly [Name in keyof Settings]?: Settings[Name] | null };
 
 /** A position in a topic, as in `read`: `"start"`, `"end"`, an offset, `-n` for the last `n` records, or a `Date`. */
-export type Position = NonNullable<ReadOptions["from"]>;
+export type Position = "start" | "end" | number | Date;
 
 export interface CreateOptions {
   /**

@@ -37,6 +37,8 @@ export interface Waiting {
   readonly memoryBytes: number;
   /** The deadline, in monotonic time. */
   readonly endMs: number;
+  /** A later deadline, which applies if all records of the batch have one. Only `appendAll` sets it. */
+  readonly extendedEndMs?: number;
   readonly nextOffset: number | undefined;
   /** The one that the caller has named. It is not checked yet. */
   readonly partition: number | undefined;
@@ -181,12 +183,14 @@ export class Appender {
   }
 
   /** Appends the records as one batch, and tells their callers. @throws {LogError} */
-  protected async deliver(records: readonly Waiting[]): Promise<void> {
+  protected async deliver(
+    records: readonly Waiting[],
+    endMs = records.at(-1)?.endMs,
+  ): Promise<void> {
     for (const record of records) record.isSent = true;
     const parts = records.map(({ bytes }) => bytes);
     if (this.extras) parts.push(this.extras.optionFields(records));
     const nextOffset = records[0]?.nextOffset;
-    const endMs = records.at(-1)?.endMs;
     const batch = await this.sender.send(concat(parts), { nextOffset }, endMs);
     const results = this.extras?.resultsOf(batch, records.length);
     // The limit may have been one of bytes, and the next records smaller.

@@ -35,7 +35,5 @@ export function readStart(from: ReadOptions["from"]): ReadStart {
     const place = from as number;
     return place < 0 ? { lastRecords: -place } : { offset: place };
   }
-  throw new TypeError(
-    `Cannot read from ${from}: expected "start", "end", an offset, a cursor or a Date`,
-  );
+  throw new TypeError(`Cannot read from ${from}: expected "start", "end", an offset or a Date`);
 }

@@ -19,6 +19,7 @@ interface Chunk {
   readonly bulk: PartitionedBulk;
   readonly records: BulkRecord[];
   readonly memoryBytes: number;
+  readonly endMs: number;
   openCount: number;
 }
 
@@ -47,7 +48,12 @@ class BulkRecord implements Waiting {
     return this.chunk.bulk.partition;
   }
 
+  /** It is fixed, so that the record shares a batch with the appends of its time, however long they have waited. */
   get endMs(): number {
+    return this.chunk.endMs;
+  }
+
+  get extendedEndMs(): number {
     return this.chunk.bulk.endMs;
   }
 
@@ -175,7 +181,8 @@ export class PartitionedBulk {
   /** A batch has its records, and then the options of some, each of which begins with the index of its record. */
   #split({ bytes, recordCount }: EncodedBatch): Chunk {
     const memoryBytes = bytes.length + recordCount * RECORD_OVERHEAD_BYTES;
-    const chunk: Chunk = { bulk: this, records: [], memoryBytes, openCount: recordCount };
+    const endMs = this.#partitions.root.deadlineMs();
+    const chunk: Chunk = { bulk: this, records: [], memoryBytes, endMs, openCount: recordCount };
     const [field, index] = [new FieldCursor(), new FieldCursor()];
     field.reset(bytes);
     for (let start = 0; field.next(); start = field.end) {

@@ -12,13 +12,15 @@ import { type ReadOptions as LogReadOptions, read } from "../client-core/reader.
 import { splitFields } from "../client-core/wire.ts";
 import { readStart } from "./arguments.ts";
 import type { FollowCalls } from "./follow.ts";
-import { toCount } from "./input.ts";
+import { invalid, toCount } from "./input.ts";
 import { LogError } from "./log-error.ts";
 import { logRecords } from "./log-records.ts";
 import { inPartition, noSuchPartition, partitionRequired } from "./partition-errors.ts";
 import type { Session } from "./session.ts";
 import type { ReadOptions } from "./types.ts";
 import { Received } from "./values.ts";
+
+const SHOWN_CHARACTERS_MAX = 40;
 
 /** A read without its start. */
 export type Reading = Omit<LogReadOptions, "start">;
@@ -32,7 +34,7 @@ export async function* readPartitions(
 ): AsyncGenerator<Received[]> {
   const { topic } = reading;
   if (partition !== undefined) toCount(partition, "partition");
-  const start = (typeof from === "string" && parseCursor(from)) || readStart(from);
+  const start = typeof from === "string" && from[0] === "c" ? toCursor(from) : readStart(from);
   const cursor = "positions" in start ? start : undefined;
   if (cursor === undefined || cursor.positions.length === 1) {
     const one = { ...reading, ...("positions" in start ? resumed(start) : { start }) };
@@ -51,6 +53,12 @@ export async function* readPartitions(
   const only = partition ?? keyed;
   const selected = { start: cursor, ...(only !== undefined && { partitions: [only] }) };
   yield* merged(log, reading, { topicId, partitionCount }, selected);
+}
+
+function toCursor(text: string): Cursor {
+  const cursor = parseCursor(text);
+  if (cursor !== undefined) return cursor;
+  throw invalid(text.slice(0, SHOWN_CHARACTERS_MAX), "from", "the whole cursor of a record");
 }
 
 function resumed({ topicId, timeUs, positions: [position] }: Cursor) {

@@ -125,22 +125,20 @@ test("records without a key are spread by batch, and close waits for all partiti
 
 test("a partition without a leader fails only its own keys, and its error names it", async () => {
   await create("partly", 3);
-  const client = connect(server.address, { timeoutMs: 2_000 });
+  let aheadMs = 0;
+  const send = async (url: string, init: RequestInit) =>
+    names(init, "partly~1") ? noQuorum() : fetch(url, init);
+  const clock = { ...CLOCK, monotonicMs: () => CLOCK.monotonicMs() + aheadMs };
+  const client = connectSource(server.address, { timeoutMs: 1_000_000 }, send, clock);
   const topic = client.topic("partly");
-  await withFetch(
-    async (real, url, init) => (names(init, "partly~1") ? noQuorum() : real(url, init)),
-    async () => {
-      const stuck = topic.append({ key: keyIn(1, 3), value: 0 });
-      const all = topic.appendAll([0, 1, 2].map((at) => ({ key: keyIn(at, 3), value: 0 })));
-      const others = async () => {
-        for (const _ of range(6)) assert.notEqual((await topic.append("any")).partition, 1);
-        return (await topic.append({ key: keyIn(2, 3), value: 0 })).partition;
-      };
-      assert.equal(await Promise.race([stuck, others()]), 2);
-      await assert.rejects(stuck, { message: /partition 1 of topic "partly"/, mayBeDone: false });
-      await assert.rejects(all, { reason: "NO_QUORUM", appendedCount: 1, mayBeDone: true });
-    },
-  );
+  const stuck = topic.append({ key: keyIn(1, 3), value: 0 });
+  const all = topic.appendAll([0, 1, 2].map((at) => ({ key: keyIn(at, 3), value: 0 })));
+  while ((await topic.latest([keyIn(0, 3)]))[0] === undefined);
+  for (const _ of range(6)) assert.notEqual((await topic.append("any")).partition, 1);
+  for (const at of [0, 2]) await topic.append({ key: keyIn(at, 3), value: 0 });
+  aheadMs = 2_000_000;
+  await assert.rejects(stuck, { message: /partition 1 of topic "partly"/, mayBeDone: false });
+  await assert.rejects(all, { reason: "NO_QUORUM", appendedCount: 1, mayBeDone: true });
   await client.close();
 });
 
@@ -158,6 +156,45 @@ test("records without a key leave a partition that fails, and return when it wor
   assert.equal((await textsOf(log.topic("leaving").read())).length, 5);
   [isDown, aheadMs] = [false, 5_000];
   while ((await topic.append("any")).partition === 0);
+  await client.close();
+});
+
+test("a partition catches up in large batches when append and appendAll have waited together", async () => {
+  await create("behind", 2);
+  const released = Promise.withResolvers<void>();
+  let [callCount, aheadMs] = [0, 0];
+  const send = async (url: string, init: RequestInit) => {
+    if (names(init, "behind~1") && url.endsWith("/Produce")) {
+      callCount += 1;
+      await released.promise;
+    }
+    return fetch(url, init);
+  };
+  const clock = { ...CLOCK, monotonicMs: () => CLOCK.monotonicMs() + aheadMs };
+  const client = connectSource(server.address, { timeoutMs: 1_000_000 }, send, clock);
+  const topic = client.topic("behind");
+  const [working, held] = [
+    { key: keyIn(0, 2), value: 0 },
+    { key: keyIn(1, 2), value: 0 },
+  ];
+  await topic.appendAll([working]);
+  const appends: Promise<unknown>[] = [];
+  await topic.appendAll(
+    (async function* () {
+      for (const _ of range(10)) {
+        appends.push(topic.append(held));
+        yield held;
+        await topic.append(working);
+      }
+      aheadMs = 200_000;
+      yield working;
+      while ((await textsOf(log.topic("behind").read({ partition: 0 }))).length < 12);
+      await topic.append(working);
+      released.resolve();
+    })(),
+  );
+  await Promise.all(appends);
+  assert.ok(callCount <= 3, `${callCount} calls`);
   await client.close();
 });
 

@@ -67,7 +67,10 @@ export class PartitionedReader {
         }
         this.#tracker = new CursorTracker({ ...tracker.cursor, timeUs });
         const starts = this.#starts(left > 0 ? { lastRecords: count } : undefined);
-        return follows ? starts : starts.map((one, at) => ({ ...one, end: feeds[at]?.position.end }));
+        if (follows)
+            return starts;
+        const bounded = starts.map((one, at) => ({ ...one, end: feeds[at]?.position.end }));
+        return bounded.filter(({ start, end }) => end === undefined || start.offset !== end);
     }
     /** @param unread the start of partitions without a position. Default: the time of the cursor */
     #starts(unread) {

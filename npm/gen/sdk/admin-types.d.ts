@@ -1,6 +1,6 @@
 // Generated from src/sdk/admin-types.ts by "npm run generate". Do not edit.
 /** The public types of `proglog/admin`. Editors show these comments as the API documentation. */
-import type { Duration, LogRecord, ReadOptions } from "./types.js";
+import type { Duration, LogRecord } from "./types.js";
 /** A number of bytes, or a text in the units of the CLI, such as `"64MiB"`. */
 export type Size = number | string;
 /** The settings of a topic. docs/reference/api.md has their ranges, under `TopicSettings`. */
@@ -68,7 +68,7 @@ export type Changes<Settings> = {
     readonly [Name in keyof Settings]?: Settings[Name] | null;
 };
 /** A position in a topic, as in `read`: `"start"`, `"end"`, an offset, `-n` for the last `n` records, or a `Date`. */
-export type Position = NonNullable<ReadOptions["from"]>;
+export type Position = "start" | "end" | number | Date;
 export interface CreateOptions {
     /**
      * What to do if it exists: fail with `TOPIC_EXISTS` or `GROUP_EXISTS` (the default), leave it unchanged, or apply the

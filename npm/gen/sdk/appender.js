@@ -151,14 +151,13 @@ export class Appender {
         }
     }
     /** Appends the records as one batch, and tells their callers. @throws {LogError} */
-    async deliver(records) {
+    async deliver(records, endMs = records.at(-1)?.endMs) {
         for (const record of records)
             record.isSent = true;
         const parts = records.map(({ bytes }) => bytes);
         if (this.extras)
             parts.push(this.extras.optionFields(records));
         const nextOffset = records[0]?.nextOffset;
-        const endMs = records.at(-1)?.endMs;
         const batch = await this.sender.send(concat(parts), { nextOffset }, endMs);
         const results = this.extras?.resultsOf(batch, records.length);
         // The limit may have been one of bytes, and the next records smaller.

@@ -264,7 +264,8 @@ class Lane extends Appender {
         owner.root.waitingBytes += memoryBytes;
         this.#inFlight = records;
         try {
-            await this.deliver(records);
+            const strict = records.findLast(({ extendedEndMs }) => extendedEndMs === undefined);
+            await this.deliver(records, strict?.endMs ?? records.at(-1)?.extendedEndMs);
         }
         catch (thrown) {
             const error = thrown;

@@ -27,7 +27,11 @@ class BulkRecord {
     get partition() {
         return this.chunk.bulk.partition;
     }
+    /** It is fixed, so that the record shares a batch with the appends of its time, however long they have waited. */
     get endMs() {
+        return this.chunk.endMs;
+    }
+    get extendedEndMs() {
         return this.chunk.bulk.endMs;
     }
     /** After a failure nothing more is sent, so that no key gets a gap. */
@@ -141,7 +145,8 @@ export class PartitionedBulk {
     /** A batch has its records, and then the options of some, each of which begins with the index of its record. */
     #split({ bytes, recordCount }) {
         const memoryBytes = bytes.length + recordCount * RECORD_OVERHEAD_BYTES;
-        const chunk = { bulk: this, records: [], memoryBytes, openCount: recordCount };
+        const endMs = this.#partitions.root.deadlineMs();
+        const chunk = { bulk: this, records: [], memoryBytes, endMs, openCount: recordCount };
         const [field, index] = [new FieldCursor(), new FieldCursor()];
         field.reset(bytes);
         for (let start = 0; field.next(); start = field.end) {

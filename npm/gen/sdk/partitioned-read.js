@@ -7,17 +7,18 @@ import { layoutOf, PartitionedReader, } from "../client-core/partitioned-reader.
 import { read } from "../client-core/reader.js";
 import { splitFields } from "../client-core/wire.js";
 import { readStart } from "./arguments.js";
-import { toCount } from "./input.js";
+import { invalid, toCount } from "./input.js";
 import { LogError } from "./log-error.js";
 import { logRecords } from "./log-records.js";
 import { inPartition, noSuchPartition, partitionRequired } from "./partition-errors.js";
 import { Received } from "./values.js";
+const SHOWN_CHARACTERS_MAX = 40;
 /** @param required the refusal of the read as a plain one, if it was tried @returns the records of each message */
 export async function* readPartitions(log, reading, { from = "start", partition }, required) {
     const { topic } = reading;
     if (partition !== undefined)
         toCount(partition, "partition");
-    const start = (typeof from === "string" && parseCursor(from)) || readStart(from);
+    const start = typeof from === "string" && from[0] === "c" ? toCursor(from) : readStart(from);
     const cursor = "positions" in start ? start : undefined;
     if (cursor === undefined || cursor.positions.length === 1) {
         const one = { ...reading, ...("positions" in start ? resumed(start) : { start }) };
@@ -38,6 +39,12 @@ export async function* readPartitions(log, reading, { from = "start", partition 
     const only = partition ?? keyed;
     const selected = { start: cursor, ...(only !== undefined && { partitions: [only] }) };
     yield* merged(log, reading, { topicId, partitionCount }, selected);
+}
+function toCursor(text) {
+    const cursor = parseCursor(text);
+    if (cursor !== undefined)
+        return cursor;
+    throw invalid(text.slice(0, SHOWN_CHARACTERS_MAX), "from", "the whole cursor of a record");
 }
 function resumed({ topicId, timeUs, positions: [position] }) {
     const start = position === undefined ? startAt(timeUs) : { offset: position.offset };
