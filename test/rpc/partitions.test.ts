@@ -264,6 +264,21 @@ test("a topic is listed, changed and deleted as one, and can return with other p
 test("while a partition has no leader the others work, and errors name it", async () => {
   const topic = "degraded";
   await createTopic(topic);
+  // It will have more partitions without a leader than a server asks at the same time.
+  await createTopic("many", { partitions: 240 });
+  const countKnown = async (headers = {}) => {
+    const { partitions = [] } = await call(
+      "TopicService/GetTopic",
+      { topic: "many", includePartitions: true },
+      headers,
+    );
+    return partitions.filter(({ status }: Json) => status !== undefined).length;
+  };
+  await until(
+    "all partitions to have leaders",
+    60_000,
+    async () => (await countKnown()) === 240 || undefined,
+  );
   const get = (headers = {}) =>
     call("TopicService/GetTopic", { topic, includePartitions: true }, headers);
   const lost = (await get()).partitions.flatMap(({ partition, status }: Json) =>
@@ -291,6 +306,8 @@ test("while a partition has no leader the others work, and errors name it", asyn
   await until("the server to be seen as down", 60_000, async () => {
     return (await call("ClusterService/GetStatus", {})).serversDown === 1 || undefined;
   });
+  const known = await countKnown({ "connect-timeout-ms": "6000" });
+  assert.ok(known > 150 && known < 170, `${known} partitions are known`);
   for (let batch = 0; batch < COUNT; batch += 1)
     assert.equal(typeof (await produce(topic, [""])).partition, "number");
 });
