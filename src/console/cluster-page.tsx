@@ -1,9 +1,15 @@
-import { ReplicaRole, ServerHealth, ServerState } from "../gen/proglog/v1/cluster_service_pb.ts";
+import {
+  type Replica,
+  ReplicaRole,
+  ServerHealth,
+  ServerState,
+} from "../gen/proglog/v1/cluster_service_pb.ts";
 import { usePolled } from "./hooks.ts";
 import { LoadCharts, useLoads } from "./load-charts.tsx";
 import { Failure, Figures, Heading, Table } from "./parts.tsx";
 import { cluster } from "./session.ts";
 import { asSentence, count, orUnknown, rate, size, UNKNOWN } from "./text.ts";
+import { sumText } from "./topic-state.ts";
 
 const EVERY_MS = 3_000;
 const REPLICAS_MS = 10_000;
@@ -14,6 +20,8 @@ const COLUMNS = [
   ...["Disk", "Version"],
 ];
 const MORE_COLUMNS = ["Replicas", "Calls/s", "Appended/s", "Version"];
+
+const NO_REPLICAS = { held: 0, led: 0, mayLeadMore: false };
 
 export function ClusterPage() {
   const loads = useLoads();
@@ -58,7 +66,8 @@ export function ClusterPage() {
       <Table columns={COLUMNS} more={MORE_COLUMNS}>
         {servers.map((server) => {
           const { id, address, zone, disk, load } = server;
-          const own = replicas && (replicas.get(id) ?? { held: 0, led: 0 });
+          const own = replicas && (replicas.get(id) ?? NO_REPLICAS);
+          const isLedPartial = own?.mayLeadMore === true && server.health !== ServerHealth.DOWN;
           const lag = load?.lagEntries;
           return (
             <tr key={id}>
@@ -74,7 +83,7 @@ export function ClusterPage() {
                       : "up"}
                 </span>
               </td>
-              <td>{orUnknown(own?.led, count)}</td>
+              <td class={isLedPartial ? "wrapped" : ""}>{sumText(own?.led, isLedPartial)}</td>
               <td class="more">{orUnknown(own?.held, count)}</td>
               <td class="more">{orUnknown(load?.callsPerSecond, rate)}</td>
               <td class="more">{orUnknown(load?.rates?.appendedRecords, rate)}</td>
@@ -98,17 +107,26 @@ export function ClusterPage() {
 
 /** The replicas of partitions by server. Undefined when there are too many to count. */
 async function countReplicas(signal: AbortSignal) {
-  const counts = new Map<string, { held: number; led: number }>();
-  let total = 0;
+  const found: Replica[] = [];
   let pageToken = "";
   do {
     const page = await cluster.listReplicas({ pageSize: 1_000, pageToken }, { signal });
-    for (const { serverId, role } of page.replicas) {
-      const { held = 0, led = 0 } = counts.get(serverId) ?? {};
-      counts.set(serverId, { held: held + 1, led: led + Number(role === ReplicaRole.LEADER) });
-    }
-    total += page.replicas.length;
+    found.push(...page.replicas);
     pageToken = page.nextPageToken;
-  } while (pageToken !== "" && total < REPLICAS_MAX);
-  return pageToken === "" ? counts : undefined;
+  } while (pageToken !== "" && found.length < REPLICAS_MAX);
+  if (pageToken !== "") return undefined;
+  // The responding server knows the leaders only of partitions of which it has a replica.
+  const withLeader = new Set(
+    found.flatMap(({ topic, role }) => (role === ReplicaRole.LEADER ? topic : [])),
+  );
+  const counts = new Map<string, typeof NO_REPLICAS>();
+  for (const { topic, serverId, role } of found) {
+    const { held, led, mayLeadMore } = counts.get(serverId) ?? NO_REPLICAS;
+    counts.set(serverId, {
+      held: held + 1,
+      led: led + Number(role === ReplicaRole.LEADER),
+      mayLeadMore: mayLeadMore || !withLeader.has(topic),
+    });
+  }
+  return counts;
 }

@@ -9,7 +9,9 @@ import { create, type DescMessage, type MessageInitShape, toBinary } from "@bufb
 import type { Page } from "playwright-core";
 import {
   GetLoadHistoryResponseSchema,
+  ListReplicasResponseSchema,
   ListServersResponseSchema,
+  ReplicaRole,
 } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
 import { ListGroupsResponseSchema, Outcome } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { ConsumeResponseSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
@@ -370,6 +372,14 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await cells(server.address).first().waitFor();
     const counts = (await cells(server.address).allTextContents()).slice(1, 3);
     assert.deepEqual(counts, ["unknown", "unknown"]);
+    const replicas = [
+      { topic: "events~0", serverId: "s", role: ReplicaRole.LEADER },
+      { topic: "events~1", serverId: "s", role: ReplicaRole.VOTER },
+    ];
+    await respond(ListServersResponseSchema, { servers: [{ id: "s" }] });
+    await respond(ListReplicasResponseSchema, { replicas });
+    await visit("#/cluster");
+    await page.getByRole("cell", { name: "at least 1", exact: true }).waitFor();
   });
 
   test("deeply nested JSON is shown, and a long offset is not cut", async () => {
