@@ -6,6 +6,7 @@ import type { BatchSender } from "./batch-sender.ts";
 import { canceled, LogError } from "./log-error.ts";
 import type { AnyRecord, Appended, AppendOptions, Schema } from "./types.ts";
 import { checkOptions, encodeParts, optionsOf, partsOf } from "./values.ts";
+import type { Partitions, Waiting } from "./waiting.ts";
 
 const BATCH_RECORDS_MAX = 10_000;
 const BATCH_BYTES_MAX = 2 ** 20;
@@ -30,33 +31,16 @@ const DEADLINE_SPREAD = 0.1;
 /** Reasons for which a smaller batch may be appended. */
 const TOO_MUCH: readonly unknown[] = ["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"];
 
-/** A record whose caller waits. */
-export interface Waiting {
-  /** Encoded. */
-  readonly bytes: Uint8Array;
-  readonly memoryBytes: number;
-  /** The deadline, in monotonic time. */
-  readonly endMs: number;
-  /** A later deadline, which applies if all records of the batch have one. Only `appendAll` sets it. */
-  readonly extendedEndMs?: number;
-  readonly nextOffset: number | undefined;
-  /** The one that the caller has named. It is not checked yet. */
-  readonly partition: number | undefined;
-  resolve(appended: Appended): void;
-  reject(error: unknown): void;
-  /** Nobody waits for it any more, and it was not sent. */
-  isDropped: boolean;
-  isSent: boolean;
-  /** Set if the record has options or a schema. It resolves when they have been checked, and never rejects. */
-  checked?: Promise<void>;
-  /** Its ID and due time, encoded. */
-  options?: Uint8Array | undefined;
-}
+/** Loads `partitioned-appends.ts`, whose lanes are appenders themselves. */
+type LoadPartitions = () => Promise<{
+  partitionsOf(sender: BatchSender, required?: LogError): Partitions;
+}>;
 
 /** Appends to one topic: what comes while a batch is under way makes up the next one. */
 export class Appender {
   declare readonly sender: BatchSender;
   protected waiting: Waiting[] = [];
+  readonly #load: LoadPartitions;
   readonly #memory: BatchSender;
   #recordsMax = BATCH_RECORDS_MAX;
   #running: Promise<void> | undefined;
@@ -64,7 +48,8 @@ export class Appender {
   declare protected extras: typeof import("./append-extras.ts") | undefined;
 
   /** @param memory the sender that counts the waiting records of the topic */
-  constructor(sender: BatchSender, memory = sender) {
+  constructor(sender: BatchSender, load: LoadPartitions, memory = sender) {
+    this.#load = load;
     this.sender = sender;
     this.#memory = memory;
   }
@@ -173,10 +158,7 @@ export class Appender {
           if (required.reason !== "PARTITION_REQUIRED" || required.mayBeDone) throw thrown;
         }
       }
-      (
-        sender.partitions ??
-        (await import("./partitioned-appends.ts")).partitionsOf(sender, required)
-      ).add(records);
+      (sender.partitions ?? (await this.#load()).partitionsOf(sender, required)).add(records);
     } catch (thrown) {
       this.refuse(records, thrown as LogError);
     }

@@ -17,7 +17,7 @@ import {
 } from "../gen/fields.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
 import { LogError, withMore } from "./log-error.ts";
-import type { PartitionedAppends } from "./partitioned-appends.ts";
+import type { Partitions } from "./waiting.ts";
 
 /** Reasons for which a condition does not hold. */
 export const REFUSALS: readonly unknown[] = ["OFFSET_MISMATCH", "KEY_CHANGED", "CONDITION_EXPIRED"];
@@ -46,7 +46,7 @@ export class BatchSender {
   declare readonly topic: { readonly name: string };
   declare readonly timeoutMs: number;
   /** Set once the topic has proved to be partitioned, or a call has named a partition. All appends then go there. */
-  declare partitions?: PartitionedAppends;
+  declare partitions?: Partitions;
   /** The memory of the appends that wait to be sent, here or to a partition. */
   waitingBytes = 0;
   /** Only work that runs {@link inTurn} may use this state. */

@@ -47,7 +47,10 @@ export class OpenTopic implements Topic {
     this.#schema = schema;
     this.#appender = plain
       ? plain.#appender
-      : new Appender(sender ?? new BatchSender(log.calls, this, log.timeoutMs));
+      : new Appender(
+          sender ?? new BatchSender(log.calls, this, log.timeoutMs),
+          () => import("./partitioned-appends.ts"),
+        );
     this.#runs = plain ? plain.#runs : new Set();
   }
 

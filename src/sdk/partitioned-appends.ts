@@ -14,7 +14,7 @@ import { partitionName } from "../base/partitions.ts";
 import { pause } from "../base/pause.ts";
 import { layoutOf, type PartitionLayout } from "../client-core/partition-layout.ts";
 import * as extras from "./append-extras.ts";
-import { Appender, WAITING_BYTES_MAX, type Waiting } from "./appender.ts";
+import { Appender, WAITING_BYTES_MAX } from "./appender.ts";
 import type { BatchSender } from "./batch-sender.ts";
 import { toCount } from "./input.ts";
 import { type LogError, withMore } from "./log-error.ts";
@@ -27,6 +27,7 @@ import {
 import { CallLimits, isGivenUp, PartitionSender } from "./partition-sender.ts";
 import { placeOf } from "./placement.ts";
 import { withRetries } from "./retry.ts";
+import type { Partitions, Waiting } from "./waiting.ts";
 
 /** That of a topic with one partition. */
 const UNPARTITIONED = { topicId: 0, partitionCount: 1, isByKey: true };
@@ -39,10 +40,10 @@ const OUTDATED_MS = 100;
 /** @param sender that of the topic's own name @param required its refusal, which has the layout */
 export function partitionsOf(sender: BatchSender, required?: LogError): PartitionedAppends {
   sender.partitions ??= new PartitionedAppends(sender, required && layoutOf(required.metadata));
-  return sender.partitions;
+  return sender.partitions as PartitionedAppends;
 }
 
-export class PartitionedAppends {
+export class PartitionedAppends implements Partitions {
   readonly root: BatchSender;
   readonly limits = new CallLimits();
   /** Undefined while it has to be found. */
@@ -254,7 +255,11 @@ class Lane extends Appender {
     const { root, limits } = owner;
     const isPartitioned = layout.partitionCount > 1;
     const name = isPartitioned ? partitionName(root.topic.name, partition) : root.topic.name;
-    super(new PartitionSender(root, name, layout.topicId, limits), root);
+    super(
+      new PartitionSender(root, name, layout.topicId, limits),
+      async () => ({ partitionsOf }),
+      root,
+    );
     this.#owner = owner;
     this.#layout = layout;
     this.#partition = partition;

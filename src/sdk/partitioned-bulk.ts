@@ -3,11 +3,11 @@ import { deferred } from "../base/deferred.ts";
 import type { EncodedBatch } from "../client-core/records.ts";
 import { FieldCursor } from "../client-core/wire.ts";
 import { PRODUCE_REQUEST_RECORDS_TAG } from "../gen/fields.ts";
-import type { Waiting } from "./appender.ts";
 import type { BatchSender } from "./batch-sender.ts";
 import type { LogError } from "./log-error.ts";
 import { type PartitionedAppends, partitionsOf } from "./partitioned-appends.ts";
 import type { Appended, AppendedAll, AppendedToPartition } from "./types.ts";
+import type { Waiting } from "./waiting.ts";
 
 /** The memory of the records that are not acknowledged, for all partitions together. */
 const HELD_BYTES_MAX = 32 * 2 ** 20;
