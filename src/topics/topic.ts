@@ -55,6 +55,8 @@ import { TopicUsage } from "./usage.ts";
 /** These limits exceed what any server can be configured to accept. */
 const BATCH_BYTES_MAX = 1024 * MIB;
 const BATCH_RECORDS_MAX = 1_000_000;
+/** A larger entry would not fit into a message between servers, so it could never be committed. */
+const REPLICATED_BATCH_BYTES_MAX = 120 * MIB;
 
 /** The memory that is accounted for a proposal and for each of its records, in addition to their bytes. */
 const PROPOSAL_BYTES = 256;
@@ -420,6 +422,11 @@ export class TopicHandle implements Topic {
     }
     if (largest > bodyBytesMax) throw recordTooLarge(records, sent, maxRecordBytes);
     if (count > BATCH_RECORDS_MAX || bytes > BATCH_BYTES_MAX) throw batchTooLarge(count, bytes);
+    if (bytes > REPLICATED_BATCH_BYTES_MAX) {
+      const { voters, learners } = this.#raft.conf;
+      if (voters.length + learners.length > 1)
+        throw batchTooLarge(count, bytes, REPLICATED_BATCH_BYTES_MAX);
+    }
     return bytes;
   }
 
@@ -486,16 +493,20 @@ function recordTooLarge(
   );
 }
 
-function batchTooLarge(recordCount: number, batchBytes: number): ProglogError {
+function batchTooLarge(
+  recordCount: number,
+  batchBytes: number,
+  batchBytesMax = BATCH_BYTES_MAX,
+): ProglogError {
   return new ProglogError(
     "BATCH_TOO_LARGE",
-    `Cannot append a batch of ${recordCount} records and ${batchBytes} bytes: the limit is ${BATCH_RECORDS_MAX} records and ${BATCH_BYTES_MAX} bytes`,
+    `Cannot append a batch of ${recordCount} records and ${batchBytes} bytes: the limit is ${BATCH_RECORDS_MAX} records and ${batchBytesMax} bytes`,
     {
       metadata: {
         recordCount,
         recordCountMax: BATCH_RECORDS_MAX,
         batchBytes,
-        batchBytesMax: BATCH_BYTES_MAX,
+        batchBytesMax,
       },
     },
   );

@@ -238,3 +238,12 @@ test("Writes that are under way when the leader's disk fills are answered soon",
   assert.equal(settled, begun);
   assert(begun > 0);
 });
+
+test("a batch that cannot be sent to the other replicas is refused, and does not block the topic", async () => {
+  const cluster = await three();
+  const topic = (await cluster.leads("events")).node.topics.topic("events");
+  const records = Array.from<Uint8Array>({ length: 140 }).fill(new Uint8Array(1_000_000));
+  const { reason, metadata } = await cluster.run(failureOf(topic.produce({ records })));
+  assert.deepEqual([reason, metadata["batchBytesMax"]], ["BATCH_TOO_LARGE", `${120 * 2 ** 20}`]);
+  assert.equal((await cluster.run(topic.produce({ records: texts("next") }))).firstOffset, 0);
+});
