@@ -369,13 +369,13 @@ export class NodeView implements ClusterView {
   }
 
   /** As far as this node can know: of topics that it has no replica of others know. */
-  #isLeaderless({ id, replicas, settings }: CatalogueEntry): boolean {
+  #isLeaderless({ id, replicas }: CatalogueEntry): boolean {
     const partition = this.#node.replicas.topic(id)?.partition;
     if (partition !== undefined) return partition.raft.leaderReplicaId === undefined;
     if (this.#node.replicas.damage(id) === undefined) {
-      // Nobody else can report such a partition, and the rest of its topic works, so it would be easy to miss.
+      // If all replicas are down, no other server can report the partition.
       const isDown = ({ nodeId }: ReplicaPlace) => this.#node.directory.isUp(nodeId) === false;
-      return (settings.partitions ?? 1) > 1 && replicas.every(isDown);
+      return replicas.every(isDown);
     }
     const isOther = ({ nodeId, role }: ReplicaPlace) => role === "voter" && nodeId !== this.nodeId;
     return !replicas.some(isOther) || this.#health.unserved.has(id);

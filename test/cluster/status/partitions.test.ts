@@ -80,3 +80,13 @@ test("a sum of counters neither falls nor jumps when partitions move", () => {
   assert.equal(read({ 1: 6, 3: 100 }), 16, "one has come");
   assert.equal(read({ 1: 2, 3: 101 }), 19, "one has begun again");
 });
+
+test("a topic whose only replica is down is reported as leaderless", async () => {
+  const cluster = await Several.three();
+  await cluster.create("alone", { replicationFactor: 1 });
+  const { name } = await cluster.leads("alone");
+  cluster.kill(name);
+  await cluster.clock.advance(20_000);
+  const { cluster: view } = cluster.node(name === "a" ? "b" : "a");
+  assert.equal((await cluster.run(view.survey())).status.topicsLeaderless, 1);
+});
