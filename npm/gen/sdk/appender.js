@@ -24,11 +24,13 @@ const TOO_MUCH = ["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"];
 /** Appends to one topic: what comes while a batch is under way makes up the next one. */
 export class Appender {
     waiting = [];
+    #load;
     #memory;
     #recordsMax = BATCH_RECORDS_MAX;
     #running;
     /** @param memory the sender that counts the waiting records of the topic */
-    constructor(sender, memory = sender) {
+    constructor(sender, load, memory = sender) {
+        this.#load = load;
         this.sender = sender;
         this.#memory = memory;
     }
@@ -143,8 +145,7 @@ export class Appender {
                         throw thrown;
                 }
             }
-            (sender.partitions ??
-                (await import("./partitioned-appends.js")).partitionsOf(sender, required)).add(records);
+            (sender.partitions ?? (await this.#load()).partitionsOf(sender, required)).add(records);
         }
         catch (thrown) {
             this.refuse(records, thrown);

@@ -19,7 +19,7 @@ export class OpenTopic {
         this.#schema = schema;
         this.#appender = plain
             ? plain.#appender
-            : new Appender(sender ?? new BatchSender(log.calls, this, log.timeoutMs));
+            : new Appender(sender ?? new BatchSender(log.calls, this, log.timeoutMs), () => import("./partitioned-appends.js"));
         this.#runs = plain ? plain.#runs : new Set();
     }
     /** The handle for these options of `Log.topic`. */

@@ -234,7 +234,7 @@ class Lane extends Appender {
         const { root, limits } = owner;
         const isPartitioned = layout.partitionCount > 1;
         const name = isPartitioned ? partitionName(root.topic.name, partition) : root.topic.name;
-        super(new PartitionSender(root, name, layout.topicId, limits), root);
+        super(new PartitionSender(root, name, layout.topicId, limits), async () => ({ partitionsOf }), root);
         this.#owner = owner;
         this.#layout = layout;
         this.#partition = partition;
