@@ -1,4 +1,4 @@
-import type { ListedRecord } from "./record-window.ts";
+import type { ConsumedRecord } from "../gen/proglog/v1/record_pb.ts";
 
 /** How numbers, times and bytes are written on the page. */
 
@@ -180,7 +180,9 @@ export function dump(bytes: Uint8Array, bytesMax = 64 * 1024): string {
 const FORMULA = /^\s*[=+\-@\t\r＝＋－＠]/u;
 
 /** A table of records that spreadsheets read: UTF-8 with a mark, so that Excel sees it. */
-export function toCsv(records: readonly ListedRecord[]): string {
+export function toCsv(
+  records: readonly (ConsumedRecord & { readonly partition?: number | undefined })[],
+): string {
   const first = records[0]?.partition === undefined ? [] : ["partition"];
   const lines = [[...first, "offset", "time", "key", "value", "headers"]];
   for (const { partition, offset, appendTimeUnixUs, record } of records) {
