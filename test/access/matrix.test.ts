@@ -2,7 +2,10 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
+import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { ACCESS_RULES, type AccessRule } from "../../src/service/access/rules.ts";
+import { failsWith } from "../rpc/api.ts";
 import { ENTRANCES, type Entrance } from "./matrix/entrances.ts";
 import { Matrix } from "./matrix/matrix.ts";
 
@@ -40,6 +43,43 @@ for (const entrance of ROWS) {
     );
   });
 }
+
+for (const entrance of ROWS.filter(({ partitioned }) => partitioned !== undefined)) {
+  test(`${entrance.name} needs the same on a partitioned topic`, async () => {
+    assert.deepEqual(await matrix.checkPartitioned(entrance), []);
+  });
+}
+
+test("a grant covers the partitions of exactly the topics that it names", async () => {
+  const { cluster } = matrix;
+  const [topic, others] = ["_Sales", ["_sales", "_Sales.eu", "Sales"]];
+  for (const name of [topic, ...others])
+    await cluster.admin(TopicService).createTopic({ topic: name, settings: { partitions: 2 } });
+  const cases: readonly (readonly [pattern: string, covered: readonly string[]])[] = [
+    ["_Sales", ["_Sales"]],
+    ["_Sales*", ["_Sales", "_Sales.eu"]],
+    ["_Sales.*", ["_Sales.eu"]],
+  ];
+  for (const [at, [pattern, covered]] of cases.entries()) {
+    const grants = [{ may: ["consume"], topic: pattern }] as const;
+    const secrets = [
+      await cluster.createToken(`sales-${at}`, grants),
+      await cluster.issuer.jwt("sales", grants),
+    ];
+    for (const [server, secret] of secrets.entries()) {
+      const log = cluster.client(LogService, secret, server);
+      for (const name of [topic, ...others]) {
+        const isCovered = covered.includes(name);
+        const read = log.consume({ topic: `${name}~1` });
+        await (isCovered ? read : failsWith(read, "ACCESS_DENIED"));
+        const reason = isCovered ? "PARTITION_REQUIRED" : "ACCESS_DENIED";
+        const metadata = await failsWith(log.consume({ topic: name }), reason);
+        assert.equal(metadata["partitionCount"], isCovered ? "2" : undefined);
+      }
+    }
+  }
+  await assert.rejects(cluster.createToken("part", [{ may: ["consume"], topic: "_Sales~1" }]));
+});
 
 /** Ways to lose the guard of a method. The second one checks the caller but forgets the topic. */
 function weakenings({ guardName }: Entrance): readonly AccessRule[] {

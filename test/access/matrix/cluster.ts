@@ -6,6 +6,7 @@ import { type DescService, toJson } from "@bufbuild/protobuf";
 import { type Client, createClient, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import type { Action as ActionName } from "../../../src/access/grants.ts";
+import { partitionName, topicOfName } from "../../../src/base/partitions.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
 import { AccessService, Action } from "../../../src/gen/proglog/v1/access_service_pb.ts";
 import { BackupService } from "../../../src/gen/proglog/v1/backup_service_pb.ts";
@@ -109,13 +110,15 @@ export class GuardedCluster {
   }
 
   /** Everything that a request about `topic`, the cluster or access could change, as text. */
-  async snapshot(topic: string): Promise<string> {
+  async snapshot(topic: string, partitionCount = 0): Promise<string> {
+    const whole = topicOfName(topic);
+    const partitions = Array.from({ length: partitionCount }, (_, at) => partitionName(whole, at));
     const [access, { topics }, { servers }, { featureLevel }, ...states] = await Promise.all([
       this.admin(AccessService).captureAccess({}),
       this.admin(TopicService).listTopics({ pageSize: 1_000 }),
       this.admin(ClusterService).listServers({}),
       this.admin(ClusterService).getStatus({}),
-      ...[topic, "default"].map((name) => this.#stateOf(name)),
+      ...[whole, ...partitions, "default"].map((name) => this.#stateOf(name)),
     ]);
     return JSON.stringify({
       access: Buffer.from(access.state).toString("base64"),

@@ -11,7 +11,6 @@ import {
   type Fields,
   HARMLESS_ERRORS,
   KEY,
-  newName,
   requestOf,
   type Scene,
   SECRET,
@@ -20,6 +19,8 @@ import {
   type NarrowRule,
   narrowRuleOf,
   narrowRuleOfStreamVerb,
+  type PartitionRule,
+  partitionRuleOf,
   type Rule,
   ruleOf,
   ruleOfPage,
@@ -34,6 +35,8 @@ export interface Entrance {
   readonly guardName: string;
   readonly rule: Rule;
   readonly narrow?: NarrowRule | undefined;
+  /** Undefined: its requests name no topic. */
+  readonly partitioned?: PartitionRule | undefined;
   /** The outcomes of an authorized request. */
   readonly allowed: RegExp;
   readonly isEnough?: IsEnough | undefined;
@@ -49,11 +52,11 @@ export function hasSecret(body: Buffer): boolean {
   return body.includes(SECRET) || body.includes(Buffer.from(SECRET).toString("base64"));
 }
 
-const REFUSAL = /ACCESS_DENIED|CREDENTIALS_/;
+const REFUSAL = /ACCESS_DENIED|CREDENTIALS_|PARTITION_REQUIRED|NOT_LEADER/;
 
 const REFUSALS_WITHIN: Readonly<Record<string, Entrance["refusalIn"]>> = {
   // The subscription ends, and its stream continues. Invalid credentials must not even open the stream.
-  Follow: ({ body }) => /ACCESS_DENIED|CREDENTIALS_MISSING/.exec(body.toString("latin1"))?.[0],
+  Follow: ({ body }) => /ACCESS_DENIED|CREDENTIALS_MISSING|PARTITION_REQUIRED|NOT_LEADER/.exec(body.toString("latin1"))?.[0],
   // The list omits what the caller may not see.
   ListTopics: ({ body }) => (body.includes("guarded") ? undefined : "omitted"),
 };
@@ -80,6 +83,7 @@ function ofMethod(method: DescMethod, fields: (scene: Scene) => Fields = () => (
   const usual = rule === "server" ? /^(?!SERVER_UNPROVEN|ACCESS_|CREDENTIALS_|INTERNAL)/ : /^ok$/;
   return {
     ...{ name, guardName: name, rule, narrow: narrowRuleOf(method) },
+    partitioned: partitionRuleOf(method),
     allowed: HARMLESS_ERRORS[method.name] ?? usual,
     isEnough: isEnoughOf(method),
     refusalIn: REFUSALS_WITHIN[method.name],
@@ -99,7 +103,8 @@ function ofKeyedRead(method: DescMethod): Entrance {
   const key = encodeText(KEY);
   const fields = ({ topic }: Scene) => ({ key, subscriptions: [{ id: 1n, read: { topic, key } }] });
   const entrance = ofMethod(method, fields);
-  return { ...entrance, name: `${entrance.name} with a key`, narrow: ["read", "own"] };
+  const name = `${entrance.name} with a key`;
+  return { ...entrance, name, narrow: ["read", "own"], partitioned: {} };
 }
 
 function overBothVersions(request: Omit<HttpRequest, "isHttp1">): readonly Encoded[] {
@@ -118,11 +123,12 @@ function ofStream(verb: string, suffix: string): Entrance {
     guardName: `streams/${isSse ? "Follow" : rule === "consume" ? "Read" : "Write"}`,
     rule,
     narrow: narrowRuleOfStreamVerb(verb, suffix !== ""),
+    partitioned: {},
     allowed: /^ok$/,
     isEnough: isSse ? hasSecret : undefined,
     async prepare(scene) {
       const { topic } = scene;
-      const key = newName();
+      const key = scene.newKey();
       if (verb === "DELETE") await scene.append(key);
       const path = `/streams/${topic}${suffix.replace("NEW", key)}`;
       const body = verb === "PUT" || verb === "POST" ? { body: encodeText("data") } : {};

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import type { Action } from "../../../src/access/grants.ts";
 import { SERVER_ID_HEADER } from "../../../src/base/routing-headers.ts";
-import { FORWARDED_HEADER } from "../../../src/frontend/http-origin.ts";
+import { FORWARDED_HEADER, PARTITION_HEADER } from "../../../src/frontend/http-origin.ts";
 import { AccessService } from "../../../src/gen/proglog/v1/access_service_pb.ts";
 import { proveServer } from "../../rpc/prove-server.ts";
 import { type Credential, KINDS, type Kind, TOPIC_ACTIONS } from "./callers.ts";
 import { CLUSTER_SECRET, GuardedCluster } from "./cluster.ts";
 import { type Encoded, type Entrance, hasSecret } from "./entrances.ts";
-import { KEY, Scene } from "./requests.ts";
+import { KEY, PARTITION, PARTITION_COUNT, Scene } from "./requests.ts";
 import type { Rule } from "./rules.ts";
 import { Sender } from "./sender.ts";
 
@@ -22,6 +22,12 @@ const EXPIRED = /^(?:CREDENTIALS_EXPIRED|HTTP 401)$/;
 /** The TLS handshake does not accept an expired certificate. */
 const NOT_ACCEPTED = /^(?:CREDENTIALS_INVALID|HTTP 401)$/;
 
+/** What a refusal must not contain, because it would tell the caller about the topic's partitions. */
+const ABOUT_PARTITIONS = /partition/i;
+
+/** A partition that no topic of the matrix has. */
+const MISSING_PARTITION = 999;
+
 /** A caller, and the outcome that it must get. */
 type Column = readonly [Credential, RegExp];
 
@@ -29,10 +35,19 @@ function isStreamRead({ guardName }: Entrance): boolean {
   return guardName === "streams/Read" || guardName === "streams/Follow";
 }
 
+/** A client that claims to be a server that has selected the other partition for its request. */
+function withForgedHeaders(credential: Credential): Credential {
+  const forged = { [FORWARDED_HEADER]: "x", [PARTITION_HEADER]: `${1 - PARTITION}` };
+  const name = `${credential.name} and the headers of a server`;
+  return { ...credential, name, headers: { ...credential.headers, ...forged } };
+}
+
 /** Sends requests through both servers of a cluster, and reports each outcome that differs from the rule. */
 export class Matrix {
   readonly cluster: GuardedCluster;
   readonly #sender: Sender;
+  /** Selects the encoding, the server and the kind of credential where they take turns. */
+  #turn = 0;
   requestCount = 0;
 
   private constructor(cluster: GuardedCluster) {
@@ -106,6 +121,90 @@ export class Matrix {
     faults.push(...(await this.#checkNamedIssuer(entrance, scene)));
     faults.push(...(await this.#checkTickets(entrance, scene)));
     return { faults: [...faults, ...(await this.#checkNarrow(entrance, scene))], hasChanged };
+  }
+
+  /**
+   * Checks an entrance on a partitioned topic: by the topic's name, by that of a partition, and by that of a partition
+   * that does not exist. Encodings and servers take turns, because the other checks cover their combinations.
+   * @returns the faults
+   */
+  async checkPartitioned(entrance: Entrance): Promise<string[]> {
+    const { partitioned } = entrance;
+    if (partitioned === undefined) return [];
+    const scene = await Scene.create(this.cluster, true);
+    const faults: string[] = [];
+    for (const partition of [undefined, PARTITION, MISSING_PARTITION]) {
+      scene.partition = partition;
+      const named = { ...entrance, name: `${entrance.name} on partition ${partition ?? "(none)"}` };
+      faults.push(...(await this.#checkPartitionRefusals(named, scene)));
+      if (partition === MISSING_PARTITION) continue;
+      const reason = partition === undefined ? partitioned.topic : partitioned.partition;
+      const allowed = reason === undefined ? entrance.allowed : new RegExp(`^${reason}$`);
+      faults.push(...(await this.#checkPartitionAllowed({ ...named, allowed }, scene)));
+      if (partition === undefined) faults.push(...(await this.#checkForged({ ...named, allowed }, scene)));
+    }
+    return faults;
+  }
+
+  async #checkPartitionRefusals(entrance: Entrance, scene: Scene): Promise<string[]> {
+    const { topic, requests } = await entrance.prepare(scene);
+    const columns = [
+      ...this.#refusedColumns(entrance.rule).filter(([, expected]) =>
+        [DENIED, MISSING].includes(expected),
+      ),
+      ...this.#narrowColumns(entrance),
+      ...(isStreamRead(entrance) ? await this.#foreignColumns(entrance, scene.name) : []),
+    ];
+    await this.cluster.settle();
+    const before = await this.cluster.snapshot(topic, PARTITION_COUNT);
+    const cells = columns.map(([credential, expected]) => {
+      this.#turn += 1;
+      const turn = this.#turn;
+      const encoded = requests[Math.floor(turn / 2) % requests.length] ?? assert.fail();
+      const caller = turn % 3 === 0 ? withForgedHeaders(credential) : credential;
+      return this.#checkCell(entrance, encoded, [caller, expected], turn % 2, true);
+    });
+    const faults = (await Promise.all(cells)).flat();
+    await this.cluster.settle();
+    if ((await this.cluster.snapshot(topic, PARTITION_COUNT)) === before) return faults;
+    return [...faults, `${entrance.name}: refused requests changed the state`];
+  }
+
+  async #checkPartitionAllowed(entrance: Entrance, scene: Scene): Promise<string[]> {
+    const faults: string[] = [];
+    for (const server of [0, 1]) faults.push(...(await this.#checkInTurn(entrance, scene, server)));
+    faults.push(...(await this.#checkNarrow(entrance, scene)));
+    return [...faults, ...(await this.#checkTickets(entrance, scene))];
+  }
+
+  /**
+   * The header that selects a partition counts only from a server. A client that sends it gets the usual outcome, or
+   * NOT_LEADER, because a call that claims to be forwarded is not forwarded again.
+   */
+  async #checkForged(entrance: Entrance, scene: Scene): Promise<string[]> {
+    const allowed = new RegExp(`${entrance.allowed.source}|^(?:NOT_LEADER|HTTP 503)$`);
+    const faults: string[] = [];
+    for (const server of [0, 1]) {
+      const forged = { ...entrance, allowed };
+      faults.push(...(await this.#checkInTurn(forged, scene, server, withForgedHeaders)));
+    }
+    return faults;
+  }
+
+  /** Sends a new request with the least wide grant that is enough. */
+  async #checkInTurn(
+    entrance: Entrance,
+    scene: Scene,
+    server: number,
+    change = (credential: Credential) => credential,
+  ): Promise<string[]> {
+    this.#turn += 1;
+    const turn = this.#turn;
+    const { requests } = await entrance.prepare(scene);
+    const encoded = requests[turn % requests.length] ?? assert.fail();
+    const kind = KINDS[turn % KINDS.length] ?? assert.fail();
+    const credential = change(this.#rightCredential(entrance.rule, kind, turn));
+    return await this.#checkCell(entrance, encoded, [credential, entrance.allowed], server, false);
   }
 
   /** Sends a new request to each server, with the least narrow grant that is enough. */
@@ -225,6 +324,9 @@ export class Matrix {
     return [
       ...(expected.test(outcome) ? [] : [`${where}: ${outcome}, expected ${expected}`]),
       ...(isRefused && hasSecret(response.body) ? [`${where}: the response has a record`] : []),
+      ...(isRefused && ABOUT_PARTITIONS.test(response.text)
+        ? [`${where}: the refusal mentions partitions: ${response.text}`]
+        : []),
     ];
   }
 

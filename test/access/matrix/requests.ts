@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { create, type DescMethod, type Message } from "@bufbuild/protobuf";
 import { newNonce } from "../../../src/access/cluster-proofs.ts";
 import { encodeText } from "../../../src/base/bytes.ts";
+import { partitionName, partitionOfKey } from "../../../src/base/partitions.ts";
 import { AccessService, Action } from "../../../src/gen/proglog/v1/access_service_pb.ts";
 import { BackupService } from "../../../src/gen/proglog/v1/backup_service_pb.ts";
 import { ClusterService } from "../../../src/gen/proglog/v1/cluster_service_pb.ts";
@@ -18,6 +19,8 @@ const RECORDS = [{ key: encodeText(KEY), value: encodeText(SECRET) }];
 const GROUP = "workers";
 const GRANTS = [{ actions: [Action.CONSUME], topic: "guarded*" }];
 
+const WHOLE = { includePartitions: true };
+
 export type Fields = Readonly<Record<string, unknown>>;
 
 let nameCount = 0;
@@ -28,28 +31,73 @@ export function newName(): string {
   return `guarded-${nameCount}`;
 }
 
-/** A topic with records and a consumer group. The record at offset 0 is set aside, and the one at 1 is in flight. */
+/** Each server has one of them, so a call that fans out is both served and forwarded. */
+export const PARTITION_COUNT = 2;
+
+/** The partition of {@link KEY}, which has the records of a partitioned scene. */
+export const PARTITION = partitionOfKey(encodeText(KEY), PARTITION_COUNT) ?? assert.fail();
+
+/**
+ * A topic with records and a consumer group. The record at offset 0 is set aside, and the one at 1 is in flight.
+ * A partitioned one also has a name that only feature level 9 allows: with capitals, and as long as a name can be.
+ */
 export class Scene {
   readonly cluster: GuardedCluster;
-  readonly topic = newName();
+  readonly isPartitioned: boolean;
+  /** The name of the topic. */
+  readonly name: string;
   deliveryId = 0n;
+  /** The partition that requests name. Undefined: they name the topic. */
+  partition: number | undefined;
 
-  private constructor(cluster: GuardedCluster) {
+  private constructor(cluster: GuardedCluster, isPartitioned: boolean) {
     this.cluster = cluster;
+    this.isPartitioned = isPartitioned;
+    this.name = this.newTopicName();
   }
 
-  static async create(cluster: GuardedCluster): Promise<Scene> {
-    const scene = new Scene(cluster);
-    const { topic } = scene;
-    await cluster.admin(TopicService).createTopic({ topic });
+  /** What requests have in the field `topic`. */
+  get topic(): string {
+    return this.addressOf(this.name);
+  }
+
+  /** The settings of the scene's topics. */
+  get settings() {
+    return this.isPartitioned ? { partitions: PARTITION_COUNT } : {};
+  }
+
+  addressOf(topic: string): string {
+    return this.partition === undefined ? topic : partitionName(topic, this.partition);
+  }
+
+  /** The name by which the log with the records of {@link KEY} is addressed. */
+  logOf(topic: string): string {
+    return this.isPartitioned ? partitionName(topic, PARTITION) : topic;
+  }
+
+  newTopicName(): string {
+    return this.isPartitioned ? `${newName()}_Wide.`.padEnd(249, "X") : newName();
+  }
+
+  /** A key that was not used before, in the partition of {@link KEY}. */
+  newKey(): string {
+    for (;;) {
+      const key = newName();
+      if (partitionOfKey(encodeText(key), PARTITION_COUNT) === PARTITION) return key;
+    }
+  }
+
+  static async create(cluster: GuardedCluster, isPartitioned = false): Promise<Scene> {
+    const scene = new Scene(cluster, isPartitioned);
+    const { name: topic } = scene;
+    await cluster.admin(TopicService).createTopic({ topic, settings: scene.settings });
     const records = Array.from({ length: 50 }, () => RECORDS).flat();
     await cluster.admin(LogService).produce({ topic, records });
     await cluster.admin(LogService).produce({ topic: "default", records: RECORDS });
     const groups = cluster.admin(GroupService);
     const settings = { order: GroupOrder.NONE, lease: { seconds: 3_600n } };
-    const start = { case: "offset", value: 0n } as const;
-    await groups.createGroup({ topic, group: GROUP, settings, start });
-    const member = { topic, group: GROUP, member: "first" };
+    await groups.createGroup({ topic, group: GROUP, settings, ...WHOLE });
+    const member = { topic: scene.logOf(topic), group: GROUP, member: "first" };
     const { deliveryId } = await groups.receive({ ...member, sequence: 1n, maxRecords: 2 });
     const settlements = [{ deliveryId, offsets: [0n], outcome: Outcome.SET_ASIDE }];
     await groups.settle({ ...member, sequence: 2n, settlements });
@@ -59,33 +107,43 @@ export class Scene {
 
   async append(key: string): Promise<void> {
     const records = [{ key: encodeText(key), value: encodeText(SECRET) }];
-    await this.cluster.admin(LogService).produce({ topic: this.topic, records });
+    await this.cluster.admin(LogService).produce({ topic: this.name, records });
   }
 
   /** The id of the server that has the topic, and that of the other one. */
   async serverIds(): Promise<readonly [string, string]> {
     const { servers } = await this.cluster.admin(ClusterService).listServers({});
-    const { status } = await this.cluster.admin(TopicService).getTopic({ topic: this.topic });
+    const topic = this.logOf(this.name);
+    const { status } = await this.cluster.admin(TopicService).getTopic({ topic });
     const holder = status?.leader?.serverId ?? assert.fail();
     return [holder, servers.find(({ id }) => id !== holder)?.id ?? assert.fail()];
+  }
+
+  /** The request that begins to restore this topic under another name. */
+  async restoreRequest() {
+    const backups = this.cluster.admin(BackupService);
+    const { state, nextOffset } = await backups.captureTopic({ topic: this.logOf(this.name) });
+    const source = this.isPartitioned ? "matrix" : "";
+    return { request: { topic: this.newTopicName(), state, source }, endOffset: nextOffset };
   }
 
   /** Begins to restore this topic under another name, and sends its records if `isFilled`. */
   async restoring(isFilled: boolean) {
     const backups = this.cluster.admin(BackupService);
-    const { state, nextOffset: endOffset } = await backups.captureTopic({ topic: this.topic });
-    const { block } = await backups.readBlock({ topic: this.topic, endOffset });
-    const topic = newName();
-    const { topicId } = await backups.beginRestore({ topic, state });
-    const target = { topic, topicId, source: "matrix" };
-    if (isFilled) await backups.restoreBlock({ ...target, block });
-    return { target, block, state, endOffset };
+    const { request, endOffset } = await this.restoreRequest();
+    const { block } = await backups.readBlock({ topic: this.logOf(this.name), endOffset });
+    const { topicId } = await backups.beginRestore(request);
+    const { topic, state } = request;
+    const source = this.isPartitioned ? `matrix#${PARTITION}/` : "matrix";
+    if (isFilled) await backups.restoreBlock({ topic: this.logOf(topic), topicId, source, block });
+    return { target: { topic: this.addressOf(topic), topicId, source }, block, state, endOffset };
   }
 }
 
 /** Values by the names of fields. They make a valid request of most methods, including new ones. */
-function samplesOf({ deliveryId, topic }: Scene): Fields {
+function samplesOf({ deliveryId, isPartitioned, topic }: Scene): Fields {
   return {
+    ...(isPartitioned && WHOLE),
     ...{ topic, group: GROUP, member: newName(), sequence: 1n, producerId: "producer" },
     ...{ records: RECORDS, record: encodeText(SECRET), keys: [encodeText(KEY)] },
     ...{ batches: [{ topic, records: RECORDS }], subscriptions: [{ id: 1n, read: { topic } }] },
@@ -97,23 +155,30 @@ function samplesOf({ deliveryId, topic }: Scene): Fields {
 
 /** What some methods need in place of the samples, by their names. Called for each request that is to succeed. */
 const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<Fields>>> = {
-  CreateTopic: () => ({ topic: newName() }),
+  CreateTopic: (scene) => ({
+    topic: scene.addressOf(scene.newTopicName()),
+    settings: scene.settings,
+  }),
   UpdateTopic: () => ({ settings: { maxRecordBytes: 4_096 } }),
-  DeleteTopic: async ({ cluster }) => {
-    const topic = newName();
-    await cluster.admin(TopicService).createTopic({ topic });
-    return { topic };
+  DeleteTopic: async (scene) => {
+    const topic = scene.newTopicName();
+    await scene.cluster.admin(TopicService).createTopic({ topic, settings: scene.settings });
+    return { topic: scene.addressOf(topic) };
   },
   FindOffset: () => ({ start: { case: "lastRecords", value: 1n } }),
 
   CreateGroup: () => ({ group: newName() }),
   UpdateGroup: () => ({ settings: { maxAttempts: 7 } }),
-  DeleteGroup: async ({ cluster, topic }) => {
+  DeleteGroup: async ({ cluster, name: topic }) => {
     const group = newName();
-    await cluster.admin(GroupService).createGroup({ topic, group });
+    await cluster.admin(GroupService).createGroup({ topic, group, ...WHOLE });
     return { group };
   },
-  MoveGroup: () => ({ start: { case: "offset", value: 10n } }),
+  // A request with an offset would have to name a partition.
+  MoveGroup: ({ isPartitioned }) => ({
+    start: isPartitioned ? { case: "lastRecords", value: 0n } : { case: "offset", value: 10n },
+  }),
+  RetryAside: ({ isPartitioned }) => (isPartitioned ? { offsets: [] } : {}),
 
   AddServer: ({ cluster }) => ({ address: cluster.servers[1]?.address }),
   UpdateServer: async (scene) => ({
@@ -143,9 +208,9 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
     return { state };
   },
 
-  BeginRestore: async ({ cluster, topic }) => {
-    const { state } = await cluster.admin(BackupService).captureTopic({ topic });
-    return { topic: newName(), state };
+  BeginRestore: async (scene) => {
+    const { request } = await scene.restoreRequest();
+    return { ...request, topic: scene.addressOf(request.topic) };
   },
   RestoreBlock: async (scene) => {
     const { target, block } = await scene.restoring(false);

@@ -77,3 +77,28 @@ export function ruleOfPage(path: string): Rule {
 export function ruleOfStreamVerb(verb: string): Rule {
   return verb === "GET" || verb === "HEAD" ? "consume" : "produce";
 }
+
+/** The reason for which an authorized request for a partitioned topic fails, if it names the topic or a partition. */
+export interface PartitionRule {
+  readonly topic?: string | undefined;
+  readonly partition?: string | undefined;
+}
+
+/** Methods whose sample request is routed by its key, is sent to all partitions, or concerns the catalogue. */
+const ACCEPT_TOPIC =
+  /\/(?:Produce|ProduceStream|GetLatest|CreateTicket|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|MoveGroup|FindReadyPartitions|ListAside|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
+
+const REFUSE_PARTITION: readonly (readonly [RegExp, string])[] = [
+  [/\/(?:CreateTopic|BeginRestore)$/, "TOPIC_NAME_INVALID"],
+  [/\/(?:(?:Update|Delete)Topic|(?:Create|Update|Delete)Group)$/, "FIELD_INVALID"],
+];
+
+/** A method that nobody has listed must name a partition. Undefined: its requests have no topic. */
+export function partitionRuleOf({ input, name, parent }: DescMethod): PartitionRule | undefined {
+  const hasTopic = input.fields.some((field) => field.name === "topic") || name === "Follow";
+  if (!hasTopic || !parent.typeName.startsWith("proglog.v1.")) return undefined;
+  return {
+    topic: ACCEPT_TOPIC.test(`/${name}`) ? undefined : "PARTITION_REQUIRED",
+    partition: REFUSE_PARTITION.find(([pattern]) => pattern.test(`/${name}`))?.[1],
+  };
+}

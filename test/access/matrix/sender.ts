@@ -18,6 +18,8 @@ export interface HttpResponse {
   /** The reason of an error; `HTTP 401` for one that has none; "ok" for success. */
   readonly outcome: string;
   readonly body: Buffer;
+  /** All that the response says as text: its headers, its body, and the decoded details of an error. */
+  readonly text: string;
 }
 
 /** Says when enough of an endless response has arrived. */
@@ -55,7 +57,9 @@ export class Sender {
     const received = await (request.isHttp1
       ? this.#sendHttp1(address, credential, sent, isEnough)
       : this.#sendHttp2(address, credential, sent, isEnough));
-    return { outcome: outcomeOf(request, received), body: received.body };
+    const { body, headers, trailers } = received;
+    const [outcome, metadata] = outcomeOf(request, received);
+    return { outcome, body, text: JSON.stringify([headers, trailers, metadata]) + body };
   }
 
   session(
@@ -141,16 +145,20 @@ function decodeText(text: Buffer): Buffer {
   return Buffer.concat(pieces.map((piece) => Buffer.from(piece, "base64")));
 }
 
-function outcomeOf({ headers: sent, path }: HttpRequest, received: Received): string {
-  const { body, headers, isCut, status, trailers } = received;
-  if (isCut) return "ok";
-  if (status === 0) return "no response";
+function outcomeOf(
+  { headers: sent, path }: HttpRequest,
+  { body, headers, isCut, status, trailers }: Received,
+): readonly [outcome: string, metadata?: unknown] {
+  if (isCut) return ["ok"];
+  if (status === 0) return ["no response"];
   if (/^\/[\w.]+\.\w+\/[A-Z]/.test(path)) {
     const fields = toHeaders({ ...headers, ":status": status });
     const error = errorOf(sent["content-type"] ?? "", fields, toHeaders(trailers), body);
-    return error === undefined ? "ok" : infoOf(error).reason;
+    if (error === undefined) return ["ok"];
+    const { reason, metadata } = infoOf(error);
+    return [reason, metadata];
   }
-  if (status < 400) return "ok";
+  if (status < 400) return ["ok"];
   const hasReason = headers["content-type"] === "application/json" && body.length > 0;
-  return hasReason ? (JSON.parse(body.toString()) as { reason: string }).reason : `HTTP ${status}`;
+  return [hasReason ? (JSON.parse(body.toString()) as { reason: string }).reason : `HTTP ${status}`];
 }
