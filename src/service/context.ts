@@ -17,7 +17,7 @@ import type { ResponseShare } from "./admission/response-budget.ts";
 import type { Failures } from "./failures.ts";
 import type { RequestLimits } from "./limits.ts";
 import { STREAM_RESERVE_BYTES } from "./limits.ts";
-import type { Origin } from "./origin.ts";
+import type { Connection, Origin } from "./origin.ts";
 import type { MethodStats } from "./stats.ts";
 
 /** The flow control of one request, through which the service enforces its memory budgets. */
@@ -101,6 +101,8 @@ export interface Guard {
   allow(context: RequestContext, resource: Resource, change?: Change): void;
   /** Authorizes a later message of a stream that has a `narrowUse`. @throws CREDENTIALS_MISSING, ACCESS_DENIED */
   allowPart(context: RequestContext, use: TopicUse): void;
+  /** False if servers prove their membership, and this connection has not. */
+  mayBeServer(connection: Connection): boolean;
   /** Logs a refusal that was decided elsewhere. */
   refused(context: RequestContext, error: ProglogError): void;
   readonly turns: FairTurns;
@@ -210,6 +212,17 @@ export class RequestContext implements Abortable, Deadlined {
     // A client certificate does not survive forwarding, so the two servers may have identified different callers.
     const writer = writerOf(caller);
     return !origin.isForwarded || origin.forwardedWriter === writer ? writer : undefined;
+  }
+
+  /**
+   * The partition that a forwarding server has selected. A client's claim is ignored, because it could use it to apply a
+   * change of the whole topic to one partition.
+   */
+  get forwardedPartition(): number | undefined {
+    const { origin } = this;
+    if (!origin.isForwarded || this.server.guard?.mayBeServer(origin.connection) === false)
+      return undefined;
+    return origin.forwardedPartition;
   }
 
   /** The caller is anonymous or an end user, so all of its responses count in a budget. */

@@ -180,7 +180,7 @@ export class Service {
       return this.#search(routed, address, partition, undefined, waitEndMs);
     };
     const choose = () => operation.partitionOf?.(request, topic);
-    const chosen = this.#router.select(topic, context.origin, this.#node.view, choose);
+    const chosen = this.#router.select(topic, context.forwardedPartition, this.#node.view, choose);
     if (chosen !== undefined) return serve(chosen);
     // Every server can serve such a request for the whole topic.
     if (target.orHere === true) return operation.serve(this.#node, request, context, "replica");

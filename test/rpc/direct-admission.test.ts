@@ -67,7 +67,8 @@ const refuse = () => {
 };
 
 const guardOf = (enter: Guard["enter"]): Guard => {
-  return { enter, allow() {}, allowPart() {}, refused() {}, turns: new FairTurns(new SimClock()) };
+  const turns = new FairTurns(new SimClock());
+  return { enter, allow() {}, allowPart() {}, mayBeServer: () => true, refused() {}, turns };
 };
 
 for (const { name, direct } of WAYS) {

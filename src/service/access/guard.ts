@@ -192,6 +192,10 @@ export class AccessGuard implements Guard {
     return !this.#trust.isProven(connection);
   }
 
+  mayBeServer(connection: Connection): boolean {
+    return !this.#trust.isConfigured || this.#trust.isProven(connection);
+  }
+
   /** A server of the cluster has authorized the call before it forwarded it. */
   #isForwarded({ origin }: RequestContext): boolean {
     return origin.isForwarded && this.#trust.isProven(origin.connection);

@@ -2,7 +2,6 @@ import { hasReason, ProglogError } from "../../base/errors.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import type { PartitionedTopic } from "../../topics/partitioning.ts";
-import type { Origin } from "../origin.ts";
 import { ANY_PARTITION, type ChosenPartition } from "./partition-choice.ts";
 
 /** Selects the partition for a request that names only its topic. */
@@ -11,18 +10,18 @@ export class PartitionRouter {
   readonly #last = new WeakMap<PartitionedTopic, number>();
 
   /**
+   * @param forwarded the selection of the server that has forwarded the request
    * @param choose finds the partition from the content of the request
    * @returns undefined if the request has to name its partition
    * @throws what `choose` throws
    */
   select(
     topic: PartitionedTopic,
-    origin: Origin,
+    forwarded: number | undefined,
     view: ClusterView,
     choose: () => ChosenPartition,
   ): number | undefined {
     // The partition checks the keys of a request itself, so a wrong value cannot misplace a record.
-    const forwarded = origin.isForwarded ? origin.forwardedPartition : undefined;
     const chosen = forwarded ?? choose();
     return chosen === ANY_PARTITION ? this.#next(topic, view) : chosen;
   }

@@ -123,7 +123,8 @@ function ofStream(verb: string, suffix: string): Entrance {
     guardName: `streams/${isSse ? "Follow" : rule === "consume" ? "Read" : "Write"}`,
     rule,
     narrow: narrowRuleOfStreamVerb(verb, suffix !== ""),
-    partitioned: {},
+    // The stream of a whole topic has the offsets of one partition.
+    partitioned: suffix === "" ? { topic: "PARTITION_REQUIRED" } : {},
     allowed: /^ok$/,
     isEnough: isSse ? hasSecret : undefined,
     async prepare(scene) {

@@ -136,7 +136,9 @@ export class Matrix {
     for (const partition of [undefined, PARTITION, MISSING_PARTITION]) {
       scene.partition = partition;
       const named = { ...entrance, name: `${entrance.name} on partition ${partition ?? "(none)"}` };
-      faults.push(...(await this.#checkPartitionRefusals(named, scene)));
+      // A name that no topic can have is refused to everybody.
+      const isMalformed = partition !== undefined && partitioned.partition === "TOPIC_NAME_INVALID";
+      if (!isMalformed) faults.push(...(await this.#checkPartitionRefusals(named, scene)));
       if (partition === MISSING_PARTITION) continue;
       const reason = partition === undefined ? partitioned.topic : partitioned.partition;
       const allowed = reason === undefined ? entrance.allowed : new RegExp(`^${reason}$`);

@@ -90,6 +90,7 @@ const ACCEPT_TOPIC =
 
 const REFUSE_PARTITION: readonly (readonly [RegExp, string])[] = [
   [/\/(?:CreateTopic|BeginRestore)$/, "TOPIC_NAME_INVALID"],
+  [/\/FindReadyPartitions$/, "FIELD_INVALID"],
   [/\/(?:(?:Update|Delete)Topic|(?:Create|Update|Delete)Group)$/, "FIELD_INVALID"],
 ];
 
