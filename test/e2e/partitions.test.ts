@@ -1,0 +1,87 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { connect } from "proglog";
+import { ClusterProcesses, until } from "./cluster-processes.ts";
+import { KeyedFlow } from "./keyed-flow.ts";
+import { makeFolder, removeFolder } from "./server-process.ts";
+
+// Goal: keyed records pass through a partitioned topic and a consumer group while the cluster changes: none is lost,
+// duplicated in the log, or out of order for its key. Method: applications use the TypeScript client, while leaders are
+// killed, a server is added, and another one is drained and removed. RECORDS=1000000 sets the number of records.
+const RECORDS = Number(process.env["RECORDS"] ?? 10_000);
+/** Before the cluster changes. One more leader is killed during the drain. */
+const KILLS = RECORDS < 100_000 ? 1 : 5;
+const PARTITIONS = 12;
+const WORKERS = 10;
+const TOPIC = "events";
+const WAIT_MS_MAX = 120_000 + RECORDS;
+
+test("keyed records pass through 12 partitions and ten workers while the servers change", {
+  timeout: 5 * WAIT_MS_MAX,
+}, async (t) => {
+  const dir = makeFolder("partitions");
+  t.after(() => removeFolder(dir));
+  const cluster = await ClusterProcesses.start({ dir: join(dir, "servers"), hasPings: false });
+  const urls = cluster.nodes.map(({ address }) => `http://${address}`);
+  const flow = new KeyedFlow(() => connect(urls, { timeoutMs: WAIT_MS_MAX }), TOPIC);
+  try {
+    await succeed(cluster, "topic", "create", TOPIC, `--partitions=${PARTITIONS}`);
+    await cluster.whenSettled();
+    const beganMs = performance.now();
+    const seconds = () => ((performance.now() - beganMs) / 1_000).toFixed(1);
+    flow.startWorkers(WORKERS);
+    const changes = [
+      ...Array.from({ length: KILLS }, (_, partition) => () => killLeader(cluster, partition)),
+      () => cluster.add(),
+      () => drainWhileKilling(cluster),
+    ];
+    for (const [at, change] of changes.entries()) {
+      const count = Math.ceil((RECORDS * (at + 1)) / changes.length) - flow.sentCount;
+      await flow.appendDuring(count, change);
+      t.diagnostic(`${seconds()} s: ${flow.sentCount} appended, ${flow.handledCount} handled`);
+    }
+    await until("the workers", WAIT_MS_MAX, async () => flow.isHandled() || undefined);
+    t.diagnostic(`${seconds()} s: all handled`);
+
+    const report = await flow.finish();
+    t.diagnostic(`${seconds()} s: ${JSON.stringify(report)}`);
+    assert.deepEqual(report.violations, []);
+    assert.deepEqual([report.stored, report.handled], [RECORDS, RECORDS]);
+    assert.equal(report.storedByPartition.filter((count) => count > 0).length, PARTITIONS);
+    assert.equal(report.handledByWorker.filter((count) => count > 0).length, WORKERS);
+  } finally {
+    await flow.close();
+    await cluster.close();
+  }
+});
+
+/** Kills the leader of a partition, which leads others too. It returns after the partition has elected another one. */
+async function killLeader(cluster: ClusterProcesses, partition: number): Promise<void> {
+  const leader = await cluster.leaderOf(`${TOPIC}~${partition}`);
+  await leader.kill();
+  await cluster.leaderOf(`${TOPIC}~${partition}`);
+  await cluster.restart(leader);
+  await cluster.whenSettled();
+}
+
+async function drainWhileKilling(cluster: ClusterProcesses): Promise<void> {
+  const [leaving = assert.fail()] = cluster.nodes;
+  await succeed(cluster, "cluster", "drain", leaving.id);
+  await killLeader(cluster, PARTITIONS - 1);
+  // It is refused while the server has replicas.
+  await succeed(cluster, "cluster", "remove", leaving.id, "--yes");
+  await cluster.forget(leaving);
+}
+
+/** Repeats a command until it succeeds. */
+async function succeed(cluster: ClusterProcesses, ...words: readonly string[]): Promise<void> {
+  let last = "";
+  await until(words.join(" "), WAIT_MS_MAX, async () => {
+    const { code, text } = await cluster.command(...words);
+    last = text;
+    return code === 0 || undefined;
+  }).catch((error: Error) => assert.fail(`${error.message}: ${last}`));
+}
