@@ -8,6 +8,8 @@ export interface Range {
   readonly heldFrom?: number;
   /** Records below this offset may have replaced others. Default `endOffset`. */
   readonly compactedTo?: number;
+  /** The reader has asked only for this key. */
+  readonly key?: string | undefined;
 }
 
 export function isSame(left: Entry, right: Entry | undefined): boolean {
@@ -29,28 +31,28 @@ export function isSame(left: Entry, right: Entry | undefined): boolean {
 export function findDifference(
   topic: TopicHistory,
   read: readonly Entry[],
-  { firstOffset, endOffset, heldFrom = firstOffset, compactedTo = endOffset }: Range,
+  { firstOffset, endOffset, heldFrom = firstOffset, compactedTo = endOffset, key }: Range,
 ): string | undefined {
+  const between = (from: number, end: number) =>
+    topic.between(from, end).filter((entry) => entry.key === (key ?? entry.key));
   let next = firstOffset;
   for (const entry of read) {
     if (entry.offset < next || entry.offset >= endOffset) {
       return `${describe(entry)} is not within offsets ${next} to ${endOffset}`;
     }
-    const expected = topic.entries[entry.offset];
+    const [expected] = between(entry.offset, entry.offset + 1);
     if (!isSame(entry, expected)) {
       return `it has ${describe(entry)}, expected ${expected ? describe(expected) : "no record"}`;
     }
     next = entry.offset + 1;
   }
   const offsets = new Set(read.map(({ offset }) => offset));
-  const missing = topic
-    .between(firstOffset, endOffset)
-    .filter(({ offset }) => !offsets.has(offset));
+  const missing = between(firstOffset, endOffset).filter(({ offset }) => !offsets.has(offset));
   const lost = missing.find((entry) => !topic.mayBeCompacted(entry, compactedTo));
   if (lost !== undefined) return `${describe(lost)} is missing`;
 
-  const latest = latestByKey([...topic.between(heldFrom, firstOffset), ...read]);
-  const expected = latestByKey(topic.between(heldFrom, compactedTo));
+  const latest = latestByKey([...between(heldFrom, firstOffset), ...read]);
+  const expected = latestByKey(between(heldFrom, compactedTo));
   for (const tombstone of missing.filter((entry) => expected.get(entry.key) === entry)) {
     const kept = latest.get(tombstone.key);
     if (kept === undefined || kept.isDeletion) continue;

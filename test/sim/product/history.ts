@@ -1,4 +1,5 @@
 import type { LogRecord } from "proglog";
+import { partitionName, partitionOfKey } from "../../../src/base/partitions.ts";
 import type { Record as WireRecord } from "../../../src/gen/proglog/v1/record_pb.ts";
 
 /** A tombstone has no value, so this header identifies it. */
@@ -30,16 +31,35 @@ export interface Moment {
 
 const EMPTY: Moment = { timeUs: 0, firstOffset: 0, nextOffset: 0, groups: new Map() };
 
-/** Everything that a topic has ever contained. A topic that is created again or restored has a history of its own. */
+/** What is fixed when a topic is created. */
+export interface Layout {
+  readonly name: string;
+  readonly id: number;
+  readonly partitionCount: number;
+  readonly isByKey: boolean;
+}
+
+/**
+ * Everything that one log has ever contained: that of a topic, or of one partition. So every rule for a topic is checked
+ * for each partition. A topic that is created again or restored has histories of its own.
+ */
 export class TopicHistory {
   readonly id: number;
+  /** The name by which requests address this log, such as `orders~2`. */
   readonly name: string;
+  readonly whole: Layout;
+  /** Undefined if the topic is not partitioned. */
+  readonly partition: number | undefined;
+  /** The histories of all partitions of the topic, including this one. */
+  readonly siblings: readonly TopicHistory[];
   readonly createdUs: number;
   /** When an operator learned that it was deleted. */
   deletedUs = Number.POSITIVE_INFINITY;
   isRestoring = false;
   isCompacted = false;
   retentionMs = 0;
+  /** Each value that the setting `maxRecordBytes` has had. */
+  readonly recordLimits = new Set<number>();
   /** The highest offset to which an operator has asked to trim it. */
   trimmedTo = 0;
   /** By offset, including trimmed and compacted records. A restored topic inherits those of its source. */
@@ -48,10 +68,37 @@ export class TopicHistory {
   copies: (Entry | undefined)[] = [];
   readonly moments: Moment[] = [];
 
-  constructor(id: number, name: string, createdUs: number) {
-    this.id = id;
-    this.name = name;
+  private constructor(
+    whole: Layout,
+    partition: number | undefined,
+    siblings: readonly TopicHistory[],
+    createdUs: number,
+  ) {
+    this.id = partition === undefined ? whole.id : whole.id + 1 + partition;
+    this.name = partition === undefined ? whole.name : partitionName(whole.name, partition);
+    this.whole = whole;
+    this.partition = partition;
+    this.siblings = siblings;
     this.createdUs = createdUs;
+  }
+
+  /** The histories of a new topic, by partition. */
+  static allOf(whole: Layout, createdUs: number): readonly TopicHistory[] {
+    const all: TopicHistory[] = [];
+    for (let at = 0; at < whole.partitionCount; at += 1)
+      all.push(new TopicHistory(whole, whole.partitionCount === 1 ? undefined : at, all, createdUs));
+    return all;
+  }
+
+  /** True for one history of each topic. */
+  get isFirst(): boolean {
+    return this.siblings[0] === this;
+  }
+
+  /** Whether the records of a key may be in this log. */
+  mayHold(key: string): boolean {
+    const { isByKey, partitionCount } = this.whole;
+    return !isByKey || partitionOfKey(Buffer.from(key), partitionCount) === (this.partition ?? 0);
   }
 
   get isDeleted(): boolean {

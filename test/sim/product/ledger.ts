@@ -41,16 +41,31 @@ export class Ledger {
     return sent;
   }
 
-  /** The record must be in a topic of that name that existed during the call. */
-  acknowledge(sent: Sent, offset?: number): void {
+  /** These records were sent in this order, which those of each key must keep. */
+  requireOrder(records: readonly Sent[]): void {
+    for (const [at, sent] of records.entries()) {
+      const later = records.slice(at + 1).filter(({ key }) => key !== "" && key === sent.key);
+      sent.condition = (topic, offset) => {
+        const first = topic.between(0, offset).find((one) => later.some(({ id }) => id === one.content));
+        return first && `after ${describe(first)}, which was sent later`;
+      };
+    }
+  }
+
+  /**
+   * The record must be in a topic of that name that existed during the call.
+   * @param partition that of `offset`; undefined if the response has named none
+   */
+  acknowledge(sent: Sent, offset?: number, partition?: number): void {
     sent.outcome = "acknowledged";
-    const topics = this.#witness.named(sent.topic, sent.sentUs);
+    const topics = this.#witness
+.named(sent.topic, sent.sentUs).filter((topic) => offset === undefined || topic.partition === partition);
     const isStored = topics.some(({ entries }) => {
       if (offset !== undefined) return entries[offset]?.content === sent.id;
       return entries.some((entry) => entry?.content === sent.id);
     });
     if (isStored) return;
-    const place = offset === undefined ? "" : ` at offset ${offset}`;
+    const place = offset === undefined ? "" : ` at offset ${offset} in partition ${partition}`;
     const other = topics.at(-1)?.entries[offset ?? -1];
     const instead = other === undefined ? "" : `: ${topics.at(-1)} has ${describe(other)}`;
     this.#report(
@@ -69,7 +84,7 @@ export class Ledger {
     // Servers write the state and the end of an HTTP stream themselves.
     const isOfServer =
       entry.content.match(RECORD_IDS) === null && /^(\{|stream-)/.test(entry.content);
-    if (isOfServer || this.imported.has(topic.name)) return;
+    if (isOfServer || this.imported.has(topic.whole.name)) return;
     const problem = this.#problemOf(topic, entry);
     if (problem !== undefined) this.#report(`${topic} has appended ${describe(entry)}, ${problem}`);
     this.#stored.set(entry.content, `at offset ${entry.offset} of ${topic}`);
@@ -77,13 +92,17 @@ export class Ledger {
 
   #problemOf(topic: TopicHistory, { content, key, isDeletion, offset }: Entry): string | undefined {
     const sent = this.#sent.get(content);
-    if (sent?.topic !== topic.name || sent.key !== key || sent.isDeletion !== isDeletion) {
+    if (sent?.topic !== topic.whole.name || sent.key !== key || sent.isDeletion !== isDeletion) {
       return "which nobody has sent";
     }
     if (sent.outcome === "refused") return "which was refused";
     // A retry may reach a later topic of the same name. It is a duplicate only if that topic has the record too.
     const earlier = topic.between(0, offset).find((entry) => entry.content === content);
     if (earlier !== undefined) return `which it already has at offset ${earlier.offset}`;
+    const other = topic.siblings.find(
+      (one) => one !== topic && one.entries.some((entry) => entry?.content === content),
+    );
+    if (other !== undefined) return `which ${other} has too`;
     return sent.condition?.(topic, offset);
   }
 }

@@ -1,5 +1,5 @@
 import { findDifference } from "./compare.ts";
-import type { Entry, TopicHistory } from "./history.ts";
+import type { Entry, Layout, TopicHistory } from "./history.ts";
 import type { Saved } from "./world.ts";
 
 /** What an operator has asked `proglog restore` for. */
@@ -20,25 +20,35 @@ export interface RestoreVerdict {
   readonly endOffset: number;
   /** How it differs from the state that was asked for. */
   readonly difference: string | undefined;
+  /** It is a partition that ends at its own snapshot, before the requested time. The command must say so. */
+  readonly isEarlier?: boolean;
 }
 
 /**
- * Compares a topic that has just been restored with the state of its source at the requested time.
+ * Compares a topic or a partition that has just been restored with the state of its source at the requested time.
  * @param topics all that have had the archived name
+ * @param excluded those of which another partition of this topic is no copy. It gets those of which this one is none
  */
 export function judgeRestore(
   restored: TopicHistory,
   records: readonly Entry[],
   request: RestoreRequest,
   topics: readonly TopicHistory[],
+  excluded: Set<Layout>,
 ): RestoreVerdict {
+  const { partitionCount, isByKey } = restored.whole;
   const verdicts = sourcesOf(request, topics)
-    .filter((source) => source !== restored)
+    .filter((source) => source !== restored && source.partition === restored.partition)
+    .filter(({ whole }) => whole.partitionCount === partitionCount && whole.isByKey === isByKey)
+    .filter(({ whole }) => !excluded.has(whole))
     .map((source) => compare(restored, records, request, source));
+  for (const { source, difference } of verdicts)
+    if (source !== undefined && difference !== undefined) excluded.add(source.whole);
   const [first] = records;
   const isOrigin = ({ source }: RestoreVerdict) =>
     source?.entries[first?.offset ?? -1]?.content === first?.content;
   return (
+    verdicts.find(({ difference, isEarlier }) => difference === undefined && !isEarlier) ??
     verdicts.find(({ difference }) => difference === undefined) ??
     verdicts.find(isOrigin) ??
     verdicts[0] ?? { source: undefined, endOffset: 0, difference: "there was no such topic" }
@@ -53,10 +63,10 @@ function sourcesOf(
   const backups = saved.filter(({ topic, byUs, isOfAll }) => {
     return topics.includes(topic) && byUs <= untilUs && (isOfAll || name !== undefined);
   });
-  const lastId = Math.max(0, ...backups.map(({ topic }) => topic.id));
+  const lastId = Math.max(0, ...backups.map(({ topic }) => topic.whole.id));
   // There may be backups that the model does not know of, since the continuous archive does not announce them.
   return topics
-    .filter(({ id, createdUs }) => id >= lastId && (lastId === 0 || createdUs <= untilUs))
+    .filter(({ whole, createdUs }) => whole.id >= lastId && (lastId === 0 || createdUs <= untilUs))
     .reverse();
 }
 
@@ -79,6 +89,9 @@ function compare(
   const endThen = Math.min(...[late, lateCopy].map((one) => one?.offset ?? source.now.nextOffset));
   const savedEnd = saved.length > 0 ? source.before(lastUs(saved)).nextOffset : 0;
   const endOffset = Math.min(nextOffset, endThen);
+  const isShort = nextOffset < Math.min(endThen, savedEnd);
+  const isEarlier =
+    isShort && restored.partition !== undefined && Number.isFinite(untilUs) && nextOffset >= (earliest?.nextOffset ?? 0);
 
   const findProblem = (): string | undefined => {
     const difference = findDifference(source, records, { firstOffset, endOffset });
@@ -87,7 +100,7 @@ function compare(
         ? `${difference}; a backup by that time had the offsets below ${earliest.nextOffset}`
         : difference;
     }
-    if (nextOffset < Math.min(endThen, savedEnd)) {
+    if (isShort && !isEarlier) {
       return `it ends at offset ${nextOffset}, and the archive had the records below ${Math.min(endThen, savedEnd)}`;
     }
     if (nextOffset > source.now.nextOffset)
@@ -111,5 +124,5 @@ function compare(
     }
     return undefined;
   };
-  return { source, endOffset, difference: findProblem() };
+  return { source, endOffset, isEarlier, difference: findProblem() };
 }

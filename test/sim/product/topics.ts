@@ -1,4 +1,5 @@
 import type { ServerConnection } from "../../../src/cli/server-connection.ts";
+import { Partitioning } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import type { TopicHistory } from "./history.ts";
 import type { Sent } from "./ledger.ts";
 import type { World } from "./world.ts";
@@ -21,6 +22,12 @@ const STANDING = {
   chats: SEGMENTS,
 };
 
+/** Each creation picks one, so clients see the count of a name change. */
+const PARTITION_COUNTS = [1, 1, 2, 3];
+
+/** The only topic that may be partitioned by client. The others have users that rely on the routing of keys. */
+export const BY_CLIENT_TOPIC = "events";
+
 export const STANDING_TOPICS = Object.keys(STANDING);
 /** Those that get records from producers, with more weight on the compacted one. */
 export const RECORD_TOPICS = ["orders", "accounts", "accounts", "events"];
@@ -29,11 +36,25 @@ export const STREAM_TOPIC = "chats";
 export const KEYS = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
 /** Registers up to `countMax` records, most with a key and some of those as tombstones. */
-export function newRecords(world: World, topic: string, countMax: number): Sent[] {
+export function newRecords(world: World, topic: string, countMax: number, keys = KEYS): Sent[] {
   return Array.from({ length: world.integer(1, countMax) }, () => {
-    const key = world.chance(0.1) ? "" : world.pick(KEYS);
+    const key = world.chance(0.1) ? "" : world.pick(keys);
     return world.ledger.add(topic, key, key !== "" && world.chance(0.25));
   });
+}
+
+/**
+ * Chooses the name for an atomic request, which is the topic's or a partition's, and the keys that it may use. They belong
+ * to one partition, except now and then.
+ */
+export function pickTarget(world: World, topic: string): { address: string; keys: string[] } {
+  const candidates = world.witness.usableNamed(topic).filter((one) => KEYS.some((key) => one.mayHold(key)));
+  if (candidates.length === 0) return { address: topic, keys: KEYS };
+  const one = world.pick(candidates);
+  return {
+    address: !one.whole.isByKey || world.chance(0.3) ? one.name : topic,
+    keys: world.chance(0.15) ? KEYS : KEYS.filter((key) => one.mayHold(key)),
+  };
 }
 
 /** Creates a topic unless it exists. @param like the standing topic whose settings it gets */
@@ -43,35 +64,42 @@ export async function createTopic(
   topic: string,
   like = topic,
 ): Promise<void> {
-  const settings = STANDING[like as keyof typeof STANDING];
+  const partitions = world.pick(PARTITION_COUNTS);
+  const isByClient = topic === BY_CLIENT_TOPIC && partitions > 1 && world.chance(0.6);
+  const settings = {
+    ...STANDING[like as keyof typeof STANDING],
+    ...(partitions > 1 && { partitions }),
+    ...(isByClient && { partitioning: Partitioning.CLIENT }),
+  };
   await world.insist(`create topic ${topic}`, async () => {
     const { failure } = await world.attempt(() => topics.createTopic({ topic, settings }));
     return failure?.reason === "TOPIC_EXISTS" ? undefined : failure?.message;
   });
 }
 
+/** Deletes the topic with all of its partitions. */
 export async function deleteTopic(
   world: World,
   { topics }: ServerConnection,
   topic: TopicHistory,
 ): Promise<void> {
-  const request = { topic: topic.name, topicId: BigInt(topic.id) };
+  const request = { topic: topic.whole.name, topicId: BigInt(topic.whole.id) };
   await world.insist(`delete ${topic}`, async () => {
     const { failure } = await world.attempt(() => topics.deleteTopic(request));
     return failure?.reason === "TOPIC_NOT_FOUND" ? undefined : failure?.message;
   });
-  topic.deletedUs = world.nowUs;
+  for (const one of topic.siblings) one.deletedUs = world.nowUs;
   world.trace(`deleted ${topic}`);
 }
 
 /** Deletes copies and unfinished restores, and creates the standing topics that are missing. */
 export async function tidyTopics(world: World, admin: ServerConnection): Promise<void> {
   for (const topic of world.witness.topics) {
-    const isStanding = STANDING_TOPICS.includes(topic.name) && !topic.isRestoring;
+    const isStanding = STANDING_TOPICS.includes(topic.whole.name) && !topic.isRestoring;
     if (topic.isDeleted || isStanding || topic.name === "default") continue;
     await deleteTopic(world, admin, topic);
   }
-  const names = world.witness.usable.map(({ name }) => name);
+  const names = world.witness.usable.map(({ whole }) => whole.name);
   for (const name of STANDING_TOPICS)
     if (!names.includes(name)) await createTopic(world, admin, name);
 }

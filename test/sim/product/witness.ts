@@ -1,8 +1,11 @@
+import assert from "node:assert/strict";
 import { fromBinary } from "@bufbuild/protobuf";
+import { STREAM_STATE_PREFIX } from "../../../src/base/partitions.ts";
 import type { OpenTopic } from "../../../src/cluster/replicas/reconciler.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { findCopy } from "../../../src/topics/delays/copies.ts";
 import { oldestOpenOf } from "../../../src/topics/groups/lag.ts";
+import { partitionOf } from "../../../src/topics/partitioning.ts";
 import type { Cluster } from "./cluster.ts";
 import { describe, type Entry, fromWire, type Moment, TopicHistory } from "./history.ts";
 
@@ -49,9 +52,14 @@ export class Witness {
     return this.topics.filter(({ isDeleted, isRestoring }) => !isDeleted && !isRestoring);
   }
 
-  /** The topics of a name that may have existed at some time since `sinceUs`. */
+  /** The histories of all partitions of the topics of a name that may have existed at some time since `sinceUs`. */
   named(name: string, sinceUs = 0): TopicHistory[] {
-    return this.topics.filter((topic) => topic.name === name && topic.deletedUs >= sinceUs);
+    return this.topics.filter((topic) => topic.whole.name === name && topic.deletedUs >= sinceUs);
+  }
+
+  /** The usable histories of a name: one for each partition. */
+  usableNamed(name: string): TopicHistory[] {
+    return this.usable.filter(({ whole }) => whole.name === name);
   }
 
   /** @returns true when it has begun to read: let pending promises run before the next step */
@@ -68,11 +76,15 @@ export class Witness {
     return isReading;
   }
 
-  #add({ entry: { id, name } }: OpenTopic): Watched {
-    const topic = new TopicHistory(id, name, this.#cluster.clock.wallUs());
-    const watched = { topic, index: -1, isReading: false };
-    this.#watched.set(id, watched);
-    return watched;
+  /** Adds all partitions of the topic, because they are created together. */
+  #add({ entry, partition }: OpenTopic): Watched {
+    const { id, name } = entry;
+    const whole = partitionOf(entry)?.topic ?? { id, name, partitionCount: 1, isByKey: true };
+    for (const topic of TopicHistory.allOf(whole, this.#cluster.clock.wallUs())) {
+      topic.isRestoring = partition.machine.state.isRestoring;
+      this.#watched.set(topic.id, { topic, index: -1, isReading: false });
+    }
+    return this.#watched.get(id) ?? assert.fail(`No history has the ID of ${name}`);
   }
 
   async #read(watched: Watched, { partition }: OpenTopic, isServed: () => boolean): Promise<void> {
@@ -113,7 +125,9 @@ export class Witness {
     watched.index = index;
     topic.isCompacted = effectiveSettings.compaction !== 0;
     topic.retentionMs = effectiveSettings.retentionAgeMs;
+    topic.recordLimits.add(effectiveSettings.maxRecordBytes);
     for (const entry of records) topic.entries[entry.offset] = entry;
+    this.#checkKeys(topic, records);
     for (const [copy, originalOffset] of copies) {
       if (!isRestored) this.onReleased(topic, copy, originalOffset);
       topic.copies[copy.offset] = copy;
@@ -127,6 +141,18 @@ export class Witness {
       this.#checkRemoved(topic, moment);
       topic.moments.push(moment);
       for (const entry of records) this.onAppended(topic, entry);
+    }
+  }
+
+  /** In a topic that is partitioned by key, a key has records in only one partition, and so has the state of its stream. */
+  #checkKeys(topic: TopicHistory, records: readonly Entry[]): void {
+    if (!topic.whole.isByKey) return;
+    const keyOf = ({ key }: Entry) => key.replace(STREAM_STATE_PREFIX, "");
+    for (const entry of records.filter(({ key }) => key !== "")) {
+      const other = topic.siblings.find(
+        (one) => one !== topic && one.entries.some((old) => old && keyOf(old) === keyOf(entry)),
+      );
+      if (other !== undefined) this.#report(`${topic} has ${describe(entry)}, and ${other} has that key`);
     }
   }
 

@@ -146,21 +146,24 @@ export class World {
   }
 
   /**
-   * Makes a call that reads a topic.
+   * Makes a call that reads a topic, or some of its partitions.
    * @returns undefined also when the topic was trimmed, deleted or replaced meanwhile: the response cannot be judged
    */
-  async whileStable<T>(topic: TopicHistory, read: () => Promise<T>): Promise<T | undefined> {
-    const [sinceUs, { firstOffset }] = [this.nowUs, topic.now];
+  async whileStable<T>(
+    topics: readonly TopicHistory[],
+    read: () => Promise<T>,
+  ): Promise<T | undefined> {
+    const sinceUs = this.nowUs;
+    const firstOffsets = topics.map(({ now }) => now.firstOffset);
     const result = await read();
-    const isOnly = this.witness.named(topic.name, sinceUs).every((other) => other === topic);
-    const isStable =
-      !topic.isDeleted && !topic.isRestoring && topic.now.firstOffset === firstOffset;
-    return isOnly &&
-      isStable &&
-      topic.moments[0] !== undefined &&
-      topic.moments[0].timeUs <= sinceUs
-      ? result
-      : undefined;
+    const isStable = ({ whole, moments, now, isDeleted, isRestoring }: TopicHistory, at: number) =>
+      this.witness.named(whole.name, sinceUs).every((other) => other.whole === whole) &&
+      !isDeleted &&
+      !isRestoring &&
+      now.firstOffset === firstOffsets[at] &&
+      moments[0] !== undefined &&
+      moments[0].timeUs <= sinceUs;
+    return topics.every(isStable) ? result : undefined;
   }
 }
 
@@ -172,4 +175,6 @@ export interface Saved {
   readonly byUs: number;
   /** The backup was one of all topics. */
   readonly isOfAll: boolean;
+  /** `byUs` is exactly the time at which a backup of the whole topic ended. */
+  readonly isBackupTime?: boolean;
 }

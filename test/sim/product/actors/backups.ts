@@ -1,6 +1,7 @@
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import type { Host } from "../cluster.ts";
 import { proglog } from "../command-line.ts";
+import type { TopicHistory } from "../history.ts";
 import { STANDING_TOPICS } from "../topics.ts";
 import type { Feature, World } from "../world.ts";
 
@@ -9,6 +10,7 @@ export const BACKUPS: Feature = {
   counts: [
     "backup of all topics",
     "backup of one topic",
+    "backup of a partitioned topic",
     "backup into the continuous archive",
     "continuous archive caught up",
   ],
@@ -19,16 +21,26 @@ export const BACKUPS: Feature = {
       const dir = world.chance(0.15) ? ARCHIVE_DIR : BACKUP_DIR;
       const names = world.chance(0.6) ? [] : [world.pick(STANDING_TOPICS)];
       const fromUs = world.nowUs;
-      const { exitCode, rows } = await proglog(world, host, ["backup", dir, ...names]);
+      const { exitCode, rows, messages } = await proglog(world, host, ["backup", dir, ...names]);
       const isOfAll = names.length === 0 && exitCode === 0;
+      const saved: TopicHistory[] = [];
       for (const row of rows) {
         const topic = world.witness.topics.find(({ id }) => `${id}` === row["topicId"]);
         const { nextOffset = 0 } = topic?.before(fromUs) ?? {};
         if (topic === undefined || Number(row["nextOffset"]) < nextOffset) {
           world.report(`A backup lacks records below offset ${nextOffset}: ${JSON.stringify(row)}`);
-        } else world.saved.push({ dir, topic, fromUs, byUs: world.nowUs, isOfAll });
+          continue;
+        }
+        saved.push(topic);
+        world.saved.push({ dir, topic, fromUs, byUs: world.nowUs, isOfAll });
       }
       if (exitCode !== 0) return;
+      for (const { siblings, whole } of saved) {
+        if (messages.includes(`Topic ${whole.name} was deleted during the backup`)) continue;
+        const missing = siblings.find((one) => !saved.includes(one));
+        if (missing !== undefined) world.report(`A backup has succeeded without ${missing}`);
+        else if (siblings.length > 1) world.count("backup of a partitioned topic");
+      }
       world.count(isOfAll ? "backup of all topics" : "backup of one topic");
       if (dir === ARCHIVE_DIR) world.count("backup into the continuous archive");
     };
@@ -66,7 +78,13 @@ async function listArchive(world: World, host: Host, dir: string): Promise<Map<n
     const topic = world.witness.topics.find(({ id }) => `${id}` === topicId);
     if (topic === undefined || timeUs === undefined) continue;
     const [fromUs, byUs] = [Number(timeUs), Number(timeUs)];
-    world.saved.push({ dir, topic, fromUs, byUs, isOfAll: false });
+    // A backup saves the last partition after all others.
+    const isBackupTime =
+      topic.siblings.at(-1) === topic &&
+      topic.siblings.every(({ id }) =>
+        rows.some((row) => row["topicId"] === `${id}` && Number(row["timeUs"]) <= byUs),
+      );
+    world.saved.push({ dir, topic, fromUs, byUs, isOfAll: false, isBackupTime });
     ends.set(topic.id, Number(nextOffset));
   }
   return ends;

@@ -19,10 +19,10 @@ export const CHARTS: Feature = {
       return rates;
     };
     const readLag = async (topic: string) => {
-      const request = { topic, group: GROUP, includeLagHistory: true };
+      const request = { topic, group: GROUP, includeLagHistory: true, includePartitions: true };
       const { value } = await world.attempt(() => admin.groups.getGroup(request));
       const lags = value?.lagHistory?.samples.flatMap(({ lagRecords }) => lagRecords ?? []) ?? [];
-      const recordsMax = Math.max(...world.witness.named(topic).map(({ now }) => now.nextOffset));
+      const recordsMax = Math.max(...world.witness.named(topic).map(({ siblings }) => siblings.reduce((sum, { now }) => sum + now.nextOffset, 0)));
       if (lags.some((lag) => lag > recordsMax)) {
         world.report(`Topic ${topic} never had over ${recordsMax} records, but a lag of ${lags}`);
       }

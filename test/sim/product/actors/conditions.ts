@@ -1,8 +1,9 @@
 import type { Topic } from "proglog";
+import { parsePartitionName } from "../../../../src/base/partitions.ts";
 import { latestByKey } from "../compare.ts";
 import { describe, type Entry, fromClient, type TopicHistory } from "../history.ts";
 import type { Sent } from "../ledger.ts";
-import { KEYS, RECORD_TOPICS } from "../topics.ts";
+import { pickTarget, RECORD_TOPICS } from "../topics.ts";
 import type { Feature, World } from "../world.ts";
 
 /** Appends under conditions, which are checked against the history at the offset that the record gets. */
@@ -10,6 +11,8 @@ export const CONDITIONS: Feature = {
   counts: [
     "transact committed",
     "transact retried after a conflict",
+    "transact committed in a partition",
+    "transact refused across partitions",
     "ifNextOffset held",
     "ifNextOffset refused",
   ],
@@ -28,7 +31,9 @@ export const CONDITIONS: Feature = {
 };
 
 async function transact(world: World, topic: Topic): Promise<void> {
-  const keys = [...new Set([world.pick(KEYS), world.pick(KEYS)])];
+  const target = pickTarget(world, topic.name);
+  const keys = [...new Set([world.pick(target.keys), world.pick(target.keys)])];
+  const partition = parsePartitionName(target.address)?.partition;
   let decided: Sent[] = [];
   const { value, failure } = await world.attempt(() =>
     topic.transact(keys, async (records) => {
@@ -43,13 +48,15 @@ async function transact(world: World, topic: Topic): Promise<void> {
       });
       await world.sleep(0, 300);
       return decided.map(({ key, id }) => ({ key, value: id }));
-    }),
+    }, { partition }),
   );
   for (const [at, sent] of decided.entries()) {
-    if (value !== undefined) world.ledger.acknowledge(sent, (value.firstOffset ?? 0) + at);
+    if (value !== undefined) world.ledger.acknowledge(sent, (value.firstOffset ?? 0) + at, value.partitions?.[0]?.partition);
     else if (!failure.mayBeDone) world.ledger.refuse(sent);
   }
   if (value !== undefined) world.count("transact committed");
+  if (value?.partitions !== undefined) world.count("transact committed in a partition");
+  if (failure?.reason === "KEYS_SPAN_PARTITIONS") world.count("transact refused across partitions");
 }
 
 /** Checks that `read` was still the latest record of the key at `offset`. */
@@ -66,7 +73,8 @@ function findChange(
 }
 
 async function appendAt(world: World, topic: Topic): Promise<void> {
-  const ifNextOffset = world.witness.named(topic.name).at(-1)?.now.nextOffset ?? 0;
+  const { now, partition } = world.pick(world.witness.named(topic.name).at(-1)?.siblings ?? []);
+  const ifNextOffset = now.nextOffset;
   await world.sleep(0, 300);
   const sent = world.ledger.add(topic.name);
   sent.condition = (history, offset) =>
@@ -74,9 +82,9 @@ async function appendAt(world: World, topic: Topic): Promise<void> {
     offset >= ifNextOffset && history.between(ifNextOffset, offset).length === 0
       ? undefined
       : `although ifNextOffset was ${ifNextOffset}`;
-  const { value, failure } = await world.attempt(() => topic.append(sent.id, { ifNextOffset }));
+  const { value, failure } = await world.attempt(() => topic.append(sent.id, { ifNextOffset, partition }));
   if (value !== undefined) {
-    world.ledger.acknowledge(sent, value.offset);
+    world.ledger.acknowledge(sent, value.offset, value.partition);
     world.count("ifNextOffset held");
   } else if (!failure.mayBeDone) {
     world.ledger.refuse(sent);

@@ -1,12 +1,12 @@
 import { describe, ID_HEADER, type TopicHistory } from "../history.ts";
-import { newRecords, RECORD_TOPICS } from "../topics.ts";
+import { newRecords, pickTarget, RECORD_TOPICS } from "../topics.ts";
 import type { Feature } from "../world.ts";
 
 const encoder = new TextEncoder();
 
 /** Appends delayed records. Each is released once and not early; the actor of the groups checks that members get it. */
 export const DELAYS: Feature = {
-  counts: ["delayed record acknowledged", "delayed record released"],
+  counts: ["delayed record acknowledged", "delayed record released", "delayed record released in a partition"],
   create(world) {
     const { log } = world.cluster.addHost("delays").services(world.cluster.administratorToken);
     /** By ID: the earliest time at which the record may be released. */
@@ -20,11 +20,13 @@ export const DELAYS: Feature = {
       if (world.nowUs < (dueUs.get(copy.content) ?? Number.POSITIVE_INFINITY)) fault("early");
       if (topic.copies.some((other) => other?.content === copy.content)) fault("twice");
       world.count("delayed record released");
+      if (topic.partition !== undefined) world.count("delayed record released in a partition");
     };
 
     const append = async () => {
       const topic = world.pick(RECORD_TOPICS);
-      const batch = newRecords(world, topic, 3);
+      const { address, keys } = pickTarget(world, topic);
+      const batch = newRecords(world, topic, 3, keys);
       const records = batch.map(({ id, key, isDeletion: deletion }) => {
         const [value, fields] = [encoder.encode(id), { key: encoder.encode(key), deletion }];
         return deletion
@@ -41,10 +43,10 @@ export const DELAYS: Feature = {
         return { index, due };
       });
       const { value, failure } = await world.attempt(() =>
-        log.produce({ topic, records, recordOptions }),
+        log.produce({ topic: address, records, recordOptions }),
       );
       for (const [at, sent] of batch.entries()) {
-        if (value !== undefined) world.ledger.acknowledge(sent, Number(value.firstOffset) + at);
+        if (value !== undefined) world.ledger.acknowledge(sent, Number(value.firstOffset) + at, value.partition);
         else if (!failure.mayBeDone) world.ledger.refuse(sent);
       }
       if (value !== undefined) world.count("delayed record acknowledged");

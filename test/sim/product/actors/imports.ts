@@ -16,7 +16,7 @@ interface StoppedReplica extends Pick<Moment, "firstOffset" | "nextOffset"> {
 
 /** Stops a server, and runs `proglog log import` on the directory of one of its topics. */
 export const IMPORTS: Feature = {
-  counts: ["import", "import of a compacted topic", "import of streams"],
+  counts: ["import", "import of a compacted topic", "import of streams", "import into a partitioned topic"],
   create(world) {
     const host = world.cluster.addHost("import");
     const admin = host.services(world.cluster.administratorToken);
@@ -38,7 +38,8 @@ export const IMPORTS: Feature = {
     const importTopic = async () => {
       const like =
         [STREAM_TOPIC, "accounts"][world.ledger.imported.size % 3] ?? world.pick(STANDING_TOPICS);
-      const source = world.witness.usable.find(({ name }) => name === like);
+      const usable = world.witness.usableNamed(like);
+      const source = usable.length > 0 ? world.pick(usable) : undefined;
       const replica = source && (await stopReplica(world, source));
       if (source === undefined || replica === undefined) return;
       const name = `imported-${world.ledger.imported.size + 1}`;
@@ -52,9 +53,10 @@ export const IMPORTS: Feature = {
           world.report(
             `${topic} differs from ${source}, from which it was imported: ${difference}`,
           );
-        await world.inspect(topic);
-        if (topic.now.nextOffset > 0) {
+        for (const one of topic.siblings) await world.inspect(one);
+        if (topic.siblings.some(({ now }) => now.nextOffset > 0)) {
           world.count("import");
+          if (topic.partition !== undefined) world.count("import into a partitioned topic");
           if (source.isCompacted) world.count("import of a compacted topic");
           if (like === STREAM_TOPIC) world.count("import of streams");
         }
@@ -92,7 +94,7 @@ async function stopReplica(
   return { files, firstOffset: state.startOffset, nextOffset: state.nextOffset };
 }
 
-/** The import has the replica's records in order, with new offsets and times. Reads check the state of streams. */
+/** The import has the replica's records, in order within each partition, with new offsets and times. Reads check the state of streams. */
 function findImportDifference(
   source: TopicHistory,
   replica: StoppedReplica,
@@ -102,8 +104,9 @@ function findImportDifference(
   const originals = source.between(firstOffset, endOffset);
   const isState = ({ key }: Entry) => key.startsWith(STATE_PREFIX);
   const matched = originals.filter(isState);
+  for (const partition of imported.siblings) {
   let offset = firstOffset;
-  for (const entry of imported.between(0, imported.now.nextOffset)) {
+  for (const entry of partition.between(0, partition.now.nextOffset)) {
     if (isState(entry)) continue;
     const original = originals.find(
       (one) => one.offset >= offset && one.content === entry.content && one.key === entry.key,
@@ -112,7 +115,7 @@ function findImportDifference(
       return `the source does not have ${describe(entry)} from offset ${offset} on`;
     matched.push({ ...entry, offset: original.offset, timeUs: original.timeUs });
     offset = original.offset + 1;
-  }
+  }}
   matched.sort((left, right) => left.offset - right.offset);
   return findDifference(source, matched, { firstOffset, endOffset });
 }

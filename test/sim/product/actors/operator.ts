@@ -1,14 +1,14 @@
 import { createTopic, deleteTopic, STANDING_TOPICS, tidyTopics } from "../topics.ts";
 import type { Feature } from "../world.ts";
 
-/** Trims topics, and deletes and creates them again while applications keep running. */
+/** Trims and updates topics, and deletes and creates them again while applications keep running. */
 export const OPERATOR: Feature = {
-  counts: ["topic trimmed", "topic created again"],
+  counts: [...["topic trimmed", "partition trimmed", "partitioned topic updated"], ...["topic created again", "topic created again with another partition count"]],
   create(world) {
     const admin = world.cluster.addHost("operator").services(world.cluster.administratorToken);
     const pickTopic = () => {
-      const name = world.pick(STANDING_TOPICS);
-      return world.witness.usable.find((topic) => topic.name === name);
+      const usable = world.witness.usableNamed(world.pick(STANDING_TOPICS));
+      return usable.length > 0 ? world.pick(usable) : undefined;
     };
     const trim = async () => {
       const topic = pickTopic();
@@ -25,21 +25,39 @@ export const OPERATOR: Feature = {
       const { failure } = await world.attempt(() => admin.topics.trimTopic(request));
       if (failure !== undefined) return;
       if (topic.now.firstOffset < before) world.report(`${topic} was not trimmed to ${before}`);
-      else if (before > firstOffset) world.count("topic trimmed");
+      else if (before > firstOffset) world.count(`${topic.partition === undefined ? "topic" : "partition"} trimmed`);
+    };
+    /** No record comes near this limit. Each update has a new value. */
+    let maxRecordBytes = 100_000;
+    const update = async () => {
+      const topic = pickTopic();
+      if (topic === undefined) return;
+      maxRecordBytes += 1;
+      const { name, id } = topic.whole;
+      const request = { topic: name, topicId: BigInt(id), settings: { maxRecordBytes } };
+      const { failure } = await world.attempt(() => admin.topics.updateTopic(request));
+      const changed = topic.siblings.filter((one) => one.recordLimits.has(maxRecordBytes));
+      if (failure === undefined ? changed.length < topic.siblings.length : !failure.mayBeDone && changed.length > 0) {
+        world.report(`An update of ${name} has changed [${changed}], with the result ${failure?.message ?? "ok"}`);
+      } else if (failure === undefined && topic.partition !== undefined) world.count("partitioned topic updated");
     };
     const createAgain = async () => {
       const topic = pickTopic();
       if (topic === undefined) return;
       await deleteTopic(world, admin, topic);
       await world.sleep(0, 500);
-      await createTopic(world, admin, topic.name);
+      await createTopic(world, admin, topic.whole.name);
       world.count("topic created again");
+      const { name, partitionCount } = topic.whole;
+      if (world.witness.named(name).at(-1)?.whole.partitionCount !== partitionCount)
+        world.count("topic created again with another partition count");
     };
     return {
       prepare: () => tidyTopics(world, admin),
       async run() {
         await Promise.all([
           world.repeat(2_000, 8_000, trim),
+          world.repeat(2_000, 8_000, update),
           world.repeat(3_000, 12_000, () => world.operators.run(createAgain)),
         ]);
       },

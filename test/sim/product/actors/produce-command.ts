@@ -11,6 +11,7 @@ export const PRODUCE_COMMAND: Feature = {
   counts: [
     "produce from arguments",
     "produce from a pipe",
+    "produce to several partitions",
     "produce continued in a replaced topic",
   ],
   create(world) {
@@ -32,6 +33,7 @@ export const PRODUCE_COMMAND: Feature = {
     const fromArguments = async () => {
       const topic = world.pick(RECORD_TOPICS);
       const records = newRecords(world, topic, 6);
+      world.ledger.requireOrder(records);
       const result = await produce(
         topic,
         "arguments",
@@ -54,6 +56,7 @@ export const PRODUCE_COMMAND: Feature = {
       for (let left = world.integer(5, 30); left > 0 && !hasExited && !world.isEnding; left -= 1) {
         const more = newRecords(world, topic, 3);
         records.push(...more);
+        world.ledger.requireOrder(records);
         pipe.write(more.map((sent) => `${toLine(sent)}\n`).join(""));
         await world.sleep(100, 1_500);
       }
@@ -88,9 +91,41 @@ function noteOutcomes(
   records: readonly Sent[],
   { exitCode, messages }: CommandResult,
 ): void {
+  if (exitCode === 0 && /in \d+ partitions/.test(messages)) world.count("produce to several partitions");
+  const [, stop] = /The command stopped after line (\d+)/.exec(messages) ?? [];
+  if (stop !== undefined) {
+    notePartitionOutcomes(world, records, messages, Number(stop));
+    return;
+  }
   const count = exitCode === 0 ? records.length : Number(/Produced (\d+)/.exec(messages)?.[1] ?? 0);
   for (const sent of records.slice(0, count)) world.ledger.acknowledge(sent);
   const [, first, last = first] = /Lines? (\d+)(?:-(\d+))? \w+ not appended/.exec(messages) ?? [];
   if (first === undefined) return;
   for (const sent of records.slice(Number(first) - 1, Number(last))) world.ledger.refuse(sent);
+}
+
+/** The command lists the lines of the partitions that have failed. It has appended all others up to `lastLine`. */
+function notePartitionOutcomes(
+  world: World,
+  records: readonly Sent[],
+  messages: string,
+  lastLine: number,
+): void {
+  const missing = linesIn(messages, /, lines? (.*) \w+ not appended/g);
+  const unknown = linesIn(messages, /, lines? (.*) may or may not/g);
+  const isAbridged = messages.includes(" more up to line ");
+  for (const [at, sent] of records.entries()) {
+    if (missing.has(at + 1) || at >= lastLine) world.ledger.refuse(sent);
+    else if (!unknown.has(at + 1) && !isAbridged) world.ledger.acknowledge(sent);
+  }
+}
+
+/** @param pattern its first group is a list such as `1, 3-5` */
+function linesIn(messages: string, pattern: RegExp): Set<number> {
+  const lines = new Set<number>();
+  for (const [, list = ""] of messages.matchAll(pattern)) {
+    for (const [, first, last = first] of list.replace(/ and .*/, "").matchAll(/(\d+)(?:-(\d+))?/g))
+      for (let line = Number(first); line <= Number(last); line += 1) lines.add(line);
+  }
+  return lines;
 }

@@ -1,7 +1,7 @@
 import type { LogError, Topic } from "proglog";
 import { ID_HEADER } from "../history.ts";
 import type { Sent } from "../ledger.ts";
-import { newRecords, RECORD_TOPICS } from "../topics.ts";
+import { BY_CLIENT_TOPIC, newRecords, RECORD_TOPICS } from "../topics.ts";
 import type { Feature, World } from "../world.ts";
 
 const CLIENT_COUNT = 2;
@@ -16,6 +16,7 @@ export const PRODUCERS: Feature = {
       "tombstone acknowledged",
     ],
     ...["appendAll acknowledged", "append by an old client to a replaced topic"],
+    ...["append to a partition", "append to a chosen partition", "appendAll to several partitions"],
   ],
   create(world) {
     const { cluster } = world;
@@ -59,27 +60,37 @@ function toRecord({ id, key, isDeletion }: Sent) {
 
 /** @returns why it was not acknowledged */
 async function append(world: World, topic: Topic, sent: Sent): Promise<string | undefined> {
-  const { value, failure } = await world.attempt(() => topic.append(toRecord(sent)));
+  const usable = world.witness.usableNamed(BY_CLIENT_TOPIC).filter(({ whole }) => !whole.isByKey);
+  const isChosen = topic.name === BY_CLIENT_TOPIC && usable.length > 0 && world.chance(0.5);
+  const partition = isChosen ? world.pick(usable).partition : undefined;
+  if (isChosen) {
+    sent.condition = (history) =>
+      (history.partition ?? 0) === partition ? undefined : `which was sent to partition ${partition}`;
+  }
+  const { value, failure } = await world.attempt(() => topic.append(toRecord(sent), { partition }));
   if (failure !== undefined) {
     world.trace(`append ${sent.id} to ${topic.name}: ${failure.reason} ${failure.message}`);
     if (!failure.mayBeDone) world.ledger.refuse(sent);
     world.count(failure.mayBeDone ? "append with unknown outcome" : "append refused");
     return failure.message;
   }
-  world.ledger.acknowledge(sent, value.offset);
+  world.ledger.acknowledge(sent, value.offset, value.partition);
+  if (value.partition !== undefined) world.count(`append to a ${isChosen ? "chosen " : ""}partition`);
   world.count(sent.isDeletion ? "tombstone acknowledged" : "append acknowledged");
-  if (world.witness.named(topic.name).length > 1)
+  if (world.witness.named(topic.name).filter(({ isFirst }) => isFirst).length > 1)
     world.count("append by an old client to a replaced topic");
   return undefined;
 }
 
 async function appendAll(world: World, topic: Topic): Promise<void> {
   const records = newRecords(world, topic.name, 8);
+  world.ledger.requireOrder(records);
   const { value, failure } = await world.attempt(() => topic.appendAll(records.map(toRecord)));
   const count = failure === undefined ? records.length : ((failure as LogError).appendedCount ?? 0);
   for (const [at, sent] of records.entries()) {
-    if (at < count) world.ledger.acknowledge(sent, at === 0 ? value?.firstOffset : undefined);
+    if (at < count) world.ledger.acknowledge(sent, at === 0 ? value?.firstOffset : undefined, value?.partitions?.[0]?.partition);
     else if (failure?.mayBeDone === false) world.ledger.refuse(sent);
   }
   if (failure === undefined) world.count("appendAll acknowledged");
+  if ((value?.partitions?.length ?? 0) > 1) world.count("appendAll to several partitions");
 }

@@ -1,13 +1,13 @@
-import type { Log } from "proglog";
+import assert from "node:assert/strict";
+import type { Log, LogRecord } from "proglog";
 import type { ServerConnection } from "../../../../src/cli/server-connection.ts";
 import { ReadConsistency } from "../../../../src/gen/proglog/v1/record_pb.ts";
-import { collect } from "../collect.ts";
 import { findDifference, isSame, latestByKey } from "../compare.ts";
 import { describe, type Entry, fromClient, fromWire, type TopicHistory } from "../history.ts";
 import { KEYS, RECORD_TOPICS } from "../topics.ts";
 import type { Feature, World } from "../world.ts";
 
-/** Reads topics from the start, from an offset, by key and as they grow, and compares them with their histories. */
+/** Reads topics from the start, from an offset or a cursor, by key and as they grow, and compares them with their histories. */
 export const READERS: Feature = {
   counts: [
     ...[
@@ -22,13 +22,19 @@ export const READERS: Feature = {
       "latest values read",
       "record followed",
     ],
+    ...["read of one key", "merged read", "merged read resumed from a cursor", "read of one partition"],
+    ...["record of a partition followed", "latest values searched in all partitions"],
   ],
   create(world) {
     const host = world.cluster.addHost("reader");
     const log = host.connect(world.cluster.administratorToken);
     const services = host.services(world.cluster.administratorToken);
     const checks = [
-      (topic: TopicHistory) => readAll(world, log, topic),
+      (topic: TopicHistory) => readAll(world, log, topic.siblings, {}),
+      (topic: TopicHistory) =>
+        world.chance(0.5)
+          ? readAll(world, log, topic.siblings, { key: world.pick(KEYS) })
+          : readAll(world, log, [topic], { partition: topic.partition ?? 0 }),
       (topic: TopicHistory) => readLatest(world, log, topic),
       // Only some offsets show a missing tombstone, so this check runs more often.
       ...Array.from({ length: 3 }, () => (topic: TopicHistory) => resume(world, services, topic)),
@@ -42,7 +48,8 @@ export const READERS: Feature = {
         });
       },
       async inspect(topic) {
-        for (const check of checks) {
+        // The first check covers all partitions.
+        for (const check of checks.slice(topic.isFirst ? 0 : 1)) {
           if (world.isEnding) await world.insist(`read ${topic}`, () => check(topic));
           else await check(topic);
         }
@@ -53,21 +60,84 @@ export const READERS: Feature = {
 
 const UNSTABLE = "the topic has changed during the read";
 
-/** This and the next two return why the read could not be judged. */
-async function readAll(world: World, log: Log, topic: TopicHistory): Promise<string | undefined> {
-  const { firstOffset, nextOffset } = topic.now;
-  const result = await world.whileStable(topic, () =>
-    world.attempt(() => collect(log.topic(topic.name).read())),
+interface Selection {
+  readonly key?: string;
+  readonly partition?: number;
+}
+
+/**
+ * Reads from the start. Now and then it stops, and begins another read at the cursor of the last record.
+ * This and the next three return why the read could not be judged.
+ * @param topics the partitions that the selection covers
+ */
+async function readAll(
+  world: World,
+  log: Log,
+  topics: readonly TopicHistory[],
+  selection: Selection,
+): Promise<string | undefined> {
+  const { name, partitionCount } = topics[0]?.whole ?? assert.fail();
+  const moments = topics.map(({ now }) => now);
+  const read: LogRecord[] = [];
+  let stopCount = 0;
+  const readFrom = async (from: string): Promise<void> => {
+    let cursor: string | undefined;
+    for await (const record of log.topic(name).read({ ...selection, from })) {
+      read.push(record);
+      if (stopCount === 2 || !world.chance(0.1)) continue;
+      cursor = record.cursor;
+      stopCount += 1;
+      break;
+    }
+    if (cursor !== undefined) await readFrom(cursor);
+  };
+  const result = await world.whileStable(topics, () => world.attempt(() => readFrom("start")));
+  if (result === undefined || result.failure) return result?.failure.message ?? UNSTABLE;
+  const { key } = selection;
+  const stray = read.find((one) => !topics.some(({ partition }) => partition === one.partition));
+  if (stray !== undefined) world.report(`A read of [${topics}] has a record of partition ${stray.partition}`);
+  for (const [at, topic] of topics.entries()) {
+    const { firstOffset, nextOffset } = moments[at] ?? assert.fail();
+    const records = read.filter(({ partition }) => partition === topic.partition).map(fromClient);
+    const endOffset = Math.max(nextOffset, (records.at(-1)?.offset ?? -1) + 1);
+    const range = { firstOffset, endOffset, compactedTo: topic.now.nextOffset, key };
+    const difference = findDifference(topic, records, range);
+    if (difference !== undefined)
+      world.report(`A read of ${topic} with ${JSON.stringify(selection)} is wrong: ${difference}`);
+    if (key !== undefined) continue;
+    if (records.length > 0) world.count("read from the start");
+    if (records.length < endOffset - firstOffset) world.count("read with compacted gaps");
+    if (topic.retentionMs > 0 && firstOffset > topic.trimmedTo) world.count("read after retention");
+  }
+  if (read.length === 0 || partitionCount === 1) return undefined;
+  if (key !== undefined) world.count("read of one key");
+  else if (topics.length === 1) world.count("read of one partition");
+  else world.count(stopCount > 0 ? "merged read resumed from a cursor" : "merged read");
+  return undefined;
+}
+
+/** In a topic that is partitioned by client, the latest record of a key may be in any partition. */
+async function searchLatest(
+  world: World,
+  log: Log,
+  { siblings, whole }: TopicHistory,
+): Promise<string | undefined> {
+  const key = world.pick(KEYS);
+  const ofKey = (topic: TopicHistory) =>
+    topic.between(topic.now.firstOffset, topic.now.nextOffset).filter((one) => one.key === key);
+  const before = siblings.flatMap(ofKey);
+  const result = await world.whileStable(siblings, () =>
+    world.attempt(() => log.topic(whole.name).latest([key])),
   );
   if (result?.value === undefined) return result?.failure.message ?? UNSTABLE;
-  const records = result.value.map(fromClient);
-  const endOffset = Math.max(nextOffset, (records.at(-1)?.offset ?? -1) + 1);
-  const range = { firstOffset, endOffset, compactedTo: topic.now.nextOffset };
-  const difference = findDifference(topic, records, range);
-  if (difference !== undefined) world.report(`A read of ${topic} is wrong: ${difference}`);
-  if (records.length > 0) world.count("read from the start");
-  if (records.length < endOffset - firstOffset) world.count("read with compacted gaps");
-  if (topic.retentionMs > 0 && firstOffset > topic.trimmedTo) world.count("read after retention");
+  const [record] = result.value;
+  const holder = siblings.find(({ partition }) => partition === record?.partition);
+  const found = record && holder && ofKey(holder).find((one) => isSame(fromClient(record), one));
+  const newer = before.find(({ timeUs }) => timeUs > (found?.timeUs ?? 0));
+  if (newer !== undefined || (record !== undefined && found === undefined)) {
+    const got = record && describe(fromClient(record));
+    world.report(`The latest record of key ${key} in ${whole.name} is ${got}, expected ${newer && describe(newer)}`);
+  } else if (found !== undefined) world.count("latest values searched in all partitions");
   return undefined;
 }
 
@@ -76,9 +146,12 @@ async function readLatest(
   log: Log,
   topic: TopicHistory,
 ): Promise<string | undefined> {
+  if (!topic.whole.isByKey) return await searchLatest(world, log, topic);
+  const keys = KEYS.filter((key) => topic.mayHold(key));
+  if (keys.length === 0) return undefined;
   const { firstOffset, nextOffset } = topic.now;
-  const result = await world.whileStable(topic, () =>
-    world.attempt(() => log.topic(topic.name).latest(KEYS)),
+  const result = await world.whileStable([topic], () =>
+    world.attempt(() => log.topic(topic.whole.name).latest(keys)),
   );
   if (result?.value === undefined) return result?.failure.message ?? UNSTABLE;
   const records = result.value.map((record) => record && fromClient(record));
@@ -86,7 +159,7 @@ async function readLatest(
   for (let end = nextOffset; end <= topic.now.nextOffset; end += 1) {
     const latest = latestByKey(topic.between(firstOffset, end));
     const fits = (record: Entry | undefined, at: number) => {
-      const expected = latest.get(KEYS[at] ?? "");
+      const expected = latest.get(keys[at] ?? "");
       if (record !== undefined) return isSame(record, expected);
       return expected === undefined || (expected.isDeletion && topic.isCompacted);
     };
@@ -111,7 +184,7 @@ async function resume(
   const firstOffset = world.integer(heldFrom, nextOffset);
   const records: Entry[] = [];
   let [endOffset, cleanOffset] = [firstOffset, 0n];
-  const result = await world.whileStable(topic, () =>
+  const result = await world.whileStable([topic], () =>
     world.attempt(async () => {
       do {
         const response = await log.consume({
@@ -144,29 +217,59 @@ async function resume(
   return undefined;
 }
 
-/** One loop yields the records of one topic, in order and without a gap. When it fails, another begins at the end. */
+/**
+ * A topic that a follower may be reading, with its next offset in each partition. Until a partition has yielded a record,
+ * that is only an upper bound.
+ */
+type Candidate = Map<TopicHistory, { readonly offset: number; readonly isExact: boolean }>;
+
+/**
+ * One loop yields the records of one topic, in order and without a gap in each partition. Now and then it continues with
+ * a new read from its cursor. When it fails, another begins at the end.
+ */
 async function follow(world: World, log: Log, name: string): Promise<void> {
   await world.repeat(100, 1_000, async () => {
-    let topics: TopicHistory[] | undefined;
-    let last: Entry | undefined;
+    let candidates: Candidate[] | undefined;
     const sinceUs = world.nowUs;
+    const check = (record: LogRecord) => {
+      // The read has begun by the time of its first record.
+      const before =
+        candidates ??
+        world.witness
+          .named(name, sinceUs)
+          .filter(({ isFirst }) => isFirst)
+          .map(({ siblings }) => new Map(siblings.map((one) => [one, { offset: one.now.nextOffset, isExact: false }])));
+      const differences = before.map((candidate) => advance(candidate, record));
+      candidates = before.filter((_, at) => differences[at] === undefined);
+      if (candidates.length === 0) world.report(`Following ${name} is wrong: ${differences.join("; ")}`);
+      world.count(record.partition === undefined ? "record followed" : "record of a partition followed");
+    };
     await world.attempt(async () => {
-      for await (const record of log.topic(name).read({ from: "end", follow: true })) {
-        const entry = fromClient(record);
-        const range = {
-          firstOffset: (last?.offset ?? entry.offset - 1) + 1,
-          endOffset: entry.offset + 1,
-        };
-        const differenceIn = (topic: TopicHistory) =>
-          findDifference(topic, [entry], { ...range, compactedTo: topic.now.nextOffset });
-        const before = topics ?? world.witness.named(name, sinceUs);
-        topics = before.filter((topic) => differenceIn(topic) === undefined);
-        if (topics.length === 0)
-          world.report(`Following ${name} is wrong: ${before.map(differenceIn).join("; ")}`);
-        if (topics.length === 0) return;
-        last = entry;
-        world.count("record followed");
+      for (let from = "end", isStopped = true; isStopped; ) {
+        isStopped = false;
+        for await (const record of log.topic(name).read({ from, follow: true })) {
+          check(record);
+          isStopped = world.chance(0.03);
+          if (!isStopped) continue;
+          from = record.cursor;
+          break;
+        }
+        await world.sleep(0, 500);
       }
     });
   });
+}
+
+/** Moves a follower's position behind a record. @returns why the record cannot be the next one of this topic */
+function advance(candidate: Candidate, record: LogRecord): string | undefined {
+  const found = [...candidate].find(([{ partition }]) => partition === record.partition);
+  if (found === undefined) return `there is no partition ${record.partition}`;
+  const [topic, { offset, isExact }] = found;
+  const entry = fromClient(record);
+  const endOffset = entry.offset + 1;
+  candidate.set(topic, { offset: endOffset, isExact: true });
+  const firstOffset = isExact ? offset : Math.min(offset, entry.offset);
+  const range = { firstOffset, endOffset, compactedTo: topic.now.nextOffset };
+  const difference = findDifference(topic, [entry], range);
+  return difference && `${topic}: ${difference}`;
 }

@@ -1,8 +1,9 @@
+import { partitionName } from "../../../../src/base/partitions.ts";
 import { EXIT } from "../../../../src/cli/errors.ts";
 import { printTime } from "../../../../src/cli/time.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import { type CommandResult, proglog } from "../command-line.ts";
-import type { TopicHistory } from "../history.ts";
+import type { Layout, TopicHistory } from "../history.ts";
 import { judgeRestore, type RestoreRequest, type RestoreVerdict } from "../restore-check.ts";
 import { deleteTopic, STANDING_TOPICS, tidyTopics } from "../topics.ts";
 import type { Feature, Saved } from "../world.ts";
@@ -32,6 +33,8 @@ export const RESTORES: Feature = {
       "restore of a compacted topic",
       "restore of a compacted topic --until",
       "restore of a group",
+      "restore of a partitioned topic",
+      "restore of a partitioned topic --until",
       "restore refused as inexact",
       "restore at the end of the retention",
     ],
@@ -48,7 +51,7 @@ export const RESTORES: Feature = {
     const choose = (): Plan | undefined => {
       const dir = world.pick([BACKUP_DIR, ARCHIVE_DIR]);
       const saved = world.saved.filter(
-        (one) => one.dir === dir && STANDING_TOPICS.includes(one.topic.name),
+        (one) => one.dir === dir && STANDING_TOPICS.includes(one.topic.whole.name),
       );
       if (saved.length === 0) return undefined;
       const weighted = [...saved, ...saved.filter(({ topic }) => topic.isCompacted)];
@@ -57,7 +60,7 @@ export const RESTORES: Feature = {
       const anyUs = world.integer(topic.createdUs, Math.min(topic.deletedUs, world.nowUs));
       const untilUs = world.pick([latest, latest, byUs, byUs, anyUs]);
       if (world.chance(0.1)) return { dir, name: undefined, copy: undefined, untilUs };
-      return { dir, name: topic.name, copy: world.chance(0.55) ? newCopy() : undefined, untilUs };
+      return { dir, name: topic.whole.name, copy: world.chance(0.55) ? newCopy() : undefined, untilUs };
     };
 
     const count = (
@@ -75,8 +78,10 @@ export const RESTORES: Feature = {
       );
       if (until !== "") world.count("restore --until");
       if (topic.isCompacted) world.count(`restore of a compacted topic${until}`);
+      if (topic.partition !== undefined) world.count(`restore of a partitioned topic${until}`);
       if (groups.size > 0) world.count("restore of a group");
-      if (world.witness.named(source.name).some(({ id }) => id > source.id && id < topic.id)) {
+      const isBetween = ({ whole }: TopicHistory) => whole.id > source.whole.id && whole.id < topic.whole.id;
+      if (world.witness.named(source.whole.name).some(isBetween)) {
         world.count("restore of an older topic of the name");
       }
     };
@@ -92,20 +97,26 @@ export const RESTORES: Feature = {
       const line = `proglog ${words.join(" ")}`;
 
       for (const topic of copy === undefined ? world.witness.usable : []) {
-        if (topic.name === (name ?? topic.name) && topic.name !== "default")
+        const own = topic.whole.name;
+        if (topic.isFirst && own === (name ?? own) && own !== "default")
           await deleteTopic(world, admin, topic);
       }
       const saved = world.saved.filter((one) => one.dir === dir);
       const request: RestoreRequest = { name, untilUs, keepsRecords, saved };
       const verdicts = new Map<TopicHistory, RestoreVerdict>();
+      /** By restored topic. All of its partitions must come from one source. */
+      const excluded = new Map<Layout, Set<Layout>>();
       world.witness.onRestored = (topic, records) => {
         // Nobody appends to this topic, and it cannot be deleted, so it is restored into itself.
         if (topic.name === "default" && topic.now.nextOffset === 0) return;
+        const others = excluded.get(topic.whole) ?? new Set();
+        excluded.set(topic.whole, others);
         const verdict = judgeRestore(
           topic,
           records,
           request,
-          world.witness.named(name ?? topic.name),
+          world.witness.named(name ?? topic.whole.name),
+ others,
         );
         const { source, endOffset, difference } = verdict;
         verdicts.set(topic, verdict);
@@ -127,18 +138,24 @@ export const RESTORES: Feature = {
 
       const messages = results.map((result) => result.messages).join("");
       const restored = new Set(Array.from(verdicts.keys(), (topic) => topic.name)).add("default");
-      for (const { topic = "" } of results.flatMap(({ rows }) => rows)) {
+      for (const { topic: whole = "", partition } of results.flatMap(({ rows }) => rows)) {
+        const topic = partition === undefined ? whole : partitionName(whole, Number(partition));
         if (!restored.has(topic))
           world.report(`${line} reports topic ${topic}, and has not restored it`);
       }
       const isBackupTime = saved.some(
-        ({ topic, fromUs, byUs }) => topic.name === name && fromUs === untilUs && byUs === untilUs,
+        (one) => one.topic.whole.name === name && one.isBackupTime && one.byUs === untilUs,
       );
       // Of a continuous archive only one backup of each hour is kept.
       const mustBeExact = !Number.isFinite(untilUs) || (isBackupTime && dir === BACKUP_DIR);
       if (mustBeExact && messages.includes("as it was at"))
         world.report(`${line} refuses the time of a backup: ${messages}`);
       else if (messages.includes("as it was at")) world.count("restore refused as inexact");
+      const isClean = results.length === 1 && results[0]?.exitCode === 0;
+      for (const [topic, verdict] of isClean ? verdicts : []) {
+        const problem = findPartitionProblem(topic, verdict, messages);
+        if (problem !== undefined) world.report(`${line} has restored ${topic} ${problem}`);
+      }
       for (const [topic, { source }] of verdicts) {
         if (source !== undefined) count(plan, topic, source);
         await world.inspect(topic);
@@ -156,7 +173,7 @@ export const RESTORES: Feature = {
         const compacted = backups.filter(({ topic }) => topic.isCompacted);
         for (const some of [backups, deleted, compacted].filter(({ length }) => length > 0)) {
           const { dir, topic, byUs: untilUs } = world.pick(some);
-          const why = await restore({ dir, name: topic.name, copy: newCopy(), untilUs });
+          const why = await restore({ dir, name: topic.whole.name, copy: newCopy(), untilUs });
           if (why === undefined) world.count("restore at the end of the retention");
           else
             world.report(
@@ -170,8 +187,8 @@ export const RESTORES: Feature = {
           if (plan !== undefined) await world.operators.run(() => restore(plan));
         }),
       async finish() {
-        backups = world.saved.filter(({ dir, topic, fromUs, byUs }) => {
-          return dir === BACKUP_DIR && fromUs === byUs && STANDING_TOPICS.includes(topic.name);
+        backups = world.saved.filter(({ dir, topic, isBackupTime }) => {
+          return dir === BACKUP_DIR && isBackupTime && STANDING_TOPICS.includes(topic.whole.name);
         });
         for (const name of STANDING_TOPICS) {
           const plan = { dir: ARCHIVE_DIR, name, untilUs: Number.POSITIVE_INFINITY };
@@ -181,3 +198,17 @@ export const RESTORES: Feature = {
     };
   },
 };
+
+/** A command that succeeds has restored all partitions, with the same settings, and has named those that end early. */
+function findPartitionProblem(
+  topic: TopicHistory,
+  { isEarlier }: RestoreVerdict,
+  messages: string,
+): string | undefined {
+  const missing = topic.siblings.find(({ isRestoring }) => isRestoring);
+  if (missing !== undefined) return `without ${missing}`;
+  const limits = topic.siblings.map(({ recordLimits: [first] }) => first);
+  if (new Set(limits).size > 1) return `with different settings in its partitions: ${limits}`;
+  const isTold = messages.includes("end at an earlier snapshot");
+  return isEarlier && !isTold ? "to an earlier time, and has not said so" : undefined;
+}

@@ -14,7 +14,7 @@ const ATTEMPTS_MAX = 4;
 export const STREAMS: Feature = {
   counts: [
     ...["stream created", "stream append acknowledged", "stream append retried"],
-    ...["stream closed", "stream deleted", "stream read"],
+    ...["stream closed", "stream deleted", "stream read", "stream read from a partition"],
   ],
   create(world) {
     const host = world.cluster.addHost("browser");
@@ -78,11 +78,13 @@ export const STREAMS: Feature = {
     /** @returns why the read could not be judged */
     const read = async (topic: TopicHistory, name: string): Promise<string | undefined> => {
       const { firstOffset, nextOffset } = topic.now;
-      const got = await world.whileStable(topic, () => download(`${topic.name}/${name}`));
+      const address = world.pick([topic.name, topic.whole.name]);
+      const got = await world.whileStable([topic], () => download(`${address}/${name}`));
       if (got === undefined) return "a request fails, or the topic has changed";
       for (let end = nextOffset; end <= topic.now.nextOffset; end += 1) {
         if (got !== streamIn(topic, name, firstOffset, end)) continue;
         if (got !== "") world.count("stream read");
+        if (got !== "" && topic.partition !== undefined) world.count("stream read from a partition");
         return undefined;
       }
       const expected = streamIn(topic, name, firstOffset, nextOffset);
@@ -93,7 +95,7 @@ export const STREAMS: Feature = {
     const step = async () => {
       const name = world.pick(NAMES);
       const dice = world.integer(1, 100);
-      const topic = world.witness.usable.find((one) => one.name === STREAM_TOPIC);
+      const topic = world.witness.usableNamed(STREAM_TOPIC).find((one) => one.mayHold(name));
       if (dice <= 20) await change(name, "stream created", { method: "PUT", headers: TEXT });
       else if (dice <= 23)
         await change(name, "stream closed", {

@@ -84,11 +84,11 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
     async call({ ledger }, { services }, topic, isAllowed) {
       const sent = ledger.add(topic);
       if (!isAllowed) ledger.refuse(sent);
-      const { firstOffset } = await services.log.produce({
+      const { firstOffset, partition } = await services.log.produce({
         topic,
         records: [{ value: Buffer.from(sent.id) }],
       });
-      ledger.acknowledge(sent, Number(firstOffset));
+      ledger.acknowledge(sent, Number(firstOffset), partition);
     },
   },
   "append to a key": {
@@ -97,7 +97,8 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
     async call({ ledger }, { log }, topic, isAllowed, key) {
       const sent = ledger.add(topic, key);
       if (!isAllowed) ledger.refuse(sent);
-      ledger.acknowledge(sent, (await log.topic(topic).append({ key, value: sent.id })).offset);
+      const { offset, partition } = await log.topic(topic).append({ key, value: sent.id });
+      ledger.acknowledge(sent, offset, partition);
     },
   },
   "delete a key": {
@@ -133,10 +134,9 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
     },
   },
   "read with a ticket": {
-    needs: CONSUME,
-    async call(world, { host, services, tickets }, topic) {
+    ...{ needs: CONSUME, narrow: READ, isKeyed: true },
+    async call(world, { host, services, tickets }, topic, _isAllowed, key) {
       // An earlier ticket may be from a server that has crashed since, and its token may have been revoked.
-      const key = world.pick([...KEYS, "one"]);
       const earlier = tickets.get(`${topic}/${key}`);
       const request = { topic, key, ttl: { seconds: 3_600n } };
       const ticket = earlier ?? (await services.access.createTicket(request)).ticket;
@@ -172,7 +172,7 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
 export const TOKENS: Feature = {
   counts: [
     ...["token created", "token revoked", "revoked token refused", "record followed with a token"],
-    ...["narrow token allowed", "narrow token refused another key"],
+    ...["narrow token allowed", "narrow token refused another key", "narrow token allowed on a partitioned topic"],
     ...Object.keys(OPERATIONS).map((name) => `token may not ${name}`),
     ...Object.entries(OPERATIONS).flatMap(([name, { isHarmful }]) =>
       isHarmful ? [] : [`token may ${name}`],
@@ -290,7 +290,7 @@ async function tryOperation(world: World, holder: Holder): Promise<void> {
   const [name, operation] = world.pick(Object.entries(OPERATIONS));
   const key = operation.isKeyed ? world.pick([OWN_KEY, world.pick(KEYS)]) : "";
   const granted = STANDING_TOPICS.filter((one) => isGranted(holder, operation, one, key));
-  const all = [...STANDING_TOPICS, ...world.witness.usable.map((one) => one.name)];
+  const all = [...STANDING_TOPICS, ...world.witness.usable.map((one) => one.whole.name)];
   const topic = world.pick(granted.length > 0 && world.chance(0.5) ? granted : all);
   const isRevoked = world.nowUs > holder.refusedFromUs;
   const isAllowed = isGranted(holder, operation, topic, key) && !isRevoked;
@@ -305,8 +305,10 @@ async function tryOperation(world: World, holder: Holder): Promise<void> {
   const who = `${isRevoked ? "Revoked" : "The holder of"} ${holder.name} with ${JSON.stringify(holder.grants)}`;
   if (hasSucceeded && !isAllowed) world.report(`${who} could ${name}, on topic ${topic}`);
   if (hasSucceeded) world.count(`token may ${name}`);
-  if (hasSucceeded && !isGranted(holder, { needs: operation.needs }, topic, key))
+  if (hasSucceeded && !isGranted(holder, { needs: operation.needs }, topic, key)) {
     world.count("narrow token allowed");
+    if (world.witness.usableNamed(topic).length > 1) world.count("narrow token allowed on a partitioned topic");
+  }
   if (isDenied && !isRevoked && isGranted(holder, operation, topic, OWN_KEY))
     world.count("narrow token refused another key");
   if (isDenied && !isAllowed)

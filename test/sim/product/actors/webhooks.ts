@@ -2,7 +2,7 @@ import type { ServerConnection } from "../../../../src/cli/server-connection.ts"
 import { WRITER_HEADER } from "../../../../src/topics/server-headers.ts";
 import type { Entry, TopicHistory } from "../history.ts";
 import type { Sent } from "../ledger.ts";
-import { KEYS } from "../topics.ts";
+import { pickTarget } from "../topics.ts";
 import type { Feature, World } from "../world.ts";
 
 /** `orders` stamps its writers, and `accounts` is compacted. */
@@ -25,7 +25,7 @@ interface Sender {
 
 /** Sends events with IDs more than once, from several callers without producers, and checks the stamps of all records. */
 export const WEBHOOKS: Feature = {
-  counts: ["record with an ID appended", "duplicate ID reported", "writer's stamp checked"],
+  counts: ["record with an ID appended", "duplicate ID reported", "duplicate ID reported by a partition", "writer's stamp checked"],
   create(world) {
     const { cluster } = world;
     const admin = cluster.addHost("webhook-1").services(cluster.administratorToken);
@@ -35,8 +35,8 @@ export const WEBHOOKS: Feature = {
     const isOfEvent = (entry: Entry | undefined, { id, sent }: Delivery) =>
       entry?.key === sent.key && deliveries.get(entry.content)?.id === id;
 
-    const newDelivery = (topic: string, writer: string): Delivery => {
-      const sent = world.ledger.add(topic, world.pick(KEYS));
+    const newDelivery = (topic: string, key: string, writer: string): Delivery => {
+      const sent = world.ledger.add(topic, key);
       const delivery = { sent, id: world.pick(IDS), writer };
       deliveries.set(sent.id, delivery);
       sent.condition = (history, offset) => {
@@ -50,14 +50,15 @@ export const WEBHOOKS: Feature = {
 
     const send = async ({ services, writer }: Sender) => {
       const topic = world.pick(TOPICS);
-      const batch = Array.from({ length: world.integer(1, 3) }, () => newDelivery(topic, writer));
+      const { address, keys } = pickTarget(world, topic);
+      const batch = Array.from({ length: world.integer(1, 3) }, () => newDelivery(topic, world.pick(keys), writer));
       const records = batch.map(({ sent }) => ({
         key: Buffer.from(sent.key),
         value: Buffer.from(sent.id),
       }));
       const recordOptions = batch.map(({ id }, index) => ({ index, id }));
       const { value, failure } = await world.attempt(() =>
-        services.log.produce({ topic, records, recordOptions }),
+        services.log.produce({ topic: address, records, recordOptions }),
       );
       if (failure !== undefined) {
         if (!failure.mayBeDone) for (const { sent } of batch) world.ledger.refuse(sent);
@@ -68,16 +69,17 @@ export const WEBHOOKS: Feature = {
         const { sent } = delivery;
         const duplicate = value.duplicateRecords.find((one) => one.index === index);
         if (duplicate === undefined) {
-          world.ledger.acknowledge(sent, next);
+          world.ledger.acknowledge(sent, next, value.partition);
           world.count("record with an ID appended");
           next += 1;
           continue;
         }
         world.ledger.refuse(sent);
         const offset = Number(duplicate.offset);
-        const histories = world.witness.named(topic, sent.sentUs);
+        const histories = world.witness.named(topic, sent.sentUs).filter(({ partition }) => partition === value.partition);
         if (histories.some((history) => mayHave(history, offset, (e) => isOfEvent(e, delivery)))) {
           world.count("duplicate ID reported");
+          if (value.partition !== undefined) world.count("duplicate ID reported by a partition");
         } else {
           world.report(`Record ${sent.id} repeats no ID at offset ${offset} of ${topic}`);
         }
@@ -118,7 +120,7 @@ async function checkStamps(
   topic: TopicHistory,
   deliveries: ReadonlyMap<string, Delivery>,
 ): Promise<void> {
-  if (topic.name !== "orders") return;
+  if (topic.whole.name !== "orders") return;
   const { value } = await world.attempt(() => log.consume({ topic: topic.name }));
   for (const { offset, record } of value?.records ?? []) {
     const stamps = (record?.headers ?? []).filter(({ name }) => name === WRITER_HEADER);
