@@ -29,7 +29,7 @@ test("keyed records pass through 12 partitions and ten workers while the servers
   const flow = new KeyedFlow(() => connect(urls, { timeoutMs: WAIT_MS_MAX }), TOPIC);
   try {
     await succeed(cluster, "topic", "create", TOPIC, `--partitions=${PARTITIONS}`);
-    await cluster.whenSettled();
+    await cluster.whenSettled(WAIT_MS_MAX);
     const beganMs = performance.now();
     const seconds = () => ((performance.now() - beganMs) / 1_000).toFixed(1);
     flow.startWorkers(WORKERS);
@@ -60,11 +60,11 @@ test("keyed records pass through 12 partitions and ten workers while the servers
 
 /** Kills the leader of a partition, which leads others too. It returns after the partition has elected another one. */
 async function killLeader(cluster: ClusterProcesses, partition: number): Promise<void> {
-  const leader = await cluster.leaderOf(`${TOPIC}~${partition}`);
+  const leader = await cluster.leaderOf(`${TOPIC}~${partition}`, WAIT_MS_MAX);
   await leader.kill();
-  await cluster.leaderOf(`${TOPIC}~${partition}`);
+  await cluster.leaderOf(`${TOPIC}~${partition}`, WAIT_MS_MAX);
   await cluster.restart(leader);
-  await cluster.whenSettled();
+  await cluster.whenSettled(WAIT_MS_MAX);
 }
 
 async function drainWhileKilling(cluster: ClusterProcesses): Promise<void> {
