@@ -5,7 +5,13 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { ClusterProcesses } from "./cluster-processes.ts";
 import { releasedExecutable } from "./released-executable.ts";
-import { EXECUTABLE, makeFolder, removeFolder, runCommand, ServerProcess } from "./server-process.ts";
+import {
+  EXECUTABLE,
+  makeFolder,
+  removeFolder,
+  runCommand,
+  ServerProcess,
+} from "./server-process.ts";
 
 // Goal: a version that knows nothing of partitions never takes a part of a topic for the whole, as a client or as a
 // server. Method: released executables work with today's.
@@ -103,7 +109,10 @@ test("a cluster below feature level 9 refuses partitions and wide names", {
       assert.match(text, expected);
     }
     const { topics } = await node.calls.topics.listTopics({});
-    assert.deepEqual(topics.map(({ name }) => name), ["default"]);
+    assert.deepEqual(
+      topics.map(({ name }) => name),
+      ["default"],
+    );
   };
   // A released server must not ignore the setting that it does not know.
   await checkRefused(/^proglog: /);

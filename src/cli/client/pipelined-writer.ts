@@ -65,6 +65,9 @@ export type WriteTarget = Pick<PipelinedWriterOptions, "topicId" | "producer">;
 /** Reasons that refuse a batch and all that follow it, until the target is opened again. */
 const STALE_TARGET: readonly unknown[] = ["TOPIC_REPLACED", "PRODUCER_UNKNOWN"];
 
+/** The producer's state is gone, so the refusal of a repeated batch says nothing about its earlier attempts. */
+const LOST_TARGET: readonly unknown[] = [...STALE_TARGET, "TOPIC_NOT_FOUND", "PARTITION_REQUIRED"];
+
 export interface WriteSummary {
   /** The acknowledged records, including duplicates. */
   records: number;
@@ -408,7 +411,8 @@ export class PipelinedWriter {
   }
 
   #fail(failure: Failure, cause: unknown): void {
-    const refusedCount = isRefusal(failure) ? 1 : 0;
+    const isInDoubt = LOST_TARGET.includes(failure.reason) && this.#producer.mayBeAppended(0);
+    const refusedCount = isRefusal(failure) && !isInDoubt ? 1 : 0;
     const unknown = this.#pending.filter(
       (_, index) => index >= refusedCount && this.#producer.mayBeAppended(index),
     );

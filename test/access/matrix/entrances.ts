@@ -7,14 +7,7 @@ import { ACCESS_RULES } from "../../../src/service/access/rules.ts";
 import { STREAM_VERBS } from "../../../src/streams/stream-server.ts";
 import { SERVICES } from "../../rpc/all-services.ts";
 import { ENCODINGS, GRPC } from "./encodings.ts";
-import {
-  type Fields,
-  HARMLESS_ERRORS,
-  KEY,
-  requestOf,
-  type Scene,
-  SECRET,
-} from "./requests.ts";
+import { type Fields, HARMLESS_ERRORS, KEY, requestOf, type Scene, SECRET } from "./requests.ts";
 import {
   type NarrowRule,
   narrowRuleOf,
@@ -56,7 +49,10 @@ const REFUSAL = /ACCESS_DENIED|CREDENTIALS_|PARTITION_REQUIRED|NOT_LEADER/;
 
 const REFUSALS_WITHIN: Readonly<Record<string, Entrance["refusalIn"]>> = {
   // The subscription ends, and its stream continues. Invalid credentials must not even open the stream.
-  Follow: ({ body }) => /ACCESS_DENIED|CREDENTIALS_MISSING|PARTITION_REQUIRED|NOT_LEADER/.exec(body.toString("latin1"))?.[0],
+  Follow: ({ body }) =>
+    /ACCESS_DENIED|CREDENTIALS_MISSING|PARTITION_REQUIRED|NOT_LEADER/.exec(
+      body.toString("latin1"),
+    )?.[0],
   // The list omits what the caller may not see.
   ListTopics: ({ body }) => (body.includes("guarded") ? undefined : "omitted"),
 };

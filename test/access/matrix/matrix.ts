@@ -143,7 +143,8 @@ export class Matrix {
       const reason = partition === undefined ? partitioned.topic : partitioned.partition;
       const allowed = reason === undefined ? entrance.allowed : new RegExp(`^${reason}$`);
       faults.push(...(await this.#checkPartitionAllowed({ ...named, allowed }, scene)));
-      if (partition === undefined) faults.push(...(await this.#checkForged({ ...named, allowed }, scene)));
+      if (partition === undefined)
+        faults.push(...(await this.#checkForged({ ...named, allowed }, scene)));
     }
     return faults;
   }

@@ -160,5 +160,7 @@ function outcomeOf(
   }
   if (status < 400) return ["ok"];
   const hasReason = headers["content-type"] === "application/json" && body.length > 0;
-  return [hasReason ? (JSON.parse(body.toString()) as { reason: string }).reason : `HTTP ${status}`];
+  return [
+    hasReason ? (JSON.parse(body.toString()) as { reason: string }).reason : `HTTP ${status}`,
+  ];
 }

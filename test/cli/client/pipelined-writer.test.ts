@@ -104,8 +104,8 @@ test("who has nothing to send waits for nobody", async () => {
   assert.equal(writer.summary.records, 4);
 });
 
-/** Takes one batch and ends with an error. */
-function failing(errors: readonly unknown[]): PipelinedWriter {
+/** Takes one batch and ends with an error. If there are several, it has a producer, and retries. */
+function failing(errors: readonly unknown[], clock = new SimClock()): PipelinedWriter {
   const left = [...errors];
   const transport = {
     async stream(...args: readonly unknown[]) {
@@ -115,12 +115,13 @@ function failing(errors: readonly unknown[]): PipelinedWriter {
   };
   return new PipelinedWriter({
     transport: transport as unknown as Transport,
-    clock: new SimClock(),
+    clock,
     random: new SeededRandom(1),
     topic: "orders",
     topicId: 3,
     answerMs: 0,
-    retryMs: 0,
+    retryMs: errors.length > 1 ? 60_000 : 0,
+    ...(errors.length > 1 && { producer: { id: "p", epoch: 1, inFlightMax: 5 } }),
     signal: new AbortController().signal,
   });
 }
@@ -155,4 +156,14 @@ test("what a failed stream says of its batches is known: refused, not appended, 
     const { refused, missing, unknown } = await failureWith(error);
     assert.deepEqual({ refused, missing, unknown }, { ...none, ...expected }, error.message);
   }
+});
+
+test("a batch whose response was lost stays unknown when its topic is gone at the retry", async () => {
+  const clock = new SimClock();
+  const lost = refusal("NO_QUORUM", "", { topic: "orders", outcome: "unknown" });
+  const gone = refusal("TOPIC_NOT_FOUND", "", { topic: "orders", batchNumber: "0" });
+  const writer = failing([lost, gone], clock);
+  await writer.send(BATCH);
+  await clock.advance(5_000);
+  await assert.rejects(writer.finish(), { refused: undefined, unknown: { first: 0, count: 2 } });
 });

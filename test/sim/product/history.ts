@@ -86,7 +86,9 @@ export class TopicHistory {
   static allOf(whole: Layout, createdUs: number): readonly TopicHistory[] {
     const all: TopicHistory[] = [];
     for (let at = 0; at < whole.partitionCount; at += 1)
-      all.push(new TopicHistory(whole, whole.partitionCount === 1 ? undefined : at, all, createdUs));
+      all.push(
+        new TopicHistory(whole, whole.partitionCount === 1 ? undefined : at, all, createdUs),
+      );
     return all;
   }
 

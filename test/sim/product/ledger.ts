@@ -46,7 +46,9 @@ export class Ledger {
     for (const [at, sent] of records.entries()) {
       const later = records.slice(at + 1).filter(({ key }) => key !== "" && key === sent.key);
       sent.condition = (topic, offset) => {
-        const first = topic.between(0, offset).find((one) => later.some(({ id }) => id === one.content));
+        const first = topic
+          .between(0, offset)
+          .find((one) => later.some(({ id }) => id === one.content));
         return first && `after ${describe(first)}, which was sent later`;
       };
     }
@@ -59,7 +61,8 @@ export class Ledger {
   acknowledge(sent: Sent, offset?: number, partition?: number): void {
     sent.outcome = "acknowledged";
     const topics = this.#witness
-.named(sent.topic, sent.sentUs).filter((topic) => offset === undefined || topic.partition === partition);
+      .named(sent.topic, sent.sentUs)
+      .filter((topic) => offset === undefined || topic.partition === partition);
     const isStored = topics.some(({ entries }) => {
       if (offset !== undefined) return entries[offset]?.content === sent.id;
       return entries.some((entry) => entry?.content === sent.id);

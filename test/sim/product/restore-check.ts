@@ -91,7 +91,10 @@ function compare(
   const endOffset = Math.min(nextOffset, endThen);
   const isShort = nextOffset < Math.min(endThen, savedEnd);
   const isEarlier =
-    isShort && restored.partition !== undefined && Number.isFinite(untilUs) && nextOffset >= (earliest?.nextOffset ?? 0);
+    isShort &&
+    restored.partition !== undefined &&
+    Number.isFinite(untilUs) &&
+    nextOffset >= (earliest?.nextOffset ?? 0);
 
   const findProblem = (): string | undefined => {
     const difference = findDifference(source, records, { firstOffset, endOffset });

@@ -17,9 +17,16 @@ const RUN_MS_MAX = 900_000;
 
 /** Modules that the product loads on first use. That takes real time, during which the simulated clock would advance. */
 const LAZY_MODULES = [
-  ...["append-extras", "bulk", "create-topic", "follow", "group", "keys", "schema", ...["appends", "bulk", "keys", "read"].map((name) => `partitioned-${name}`)].map(
-    (name) => `npm/gen/sdk/${name}.js`,
-  ),
+  ...[
+    "append-extras",
+    "bulk",
+    "create-topic",
+    "follow",
+    "group",
+    "keys",
+    "schema",
+    ...["appends", "bulk", "keys", "read"].map((name) => `partitioned-${name}`),
+  ].map((name) => `npm/gen/sdk/${name}.js`),
   "src/archive/folder-store.ts",
 ];
 

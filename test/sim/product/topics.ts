@@ -48,7 +48,9 @@ export function newRecords(world: World, topic: string, countMax: number, keys =
  * to one partition, except now and then.
  */
 export function pickTarget(world: World, topic: string): { address: string; keys: string[] } {
-  const candidates = world.witness.usableNamed(topic).filter((one) => KEYS.some((key) => one.mayHold(key)));
+  const candidates = world.witness
+    .usableNamed(topic)
+    .filter((one) => KEYS.some((key) => one.mayHold(key)));
   if (candidates.length === 0) return { address: topic, keys: KEYS };
   const one = world.pick(candidates);
   return {

@@ -152,7 +152,8 @@ export class Witness {
       const other = topic.siblings.find(
         (one) => one !== topic && one.entries.some((old) => old && keyOf(old) === keyOf(entry)),
       );
-      if (other !== undefined) this.#report(`${topic} has ${describe(entry)}, and ${other} has that key`);
+      if (other !== undefined)
+        this.#report(`${topic} has ${describe(entry)}, and ${other} has that key`);
     }
   }
 

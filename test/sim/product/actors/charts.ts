@@ -22,7 +22,11 @@ export const CHARTS: Feature = {
       const request = { topic, group: GROUP, includeLagHistory: true, includePartitions: true };
       const { value } = await world.attempt(() => admin.groups.getGroup(request));
       const lags = value?.lagHistory?.samples.flatMap(({ lagRecords }) => lagRecords ?? []) ?? [];
-      const recordsMax = Math.max(...world.witness.named(topic).map(({ siblings }) => siblings.reduce((sum, { now }) => sum + now.nextOffset, 0)));
+      const recordsMax = Math.max(
+        ...world.witness
+          .named(topic)
+          .map(({ siblings }) => siblings.reduce((sum, { now }) => sum + now.nextOffset, 0)),
+      );
       if (lags.some((lag) => lag > recordsMax)) {
         world.report(`Topic ${topic} never had over ${recordsMax} records, but a lag of ${lags}`);
       }

@@ -36,22 +36,31 @@ async function transact(world: World, topic: Topic): Promise<void> {
   const partition = parsePartitionName(target.address)?.partition;
   let decided: Sent[] = [];
   const { value, failure } = await world.attempt(() =>
-    topic.transact(keys, async (records) => {
-      // The client asks again only when the decision before was refused.
-      for (const sent of decided) world.ledger.refuse(sent);
-      if (decided.length > 0) world.count("transact retried after a conflict");
-      decided = keys.map((key, at) => {
-        const [sent, record] = [world.ledger.add(topic.name, key), records[at]];
-        sent.condition = (history, offset) =>
-          findChange(history, offset, key, record && fromClient(record));
-        return sent;
-      });
-      await world.sleep(0, 300);
-      return decided.map(({ key, id }) => ({ key, value: id }));
-    }, { partition }),
+    topic.transact(
+      keys,
+      async (records) => {
+        // The client asks again only when the decision before was refused.
+        for (const sent of decided) world.ledger.refuse(sent);
+        if (decided.length > 0) world.count("transact retried after a conflict");
+        decided = keys.map((key, at) => {
+          const [sent, record] = [world.ledger.add(topic.name, key), records[at]];
+          sent.condition = (history, offset) =>
+            findChange(history, offset, key, record && fromClient(record));
+          return sent;
+        });
+        await world.sleep(0, 300);
+        return decided.map(({ key, id }) => ({ key, value: id }));
+      },
+      { partition },
+    ),
   );
   for (const [at, sent] of decided.entries()) {
-    if (value !== undefined) world.ledger.acknowledge(sent, (value.firstOffset ?? 0) + at, value.partitions?.[0]?.partition);
+    if (value !== undefined)
+      world.ledger.acknowledge(
+        sent,
+        (value.firstOffset ?? 0) + at,
+        value.partitions?.[0]?.partition,
+      );
     else if (!failure.mayBeDone) world.ledger.refuse(sent);
   }
   if (value !== undefined) world.count("transact committed");
@@ -82,7 +91,9 @@ async function appendAt(world: World, topic: Topic): Promise<void> {
     offset >= ifNextOffset && history.between(ifNextOffset, offset).length === 0
       ? undefined
       : `although ifNextOffset was ${ifNextOffset}`;
-  const { value, failure } = await world.attempt(() => topic.append(sent.id, { ifNextOffset, partition }));
+  const { value, failure } = await world.attempt(() =>
+    topic.append(sent.id, { ifNextOffset, partition }),
+  );
   if (value !== undefined) {
     world.ledger.acknowledge(sent, value.offset, value.partition);
     world.count("ifNextOffset held");

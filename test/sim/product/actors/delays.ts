@@ -6,7 +6,11 @@ const encoder = new TextEncoder();
 
 /** Appends delayed records. Each is released once and not early; the actor of the groups checks that members get it. */
 export const DELAYS: Feature = {
-  counts: ["delayed record acknowledged", "delayed record released", "delayed record released in a partition"],
+  counts: [
+    "delayed record acknowledged",
+    "delayed record released",
+    "delayed record released in a partition",
+  ],
   create(world) {
     const { log } = world.cluster.addHost("delays").services(world.cluster.administratorToken);
     /** By ID: the earliest time at which the record may be released. */
@@ -46,7 +50,8 @@ export const DELAYS: Feature = {
         log.produce({ topic: address, records, recordOptions }),
       );
       for (const [at, sent] of batch.entries()) {
-        if (value !== undefined) world.ledger.acknowledge(sent, Number(value.firstOffset) + at, value.partition);
+        if (value !== undefined)
+          world.ledger.acknowledge(sent, Number(value.firstOffset) + at, value.partition);
         else if (!failure.mayBeDone) world.ledger.refuse(sent);
       }
       if (value !== undefined) world.count("delayed record acknowledged");

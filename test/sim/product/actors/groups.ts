@@ -11,7 +11,12 @@ export const GROUP_TOPICS = ["orders", "accounts"];
  * The group finishes a record, and delivers the next one of its key, only after a member has handled it.
  */
 export const GROUPS: Feature = {
-  counts: ["group record handled", "group record retried", "group caught up", "group record of a partition handled"],
+  counts: [
+    "group record handled",
+    "group record retried",
+    "group caught up",
+    "group record of a partition handled",
+  ],
   create(world) {
     const host = world.cluster.addHost("worker");
     const handled = new Set<string>();
@@ -31,11 +36,14 @@ export const GROUPS: Feature = {
         isSame(entry, topic.deliveredBetween(entry.offset, entry.offset + 1)[0]);
       const topics = world.witness.named(name).filter(isOfTopic);
       const isInOrder = (topic: TopicHistory) =>
-        entry.key === "" || unhandledBelow(topic, entry.offset).every(({ key }) => key !== entry.key);
+        entry.key === "" ||
+        unhandledBelow(topic, entry.offset).every(({ key }) => key !== entry.key);
       if (topics.length === 0) {
         world.report(`Group ${GROUP} got ${describe(entry)}, which topic ${name} never had`);
       } else if (!topics.some(isInOrder)) {
-        world.report(`Group ${GROUP} got ${describe(entry)} of ${topics} before an earlier record of its key`);
+        world.report(
+          `Group ${GROUP} got ${describe(entry)} of ${topics} before an earlier record of its key`,
+        );
       }
       await world.sleep(0, 30);
       if (attempt === 1 && world.chance(0.05)) throw new Error("The handler fails");

@@ -16,7 +16,12 @@ interface StoppedReplica extends Pick<Moment, "firstOffset" | "nextOffset"> {
 
 /** Stops a server, and runs `proglog log import` on the directory of one of its topics. */
 export const IMPORTS: Feature = {
-  counts: ["import", "import of a compacted topic", "import of streams", "import into a partitioned topic"],
+  counts: [
+    "import",
+    "import of a compacted topic",
+    "import of streams",
+    "import into a partitioned topic",
+  ],
   create(world) {
     const host = world.cluster.addHost("import");
     const admin = host.services(world.cluster.administratorToken);
@@ -105,17 +110,18 @@ function findImportDifference(
   const isState = ({ key }: Entry) => key.startsWith(STATE_PREFIX);
   const matched = originals.filter(isState);
   for (const partition of imported.siblings) {
-  let offset = firstOffset;
-  for (const entry of partition.between(0, partition.now.nextOffset)) {
-    if (isState(entry)) continue;
-    const original = originals.find(
-      (one) => one.offset >= offset && one.content === entry.content && one.key === entry.key,
-    );
-    if (original === undefined)
-      return `the source does not have ${describe(entry)} from offset ${offset} on`;
-    matched.push({ ...entry, offset: original.offset, timeUs: original.timeUs });
-    offset = original.offset + 1;
-  }}
+    let offset = firstOffset;
+    for (const entry of partition.between(0, partition.now.nextOffset)) {
+      if (isState(entry)) continue;
+      const original = originals.find(
+        (one) => one.offset >= offset && one.content === entry.content && one.key === entry.key,
+      );
+      if (original === undefined)
+        return `the source does not have ${describe(entry)} from offset ${offset} on`;
+      matched.push({ ...entry, offset: original.offset, timeUs: original.timeUs });
+      offset = original.offset + 1;
+    }
+  }
   matched.sort((left, right) => left.offset - right.offset);
   return findDifference(source, matched, { firstOffset, endOffset });
 }

@@ -3,7 +3,10 @@ import type { Feature } from "../world.ts";
 
 /** Trims and updates topics, and deletes and creates them again while applications keep running. */
 export const OPERATOR: Feature = {
-  counts: [...["topic trimmed", "partition trimmed", "partitioned topic updated"], ...["topic created again", "topic created again with another partition count"]],
+  counts: [
+    ...["topic trimmed", "partition trimmed", "partitioned topic updated"],
+    ...["topic created again", "topic created again with another partition count"],
+  ],
   create(world) {
     const admin = world.cluster.addHost("operator").services(world.cluster.administratorToken);
     const pickTopic = () => {
@@ -25,7 +28,8 @@ export const OPERATOR: Feature = {
       const { failure } = await world.attempt(() => admin.topics.trimTopic(request));
       if (failure !== undefined) return;
       if (topic.now.firstOffset < before) world.report(`${topic} was not trimmed to ${before}`);
-      else if (before > firstOffset) world.count(`${topic.partition === undefined ? "topic" : "partition"} trimmed`);
+      else if (before > firstOffset)
+        world.count(`${topic.partition === undefined ? "topic" : "partition"} trimmed`);
     };
     /** No record comes near this limit. Each update has a new value. */
     let maxRecordBytes = 100_000;
@@ -37,9 +41,16 @@ export const OPERATOR: Feature = {
       const request = { topic: name, topicId: BigInt(id), settings: { maxRecordBytes } };
       const { failure } = await world.attempt(() => admin.topics.updateTopic(request));
       const changed = topic.siblings.filter((one) => one.recordLimits.has(maxRecordBytes));
-      if (failure === undefined ? changed.length < topic.siblings.length : !failure.mayBeDone && changed.length > 0) {
-        world.report(`An update of ${name} has changed [${changed}], with the result ${failure?.message ?? "ok"}`);
-      } else if (failure === undefined && topic.partition !== undefined) world.count("partitioned topic updated");
+      if (
+        failure === undefined
+          ? changed.length < topic.siblings.length
+          : !failure.mayBeDone && changed.length > 0
+      ) {
+        world.report(
+          `An update of ${name} has changed [${changed}], with the result ${failure?.message ?? "ok"}`,
+        );
+      } else if (failure === undefined && topic.partition !== undefined)
+        world.count("partitioned topic updated");
     };
     const createAgain = async () => {
       const topic = pickTopic();

@@ -91,7 +91,8 @@ function noteOutcomes(
   records: readonly Sent[],
   { exitCode, messages }: CommandResult,
 ): void {
-  if (exitCode === 0 && /in \d+ partitions/.test(messages)) world.count("produce to several partitions");
+  if (exitCode === 0 && /in \d+ partitions/.test(messages))
+    world.count("produce to several partitions");
   const [, stop] = /The command stopped after line (\d+)/.exec(messages) ?? [];
   if (stop !== undefined) {
     notePartitionOutcomes(world, records, messages, Number(stop));

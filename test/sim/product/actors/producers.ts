@@ -65,7 +65,9 @@ async function append(world: World, topic: Topic, sent: Sent): Promise<string | 
   const partition = isChosen ? world.pick(usable).partition : undefined;
   if (isChosen) {
     sent.condition = (history) =>
-      (history.partition ?? 0) === partition ? undefined : `which was sent to partition ${partition}`;
+      (history.partition ?? 0) === partition
+        ? undefined
+        : `which was sent to partition ${partition}`;
   }
   const { value, failure } = await world.attempt(() => topic.append(toRecord(sent), { partition }));
   if (failure !== undefined) {
@@ -75,7 +77,8 @@ async function append(world: World, topic: Topic, sent: Sent): Promise<string | 
     return failure.message;
   }
   world.ledger.acknowledge(sent, value.offset, value.partition);
-  if (value.partition !== undefined) world.count(`append to a ${isChosen ? "chosen " : ""}partition`);
+  if (value.partition !== undefined)
+    world.count(`append to a ${isChosen ? "chosen " : ""}partition`);
   world.count(sent.isDeletion ? "tombstone acknowledged" : "append acknowledged");
   if (world.witness.named(topic.name).filter(({ isFirst }) => isFirst).length > 1)
     world.count("append by an old client to a replaced topic");
@@ -88,7 +91,12 @@ async function appendAll(world: World, topic: Topic): Promise<void> {
   const { value, failure } = await world.attempt(() => topic.appendAll(records.map(toRecord)));
   const count = failure === undefined ? records.length : ((failure as LogError).appendedCount ?? 0);
   for (const [at, sent] of records.entries()) {
-    if (at < count) world.ledger.acknowledge(sent, at === 0 ? value?.firstOffset : undefined, value?.partitions?.[0]?.partition);
+    if (at < count)
+      world.ledger.acknowledge(
+        sent,
+        at === 0 ? value?.firstOffset : undefined,
+        value?.partitions?.[0]?.partition,
+      );
     else if (failure?.mayBeDone === false) world.ledger.refuse(sent);
   }
   if (failure === undefined) world.count("appendAll acknowledged");

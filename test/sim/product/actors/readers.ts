@@ -22,7 +22,12 @@ export const READERS: Feature = {
       "latest values read",
       "record followed",
     ],
-    ...["read of one key", "merged read", "merged read resumed from a cursor", "read of one partition"],
+    ...[
+      "read of one key",
+      "merged read",
+      "merged read resumed from a cursor",
+      "read of one partition",
+    ],
     ...["record of a partition followed", "latest values searched in all partitions"],
   ],
   create(world) {
@@ -95,7 +100,8 @@ async function readAll(
   if (result === undefined || result.failure) return result?.failure.message ?? UNSTABLE;
   const { key } = selection;
   const stray = read.find((one) => !topics.some(({ partition }) => partition === one.partition));
-  if (stray !== undefined) world.report(`A read of [${topics}] has a record of partition ${stray.partition}`);
+  if (stray !== undefined)
+    world.report(`A read of [${topics}] has a record of partition ${stray.partition}`);
   for (const [at, topic] of topics.entries()) {
     const { firstOffset, nextOffset } = moments[at] ?? assert.fail();
     const records = read.filter(({ partition }) => partition === topic.partition).map(fromClient);
@@ -136,7 +142,9 @@ async function searchLatest(
   const newer = before.find(({ timeUs }) => timeUs > (found?.timeUs ?? 0));
   if (newer !== undefined || (record !== undefined && found === undefined)) {
     const got = record && describe(fromClient(record));
-    world.report(`The latest record of key ${key} in ${whole.name} is ${got}, expected ${newer && describe(newer)}`);
+    world.report(
+      `The latest record of key ${key} in ${whole.name} is ${got}, expected ${newer && describe(newer)}`,
+    );
   } else if (found !== undefined) world.count("latest values searched in all partitions");
   return undefined;
 }
@@ -238,11 +246,17 @@ async function follow(world: World, log: Log, name: string): Promise<void> {
         world.witness
           .named(name, sinceUs)
           .filter(({ isFirst }) => isFirst)
-          .map(({ siblings }) => new Map(siblings.map((one) => [one, { offset: one.now.nextOffset, isExact: false }])));
+          .map(
+            ({ siblings }) =>
+              new Map(siblings.map((one) => [one, { offset: one.now.nextOffset, isExact: false }])),
+          );
       const differences = before.map((candidate) => advance(candidate, record));
       candidates = before.filter((_, at) => differences[at] === undefined);
-      if (candidates.length === 0) world.report(`Following ${name} is wrong: ${differences.join("; ")}`);
-      world.count(record.partition === undefined ? "record followed" : "record of a partition followed");
+      if (candidates.length === 0)
+        world.report(`Following ${name} is wrong: ${differences.join("; ")}`);
+      world.count(
+        record.partition === undefined ? "record followed" : "record of a partition followed",
+      );
     };
     await world.attempt(async () => {
       for (let from = "end", isStopped = true; isStopped; ) {

@@ -60,7 +60,12 @@ export const RESTORES: Feature = {
       const anyUs = world.integer(topic.createdUs, Math.min(topic.deletedUs, world.nowUs));
       const untilUs = world.pick([latest, latest, byUs, byUs, anyUs]);
       if (world.chance(0.1)) return { dir, name: undefined, copy: undefined, untilUs };
-      return { dir, name: topic.whole.name, copy: world.chance(0.55) ? newCopy() : undefined, untilUs };
+      return {
+        dir,
+        name: topic.whole.name,
+        copy: world.chance(0.55) ? newCopy() : undefined,
+        untilUs,
+      };
     };
 
     const count = (
@@ -80,7 +85,8 @@ export const RESTORES: Feature = {
       if (topic.isCompacted) world.count(`restore of a compacted topic${until}`);
       if (topic.partition !== undefined) world.count(`restore of a partitioned topic${until}`);
       if (groups.size > 0) world.count("restore of a group");
-      const isBetween = ({ whole }: TopicHistory) => whole.id > source.whole.id && whole.id < topic.whole.id;
+      const isBetween = ({ whole }: TopicHistory) =>
+        whole.id > source.whole.id && whole.id < topic.whole.id;
       if (world.witness.named(source.whole.name).some(isBetween)) {
         world.count("restore of an older topic of the name");
       }
@@ -116,7 +122,7 @@ export const RESTORES: Feature = {
           records,
           request,
           world.witness.named(name ?? topic.whole.name),
- others,
+          others,
         );
         const { source, endOffset, difference } = verdict;
         verdicts.set(topic, verdict);

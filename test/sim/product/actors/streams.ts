@@ -84,7 +84,8 @@ export const STREAMS: Feature = {
       for (let end = nextOffset; end <= topic.now.nextOffset; end += 1) {
         if (got !== streamIn(topic, name, firstOffset, end)) continue;
         if (got !== "") world.count("stream read");
-        if (got !== "" && topic.partition !== undefined) world.count("stream read from a partition");
+        if (got !== "" && topic.partition !== undefined)
+          world.count("stream read from a partition");
         return undefined;
       }
       const expected = streamIn(topic, name, firstOffset, nextOffset);

@@ -172,7 +172,11 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
 export const TOKENS: Feature = {
   counts: [
     ...["token created", "token revoked", "revoked token refused", "record followed with a token"],
-    ...["narrow token allowed", "narrow token refused another key", "narrow token allowed on a partitioned topic"],
+    ...[
+      "narrow token allowed",
+      "narrow token refused another key",
+      "narrow token allowed on a partitioned topic",
+    ],
     ...Object.keys(OPERATIONS).map((name) => `token may not ${name}`),
     ...Object.entries(OPERATIONS).flatMap(([name, { isHarmful }]) =>
       isHarmful ? [] : [`token may ${name}`],
@@ -307,7 +311,8 @@ async function tryOperation(world: World, holder: Holder): Promise<void> {
   if (hasSucceeded) world.count(`token may ${name}`);
   if (hasSucceeded && !isGranted(holder, { needs: operation.needs }, topic, key)) {
     world.count("narrow token allowed");
-    if (world.witness.usableNamed(topic).length > 1) world.count("narrow token allowed on a partitioned topic");
+    if (world.witness.usableNamed(topic).length > 1)
+      world.count("narrow token allowed on a partitioned topic");
   }
   if (isDenied && !isRevoked && isGranted(holder, operation, topic, OWN_KEY))
     world.count("narrow token refused another key");

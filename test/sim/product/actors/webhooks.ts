@@ -25,7 +25,12 @@ interface Sender {
 
 /** Sends events with IDs more than once, from several callers without producers, and checks the stamps of all records. */
 export const WEBHOOKS: Feature = {
-  counts: ["record with an ID appended", "duplicate ID reported", "duplicate ID reported by a partition", "writer's stamp checked"],
+  counts: [
+    "record with an ID appended",
+    "duplicate ID reported",
+    "duplicate ID reported by a partition",
+    "writer's stamp checked",
+  ],
   create(world) {
     const { cluster } = world;
     const admin = cluster.addHost("webhook-1").services(cluster.administratorToken);
@@ -51,7 +56,9 @@ export const WEBHOOKS: Feature = {
     const send = async ({ services, writer }: Sender) => {
       const topic = world.pick(TOPICS);
       const { address, keys } = pickTarget(world, topic);
-      const batch = Array.from({ length: world.integer(1, 3) }, () => newDelivery(topic, world.pick(keys), writer));
+      const batch = Array.from({ length: world.integer(1, 3) }, () =>
+        newDelivery(topic, world.pick(keys), writer),
+      );
       const records = batch.map(({ sent }) => ({
         key: Buffer.from(sent.key),
         value: Buffer.from(sent.id),
@@ -76,7 +83,9 @@ export const WEBHOOKS: Feature = {
         }
         world.ledger.refuse(sent);
         const offset = Number(duplicate.offset);
-        const histories = world.witness.named(topic, sent.sentUs).filter(({ partition }) => partition === value.partition);
+        const histories = world.witness
+          .named(topic, sent.sentUs)
+          .filter(({ partition }) => partition === value.partition);
         if (histories.some((history) => mayHave(history, offset, (e) => isOfEvent(e, delivery)))) {
           world.count("duplicate ID reported");
           if (value.partition !== undefined) world.count("duplicate ID reported by a partition");
