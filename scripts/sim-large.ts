@@ -1,7 +1,9 @@
 /**
  * Simulates a large cluster through adding, draining and losing servers, and prints a line of JSON for each step.
  *
- *   node scripts/sim-large.ts [--machines 10] [--servers-per-machine 5] [--topics 5] [--partitions 1000] [--seed 1]
+ *   bun scripts/sim-large.ts [--machines 10] [--servers-per-machine 5] [--topics 5] [--partitions 1000] [--seed 1]
+ *
+ * It needs Bun: at this size, Node.js spends most of its time collecting garbage.
  */
 import { parseArgs } from "node:util";
 import { runLargeCluster } from "../test/sim/large-cluster.ts";

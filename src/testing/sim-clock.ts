@@ -1,18 +1,12 @@
 import type { Clock } from "../base/environment.ts";
-import { firstNotBefore } from "../base/search.ts";
-
-interface Timer {
-  readonly atMs: number;
-  readonly callback: () => void;
-}
+import { TimerQueue } from "./timer-queue.ts";
 
 /** 2026-01-01 00:00:00 UTC. */
 const WALL_START_US = 1_767_225_600_000_000;
 
 /** A clock that tests advance. */
 export class SimClock implements Clock {
-  /** Those that have neither fired nor been cancelled, in order of time and then of scheduling. */
-  readonly #timers: Timer[] = [];
+  readonly #timers = new TimerQueue();
   #nowMs = 0;
   #wallOffsetUs = WALL_START_US;
 
@@ -25,20 +19,13 @@ export class SimClock implements Clock {
   }
 
   schedule(delayMs: number, callback: () => void): () => void {
-    const atMs = this.#nowMs + Math.max(0, delayMs);
-    const timer = { atMs, callback };
-    const timers = this.#timers;
-    const place = firstNotBefore(0, timers.length, (at) => (timers[at]?.atMs ?? 0) <= atMs);
-    timers.splice(place, 0, timer);
-    return () => {
-      const at = timers.indexOf(timer);
-      if (at >= 0) timers.splice(at, 1);
-    };
+    const timer = this.#timers.add(this.#nowMs + Math.max(0, delayMs), callback);
+    return () => this.#timers.remove(timer);
   }
 
   /** Timers that have neither fired nor been cancelled. */
   get timerCount(): number {
-    return this.#timers.length;
+    return this.#timers.size;
   }
 
   /**
@@ -50,7 +37,7 @@ export class SimClock implements Clock {
   async advance(durationMs: number): Promise<void> {
     const endMs = this.#nowMs + durationMs;
     await settle();
-    while ((this.#timers[0]?.atMs ?? Number.POSITIVE_INFINITY) <= endMs) {
+    while ((this.#timers.first?.atMs ?? Number.POSITIVE_INFINITY) <= endMs) {
       this.next();
       await settle();
     }
@@ -59,8 +46,9 @@ export class SimClock implements Clock {
 
   /** Goes on to the next timer, and calls it. */
   next(): void {
-    const timer = this.#timers.shift();
+    const timer = this.#timers.first;
     if (timer === undefined) return;
+    this.#timers.remove(timer);
     this.#nowMs = timer.atMs;
     timer.callback();
   }

@@ -119,6 +119,8 @@ class LargeCluster {
   }
 
   async start(name: string): Promise<void> {
+    // A write that was in progress when the server was killed has failed.
+    this.several.server(name).failures.length = 0;
     const node = await this.several.start(name, { address: name, settings: SETTINGS });
     this.#counts.add(node.work.raft.counts);
   }
