@@ -397,7 +397,7 @@ export class CatalogueState {
 
   /** The partitions of all topics, in name order (by UTF-16 units, which for names is byte order). */
   entries(): readonly CatalogueEntry[] {
-    return this.#topics.list({ limit: this.#topics.size });
+    return this.#topics.all();
   }
 
   /** Entries whose names begin with `prefix` and come after `after`, at most `limit`. */

@@ -54,6 +54,8 @@ export class TopicTable {
   /** By node: replicas that are wanted there. */
   readonly #replicaCounts = new Map<string, number>();
   #encodedBytes = 0;
+  /** See {@link all}; undefined after a change. */
+  #all: readonly CatalogueEntry[] | undefined;
 
   get size(): number {
     return this.#topics.size;
@@ -101,6 +103,12 @@ export class TopicTable {
   }
 
   /** In name order. */
+  all(): readonly CatalogueEntry[] {
+    this.#all ??= this.list({ limit: this.size });
+    return this.#all;
+  }
+
+  /** In name order. */
   list(options: TopicFilter): CatalogueEntry[] {
     return this.#names.page(options).flatMap((name) => this.#topics.get(name) ?? []);
   }
@@ -138,6 +146,7 @@ export class TopicTable {
   }
 
   #count(entry: CatalogueEntry, change: 1 | -1): void {
+    this.#all = undefined;
     TOPIC_ENTRY.write(MEASURED.reset(), entry);
     this.#encodedBytes += change * MEASURED.bytes.length;
     for (const { nodeId } of entry.replicas) {

@@ -43,7 +43,7 @@ export class OpenSegments {
     this.#segments.delete(segment);
     this.#segments.set(segment, sync);
     if (this.#segments.size <= this.#max) return;
-    this.#shrinking ??= this.#shrink().finally(() => {
+    this.#shrinking ??= this.shrink().finally(() => {
       this.#shrinking = undefined;
     });
   }
@@ -101,7 +101,8 @@ export class OpenSegments {
     this.#segments.delete(segment);
   }
 
-  async #shrink(): Promise<void> {
+  /** Closes segments until not too many are open. Several calls work side by side. */
+  async shrink(): Promise<void> {
     // Those that are written to all the time stay open: each is tried once.
     let left = this.#segments.size;
     for (const [segment, sync] of this.#segments) {

@@ -142,3 +142,28 @@ test("pages of replicas are those of all topics in order, and look only at their
 function factorOf(name: string): number {
   return name.startsWith("many") ? 1 : 3;
 }
+
+test("a start after a kill keeps few files open, however many partitions it truncates", async () => {
+  const settings = { ...LONG_JOURNAL, openSegmentsMax: 4 };
+  const life = await startNode({ settings });
+  const created = life.node.topics.create("events", { partitions: 100 });
+  await life.clock.advance(1_000);
+  await created;
+  for (let at = 0; at < 100; at += 1) {
+    await life.node.topics.topic(`events~${at}`).produce({ records: texts("x") });
+  }
+  await life.clock.advance(1_000);
+  const fs = life.fs.reopen();
+  let [open, most] = [0, 0];
+  fs.onStep((_step, op, path) => {
+    if (!path.endsWith(".log") || !path.startsWith("topics/")) return;
+    if (op === "open") open += 1;
+    if (op === "close") open -= 1;
+    most = Math.max(most, open);
+  });
+  const next = await startNode({ fs, seed: 2, settings });
+  await next.clock.advance(1_000);
+  assert.equal(next.node.topics.topic("events~99").status().nextOffset, 1);
+  assert.ok(most <= 40, `${most} segments were open`);
+  await next.node.close();
+});

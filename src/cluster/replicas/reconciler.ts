@@ -182,6 +182,8 @@ export class Reconciler {
         const partition = await openTopic(context, topic);
         this.#adopt(topic, partition);
         partitions.push(partition);
+        // A log that was truncated stays open until it is synced.
+        await context.openSegments.shrink();
       } catch (error) {
         if (!listener.contain(error, topic.id)) this.#setAside(topic, unlessDamaged(error, topic));
       }

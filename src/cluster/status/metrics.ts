@@ -307,11 +307,11 @@ function readServers({ cluster, work }: MeasuredNode): readonly Reading[] {
   return readings;
 }
 
-/** By server. Partitions that are quiesced need not be asked: there everybody has everything. */
+/** By server. A quiesced partition need not be asked, unless it has quiesced without a server that is down. */
 function peerLags({ raft: node, replicas }: NodeWork): ReadonlyMap<string, number> {
   const lags = new Map<string, number>();
   for (const { raft } of replicas.all()) {
-    if (raft.role !== "leader" || !node.isAwake(raft)) continue;
+    if (raft.role !== "leader" || !(node.isAwake(raft) || node.isAwaiting(raft))) continue;
     const status = raft.status();
     for (const { match, replicaId } of status?.progress ?? []) {
       const nodeId = node.nodeOf(raft.partitionId, replicaId);
