@@ -10,7 +10,7 @@ const PARTITIONS = 16;
 const IN_FLIGHT = 32;
 const BATCH_RECORDS = [10, 100, 1_000];
 const VALUE = new Uint8Array(100);
-const WARM_SECONDS = 1;
+const WARM_SECONDS = 3;
 
 /** One server gets the same batches of keyed records, either in one topic or each in the partition of its keys. */
 export async function measureBatches(bench: Bench, options: LoadOptions): Promise<void> {

@@ -2,10 +2,11 @@
  * What partitions cost, and how evenly they spread the work. docs/operations/sizing.md has the results. Linux only.
  *
  *   node bench/partitions/run.ts [--parts batches,shares,many] [--runtime bun] [--rounds 3] [--seconds 3]
- *     [--rate 20000] [--partitions 10000]
+ *     [--rate 24000] [--partitions 10000]
  *
  * - batches: one server gets batches for 1 and for 16 partitions. `cpuToOne` is the ratio of the CPU time per record.
  * - shares: the client library appends `--rate` keyed records per second to 12 partitions, on 3 and on 6 servers.
+ *   `cpuOffPercent` and `diskOffPercent` are the largest deviations from an equal share.
  * - many: three servers with `--partitions` partitions are idle, lose a server, and get it back.
  *
  * Prints JSON lines.
@@ -24,7 +25,7 @@ const { values } = parseArgs({
     runtime: { type: "string", default: "bun" },
     rounds: { type: "string", default: "3" },
     seconds: { type: "string", default: "3" },
-    rate: { type: "string", default: "20000" },
+    rate: { type: "string", default: "24000" },
     partitions: { type: "string", default: "10000" },
   },
 });
