@@ -35,6 +35,9 @@ const STALL_MS = 500;
 /** A partition may lack the group for this long, while it is being created. Then the worker fails. */
 const MISSING_MS_MAX = 30_000;
 
+/** A leader that responds late is taken to be busy, until that has lasted this long. */
+const BUSY_MS_MAX = 2_000;
+
 export interface UnavailablePartition {
   readonly partition: number;
   readonly reason: string;
@@ -79,8 +82,10 @@ interface Partition<R extends Delivered> {
   /** The number of its calls of Receive that are in flight, and that have given up their slots. */
   receiving: number;
   stalled: number;
-  /** When it became unavailable, by the monotonic clock. */
+  /** Since when the polls have listed it as unavailable, by the monotonic clock. */
   unavailableMs: number | undefined;
+  /** It is listed as unavailable, and its leader is not merely busy. */
+  isDown: boolean;
   /** Its last Receive was empty, although it was reported as unavailable. */
   wasTried: boolean;
 }
@@ -195,16 +200,19 @@ class Scheduler<R extends Delivered> {
     const nowMs = this.#options.clock.monotonicMs();
     const indexes = new Set(unavailable.map(({ partition }) => partition));
     for (const partition of this.#partitions.values()) {
-      if (!indexes.has(partition.index)) partition.unavailableMs = undefined;
+      if (indexes.has(partition.index)) continue;
+      partition.unavailableMs = undefined;
+      partition.isDown = false;
     }
-    const news = unavailable.filter(
-      (one) => this.#partition(one.partition).unavailableMs === undefined,
-    );
-    for (const { partition: index, reason } of unavailable) {
-      const partition = this.#partition(index);
+    const news: UnavailablePartition[] = [];
+    for (const one of unavailable) {
+      const partition = this.#partition(one.partition);
       partition.unavailableMs ??= nowMs;
-      const isMissing =
-        reason === "GROUP_NOT_FOUND" && nowMs - partition.unavailableMs >= MISSING_MS_MAX;
+      const elapsedMs = nowMs - partition.unavailableMs;
+      if (one.reason === "DEADLINE_EXCEEDED" && elapsedMs < BUSY_MS_MAX && !isOver) continue;
+      if (!partition.isDown) news.push(one);
+      partition.isDown = true;
+      const isMissing = one.reason === "GROUP_NOT_FOUND" && elapsedMs >= MISSING_MS_MAX;
       if (isMissing || (isOver && !partition.wasTried)) this.#queue.add(partition);
       else this.#queue.delete(partition);
     }
@@ -244,7 +252,7 @@ class Scheduler<R extends Delivered> {
       // Turns that wait for a slot must end too.
       this.#advance();
       // If this fails nothing is lost: the lease ends, and the records are delivered again.
-      await member.close().catch(() => {});
+      if (!partition.isDown) await member.close().catch(() => {});
     }
   }
 
@@ -272,7 +280,7 @@ class Scheduler<R extends Delivered> {
     try {
       const delivery = await member.receive(wanted, 0);
       if (delivery === undefined) this.#queue.delete(partition);
-      partition.wasTried = delivery === undefined && partition.unavailableMs !== undefined;
+      partition.wasTried = delivery === undefined && partition.isDown;
       return delivery;
     } finally {
       cancel();
@@ -297,7 +305,7 @@ class Scheduler<R extends Delivered> {
   #partition(index: number): Partition<R> {
     const partition = this.#partitions.get(index) ?? {
       ...{ index, idle: [], memberCount: 0, receiving: 0, stalled: 0 },
-      ...{ unavailableMs: undefined, wasTried: false },
+      ...{ unavailableMs: undefined, isDown: false, wasTried: false },
     };
     this.#partitions.set(index, partition);
     return partition;
@@ -307,8 +315,10 @@ class Scheduler<R extends Delivered> {
     // Only the poll reports a lost connection, and a partition reports nothing but that it is unavailable.
     const { onLost, onResumed, ...options } = this.#options;
     partition.memberCount += 1;
+    // The last try at a partition that is down has already waited for a leader when it fails.
+    const waitsForServer = !(options.endsWhenIdle && partition.isDown);
     return groupMember({
-      ...{ ...options, signal: this.#signal, waitsForServer: true },
+      ...{ ...options, signal: this.#signal, waitsForServer },
       topic: partitionName(options.topic, partition.index),
       member: `${this.#id}-${partition.memberCount}`,
     });

@@ -13,6 +13,7 @@ import { seededCore } from "../../src/testing/open-server.ts";
 import { makeRandom } from "../../src/testing/random.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import { isRunning, type Machine } from "../../src/testing/sim-machine.ts";
+import { GOOD_LINK } from "../../src/testing/sim-network.ts";
 import { Cluster } from "./product/cluster.ts";
 
 // Goal: a consumer group treats a partitioned topic as one. Method: three whole servers in simulated time, with the
@@ -353,6 +354,44 @@ test("a partition without a leader is named, holds up no other, and is completed
     );
     await rpc.groups.createGroup(late);
     assert.equal((await admin.getGroup("events", "late")).isIncomplete, false);
+  }));
+
+test("a worker reports a slow leader only if it stays slow, and not as a missing one", () =>
+  simulated(7, 1, async (world) => {
+    const { network } = world.cluster;
+    await world.admin.createGroup("events", "g");
+    for (let partition = 0; partition < COUNT; partition += 1) await world.produce(keysIn(partition));
+    const reports: string[] = [];
+    world.work(() => world.sleep(100), { onUnavailable: (_, error) => reports.push(error) });
+    const slowDown = async (durationMs: number) => {
+      const link = { ...GOOD_LINK, latencyMsMin: 200, latencyMsMax: 200 };
+      for (const from of world.cluster.machines)
+        for (const to of world.cluster.machines) network.setLink(from.name, to.name, link);
+      await world.sleep(durationMs);
+      network.heal();
+      await world.sleep(1_000);
+    };
+    await world.sleep(1_000);
+    await slowDown(1_000);
+    assert.deepEqual(reports, []);
+    await slowDown(4_000);
+    assert.match(reports[0] ?? "", /"events~\d": its leader has not responded within/);
+  }));
+
+test("a worker that stops does not wait for a partition without a leader", () =>
+  simulated(8, 1, async (world) => {
+    await world.admin.createGroup("events", "g");
+    await world.produce(keysIn(0));
+    const leader = world.leaderOf(0);
+    let isReported = false;
+    const handle = () => {
+      if (isRunning(leader)) leader.kill();
+    };
+    world.work(handle, { concurrency: 2, onUnavailable: () => (isReported = true) });
+    await world.until(() => isReported);
+    world.workerCalls = 0;
+    await world.stopWorkers();
+    assert.equal(world.workerCalls, 0);
   }));
 
 test("lag, seeking and dead letters are available for the topic and for each partition", () =>

@@ -22,6 +22,8 @@ const TURN_MS = 50;
 const STALL_MS = 500;
 /** A partition may lack the group for this long, while it is being created. Then the worker fails. */
 const MISSING_MS_MAX = 30_000;
+/** A leader that responds late is taken to be busy, until that has lasted this long. */
+const BUSY_MS_MAX = 2_000;
 /**
  * Works on all partitions until the signal is aborted, and then waits for the work in progress.
  * @throws the first error that is not retried, from a call or from `work`
@@ -133,14 +135,22 @@ class Scheduler {
         const nowMs = this.#options.clock.monotonicMs();
         const indexes = new Set(unavailable.map(({ partition }) => partition));
         for (const partition of this.#partitions.values()) {
-            if (!indexes.has(partition.index))
-                partition.unavailableMs = undefined;
+            if (indexes.has(partition.index))
+                continue;
+            partition.unavailableMs = undefined;
+            partition.isDown = false;
         }
-        const news = unavailable.filter((one) => this.#partition(one.partition).unavailableMs === undefined);
-        for (const { partition: index, reason } of unavailable) {
-            const partition = this.#partition(index);
+        const news = [];
+        for (const one of unavailable) {
+            const partition = this.#partition(one.partition);
             partition.unavailableMs ??= nowMs;
-            const isMissing = reason === "GROUP_NOT_FOUND" && nowMs - partition.unavailableMs >= MISSING_MS_MAX;
+            const elapsedMs = nowMs - partition.unavailableMs;
+            if (one.reason === "DEADLINE_EXCEEDED" && elapsedMs < BUSY_MS_MAX && !isOver)
+                continue;
+            if (!partition.isDown)
+                news.push(one);
+            partition.isDown = true;
+            const isMissing = one.reason === "GROUP_NOT_FOUND" && elapsedMs >= MISSING_MS_MAX;
             if (isMissing || (isOver && !partition.wasTried))
                 this.#queue.add(partition);
             else
@@ -188,7 +198,8 @@ class Scheduler {
             // Turns that wait for a slot must end too.
             this.#advance();
             // If this fails nothing is lost: the lease ends, and the records are delivered again.
-            await member.close().catch(() => { });
+            if (!partition.isDown)
+                await member.close().catch(() => { });
         }
     }
     /** Whether another partition waits for the slot of a turn. */
@@ -210,7 +221,7 @@ class Scheduler {
             const delivery = await member.receive(wanted, 0);
             if (delivery === undefined)
                 this.#queue.delete(partition);
-            partition.wasTried = delivery === undefined && partition.unavailableMs !== undefined;
+            partition.wasTried = delivery === undefined && partition.isDown;
             return delivery;
         }
         finally {
@@ -236,7 +247,7 @@ class Scheduler {
     #partition(index) {
         const partition = this.#partitions.get(index) ?? {
             ...{ index, idle: [], memberCount: 0, receiving: 0, stalled: 0 },
-            ...{ unavailableMs: undefined, wasTried: false },
+            ...{ unavailableMs: undefined, isDown: false, wasTried: false },
         };
         this.#partitions.set(index, partition);
         return partition;
@@ -245,8 +256,10 @@ class Scheduler {
         // Only the poll reports a lost connection, and a partition reports nothing but that it is unavailable.
         const { onLost, onResumed, ...options } = this.#options;
         partition.memberCount += 1;
+        // The last try at a partition that is down has already waited for a leader when it fails.
+        const waitsForServer = !(options.endsWhenIdle && partition.isDown);
         return groupMember({
-            ...{ ...options, signal: this.#signal, waitsForServer: true },
+            ...{ ...options, signal: this.#signal, waitsForServer },
             topic: partitionName(options.topic, partition.index),
             member: `${this.#id}-${partition.memberCount}`,
         });

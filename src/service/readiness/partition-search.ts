@@ -101,7 +101,7 @@ export class PartitionSearch {
     if (context.reason !== undefined) throw context.reason;
     if (draining.aborted) throw draining.reason;
     const unavailable = this.#sought.flatMap(({ failure, isKnown, partition, told }) => {
-      const error = isKnown ? failure : this.#noLeader(partition);
+      const error = isKnown ? failure : this.#late(partition);
       return error === undefined ? [] : [{ partition, error, leader: told }];
     });
     return { ready: [...this.#ready].sort((left, right) => left - right), unavailable };
@@ -249,6 +249,13 @@ export class PartitionSearch {
     const isHopeless = sought.every(({ failure }) => failure) && sought.some(isFinal);
     if (isReady || isRerouted || isHopeless || elapsedMs >= this.#query.waitMs)
       this.#done.resolve();
+  }
+
+  /** A busy leader is late too, so this says nothing about whether the partition has one. */
+  #late(partition: number): UnavailablePartition["error"] {
+    const topic = nameOf(this.#query, partition);
+    const message = `Cannot serve topic "${topic}": its leader has not responded within ${Math.round(this.#elapsedMs)} ms`;
+    return { reason: "DEADLINE_EXCEEDED", message };
   }
 
   #noLeader(partition: number): ProglogError {

@@ -1292,7 +1292,8 @@ export type UnavailablePartition = Message<"proglog.v1.UnavailablePartition"> & 
   partition: number;
 
   /**
-   * The reason of the error, such as NO_QUORUM or GROUP_NOT_FOUND.
+   * The reason of the error, such as NO_QUORUM or GROUP_NOT_FOUND. DEADLINE_EXCEEDED means
+   * that the leader has not responded yet, which also happens when it is only busy.
    *
    * @generated from field: string reason = 2;
    */
