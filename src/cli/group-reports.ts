@@ -6,8 +6,9 @@ import { printRoughly, printTime } from "./time.ts";
 
 /* The text that commands print about consumer groups. */
 
+const NOTHING = "nothing";
 const LIMITS: Readonly<Record<ReachedLimit, string>> = {
-  [ReachedLimit.UNSPECIFIED]: "nothing",
+  [ReachedLimit.UNSPECIFIED]: NOTHING,
   [ReachedLimit.OPEN_RECORDS]: "max-open-records",
   [ReachedLimit.ASIDE_RECORDS]: "max-aside-records",
   [ReachedLimit.KEYS_BEHIND]: "max-keys-behind",
@@ -36,12 +37,13 @@ function statusCells(group: Progress): Cell[] {
     prefix === "" ? count : `${prefix}${count?.toLocaleString("en")}`;
   const oldestUs = status?.oldestOpenTimeUnixUs;
   const ageMs = oldestUs === undefined ? undefined : Date.now() - Number(oldestUs) / 1_000;
+  const noAge = incomplete ? "unknown" : undefined;
   const counts = [status?.inFlightRecords, status?.waitingRecords, status?.asideRecords];
   return [
     bounded(lagPrefix(group), status?.lagRecords),
     status?.blockedRecords ?? "unknown",
     ...counts.map((count) => bounded(incomplete ? AT_LEAST : "", count)),
-    ageMs === undefined ? undefined : printRoughly(ageMs),
+    ageMs === undefined ? noAge : `${incomplete ? AT_LEAST : ""}${printRoughly(ageMs)}`,
   ];
 }
 
@@ -75,6 +77,7 @@ function describeStatus(group: Group, status: GroupStatus): (readonly [string, C
   const oldest = [...(hasOffsets ? [`offset ${status.oldestOpenOffset}`] : []), ...appended];
   const bound = group.incomplete ? AT_LEAST : "";
   const count = (records: number | bigint) => `${bound}${countRecords(records)}`;
+  const holdUp = holdUpOf(status);
   const blocked =
     blockedRecords === undefined ? "unknown" : `${countRecords(blockedRecords)} of the lag`;
   return [
@@ -85,12 +88,12 @@ function describeStatus(group: Group, status: GroupStatus): (readonly [string, C
     ["blocked", blocked],
     ["delayed", delayed === undefined ? "unknown" : `${countRecords(delayed)} not due yet`],
     ["oldest open", oldest.join(", ") || (group.incomplete ? "unknown" : "none")],
-    ["in flight", `${count(status.inFlightRecords)} of ${plural(activeMembers, "member")}`],
+    ["in flight", `${count(status.inFlightRecords)} of ${bound}${plural(activeMembers, "member")}`],
     ["waiting", count(status.waitingRecords)],
     ["set aside", count(status.asideRecords)],
     ["keys behind", bound === "" ? status.keysBehind : `${bound}${status.keysBehind}`],
     ["overtaken", `${count(status.overtakenRecords)} removed by retention`],
-    ["held up by", holdUpOf(status)],
+    ["held up by", holdUp === NOTHING && group.incomplete ? "unknown" : holdUp],
   ];
 }
 

@@ -20,6 +20,12 @@ import { type BatchLimits, SingleWriter, type TopicWriter } from "./topic-writer
 /** How long `produce` waits to learn the settings and the leaders of partitions, which it can do without. */
 const PARTITIONS_MS = 2_000;
 
+/**
+ * The time limit of the first attempt to open a partition's producer. It doubles up to `--timeout`, so that a partition
+ * without a leader is named early, and a slow one still succeeds.
+ */
+const OPEN_MS_MIN = 5_000;
+
 /** What the flags of `produce` say about where and how it appends. */
 export interface TargetFlags {
   readonly topic: string;
@@ -116,9 +122,12 @@ async function openPartitions(
   let { topicId } = layout;
   const optionsOf = (own: number) => {
     const name = partitionName(topic, own);
-    // Without the signal of the interrupt, after which what was read is still appended.
-    const { timeoutMs } = server.callOptions;
-    const open = () => openProducer(server, name, topicId, producerId, { timeoutMs });
+    let attempts = 0;
+    const open = () => {
+      const timeoutMs = Math.min(server.callOptions.timeoutMs, OPEN_MS_MIN * 2 ** attempts++);
+      // Without the signal of the interrupt, after which what was read is still appended.
+      return openProducer(server, name, topicId, producerId, { timeoutMs });
+    };
     const reopen = async () => {
       const next = await findTopic(server, topic);
       // The records that wait for this partition would belong to others.

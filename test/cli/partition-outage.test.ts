@@ -28,12 +28,15 @@ test("commands name a partition without a leader, and doctor finds the changes t
   await untilSaid("cluster status", /active.* up .*\n.*active.* up /);
   await run("topic create events --partitions 2 --replication-factor 1");
   await run("produce events --batch-records 1", "a\nb\n");
+  await run("group create events g");
+  await run("topic create wide --partitions 40 --replication-factor 1");
 
   await second.stop();
-  const [, lost] = await untilSaid("cluster status", /Partition events~(\d) has no leader/);
+  const [, lost] = await untilSaid("cluster status", /events~(\d).* no leader/);
   const quickly = "--timeout 1s";
-  const [shown, read, appended, trimmed] = await Promise.all([
+  const [shown, group, read, appended, trimmed] = await Promise.all([
     run(`topic get events ${quickly}`),
+    run(`group get events g ${quickly}`),
     run(`consume events ${quickly}`),
     run(`produce events --key-separator : --retry-for 0 ${quickly}`, "a:1\nd:2\n"),
     run(`topic trim events --before end --yes ${quickly}`),
@@ -45,6 +48,7 @@ test("commands name a partition without a leader, and doctor finds the changes t
     }),
   ]);
   assert.match(shown.text, new RegExp(`^records +unknown$.*status of partition ${lost} `, "ms"));
+  assert.match(group.text, /^in flight .* of at least 0 members$.*^held up by +unknown$/ms);
   assert.deepEqual([read.code, appended.code, trimmed.code], [5, 5, 5]);
   assert.match(read.text, new RegExp(`Cannot read partition ${lost} of events`));
   assert.match(
@@ -52,6 +56,13 @@ test("commands name a partition without a leader, and doctor finds the changes t
     new RegExp(`In partition ${lost}, line \\d was not.*Produced 1 `, "s"),
   );
   assert.match(trimmed.text, /Nothing was removed/);
+
+  // Each attempt at a partition without a leader takes the whole timeout, so a backup must not try them all.
+  const saved = await run(`backup ${join(dir, "archive")} wide ${quickly}`);
+  assert.match(saved.text, /^wide +\d+ of 40 partitions.*Cannot back up partitions /s);
+  const metrics = await (await fetch(`http://${first.address}/metrics`)).text();
+  const attempts = /_count{.*CaptureTopic".*"UNAVAILABLE".*} (\d+)/.exec(metrics)?.[1];
+  assert.ok(Number(attempts) < 20, `${attempts} attempts`);
 
   second = await LocalServer.start(join(dir, "2"), { ...common, listen: second.address });
   const [report] = await untilSaid(`doctor ${first.address}`, /^.*group late is missing in .*$/s);

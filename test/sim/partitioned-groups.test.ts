@@ -360,7 +360,8 @@ test("a worker reports a slow leader only if it stays slow, and not as a missing
   simulated(7, 1, async (world) => {
     const { network } = world.cluster;
     await world.admin.createGroup("events", "g");
-    for (let partition = 0; partition < COUNT; partition += 1) await world.produce(keysIn(partition));
+    for (let partition = 0; partition < COUNT; partition += 1)
+      await world.produce(keysIn(partition));
     const reports: string[] = [];
     world.work(() => world.sleep(100), { onUnavailable: (_, error) => reports.push(error) });
     const slowDown = async (durationMs: number) => {

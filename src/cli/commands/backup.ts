@@ -127,7 +127,7 @@ async function backUpRunning(
   await each(names, context, async (topic) => {
     const saved: BackedUpTopic[] = [];
     try {
-      await withPartitions(topic, context, async (name, topicId) => {
+      await withPartitions(topic, server, context, async (name, topicId) => {
         const source = remoteTopic(server.transport, name, server.callOptions, topicId);
         saved.push(await saveTopic(store, name, source, retentionMs, context));
       });
@@ -150,9 +150,18 @@ function isGone(thrown: unknown): boolean {
   return GONE.includes(failureOf(thrown).reason ?? "");
 }
 
+/** The partitions that have no leader now; none if that cannot be found out. */
+async function findLeaderless(server: ServerConnection, topic: string): Promise<Set<number>> {
+  const request = { topic, includePartitions: true };
+  const found = await server.topics.getTopic(request).catch(() => undefined);
+  const leaderless = found?.partitions.filter(({ status }) => status === undefined);
+  return new Set(leaderless?.map(({ partition }) => partition));
+}
+
 /** Runs `save` for a topic, or for each of its partitions. A partition that fails does not stop the others. */
 async function withPartitions(
   topic: string,
+  server: ServerConnection,
   context: CommandContext,
   save: (name: string, topicId: bigint) => Promise<void>,
 ): Promise<void> {
@@ -164,13 +173,18 @@ async function withPartitions(
   if (metadata === undefined) return;
   const failed: number[] = [];
   let ending: ReturnType<typeof endingOf> | undefined;
+  // After one partition has waited for a leader in vain, the others without one do not each wait again.
+  let leaderless = new Set<number>();
   const savePartition = async (partition: number) => {
+    if (leaderless.has(partition)) return void failed.push(partition);
     try {
       await save(partitionName(topic, partition), BigInt(metadata["topicId"] ?? 0));
     } catch (thrown) {
       if (isGone(thrown) || context.interrupted.aborted) throw thrown;
       failed.push(partition);
       ending ??= endingOf(thrown);
+      if (failureOf(thrown).reason === "NO_QUORUM")
+        leaderless = await findLeaderless(server, topic);
     }
   };
   const last = Number(metadata["partitionCount"]) - 1;

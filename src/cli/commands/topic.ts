@@ -296,8 +296,10 @@ async function sizedTable(
       const includePartitions = partitionCountOf(one) > 1;
       const request = { topic, includePartitions, consistency: ReadConsistency.COMMITTED };
       const answer = service.getTopic(request, { ...callOptions, timeoutMs });
-      const status = await answer.then(statusesOf).catch(() => undefined);
+      const found = await answer.catch(() => undefined);
+      const status = found && statusesOf(found);
       if (status !== undefined) statuses.set(topic, status);
+      else for (const notice of found ? noticesOf(found) : []) context.say(notice);
     }
   };
   await Promise.all(Array.from({ length: CALLS_AT_ONCE }, ask));
