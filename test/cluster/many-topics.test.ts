@@ -34,7 +34,8 @@ test("a topic that is written to brings no plans, and nobody looks at the other 
   await createTopics(life, 0, 20);
   await life.clock.advance(1_000);
   const plans = countCalls(PlacementModel, ["active"]);
-  const looks = countCalls(CatalogueState, ["entries", "list", "byId"]);
+  const looks = countCalls(CatalogueState, ["entries", "list"]);
+  const lookups = countCalls(CatalogueState, ["byId"]);
   const topic = life.node.topics.topic("default");
   for (let ms = 0; ms < WRITTEN_MS; ms += STEP_MS) {
     const appended = topic.produce({ records: texts("x") });
@@ -43,6 +44,8 @@ test("a topic that is written to brings no plans, and nobody looks at the other 
   }
   plans.stop();
   looks.stop();
+  lookups.stop();
+  assert.ok(lookups.count() <= 1, "only the load history looks up the topic that was used");
   assert.equal(topic.status().nextOffset, WRITTEN_MS / STEP_MS);
   assert.deepEqual([plans.count(), looks.count()], [0, 0]);
   await life.node.close();
