@@ -122,7 +122,7 @@ export function describePartitions(
   };
   add(
     partitions.filter(({ isMissing }) => isMissing),
-    (which) => `the archive lacks ${which}, so their records are lost and their offsets begin at 0`,
+    (which) => `the archive lacks ${which}, whose records are lost and whose offsets begin at 0`,
   );
   add(
     archived.filter(({ hadOtherSettings }) => hadOtherSettings),

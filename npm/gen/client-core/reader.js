@@ -104,13 +104,16 @@ export async function* readOnce(options, position) {
     const silence = new AbortController();
     const signal = AbortSignal.any([options.signal, silence.signal]);
     const silenceMs = calls.watchesSilence ? Number.POSITIVE_INFINITY : silenceMsOf(options);
-    const stop = () => silence.abort(calls.error("deadline_exceeded", "the server stopped responding"));
+    // A server sends nothing while it waits for a leader.
+    let why = "the server did not respond, or found no leader in time";
+    const stop = () => silence.abort(calls.error("deadline_exceeded", why));
     let cancel = options.clock.schedule(silenceMs, stop);
     try {
         const { key, isNewestFirst } = options.selection ?? EVERYTHING;
         let isConfirmed = key.length === 0 && !isNewestFirst;
         for await (const fields of calls.consumeStream(encodeRequest(options, position), signal)) {
             cancel();
+            why = "the server stopped responding";
             const message = new ReadMessage(fields);
             isConfirmed ||= message.isFiltered;
             if (!isConfirmed)
