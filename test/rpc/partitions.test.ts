@@ -156,6 +156,19 @@ test("batches without keys take turns, unless they have an ID", async () => {
   }
 });
 
+test("Idempotency-Key selects a partition only if the keys and IDs of the records do not", async () => {
+  const topic = "idempotent";
+  await createTopic(topic);
+  for (const id of ["a", "b", "c", "d"]) {
+    const headers = { "idempotency-key": `header-${id}` };
+    const own = await produce(topic, [""], { recordOptions: [{ id }] }, headers);
+    assert.equal(own.partition, partitionOfId(id, COUNT));
+    const mixed = () => produce(topic, [keyIn(3), ""], {}, headers);
+    assert.equal((await mixed()).partition, 3);
+    assert.equal((await mixed()).duplicate, true);
+  }
+});
+
 test("a topic that is partitioned by client takes any key in a named partition only", async () => {
   const topic = "by-client";
   await createTopic(topic, { partitioning: "PARTITIONING_CLIENT" });

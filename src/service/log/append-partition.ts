@@ -1,5 +1,6 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import { findKey, type RecordKey } from "../../topics/keys/hash.ts";
+import { idOfRecord } from "../../topics/names.ts";
 import { type PartitionedTopic, partitionRequired } from "../../topics/partitioning.ts";
 import type { ProduceBatch } from "../../topics/topics.ts";
 import {
@@ -34,10 +35,13 @@ export function partitionOfBatch(batch: RoutedBatch, topic: PartitionedTopic): C
   const hasKey = (at: number) => findKey(bytes, starts[at] ?? 0, ends[at] ?? 0, key);
   for (let at = 0; at < count; at += 1) if (hasKey(at)) choice.addKey(bytes, key.start, key.end);
   for (const watched of batch.unchanged?.keys ?? []) choice.addKey(watched);
+  const { sharedId } = batch;
   for (const { id, index } of batch.options ?? []) {
-    if (id && !hasKey(index)) choice.addId(batch.sharedId ?? id);
+    const isDerived = sharedId !== undefined && id === idOfRecord(sharedId, index);
+    if (id && !isDerived && !hasKey(index)) choice.addId(id);
   }
   if (choice.partition === undefined && batch.unchanged !== undefined)
     throw partitionRequired(topic, "each has its own offsets");
+  if (choice.partition === undefined && sharedId !== undefined) choice.addId(sharedId);
   return choice.partition ?? ANY_PARTITION;
 }

@@ -26,7 +26,7 @@ export interface AppendRequest extends TopicRequest, ProduceBatch {
   readonly invalid?: ProglogError | undefined;
   /** The size of the whole batch, if it exceeds the limits and the front end has therefore kept only some records. */
   readonly oversize?: BatchSize | undefined;
-  /** The value from which the IDs of all records were derived. It selects the partition in their place. */
+  /** The value from which missing record IDs were derived. It selects the partition if nothing else does. */
   readonly sharedId?: string | undefined;
 }
 
