@@ -34,6 +34,21 @@ export function topicOfName(name: string): string {
   return parsePartitionName(name)?.topic ?? name;
 }
 
+/** The IDs of a topic's partitions follow its own. */
+export function partitionIdOf(topicId: number, partition: number): number {
+  return topicId + 1 + partition;
+}
+
+/** The partition of the topic that has this ID. Undefined if the ID belongs to another topic. */
+export function partitionWithId(
+  partitionId: number,
+  topicId: number,
+  partitionCount: number,
+): number | undefined {
+  const partition = partitionId - partitionIdOf(topicId, 0);
+  return partition >= 0 && partition < partitionCount ? partition : undefined;
+}
+
 /** The number of topics that the names of topics and partitions belong to. */
 export function countTopics(named: readonly { readonly name: string }[]): number {
   return new Set(named.map(({ name }) => topicOfName(name))).size;

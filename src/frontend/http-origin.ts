@@ -26,8 +26,8 @@ export const WRITER_HEADER = "proglog-writer";
 /** Marks a forwarded call whose writer owns its producers. Servers send it from feature level 9 on. */
 export const OWNER_HEADER = "proglog-owns-producers";
 
-/** Names the partition for which a call is forwarded, if the call names only its topic. */
-export const PARTITION_HEADER = "proglog-partition";
+/** The ID of the partition for which a call is forwarded, if the call names only its topic. */
+export const PARTITION_HEADER = "proglog-partition-id";
 
 /** The objects that all HTTP requests of a server share. */
 export interface HttpServerContext extends ServerContext {
@@ -84,9 +84,9 @@ export class HttpOrigin implements Origin {
     }
   }
 
-  get forwardedPartition(): number | undefined {
+  get forwardedPartitionId(): number | undefined {
     const text = fieldText(this.headers, PARTITION_HEADER) ?? "";
-    return /^\d{1,4}$/.test(text) ? Number(text) : undefined;
+    return /^\d{1,15}$/.test(text) ? Number(text) : undefined;
   }
 
   get addressee(): string | undefined {

@@ -172,9 +172,9 @@ export class MethodServer {
 }
 
 /** Tells the client which server has served a forwarded call, so that it can send the next one there. */
-function nameLeader(call: Call, { nodeId, address, partition }: Attempt["leader"]): void {
+function nameLeader(call: Call, { nodeId, address, partitionId }: Attempt["leader"]): void {
   // The next call that names this topic may belong to another partition.
-  if (partition !== undefined) return;
+  if (partitionId !== undefined) return;
   const hint = `${nodeId}@${address}`;
   // A value that no header can hold must not fail a call that has succeeded.
   if (/^[\x21-\x7e]+$/.test(hint)) call.responseHeader.set(FORWARDED_TO_HEADER, hint);

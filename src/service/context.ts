@@ -215,14 +215,14 @@ export class RequestContext implements Abortable, Deadlined {
   }
 
   /**
-   * The partition that a forwarding server has selected. A client's claim is ignored, because it could use it to apply a
+   * The ID of the partition that a forwarding server has selected. A client's claim is ignored, because it could apply a
    * change of the whole topic to one partition.
    */
-  get forwardedPartition(): number | undefined {
+  get forwardedPartitionId(): number | undefined {
     const { origin } = this;
     if (!origin.isForwarded || this.server.guard?.mayBeServer(origin.connection) === false)
       return undefined;
-    return origin.forwardedPartition;
+    return origin.forwardedPartitionId;
   }
 
   /** The caller is anonymous or an end user, so all of its responses count in a budget. */

@@ -16,8 +16,8 @@ export interface Origin {
   readonly credentials: Credentials;
   /** Another server claims to have forwarded the request. Such a request is never forwarded again. */
   readonly isForwarded: boolean;
-  /** The partition that the forwarding server has selected, if the request names only its topic. */
-  readonly forwardedPartition: number | undefined;
+  /** The ID of the partition that the forwarding server has selected, if the request names only its topic. */
+  readonly forwardedPartitionId: number | undefined;
   /** The ID of the only server that may accept the request; undefined if any may. */
   readonly addressee?: string | undefined;
   /** The forwarding server claims that its caller is anonymous. */

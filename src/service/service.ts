@@ -1,14 +1,20 @@
 import { InvariantError } from "../base/errors.ts";
-import { partitionName } from "../base/partitions.ts";
+import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { RECORD_OPTIONS_LEVEL } from "../metadata/feature-levels.ts";
-import { type PartitionedTopic, partitionRequired } from "../topics/partitioning.ts";
+import { topicNotFound } from "../topics/errors.ts";
+import {
+  type Partition,
+  type PartitionedTopic,
+  partitionRequired,
+} from "../topics/partitioning.ts";
 import type { Change, RequestContext } from "./context.ts";
 import type { NodeSource } from "./node-source.ts";
-import type { Operation, Target } from "./operation.ts";
+import type { Operation, Target, TopicRequest } from "./operation.ts";
 import { onAllPartitions, type PartitionOutcome } from "./routing/all-partitions.ts";
 import type { Forwarded } from "./routing/errors.ts";
 import { LeaderSearch, sharedWaitEndMs } from "./routing/leader-search.ts";
 import {
+  checkNotReplaced,
   checkWholeTopic,
   mayBeMisrouted,
   PartitionRouter,
@@ -173,14 +179,20 @@ export class Service {
     target: Target,
   ): Promise<Result | Other> {
     const { context, operation, request, span } = call;
+    checkNotReplaced(request as TopicRequest, topic);
     const serve = (partition: number, waitEndMs?: number) => {
       const routed = { ...call, request: toPartition(request, topic, partition) };
       const address = { ...target, topic: partitionName(topic.name, partition) };
       context.partition = address;
-      return this.#search(routed, address, partition, undefined, waitEndMs);
+      return this.#search(routed, address, { topic, index: partition }, undefined, waitEndMs);
     };
     const choose = () => operation.partitionOf?.(request, topic);
-    const chosen = this.#router.select(topic, context.forwardedPartition, this.#node.view, choose);
+    const chosen = this.#router.select(
+      topic,
+      context.forwardedPartitionId,
+      this.#node.view,
+      choose,
+    );
     if (chosen !== undefined) return serve(chosen);
     // Every server can serve such a request for the whole topic.
     if (target.orHere === true) return operation.serve(this.#node, request, context, "replica");
@@ -211,7 +223,7 @@ export class Service {
   async #search<Request, Result, Other>(
     { operation, request, context, forward }: AuthorizedCall<Request, Result, Other>,
     target: Target,
-    partition: number | undefined,
+    partition: Partition | undefined,
     failed?: Failed,
     waitEndMs?: number,
   ): Promise<Result | Other> {
@@ -219,8 +231,14 @@ export class Service {
     const node = this.#node;
     const search = new LeaderSearch(target, isWrite, context, node.view, waitEndMs);
     return await search.run<Result | Other>(async (found) => {
+      // If the search has brought this server's catalogue up to date, `#route` starts again.
+      const name = partition?.topic.name ?? target.topic;
+      if (node.view.partitioned(name)?.id !== partition?.topic.id) throw topicNotFound(name);
       if (found === undefined) return await serve(node, request, context, search.need);
-      const leader = partition === undefined ? found : { ...found, partition };
+      const leader =
+        partition === undefined
+          ? found
+          : { ...found, partitionId: partitionIdOf(partition.topic.id, partition.index) };
       return await forward({ leader, topic: target.topic, isWrite, context });
     }, failed);
   }

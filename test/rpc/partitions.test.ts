@@ -272,6 +272,12 @@ test("a topic is listed, changed and deleted as one, and can return with other p
   await createTopic(topic, { partitions: 1 });
   assert.equal((await produce(topic, ["a"], { topicId })).reason, "TOPIC_REPLACED");
   assert.equal((await produce(topic, [keyIn(1), keyIn(2)])).lastOffset, "1");
+
+  // A reader of that topic learns that its position is void, and not that it needs another client.
+  const position = { topic, topicId: (await call("LogService/Consume", { topic })).topicId };
+  await call("TopicService/DeleteTopic", { topic });
+  await createTopic(topic);
+  assert.equal((await call("LogService/Consume", position)).reason, "TOPIC_REPLACED");
 });
 
 test("while a partition has no leader the others work, and errors name it", async () => {

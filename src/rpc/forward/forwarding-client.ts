@@ -32,8 +32,8 @@ const TIMEOUT_MS_MAX = 99_999_999;
 interface Addressee {
   readonly address: string;
   readonly nodeId?: string;
-  /** The partition that has been selected for the call. */
-  readonly partition?: number;
+  /** Of the partition that has been selected for the call. */
+  readonly partitionId?: number;
 }
 
 /**
@@ -118,11 +118,11 @@ export class ForwardingClient {
     return stream;
   }
 
-  #fieldsFor(context: RequestContext, { nodeId, partition }: Addressee): Record<string, string> {
+  #fieldsFor(context: RequestContext, { nodeId, partitionId }: Addressee): Record<string, string> {
     const fields: Record<string, string> = { [FORWARDED_HEADER]: this.#service.nodeId ?? "" };
     // A server of another cluster may have taken over the address.
     if (nodeId !== undefined) fields[SERVER_ID_HEADER] = nodeId;
-    if (partition !== undefined) fields[PARTITION_HEADER] = `${partition}`;
+    if (partitionId !== undefined) fields[PARTITION_HEADER] = `${partitionId}`;
     // The other server needs only the caller and the trace. The other fields belong to the client or to a proxy.
     const { credentials, trace } = context.origin;
     const { authorization } = credentials.headers;

@@ -22,8 +22,8 @@ export class AttemptError extends Error {
 }
 
 export interface Forwarded {
-  /** With `partition` if the request names only its topic, and this server has selected the partition. */
-  readonly leader: LeaderPlace & { readonly partition?: number };
+  /** With `partitionId` if the request names only its topic, and this server has selected the partition. */
+  readonly leader: LeaderPlace & { readonly partitionId?: number };
   readonly topic: string;
   readonly isWrite: boolean;
 }

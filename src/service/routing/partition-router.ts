@@ -1,7 +1,10 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import { parsePartitionName, partitionName } from "../../base/partitions.ts";
+import { parsePartitionName, partitionName, partitionWithId } from "../../base/partitions.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
+import { topicReplaced } from "../../topics/errors.ts";
 import type { PartitionedTopic } from "../../topics/partitioning.ts";
+import type { TopicRequest } from "../operation.ts";
+import { notLeader } from "./errors.ts";
 import { ANY_PARTITION, type ChosenPartition } from "./partition-choice.ts";
 
 /** Selects the partition for a request that names only its topic. */
@@ -10,19 +13,24 @@ export class PartitionRouter {
   readonly #last = new WeakMap<PartitionedTopic, number>();
 
   /**
-   * @param forwarded the selection of the server that has forwarded the request
+   * @param forwardedId the ID of the partition that a forwarding server has selected
    * @param choose finds the partition from the content of the request
    * @returns undefined if the request has to name its partition
-   * @throws what `choose` throws
+   * @throws what `choose` throws; NOT_LEADER if another server has selected a partition of another topic of this name
    */
   select(
     topic: PartitionedTopic,
-    forwarded: number | undefined,
+    forwardedId: number | undefined,
     view: ClusterView,
     choose: () => ChosenPartition,
   ): number | undefined {
-    // The partition checks the keys of a request itself, so a wrong value cannot misplace a record.
-    const chosen = forwarded ?? choose();
+    if (forwardedId !== undefined) {
+      const partition = partitionWithId(forwardedId, topic.id, topic.partitionCount);
+      // One of the two servers is behind. The other one tries again until they agree.
+      if (partition === undefined) throw notLeader(topic.name, undefined);
+      return partition;
+    }
+    const chosen = choose();
     return chosen === ANY_PARTITION ? this.#next(topic, view) : chosen;
   }
 
@@ -41,6 +49,15 @@ export class PartitionRouter {
     this.#last.set(topic, partition);
     return partition;
   }
+}
+
+/**
+ * Tells a caller that has the ID of a deleted topic so, before it is told to name a partition. A higher ID may be that
+ * of a topic which this server does not know yet.
+ * @throws TOPIC_REPLACED
+ */
+export function checkNotReplaced({ topicId = 0 }: TopicRequest, topic: PartitionedTopic): void {
+  if (topicId !== 0 && topicId < topic.id) throw topicReplaced(topic.name, topic.id, topicId);
 }
 
 /** The request for one partition of the topic that it names. */

@@ -35,9 +35,9 @@ function isStreamRead({ guardName }: Entrance): boolean {
   return guardName === "streams/Read" || guardName === "streams/Follow";
 }
 
-/** A client that claims to be a server that has selected the other partition for its request. */
+/** A client that claims to be a server that has selected a partition for its request. No partition has that ID. */
 function withForgedHeaders(credential: Credential): Credential {
-  const forged = { [FORWARDED_HEADER]: "x", [PARTITION_HEADER]: `${1 - PARTITION}` };
+  const forged = { [FORWARDED_HEADER]: "x", [PARTITION_HEADER]: "1" };
   const name = `${credential.name} and the headers of a server`;
   return { ...credential, name, headers: { ...credential.headers, ...forged } };
 }
