@@ -9,7 +9,7 @@
 
 import { ProglogError } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
-import { partitionName } from "../base/partitions.ts";
+import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { partitionSourcePrefix } from "../topics/restore.ts";
 import type { ArchivedState } from "./heads.ts";
 import {
@@ -113,7 +113,11 @@ async function planPartitions(
   const wanted = only ?? [...(topic.partitions?.keys() ?? [])];
   const opened: Omit<FoundPartition, "plan">[] = [];
   for (const partition of wanted) {
-    const archive = await TopicArchive.open(store, topic.clusterId, topic.topicId + 1 + partition);
+    const archive = await TopicArchive.open(
+      store,
+      topic.clusterId,
+      partitionIdOf(topic.topicId, partition),
+    );
     opened.push({ partition, archive, planner: RestorePlanner.of(archive) });
   }
   const missing = opened

@@ -34,6 +34,21 @@ export function topicOfName(name: string): string {
   return parsePartitionName(name)?.topic ?? name;
 }
 
+/** The most partitions that one message names. */
+const NAMED_MAX = 10;
+
+/** For example `partition 3`, or `partitions 3, 7 and 2 more`. */
+export function namePartitions(partitions: readonly number[]): string {
+  const rest = partitions.length - NAMED_MAX;
+  const named = partitions.slice(0, NAMED_MAX).join(", ") + (rest > 0 ? ` and ${rest} more` : "");
+  return `${partitions.length === 1 ? "partition" : "partitions"} ${named}`;
+}
+
+/** The numbers of all partitions of a topic. */
+export function allPartitions(partitionCount: number): number[] {
+  return Array.from({ length: partitionCount }, (_, partition) => partition);
+}
+
 /** The IDs of a topic's partitions follow its own. */
 export function partitionIdOf(topicId: number, partition: number): number {
   return topicId + 1 + partition;

@@ -1,5 +1,5 @@
+import { namePartitions } from "../base/partitions.ts";
 import { type Group, type GroupStatus, ReachedLimit } from "../gen/proglog/v1/group_service_pb.ts";
-import { namePartitions } from "./partitions.ts";
 import { type Cell, columns, countRecords, plural, table } from "./results.ts";
 import { GROUP_SETTINGS } from "./settings.ts";
 import { printRoughly, printTime } from "./time.ts";

@@ -1,9 +1,10 @@
+import { namePartitions } from "../base/partitions.ts";
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency } from "../gen/proglog/v1/record_pb.ts";
 import { failureOf } from "./client/failure.ts";
 import { type Diagnosis, fine, problem, warning } from "./diagnosis.ts";
 import { faultsOf } from "./partition-reports.ts";
-import { getTopic, listGroups, namePartitions } from "./partitions.ts";
+import { getTopic, listGroups } from "./partitions.ts";
 import { plural } from "./results.ts";
 import type { ServerConnection } from "./server-connection.ts";
 

@@ -1,11 +1,10 @@
-import { parsePartitionName } from "../base/partitions.ts";
+import { namePartitions, parsePartitionName } from "../base/partitions.ts";
 import { type Replica, ReplicaRole } from "../gen/proglog/v1/cluster_service_pb.ts";
 import type {
   GetTopicResponse,
   PartitionStatus,
   TopicStatus,
 } from "../gen/proglog/v1/topic_service_pb.ts";
-import { namePartitions } from "./partitions.ts";
 import { printSizeRoughly, table } from "./results.ts";
 import { printTime } from "./time.ts";
 

@@ -1,4 +1,10 @@
-import { PARTITION_COUNT_MAX, parsePartitionName, partitionName } from "../base/partitions.ts";
+import { forEachOf } from "../base/for-each.ts";
+import {
+  allPartitions,
+  PARTITION_COUNT_MAX,
+  parsePartitionName,
+  partitionName,
+} from "../base/partitions.ts";
 import { layoutOf, type PartitionLayout } from "../client-core/partitioned-reader.ts";
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency } from "../gen/proglog/v1/record_pb.ts";
@@ -15,9 +21,6 @@ const PARTITION = integer({ min: 0, max: PARTITION_COUNT_MAX - 1 });
 
 /** The longest wait for partitions without a leader, where a command can report them and continue. */
 const PARTITIONS_MS = 5_000;
-
-/** The most partitions that one message names. */
-const NAMED_MAX = 10;
 
 /** Partitions that are asked at the same time. */
 const CALLS_AT_ONCE = 32;
@@ -73,7 +76,7 @@ export async function addressOf(
   return layout === undefined ? topic : partitionName(topic, partition);
 }
 
-/** GetTopic for a topic with any number of partitions. Servers before 0.5.0 refuse `include_partitions`. */
+/** GetTopic for a topic with any number of partitions. Only the call for a partitioned one has a shorter deadline. */
 export async function getTopic(
   server: ServerConnection,
   request: { readonly topic: string; readonly consistency?: ReadConsistency },
@@ -107,20 +110,5 @@ export async function forEachPartition(
   partitionCount: number,
   work: (partition: number) => Promise<void>,
 ): Promise<void> {
-  let next = 0;
-  const run = async () => {
-    try {
-      while (next < partitionCount) await work(next++);
-    } finally {
-      next = partitionCount;
-    }
-  };
-  await Promise.all(Array.from({ length: CALLS_AT_ONCE }, run));
-}
-
-/** `partition 3`, `partitions 3, 7`. */
-export function namePartitions(partitions: readonly number[]): string {
-  const rest = partitions.length - NAMED_MAX;
-  const named = partitions.slice(0, NAMED_MAX).join(", ") + (rest > 0 ? ` and ${rest} more` : "");
-  return `${partitions.length === 1 ? "partition" : "partitions"} ${named}`;
+  await forEachOf(allPartitions(partitionCount), CALLS_AT_ONCE, work);
 }

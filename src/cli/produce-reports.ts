@@ -1,10 +1,10 @@
+import { namePartitions } from "../base/partitions.ts";
 import type { UnchangedKeys } from "../client-core/produce-request.ts";
 import type { Failure } from "./client/failure.ts";
 import type { WriteError, WriteSummary } from "./client/pipelined-writer.ts";
 import { withFix } from "./errors.ts";
 import type { LineNumbers } from "./line-numbers.ts";
 import type { FailedPartition } from "./partitioned-writer.ts";
-import { namePartitions } from "./partitions.ts";
 import { countRecords } from "./results.ts";
 import { printKey } from "./selection.ts";
 

@@ -1,5 +1,5 @@
 import { randomInt, randomUUID } from "node:crypto";
-import { partitionName, partitionOfKey } from "../base/partitions.ts";
+import { allPartitions, partitionName, partitionOfKey } from "../base/partitions.ts";
 import type { UnchangedKeys } from "../client-core/produce-request.ts";
 import { WEB_RANDOM } from "../client-core/random.ts";
 import { ReadConsistency } from "../gen/proglog/v1/record_pb.ts";
@@ -200,7 +200,7 @@ async function inspect(
 /** The partitions that have a leader, or else all. Short runs must not all begin with the same one. */
 function spreadOf({ partitionCount }: Layout, found: GetTopicResponse | undefined): number[] {
   const led = found?.partitions.flatMap((one) => (one.status?.leader ? [one.partition] : [])) ?? [];
-  const all = led.length > 0 ? led : Array.from({ length: partitionCount }, (_, index) => index);
+  const all = led.length > 0 ? led : allPartitions(partitionCount);
   const first = randomInt(all.length);
   return [...all.slice(first), ...all.slice(0, first)];
 }

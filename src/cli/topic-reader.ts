@@ -1,4 +1,4 @@
-import { partitionName, partitionOfKey } from "../base/partitions.ts";
+import { partitionName, partitionOfKey, partitionWithId } from "../base/partitions.ts";
 import { ConsumedRecord } from "../client-core/consumed-record.ts";
 import { type Cursor, formatCursor } from "../client-core/cursor.ts";
 import {
@@ -75,8 +75,11 @@ export async function openReader(
   const isWhole = "positions" in start ? start.positions.length > 1 : partition === undefined;
   if (isWhole) return mergePartitions(server, context, wanted, layout, partition);
   if (partition !== undefined) return await openPartition(server, context, wanted, partition);
-  const own = "positions" in start ? start.topicId - layout.topicId - 1 : -1;
-  if (own < 0 || own >= layout.partitionCount) throw foreignCursor(topic);
+  const own =
+    "positions" in start
+      ? partitionWithId(start.topicId, layout.topicId, layout.partitionCount)
+      : undefined;
+  if (own === undefined) throw foreignCursor(topic);
   throw new UsageError(
     `Cannot read all of topic ${topic} from this cursor: it covers only one partition. Add --partition ${own}`,
   );

@@ -1,3 +1,4 @@
+import { namePartitions } from "../base/partitions.ts";
 import {
   type Group,
   type GroupPartition,
@@ -5,7 +6,7 @@ import {
   ReachedLimit,
 } from "../gen/proglog/v1/group_service_pb.ts";
 import { ago, count, countDeadLetters, countRecords, UNKNOWN } from "./text.ts";
-import { partitionsText, sumText } from "./topic-state.ts";
+import { sumText } from "./topic-state.ts";
 
 /** A busy group reaches some of its limits for a moment: that holds nobody up. */
 const HELD_UP_MS = 60_000;
@@ -80,7 +81,7 @@ export function groupWarnings(group: Group, nowMs: number): readonly string[] {
   const subject = `consumer group "${name}"`;
   const about = (has: (one: GroupPartition) => boolean, say: (which: string) => string) => {
     const found = partitions.filter(has).map(({ partition }) => partition);
-    return found.length === 0 ? [] : [say(partitionsText(found))];
+    return found.length === 0 ? [] : [say(namePartitions(found))];
   };
   const own = partitions.flatMap((one) =>
     warningsOf(name, one.status, ` in partition ${one.partition}`, nowMs),

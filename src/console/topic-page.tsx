@@ -1,4 +1,5 @@
 import { useMemo } from "preact/hooks";
+import { namePartitions } from "../base/partitions.ts";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
 import {
   type GetTopicResponse,
@@ -16,14 +17,7 @@ import { may, topics } from "./session.ts";
 import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
 import { count, size } from "./text.ts";
-import {
-  type Layout,
-  layoutOf,
-  partitionsText,
-  readTopic,
-  sumText,
-  totalsOf,
-} from "./topic-state.ts";
+import { type Layout, layoutOf, readTopic, sumText, totalsOf } from "./topic-state.ts";
 import { Trimming } from "./trimming.tsx";
 
 const STATUS_MS = 4_000;
@@ -58,12 +52,12 @@ export function TopicPage(props: {
       <Failure text={error} />
       {totals !== undefined && totals.unknown.length > 0 && (
         <p class="warning">
-          The status of {partitionsText(totals.unknown)} is unknown, so the totals are incomplete.
+          The status of {namePartitions(totals.unknown)} is unknown, so the totals are incomplete.
         </p>
       )}
       {differing.length > 0 && (
         <p class="warning">
-          The settings of {partitionsText(differing)} differ from the topic's, because a change has
+          The settings of {namePartitions(differing)} differ from the topic's, because a change has
           not reached all partitions. Repeat that change.
         </p>
       )}

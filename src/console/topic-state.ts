@@ -10,8 +10,6 @@ import { count, UNKNOWN } from "./text.ts";
 
 /** The server waits for a partition without a leader for half of this deadline, and then reports the others. */
 export const PARTITIONS_MS = 6_000;
-/** The most partitions that one sentence names. */
-const NAMED_MAX = 10;
 
 /** What never changes about a topic. */
 export interface Layout {
@@ -71,14 +69,6 @@ export function sumText(
   if (sum === undefined) return UNKNOWN;
   if (!isPartial) return print(sum);
   return sum > 0 ? `at least ${print(sum)}` : UNKNOWN;
-}
-
-/** For example `partition 3`, or `partitions 3, 7 and 2 more`. */
-export function partitionsText(partitions: readonly number[]): string {
-  const named = partitions.slice(0, NAMED_MAX).join(", ");
-  const rest = partitions.length - NAMED_MAX;
-  if (partitions.length === 1) return `partition ${named}`;
-  return `partitions ${named}${rest > 0 ? ` and ${count(rest)} more` : ""}`;
 }
 
 /** Reads the number of a partition. An empty text selects none. @throws {RangeError} */

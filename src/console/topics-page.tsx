@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { PARTITION_COUNT_MAX } from "../base/partitions.ts";
+import { namePartitions, PARTITION_COUNT_MAX } from "../base/partitions.ts";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
 import { Partitioning } from "../gen/proglog/v1/topic_service_pb.ts";
@@ -16,7 +16,6 @@ import {
   type Layout,
   layoutOf,
   PARTITIONS_MS,
-  partitionsText,
   readTopic,
   sumText,
   type Totals,
@@ -152,7 +151,7 @@ function TopicTable({ rows, loads }: { readonly rows: readonly Row[]; readonly l
             <th scope="row">
               <a href={placeOf("topics", name)}>{name}</a>{" "}
               {partitionCount > 1 && <small class="soft">{count(partitionCount)} partitions</small>}
-              {isPartial && <small class="behind">No status for {partitionsText(unknown)}</small>}
+              {isPartial && <small class="behind">No status for {namePartitions(unknown)}</small>}
             </th>
             <td>{orUnknown(now.appended, rate)}</td>
             <td class="more">{orUnknown(now.read, rate)}</td>

@@ -1,11 +1,11 @@
 import { useState } from "preact/hooks";
-import { partitionName } from "../base/partitions.ts";
+import { namePartitions, partitionName } from "../base/partitions.ts";
 import { askEach } from "./ask-each.ts";
 import { Dialog, Form, PartitionField } from "./parts.tsx";
 import { checkPlace, type Place, parsePlace, placeInPartition, startOf } from "./search.ts";
 import { messageOf, topics } from "./session.ts";
 import { asSentence } from "./text.ts";
-import { type Layout, parsePartition, partitionsText } from "./topic-state.ts";
+import { type Layout, parsePartition } from "./topic-state.ts";
 
 const EFFECT = "Trimming permanently removes the records before a position.";
 
@@ -92,7 +92,7 @@ async function trim(layout: Layout, only: number | undefined, place: Place): Pro
   );
   const failed = outcomes.flat();
   if (failed[0] === undefined) return `All partitions of ${name} were trimmed.`;
-  const which = partitionsText(failed.map(({ partition }) => partition));
+  const which = namePartitions(failed.map(({ partition }) => partition));
   const others = failed.length < partitionCount ? " The other partitions were trimmed." : "";
   throw new RangeError(`Cannot trim ${which}: ${asSentence(failed[0].error)}${others}`);
 }

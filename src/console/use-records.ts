@@ -1,12 +1,12 @@
 import { useEffect, useRef, useState } from "preact/hooks";
-import { partitionName } from "../base/partitions.ts";
+import { namePartitions, partitionName } from "../base/partitions.ts";
 import { pause } from "./hooks.ts";
 import { MergedWindow } from "./merged-window.ts";
 import { type ListedRecord, RecordWindow } from "./record-window.ts";
 import { placeInPartition, type Search } from "./search.ts";
 import { log, messageOf, topics } from "./session.ts";
 import { asSentence, count } from "./text.ts";
-import { type Layout, partitionsText } from "./topic-state.ts";
+import type { Layout } from "./topic-state.ts";
 
 /** Interval of requests for new records. */
 const LOOK_MS = 500;
@@ -104,7 +104,7 @@ function detailsOf(window: RecordWindow | MergedWindow) {
     return { searched: `offsets ${count(window.searchedFrom)} to ${count(window.searchedTo)}` };
   }
   const { missing } = window;
-  const which = partitionsText(missing.map(({ partition }) => partition));
+  const which = namePartitions(missing.map(({ partition }) => partition));
   return {
     searched: `${count(window.searchedCount)} offsets`,
     warning:

@@ -1,5 +1,5 @@
 /** What `latest` and `transact` need on partitioned topics. This code is loaded on first use. */
-import { partitionName } from "../base/partitions.ts";
+import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { layoutOf } from "../client-core/partition-layout.ts";
 import type { BatchSender } from "./batch-sender.ts";
 import type { LogError } from "./log-error.ts";
@@ -74,7 +74,7 @@ export async function senderFor(
 ): Promise<BatchSender> {
   const partitions = partitionsOf(root);
   let layout = await partitions.layout();
-  if (layout.topicId + 1 + partition !== topicId) {
+  if (partitionIdOf(layout.topicId, partition) !== topicId) {
     partitions.retire(layout);
     layout = await partitions.layout();
   }

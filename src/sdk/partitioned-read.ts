@@ -1,5 +1,5 @@
 /** The reads that concern partitions or start at a cursor. This code is loaded on first use. */
-import { partitionName } from "../base/partitions.ts";
+import { partitionIdOf, partitionName, partitionWithId } from "../base/partitions.ts";
 import { type Cursor, parseCursor } from "../client-core/cursor.ts";
 import { startAt } from "../client-core/partition-feeds.ts";
 import {
@@ -87,8 +87,8 @@ async function* readOne(
     }
     if (thrown.reason !== "PARTITION_REQUIRED") throw thrown;
     const layout = layoutOf(thrown.metadata);
-    const own = options.topicId - layout.topicId - 1;
-    if (own < 0 || own >= layout.partitionCount) throw replaced(topic);
+    const own = partitionWithId(options.topicId, layout.topicId, layout.partitionCount);
+    if (own === undefined) throw replaced(topic);
     const advice = `the cursor covers only one, so pass { partition: ${own} }`;
     throw partitionRequired(topic, layout, "resume the read", advice);
   }
@@ -102,7 +102,7 @@ async function checkCursor(reading: Reading, cursor: Cursor): Promise<number | u
   try {
     for await (const { partition, topicId } of read({ ...reading, start: { lastRecords: 0 } })) {
       const isCovered = partition !== undefined && partition < cursor.positions.length;
-      if (isCovered && topicId === cursor.topicId + 1 + partition) return partition;
+      if (isCovered && topicId === partitionIdOf(cursor.topicId, partition)) return partition;
       break;
     }
   } catch (thrown) {

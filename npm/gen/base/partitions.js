@@ -22,6 +22,27 @@ export function parsePartitionName(name) {
 export function topicOfName(name) {
     return parsePartitionName(name)?.topic ?? name;
 }
+/** The most partitions that one message names. */
+const NAMED_MAX = 10;
+/** For example `partition 3`, or `partitions 3, 7 and 2 more`. */
+export function namePartitions(partitions) {
+    const rest = partitions.length - NAMED_MAX;
+    const named = partitions.slice(0, NAMED_MAX).join(", ") + (rest > 0 ? ` and ${rest} more` : "");
+    return `${partitions.length === 1 ? "partition" : "partitions"} ${named}`;
+}
+/** The numbers of all partitions of a topic. */
+export function allPartitions(partitionCount) {
+    return Array.from({ length: partitionCount }, (_, partition) => partition);
+}
+/** The IDs of a topic's partitions follow its own. */
+export function partitionIdOf(topicId, partition) {
+    return topicId + 1 + partition;
+}
+/** The partition of the topic that has this ID. Undefined if the ID belongs to another topic. */
+export function partitionWithId(partitionId, topicId, partitionCount) {
+    const partition = partitionId - partitionIdOf(topicId, 0);
+    return partition >= 0 && partition < partitionCount ? partition : undefined;
+}
 /** The number of topics that the names of topics and partitions belong to. */
 export function countTopics(named) {
     return new Set(named.map(({ name }) => topicOfName(name))).size;

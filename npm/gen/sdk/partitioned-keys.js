@@ -1,6 +1,6 @@
 // Generated from src/sdk/partitioned-keys.ts by "npm run generate". Do not edit.
 /** What `latest` and `transact` need on partitioned topics. This code is loaded on first use. */
-import { partitionName } from "../base/partitions.js";
+import { partitionIdOf, partitionName } from "../base/partitions.js";
 import { layoutOf } from "../client-core/partition-layout.js";
 import { inPartition, keysSpanPartitions, wrongPartition } from "./partition-errors.js";
 import { partitionsOf } from "./partitioned-appends.js";
@@ -57,7 +57,7 @@ export function spanError(topic, keys, wrong) {
 export async function senderFor(root, { partition = 0, topicId }, keys, records, isNamed) {
     const partitions = partitionsOf(root);
     let layout = await partitions.layout();
-    if (layout.topicId + 1 + partition !== topicId) {
+    if (partitionIdOf(layout.topicId, partition) !== topicId) {
         partitions.retire(layout);
         layout = await partitions.layout();
     }

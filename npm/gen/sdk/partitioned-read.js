@@ -1,6 +1,6 @@
 // Generated from src/sdk/partitioned-read.ts by "npm run generate". Do not edit.
 /** The reads that concern partitions or start at a cursor. This code is loaded on first use. */
-import { partitionName } from "../base/partitions.js";
+import { partitionIdOf, partitionName, partitionWithId } from "../base/partitions.js";
 import { parseCursor } from "../client-core/cursor.js";
 import { startAt } from "../client-core/partition-feeds.js";
 import { layoutOf, PartitionedReader, } from "../client-core/partitioned-reader.js";
@@ -71,8 +71,8 @@ async function* readOne(options, partition) {
         if (thrown.reason !== "PARTITION_REQUIRED")
             throw thrown;
         const layout = layoutOf(thrown.metadata);
-        const own = options.topicId - layout.topicId - 1;
-        if (own < 0 || own >= layout.partitionCount)
+        const own = partitionWithId(options.topicId, layout.topicId, layout.partitionCount);
+        if (own === undefined)
             throw replaced(topic);
         const advice = `the cursor covers only one, so pass { partition: ${own} }`;
         throw partitionRequired(topic, layout, "resume the read", advice);
@@ -86,7 +86,7 @@ async function checkCursor(reading, cursor) {
     try {
         for await (const { partition, topicId } of read({ ...reading, start: { lastRecords: 0 } })) {
             const isCovered = partition !== undefined && partition < cursor.positions.length;
-            if (isCovered && topicId === cursor.topicId + 1 + partition)
+            if (isCovered && topicId === partitionIdOf(cursor.topicId, partition))
                 return partition;
             break;
         }

@@ -2,7 +2,12 @@ import { isUtf8 } from "node:buffer";
 import { spawn } from "node:child_process";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { onAbort } from "../../base/abortable.ts";
-import { parsePartitionName, partitionName, topicOfName } from "../../base/partitions.ts";
+import {
+  namePartitions,
+  parsePartitionName,
+  partitionName,
+  topicOfName,
+} from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
 import { type Delivery, type GroupMember, groupMember } from "../../client-core/group-member.ts";
@@ -15,7 +20,7 @@ import { COUNT, type CommandInput, flag } from "../command.ts";
 import type { CommandContext, StandardStreams } from "../context.ts";
 import { CursorFile } from "../cursor-file.ts";
 import { CommandError, OutputClosedError, UsageError } from "../errors.ts";
-import { addressOf, namePartitions, readPartition } from "../partitions.ts";
+import { addressOf, readPartition } from "../partitions.ts";
 import { PATTERN_HELP, parseFormat, type RecordFormat, showMessage } from "../record-formats.ts";
 import { plural, progressOf } from "../results.ts";
 import {

@@ -1,4 +1,4 @@
-import { partitionName } from "../../base/partitions.ts";
+import { namePartitions, partitionName } from "../../base/partitions.ts";
 import { failureOf } from "../client/failure.ts";
 import { flag, YES_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
@@ -8,7 +8,6 @@ import {
   forEachPartition,
   type Layout,
   layoutIn,
-  namePartitions,
   readPartition,
 } from "../partitions.ts";
 import { countRecords } from "../results.ts";

@@ -1,4 +1,4 @@
-import { parsePartitionName } from "../../base/partitions.ts";
+import { allPartitions, parsePartitionName } from "../../base/partitions.ts";
 import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
 import type { RequestContext } from "../context.ts";
 import { type GroupRequest, groupRefusal, useOfGroup } from "../groups.ts";
@@ -64,7 +64,7 @@ async function toQuery(
     throw fieldError("partitions", `expected numbers from 0 to ${partitionCount - 1}`);
   const partitions =
     request.partitions.length === 0
-      ? Array.from({ length: partitionCount }, (_, partition) => partition)
+      ? allPartitions(partitionCount)
       : [...new Set(request.partitions)].sort((left, right) => left - right);
   const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX);
   return { topic, topicId: id, partitionCount, group, partitions, waitMs };

@@ -1,11 +1,10 @@
 import { ProglogError } from "../../base/errors.ts";
+import { forEachOf } from "../../base/for-each.ts";
+import { allPartitions, namePartitions } from "../../base/partitions.ts";
 import type { PartitionedTopic } from "../../topics/partitioning.ts";
 
 /** The partitions that one request is sent to at the same time. */
 const CONCURRENCY = 64;
-
-/** The most partitions that one error names. */
-const NAMED_MAX = 10;
 
 /** What one partition has made of a request. */
 export type PartitionOutcome<Value> =
@@ -18,14 +17,9 @@ export async function onAllPartitions<Value>(
   serve: (partition: number) => Promise<PartitionOutcome<Value>>,
 ): Promise<PartitionOutcome<Value>[]> {
   const outcomes: PartitionOutcome<Value>[] = [];
-  let next = 0;
-  const work = async () => {
-    for (let partition = next; partition < partitionCount; partition = next) {
-      next += 1;
-      outcomes[partition] = await serve(partition);
-    }
-  };
-  await Promise.all(Array.from({ length: Math.min(CONCURRENCY, partitionCount) }, work));
+  await forEachOf(allPartitions(partitionCount), CONCURRENCY, async (partition) => {
+    outcomes[partition] = await serve(partition);
+  });
   return outcomes;
 }
 
@@ -39,9 +33,7 @@ export function requireAll<Value>(outcomes: readonly PartitionOutcome<Value>[]):
   const error = failed[0]?.error;
   if (error === undefined) return values;
   if (values.length === 0) throw error;
-  const named = failed.slice(0, NAMED_MAX).map(({ partition }) => partition);
-  const rest = failed.length > named.length ? ` and ${failed.length - named.length} more` : "";
-  const which = `${failed.length === 1 ? "partition" : "partitions"} ${named.join(", ")}${rest}`;
+  const which = namePartitions(failed.map(({ partition }) => partition));
   throw new ProglogError(
     error.reason,
     `${error.message}. The change has reached all partitions except ${which}; repeat it to complete it`,
