@@ -7,8 +7,8 @@ const PADDING = " ".repeat(90);
 const VIOLATIONS_MAX = 20;
 
 /** While the cluster changes, this part of the remaining records is sent at each tick, so that they never run out. */
-const TRICKLE_PART = 0.005;
-const TRICKLE_MS = 25;
+const TRICKLE_PART = 0.01;
+const TRICKLE_MS = 100;
 
 export interface FlowReport {
   readonly stored: number;

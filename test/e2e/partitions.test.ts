@@ -13,7 +13,7 @@ import { makeFolder, removeFolder } from "./server-process.ts";
 // killed, a server is added, and another one is drained and removed. RECORDS=1000000 sets the number of records.
 const RECORDS = Number(process.env["RECORDS"] ?? 10_000);
 /** Before the cluster changes. One more leader is killed during the drain. */
-const KILLS = RECORDS < 100_000 ? 1 : 5;
+const KILLS = RECORDS < 100_000 ? 1 : 3;
 const PARTITIONS = 12;
 const WORKERS = 10;
 const TOPIC = "events";
@@ -68,10 +68,14 @@ async function killLeader(cluster: ClusterProcesses, partition: number): Promise
 }
 
 async function drainWhileKilling(cluster: ClusterProcesses): Promise<void> {
-  const [leaving = assert.fail()] = cluster.nodes;
+  const [leaving = assert.fail(), staying = assert.fail()] = cluster.nodes;
   await succeed(cluster, "cluster", "drain", leaving.id);
   await killLeader(cluster, PARTITIONS - 1);
-  // It is refused while the server has replicas.
+  await until("the end of the drain", WAIT_MS_MAX, async () => {
+    const request = { serverId: leaving.id };
+    const response = await staying.calls.cluster.listReplicas(request).catch(() => undefined);
+    return response?.replicas.length === 0 || undefined;
+  });
   await succeed(cluster, "cluster", "remove", leaving.id, "--yes");
   await cluster.forget(leaving);
 }

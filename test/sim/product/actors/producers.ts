@@ -90,13 +90,16 @@ async function appendAll(world: World, topic: Topic): Promise<void> {
   world.ledger.requireOrder(records);
   const { value, failure } = await world.attempt(() => topic.appendAll(records.map(toRecord)));
   const count = failure === undefined ? records.length : ((failure as LogError).appendedCount ?? 0);
+  const { firstOffset, partitions } = value ?? {};
+  const partition = partitions?.[0]?.partition;
+  // Records that a client had split for an earlier, partitioned topic of this name keep only the order within each key.
+  const wasSplit = world.witness.named(topic.name).some((one) => one.partition !== undefined);
+  const isAtFirstOffset = ({ id }: Sent) =>
+    world.witness.named(topic.name).some((one) => one.entries[firstOffset ?? -1]?.content === id);
+  const first = (wasSplit && records.find(isAtFirstOffset)) || records[0];
   for (const [at, sent] of records.entries()) {
     if (at < count)
-      world.ledger.acknowledge(
-        sent,
-        at === 0 ? value?.firstOffset : undefined,
-        value?.partitions?.[0]?.partition,
-      );
+      world.ledger.acknowledge(sent, sent === first ? firstOffset : undefined, partition);
     else if (failure?.mayBeDone === false) world.ledger.refuse(sent);
   }
   if (failure === undefined) world.count("appendAll acknowledged");
