@@ -8,5 +8,5 @@ test("a topic that nobody can create is not told to be missing", () => {
   assert.equal(topicNotFound("a").message, 'Cannot use topic "a": the topic does not exist');
   const { reason, message } = topicNotFound("_cluster");
   assert.equal(reason, "TOPIC_NOT_FOUND");
-  assert.match(message, /begin with _ are reserved for the server/);
+  assert.match(message, /the name is reserved for the server/);
 });
