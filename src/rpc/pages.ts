@@ -256,6 +256,7 @@ const ALLOWED_HEADERS = [
 const ALLOWED_METHODS = [...cors.allowedMethods, "HEAD", "PUT", "DELETE"].join(", ");
 const EXPOSED_HEADERS = [
   ...[...cors.exposedHeaders, ...STREAM_HEADERS, "ETag", "Idempotent-Replayed", "Location"],
+  "Proglog-Partition",
   ...["Producer-Expected-Seq", "Producer-Received-Seq"],
   ...["Stream-Cursor", "Stream-Next-Offset", "Stream-SSE-Data-Encoding", "Stream-Up-To-Date"],
 ].join(", ");

@@ -53,6 +53,8 @@ export const STATE_PREFIX = STREAM_STATE_PREFIX;
 export interface StreamPlace {
   readonly topic: string;
   readonly key: string;
+  /** With an empty key: the ID of the request, which selects the partition of its records. */
+  readonly requestId?: string | undefined;
 }
 
 /** The state and the last record of a stream at one moment. */

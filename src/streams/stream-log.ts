@@ -1,5 +1,6 @@
 import { encodeText } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
+import { partitionOfId } from "../base/partitions.ts";
 import type { TopicResource } from "../service/access/rules.ts";
 import { asksForDelay, useOfKeys, wideUse } from "../service/access/topic-use.ts";
 import type { RequestContext } from "../service/context.ts";
@@ -14,11 +15,16 @@ import type { RecordSlice, ResponseSizes } from "../service/log/slices.ts";
 import { measureStored } from "../service/log/slices.ts";
 import { TAIL } from "../service/log/tail.ts";
 import type { Operation, TopicRequest } from "../service/operation.ts";
-import { partitionOfKeys } from "../service/routing/partition-choice.ts";
+import {
+  ANY_PARTITION,
+  type ChosenPartition,
+  partitionOfKeys,
+} from "../service/routing/partition-choice.ts";
 import type { Service } from "../service/service.ts";
 import type { TopicBounds } from "../service/topics.ts";
 import { GET_BOUNDS } from "../service/topics.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
+import type { PartitionedTopic } from "../topics/partitioning.ts";
 import type { RecordFields } from "../topics/record.ts";
 import { encodeRecords, isTombstone, valueOfRecord } from "../topics/record.ts";
 import type { Acknowledgement, RecordOptions } from "../topics/topics.ts";
@@ -68,8 +74,16 @@ function onStream<Request, Result>(
   return {
     ...operation,
     resourceOf: () => streamResource(place, isDelayed),
-    partitionOf: (_request, topic) => partitionOfKeys([encodeText(place.key)], topic),
+    partitionOf: (_request, topic) => partitionOfPlace(place, topic),
   };
+}
+
+function partitionOfPlace(
+  { key, requestId }: StreamPlace,
+  topic: PartitionedTopic,
+): ChosenPartition {
+  if (key !== "") return partitionOfKeys([encodeText(key)], topic);
+  return requestId === undefined ? ANY_PARTITION : partitionOfId(requestId, topic.partitionCount);
 }
 
 /** Reads and appends the records of streams through the service, and meters their bytes. */

@@ -166,7 +166,9 @@ export class StreamServer {
     const body = await call.readBody();
     if (place.key === "") {
       const receipt = await this.#writer.appendToTopic(place.topic, request, body, call);
-      return call.respond(204, receiptFields(receipt));
+      const partition =
+        receipt?.partition === undefined ? {} : { "proglog-partition": `${receipt.partition}` };
+      return call.respond(204, { ...receiptFields(receipt), ...partition });
     }
     const written = await this.#writer.append(place, request, body, call);
     const isNew = producer !== undefined && !written.isRepeated && body.length > 0;

@@ -89,6 +89,8 @@ export interface Receipt {
   readonly endOffset: number;
   /** That was an earlier request. */
   readonly isReplayed: boolean;
+  /** The partition of the offset. Absent unless the topic is partitioned. */
+  readonly partition?: number | undefined;
 }
 
 /** The records of a write, which are appended all or not at all. */
@@ -257,21 +259,15 @@ export class StreamWriter {
   ): Promise<Receipt | undefined> {
     if (body.length === 0) throw fieldError("the body", "it is empty");
     const messages = recordsOf(request.type, body);
-    return await this.#inBatches({ topic, key: "" }, request, call, async (cut) => {
+    const place = { topic, key: "", requestId: request.id };
+    return await this.#inBatches(place, request, call, async (cut) => {
       let receipt: Receipt | undefined;
       for (let from = 0; from < messages.length; ) {
         if (from > 0) await call.meter?.whenFree(call);
         const to = cut(messages, from);
         const records = messages.slice(from, to).map((value) => ({ value }));
         const options = this.#optionsOf(request, from, to);
-        const done = await this.#log.append(
-          { topic, key: "" },
-          records,
-          undefined,
-          [],
-          call,
-          options,
-        );
+        const done = await this.#log.append(place, records, undefined, [], call, options);
         receipt = receiptOf(done, options);
         from = to;
       }
@@ -519,14 +515,19 @@ export class StreamWriter {
 
 /** Describes the last record that has options; undefined if that has no ID. */
 function receiptOf(
-  { firstOffset, duplicates = [] }: Acknowledgement,
+  { firstOffset, duplicates = [], partition }: Acknowledgement,
   options: readonly RecordOptions[] | undefined,
 ): Receipt | undefined {
   const last = options?.at(-1);
   if (last?.id === undefined) return undefined;
   const repeated = duplicates.at(-1);
-  if (repeated?.index === last.index) return { endOffset: repeated.offset + 1, isReplayed: true };
-  return { endOffset: firstOffset + last.index - duplicates.length + 1, isReplayed: false };
+  if (repeated?.index === last.index)
+    return { endOffset: repeated.offset + 1, isReplayed: true, partition };
+  return {
+    endOffset: firstOffset + last.index - duplicates.length + 1,
+    isReplayed: false,
+    partition,
+  };
 }
 
 function isAmong(thrown: unknown, reasons: ReadonlySet<string>): boolean {

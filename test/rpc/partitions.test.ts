@@ -169,6 +169,23 @@ test("Idempotency-Key selects a partition only if the keys and IDs of the record
   }
 });
 
+test("plain HTTP appends without a key take turns too, unless they have an ID", async () => {
+  const topic = "lines";
+  await createTopic(topic);
+  const post = (server: number, headers = {}) =>
+    fetch(`http://${addresses[server]}/streams/${topic}`, {
+      ...{ method: "POST", body: "[1, 2]" },
+      headers: { "content-type": "application/json", ...headers },
+    });
+  for (let batch = 0; batch < COUNT; batch += 1) assert.equal((await post(0)).status, 204);
+  assert.deepEqual(await sizesOf(topic), Array(COUNT).fill(2));
+  for (const server of [0, 1, 2]) {
+    const { headers } = await post(server, { "idempotency-key": "hook-1" });
+    assert.equal(headers.get("proglog-partition"), `${partitionOfId("hook-1", COUNT)}`);
+    assert.equal(headers.get("idempotent-replayed"), `${server > 0}`);
+  }
+});
+
 test("a topic that is partitioned by client takes any key in a named partition only", async () => {
   const topic = "by-client";
   await createTopic(topic, { partitioning: "PARTITIONING_CLIENT" });

@@ -64,6 +64,7 @@ export class GrpcRemoteLog implements RemoteLog {
       appendTimeUs: Number(response.appendTimeUnixUs),
       durability: DURABILITIES.get(response.durability) ?? "not-synced",
       duplicate: response.duplicate,
+      ...(response.partition !== undefined && { partition: response.partition }),
       ...(response.duplicateRecords.length > 0 && {
         duplicates: response.duplicateRecords.map(({ index, offset }) => ({
           index,

@@ -119,8 +119,7 @@ function ofStream(verb: string, suffix: string): Entrance {
     guardName: `streams/${isSse ? "Follow" : rule === "consume" ? "Read" : "Write"}`,
     rule,
     narrow: narrowRuleOfStreamVerb(verb, suffix !== ""),
-    // The stream of a whole topic has the offsets of one partition.
-    partitioned: suffix === "" ? { topic: "PARTITION_REQUIRED" } : {},
+    partitioned: {},
     allowed: /^ok$/,
     isEnough: isSse ? hasSecret : undefined,
     async prepare(scene) {
