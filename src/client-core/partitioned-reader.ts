@@ -154,7 +154,11 @@ async function* merge(
       }
     },
   };
-  const stopListening = onAbort(signal, wake);
+  const stopListening = onAbort(signal, () => {
+    // The reader may never ask for another message, and then the `finally` below does not run.
+    feeds.close();
+    wake();
+  });
   let cancel = () => {};
   /** The number of awaited feeds when the timer was set. */
   let timedCount = 0;
