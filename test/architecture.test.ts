@@ -53,7 +53,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
   ],
   // Servers and clients on simulated machines.
   testing: [
-    ...["base", "platform", "access", "storage", "archive", "journal", "raft", "topics"],
+    ...["base", "gen", "platform", "access", "storage", "archive", "journal", "raft", "topics"],
     ...["metadata", "cluster", "http", "service", "rpc", "client-core", "sdk", "server"],
   ],
   cli: [

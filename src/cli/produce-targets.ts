@@ -1,4 +1,4 @@
-import { randomInt, randomUUID } from "node:crypto";
+import { randomUUID } from "node:crypto";
 import { allPartitions, partitionName, partitionOfKey } from "../base/partitions.ts";
 import type { UnchangedKeys } from "../client-core/produce-request.ts";
 import { WEB_RANDOM } from "../client-core/random.ts";
@@ -201,7 +201,7 @@ async function inspect(
 function spreadOf({ partitionCount }: Layout, found: GetTopicResponse | undefined): number[] {
   const led = found?.partitions.flatMap((one) => (one.status?.leader ? [one.partition] : [])) ?? [];
   const all = led.length > 0 ? led : allPartitions(partitionCount);
-  const first = randomInt(all.length);
+  const first = WEB_RANDOM.safeInteger() % all.length;
   return [...all.slice(first), ...all.slice(0, first)];
 }
 

@@ -7,6 +7,8 @@
  */
 
 import { connect } from "proglog";
+import { ByteWriter } from "../base/bytes.ts";
+import { ERROR_INFO_REASON_TAG } from "../gen/fields.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import type { RaftCore } from "../raft/core.ts";
 import type { Platform } from "../sdk/fetch-calls.ts";
@@ -96,6 +98,23 @@ async function loadClient(): Promise<void> {
     .read({ follow: true, signal })
     .next()
     .catch(() => {});
+  await loadPartitionCode();
+}
+
+/** The code for partitions is loaded when a call names one, or when a server refuses a call because of them. */
+async function loadPartitionCode(): Promise<void> {
+  const errorInfo = new ByteWriter().u8(ERROR_INFO_REASON_TAG).text("WRONG_PARTITION").finish();
+  const details = [
+    { type: "google.rpc.ErrorInfo", value: Buffer.from(errorInfo).toString("base64") },
+  ];
+  const refuse = async () => Response.json({ code: "invalid_argument", details }, { status: 400 });
+  const topic = connectBy(["http://localhost"], {}, refuse).topic("none");
+  await Promise.allSettled([
+    topic.appendAll([""], { partition: 0 }),
+    topic.append("", { partition: 0 }),
+    topic.latest(["key"]),
+    topic.read({ partition: 0 }).next(),
+  ]);
 }
 
 /** The servers and clients of one simulation, and their time. */

@@ -74,7 +74,8 @@ async function drainWhileKilling(cluster: ClusterProcesses): Promise<void> {
   await until("the end of the drain", WAIT_MS_MAX, async () => {
     const request = { serverId: leaving.id };
     const response = await staying.calls.cluster.listReplicas(request).catch(() => undefined);
-    return response?.replicas.length === 0 || undefined;
+    // Every member holds the cluster metadata until it is removed.
+    return response?.replicas.every(({ topic }) => topic === "_cluster") || undefined;
   });
   await succeed(cluster, "cluster", "remove", leaving.id, "--yes");
   await cluster.forget(leaving);
