@@ -1,3 +1,5 @@
+// @runtimes bun
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { writeFile } from "node:fs/promises";

@@ -1,3 +1,5 @@
+// @runtimes bun
+
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import type { ClientHttp2Session, OutgoingHttpHeaders } from "node:http2";

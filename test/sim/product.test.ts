@@ -7,10 +7,10 @@ import { FEATURES } from "./product/features.ts";
 import { type ProductResult, runProduct, serverCountOf } from "./product/run.ts";
 
 /** Odd seeds have one server, even ones three. */
-const SEEDS = [1, 2, 3];
+const SEEDS = [1, 2];
 
 /** Every change of the product changes all runs. These seeds run only as long as a rare operation has not happened. */
-const SPARE_SEEDS = [5, 7, 9, 11, 13, 15, 17, 19, 21];
+const SPARE_SEEDS = [3, 5, 7, 9, 11, 13, 15, 17, 19, 21];
 
 const results = new Map<number, ProductResult>();
 

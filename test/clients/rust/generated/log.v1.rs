@@ -36,10 +36,10 @@ pub mod log_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Log reads and appends single records of the topic `default`.
+    /// Log appends and reads single records in the topic `default`.
     ///
-    /// A payload is the `value` of a proglog.v1.Record; a record's key and headers
-    /// are not visible here.
+    /// The payload corresponds to the `value` of a proglog.v1.Record. Keys and headers are not
+    /// visible through this service.
     #[derive(Debug, Clone)]
     pub struct LogClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -120,10 +120,10 @@ pub mod log_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Produce appends one record, and returns when it is acknowledged.
+        /// Produce appends one record and returns once the record is acknowledged.
         ///
         /// Errors:
-        /// - INVALID_ARGUMENT (RECORD_TOO_LARGE): the record is over the topic's limit.
+        /// - INVALID_ARGUMENT (RECORD_TOO_LARGE): the record exceeds the topic's size limit.
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoRequest<super::ProduceRequest>,
@@ -145,11 +145,11 @@ pub mod log_client {
             req.extensions_mut().insert(GrpcMethod::new("log.v1.Log", "Produce"));
             self.inner.unary(req, path, codec).await
         }
-        /// Consume reads one record, and does not wait for it.
+        /// Consume reads one record. It does not wait for a record that has not been appended yet.
         ///
         /// Errors:
-        /// - NOT_FOUND (OFFSET_NOT_FOUND): the offset is not in the topic: trimmed,
-        ///   removed, or not appended yet.
+        /// - NOT_FOUND (OFFSET_NOT_FOUND): the topic has no record at this offset, because the
+        ///   record was trimmed, was removed, or has not been appended yet.
         pub async fn consume(
             &mut self,
             request: impl tonic::IntoRequest<super::ConsumeRequest>,

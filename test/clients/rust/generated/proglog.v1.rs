@@ -155,6 +155,29 @@ pub struct ProduceRequest {
     pub unchanged_since: ::core::option::Option<u64>,
     #[prost(string, tag = "12")]
     pub fencing_scope: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "13")]
+    pub record_options: ::prost::alloc::vec::Vec<RecordOptions>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordOptions {
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(oneof = "record_options::Due", tags = "3, 4")]
+    pub due: ::core::option::Option<record_options::Due>,
+}
+/// Nested message and enum types in `RecordOptions`.
+pub mod record_options {
+    #[allow(clippy::all)]
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Due {
+        #[prost(message, tag = "3")]
+        Delay(::prost_types::Duration),
+        #[prost(int64, tag = "4")]
+        NotBeforeUnixUs(i64),
+    }
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -167,7 +190,7 @@ pub struct Producer {
     pub sequence: u64,
 }
 #[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceResponse {
     #[prost(uint64, tag = "1")]
     pub first_offset: u64,
@@ -181,6 +204,18 @@ pub struct ProduceResponse {
     pub duplicate: bool,
     #[prost(message, optional, tag = "6")]
     pub leader_hint: ::core::option::Option<LeaderHint>,
+    #[prost(message, repeated, tag = "7")]
+    pub duplicate_records: ::prost::alloc::vec::Vec<DuplicateRecord>,
+    #[prost(uint32, optional, tag = "8")]
+    pub partition: ::core::option::Option<u32>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DuplicateRecord {
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -262,6 +297,8 @@ pub struct ConsumeResponse {
     pub filtered: bool,
     #[prost(uint64, tag = "13")]
     pub clean_offset: u64,
+    #[prost(uint32, optional, tag = "14")]
+    pub partition: ::core::option::Option<u32>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -315,6 +352,8 @@ pub struct ConsumeStreamResponse {
     pub filtered: bool,
     #[prost(uint64, tag = "13")]
     pub clean_offset: u64,
+    #[prost(uint32, optional, tag = "14")]
+    pub partition: ::core::option::Option<u32>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -341,6 +380,8 @@ pub struct GetLatestResponse {
     pub read_offset: u64,
     #[prost(uint64, tag = "4")]
     pub topic_id: u64,
+    #[prost(uint32, optional, tag = "14")]
+    pub partition: ::core::option::Option<u32>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -361,22 +402,29 @@ pub mod log_service_client {
     use tonic::codegen::http::Uri;
     /// LogService appends records to topics and reads them back in order.
     ///
-    /// Any server takes any call. Browsers use Produce, Consume and ConsumeStream;
-    /// ProduceStream is Produce for clients that can stream both ways.
+    /// Any server accepts any request. Browsers can use Produce, Consume and ConsumeStream.
+    /// ProduceStream requires a client that supports bidirectional streaming.
     ///
-    /// Every method may fail with:
-    /// - UNAUTHENTICATED, PERMISSION_DENIED: who calls, and what they may do.
-    /// - INVALID_ARGUMENT (TOPIC_NAME_INVALID, FIELD_INVALID): see BadRequest.
-    /// - NOT_FOUND (TOPIC_NOT_FOUND, TOPIC_REPLACED): no such topic, or another one of
-    ///   that name than `topic_id` says. Producing to a topic does not create it.
-    /// - UNAVAILABLE (NO_QUORUM, NOT_LEADER, DRAINING): try again after RetryInfo, at
-    ///   `leaderAddress` when the metadata has it. A call without a deadline waits 5 s
+    /// Every method can fail with:
+    /// - UNAUTHENTICATED, PERMISSION_DENIED: the caller's credentials are missing or invalid, or
+    ///   the caller lacks permission.
+    /// - INVALID_ARGUMENT (TOPIC_NAME_INVALID, FIELD_INVALID): the BadRequest detail names the
+    ///   field.
+    /// - NOT_FOUND (TOPIC_NOT_FOUND, TOPIC_REPLACED): the topic does not exist, or its ID
+    ///   differs from `topic_id`. Producing to a topic does not create it.
+    /// - FAILED_PRECONDITION (PARTITION_REQUIRED), INVALID_ARGUMENT (KEYS_SPAN_PARTITIONS,
+    ///   WRONG_PARTITION): the topic is partitioned, and the request does not select exactly one
+    ///   partition, or names another one than that of its keys. See TopicService.
+    /// - UNAVAILABLE (NO_QUORUM, NOT_LEADER, DRAINING): retry after the delay in RetryInfo, at
+    ///   `leaderAddress` if the metadata contains it. A call without a deadline waits up to 5 s
     ///   for a leader.
-    /// - RESOURCE_EXHAUSTED (DISK_FULL, RATE_LIMITED, REQUEST_TOO_LARGE).
-    /// - DATA_LOSS (STORE_CORRUPT): stored records are damaged, none were skipped.
+    /// - RESOURCE_EXHAUSTED (DISK_FULL, RATE_LIMITED, REQUEST_TOO_LARGE): the disk is full, or
+    ///   the request exceeds a limit.
+    /// - DATA_LOSS (STORE_CORRUPT): stored records are corrupt. The server does not skip them.
     ///
-    /// A failed write appended nothing, unless the metadata says `outcome: unknown`
-    /// or the error has no ErrorInfo: then it may have. Retry it with a producer.
+    /// A failed write has appended nothing, with two exceptions: the metadata contains `outcome:
+    /// unknown`, or the error has no ErrorInfo. In those cases the records may have been
+    /// appended. Use an idempotent producer (OpenProducer) to retry safely.
     #[derive(Debug, Clone)]
     pub struct LogServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -457,30 +505,36 @@ pub mod log_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Produce appends a batch of records to one topic, all or none.
+        /// Produce atomically appends a batch of records to one topic.
         ///
-        /// Returns when the batch is committed; the answer says what that survives.
-        /// A batch that `producer` shows to be a retry gets the first answer. Otherwise
-        /// `fencing_token`, `producer`, `expected_next_offset` and `unchanged_keys` must
-        /// hold, in this order, on the state that the batch meets when its turn comes.
+        /// It returns once the batch is committed, and the response reports the durability
+        /// achieved. If `producer` identifies the batch as a retry, the original response is
+        /// returned. Otherwise the server checks `fencing_token`, `producer`,
+        /// `expected_next_offset` and `unchanged_keys`, in that order, against the state of the
+        /// topic immediately before the batch. If every record repeats an ID (see RecordOptions),
+        /// the batch is reported as a duplicate, and only `producer` is checked.
         ///
         /// Errors:
-        /// - INVALID_ARGUMENT (BATCH_EMPTY, BATCH_TOO_LARGE, RECORD_TOO_LARGE,
-        ///   RECORD_INVALID): metadata has the limit and `recordNumber` in the batch.
-        /// - FAILED_PRECONDITION (OFFSET_MISMATCH): `expected_next_offset` is not the
-        ///   topic's next offset, which is `nextOffset` in the metadata.
-        /// - FAILED_PRECONDITION (PRODUCER_UNKNOWN): never opened, or forgotten.
-        /// - FAILED_PRECONDITION (SEQUENCE_GAP): `expectedSequence` was due.
-        /// - ALREADY_EXISTS (SEQUENCE_TOO_OLD): the batch was appended long ago, and
-        ///   its offsets are forgotten.
-        /// - ABORTED (FENCED): a higher fencing token was used on this topic.
-        /// - ABORTED (KEY_CHANGED): key `keyNumber` of `unchanged_keys`, from 0, has a
-        ///   record at `offset`.
-        /// - ABORTED (CONDITION_EXPIRED): `unchanged_since` is too far back to tell, or
-        ///   beyond the topic's end.
-        /// - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): fields 10 to 12 need a cluster that
-        ///   was upgraded to feature level 4.
-        /// - ABORTED (PRODUCER_FENCED): the producer was opened again elsewhere.
+        /// - INVALID_ARGUMENT (BATCH_EMPTY, BATCH_TOO_LARGE, RECORD_TOO_LARGE, RECORD_INVALID):
+        ///   the metadata contains the limit, and the record's index in the batch as
+        ///   `recordNumber`.
+        /// - FAILED_PRECONDITION (OFFSET_MISMATCH): `expected_next_offset` differs from the
+        ///   topic's next offset, which the metadata reports as `nextOffset`.
+        /// - FAILED_PRECONDITION (PRODUCER_UNKNOWN): the producer was never opened, or the topic
+        ///   no longer remembers it.
+        /// - FAILED_PRECONDITION (SEQUENCE_GAP): a sequence number was skipped. The metadata
+        ///   reports `expectedSequence`.
+        /// - ALREADY_EXISTS (SEQUENCE_TOO_OLD): the batch was already appended, but the topic no
+        ///   longer remembers its offsets.
+        /// - ABORTED (FENCED): a higher fencing token has been used on this topic.
+        /// - ABORTED (KEY_CHANGED): one of the `unchanged_keys` has a newer record. The metadata
+        ///   reports the key's zero-based index as `keyNumber`, and the record's `offset`.
+        /// - ABORTED (CONDITION_EXPIRED): `unchanged_since` is too old to be checked, or lies
+        ///   beyond the end of the topic.
+        /// - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): `unchanged_keys`, `unchanged_since` and
+        ///   `fencing_scope` require a cluster at feature level 4 or higher, and `record_options`
+        ///   requires level 9.
+        /// - ABORTED (PRODUCER_FENCED): another client has opened a producer with the same ID.
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoRequest<super::ProduceRequest>,
@@ -505,14 +559,16 @@ pub mod log_service_client {
                 .insert(GrpcMethod::new("proglog.v1.LogService", "Produce"));
             self.inner.unary(req, path, codec).await
         }
-        /// ProduceStream appends batches to one topic, in order, many in flight.
+        /// ProduceStream appends batches to one topic in order, with many batches in flight.
         ///
-        /// The first batch that is refused ends the stream with its error, after the
-        /// answers to the batches before it; `batchNumber` in the metadata counts from 0.
-        /// A batch already in flight behind it may still be appended, unless a producer
-        /// or `expected_next_offset` ties it to the refused one. Of batches without an
-        /// answer the outcome is unknown. The stream ends with OK when the client has
-        /// ended its side and all is answered.
+        /// When a batch is rejected, the server sends the acknowledgements of the earlier batches
+        /// and then closes the stream with the error. The metadata reports the zero-based index of
+        /// the rejected batch as `batchNumber`. A later batch that is already in flight may still
+        /// be appended, unless a producer or `expected_next_offset` makes it depend on the
+        /// rejected one. The outcome of unacknowledged batches is unknown.
+        ///
+        /// The stream closes with OK once the client has closed its side and every batch is
+        /// acknowledged.
         pub async fn produce_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -539,8 +595,9 @@ pub mod log_service_client {
                 .insert(GrpcMethod::new("proglog.v1.LogService", "ProduceStream"));
             self.inner.streaming(req, path, codec).await
         }
-        /// OpenProducer begins a new epoch of a producer, so that retries of Produce
-        /// append once. It fences whoever used the same id before. Safe to retry.
+        /// OpenProducer starts a new epoch of an idempotent producer, so that a retried Produce
+        /// appends its batch exactly once. It fences any client that used the same producer ID
+        /// before. It is safe to retry.
         pub async fn open_producer(
             &mut self,
             request: impl tonic::IntoRequest<super::OpenProducerRequest>,
@@ -565,17 +622,19 @@ pub mod log_service_client {
                 .insert(GrpcMethod::new("proglog.v1.LogService", "OpenProducer"));
             self.inner.unary(req, path, codec).await
         }
-        /// Consume reads records from a place on. With `wait` it is a long poll.
+        /// Consume reads records from a start position. With `wait`, it is a long poll.
         ///
-        /// At the end of the topic the answer has no records. With `key` that may also be
-        /// so before the end: go on at `resume_offset` until it is `high_watermark`.
+        /// At the end of the topic, the response contains no records. With `key`, an empty
+        /// response can also occur before the end: continue at `resume_offset` until it equals
+        /// `high_watermark`.
         ///
         /// Errors:
-        /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): `offset` is below the first offset kept
-        ///   or above the next offset: `firstOffset`, `nextOffset` in the metadata. Only
-        ///   a leader sure of its leadership says so: it is never due to a fail-over.
-        /// - OUT_OF_RANGE (DELETIONS_MISSED): compaction has removed deletion marks that this
-        ///   reader has not seen, of records that it may have. Read again from the start.
+        /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): `offset` is below the earliest retained offset or
+        ///   above the next offset. The metadata reports `firstOffset` and `nextOffset`. Only a
+        ///   leader that has confirmed its leadership returns this error, so a failover never
+        ///   causes it.
+        /// - OUT_OF_RANGE (DELETIONS_MISSED): compaction has removed tombstones that this reader
+        ///   has not seen, for records that it may have read. Read the topic again from the start.
         pub async fn consume(
             &mut self,
             request: impl tonic::IntoRequest<super::ConsumeRequest>,
@@ -600,16 +659,17 @@ pub mod log_service_client {
                 .insert(GrpcMethod::new("proglog.v1.LogService", "Consume"));
             self.inner.unary(req, path, codec).await
         }
-        /// ConsumeStream reads records from a place on, and then those still to come.
+        /// ConsumeStream reads records from a start position, and then streams new records as they
+        /// are appended.
         ///
-        /// The first message comes at once. After an error go on at the last
-        /// `resume_offset`. Newest first, the stream ends with OK after the first record
-        /// that is kept.
+        /// The first message is sent immediately. After an error, resume at the last
+        /// `resume_offset` received. A newest-first stream closes with OK after the earliest
+        /// retained record.
         ///
         /// Errors:
-        /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): as for Consume; also when retention
-        ///   overtakes a slow reader. Records are never skipped silently.
-        /// - UNAVAILABLE (DRAINING): this server stops; call another.
+        /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): as for Consume, and also when retention removes
+        ///   records before a slow reader reaches them. Records are never skipped silently.
+        /// - UNAVAILABLE (DRAINING): the server is shutting down. Resume on another server.
         pub async fn consume_stream(
             &mut self,
             request: impl tonic::IntoRequest<super::ConsumeStreamRequest>,
@@ -634,17 +694,16 @@ pub mod log_service_client {
                 .insert(GrpcMethod::new("proglog.v1.LogService", "ConsumeStream"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// GetLatest reads the last record of each of several keys, all as they were at
-        /// one moment: `read_offset` says which.
+        /// GetLatest returns the latest record of each of several keys, from one consistent
+        /// snapshot of the topic. `read_offset` identifies the snapshot.
         ///
-        /// In a topic that was never read by key, the first calls may have to look through
-        /// all of it. What they have found out is kept, so that a call that ends with
-        /// DEADLINE_EXCEEDED may be repeated.
+        /// If the topic has never been read by key, the first calls may have to scan all of it.
+        /// Their progress is saved, so a call that fails with DEADLINE_EXCEEDED can be retried.
         ///
         /// Errors:
-        /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): `read_offset` is below the first offset
-        ///   kept or above the next offset; or compaction has been there, and a key without
-        ///   a record may have had one.
+        /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): `read_offset` is below the earliest retained
+        ///   offset or above the next offset. Also returned if compaction has passed `read_offset`
+        ///   and may have removed the record of a key for which none was found.
         pub async fn get_latest(
             &mut self,
             request: impl tonic::IntoRequest<super::GetLatestRequest>,
@@ -710,6 +769,28 @@ pub struct TopicSettings {
     pub compaction_max_lag: ::core::option::Option<::prost_types::Duration>,
     #[prost(message, optional, tag = "16")]
     pub deletion_retention: ::core::option::Option<::prost_types::Duration>,
+    #[prost(message, optional, tag = "17")]
+    pub deduplication_window: ::core::option::Option<::prost_types::Duration>,
+    #[prost(bool, optional, tag = "18")]
+    pub stamp_writer: ::core::option::Option<bool>,
+    #[prost(message, optional, tag = "19")]
+    pub max_delay: ::core::option::Option<::prost_types::Duration>,
+    #[prost(uint32, optional, tag = "20")]
+    pub partitions: ::core::option::Option<u32>,
+    #[prost(enumeration = "Partitioning", optional, tag = "21")]
+    pub partitioning: ::core::option::Option<i32>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionStatus {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(message, optional, tag = "2")]
+    pub status: ::core::option::Option<TopicStatus>,
+    #[prost(string, tag = "3")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub settings_differ: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -726,6 +807,20 @@ pub struct TopicStatus {
     pub leader: ::core::option::Option<LeaderHint>,
     #[prost(message, optional, tag = "6")]
     pub compaction: ::core::option::Option<CompactionStatus>,
+    #[prost(message, optional, tag = "7")]
+    pub deduplication: ::core::option::Option<DeduplicationStatus>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeduplicationStatus {
+    #[prost(uint64, tag = "1")]
+    pub ids: u64,
+    #[prost(uint64, tag = "2")]
+    pub max_ids: u64,
+    #[prost(uint64, tag = "3")]
+    pub evicted_ids: u64,
+    #[prost(message, optional, tag = "4")]
+    pub shortened_window: ::core::option::Option<::prost_types::Duration>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -762,14 +857,18 @@ pub struct GetTopicRequest {
     pub topic: ::prost::alloc::string::String,
     #[prost(enumeration = "ReadConsistency", tag = "2")]
     pub consistency: i32,
+    #[prost(bool, tag = "3")]
+    pub include_partitions: bool,
 }
 #[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetTopicResponse {
     #[prost(message, optional, tag = "1")]
     pub topic: ::core::option::Option<Topic>,
     #[prost(message, optional, tag = "2")]
     pub status: ::core::option::Option<TopicStatus>,
+    #[prost(message, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<PartitionStatus>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -867,6 +966,36 @@ pub struct FindOffsetResponse {
     #[prost(uint64, tag = "5")]
     pub clean_offset: u64,
 }
+#[allow(clippy::all)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Partitioning {
+    Unspecified = 0,
+    Key = 1,
+    Client = 2,
+}
+impl Partitioning {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PARTITIONING_UNSPECIFIED",
+            Self::Key => "PARTITIONING_KEY",
+            Self::Client => "PARTITIONING_CLIENT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PARTITIONING_UNSPECIFIED" => Some(Self::Unspecified),
+            "PARTITIONING_KEY" => Some(Self::Key),
+            "PARTITIONING_CLIENT" => Some(Self::Client),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod topic_service_client {
     #![allow(
@@ -878,12 +1007,22 @@ pub mod topic_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// TopicService manages topics. A topic is one totally ordered log.
+    /// TopicService manages topics. A topic consists of one or more partitions, each of which is
+    /// a totally ordered log with its own offsets.
     ///
-    /// Names are 1 to 128 characters: `[a-z0-9]([a-z0-9._-]{0,126}[a-z0-9])?`. Names
-    /// that begin with `_` are the server's. The topic `default` is always there.
+    /// Topic names have 1 to 249 characters from `[A-Za-z0-9._-]`, and are case-sensitive. The
+    /// names `.`, `..` and `_cluster`, and those that start with `_proglog`, are reserved. The
+    /// topic `default` always exists.
     ///
-    /// Every method may fail as those of LogService do.
+    /// Partition 3 of the partitioned topic `events` is addressed as `events~3` in the `topic`
+    /// field of any request, and has an ID of its own. A `topic_id` may be that ID or the
+    /// topic's. A request that names only the topic is served by the partition of its keys.
+    /// Records without a key go to the partition of their ID, or else to any. Other requests for
+    /// records or offsets fail with FAILED_PRECONDITION (PARTITION_REQUIRED), whose metadata
+    /// reports `topicId`, `partitionCount` and `partitioning`. Settings, grants and consumer
+    /// groups belong to the whole topic.
+    ///
+    /// Every method can fail with the common errors of LogService.
     #[derive(Debug, Clone)]
     pub struct TopicServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -964,11 +1103,12 @@ pub mod topic_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// CreateTopic makes a topic, and returns when it takes records.
+        /// CreateTopic creates a topic and returns once the topic accepts records.
         ///
         /// Errors:
-        /// - ALREADY_EXISTS (TOPIC_EXISTS): also after a retry of a call that succeeded.
-        /// - INVALID_ARGUMENT (SETTING_INVALID): see BadRequest.
+        /// - ALREADY_EXISTS (TOPIC_EXISTS): the topic exists. Also returned when a successful call
+        ///   is retried.
+        /// - INVALID_ARGUMENT (SETTING_INVALID): the BadRequest detail names the setting.
         pub async fn create_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateTopicRequest>,
@@ -993,7 +1133,8 @@ pub mod topic_service_client {
                 .insert(GrpcMethod::new("proglog.v1.TopicService", "CreateTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// GetTopic returns a topic with its extent and its leader.
+        /// GetTopic returns a topic's settings, offsets, size and leader. For a partitioned topic,
+        /// set `include_partitions` or name one partition.
         pub async fn get_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::GetTopicRequest>,
@@ -1018,7 +1159,7 @@ pub mod topic_service_client {
                 .insert(GrpcMethod::new("proglog.v1.TopicService", "GetTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// ListTopics lists the topics that the caller may see, in name order.
+        /// ListTopics lists the topics that the caller has permission to see, sorted by name.
         pub async fn list_topics(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTopicsRequest>,
@@ -1043,10 +1184,13 @@ pub mod topic_service_client {
                 .insert(GrpcMethod::new("proglog.v1.TopicService", "ListTopics"));
             self.inner.unary(req, path, codec).await
         }
-        /// UpdateTopic changes settings. Smaller retention takes effect soon after.
+        /// UpdateTopic changes the settings of a topic. Reduced retention takes effect shortly
+        /// afterwards. If a partition cannot be reached, the others are changed, and the error names
+        /// it; repeat the call.
         ///
         /// Errors:
-        /// - INVALID_ARGUMENT (SETTING_INVALID): see BadRequest. Nothing was changed.
+        /// - INVALID_ARGUMENT (SETTING_INVALID): the BadRequest detail names the setting. Nothing
+        ///   was changed.
         pub async fn update_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateTopicRequest>,
@@ -1071,10 +1215,11 @@ pub mod topic_service_client {
                 .insert(GrpcMethod::new("proglog.v1.TopicService", "UpdateTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// DeleteTopic removes a topic and its records for good.
+        /// DeleteTopic permanently deletes a topic and its records.
         ///
         /// Errors:
-        /// - FAILED_PRECONDITION (TOPIC_RESERVED): `default` and the server's own.
+        /// - FAILED_PRECONDITION (TOPIC_RESERVED): `default` and the server's internal topics
+        ///   cannot be deleted.
         pub async fn delete_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteTopicRequest>,
@@ -1099,10 +1244,10 @@ pub mod topic_service_client {
                 .insert(GrpcMethod::new("proglog.v1.TopicService", "DeleteTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// TrimTopic removes the records below an offset for good. Safe to retry.
+        /// TrimTopic permanently removes the records below an offset. It is safe to retry.
         ///
         /// Errors:
-        /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): above the topic's next offset.
+        /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): the offset is above the topic's next offset.
         pub async fn trim_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::TrimTopicRequest>,
@@ -1127,7 +1272,7 @@ pub mod topic_service_client {
                 .insert(GrpcMethod::new("proglog.v1.TopicService", "TrimTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// FindOffset says where a read would begin, without reading.
+        /// FindOffset resolves a start position to an offset without reading any records.
         pub async fn find_offset(
             &mut self,
             request: impl tonic::IntoRequest<super::FindOffsetRequest>,
