@@ -177,7 +177,7 @@ function remoteSteps(
   const sendState = async (source: string, state: Uint8Array) => {
     const stateId = hashOf([state]);
     const totalBytes = BigInt(state.length);
-    // Another restore of the same topic may send its own state: then this one begins anew, a few times.
+    // Another restore of the same topic may send its own state: then this one starts again, a few times.
     let callsLeft = 4 * Math.ceil(state.length / PIECE_BYTES);
     for (let position = 0; position < state.length; callsLeft -= 1) {
       if (callsLeft === 0) {

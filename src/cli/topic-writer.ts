@@ -3,7 +3,7 @@ import { BatchOptions, type OptionFields } from "./batch-options.ts";
 import { PipelinedWriter, type PipelinedWriterOptions } from "./client/pipelined-writer.ts";
 import { CommandError } from "./errors.ts";
 
-/** While fewer batches are under way, a batch is sent before it is full, since input may be slow. */
+/** While fewer batches are in flight, a batch is sent before it is full, since input may be slow. */
 export const EAGER_BATCHES = 2;
 
 export type BatchLimits = ConstructorParameters<typeof BatchEncoder>[0];

@@ -239,7 +239,7 @@ export class MergedWindow {
     });
   }
 
-  /** Makes the list anew. @param isOlder it has grown at its older end, so records are dropped at the other one */
+  /** Rebuilds the list. @param isOlder it has grown at its older end, so records are dropped at the other one */
   #merge(isOlder: boolean): void {
     const listed: { readonly record: ListedRecord; readonly rank: Rank }[] = [];
     const ahead = new Budget();

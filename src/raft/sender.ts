@@ -61,7 +61,7 @@ export class RaftSender {
   #rejecting: number | undefined;
   #isClosed = false;
 
-  /** @param holdMs so long an append message may be held, in milliseconds; 0: not at all */
+  /** @param holdMs how long an append message may be held, in milliseconds; 0: not at all */
   constructor(
     node: SendingNode,
     replica: SendingReplica,

@@ -10,7 +10,7 @@ import { CLUSTER_TOPIC_NAME } from "../../src/topics/names.ts";
 import { COUNT, failsWith, keysIn, simulated, type World } from "./partitioned-world.ts";
 
 // Goal: a server whose cluster metadata is behind does not route a request by the partitions of a deleted topic.
-// Method: the server cannot reach the leader of the catalogue until the requests have been under way for a while.
+// Method: the server cannot reach the leader of the catalogue until the requests have been in flight for a while.
 
 /** Creates a topic, and deletes `events` first if it has that name. One server learns of that late. */
 async function createUnseen(world: World, topic: string, settings: object) {

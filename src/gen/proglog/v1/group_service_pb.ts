@@ -556,7 +556,7 @@ export const GetGroupResponseSchema: GenMessage<GetGroupResponse> = /*@__PURE__*
 
 /**
  * LagHistory holds the lag of a consumer group for up to the last ten minutes. The topic's
- * leader keeps it in memory, so it begins anew when the leader changes. A server keeps it
+ * leader keeps it in memory, so it restarts when the leader changes. A server keeps it
  * for at most 2,000 groups; the others have no samples.
  *
  * @generated from message proglog.v1.LagHistory
