@@ -24,6 +24,7 @@ export const RELEASES = [
   { version: "0.2.0", revision: "ed8a2095", featureLevel: 7 },
   { version: "0.3.0", revision: "2df47694", featureLevel: 8 },
   { version: "0.4.0", revision: "b42701d4", featureLevel: 8 },
+  { version: "0.5.0", revision: "e9e6049c", featureLevel: 9 },
 ] as const;
 
 /**
