@@ -17,6 +17,8 @@ export interface ClusterOptions {
   /** Servers that found the cluster: 1, 3 or 5. */
   readonly size?: number;
   readonly flags?: readonly string[];
+  /** Returns further flags for the server with this address. */
+  readonly flagsOf?: (address: string) => Promise<readonly string[]>;
   /** What the servers run; default: the executable under test. */
   readonly executable?: string;
   /** See `NodePlace`; default: true. */
@@ -206,7 +208,11 @@ export class ClusterProcesses {
       address,
       dataDir: join(disk?.dir ?? this.dir, `data-${name}`),
       logFile: join(this.dir, "logs", `${name}.log`),
-      flags: [...(this.network === undefined ? [] : ["--allow-insecure-public"]), ...flags],
+      flags: [
+        ...(this.network === undefined ? [] : ["--allow-insecure-public"]),
+        ...flags,
+        ...((await this.#options.flagsOf?.(address)) ?? []),
+      ],
       prefix: this.network?.prefixOf(name) ?? [],
       env: clock?.env ?? {},
       hasPings: this.#options.hasPings !== false,

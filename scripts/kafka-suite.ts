@@ -1,0 +1,77 @@
+/**
+ * Runs Kafka's clients and tools against the executable, and ends with "N passed, N failed".
+ *
+ *   npm run test:kafka
+ *   npm run test:kafka -- clients --servers 1 --run 'kcat: codec'
+ *
+ *   SUITE...        only these suites
+ *   --servers 1|3   only with this number of servers; may be repeated
+ *   --run PATTERN   only the checks whose name matches this regular expression
+ *   --smoke         only what `npm test` runs
+ *   --optional      a missing program, such as Java, skips its checks and is no failure
+ *
+ * The clients and tools are installed once, into dist/clients/kafka. The servers' logs are in its directory `runs`.
+ */
+import { parseArgs } from "node:util";
+import type { Suite, SuiteRun } from "../test/clients/kafka/suite.ts";
+import { skipWithout } from "../test/clients/support/test-client.ts";
+import { type Count, runAll } from "./lib-suite.ts";
+
+const SUITES: readonly Suite[] = [];
+
+const { values: options, positionals: names } = parseArgs({
+  allowPositionals: true,
+  options: {
+    servers: { type: "string", multiple: true },
+    run: { type: "string", default: "" },
+    smoke: { type: "boolean", default: false },
+    optional: { type: "boolean", default: false },
+  },
+});
+const pattern = new RegExp(options.run);
+
+async function runSuite({ suite, size }: { suite: Suite; size: number }): Promise<Count> {
+  const count = { passed: 0, failed: 0 };
+  const title = `${suite.name}, ${size === 1 ? "1 server" : `${size} servers`}`;
+  const fail = (name: string, error: unknown): void => {
+    count.failed += 1;
+    const reason = error instanceof Error ? error.message : String(error);
+    process.stdout.write(`not ok ${title}: ${name}\n${reason.replace(/^/gm, "    ")}\n`);
+  };
+  const run: SuiteRun = {
+    size,
+    isSmoke: options.smoke,
+    isSelected: (name) => pattern.test(name),
+    async check(name, check) {
+      if (!run.isSelected(name)) return;
+      try {
+        await check();
+        count.passed += 1;
+        process.stdout.write(`ok ${title}: ${name}\n`);
+      } catch (error) {
+        fail(name, error);
+      }
+    },
+    hasTools(name, tools) {
+      const reason = skipWithout(tools);
+      if (reason === false) return true;
+      if (options.optional) process.stdout.write(`skipped: ${name} ${reason}\n`);
+      else fail(name, reason);
+      return false;
+    },
+  };
+  await suite.run(run).catch((error) => fail("setup", error));
+  return count;
+}
+
+const unknown = names.filter((name) => !SUITES.some((suite) => suite.name === name));
+if (unknown.length > 0) {
+  const known = SUITES.map(({ name }) => name).join(", ");
+  process.stderr.write(`No suite is named ${unknown.join(", ")}. The suites are ${known}.\n`);
+  process.exit(2);
+}
+const runs = SUITES.filter(({ name }) => names.length === 0 || names.includes(name))
+  .filter(({ hasSmoke }) => !options.smoke || hasSmoke === true)
+  .flatMap((suite) => suite.sizes.map((size) => ({ suite, size })))
+  .filter(({ size }) => options.servers?.includes(`${size}`) ?? true);
+await runAll(runs, runSuite);

@@ -1,0 +1,25 @@
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { type ClusterOptions, ClusterProcesses } from "../../e2e/cluster-processes.ts";
+import { BUILT } from "./install.ts";
+
+/**
+ * Runs `use` with a new cluster of one or three servers, and stops them afterwards. Their data and logs stay in
+ * `cluster.dir` until the next run with that name.
+ *
+ * @param use gets the servers, and the value of `bootstrap.servers`
+ */
+export async function withServers<T>(
+  name: string,
+  options: Omit<ClusterOptions, "dir"> & { readonly size: number },
+  use: (cluster: ClusterProcesses, bootstrap: string) => Promise<T>,
+): Promise<T> {
+  const dir = join(BUILT, "runs", `${name}-${options.size}`);
+  rmSync(dir, { recursive: true, force: true });
+  const cluster = await ClusterProcesses.start({ hasPings: false, ...options, dir });
+  try {
+    return await use(cluster, cluster.nodes.map(({ address }) => address).join(","));
+  } finally {
+    await cluster.close();
+  }
+}
