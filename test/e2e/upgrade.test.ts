@@ -24,7 +24,7 @@ interface Release {
 /** The first version and the last one: each run takes minutes. */
 const RELEASES: readonly Release[] = [
   { revision: "4b59b1a", featureLevel: 1, refusal: /unknown version/ },
-  { revision: "b42701d4", featureLevel: 8, refusal: /written by a newer version/ },
+  { revision: "e9e6049c", featureLevel: 9, refusal: /written by a newer version/ },
 ];
 const SEED = Number(process.env["SEED"] ?? 1);
 const ACKS_BETWEEN = 30;

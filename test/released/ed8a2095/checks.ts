@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { type Json, listOf, objectOf, pick, print, type Session } from "./session.ts";
+import { type Checks, type Json, listOf, objectOf, pick, print, type Session } from "../session.ts";
 
 /*
  * Release 0.2.0, revision ed8a2095, wrote these fixtures at feature level 7. `crash.tar.gz` is a data directory after
@@ -7,11 +7,6 @@ import { type Json, listOf, objectOf, pick, print, type Session } from "./sessio
  * has a backup after each half. Both contain `made/`, with the tokens, producer epochs and delivery IDs that the server
  * issued; the tokens are valid only for this data.
  */
-
-/** Yields lines, or lists of lines, which `expected.txt` has under the check's title. */
-type Check = (session: Session) => AsyncIterable<string | readonly string[]>;
-/** By title. They run in this order, because later ones write. */
-export type Checks = Readonly<Record<string, Check>>;
 
 const TOPICS = [
   ...["orders", "orders-before", "wide", "positions", "forgotten"],

@@ -1,14 +1,19 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { runCommand } from "../../e2e/server-process.ts";
+import { runCommand } from "../e2e/server-process.ts";
 
 export type Json = { readonly [field: string]: unknown };
 
-/** The administrator, an anonymous caller, or the holder of a token in `made/`. */
-type Caller = "administrator" | "nobody" | "reader" | "replaced-new" | "replaced-old" | "revoked";
+/** Yields lines, or lists of lines, which `expected.txt` has under the check's title. */
+type Check = (session: Session) => AsyncIterable<string | readonly string[]>;
+/** By title. They run in this order, because later ones write. */
+export type Checks = Readonly<Record<string, Check>>;
 
-/** Calls a server over HTTP and with the CLI, as scripts that were written for version 0.2.0 do. */
+/** "administrator", "nobody" for an anonymous caller, or the name of a token in `made/`. */
+type Caller = string;
+
+/** Calls a server over HTTP and with the CLI, as scripts that were written for a released version do. */
 export class Session {
   readonly #dir: string;
   readonly #address: string;
@@ -59,8 +64,13 @@ export class Session {
   }
 
   /** Reads a stream, or appends to it. @returns the status, and three headers and the data, or the error's reason */
-  async stream(name: string, headers: Record<string, string> = {}, body?: string): Promise<string> {
-    const response = await this.#http(`streams/chats/${name}`, "administrator", headers, body);
+  async stream(
+    name: string,
+    headers: Record<string, string> = {},
+    body?: string,
+    caller: Caller = "administrator",
+  ): Promise<string> {
+    const response = await this.#http(`streams/chats/${name}`, caller, headers, body);
     const text = await response.text();
     if (!response.ok) return `${response.status} ${(JSON.parse(text) as Json)["reason"]}`;
     const shown = ["content-type", "stream-closed", "stream-next-offset"]
