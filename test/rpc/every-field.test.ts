@@ -11,7 +11,6 @@ import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import { Code, type ConnectError } from "@connectrpc/connect";
 import { PeerService } from "../../src/gen/proglog/internal/v1/peer_service_pb.ts";
 import { ClusterService } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
-import { IS_BUN } from "../../src/platform/runtime.ts";
 import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
 import { runCli } from "../cli/support/run-cli.ts";
 import { SERVICES } from "./all-services.ts";
@@ -28,8 +27,6 @@ import { casesOf, type RequestCase, type Samples } from "./request-cases.ts";
 
 /** ONLY=LogService/Produce tries the methods of that name alone. */
 const ONLY = process.env["ONLY"] ?? "";
-/** Both runtimes judge a request by the same code, so each case is tried on one of them: every third one on Node. */
-const isTried = (index: number) => ONLY !== "" || (index % 3 === 0) !== IS_BUN;
 const PARALLEL = 24;
 const SECRET = "the secret of a cluster of tests";
 const TIMEOUT_MS = 300_000;
@@ -206,13 +203,9 @@ function turnOf({ idempotency, parent }: DescMethod): number {
 }
 
 function* allCases(samples: Samples): Generator<RequestCase> {
-  let index = 0;
   for (const method of METHODS) {
     if (!`${method.parent.typeName}/${method.name}`.includes(ONLY)) continue;
-    yield* casesOf(method, samples, () => {
-      index += 1;
-      return isTried(index - 1);
-    });
+    yield* casesOf(method, samples);
   }
 }
 

@@ -57,15 +57,8 @@ const RANGES: Partial<Record<ScalarType, readonly [bigint, bigint]>> = {
   [ScalarType.FIXED64]: [0n, 2n ** 64n - 1n],
 };
 
-/**
- * Every field of a method's request at and beyond its limits and those of its type.
- * @param isWanted asked for each case, in order: to make the others would take time
- */
-export function* casesOf(
-  method: DescMethod,
-  samples: Samples,
-  isWanted: () => boolean = () => true,
-): Generator<RequestCase> {
+/** Every field of a method's request at and beyond its limits and those of its type. */
+export function* casesOf(method: DescMethod, samples: Samples): Generator<RequestCase> {
   const { input } = method;
   const base = () => baseOf(input, samples);
   const toCase = (name: string, message: Message, isBeyond = false): RequestCase => ({
@@ -75,26 +68,22 @@ export function* casesOf(
     binary: toBinary(input, message),
     json: jsonOf(input, message),
   });
-  if (isWanted()) yield toCase("nothing", create(input));
-  if (isWanted()) yield toCase("what it needs", base());
+  yield toCase("nothing", create(input));
+  yield toCase("what it needs", base());
   const unknown = new BinaryWriter().tag(UNKNOWN_FIELD, WireType.Varint).uint32(1).finish();
-  if (isWanted()) {
-    yield {
-      method,
-      name: "an unknown field",
-      isBeyond: false,
-      binary: concat([toBinary(input, base()), unknown]),
-      json: `{"unknownField":1,${(jsonOf(input, base()) ?? "{}").slice(1)}`.replace(",}", "}"),
-    };
-  }
+  yield {
+    method,
+    name: "an unknown field",
+    isBeyond: false,
+    binary: concat([toBinary(input, base()), unknown]),
+    json: `{"unknownField":1,${(jsonOf(input, base()) ?? "{}").slice(1)}`.replace(",}", "}"),
+  };
   for (const [name, set, isBeyond] of variantsOf(input, samples, 0)) {
-    if (!isWanted()) continue;
     const message = base();
     set(reflect(input, message, false));
     yield toCase(name, message, isBeyond);
   }
   for (const { fields, name } of input.oneofs) {
-    if (!isWanted()) continue;
     // All of them, one after the other: the last one counts. JSON may have only one.
     const parts = fields.map((field) => {
       const message = base();
