@@ -1,7 +1,8 @@
 /**
- * Runs every check of the project (`lib-steps.ts`), and ends with "N passed, N failed".
+ * Runs the checks of the project (`lib-steps.ts`), and ends with "N passed, N failed".
  *
- *   node scripts/all.ts                      runs all steps
+ *   node scripts/all.ts                      runs all steps but the slow ones that a release needs
+ *   node scripts/all.ts --release            runs all steps, with the default settings of Bun's compilers
  *   node scripts/all.ts lint bun e2e:rest    runs the steps that have one of these words in their name
  */
 import { spawn } from "node:child_process";
@@ -9,14 +10,44 @@ import { appendFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join, resolve } from "node:path";
 import { failuresOf } from "./lib-failures.ts";
-import { ALL_STEPS, BUILD, BUILT_STEPS, type Count, LAST_STEP, type Step } from "./lib-steps.ts";
+import {
+  ALL_STEPS,
+  BUILD,
+  BUILT_STEPS,
+  type Count,
+  LAST_STEP,
+  RELEASE_STEPS,
+  type Step,
+} from "./lib-steps.ts";
 
 /** The number of concurrent steps. It exceeds the number of cores, because some steps mostly wait for servers and timers. */
 const PARALLEL = Math.min(availableParallelism() + 2, 6);
 
 const OUTPUT_DIR = "dist/test-output";
 
+const isRelease = process.argv.includes("--release");
+const wanted = process.argv.slice(2).filter((word) => word !== "--release");
+
+/**
+ * Most processes of the tests exit before compiled code has repaid its compilation. With these thresholds, which are 10 to
+ * 20 times the defaults, Bun and the executable use about 15% less CPU time. Hot code still reaches every compiler.
+ */
+const LATE_COMPILATION = {
+  BUN_JSC_thresholdForJITAfterWarmUp: "5000",
+  BUN_JSC_thresholdForJITSoon: "1000",
+  BUN_JSC_thresholdForOptimizeAfterWarmUp: "10000",
+  BUN_JSC_thresholdForOptimizeAfterLongWarmUp: "10000",
+  BUN_JSC_thresholdForOptimizeSoon: "10000",
+  BUN_JSC_thresholdForFTLOptimizeAfterWarmUp: "1000000",
+  BUN_JSC_thresholdForFTLOptimizeSoon: "20000",
+  BUN_JSC_thresholdForBBQOptimizeAfterWarmUp: "3000",
+  BUN_JSC_thresholdForBBQOptimizeSoon: "1000",
+  BUN_JSC_thresholdForOMGOptimizeAfterWarmUp: "1000000",
+  BUN_JSC_thresholdForOMGOptimizeSoon: "10000",
+};
+
 const ENVIRONMENT = {
+  ...(!isRelease && LATE_COMPILATION),
   ...process.env,
   // The tests start Node.js thousands of times, and the cache saves compiling the sources each time.
   NODE_COMPILE_CACHE: resolve("dist/node-compile-cache"),
@@ -79,7 +110,6 @@ function run(step: Step): Promise<Count> {
 }
 
 mkdirSync(OUTPUT_DIR, { recursive: true });
-const wanted = process.argv.slice(2);
 const isNamed = (step: Step, by: string) => `:${step.name}:`.includes(`:${by}:`);
 const unknown = wanted.filter((by) => !ALL_STEPS.some((step) => isNamed(step, by)));
 if (unknown.length > 0) {
@@ -98,7 +128,10 @@ process.exitCode = total.failed === 0 ? 0 : 1;
 
 /** Runs the selected steps, `PARALLEL` at a time. */
 async function reportAll(): Promise<void> {
-  const isWanted = (step: Step) => wanted.length === 0 || wanted.some((by) => isNamed(step, by));
+  const isWanted = (step: Step) =>
+    wanted.length === 0
+      ? isRelease || !RELEASE_STEPS.includes(step)
+      : wanted.some((by) => isNamed(step, by));
   const next = ALL_STEPS.filter((step) => isWanted(step) && step !== LAST_STEP).values();
   const built = Promise.withResolvers<void>();
   if (!isWanted(BUILD)) built.resolve();

@@ -53,11 +53,22 @@ export const SOURCE_STEPS: readonly Step[] = [
 ];
 
 /**
+ * These steps are slow and rarely fail, so they run only in `npm run test:release`, or when the command line names them.
+ */
+export const RELEASE_STEPS: readonly Step[] = testSteps(
+  "e2e:upgrade-first",
+  "kubernetes",
+  "clients:rust",
+  "bundlers",
+);
+
+/**
  * These steps wait for the build. The longest ones start first, and steps that mostly wait (for elections or rollouts)
  * run beside steps that compute, so that all cores stay busy until the end.
  */
 export const BUILT_STEPS: readonly Step[] = [
-  ...testSteps("e2e:upgrade", "e2e:cluster", "kubernetes", "clients:rust"),
+  ...RELEASE_STEPS,
+  ...testSteps("e2e:upgrade", "e2e:cluster"),
   ...testSteps("rpc", "e2e:rest", "rest", "cli"),
   ...testSteps("clients:browser", "clients:go", "clients:java", "clients:proxies", "clients:pages"),
   ...testSteps("install", "sim"),

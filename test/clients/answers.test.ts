@@ -14,7 +14,6 @@ import { ClusterProcesses } from "../e2e/cluster-processes.ts";
 import { EXECUTABLE, makeFolder, removeFolder } from "../e2e/server-process.ts";
 import { collect } from "../sim/product/collect.ts";
 import { freePort } from "../support/free-port.ts";
-import { installPackages } from "../support/install-packages.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import {
   type ChatUser,
@@ -27,8 +26,6 @@ import {
 
 // Goal: examples/answers is fit for end users. Method: the example runs as its README says, on three servers. Two users ask
 // a question in Chromium, and the leader is killed while both answers are unfinished. Then each tries to reach the other's.
-
-installPackages(["chromium"], () => existsSync(CHROMIUM));
 
 const COUNTED = Array.from({ length: 100 }, (_, at) => at + 1).join(", ");
 const WAIT_MS_MAX = 60_000;

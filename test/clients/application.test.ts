@@ -10,14 +10,11 @@ import { connect } from "proglog";
 import { ClusterProcesses, until } from "../e2e/cluster-processes.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../e2e/server-process.ts";
 import { lastingAddress } from "../support/free-port.ts";
-import { installPackages } from "../support/install-packages.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
 // Goal: applications get each record once, whatever happens to servers. Method: the package's own client, in a page on
 // plain HTTP, and against a cluster whose leader is killed.
-
-installPackages(["chromium"], () => existsSync(CHROMIUM));
 
 const CALLS_MS_MAX = 30_000;
 

@@ -6,14 +6,11 @@ import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { EXECUTABLE, makeFolder, removeFolder, ServerProcess } from "../e2e/server-process.ts";
-import { installPackages } from "../support/install-packages.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
 // Goal: a tab has an identity of its own, and loses it when somebody says so anywhere in the cluster. Method: two
 // servers; a page tails one by both protocols that browsers speak, and its token is revoked on the other.
-
-installPackages(["chromium"], () => existsSync(CHROMIUM));
 
 /** What a page saw of its stream. */
 interface Seen {

@@ -8,14 +8,11 @@ import { setTimeout as pause } from "node:timers/promises";
 import { ownKeys, Provider, writeIssuers } from "../access/issuers.ts";
 import { makeFolder, RealServer, removeFolder } from "../cli/support/real-server.ts";
 import { killLeftovers } from "../cli/support/run-cli.ts";
-import { installPackages } from "../support/install-packages.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
 // Goal: a ticket works on every server, also when the server that signed it is gone. Method: a page gets a ticket from
 // the topic's leader, and opens an EventSource on each other server. Then the leader is killed.
-
-installPackages(["chromium"], () => existsSync(CHROMIUM));
 
 interface Following {
   readonly seen: string[];

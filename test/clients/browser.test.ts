@@ -7,7 +7,6 @@ import type { BrowserContext } from "playwright-core";
 import { makeFolder, removeFolder, ServerProcess } from "../e2e/server-process.ts";
 import { makeCertificates } from "../rpc/certificates.ts";
 import { lastingAddress } from "../support/free-port.ts";
-import { installPackages } from "../support/install-packages.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { checkOrigins, openClients } from "./browser/client.ts";
 import { servePages } from "./browser/page-server.ts";
@@ -22,7 +21,6 @@ import { runBuildStep } from "./support/test-client.ts";
 const DIR = "dist/clients/browser";
 const PAGE = "test/clients/browser/page";
 
-installPackages(["chromium"], () => existsSync(CHROMIUM));
 if (!existsSync(CHROMIUM)) {
   console.log(
     `No ${CHROMIUM}: install it, as root with PROGLOG_INSTALL_PACKAGES=1, or set CHROMIUM`,

@@ -21,13 +21,10 @@ import {
   ListTopicsResponseSchema,
 } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { makeFolder, removeFolder, runCommand, ServerProcess } from "../e2e/server-process.ts";
-import { installPackages } from "../support/install-packages.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 
 // Goal: a person finds, appends and rewinds in the console, by its texts and labels alone. Method: one browser and one
 // server; the tests follow each other as a visit does. `SCREENSHOTS=docs/images` keeps the pictures of docs/guides/console.md.
-
-installPackages(["chromium"], () => existsSync(CHROMIUM));
 
 const SCREENSHOTS = process.env["SCREENSHOTS"];
 const AXE = readFileSync("node_modules/axe-core/axe.min.js", "utf8");
@@ -108,12 +105,15 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
 
   /** Looks at a page as people do: in both themes, and on a phone. axe knows the rules for those who hear it. */
   async function examine(name: string): Promise<void> {
+    await page.evaluate(AXE);
     for (const colorScheme of ["light", "dark"] as const) {
       await page.emulateMedia({ colorScheme });
-      await page.evaluate(AXE);
-      const { violations } = (await page.evaluate("axe.run()")) as {
-        violations: { id: string; nodes: { html: string }[] }[];
-      };
+      // The themes differ only in their colours.
+      const rules = colorScheme === "dark" && { runOnly: ["color-contrast", "link-in-text-block"] };
+      const options = JSON.stringify({ resultTypes: ["violations"], ...rules });
+      const violations = (await page.evaluate(
+        `axe.run(${options}).then(({ violations }) => violations)`,
+      )) as { id: string; nodes: { html: string }[] }[];
       assert.deepEqual(
         violations.map(({ id, nodes }) => [id, nodes[0]?.html]),
         [],

@@ -10,14 +10,12 @@ import { connect } from "proglog";
 import { makeFolder, removeFolder, ServerProcess } from "../e2e/server-process.ts";
 import { examplesOf } from "../sdk/examples.ts";
 import { lastingAddress } from "../support/free-port.ts";
-import { installPackages } from "../support/install-packages.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
 // Goal: what a page appends is in the log once and in order, whatever happens to the network, the page and the server.
 // Method: two tabs with one outbox in Chromium, on plain HTTP, where a page has fewer functions of the browser.
 
-installPackages(["chromium"], () => existsSync(CHROMIUM));
 const NO_CHROMIUM = !existsSync(CHROMIUM) && `needs ${CHROMIUM}`;
 
 const outdir = resolve("dist/clients/browser");

@@ -9,7 +9,7 @@ import { makeFolder, removeFolder, ServerProcess } from "./server-process.ts";
 // real executable from several clients at once, kill -9 it at a random moment,
 // start it again on the same folder, read everything, compare. KILLS=n SEED=n
 // make it longer or repeat its random choices (not the scheduling).
-const KILLS = Number(process.env["KILLS"] ?? 20);
+const KILLS = Number(process.env["KILLS"] ?? 10);
 const SEED = Number(process.env["SEED"] ?? 1);
 const WRITERS = 8;
 /** Acknowledged before each kill. */

@@ -1,3 +1,5 @@
+// @runtimes bun
+
 // Goal: a reader that reconnects sends its `clean_offset`, and is not refused for tombstones that it never needed.
 // Method: a server whose topics report that all tombstones are gone: it refuses every offset without a `clean_offset`.
 import assert from "node:assert/strict";

@@ -1,3 +1,5 @@
+// @runtimes bun
+
 // Goal: clients that outlive their topic store what they acknowledge, and continue. Method: a server and its commands.
 
 import assert from "node:assert/strict";

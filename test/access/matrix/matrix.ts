@@ -3,11 +3,12 @@ import type { Action } from "../../../src/access/grants.ts";
 import { SERVER_ID_HEADER } from "../../../src/base/routing-headers.ts";
 import { FORWARDED_HEADER, PARTITION_HEADER } from "../../../src/frontend/http-origin.ts";
 import { AccessService } from "../../../src/gen/proglog/v1/access_service_pb.ts";
+import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { proveServer } from "../../rpc/prove-server.ts";
 import { type Credential, KINDS, type Kind, TOPIC_ACTIONS } from "./callers.ts";
 import { CLUSTER_SECRET, GuardedCluster } from "./cluster.ts";
 import { type Encoded, type Entrance, hasSecret } from "./entrances.ts";
-import { KEY, PARTITION, PARTITION_COUNT, Scene } from "./requests.ts";
+import { KEY, NAME_PREFIX, PARTITION, PARTITION_COUNT, Scene } from "./requests.ts";
 import type { Rule } from "./rules.ts";
 import { Sender } from "./sender.ts";
 
@@ -131,7 +132,7 @@ export class Matrix {
   async checkPartitioned(entrance: Entrance): Promise<string[]> {
     const { partitioned } = entrance;
     if (partitioned === undefined) return [];
-    const scene = await Scene.create(this.cluster, true);
+    const scene = await this.newScene(true);
     const faults: string[] = [];
     for (const partition of [undefined, PARTITION, MISSING_PARTITION]) {
       scene.partition = partition;
@@ -303,8 +304,13 @@ export class Matrix {
     return faults;
   }
 
-  newScene(): Promise<Scene> {
-    return Scene.create(this.cluster);
+  /** Deletes the topics of earlier scenes first, because every snapshot lists all topics. */
+  async newScene(isPartitioned = false): Promise<Scene> {
+    const client = this.cluster.admin(TopicService);
+    const { topics } = await client.listTopics({ pageSize: 1_000 });
+    const used = topics.filter(({ name }) => name.startsWith(NAME_PREFIX));
+    await Promise.all(used.map(({ name }) => client.deleteTopic({ topic: name })));
+    return await Scene.create(this.cluster, isPartitioned);
   }
 
   async #checkCell(

@@ -23,12 +23,14 @@ const WHOLE = { includePartitions: true };
 
 export type Fields = Readonly<Record<string, unknown>>;
 
+export const NAME_PREFIX = "guarded-";
+
 let nameCount = 0;
 
 /** A name that was not used before. The callers' grants cover it as the name of a topic. */
 export function newName(): string {
   nameCount += 1;
-  return `guarded-${nameCount}`;
+  return `${NAME_PREFIX}${nameCount}`;
 }
 
 /** Each server has one of them, so a call that fans out is both served and forwarded. */

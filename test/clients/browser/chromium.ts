@@ -1,7 +1,17 @@
+import { existsSync } from "node:fs";
 import { type BrowserContext, chromium } from "playwright-core";
+import { installPackages } from "../../support/install-packages.ts";
+
+/** Chromium without its user interface, which needs about a fifth less CPU time in these tests. */
+const HEADLESS_SHELL = "/usr/bin/chromium-headless-shell";
 
 /** The browser under test; set CHROMIUM to use another one. */
-export const CHROMIUM = process.env["CHROMIUM"] ?? "/usr/bin/chromium";
+export const CHROMIUM = process.env["CHROMIUM"] ?? findChromium();
+
+function findChromium(): string {
+  installPackages(["chromium-headless-shell"], () => existsSync(HEADLESS_SHELL));
+  return existsSync(HEADLESS_SHELL) ? HEADLESS_SHELL : "/usr/bin/chromium";
+}
 
 const FLAGS = [
   "--no-sandbox",

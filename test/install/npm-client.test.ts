@@ -1,0 +1,54 @@
+// @runtimes node own-process
+
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { before, test } from "node:test";
+import { fetchRuntime } from "../../scripts/lib-build.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../e2e/server-process.ts";
+import { ClientProject } from "./client-project.ts";
+
+// Goal: the client works with Node.js 20, TypeScript and Bun's bundler. Method: install it in a project, and use that.
+
+const OLDEST_NODE = "20.3.0";
+
+const project = new ClientProject("client-project");
+before(() => project.install({ withBundlers: false }));
+
+test("the client runs on Node.js 20, as installed and as bundled by Bun", async (t) => {
+  const dir = makeFolder("npm-client");
+  const server = await ServerProcess.start(dir);
+  t.after(async () => {
+    await server.kill();
+    removeFolder(dir);
+  });
+  const url = `http://${server.address}`;
+  const node = fetchRuntime(`node-${process.platform}-${process.arch}`, OLDEST_NODE, "bin/node");
+  const bun = resolve("node_modules/.bin/bun");
+  await project.run(bun, "build", "client.js", "--target=node", "--outfile=bundled.js");
+  for (const program of ["client", "bundled"]) {
+    const output = await project.run(node, `${program}.js`, url, program);
+    assert.equal(output, "a,b,c,live true function function\n");
+  }
+  for (const name of ["server", "testing"]) {
+    const loading = project.run(node, "--input-type=module", "-e", `import "proglog/${name}"`);
+    await assert.rejects(loading, /requires Node\.js 22\.18 or later/);
+  }
+});
+
+test("the declarations have every released type, and records fit the types of the DOM", async () => {
+  const compilerOptions = {
+    strict: true,
+    noEmit: true,
+    lib: ["ES2022", "DOM"],
+    types: [],
+    target: "ES2022",
+    module: "NodeNext",
+  };
+  const config = JSON.stringify({ compilerOptions, files: ["types.ts"] });
+  writeFileSync(join(project.dir, "tsconfig.types.json"), config);
+  assert.equal(
+    await project.run(resolve("node_modules/.bin/tsc"), "-p", "tsconfig.types.json"),
+    "",
+  );
+});
