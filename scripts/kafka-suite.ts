@@ -13,11 +13,17 @@
  * The clients and tools are installed once, into dist/clients/kafka. The servers' logs are in its directory `runs`.
  */
 import { parseArgs } from "node:util";
+import {
+  CLIENTS_SUITE,
+  END_GAP_SUITE,
+  SECURITY_SUITE,
+} from "../test/clients/kafka/client-suites.ts";
+import { GUIDE_SUITE } from "../test/clients/kafka/guide-suite.ts";
 import type { Suite, SuiteRun } from "../test/clients/kafka/suite.ts";
 import { skipWithout } from "../test/clients/support/test-client.ts";
 import { type Count, runAll } from "./lib-suite.ts";
 
-const SUITES: readonly Suite[] = [];
+const SUITES: readonly Suite[] = [CLIENTS_SUITE, END_GAP_SUITE, SECURITY_SUITE, GUIDE_SUITE];
 
 const { values: options, positionals: names } = parseArgs({
   allowPositionals: true,
@@ -47,7 +53,8 @@ async function runSuite({ suite, size }: { suite: Suite; size: number }): Promis
       try {
         await check();
         count.passed += 1;
-        process.stdout.write(`ok ${title}: ${name}\n`);
+        // `npm test` shows the end of the output, which must be the failures.
+        if (!options.smoke) process.stdout.write(`ok ${title}: ${name}\n`);
       } catch (error) {
         fail(name, error);
       }

@@ -73,6 +73,12 @@ export const BUILT_STEPS: readonly Step[] = [
   ...testSteps("clients:browser", "clients:go", "clients:java", "clients:proxies", "clients:pages"),
   ...testSteps("install", "sim"),
   {
+    name: "clients:kafka",
+    command: ["node", "scripts/kafka-suite.ts", "--smoke", "--optional"],
+    count: countOptional("clients:kafka"),
+    minutesMax: 20,
+  },
+  {
     name: "conformance",
     command: ["node", "scripts/conformance.ts", "--smoke", "--optional"],
     count: countOptional("conformance"),

@@ -20,11 +20,16 @@ import {
   GetTopicResponseSchema,
   ListTopicsResponseSchema,
 } from "../../src/gen/proglog/v1/topic_service_pb.ts";
+import { connect } from "../../src/sdk/node.ts";
 import { makeFolder, removeFolder, runCommand, ServerProcess } from "../e2e/server-process.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
+import { installKcat } from "./kafka/install.ts";
+import { skipWithout } from "./support/test-client.ts";
 
 // Goal: a person finds, appends and rewinds in the console, by its texts and labels alone. Method: one browser and one
 // server; the tests follow each other as a visit does. `SCREENSHOTS=docs/images` keeps the pictures of docs/guides/console.md.
+
+installKcat();
 
 const SCREENSHOTS = process.env["SCREENSHOTS"];
 const AXE = readFileSync("node_modules/axe-core/axe.min.js", "utf8");
@@ -156,6 +161,29 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     // What a record has is text, and no part of the page.
     assert.equal(await page.title(), "orders · proglog");
     assert.equal(await page.locator("main img").count(), 0);
+  });
+
+  test("a record from kcat appears live, and the client library reads it by its key", {
+    skip: skipWithout(["kcat"]),
+  }, async (t) => {
+    const log = connect(`http://${server.address}`);
+    const payments = await log.createTopic("payments");
+    t.after(async () => {
+      await page.goto("about:blank");
+      await server.clients().topics.deleteTopic({ topic: "payments" });
+      await log.close();
+    });
+    await payments.append({ key: "order-1", value: "before kcat" });
+    await visit("#/topics/payments");
+    await option("before kcat").waitFor();
+
+    const args = ["-b", server.address, "-P", "-t", "payments", "-K", ":"];
+    const kcat = await runCommand(args, { command: "kcat", input: "order-2:from kcat\n" });
+    assert.equal(kcat.code, 0, kcat.stderr);
+    await option("from kcat").filter({ hasText: "order-2" }).waitFor();
+    const found = [];
+    for await (const record of payments.read({ key: "order-2" })) found.push(record.text());
+    assert.deepEqual(found, ["from kcat"]);
   });
 
   test("a long list has few rows in the page, and goes back to its start", async () => {

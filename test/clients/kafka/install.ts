@@ -79,12 +79,13 @@ export function compileJava(name: string, files: readonly string[], jars: string
 
 /**
  * Builds a program of {@link GO_MODULE}. The libraries are not optimized, which halves the time to compile them.
+ * @param source a package or a file
  * @returns the executable
  */
-export async function buildGo(name: string): Promise<string> {
+export async function buildGo(name: string, source = `./${name}`): Promise<string> {
   const program = join(BUILT, "go", name);
   const flags = ["-buildvcs=false", "-ldflags=-s -w", "-gcflags=github.com/...=-N -l -dwarf=false"];
-  await runBuildStep(["go", "build", ...flags, "-o", program, `./${name}`], {
+  await runBuildStep(["go", "build", ...flags, "-o", program, source], {
     cwd: GO_MODULE,
     env: { CGO_ENABLED: "0" },
   });

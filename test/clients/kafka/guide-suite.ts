@@ -1,0 +1,113 @@
+/** Runs the examples of `docs/guides/kafka.md`. */
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { delimiter, dirname, join } from "node:path";
+import { type ClusterProcesses, until } from "../../e2e/cluster-processes.ts";
+import { EXECUTABLE } from "../../e2e/server-process.ts";
+import { runBuildStep } from "../support/test-client.ts";
+import { confluentPackages, javaCommand } from "./clients.ts";
+import { RESPONSE_MS_MAX } from "./driver.ts";
+import { buildGo, installKcat } from "./install.ts";
+import { withServers } from "./servers.ts";
+import type { Suite } from "./suite.ts";
+
+interface Program {
+  readonly command: readonly string[];
+  readonly env?: Readonly<Record<string, string>>;
+}
+
+interface Example {
+  /** The code block is marked with `example=NAME`. */
+  readonly name: string;
+  readonly file: string;
+  readonly tools: readonly string[];
+  /** The end of the output. */
+  readonly prints: string;
+  build(path: string): Promise<Program>;
+}
+
+const RECORD = "order-1 is placed\n";
+
+const EXAMPLES: readonly Example[] = [
+  {
+    name: "kcat",
+    file: "orders.sh",
+    tools: ["kcat"],
+    prints: `${RECORD}placed\n`,
+    build: async (path) => ({
+      command: ["sh", "-e", path],
+      env: { PATH: [dirname(EXECUTABLE), process.env["PATH"]].join(delimiter) },
+    }),
+  },
+  {
+    name: "java",
+    file: "Orders.java",
+    tools: ["java", "mvn"],
+    prints: RECORD,
+    build: async (path) => ({ command: [...(await javaCommand()), path] }),
+  },
+  {
+    name: "python",
+    file: "orders.py",
+    tools: ["python3"],
+    prints: RECORD,
+    build: async (path) => ({ command: ["python3", path], env: await confluentPackages() }),
+  },
+  {
+    name: "go",
+    file: "orders.go",
+    tools: ["go"],
+    prints: RECORD,
+    build: async (path) => ({ command: [await buildGo("guide", path)] }),
+  },
+];
+
+export const GUIDE_SUITE: Suite = {
+  name: "guide",
+  sizes: [1],
+  async run(run) {
+    installKcat();
+    for (const example of EXAMPLES) {
+      if (!run.hasTools(example.name, example.tools)) continue;
+      await run.check(example.name, () =>
+        withServers(`guide-${example.name}`, { size: 1 }, (cluster, address) =>
+          runExample(example, cluster, address),
+        ),
+      );
+    }
+  },
+};
+
+async function runExample(
+  example: Example,
+  cluster: ClusterProcesses,
+  address: string,
+): Promise<void> {
+  const block = new RegExp(`^\`\`\`\\w+ example=${example.name}\n(.*?)^\`\`\`$`, "ms");
+  const text = block.exec(readFileSync("docs/guides/kafka.md", "utf8"))?.[1];
+  assert.ok(text !== undefined, `The guide has no example named ${example.name}`);
+  const path = join(cluster.dir, example.file);
+  writeFileSync(path, text.replaceAll("127.0.0.1:8400", address));
+  await runBuildStep([EXECUTABLE, "topic", "create", "orders", "--server", address]);
+
+  const { command, env } = await example.build(path);
+  const [program = "", ...args] = command;
+  const child = spawn(program, args, {
+    stdio: ["ignore", "pipe", "pipe"],
+    env: { ...process.env, PROGLOG_SERVER: address, ...env },
+  });
+  let output = "";
+  let log = "";
+  child.stdout.on("data", (chunk) => (output += chunk));
+  child.stderr.on("data", (chunk) => (log += chunk));
+  try {
+    await until("the output", RESPONSE_MS_MAX, async () =>
+      output.endsWith(example.prints) ? true : undefined,
+    );
+  } catch {
+    assert.fail(`The example printed:\n${output}${log}`);
+  } finally {
+    child.kill("SIGKILL");
+  }
+}

@@ -1,0 +1,102 @@
+/** The driver for kafkajs. */
+import kafkajs from "kafkajs";
+import { batchesOf, serve, tlsOptions, toText } from "./serve.js";
+
+function connect({ brokers, clientId, security }) {
+  const sasl = {
+    PLAIN: { mechanism: "plain", username: "token", password: security?.token },
+    OAUTHBEARER: {
+      mechanism: "oauthbearer",
+      oauthBearerProvider: async () => ({ value: security.token }),
+    },
+  }[security?.mechanism];
+  // The default logger writes to standard output.
+  const logCreator = () => (entry) => console.error(JSON.stringify(entry.log));
+  const ssl = security && tlsOptions(security);
+  return new kafkajs.Kafka({ brokers, clientId, ssl, sasl, logCreator });
+}
+
+/** Connects a producer, consumer or admin client for the duration of `use`. */
+async function using(client, use) {
+  try {
+    await client.connect();
+    return await use(client);
+  } finally {
+    await client.disconnect();
+  }
+}
+
+function create(request) {
+  return using(connect(request).admin(), async (admin) => {
+    const topics = [{ topic: request.topic, numPartitions: request.partitions }];
+    return (await admin.createTopics({ topics })) ? {} : { error: "The topic exists" };
+  });
+}
+
+function produce(request) {
+  const { topic, idempotent } = request;
+  const compression = kafkajs.CompressionTypes[request.compression?.toUpperCase()];
+  return using(connect(request).producer({ idempotent }), async (producer) => {
+    const results = [];
+    for (const records of batchesOf(request)) {
+      const messages = records.map(({ headers, ...record }) => {
+        const byName = {};
+        for (const { name, value } of headers) byName[name] = [...(byName[name] ?? []), value];
+        return { ...record, headers: byName };
+      });
+      results.push(...(await producer.send({ topic, compression, messages })));
+    }
+    const first = results.find(({ partition }) => partition === request.records[0].partition);
+    return { offset: Number(first.baseOffset) };
+  });
+}
+
+/** kafkajs reads only in a group. For "assign", the driver joins a group of its own and seeks. */
+function consume(request) {
+  const { topic, group, clientId, offset, count } = request;
+  return using(connect(request).consumer({ groupId: group ?? clientId }), async (consumer) => {
+    const records = [];
+    const done = Promise.withResolvers();
+    consumer.on(consumer.events.CRASH, ({ payload }) => {
+      if (!payload.restart) done.reject(payload.error);
+    });
+    await consumer.subscribe({ topic, fromBeginning: true });
+    const eachMessage = async ({ partition, message }) => {
+      if (records.push(recordOf(partition, message)) >= count) done.resolve();
+    };
+    const running = consumer.run({ eachMessage });
+    if (offset !== undefined) consumer.seek({ topic, partition: 0, offset: `${offset}` });
+    await Promise.all([running, done.promise]);
+    return { records };
+  });
+}
+
+function recordOf(partition, { offset, key, value, headers, timestamp }) {
+  return {
+    partition,
+    offset: Number(offset),
+    key: toText(key),
+    value: toText(value),
+    headers: Object.entries(headers).flatMap(([name, values]) =>
+      [values].flat().map((value) => ({ name, value: toText(value) })),
+    ),
+    timestamp: Number(timestamp),
+  };
+}
+
+function time(request) {
+  return using(connect(request).admin(), async (admin) => {
+    const [{ offset }] = await admin.fetchTopicOffsetsByTimestamp(request.topic, request.timestamp);
+    return { offset: Number(offset) };
+  });
+}
+
+function transaction(request) {
+  const options = { idempotent: true, transactionalId: request.clientId };
+  return using(connect(request).producer(options), async (producer) => {
+    await producer.transaction();
+    return {};
+  });
+}
+
+await serve({ create, produce, assign: consume, group: consume, time, transaction });

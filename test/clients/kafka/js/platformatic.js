@@ -1,0 +1,108 @@
+/** The driver for @platformatic/kafka. */
+import { Admin, Consumer, Producer } from "@platformatic/kafka";
+import { batchesOf, serve, tlsOptions, toBytes, toText } from "./serve.js";
+
+/** Creates a client of this class for the duration of `use`. */
+async function using(Client, { brokers, clientId, security }, options, use) {
+  const sasl = {
+    PLAIN: { mechanism: "PLAIN", username: "token", password: security?.token },
+    OAUTHBEARER: { mechanism: "OAUTHBEARER", token: security?.token },
+  }[security?.mechanism];
+  const client = new Client({
+    bootstrapBrokers: brokers,
+    clientId,
+    ...(security && { tls: tlsOptions(security) }),
+    ...(sasl && { sasl }),
+    ...options,
+  });
+  try {
+    return await use(client);
+  } finally {
+    await (client instanceof Consumer ? client.close(true) : client.close());
+  }
+}
+
+function create(request) {
+  return using(Admin, request, {}, async (admin) => {
+    await admin.createTopics({ topics: [request.topic], partitions: request.partitions });
+    return {};
+  });
+}
+
+function produce(request) {
+  const { topic, compression, idempotent } = request;
+  const options = { ...(compression && { compression }), ...(idempotent && { idempotent }) };
+  return using(Producer, request, options, async (producer) => {
+    const offsets = [];
+    for (const records of batchesOf(request)) {
+      const messages = records.map(({ partition, key, value, headers, timestamp }) => ({
+        topic,
+        partition,
+        key: toBytes(key),
+        value: toBytes(value),
+        headers: new Map(headers.map((header) => [toBytes(header.name), toBytes(header.value)])),
+        ...(timestamp && { timestamp: BigInt(timestamp) }),
+      }));
+      offsets.push(...(await producer.send({ messages })).offsets);
+    }
+    const first = offsets.find(({ partition }) => partition === request.records[0].partition);
+    return { offset: Number(first.offset) };
+  });
+}
+
+/** The client reads only in a group, so the driver joins a group of its own. */
+function assign(request) {
+  const { topic, clientId, offset } = request;
+  const offsets = [{ topic, partition: 0, offset: BigInt(offset) }];
+  return consume(request, { groupId: clientId }, { mode: "manual", offsets });
+}
+
+function group(request) {
+  const protocol = request.protocol === "consumer" && { groupProtocol: "consumer" };
+  const start = { mode: "committed", fallbackMode: "earliest" };
+  return consume(request, { groupId: request.group, ...protocol }, start);
+}
+
+function consume(request, options, start) {
+  return using(Consumer, request, options, async (consumer) => {
+    const stream = await consumer.consume({ topics: [request.topic], autocommit: false, ...start });
+    const records = [];
+    const lastOfPartition = new Map();
+    for await (const message of stream) {
+      lastOfPartition.set(message.partition, message);
+      if (records.push(recordOf(message)) < request.count) continue;
+      for (const last of lastOfPartition.values()) await last.commit();
+      break;
+    }
+    return { records };
+  });
+}
+
+function recordOf({ partition, offset, key, value, headerEntries, timestamp }) {
+  return {
+    partition,
+    offset: Number(offset),
+    key: toText(key),
+    value: toText(value),
+    headers: headerEntries.map(([name, value]) => ({ name: toText(name), value: toText(value) })),
+    timestamp: Number(timestamp),
+  };
+}
+
+function time(request) {
+  const { topic, clientId, timestamp } = request;
+  return using(Consumer, request, { groupId: clientId }, async (consumer) => {
+    const offsets = await consumer.listOffsets({ topics: [topic], timestamp: BigInt(timestamp) });
+    return { offset: Number(offsets.get(topic)[0]) };
+  });
+}
+
+function transaction(request) {
+  const options = { idempotent: true, transactionalId: request.clientId };
+  return using(Producer, request, options, async (producer) => {
+    await producer.beginTransaction();
+    return {};
+  });
+}
+
+await serve({ create, produce, assign, group, time, transaction });

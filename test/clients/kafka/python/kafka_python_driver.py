@@ -1,0 +1,89 @@
+"""The driver for kafka-python."""
+
+from contextlib import closing
+
+from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
+from kafka.net.sasl.oauth import AbstractTokenProvider
+from serve import connection_options, polled_records, send_arguments, serve
+
+BATCHING = {
+    "small": {"batch_size": 1024},
+    "single": {"batch_size": 1_000_000, "linger_ms": 60_000},
+}
+
+
+class TokenProvider(AbstractTokenProvider):
+    def __init__(self, token):
+        self._token = token
+
+    def token(self):
+        return self._token
+
+
+def connect(client_class, request, **options):
+    return closing(client_class(**connection_options(request, TokenProvider), **options))
+
+
+def create(request):
+    with connect(KafkaAdminClient, request) as admin:
+        admin.create_topics({request["topic"]: {"num_partitions": request["partitions"]}})
+    return {}
+
+
+def produce(request):
+    # The producer is idempotent by default.
+    options = BATCHING.get(request.get("batching"), {})
+    compression = request.get("compression")
+    with connect(KafkaProducer, request, compression_type=compression, **options) as producer:
+        sent = [producer.send(request["topic"], **send_arguments(r)) for r in request["records"]]
+        producer.flush()
+        results = [future.get() for future in sent]
+        return {"offset": results[0].offset}
+
+
+def collect(consumer, count):
+    records = []
+    while len(records) < count:
+        records += polled_records(consumer.poll(1_000))
+    return {"records": records}
+
+
+def assign(request):
+    with connect(KafkaConsumer, request) as consumer:
+        partition = TopicPartition(request["topic"], 0)
+        consumer.assign([partition])
+        consumer.seek(partition, request["offset"])
+        return collect(consumer, request["count"])
+
+
+def group(request):
+    options = {"group_id": request["group"], "auto_offset_reset": "earliest"}
+    with connect(KafkaConsumer, request, **options) as consumer:
+        consumer.subscribe([request["topic"]])
+        response = collect(consumer, request["count"])
+        consumer.commit()
+        return response
+
+
+def find_offset(request):
+    with connect(KafkaConsumer, request) as consumer:
+        partition = TopicPartition(request["topic"], 0)
+        found = consumer.offsets_for_times({partition: request["timestamp"]})
+        return {"offset": found[partition].offset}
+
+
+def transaction(request):
+    with connect(KafkaProducer, request, transactional_id=request["clientId"]) as producer:
+        producer.init_transactions()
+        producer.begin_transaction()
+    return {}
+
+
+serve(
+    create=create,
+    produce=produce,
+    assign=assign,
+    group=group,
+    time=find_offset,
+    transaction=transaction,
+)
