@@ -57,6 +57,7 @@ export const SOURCE_STEPS: readonly Step[] = [
  */
 export const RELEASE_STEPS: readonly Step[] = testSteps(
   "e2e:upgrade-first",
+  "e2e:workloads",
   "kubernetes",
   "clients:rust",
   "bundlers",

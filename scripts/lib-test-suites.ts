@@ -30,6 +30,7 @@ const SUITES = {
   "e2e:upgrade": system("test/e2e/upgrade.test.ts"),
   "e2e:upgrade-first": system("test/e2e/upgrade-first.test.ts"),
   "e2e:cluster": system("test/e2e/cluster.test.ts"),
+  "e2e:workloads": system("test/e2e/partitions.test.ts", "test/e2e/transfers.test.ts"),
   "e2e:rest": system("test/e2e/"),
   "clients:browser": system("test/clients/browser.test.ts"),
   "clients:go": system("test/clients/go.test.ts"),

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { runCli } from "../cli/support/run-cli.ts";
 import { runCommand } from "../e2e/server-process.ts";
 
 export type Json = { readonly [field: string]: unknown };
@@ -33,7 +34,9 @@ export class Session {
 
   tryCli(...args: string[]) {
     const env = { PROGLOG_SERVER: this.#address, PROGLOG_TOKEN: this.#adminToken };
-    return runCommand(args, { cwd: this.#dir, env });
+    // The other commands need no working directory, so they can run in this process, which is several times cheaper.
+    const usesFiles = args[0] === "restore" || args[0] === "log";
+    return usesFiles ? runCommand(args, { cwd: this.#dir, env }) : runCli(args, { env });
   }
 
   /** @returns the lines that a successful command prints */

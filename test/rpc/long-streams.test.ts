@@ -1,3 +1,5 @@
+// @runtimes bun
+
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import type { ClientHttp2Session } from "node:http2";

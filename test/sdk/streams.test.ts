@@ -1,3 +1,5 @@
+// @runtimes bun
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, type Log } from "proglog";
