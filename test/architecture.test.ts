@@ -31,6 +31,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
     ...["cluster", "service", "frontend"],
   ],
   streams: ["base", "access", "storage", "topics", "http", "service", "frontend"],
+  kafka: ["base", "platform", "access", "topics", "service"],
   "client-core": ["base", "gen"],
   console: ["base", "gen", "client-core"],
   sdk: ["base", "client-core"],
@@ -52,6 +53,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
     "frontend",
     "rpc",
     "streams",
+    "kafka",
   ],
   // Servers and clients on simulated machines.
   testing: [
@@ -81,7 +83,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
  * file although they may not import the rest of `gen/`.
  */
 const FIELDS = "gen/fields.ts";
-const MAY_IMPORT_FIELDS = new Set(["topics", "sdk"]);
+const MAY_IMPORT_FIELDS = new Set(["topics", "sdk", "kafka"]);
 
 /** Only these may name a runtime's own modules. */
 const MAY_TOUCH_RUNTIME = new Set([
@@ -158,6 +160,7 @@ const FRONT_END_MAY_USE = new Set([
   ...[
     "topics/groups/commands.ts",
     "topics/partitioning.ts",
+    "topics/record-layout.ts",
     "topics/server-headers.ts",
     "storage/frame.ts",
     "storage/record-block.ts",
@@ -168,7 +171,7 @@ const FRONT_END_MAY_USE = new Set([
 test("a front end reaches topics and the cluster only through the service", async () => {
   const faults: string[] = [];
   for (const [path, text] of await sources()) {
-    if (!/^(?:frontend|streams|rpc(?!\/peer))\//.test(path)) continue;
+    if (!/^(?:frontend|streams|kafka|rpc(?!\/peer))\//.test(path)) continue;
     for (const [, names = "", specifier = ""] of text.matchAll(
       /^import ([^;]+) from "(\.[^"]+)"/gm,
     )) {

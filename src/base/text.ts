@@ -23,6 +23,11 @@ export function printHostPort({ host, port }: HostPort): string {
   return `${host.includes(":") ? `[${host}]` : host}:${port}`;
 }
 
+/** True for `0.0.0.0` and the like: a server can listen on all addresses, but nobody can call that one. */
+export function isWildcard(host: string): boolean {
+  return host === "0" || host === "0.0.0.0" || /^[0:]*::[0:]*$|^(0+:){7}0+$/.test(host);
+}
+
 /** The items of a list with commas between them. One comma too many does no harm. */
 export function splitList(text: string): string[] {
   return text

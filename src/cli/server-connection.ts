@@ -1,5 +1,5 @@
 import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
-import { parseHostPort, splitList } from "../base/text.ts";
+import { isWildcard, parseHostPort, splitList } from "../base/text.ts";
 import type { CallFailure } from "../client-core/servers.ts";
 import { AccessService } from "../gen/proglog/v1/access_service_pb.ts";
 import { ClusterService } from "../gen/proglog/v1/cluster_service_pb.ts";
@@ -8,7 +8,7 @@ import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
 import { findAdministratorToken, readSecretLines } from "../server/access-files.ts";
 import { isLoopback, loadSettings, SettingError } from "../server/load-settings.ts";
-import { choice, isWildcard } from "../server/setting-types.ts";
+import { choice } from "../server/setting-types.ts";
 import { type NamedFile, readCertificates, readKeyPair } from "../server/tls-files.ts";
 import type { Place } from "./client/failover.ts";
 import { failover } from "./client/failover.ts";

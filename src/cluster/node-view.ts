@@ -36,6 +36,7 @@ import type {
   ReplicaRoleInfo,
   TopicNeed,
 } from "./cluster-view.ts";
+import { KafkaView } from "./kafka/kafka-view.ts";
 import { KnownAccess } from "./known-access.ts";
 import type { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { type CataloguePartition, foreignOutcome } from "./replicas/catalogue-replica.ts";
@@ -61,6 +62,7 @@ export class NodeView implements ClusterView {
   readonly #health: ReplicaHealth;
   readonly #removals = new Serial();
   readonly access: KnownAccess;
+  readonly kafka: KafkaView;
   /** Concurrent calls share one proposal. */
   #announcing: Promise<void> | undefined;
   /** The node replaces it by one that asks all members. */
@@ -73,6 +75,7 @@ export class NodeView implements ClusterView {
   constructor(node: LocalNode, health: ReplicaHealth) {
     this.#node = node;
     this.#health = health;
+    this.kafka = new KafkaView(node);
     const { catalogue, network, clock } = node;
     this.access = new KnownAccess(catalogue.state, network, clock, () => this.confirmCatalogue({}));
   }

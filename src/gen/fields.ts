@@ -47,6 +47,8 @@ export const HEADER_NAME_NUMBER = 1;
 export const HEADER_NAME_TAG = 0x0a;
 export const HEADER_VALUE_NUMBER = 2;
 export const HEADER_VALUE_TAG = 0x12;
+export const HEADER_IS_NULL_NUMBER = 3;
+export const HEADER_IS_NULL_TAG = 0x18;
 
 // proglog.v1.ConsumedRecord
 export const CONSUMED_RECORD_OFFSET_NUMBER = 1;

@@ -71,6 +71,8 @@ export interface PortOptions extends Omit<PortContext, "limits"> {
   /** With it the port speaks TLS only, without it plaintext only. */
   readonly tls?: TlsMaterial;
   readonly limits?: Partial<HttpLimits>;
+  /** Takes over a paused connection that speaks Kafka's protocol. Without it, the port speaks only HTTP. */
+  readonly onKafka?: ((socket: Socket) => void) | undefined;
 }
 
 /** Closes connections of HTTP/1.1 whose peers are gone. HTTP/2 has PING. */
@@ -87,9 +89,11 @@ const TLS_WANTED =
   "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n" +
   "This port requires TLS: use https://.\n";
 
+type Protocol = "http1" | "http2" | "kafka";
+
 /**
- * Opens one port that speaks HTTP/1.1 and HTTP/2. In plaintext the first bytes of a connection select the protocol,
- * in TLS ALPN does.
+ * Opens one port that speaks HTTP/1.1, HTTP/2 and Kafka's protocol. ALPN selects the protocol of a connection, or else
+ * its first bytes do.
  *
  * @throws the platform's error when the port cannot be bound or a certificate is bad
  */
@@ -221,10 +225,7 @@ export class Port {
   #acceptPlain(socket: Socket): void {
     if (!this.#track(socket)) return;
     this.#unknown.set(socket, this.#clock.monotonicMs() + this.#limits.headerTimeoutMs);
-    sniffProtocol(socket, (isHttp2) => {
-      this.#dispatch(socket, socket, isHttp2);
-      socket.resume();
-    });
+    sniffProtocol(socket, (protocol) => this.#dispatchPaused(socket, socket, protocol));
   }
 
   #acceptTls(socket: Socket): void {
@@ -243,7 +244,23 @@ export class Port {
     const bare = this.#bareSockets.get(peer);
     this.#bareSockets.delete(peer);
     socket.on("error", () => {}); // "close" follows
-    this.#dispatch(socket, bare, socket.alpnProtocol === "h2");
+    if (socket.alpnProtocol || this.#options.onKafka === undefined) {
+      this.#dispatch(socket, bare, socket.alpnProtocol === "h2" ? "http2" : "http1");
+      return;
+    }
+    this.#unknown.set(socket, this.#clock.monotonicMs() + this.#limits.headerTimeoutMs);
+    socket.once("close", () => this.#unknown.delete(socket));
+    sniffProtocol(socket, (protocol) => {
+      this.#unknown.delete(socket);
+      // With TLS, HTTP/2 requires ALPN.
+      this.#dispatchPaused(socket, bare, protocol === "kafka" ? protocol : "http1");
+    });
+  }
+
+  #dispatchPaused(socket: Socket, bare: Socket | undefined, found: Protocol): void {
+    const protocol = found === "kafka" && this.#options.onKafka === undefined ? "http1" : found;
+    this.#dispatch(socket, bare, protocol);
+    if (protocol !== "kafka") socket.resume();
   }
 
   /** After a handshake that has failed: nothing else closes the socket. */
@@ -271,13 +288,14 @@ export class Port {
   }
 
   /** @param bare the socket that was accepted: with TLS another one, which may be closed already */
-  #dispatch(socket: Socket, bare: Socket | undefined, isHttp2: boolean): void {
+  #dispatch(socket: Socket, bare: Socket | undefined, protocol: Protocol): void {
     if (bare !== undefined) this.#unknown.delete(bare);
     if (bare !== undefined && this.#unverified.has(bare)) this.#unverified.set(bare, socket);
     const isCandidate = bare !== undefined && this.#candidates.has(bare);
-    if (isHttp2) {
+    if (protocol === "http2") {
       this.#http2.accept(socket, isCandidate ? () => this.#candidates.delete(bare) : undefined);
     } else if (isCandidate) bare.destroy();
+    else if (protocol === "kafka") this.#options.onKafka?.(socket);
     else this.#http1.accept(socket);
   }
 
@@ -362,12 +380,13 @@ export class Port {
 
 /**
  * Calls `found` when the first bytes of `socket` show its protocol: an HTTP/2 connection begins with `PRI `, and no
- * method of HTTP/1.1 does. The bytes are put back into the socket, which is paused until its new owner reads.
+ * method of HTTP/1.1 does. A Kafka request begins with its length, whose first byte is 0 below 16 MiB.
+ * The bytes are put back into the socket, which is paused until its new owner reads.
  *
  * The bytes are collected from `data` events and put back once: on Bun, `readable` with `unshift` loses them when the
  * preface comes byte by byte.
  */
-function sniffProtocol(socket: Socket, found: (isHttp2: boolean) => void): void {
+function sniffProtocol(socket: Socket, found: (protocol: Protocol) => void): void {
   let seen: Buffer = Buffer.alloc(0);
   const onData = (chunk: Buffer) => {
     seen = seen.length === 0 ? chunk : Buffer.concat([seen, chunk]);
@@ -377,7 +396,8 @@ function sniffProtocol(socket: Socket, found: (isHttp2: boolean) => void): void 
     socket.off("data", onData);
     socket.pause();
     socket.unshift(seen);
-    found(isHttp2);
+    if (seen[0] === 0) found("kafka");
+    else found(isHttp2 ? "http2" : "http1");
   };
   socket.on("data", onData);
 }

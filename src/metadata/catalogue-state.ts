@@ -27,9 +27,11 @@ import { type CatalogueEntry, TOPIC_ENTRY, TopicTable } from "./catalogue-topics
 import {
   ACCESS_LEVEL,
   FIRST_GUARDED_LEVEL,
+  KAFKA_LEVEL,
   SKIPPED_IDS_LEVEL,
   TICKETS_LEVEL,
 } from "./feature-levels.ts";
+import { KAFKA_ADDRESS, KafkaState } from "./kafka-state.ts";
 import {
   brokenField,
   changePartition,
@@ -121,6 +123,8 @@ const COMMANDS = {
       restoreSource: TEXT,
     }),
   ],
+  /** Sets the address at which Kafka's clients reach a member. Of level 10. */
+  kafkaAddress: [15, KAFKA_ADDRESS],
 } as const;
 
 /** A command before it has its entry, and with that the leader's clock. */
@@ -145,6 +149,7 @@ export type CatalogueOutcome =
   /** The level in force: perhaps a higher one than was asked for. */
   | { readonly kind: "raised"; readonly featureLevel: number }
   | { readonly kind: "skipped" }
+  | { readonly kind: "kafkaChanged" }
   | AccessOutcome
   | Refusal;
 
@@ -212,7 +217,8 @@ export const CATALOGUE_REPLICA_ID = 1;
 const SNAPSHOT_VERSION_FIRST = 2;
 const SNAPSHOT_VERSION_BEFORE_ACCESS = 3;
 const SNAPSHOT_VERSION_BEFORE_TICKETS = 4;
-const SNAPSHOT_VERSION = 5;
+const SNAPSHOT_VERSION_BEFORE_KAFKA = 5;
+const SNAPSHOT_VERSION = 6;
 const FIRST_REPLICA_ID = CATALOGUE_REPLICA_ID + 1;
 /** Of a topic: no other replication factor can be set. */
 const REPLICA_COUNT_MAX = TOPIC_SETTINGS.replicationFactor.max;
@@ -245,6 +251,7 @@ export class CatalogueState {
   #topics = new TopicTable();
   /** Who may do what. Empty below {@link ACCESS_LEVEL}. */
   readonly access = new AccessState();
+  #kafka = new KafkaState();
   #nextTopicId: number;
   #skippedIds: SkippedIds = [];
   #nextReplicaId = FIRST_REPLICA_ID;
@@ -277,6 +284,10 @@ export class CatalogueState {
   refusalOfLevel(featureLevel: number): Refusal | undefined {
     const older = this.members().find((member) => isTooOld(member, featureLevel));
     return older === undefined ? undefined : tooOld(older, featureLevel);
+  }
+
+  get kafka(): KafkaState {
+    return this.#kafka;
   }
 
   /** In id order. */
@@ -437,6 +448,8 @@ export class CatalogueState {
         return this.#changeAccess(command.change, command.clockUs);
       case "skip":
         return this.#skip(command);
+      case "kafkaAddress":
+        return this.#setKafkaAddress(command);
       default:
         return never(command);
     }
@@ -521,6 +534,7 @@ export class CatalogueState {
     this.#cluster = rest;
     this.#members.delete(nodeId);
     this.access.forgetServer(nodeId);
+    this.#kafka.setAddress(nodeId, "");
     this.#membersInOrder = undefined;
     this.#removed.add(nodeId);
     return { kind: "serverRemoved" };
@@ -678,6 +692,13 @@ export class CatalogueState {
     return { kind: "skipped" };
   }
 
+  #setKafkaAddress({ nodeId, address }: CommandOf<"kafkaAddress">): CatalogueOutcome {
+    if (!this.#members.has(nodeId)) return refuse("SERVER_NOT_FOUND", { serverId: nodeId });
+    if (!SERVER_TEXTS.address.test(address)) return refuse("FIELD_INVALID", { field: "address" });
+    this.#kafka.setAddress(nodeId, address);
+    return { kind: "kafkaChanged" };
+  }
+
   /** True when a topic can be at these places; `_cluster` is on every member. */
   #canHold(places: readonly WantedPlace[], partitionId?: number): boolean {
     const isCluster = partitionId === CATALOGUE_PARTITION_ID;
@@ -713,6 +734,7 @@ export class CatalogueState {
     this.#cluster = other.#cluster;
     this.#topics = other.#topics;
     this.access.become(other.access);
+    this.#kafka = other.#kafka;
     this.#nextTopicId = other.#nextTopicId;
     this.#skippedIds = other.#skippedIds;
     this.#nextReplicaId = other.#nextReplicaId;
@@ -722,18 +744,20 @@ export class CatalogueState {
   /**
    * The state as a checkpoint holds it:
    *
-   *     [version u8 = 5][feature level varint][next topic id varint][next replica id varint]
+   *     [version u8 = 6][feature level varint][next topic id varint][next replica id varint]
    *     [last time varint]
    *     [cluster id: length varint, UTF-8][placement of _cluster: see PARTITION]
    *     [member count varint] and per member, by id: [server: see SERVER][state u8]
    *     [count varint] and the removed ids
    *     [access: see AccessState.write]
    *     [keys for tickets: see AccessState.writeTicketKeys]
+   *     [Kafka's state: see KafkaState.write]
    *     [topic count varint] and the topics by name: see TOPIC_ENTRY
    *     [skipped topic ids, from feature level 8 on: see writeSkipped]
    *
-   * At feature levels 3 to 8 the version is 4, and the keys for tickets are left out. At level 2 the version is 3, and
-   * access is left out too. At level 1 the version is 2, and the level is left out as well.
+   * At feature level 9 the version is 5, and Kafka's state is left out. At levels 3 to 8 the version is 4, and the keys
+   * for tickets are left out too. At level 2 the version is 3, and access is left out too.
+   * At level 1 the version is 2, and the level is left out as well.
    */
   encode(): Uint8Array {
     const writer = this.#writeHead(new ByteWriter());
@@ -762,6 +786,7 @@ export class CatalogueState {
     for (const nodeId of this.#removed) writer.text(nodeId);
     if (featureLevel >= ACCESS_LEVEL) this.access.write(writer);
     if (featureLevel >= TICKETS_LEVEL) this.access.writeTicketKeys(writer);
+    if (featureLevel >= KAFKA_LEVEL) this.#kafka.write(writer);
     return writer.varint(this.#topics.size);
   }
 
@@ -780,6 +805,7 @@ export class CatalogueState {
     state.#readServers(reader);
     if (version > SNAPSHOT_VERSION_BEFORE_ACCESS) state.access.become(AccessState.read(reader));
     if (version > SNAPSHOT_VERSION_BEFORE_TICKETS) state.access.readTicketKeys(reader);
+    if (version > SNAPSHOT_VERSION_BEFORE_KAFKA) state.#kafka = KafkaState.read(reader);
     for (let left = reader.varint(); left > 0; left -= 1) {
       state.#topics.set(TOPIC_ENTRY.read(reader));
     }
@@ -827,5 +853,6 @@ function tooOld({ nodeId, featureLevel }: ServerInfo, wanted: number): Refusal {
 function versionOf(featureLevel: number): number {
   if (featureLevel < FIRST_GUARDED_LEVEL) return SNAPSHOT_VERSION_FIRST;
   if (featureLevel < ACCESS_LEVEL) return SNAPSHOT_VERSION_BEFORE_ACCESS;
-  return featureLevel < TICKETS_LEVEL ? SNAPSHOT_VERSION_BEFORE_TICKETS : SNAPSHOT_VERSION;
+  if (featureLevel < TICKETS_LEVEL) return SNAPSHOT_VERSION_BEFORE_TICKETS;
+  return featureLevel < KAFKA_LEVEL ? SNAPSHOT_VERSION_BEFORE_KAFKA : SNAPSHOT_VERSION;
 }

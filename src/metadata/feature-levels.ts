@@ -20,6 +20,8 @@ import { ProglogError } from "../base/errors.ts";
  *              names as wide as Kafka's
  *              topics: delayed records, record IDs, stamped writers and their settings; consumer groups that
  *              oversubscribe a topic
+ *     level 10 the catalogue: the servers' addresses for Kafka's clients, state version 6
+ *              topics: Kafka's idempotent producers
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -34,7 +36,7 @@ import { ProglogError } from "../base/errors.ts";
  * when an entry is applied: that depends on the entry and the state alone. Only `raise` comes before its
  * level is in force: it is proposed when every member knows that.
  */
-export const FEATURE_LEVEL = 9;
+export const FEATURE_LEVEL = 10;
 
 /** Clusters below this level admit servers of every version. */
 export const FIRST_GUARDED_LEVEL = 2;
@@ -62,6 +64,8 @@ export const RECORD_OPTIONS_LEVEL = 9;
 export const MANY_GROUPS_LEVEL = 9;
 /** Partitioned topics, and topic names as wide as Kafka's. */
 export const PARTITIONS_LEVEL = 9;
+/** Everything that Kafka's protocol needs. Below this level the server closes Kafka connections. */
+export const KAFKA_LEVEL = 10;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

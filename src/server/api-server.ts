@@ -16,6 +16,8 @@ import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
 import { type ClientTls, type HttpCalls, HttpClient } from "../http/client.ts";
 import type { HttpConnection, HttpStream } from "../http/stream.ts";
+import type { KafkaServer } from "../kafka/kafka-server.ts";
+import type { KafkaSocket } from "../kafka/socket.ts";
 import { CallServer } from "../rpc/calls/call-server.ts";
 import { ErrorMap } from "../rpc/calls/error-map.ts";
 import { answerUnknownMethod, ORIGIN } from "../rpc/connect/connect-server.ts";
@@ -80,6 +82,8 @@ export interface ApiServerOptions {
     readonly trust: PeerTrust & PeerIntroduction;
     readonly random: Random;
   };
+  /** For Kafka's protocol; absent: it is not served. */
+  readonly kafka?: { readonly random: Random } | undefined;
   /** Prints the page `/metrics`; absent: there is no such page. */
   readonly metrics?: () => Promise<string>;
   /** The same for the port for probes, whose callers have no credentials. */
@@ -103,6 +107,8 @@ export class ApiServer {
   readonly #probes: PageContext;
   /** For forwarded calls. */
   readonly #client: HttpClient;
+  /** Takes over a paused connection that speaks Kafka's protocol; undefined if that is not served. */
+  readonly onKafka: ((socket: KafkaSocket) => void) | undefined;
 
   constructor(options: ApiServerOptions) {
     const { access, clientTls, clock, corsOrigins = [], logger, onFatal } = options;
@@ -146,6 +152,22 @@ export class ApiServer {
       this.#calls.admission,
       stats,
     );
+    const { kafka } = options;
+    if (kafka === undefined) return;
+    const { admission, context: server } = this.#calls;
+    // Servers that no Kafka client connects to never load the front end.
+    let loaded: Promise<KafkaServer> | undefined;
+    this.onKafka = (socket) => {
+      loaded ??= import("../kafka/kafka-server.ts").then(
+        ({ KafkaServer }) => new KafkaServer({ ...kafka, admission, server, service, stats }),
+      );
+      loaded
+        .then((frontEnd) => frontEnd.serve(socket))
+        .catch((error: unknown) => {
+          logger.error("Failed to serve a Kafka connection", {}, error);
+          socket.destroy();
+        });
+    };
   }
 
   /** Access control is enforced, and no call on the connection has had valid credentials. */

@@ -3,11 +3,11 @@ import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { parse as parseToml, TomlError } from "smol-toml";
 import { platformCode } from "../base/errors.ts";
-import { decodeTextFile, didYouMean, printHostPort } from "../base/text.ts";
+import { decodeTextFile, didYouMean, isWildcard, printHostPort } from "../base/text.ts";
 import { printSize } from "../base/units.ts";
 import { COMMENT, checkPath, stateOf } from "../platform/platform-errors.ts";
 import { memoryBytesMin } from "./memory-budgets.ts";
-import { isWildcard, type SettingType } from "./setting-types.ts";
+import type { SettingType } from "./setting-types.ts";
 import {
   envNameOf,
   SETTING_NAMES,

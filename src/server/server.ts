@@ -169,6 +169,7 @@ export class Server {
       clientTls,
       access: { control: this.#access.control, trust: this.#access.trust, random: this.#random },
       peers: this.#network.server,
+      kafka: settings.kafka ? { random: this.#random } : undefined,
       buffers: this.#buffers,
       state: this.#state,
       version: versionInfo().version,
@@ -211,6 +212,7 @@ export class Server {
     this.#port = await this.#listen(listen, this.#api.onStream, {
       isFromServer,
       isAnonymous: this.#api.isAnonymous,
+      onKafka: this.#api.onKafka,
       ...(tls && { tls }),
       limits: { ...this.#memory.http, connectionsMax, serverConnectionsMax },
     });
@@ -288,6 +290,7 @@ export class Server {
         join: settings.join.map((seed) => (seed.kind === "srv" ? seed.name : printSeed(seed))),
         bootstrapExpect: settings["bootstrap-expect"],
         address: () => this.#advertisedAddress,
+        kafkaAddress: settings["kafka-advertise"] && printHostPort(settings["kafka-advertise"]),
         certificateExpireMs: () => certificateExpireMs(this.#access.tls),
         zone: settings.zone,
         version: versionInfo().version,

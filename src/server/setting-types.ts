@@ -1,5 +1,11 @@
 import { parseTarget } from "../archive/target.ts";
-import { type HostPort, parseHostPort, printHostPort, splitList } from "../base/text.ts";
+import {
+  type HostPort,
+  isWildcard,
+  parseHostPort,
+  printHostPort,
+  splitList,
+} from "../base/text.ts";
 import { isTopicName } from "../base/topic-names.ts";
 import { parseDuration, parseSize, printDuration, printSize } from "../base/units.ts";
 import { checkPath } from "../platform/platform-errors.ts";
@@ -274,11 +280,6 @@ export const DIALLED: SettingType<HostPort | undefined> = {
     );
   },
 };
-
-/** True for `0.0.0.0` and the like: a server can listen on all addresses, but nobody can call that one. */
-export function isWildcard(host: string): boolean {
-  return host === "0" || host === "0.0.0.0" || /^[0:]*::[0:]*$|^(0+:){7}0+$/.test(host);
-}
 
 /** Most items of a list of seeds. More would be a mistake in a file. */
 const SEEDS_MAX = 64;

@@ -44,6 +44,7 @@ interface Setting<T> {
 type SettingGroup =
   | "General"
   | "Cluster"
+  | "Kafka"
   | "Security"
   | "Logging"
   | "Telemetry"
@@ -97,6 +98,15 @@ const SETTINGS = {
   zone: setting("Cluster", LABEL, "", [
     "Rack or availability zone of this server.",
     "The replicas of a topic are placed in different zones when there are enough zones.",
+  ]),
+
+  kafka: setting("Kafka", ON_OFF, true, [
+    "Whether the port also serves Kafka's protocol.",
+    "Use the same value on all servers of a cluster, because Kafka's clients connect to the leader of each partition.",
+  ]),
+  "kafka-advertise": setting("Kafka", DIALLED, undefined, [
+    "Address that Kafka's clients use to reach this server.",
+    "Set it if they connect through a mapped port, a tunnel or a load balancer. Each server needs its own. Defaults to `--advertise`.",
   ]),
 
   "probe-listen": setting("Security", OPTIONAL_HOST_PORT, undefined, [

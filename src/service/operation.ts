@@ -15,6 +15,8 @@ export interface Target extends PartitionAddress {
   readonly need: TopicNeed;
   /** Any server can serve it, and does if the leader cannot be reached. */
   readonly orHere?: true;
+  /** The client finds the leader itself, so the request is neither forwarded nor kept waiting. It names a partition. */
+  readonly onlyHere?: true;
 }
 
 /** What an operation's requests are about, and which server serves them. */
@@ -119,6 +121,11 @@ export const TO_LEADER = ofTopic("leader", true);
 export const TO_ALL_LEADERS: Rule<TopicRequest> = { ...TO_LEADER, isForWholeTopic: true };
 /** Reads that only the leader of a topic can serve. */
 export const FROM_LEADER = ofTopic("leader", false);
+/** Reads that this server refuses at once unless it leads the partition. */
+export const AT_LEADER_ONLY: Rule<TopicRequest> = {
+  ...FROM_LEADER,
+  targetOf: ({ topic }) => ({ topic, need: "leader", onlyHere: true }),
+};
 /** Reads that every replica of a topic can serve. */
 export const FROM_REPLICA = ofTopic("replica", false);
 /** Changes of servers and of access. */

@@ -1,6 +1,8 @@
+import type { Abortable } from "../base/abortable.ts";
 import { InvariantError } from "../base/errors.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
-import { RECORD_OPTIONS_LEVEL } from "../metadata/feature-levels.ts";
+import type { KafkaBroker, KafkaTopic } from "../cluster/kafka/kafka-view.ts";
+import { KAFKA_LEVEL, needLevel, RECORD_OPTIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { topicNotFound } from "../topics/errors.ts";
 import {
   type Partition,
@@ -11,7 +13,7 @@ import type { Change, RequestContext } from "./context.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Operation, Target, TopicRequest } from "./operation.ts";
 import { onAllPartitions, type PartitionOutcome } from "./routing/all-partitions.ts";
-import type { Forwarded } from "./routing/errors.ts";
+import { type Forwarded, notLeader } from "./routing/errors.ts";
 import { LeaderSearch, sharedWaitEndMs } from "./routing/leader-search.ts";
 import {
   checkNotReplaced,
@@ -107,6 +109,31 @@ export class Service {
     return cluster === undefined || cluster.access.featureLevel >= RECORD_OPTIONS_LEVEL;
   }
 
+  /** Empty while the server is starting. */
+  get clusterId(): string {
+    return this.#node.cluster?.clusterId ?? "";
+  }
+
+  /** This server as Kafka's clients see it. @throws STARTING */
+  get kafkaBroker(): KafkaBroker {
+    return this.#node.view.kafka.self;
+  }
+
+  /**
+   * Looks up a topic by its name or ID, so that a front end can address its partitions. This authorizes nothing: the
+   * result must not reach a caller before {@link run} has allowed its request.
+   */
+  findTopic(key: string | number): KafkaTopic | undefined {
+    return this.#node.cluster?.kafka.topic(key);
+  }
+
+  /** Waits for a server that is starting. @throws STARTING, FEATURE_LEVEL_LOW; the caller's reason */
+  async whenKafkaIsServed(caller: Abortable): Promise<void> {
+    await this.#node.get(caller);
+    const { access } = this.#node.view;
+    needLevel((level) => access.featureLevel >= level, KAFKA_LEVEL, "serve Kafka's protocol");
+  }
+
   /**
    * Authorizes a request, and serves it here or at the server that can.
    * @param context must have been admitted; otherwise the request is refused
@@ -132,6 +159,12 @@ export class Service {
     let outcome: Result | Other;
     if (target === undefined) {
       outcome = await operation.serve(node, request, context, "replica");
+    } else if (target.onlyHere === true) {
+      const route = node.view.routePartition(target, target.need);
+      if (route.kind === "missing") throw topicNotFound(target.topic);
+      if (route.kind !== "here")
+        throw notLeader(target.topic, route.kind === "there" ? route.leader : undefined);
+      outcome = await operation.serve(node, request, context, target.need);
     } else if (
       cluster?.routePartition(target, target.need).kind !== "here" ||
       cluster.partitioned(target.topic) !== undefined

@@ -31,7 +31,7 @@ export const CALL_METRICS = {
 } as const satisfies MetricTable;
 
 /** The value of the label `rpc.system.name`. */
-export type RpcSystem = "connectrpc" | "grpc";
+export type RpcSystem = "connectrpc" | "grpc" | "kafka";
 
 type CallReading = Reading<keyof typeof CALL_METRICS>;
 
@@ -51,6 +51,7 @@ export class MethodStats {
   readonly #durations = {
     connectrpc: new Map<ErrorCode | "ok", Histogram>(),
     grpc: new Map<ErrorCode | "ok", Histogram>(),
+    kafka: new Map<ErrorCode | "ok", Histogram>(),
   };
 
   /** @param reasons counts errors of all methods together */

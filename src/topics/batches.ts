@@ -16,19 +16,20 @@ import {
 } from "../base/bytes.ts";
 import { copyBytes } from "../platform/copy-bytes.ts";
 import { BATCH_MARKS, type BatchMarks, checkMarks } from "./marks.ts";
-import type { ProducerBatch } from "./topics.ts";
+import type { KafkaProducerBatch, ProducerBatch } from "./topics.ts";
 
 /**
  * Batches of records in a topic's entries (see `commands.ts`), each as
  *
  *     [conditions u8: 1 expected next offset, 2 producer, 4 fencing token, 8 scope of the fencing token,
- *     16 unchanged keys, 32 marks]
+ *     16 unchanged keys, 32 marks, 64 Kafka's producer]
  *     [expected next offset varint]?
  *     [id length u8][id][epoch varint][sequence varint]?
  *     [fencing token varint]?
  *     [scope length u8][scope]?
  *     [unchanged since varint][key count varint][hash of the key varint] per key?
  *     [marks: see BATCH_MARKS]?
+ *     [id length u8][id][epoch varint][sequence varint][may resume u8]?
  *     [record count varint][length varint] per record [records, one after the other]
  */
 const HAS_EXPECTED_OFFSET = 1;
@@ -37,12 +38,15 @@ const HAS_FENCING_TOKEN = 4;
 const HAS_FENCING_SCOPE = 8;
 const HAS_UNCHANGED_KEYS = 16;
 const HAS_MARKS = 32;
+const HAS_KAFKA_PRODUCER = 64;
 /** Of kinds 1 and 5. */
 export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
 /** Of kind 7. */
 export const CONDITIONS_OF_KEYS = CONDITIONS_OF_APPEND | HAS_FENCING_SCOPE | HAS_UNCHANGED_KEYS;
 /** Of kind 15. */
-export const CONDITIONS_ALL = CONDITIONS_OF_KEYS | HAS_MARKS;
+export const CONDITIONS_OF_MARKS = CONDITIONS_OF_KEYS | HAS_MARKS;
+/** Of kind 17. */
+export const CONDITIONS_ALL = CONDITIONS_OF_MARKS | HAS_KAFKA_PRODUCER;
 
 const NO_CONDITIONS = Uint8Array.of(0);
 const NO_PLACES = new Uint32Array(0);
@@ -61,6 +65,7 @@ interface AppendConditions {
   readonly unchanged?: UnchangedHashes | undefined;
   /** Absent if the server has added no headers to the records. */
   readonly marks?: BatchMarks | undefined;
+  readonly kafkaProducer?: KafkaProducerBatch | undefined;
 }
 
 /** No record from `since` on may have a key with one of these hashes. */
@@ -150,13 +155,15 @@ function writeRecords(target: Uint8Array, start: number, records: RecordSpans): 
 
 function encodeConditions(batch: AppendConditions): Uint8Array {
   const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged, marks } = batch;
+  const { kafkaProducer } = batch;
   const conditions =
     (expectedNextOffset === undefined ? 0 : HAS_EXPECTED_OFFSET) |
     (producer === undefined ? 0 : HAS_PRODUCER) |
     (fencingToken === undefined ? 0 : HAS_FENCING_TOKEN) |
     (fencingScope === undefined ? 0 : HAS_FENCING_SCOPE) |
     (unchanged === undefined ? 0 : HAS_UNCHANGED_KEYS) |
-    (marks === undefined ? 0 : HAS_MARKS);
+    (marks === undefined ? 0 : HAS_MARKS) |
+    (kafkaProducer === undefined ? 0 : HAS_KAFKA_PRODUCER);
   if (conditions === 0) return NO_CONDITIONS;
   const writer = new ByteWriter().u8(conditions);
   if (expectedNextOffset !== undefined) writer.varint(expectedNextOffset);
@@ -170,6 +177,10 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     for (const hash of unchanged.hashes) writer.varint(hash);
   }
   if (marks !== undefined) BATCH_MARKS.write(writer, marks);
+  if (kafkaProducer !== undefined) {
+    const { id, epoch, sequence, mayResume } = kafkaProducer;
+    writeName(writer, id).varint(epoch).varint(sequence).u8(Number(mayResume));
+  }
   return writer.finish();
 }
 
@@ -233,6 +244,7 @@ export class BatchReader {
     const fencingScope = conditions & HAS_FENCING_SCOPE ? this.#name() : undefined;
     const unchanged = conditions & HAS_UNCHANGED_KEYS ? this.#unchanged() : undefined;
     const marks = conditions & HAS_MARKS ? this.#marks() : undefined;
+    const kafkaProducer = conditions & HAS_KAFKA_PRODUCER ? this.#kafkaProducer() : undefined;
     const recordCount = this.number();
     if (marks !== undefined) checkMarks(marks, recordCount);
     if (recordCount === 0) throw new MalformedBytesError("An append has no records");
@@ -247,6 +259,7 @@ export class BatchReader {
       fencingScope,
       unchanged,
       marks,
+      kafkaProducer,
       recordCount,
     };
   }
@@ -283,6 +296,10 @@ export class BatchReader {
 
   #producer(): ProducerBatch {
     return { id: this.#name(), epoch: this.number(), sequence: this.number() };
+  }
+
+  #kafkaProducer(): KafkaProducerBatch {
+    return { ...this.#producer(), mayResume: this.#byte() !== 0 };
   }
 
   #name(): string {

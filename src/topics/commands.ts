@@ -29,6 +29,7 @@ import {
   CONDITIONS_ALL,
   CONDITIONS_OF_APPEND,
   CONDITIONS_OF_KEYS,
+  CONDITIONS_OF_MARKS,
   encodeBatches,
   NO_RECORDS,
 } from "./batches.ts";
@@ -48,8 +49,9 @@ import { TOPIC_SETTING_TABLE, type TopicSettingName } from "./settings.ts";
  *     7 appends   as kind 5, with 1 batch or more, and with the conditions 8 and 16
  *     8 groups    [leader's monotonic clock, ms: varint][command count varint]
  *                 [appends before it varint][length varint][command: see writeGroupCommand] per command
- *                 [entry of kind 1, 5, 7 or 15]? with the appends, if there are any
+ *                 [entry of kind 1, 5, 7, 15 or 17]? with the appends, if there are any
  *    15 appends   as kind 7, and with marks (32), from feature level 9 on
+ *    17 appends   as kind 15, and with Kafka's producers (64), from feature level 10 on
  *
  * Kinds 5 and 7 are several commands of kind 1 that came while an entry was being journalled: each is
  * judged by itself, one after the other, as if it had an entry of its own. Kind 7 is used only when a batch
@@ -67,6 +69,16 @@ const KIND_APPENDS = 5;
 const KIND_CONDITIONAL_APPENDS = 7;
 const KIND_GROUPS = 8;
 const KIND_MARKED_APPENDS = 15;
+const KIND_KAFKA_APPENDS = 17;
+
+/** The conditions that the batches of an entry may have, by its kind. */
+const CONDITIONS_BY_KIND: Readonly<Record<number, number>> = {
+  [KIND_APPEND]: CONDITIONS_OF_APPEND,
+  [KIND_APPENDS]: CONDITIONS_OF_APPEND,
+  [KIND_CONDITIONAL_APPENDS]: CONDITIONS_OF_KEYS,
+  [KIND_MARKED_APPENDS]: CONDITIONS_OF_MARKS,
+  [KIND_KAFKA_APPENDS]: CONDITIONS_ALL,
+};
 
 const SETTING_NAMES: Codec<readonly TopicSettingName[]> = {
   write: (writer, names) => TOPIC_SETTING_TABLE.writeNames(writer, names),
@@ -290,17 +302,19 @@ function encodeAppends(
 /** The oldest kind that can hold the batches. */
 function kindOfAppends(batches: readonly ProposedAppend[]): number {
   let kind = KIND_APPENDS;
-  for (const { fencingScope, unchanged, marks } of batches) {
-    if (marks !== undefined) return KIND_MARKED_APPENDS;
-    if (fencingScope !== undefined || unchanged !== undefined) kind = KIND_CONDITIONAL_APPENDS;
+  for (const { fencingScope, unchanged, marks, kafkaProducer } of batches) {
+    if (kafkaProducer !== undefined) return KIND_KAFKA_APPENDS;
+    if (marks !== undefined) kind = KIND_MARKED_APPENDS;
+    else if (fencingScope !== undefined || unchanged !== undefined)
+      kind = Math.max(kind, KIND_CONDITIONAL_APPENDS);
   }
   return kind;
 }
 
 /** True for entries whose outcome may depend on the keys of earlier records: see `UnchangedKeys`. */
 export function mayNeedKeys(payload: Uint8Array): boolean {
-  const kind = payload[1];
-  return kind === KIND_CONDITIONAL_APPENDS || kind === KIND_GROUPS || kind === KIND_MARKED_APPENDS;
+  const kind = payload[1] ?? 0;
+  return kind === KIND_GROUPS || (CONDITIONS_BY_KIND[kind] ?? 0) >= CONDITIONS_OF_KEYS;
 }
 
 /** Decodes an entry's payload. @throws MalformedBytesError when it is not exactly what is known */
@@ -313,21 +327,18 @@ const varint: Varint = { value: 0, next: -1 };
 
 /** Of nearly every entry, so without a reader. Undefined when it is another command, or damaged. */
 function decodeIfAppends(payload: Uint8Array): DecodedEntry | undefined {
-  const kind = payload[1];
-  const isMarked = kind === KIND_MARKED_APPENDS;
-  const isConditional = kind === KIND_CONDITIONAL_APPENDS || isMarked;
-  const isShared = kind === KIND_APPENDS || isConditional;
-  if (payload[0] !== COMMAND_VERSION || (kind !== KIND_APPEND && !isShared)) return undefined;
+  const kind = payload[1] ?? 0;
+  const conditions = CONDITIONS_BY_KIND[kind];
+  if (payload[0] !== COMMAND_VERSION || conditions === undefined) return undefined;
   readVarint(payload, 2, varint);
   if (varint.next < 0) return undefined;
   const { value: clockUs, next } = varint;
-  const conditions = isConditional ? CONDITIONS_OF_KEYS : CONDITIONS_OF_APPEND;
-  const batches = new BatchReader(payload, next, isMarked ? CONDITIONS_ALL : conditions);
+  const batches = new BatchReader(payload, next, conditions);
   let count = 1;
-  if (isShared) {
+  if (kind !== KIND_APPEND) {
     count = batches.number();
     const recordCount = batches.number();
-    if (count < (isConditional ? 1 : 2) || count > recordCount) {
+    if (count < (kind === KIND_APPENDS ? 2 : 1) || count > recordCount) {
       throw new MalformedBytesError(`An entry has ${count} appends of ${recordCount} records`);
     }
     batches.expect(recordCount);

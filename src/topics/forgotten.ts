@@ -42,6 +42,7 @@ export class ForgottenState {
     if (this.#wasStamping && !marks?.isStamped) return "settings";
     if (fencingToken !== undefined) return "fencing token";
     if (unchanged !== undefined) return "conflict window";
+    if (command.kafkaProducer !== undefined) return "producers";
     if (producer === undefined) return undefined;
     // Of a producer opened since then everything is known, also when the table forgets it: it does so
     // when 4,096 others were used later, and those were opened since then too, or this had ended before.

@@ -2,14 +2,9 @@ import { type ByteReader, type ByteWriter, MalformedBytesError } from "../base/b
 import { assert, type MetadataValues } from "../base/errors.ts";
 import type { Reason } from "../base/reasons.ts";
 import { type Refusal, refuse } from "./errors.ts";
-import { clientIdOf, OwnerCounts, ownerOf } from "./producer-owners.ts";
+import { clientIdOf } from "./producer-owners.ts";
+import { ProducerSlots } from "./producer-slots.ts";
 import type { ProducerBatch } from "./topics.ts";
-
-/**
- * Producers of a topic without an owner. Opening one more removes the one that was idle for longest. There may be as
- * many again with an owner (`producer-owners.ts`), and neither kind evicts the other.
- */
-export const PRODUCERS_MAX = 4_096;
 
 /** Batches of a producer whose answers are remembered, so that a retry gets the first answer. */
 export const IN_FLIGHT_MAX = 32;
@@ -22,7 +17,7 @@ export interface AppendedBatch {
 }
 
 /** The table's verdict on a batch before it is appended. Neither: it is the next one. */
-interface Verdict {
+export interface Verdict {
   /** The batch was appended before. */
   readonly answer?: AppendedBatch;
   readonly refusal?: Refusal;
@@ -48,21 +43,18 @@ interface Producer {
 /**
  * The producers of one topic: the next batch of each, and the answers to its last ones. Part of the topic's state:
  * the same calls give the same table on every replica.
- *
- * The map is in the order of last use, so that the producer that was idle for longest is found at once.
  */
 export class ProducerTable {
-  readonly #producers = new Map<string, Producer>();
-  readonly #owned = new OwnerCounts();
+  readonly #slots = new ProducerSlots<Producer>();
 
   get count(): number {
-    return this.#producers.size;
+    return this.#slots.all.size;
   }
 
   /** 0 when there is no producer. */
   get highestEpoch(): number {
     let highest = 0;
-    for (const { epoch } of this.#producers.values()) if (epoch > highest) highest = epoch;
+    for (const { epoch } of this.#slots.all.values()) if (epoch > highest) highest = epoch;
     return highest;
   }
 
@@ -71,7 +63,7 @@ export class ProducerTable {
    * @param epochFloor a restore has ended the epochs below it: only answers that were given are given again
    */
   judge({ id, epoch, sequence }: ProducerBatch, epochFloor = 0): Verdict {
-    const producer = this.#producers.get(id);
+    const producer = this.#slots.all.get(id);
     // An epoch above the known one was never given, unless the table was lost.
     if (producer === undefined || epoch > producer.epoch) return refused("PRODUCER_UNKNOWN", id);
     const { epoch: currentEpoch, nextSequence, answers } = producer;
@@ -88,41 +80,19 @@ export class ProducerTable {
 
   /** Remembers the answer to the batch that {@link judge} called the next one. */
   appended({ id, epoch, sequence }: ProducerBatch, answer: AppendedBatch): void {
-    const producer = this.#producers.get(id);
+    const producer = this.#slots.all.get(id);
     assert(producer?.epoch === epoch, "A batch of a fenced or unknown producer was appended");
     assert(producer.nextSequence === sequence, "A producer's batch was appended out of sequence");
     producer.answers[producer.nextSequence % IN_FLIGHT_MAX] = answer;
     producer.nextSequence += 1;
     const keptCount = Math.min(producer.nextSequence, IN_FLIGHT_MAX);
     assert(producer.answers.length === keptCount, "A producer's responses do not fit its sequence");
-    this.#producers.delete(id);
-    this.#producers.set(id, producer);
+    this.#slots.use(id, producer);
   }
 
   /** Begins `epoch`, which must be above all epochs before. */
   open(id: string, epoch: number): void {
-    if (!this.#producers.delete(id)) {
-      const victim = this.#victimFor(id);
-      if (victim !== undefined) {
-        this.#producers.delete(victim);
-        this.#owned.change(victim, -1);
-      }
-      this.#owned.change(id, 1);
-    }
-    this.#producers.set(id, { epoch, nextSequence: 0, answers: [] });
-  }
-
-  /** The producer that must make room for a new one; undefined if there is room. */
-  #victimFor(newId: string): string | undefined {
-    const ownedCount = this.#owned.total;
-    if (ownerOf(newId) !== undefined) {
-      return ownedCount < PRODUCERS_MAX
-        ? undefined
-        : this.#owned.victimAmong(this.#producers.keys());
-    }
-    if (this.#producers.size - ownedCount < PRODUCERS_MAX) return undefined;
-    for (const id of this.#producers.keys()) if (ownerOf(id) === undefined) return id;
-    return undefined;
+    this.#slots.use(id, { epoch, nextSequence: 0, answers: [] });
   }
 
   /**
@@ -131,8 +101,8 @@ export class ProducerTable {
    * by rising sequence, `[first offset varint][record count varint][append time varint]`.
    */
   encode(writer: ByteWriter): void {
-    writer.varint(this.#producers.size);
-    for (const [id, { epoch, nextSequence, answers }] of this.#producers) {
+    writer.varint(this.#slots.all.size);
+    for (const [id, { epoch, nextSequence, answers }] of this.#slots.all) {
       writer.text(id).varint(epoch).varint(nextSequence).varint(answers.length);
       for (let sequence = nextSequence - answers.length; sequence < nextSequence; sequence += 1) {
         const answer = answers[sequence % IN_FLIGHT_MAX];
@@ -164,8 +134,7 @@ export class ProducerTable {
           appendTimeUs: reader.varint(),
         };
       }
-      table.#producers.set(id, { epoch, nextSequence, answers });
-      table.#owned.change(id, 1);
+      table.#slots.use(id, { epoch, nextSequence, answers });
     }
     return table;
   }

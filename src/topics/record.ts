@@ -2,6 +2,7 @@ import type { RecordSpans } from "../base/bytes.ts";
 import { ByteWriter, EMPTY_BYTES, varintSize, writeVarint } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
 import {
+  HEADER_IS_NULL_NUMBER,
   HEADER_NAME_NUMBER,
   HEADER_NAME_TAG,
   HEADER_VALUE_NUMBER,
@@ -264,6 +265,7 @@ function findFault(
 /** Returns the wire type of a field, or undefined if this server does not know the field. */
 function wireTypeOf(kind: "record" | "header", number: number): number | undefined {
   if (kind === "header") {
+    if (number === HEADER_IS_NULL_NUMBER) return VARINT;
     const isKnown = number === HEADER_NAME_NUMBER || number === HEADER_VALUE_NUMBER;
     return isKnown ? LENGTH_DELIMITED : undefined;
   }

@@ -9,6 +9,7 @@ import { ScopedTokens } from "./fencing.ts";
 import type { GroupCommand } from "./groups/commands.ts";
 import { type GroupOutcome, GroupTable, type LeaderClock } from "./groups/table.ts";
 import { idBaseAfter } from "./id-base.ts";
+import { KafkaProducerTable } from "./kafka-producers.ts";
 import type { KeyHash } from "./keys/hash.ts";
 import { forEachAppended } from "./marks.ts";
 import { clientIdOf } from "./producer-owners.ts";
@@ -116,6 +117,8 @@ const SECTION_RESTORE = 5;
 /** Since feature level 9. */
 const SECTION_RECORD_IDS = 6;
 const SECTION_DELAYS = 7;
+/** Since feature level 10. */
+const SECTION_KAFKA_PRODUCERS = 8;
 
 const TOO_MANY_DELAYED = refuse("DELAYED_RECORDS_FULL", { recordCountMax: WAITING_RECORDS_MAX });
 
@@ -168,6 +171,7 @@ export class TopicState {
   /** Invariant: `marksBefore <= cleanOffset <= endOffset <= #nextOffset`. */
   #compaction = NOT_COMPACTED;
   #producers = new ProducerTable();
+  #kafkaProducers = new KafkaProducerTable();
   #ids = new RecordIdTable();
   #groups = new GroupTable();
   #restore: RestorePoint | undefined;
@@ -377,7 +381,12 @@ export class TopicState {
    * fencing token included. A batch whose records all repeat an ID is a retry too, but must fit its producer's sequence.
    */
   #append(command: AppendCommand, keys: LatestKeys): TopicOutcome {
-    const { producer, recordCount } = command;
+    const { kafkaProducer, producer, recordCount } = command;
+    if (kafkaProducer !== undefined) {
+      const { answer, refusal } = this.#kafkaProducers.judge(kafkaProducer, recordCount);
+      if (answer !== undefined) return { kind: "appended", ...answer, duplicate: true };
+      if (refusal !== undefined) return refusal;
+    }
     if (producer !== undefined) {
       const { answer, refusal } = this.#producers.judge(producer, this.#restore?.epochFloor);
       if (answer !== undefined) return this.#answerRetry(command, producer, answer);
@@ -463,7 +472,7 @@ export class TopicState {
   }
 
   #accept(command: AppendCommand, duplicates: DuplicateRecord[] | undefined): AppendedOutcome {
-    const { producer, marks } = command;
+    const { kafkaProducer, producer, marks } = command;
     const recordCount = command.recordCount - (duplicates?.length ?? 0);
     const firstOffset = this.#nextOffset;
     const appendTimeUs = Math.max(command.clockUs, this.#lastAppendTimeUs ?? 0);
@@ -472,6 +481,9 @@ export class TopicState {
     this.#useToken(command);
     if (producer !== undefined) {
       this.#producers.appended(producer, { firstOffset, recordCount, appendTimeUs });
+    }
+    if (kafkaProducer !== undefined) {
+      this.#kafkaProducers.appended(kafkaProducer, { firstOffset, recordCount, appendTimeUs });
     }
     const outcome: AppendedOutcome = {
       kind: "appended",
@@ -651,6 +663,7 @@ export class TopicState {
       : archived.#settings;
     const isNewer = archived.#nextOffset > nextOffset;
     if (!isNewer) this.#producers = archived.#producers;
+    this.#kafkaProducers = archived.#kafkaProducers.restored(nextOffset);
     archived.#ids.restored(Math.min(archived.#nextOffset, nextOffset), this.#ids);
     this.#ids = archived.#ids;
     this.#fencingToken = archived.#fencingToken;
@@ -696,6 +709,7 @@ export class TopicState {
     this.#conflictFloor = other.#conflictFloor;
     this.#compaction = other.#compaction;
     this.#producers = other.#producers;
+    this.#kafkaProducers = other.#kafkaProducers;
     this.#ids = other.#ids;
     this.#groups = other.#groups;
     this.#restore = other.#restore;
@@ -756,6 +770,8 @@ export class TopicState {
       add(SECTION_RESTORE, (writer) => RESTORE_POINT.write(writer, restore));
     if (!this.#ids.isUnused) add(SECTION_RECORD_IDS, (writer) => this.#ids.encode(writer));
     if (!this.#delays.isUnused) add(SECTION_DELAYS, (writer) => this.#delays.encode(writer));
+    if (!this.#kafkaProducers.isEmpty)
+      add(SECTION_KAFKA_PRODUCERS, (writer) => this.#kafkaProducers.encode(writer));
     return sections;
   }
 
@@ -782,6 +798,9 @@ export class TopicState {
         break;
       case SECTION_DELAYS:
         this.#delays = DelayTable.decode(reader);
+        break;
+      case SECTION_KAFKA_PRODUCERS:
+        this.#kafkaProducers = KafkaProducerTable.decode(reader);
         break;
       default:
         throw new NewerFormatError(`A topic's state has the unknown section ${tag}`);

@@ -186,14 +186,12 @@ export class TopicHandle implements Topic {
     const command: ProposedCommand = {
       kind: "append",
       expectedNextOffset,
-      producer:
-        options.owner === undefined || producer === undefined
-          ? producer
-          : { ...producer, id: ownedId(options.owner, producer.id) },
+      producer: ownedBy(options.owner, producer),
       fencingToken,
       fencingScope,
       unchanged: unchanged && hashesOf(unchanged),
       marks: marked?.marks,
+      kafkaProducer: ownedBy(options.owner, batch.kafkaProducer),
       records,
     };
     const { caller, span } = options;
@@ -470,6 +468,15 @@ export class TopicHandle implements Topic {
 
 /** A condition that never holds: it is beyond the end of every topic. */
 const EXPIRED: UnchangedKeys = { since: Number.MAX_SAFE_INTEGER, keys: [] };
+
+/** A batch's producer, with the ID under which it is stored. */
+function ownedBy<Producer extends { readonly id: string }>(
+  owner: string | undefined,
+  producer: Producer | undefined,
+): Producer | undefined {
+  if (owner === undefined || producer === undefined) return producer;
+  return { ...producer, id: ownedId(owner, producer.id) };
+}
 
 function hashesOf({ since, keys }: UnchangedKeys): UnchangedHashes {
   return { since, hashes: keys.map((key) => toNumber(hashOfKey(key))) };

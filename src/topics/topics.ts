@@ -76,6 +76,16 @@ export interface ProducerBatch {
   readonly sequence: number;
 }
 
+/** As {@link ProducerBatch}, for an idempotent producer of Kafka's protocol; see `kafka-producers.ts`. */
+export interface KafkaProducerBatch {
+  readonly id: string;
+  readonly epoch: number;
+  /** The sequence number of the first record. */
+  readonly sequence: number;
+  /** The batch is the producer's oldest one in flight, so a topic that does not know the producer may continue here. */
+  readonly mayResume: boolean;
+}
+
 /** No record from `since` on may have one of these keys. */
 export interface UnchangedKeys {
   /** At most the topic's next offset, and not before its window of `conflictWindowRecords`. */
@@ -119,6 +129,8 @@ export interface ProduceBatch {
   /** Append only if this is the topic's next offset. */
   readonly expectedNextOffset?: number | undefined;
   readonly producer?: ProducerBatch | undefined;
+  /** Needs feature level 10. A batch that has it has no other conditions and no options. */
+  readonly kafkaProducer?: KafkaProducerBatch | undefined;
   /** Append only if no higher token was used on this topic in this scope. */
   readonly fencingToken?: number | undefined;
   /** Absent: the topic's own. Needs feature level 4. */

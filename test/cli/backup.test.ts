@@ -8,7 +8,7 @@ import { emptyBlock } from "../../src/archive/restore.ts";
 import { KIB } from "../../src/base/units.ts";
 import { remoteTarget, remoteTopic } from "../../src/cli/backup-client.ts";
 import { PRODUCER_ID } from "../../src/topics/names.ts";
-import { PRODUCERS_MAX } from "../../src/topics/producers.ts";
+import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
 import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
 import { killLeftovers } from "./support/run-cli.ts";

@@ -44,6 +44,9 @@ export class FakeCluster implements ClusterView {
   /** When set, the next change is refused with it. */
   refuseNext: ProglogError | undefined;
   readonly access = { state: new AccessState(), featureLevel: 9, isCurrent: true };
+  get kafka(): never {
+    throw new Error("A fake cluster does not serve Kafka's protocol");
+  }
   readonly #leaders = new Map<string, PartitionRoute>();
   readonly #replicas = new Map<string, PartitionRoute>();
   readonly #waiters = new Set<() => void>();

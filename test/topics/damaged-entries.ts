@@ -106,6 +106,7 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
     change: { kind: "grant", name: "n", grants: [{ actions: 1, topic: "t" }] },
   },
   skip: { kind: "skip", clockUs: 13, topicsBefore: 9 },
+  kafkaAddress: { kind: "kafkaAddress", clockUs: 1, nodeId: "a", address: "localhost:9092" },
   createPartitioned: {
     ...{ kind: "createPartitioned", clockUs: 14, name: "p", topicCountMax: 9, restoreSource: "" },
     ...{ settings: { partitions: 2 }, partitions: [placesOf("n1"), placesOf("n1")] },

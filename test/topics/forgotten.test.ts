@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TopicCommand } from "../../src/topics/commands.ts";
 import { ForgottenState } from "../../src/topics/forgotten.ts";
-import { PRODUCERS_MAX } from "../../src/topics/producers.ts";
+import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 

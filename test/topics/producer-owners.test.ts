@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../../src/base/bytes.ts";
 import { OWNER_SHARE, ownedId, ownerFor } from "../../src/topics/producer-owners.ts";
-import { PRODUCERS_MAX, ProducerTable } from "../../src/topics/producers.ts";
+import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
+import { ProducerTable } from "../../src/topics/producers.ts";
 
 function open(table: ProducerTable, count: number, idOf: (number: number) => string): string[] {
   const ids = Array.from({ length: count }, (_, number) => idOf(number));

@@ -8,7 +8,8 @@ import { KNOWN_SERVER_COUNT_MAX, MEMBER_COUNT_MAX } from "../../src/metadata/mem
 import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../../src/raft/core.ts";
 import { FENCING_SCOPES_MAX } from "../../src/topics/fencing.ts";
 import { FENCING_SCOPE } from "../../src/topics/names.ts";
-import { IN_FLIGHT_MAX, PRODUCERS_MAX } from "../../src/topics/producers.ts";
+import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
+import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import { TOPIC_SETTINGS } from "../../src/topics/settings.ts";
 import { TIME_RESETS_MAX, TopicState } from "../../src/topics/topic-state.ts";
 

@@ -32,7 +32,7 @@ import { SILENT_LOGGER } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { CATALOGUE_PARTITION_ID, CATALOGUE_REPLICA_ID } from "../../metadata/catalogue-state.ts";
-import { FIRST_GUARDED_LEVEL } from "../../metadata/feature-levels.ts";
+import { FIRST_GUARDED_LEVEL, KAFKA_LEVEL } from "../../metadata/feature-levels.ts";
 import { type PlaceProposal, planChange, planTopic } from "../../metadata/placement.ts";
 import { PlacementModel } from "../../metadata/placement-model.ts";
 import { planLeaders } from "../../metadata/rebalance.ts";
@@ -163,6 +163,7 @@ export class ControlLoop {
         run: () => ifCurrent(() => health.checkRejoining()),
       },
       { name: "announce the address", run: () => this.#announce(signal) },
+      { name: "announce the Kafka address", run: () => this.#announceKafkaAddress() },
     ];
     for (const step of this.#steps) step.begunMs = nowMs;
   }
@@ -508,6 +509,14 @@ export class ControlLoop {
       if (!hasReason(error, "SERVER_REMOVED")) throw error;
       listener.failed(server.removedError(error));
     }
+  }
+
+  async #announceKafkaAddress(): Promise<void> {
+    const { catalogue, hasLevel, server } = this.#node;
+    const { nodeId, kafkaAddress: address } = server;
+    if (!hasLevel(KAFKA_LEVEL) || catalogue.state.kafka.addressOf(nodeId) === address) return;
+    if (catalogue.replica.raft.leaderReplicaId === undefined) return;
+    await catalogue.submit({ kind: "kafkaAddress", nodeId, address });
   }
 
   /** True when the leader of the catalogue has been silent for long: this server may have been removed. */

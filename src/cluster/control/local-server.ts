@@ -61,6 +61,11 @@ export class LocalServer {
     return this.#options.address();
   }
 
+  /** Where Kafka's clients reach it; empty: at {@link address}. */
+  get kafkaAddress(): string {
+    return this.#options.kafkaAddress ?? "";
+  }
+
   /** When the certificate that it shows expires, in milliseconds since 1970; undefined: it has none. */
   get certificateExpireMs(): number | undefined {
     return this.#options.certificateExpireMs?.();

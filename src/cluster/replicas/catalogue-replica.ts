@@ -250,7 +250,7 @@ function changedPartitions(
   if ("entry" in outcome) return [outcome.entry.id];
   if ("partitionId" in command) return [command.partitionId];
   if ("topicId" in command) return [command.topicId];
-  return command.kind === "access" ? [] : undefined;
+  return command.kind === "access" || outcome.kind === "kafkaChanged" ? [] : undefined;
 }
 
 /**

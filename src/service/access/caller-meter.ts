@@ -83,12 +83,12 @@ export class CallerMeter {
   }
 
   get isIdle(): boolean {
-    return this.#streams === 0 && this.#waitMs() === 0;
+    return this.#streams === 0 && this.waitMs === 0;
   }
 
   /** Begins a call. @throws RATE_LIMITED */
   begin(): void {
-    const waitMs = this.#waitMs();
+    const { waitMs } = this;
     if (waitMs > 0) {
       throw new ProglogError(
         "RATE_LIMITED",
@@ -122,12 +122,12 @@ export class CallerMeter {
 
   /** Resolves when a stream may go on, or its call is over; undefined: at once. */
   whenFree(context: Abortable): Promise<void> | undefined {
-    const waitMs = this.#waitMs();
+    const { waitMs } = this;
     return waitMs === 0 ? undefined : pauseUnlessAborted(this.#clock, waitMs, context);
   }
 
   /** Time until the caller is at most a second's worth ahead. */
-  #waitMs(): number {
+  get waitMs(): number {
     const { calls, records, bytes } = this.#freeMs;
     const aheadMs = Math.max(calls, records, bytes) - this.#clock.monotonicMs();
     return Math.max(0, aheadMs - BURST_SECONDS * 1_000);

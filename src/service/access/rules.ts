@@ -75,6 +75,7 @@ export function isAudited(needs: AccessRule): boolean {
 const NOTHING = { needs: "nothing" } as const;
 const IDENTITY = { needs: "identity" } as const;
 const SIGHT = { needs: "sight" } as const;
+const SOME_SIGHT = { needs: "some sight" } as const;
 const GROUP_SIGHT = { needs: "sight", narrow: "work" } as const;
 const APPEND = { needs: "topic", action: "produce", narrow: "append" } as const;
 const CONSUME = { needs: "topic", action: "consume" } as const;
@@ -105,7 +106,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
 
   "proglog.v1.TopicService/CreateTopic": MANAGE,
   "proglog.v1.TopicService/GetTopic": SIGHT,
-  "proglog.v1.TopicService/ListTopics": { needs: "some sight" },
+  "proglog.v1.TopicService/ListTopics": SOME_SIGHT,
   "proglog.v1.TopicService/UpdateTopic": MANAGE,
   "proglog.v1.TopicService/DeleteTopic": MANAGE,
   "proglog.v1.TopicService/TrimTopic": MANAGE,
@@ -160,6 +161,22 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "streams/Write": APPEND,
   "streams/Read": READ,
   "streams/Follow": READ,
+
+  // Kafka's protocol. A connection negotiates versions and authenticates before it has credentials.
+  "kafka/ApiVersions": NOTHING,
+  "kafka/SaslHandshake": NOTHING,
+  "kafka/SaslAuthenticate": NOTHING,
+  // Checks the credentials in a SaslAuthenticate request.
+  "kafka/Authenticate": IDENTITY,
+  // Reads a large request that has been denied, in order to report that.
+  "kafka/Denied": IDENTITY,
+  "kafka/Metadata": SOME_SIGHT,
+  "kafka/DescribeCluster": SOME_SIGHT,
+  "kafka/FindCoordinator": SOME_SIGHT,
+  "kafka/InitProducerId": { ...APPEND, needs: "some topic" },
+  "kafka/Produce": APPEND,
+  "kafka/Fetch": READ,
+  "kafka/ListOffsets": READ,
 
   "log.v1.Log/Produce": APPEND,
   "log.v1.Log/Consume": READ,

@@ -34,7 +34,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/record.proto.
  */
 export const file_proglog_v1_record: GenFile = /*@__PURE__*/
-  fileDesc("Chdwcm9nbG9nL3YxL3JlY29yZC5wcm90bxIKcHJvZ2xvZy52MSKVAQoGUmVjb3JkEgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIjCgdoZWFkZXJzGAMgAygLMhIucHJvZ2xvZy52MS5IZWFkZXISIAoTY2xpZW50X3RpbWVfdW5peF91cxgEIAEoA0gAiAEBEhAKCGRlbGV0aW9uGAUgASgIQhYKFF9jbGllbnRfdGltZV91bml4X3VzIiUKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgMImEKDkNvbnN1bWVkUmVjb3JkEg4KBm9mZnNldBgBIAEoBBIbChNhcHBlbmRfdGltZV91bml4X3VzGAIgASgDEiIKBnJlY29yZBgDIAEoCzISLnByb2dsb2cudjEuUmVjb3JkIj4KCkxlYWRlckhpbnQSEQoJc2VydmVyX2lkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDAoEdGVybRgDIAEoBCp8CgpEdXJhYmlsaXR5EhoKFkRVUkFCSUxJVFlfVU5TUEVDSUZJRUQQABIZChVEVVJBQklMSVRZX05PVF9TWU5DRUQQARIZChVEVVJBQklMSVRZX1NZTkNFRF9PTkUQAhIcChhEVVJBQklMSVRZX1NZTkNFRF9RVU9SVU0QAyp2Cg9SZWFkQ29uc2lzdGVuY3kSIAocUkVBRF9DT05TSVNURU5DWV9VTlNQRUNJRklFRBAAEiEKHVJFQURfQ09OU0lTVEVOQ1lfTElORUFSSVpBQkxFEAESHgoaUkVBRF9DT05TSVNURU5DWV9DT01NSVRURUQQAipxCg1SZWFkRGlyZWN0aW9uEh4KGlJFQURfRElSRUNUSU9OX1VOU1BFQ0lGSUVEEAASHwobUkVBRF9ESVJFQ1RJT05fT0xERVNUX0ZJUlNUEAESHwobUkVBRF9ESVJFQ1RJT05fTkVXRVNUX0ZJUlNUEAJCAlABYgZwcm90bzM");
+  fileDesc("Chdwcm9nbG9nL3YxL3JlY29yZC5wcm90bxIKcHJvZ2xvZy52MSKVAQoGUmVjb3JkEgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIjCgdoZWFkZXJzGAMgAygLMhIucHJvZ2xvZy52MS5IZWFkZXISIAoTY2xpZW50X3RpbWVfdW5peF91cxgEIAEoA0gAiAEBEhAKCGRlbGV0aW9uGAUgASgIQhYKFF9jbGllbnRfdGltZV91bml4X3VzIkcKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgMEhQKB2lzX251bGwYAyABKAhIAIgBAUIKCghfaXNfbnVsbCJhCg5Db25zdW1lZFJlY29yZBIOCgZvZmZzZXQYASABKAQSGwoTYXBwZW5kX3RpbWVfdW5peF91cxgCIAEoAxIiCgZyZWNvcmQYAyABKAsyEi5wcm9nbG9nLnYxLlJlY29yZCI+CgpMZWFkZXJIaW50EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHRlcm0YAyABKAQqfAoKRHVyYWJpbGl0eRIaChZEVVJBQklMSVRZX1VOU1BFQ0lGSUVEEAASGQoVRFVSQUJJTElUWV9OT1RfU1lOQ0VEEAESGQoVRFVSQUJJTElUWV9TWU5DRURfT05FEAISHAoYRFVSQUJJTElUWV9TWU5DRURfUVVPUlVNEAMqdgoPUmVhZENvbnNpc3RlbmN5EiAKHFJFQURfQ09OU0lTVEVOQ1lfVU5TUEVDSUZJRUQQABIhCh1SRUFEX0NPTlNJU1RFTkNZX0xJTkVBUklaQUJMRRABEh4KGlJFQURfQ09OU0lTVEVOQ1lfQ09NTUlUVEVEEAIqcQoNUmVhZERpcmVjdGlvbhIeChpSRUFEX0RJUkVDVElPTl9VTlNQRUNJRklFRBAAEh8KG1JFQURfRElSRUNUSU9OX09MREVTVF9GSVJTVBABEh8KG1JFQURfRElSRUNUSU9OX05FV0VTVF9GSVJTVBACQgJQAWIGcHJvdG8z");
 
 /**
  * Record is one entry in a topic, as written by its producer.
@@ -73,8 +73,8 @@ export type Record = Message<"proglog.v1.Record"> & {
   headers: Header[];
 
   /**
-   * Event time according to the producer's clock. Retention and lookups by time use the
-   * append time, never this field.
+   * Event time according to the producer's clock. Kafka's clients see it as the record's
+   * timestamp. Retention and this API's lookups by time use the append time instead.
    *
    * @generated from field: optional int64 client_time_unix_us = 4;
    */
@@ -118,6 +118,14 @@ export type Header = Message<"proglog.v1.Header"> & {
    * @generated from field: bytes value = 2;
    */
   value: Uint8Array;
+
+  /**
+   * Set if a Kafka producer gave the header a null value, which Kafka distinguishes from
+   * an empty one. Kafka's consumers then get null, provided that `value` is empty.
+   *
+   * @generated from field: optional bool is_null = 3;
+   */
+  isNull?: boolean | undefined;
 };
 
 /**

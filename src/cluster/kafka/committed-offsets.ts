@@ -1,0 +1,58 @@
+/** A partition, by the name and ID of its whole topic. */
+export interface TopicPartition {
+  readonly topic: string;
+  readonly topicId: number;
+  readonly partition: number;
+}
+
+export interface CommittedOffset {
+  readonly offset: number;
+  /** The client's own text. */
+  readonly metadata: string;
+  readonly commitTimeUs: number;
+}
+
+/** Orders the changes of coordinators. A partition ignores a change that arrives after one with a higher stamp. */
+export interface CommitStamp {
+  /** The term of the catalogue in which the coordinator leads it. */
+  readonly term: number;
+  /** Rises with each change of that coordinator. */
+  readonly sequence: number;
+}
+
+export interface OffsetChange extends TopicPartition {
+  /** Undefined deletes the group's offset. */
+  readonly committed: Omit<CommittedOffset, "commitTimeUs"> | undefined;
+}
+
+export interface FoundOffset extends TopicPartition, CommittedOffset {
+  readonly group: string;
+}
+
+/**
+ * The offsets that Kafka's consumer groups have committed. Each is in the replicated state of its partition, so these
+ * methods call the leaders of the partitions, with one call for each server. They authorize nothing, and they settle
+ * within a few seconds, also if leaders are missing.
+ */
+export interface CommittedOffsets {
+  /**
+   * Has one result for each change. Its errors are TOPIC_NOT_FOUND, GROUP_LIMIT, FENCED if a later coordinator has
+   * written, and transient ones, whose outcome may be unknown.
+   */
+  change(
+    group: string,
+    stamp: CommitStamp,
+    changes: readonly OffsetChange[],
+  ): Promise<PromiseSettledResult<void>[]>;
+  /** Sees every change that was acknowledged before the call. A value is undefined if nothing is committed. */
+  read(
+    group: string,
+    partitions: readonly TopicPartition[],
+  ): Promise<PromiseSettledResult<CommittedOffset | undefined>[]>;
+  /** All offsets of a group, in all topics. @throws NO_QUORUM if some may be missing */
+  find(group: string): Promise<FoundOffset[]>;
+  /** Each group that has offsets, with its topics and its latest commit. @throws NO_QUORUM if some may be missing */
+  groups(): Promise<
+    Map<string, { readonly topics: readonly string[]; readonly commitTimeUs: number }>
+  >;
+}

@@ -1,0 +1,125 @@
+import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
+import type { Member } from "../../metadata/members.ts";
+import { partitionOf } from "../../topics/partitioning.ts";
+import type { LocalNode } from "../replicas/reconciler.ts";
+
+export interface KafkaBroker {
+  /** The Raft ID of the server's replica of the catalogue. It is small, never changes, and is never given twice. */
+  readonly id: number;
+  /** Where Kafka's clients reach the server, as `host:port`. */
+  readonly address: string;
+  /** Empty if it has none. */
+  readonly zone: string;
+}
+
+/** A whole topic, whether it is partitioned or not. */
+export interface KafkaTopic {
+  readonly name: string;
+  readonly id: number;
+  readonly partitionCount: number;
+}
+
+/** The servers of a partition, by their broker IDs. */
+export interface KafkaPartition {
+  /** Undefined if no server that is up is known to lead it. */
+  readonly leaderId: number | undefined;
+  readonly replicas: readonly number[];
+  /** The voters that are up. */
+  readonly inSync: readonly number[];
+  readonly offline: readonly number[];
+}
+
+/** The cluster in the terms of Kafka's protocol, as this server knows it. */
+export class KafkaView {
+  readonly #node: LocalNode;
+
+  constructor(node: LocalNode) {
+    this.#node = node;
+  }
+
+  get self(): KafkaBroker {
+    const { catalogue, server } = this.#node;
+    const zone = catalogue.state.member(server.nodeId)?.zone ?? "";
+    return {
+      id: catalogue.replica.replicaId,
+      address: server.kafkaAddress || server.address,
+      zone,
+    };
+  }
+
+  /** The broker that leads the catalogue; undefined if none that is up is known to. */
+  get controllerId(): number | undefined {
+    const { catalogue, directory } = this.#node;
+    return this.#idIfUp(directory.leaderOf(catalogue.replica)?.nodeId);
+  }
+
+  /** The servers that are not known to be down. */
+  brokers(): readonly KafkaBroker[] {
+    const members = this.#node.catalogue.state.members();
+    return members.filter(({ nodeId }) => this.#isUp(nodeId)).map((one) => this.#brokerOf(one));
+  }
+
+  /** Finds a topic by its name or its ID, but not by those of a partition. */
+  topic(key: string | number): KafkaTopic | undefined {
+    const { state } = this.#node.catalogue;
+    if (typeof key === "string") return state.partitioned(key) ?? unpartitioned(state.get(key));
+    // The ID of a partitioned topic has no entry. It precedes that of the first partition.
+    const next = state.byId(key + 1);
+    const partition = next && partitionOf(next);
+    return partition?.index === 0 ? partition.topic : unpartitioned(state.byId(key));
+  }
+
+  topicNames(isShown: (name: string) => boolean): readonly string[] {
+    return this.#node.catalogue.state.topicNames({ isShown, limit: Number.POSITIVE_INFINITY });
+  }
+
+  /** The partitions of a topic, in order. */
+  async partitions(topic: string): Promise<readonly KafkaPartition[]> {
+    return this.#node.catalogue.state.partitionsOf(topic).map((entry) => this.#describe(entry));
+  }
+
+  #describe(entry: CatalogueEntry): KafkaPartition {
+    const { state } = this.#node.catalogue;
+    const idsOf = (places: CatalogueEntry["replicas"]) =>
+      places.flatMap(({ nodeId }) => state.member(nodeId)?.clusterReplicaId ?? []);
+    const leader = this.#leaderOf(entry);
+    // Clients expect the leader among the replicas, also while it is being replaced.
+    const places = [...entry.replicas, ...entry.leaving.filter(({ nodeId }) => nodeId === leader)];
+    const up = places.filter(({ nodeId }) => this.#isUp(nodeId));
+    return {
+      leaderId: this.#idIfUp(leader),
+      replicas: [...new Set(idsOf(places))],
+      inSync: [...new Set(idsOf(up.filter(({ role }) => role === "voter")))],
+      offline: idsOf(places.filter((place) => !up.includes(place))),
+    };
+  }
+
+  #leaderOf(entry: CatalogueEntry): string | undefined {
+    const { directory, replicas } = this.#node;
+    const partition = replicas.topic(entry.id)?.partition;
+    if (partition === undefined) return directory.preferredLeaders.guess(entry);
+    // A quiescent partition holds no election until something wakes it.
+    if (partition.raft.leaderReplicaId === undefined) partition.raft.wake();
+    return directory.leaderOf(partition)?.nodeId;
+  }
+
+  #brokerOf({ address, clusterReplicaId: id, nodeId, zone }: Member): KafkaBroker {
+    const { catalogue, server } = this.#node;
+    if (nodeId === server.nodeId) return this.self;
+    return { id, address: catalogue.state.kafka.addressOf(nodeId) || address, zone };
+  }
+
+  #idIfUp(nodeId: string | undefined): number | undefined {
+    if (nodeId === undefined || !this.#isUp(nodeId)) return undefined;
+    return this.#node.catalogue.state.member(nodeId)?.clusterReplicaId;
+  }
+
+  #isUp(nodeId: string): boolean {
+    return this.#node.directory.isUp(nodeId) !== false;
+  }
+}
+
+function unpartitioned(entry: CatalogueEntry | undefined): KafkaTopic | undefined {
+  if (entry === undefined || partitionOf(entry) !== undefined) return undefined;
+  return { name: entry.name, id: entry.id, partitionCount: 1 };
+}

@@ -1,0 +1,55 @@
+import { KafkaError } from "../base/kafka-errors.ts";
+import { PARTITION_COUNT_MAX, partitionName } from "../base/partitions.ts";
+import { isTopicName } from "../base/topic-names.ts";
+import type { TopicRequest } from "../service/operation.ts";
+import type { Service } from "../service/service.ts";
+import { NO_UUID } from "./wire/schema.ts";
+
+/* Translates between Kafka's identifiers and ours (ADR 57). */
+
+/** How a request names a topic: by its UUID if that is not {@link NO_UUID}, and otherwise by its name. */
+export interface TopicReference {
+  readonly name: string | null;
+  readonly topicId?: string | undefined;
+}
+
+/** The first eight bytes of the cluster's ID, followed by the topic's ID. */
+export function uuidOf(clusterId: string, topicId: number): string {
+  return clusterId.padEnd(16, "0").slice(0, 16) + topicId.toString(16).padStart(16, "0");
+}
+
+/** The cluster's ID in the form that Kafka's tools expect: 16 bytes in base64url. */
+export function kafkaClusterId(clusterId: string): string {
+  return Buffer.from(clusterId, "hex").toString("base64url");
+}
+
+/**
+ * The name of a topic, with its ID if this server knows it. A name that does not exist is not refused here, so that the
+ * caller is authorized before it learns that.
+ * @throws UNKNOWN_TOPIC_ID, and UNKNOWN_TOPIC_OR_PARTITION for a name that no topic can have
+ */
+export function resolveTopic(service: Service, { name, topicId = NO_UUID }: TopicReference) {
+  if (topicId === NO_UUID) {
+    if (name !== null && isTopicName(name)) return service.findTopic(name) ?? { name };
+    const message = "Cannot use the topic: its name is not valid";
+    throw new KafkaError("UNKNOWN_TOPIC_OR_PARTITION", "TOPIC_NAME_INVALID", message);
+  }
+  const id = Number.parseInt(topicId.slice(16), 16);
+  const topic = uuidOf(service.clusterId, id) === topicId ? service.findTopic(id) : undefined;
+  if (topic !== undefined) return topic;
+  throw new KafkaError("UNKNOWN_TOPIC_ID", "TOPIC_NOT_FOUND", "No topic has this ID");
+}
+
+/** The address of a partition in the service's requests. @throws as {@link resolveTopic} */
+export function resolvePartition(
+  service: Service,
+  reference: TopicReference,
+  index: number,
+): Required<Pick<TopicRequest, "topic" | "topicId">> {
+  const found = resolveTopic(service, reference);
+  const { id: topicId, partitionCount } = "id" in found ? found : { id: 0, partitionCount: 1 };
+  if (index === 0 && partitionCount === 1) return { topic: found.name, topicId };
+  const isValid = index >= 0 && index < partitionCount;
+  // No topic has a partition with this number.
+  return { topic: partitionName(found.name, isValid ? index : PARTITION_COUNT_MAX), topicId };
+}

@@ -1,0 +1,136 @@
+import { KAFKA_CODES, KafkaError } from "../../base/kafka-errors.ts";
+import {
+  type ClusterMetadata,
+  DESCRIBE_BROKERS,
+  DESCRIBE_TOPICS,
+  type PartitionMetadata,
+  type TopicMetadata,
+} from "../../service/kafka/metadata.ts";
+import { kafkaClusterId, resolveTopic, type TopicReference, uuidOf } from "../addressing.ts";
+import { type Api, api } from "../api.ts";
+import { brokerFields } from "../brokers.ts";
+import type { KafkaCall } from "../call.ts";
+import { denialsAs, type ErrorCodes, errorFields, isDenial } from "../errors.ts";
+import {
+  DESCRIBE_CLUSTER,
+  type DescribeClusterRequest,
+  METADATA,
+  type MetadataRequest,
+  type MetadataResponse,
+} from "../gen/messages.ts";
+import { type Init, NO_UUID } from "../wire/schema.ts";
+
+type TopicFields = Init<MetadataResponse["topics"][number]>;
+
+const TOPIC_CODES: ErrorCodes = {
+  byReason: {
+    ...denialsAs("TOPIC_AUTHORIZATION_FAILED"),
+    TOPIC_NOT_FOUND: "UNKNOWN_TOPIC_OR_PARTITION",
+    TOPIC_NAME_INVALID: "INVALID_TOPIC_EXCEPTION",
+  },
+  otherwise: "LEADER_NOT_AVAILABLE",
+};
+
+const CLUSTER_CODES: ErrorCodes = {
+  byReason: denialsAs("CLUSTER_AUTHORIZATION_FAILED"),
+  otherwise: "REQUEST_TIMED_OUT",
+};
+
+const BROKER_ENDPOINTS = 1;
+
+export function metadataApis(): Api[] {
+  return [api(METADATA, serveMetadata), api(DESCRIBE_CLUSTER, describeCluster)];
+}
+
+async function serveMetadata(
+  request: MetadataRequest,
+  call: KafkaCall,
+): Promise<Init<MetadataResponse>> {
+  const isAll = request.topics === null || (call.version === 0 && request.topics.length === 0);
+  const references = request.topics ?? [];
+  if (call.refusal !== undefined && isDenial(call.refusal)) return deniedMetadata(references, call);
+  const names = new Set<string>();
+  const unknownIds = new Set<string>();
+  for (const { name, topicId } of references) {
+    const found = topicId === NO_UUID ? name : nameOfUuid(topicId, call);
+    if (found === null) unknownIds.add(topicId);
+    else names.add(found);
+  }
+  const described = await call.run(DESCRIBE_TOPICS, { names: isAll ? undefined : [...names] });
+  const cluster = await call.run(DESCRIBE_BROKERS, undefined);
+  const byName = new Set(references.map(({ name, topicId }) => topicId === NO_UUID && name));
+  const topics = described.map((topic): TopicFields => {
+    if (!("error" in topic)) return topicFields(topic, cluster.clusterId);
+    const { errorCode } = errorFields(topic.error, TOPIC_CODES);
+    if (byName.has(topic.name)) return { name: topic.name, errorCode };
+    // A caller that has only guessed the ID of a topic must not learn its name.
+    const id = call.service.findTopic(topic.name)?.id ?? 0;
+    return { name: null, topicId: uuidOf(cluster.clusterId, id), errorCode };
+  });
+  for (const topicId of unknownIds)
+    topics.push({ name: null, topicId, errorCode: KAFKA_CODES.UNKNOWN_TOPIC_ID });
+  return { ...clusterFields(cluster, call), topics };
+}
+
+function nameOfUuid(topicId: string, { service }: KafkaCall): string | null {
+  try {
+    return resolveTopic(service, { name: null, topicId }).name;
+  } catch (thrown) {
+    if (thrown instanceof KafkaError) return null;
+    throw thrown;
+  }
+}
+
+/** Clients ignore a response without brokers, and would never report the denial. So it names this server alone. */
+function deniedMetadata(
+  references: readonly TopicReference[],
+  call: KafkaCall,
+): Init<MetadataResponse> {
+  const self = call.service.kafkaBroker;
+  const errorCode = KAFKA_CODES.TOPIC_AUTHORIZATION_FAILED;
+  return {
+    brokers: [brokerFields({ ...self, zone: "" }, call)],
+    controllerId: self.id,
+    topics: references.map((reference) => ({ ...reference, errorCode })),
+  };
+}
+
+function topicFields({ id, name, partitions }: TopicMetadata, clusterId: string): TopicFields {
+  return { name, topicId: uuidOf(clusterId, id), partitions: partitions.map(partitionFields) };
+}
+
+/** The leader epoch keeps its default of -1: readers never see uncommitted records, so no log is ever truncated. */
+function partitionFields(partition: PartitionMetadata, partitionIndex: number) {
+  const { leaderId, replicas, inSync, offline } = partition;
+  return {
+    partitionIndex,
+    errorCode: leaderId === undefined ? KAFKA_CODES.LEADER_NOT_AVAILABLE : KAFKA_CODES.NONE,
+    leaderId: leaderId ?? -1,
+    replicaNodes: replicas,
+    isrNodes: inSync,
+    offlineReplicas: offline,
+  };
+}
+
+function clusterFields({ brokers, clusterId, controllerId }: ClusterMetadata, call: KafkaCall) {
+  return {
+    clusterId: kafkaClusterId(clusterId),
+    controllerId: controllerId ?? -1,
+    brokers: brokers.map((broker) => brokerFields(broker, call)),
+  };
+}
+
+async function describeCluster({ endpointType }: DescribeClusterRequest, call: KafkaCall) {
+  try {
+    const { brokers, ...rest } = clusterFields(await call.run(DESCRIBE_BROKERS, undefined), call);
+    if (endpointType === BROKER_ENDPOINTS)
+      return {
+        ...rest,
+        brokers: brokers.map((broker) => ({ ...broker, brokerId: broker.nodeId })),
+      };
+    const message = "proglog has no controller endpoints; connect with bootstrap.servers";
+    throw new KafkaError("MISMATCHED_ENDPOINT_TYPE", "FIELD_INVALID", message);
+  } catch (thrown) {
+    return call.report(thrown, CLUSTER_CODES);
+  }
+}

@@ -1,0 +1,209 @@
+import { type ProglogError, withOutcome } from "../base/errors.ts";
+import type { Admission } from "../service/admission/admission.ts";
+import { type Channel, RequestContext, type ServerContext } from "../service/context.ts";
+import type { Operation } from "../service/operation.ts";
+import type { Origin } from "../service/origin.ts";
+import { silentError } from "../service/request-errors.ts";
+import { type Forward, neverForward, type Service, type Span } from "../service/service.ts";
+import type { CallStats } from "../service/stats.ts";
+import { type ErrorCodes, type ErrorFields, errorFields } from "./errors.ts";
+import type { KafkaSocket, SocketInput } from "./socket.ts";
+
+/** The objects that all Kafka requests of a server share. */
+export interface KafkaContext {
+  readonly server: ServerContext;
+  readonly admission: Admission;
+  readonly service: Service;
+  readonly stats: CallStats;
+}
+
+/** The state of a connection that its requests read and change. */
+export interface Session {
+  readonly socket: KafkaSocket;
+  /** Has the credentials of the last successful authentication. */
+  origin: Origin;
+  /** Identifies the caller that SASL has authenticated. */
+  authenticated: string | undefined;
+  /** The SASL exchange that a handshake has begun. Version 0 continues with a frame that has no header. */
+  sasl: { readonly mechanism: string; readonly isBare: boolean } | undefined;
+  /** Selects the partition with which the next Fetch begins. */
+  fetchCount: number;
+  /** Reads no more requests, and closes the connection after the responses to those in flight. */
+  finish(): void;
+  /** Closes the connection at once. */
+  destroy(): void;
+}
+
+/** For requests whose timeout is absent or not positive. */
+const TIMEOUT_MS_DEFAULT = 30_000;
+const TIMEOUT_MS_MAX = 600_000;
+
+/** A request is only a part of its connection's bytes, so it is paused by not reading them. */
+class CallChannel implements Channel {
+  readonly #session: Session;
+  #listeners: { onClosed(): void }[] | undefined = [];
+  /** Ends the wait for room in the memory budget. */
+  resume = (): void => {};
+
+  constructor(session: Session) {
+    this.#session = session;
+  }
+
+  whenClosed(listener: { onClosed(): void }): void {
+    if (this.#listeners === undefined) listener.onClosed();
+    else this.#listeners.push(listener);
+  }
+
+  read(): void {}
+
+  pause(): void {}
+
+  reset(): void {
+    this.#session.destroy();
+  }
+
+  close(): void {
+    const listeners = this.#listeners ?? [];
+    this.#listeners = undefined;
+    for (const listener of listeners) listener.onClosed();
+  }
+}
+
+/** One Kafka request. The service applies the same limits, budgets and access checks to it as to an RPC. */
+export class KafkaCall extends RequestContext {
+  readonly session: Session;
+  /** The version of the API, and the name that the client gives itself. Both come from the request's header. */
+  version = 0;
+  clientId = "";
+  /** The bytes that the request holds in the budget for requests. */
+  heldBytes = 0;
+  /** The request has passed its records to their topics, so that a later one cannot overtake it. */
+  onOrdered = (): void => {};
+  readonly #shared: KafkaContext;
+  readonly #channel: CallChannel;
+  #isReading = false;
+
+  /** @param name of the API. `kafka/NAME` selects the access rule, and labels the metrics */
+  constructor(name: string, session: Session, shared: KafkaContext, origin = session.origin) {
+    const method = `kafka/${name}`;
+    // A Fetch waits and returns much, so it counts as a stream, and gets a share of the memory for responses.
+    const isStreaming = name === "Fetch";
+    const stats = shared.stats.of(method);
+    const channel = new CallChannel(session);
+    const entrance = { name: method, isStreaming, endsWithDrain: true, isPeer: false, stats };
+    super(entrance, origin, channel, shared.server);
+    this.session = session;
+    this.#shared = shared;
+    this.#channel = channel;
+  }
+
+  get service(): Service {
+    return this.#shared.service;
+  }
+
+  /** Resolves when the admission has decided. A call that it has not admitted has a `refusal`. */
+  async enter(): Promise<void> {
+    this.#shared.admission.enter(this);
+    if (this.admission !== undefined) await this.admission;
+  }
+
+  /** Reads the request's body within the memory budgets. Undefined if the connection has ended, or was closed for it. */
+  async readBody(input: SocketInput, size: number): Promise<Buffer | undefined> {
+    this.#isReading = true;
+    const reservation = this.reserveBody(size);
+    if (reservation?.isGranted === false) {
+      await new Promise<void>((resolve) => {
+        this.#channel.resume = resolve;
+        this.whenOver(this.whenAborted(resolve));
+      });
+    }
+    const body = await input.read(size, (bytes) => {
+      const error = this.hold(bytes);
+      if (error !== undefined) this.abort(error);
+      else if (this.heldBytes < size) this.awaitBody();
+    });
+    this.#isReading = false;
+    this.leaveBody();
+    reservation?.arrived();
+    this.meter?.use("bytes", size);
+    return body;
+  }
+
+  /** Counts memory of the request, or releases it if `bytes` is negative. @returns RATE_LIMITED if it is too much */
+  hold(bytes: number): ProglogError | undefined {
+    this.heldBytes += bytes;
+    if (bytes > 0) return this.received(bytes);
+    this.releaseBody(-bytes);
+    return undefined;
+  }
+
+  /** Aborts the call after the timeout that its request states. */
+  limitTime(timeoutMs = 0): void {
+    const { clock, deadlines } = this.server;
+    this.deadlineMs = timeoutMs > 0 ? Math.min(timeoutMs, TIMEOUT_MS_MAX) : TIMEOUT_MS_DEFAULT;
+    this.giveUpMs = clock.monotonicMs() + this.deadlineMs;
+    this.dueMs = this.giveUpMs;
+    if (!this.isOver) deadlines.watch(this);
+  }
+
+  /** As `Service.run`. A call that the admission has refused gets that refusal for every operation. */
+  run<Request, Result>(
+    operation: Operation<Request, Result>,
+    request: NoInfer<Request>,
+    forward: Forward<NoInfer<Result>> = neverForward,
+    span?: Span<NoInfer<Request>, NoInfer<Result>, NoInfer<Result>>,
+  ): Promise<Result> {
+    if (this.refusal !== undefined) return Promise.reject(withOutcome(this.refusal, "none"));
+    return this.service.run(operation, request, this, forward, span);
+  }
+
+  /**
+   * Runs a part of this request as a call of its own, with the access rule of `name` and its own line in the audit log.
+   * It has the same deadline, and is aborted with this call.
+   */
+  async nested<T>(
+    name: string,
+    work: (call: KafkaCall) => Promise<T>,
+    origin = this.origin,
+  ): Promise<T> {
+    const call = new KafkaCall(name, this.session, this.#shared, origin);
+    const leave = this.whenAborted(() => call.abort(this.reason as ProglogError));
+    try {
+      await call.enter();
+      if (this.deadlineMs !== undefined)
+        call.limitTime(Math.max(1, this.giveUpMs - this.server.clock.monotonicMs()));
+      return await work(call);
+    } catch (thrown) {
+      const error = call.toError(thrown);
+      call.failed(error);
+      throw error;
+    } finally {
+      leave();
+      call.close(true);
+    }
+  }
+
+  /** Notes the error of the request or of one of its items, and returns it as fields of a response. */
+  report(thrown: unknown, codes: ErrorCodes): ErrorFields {
+    const error = this.toError(thrown);
+    this.failed(error);
+    return errorFields(error, codes);
+  }
+
+  /** Releases everything that the call holds. If it has not been answered, it is aborted. */
+  close(isAnswered: boolean): void {
+    this.isAnswered ||= isAnswered;
+    this.#channel.close();
+  }
+
+  /** The rest of an unread body cannot be skipped at no cost, so the connection ends with the request. */
+  protected override onAborted(): void {
+    if (!this.#isReading) return;
+    this.failed(this.reason as ProglogError);
+    this.session.destroy();
+  }
+
+  protected override onSilence(): void {
+    this.abort(silentError(this.server.limits.bodyTimeoutMs));
+  }
+}

@@ -1,0 +1,301 @@
+import { AbortSource } from "../base/abortable.ts";
+import { isMalformed } from "../base/bytes.ts";
+import { ProglogError } from "../base/errors.ts";
+import { pauseUnlessAborted } from "../base/pause.ts";
+import { Wakeup } from "../base/wakeup.ts";
+import type { CallerMeter } from "../service/access/caller-meter.ts";
+import { VALUES_MAX } from "../service/limits.ts";
+import type { Origin } from "../service/origin.ts";
+import { tooLargeError } from "../service/request-errors.ts";
+import { type Api, SMALL_REQUEST_BYTES } from "./api.ts";
+import { authenticate } from "./apis/sasl.ts";
+import { UNSUPPORTED_VERSION_RESPONSE } from "./apis/versions.ts";
+import { KafkaCall, type KafkaContext, type Session } from "./call.ts";
+import { isDenial, isUnauthenticated } from "./errors.ts";
+import { KafkaOrigin } from "./origin.ts";
+import { type KafkaSocket, SocketInput } from "./socket.ts";
+import { MessageReader } from "./wire/decode.ts";
+import { encodeResponse } from "./wire/encode.ts";
+import { API_VERSIONS_KEY } from "./wire/schema.ts";
+
+/** As Kafka's `connections.max.idle.ms`. It also limits how long a response may stay unread. */
+const IDLE_MS_MAX = 600_000;
+
+/** How long a client has to read the last responses before the connection is reset. */
+const LINGER_MS = 500;
+
+/** The wait before a request is admitted again, if the refusal names none. */
+const READMISSION_MS = 100;
+
+/** The key and the version of the API, which begin every request. */
+const API_BYTES = 4;
+
+export interface ConnectionHost extends KafkaContext {
+  readonly apis: ReadonlyMap<number, Api>;
+  /** Logs why a connection is closed, since the protocol cannot tell the client. */
+  logClosing(socket: KafkaSocket, error: ProglogError): void;
+}
+
+/**
+ * Serves one connection. {@link #serveNext} takes each request through these steps:
+ *
+ * 1. Its size and API are read, and it waits for the earlier requests as far as it must.
+ * 2. The service admits it. A caller that exceeds a rate limit waits here.
+ * 3. The body is read within the memory budgets, and decoded.
+ * 4. The API serves it. Consecutive Produce requests overlap, so that they share a sync.
+ * 5. The response is sent after those of all earlier requests.
+ *
+ * A request that cannot be answered closes the connection, which is the only error that the protocol has for it.
+ */
+export class KafkaConnection implements Session {
+  readonly socket: KafkaSocket;
+  origin: Origin;
+  authenticated: string | undefined;
+  sasl: Session["sasl"];
+  fetchCount = 0;
+  readonly #host: ConnectionHost;
+  readonly #input: SocketInput;
+  /** Aborted when no more responses can be sent. */
+  readonly #closed = new AbortSource();
+  /** The requests that have been read and not answered, oldest first. */
+  readonly #inFlight = new Set<KafkaCall>();
+  /** Woken when a request in flight has ended. */
+  readonly #progress = new Wakeup();
+  readonly #drained = new Wakeup();
+  /** Resolves when the last request has been answered. It never rejects. */
+  #answered: Promise<void> = Promise.resolve();
+  #meter: CallerMeter | undefined;
+  #isFinishing = false;
+  /** Requests whose API has not returned yet. */
+  #servingCount = 0;
+  #activeMs: number;
+  #cancelTimer = (): void => {};
+
+  constructor(socket: KafkaSocket, host: ConnectionHost) {
+    this.socket = socket;
+    this.origin = new KafkaOrigin(socket);
+    this.#host = host;
+    this.#input = new SocketInput(socket);
+    this.#activeMs = host.server.clock.monotonicMs();
+    socket.on("drain", this.#drained.wake);
+    socket.on("close", () => this.#onClosed());
+    if (socket.destroyed) this.#onClosed();
+  }
+
+  /** Resolves when the connection has ended. It never rejects. */
+  async run(): Promise<void> {
+    const { server, service } = this.#host;
+    this.#closeWhenIdle();
+    try {
+      await service.whenKafkaIsServed(this.#closed);
+      while (!this.#isFinishing && (await this.#serveNext())) {}
+    } catch (thrown) {
+      this.#host.logClosing(this.socket, server.errors.toProglogError(thrown, "kafka"));
+    }
+    this.#input.end(true);
+    await this.#answered;
+    this.#cancelTimer();
+    if (this.#closed.reason === undefined) this.socket.end();
+    await pauseUnlessAborted(server.clock, LINGER_MS, this.#closed);
+    this.socket.destroy();
+  }
+
+  finish(): void {
+    this.#isFinishing = true;
+    this.#input.end(true);
+  }
+
+  destroy(): void {
+    this.finish();
+    this.socket.destroy();
+    this.#onClosed();
+  }
+
+  /** @returns false when the input has ended */
+  async #serveNext(): Promise<boolean> {
+    const size = (await this.#input.read(4))?.readInt32BE(0);
+    if (size === undefined) return false;
+    if (this.sasl?.isBare === true) return await this.#authenticateBare(size);
+    const head = size < API_BYTES ? undefined : await this.#input.read(API_BYTES);
+    if (head === undefined) return false;
+    const version = head.readInt16BE(2);
+    const api = this.#apiOf(head.readInt16BE(0), version);
+    if (size > api.bytesMax) throw tooLargeError(api.bytesMax);
+    while (!this.#hasRoomFor(api, size)) await this.#progress.wait();
+    if (!api.isPipelined && this.#closed.reason !== undefined) return false;
+
+    const call = await this.#admit(api.spec.name, size, api.isPipelined);
+    call.version = version;
+    const body = await call.readBody(this.#input, size - API_BYTES);
+    if (body === undefined) {
+      call.close(false);
+      return false;
+    }
+    const ordered = Promise.withResolvers<void>();
+    call.onOrdered = ordered.resolve;
+    const response = this.#serve(api, call, body);
+    this.#inFlight.add(call);
+    this.#answered = this.#answered.then(async () => this.#answer(call, await response));
+    await (api.isPipelined ? ordered.promise : this.#answered);
+    return true;
+  }
+
+  /** @throws UNIMPLEMENTED */
+  #apiOf(key: number, version: number): Api {
+    const api = this.#host.apis.get(key);
+    const isKnown = api !== undefined && version >= api.spec.first && version <= api.spec.last;
+    if (api !== undefined && (isKnown || key === API_VERSIONS_KEY)) return api;
+    throw new ProglogError(
+      "UNIMPLEMENTED",
+      `Cannot serve version ${version} of the Kafka API ${api?.spec.name ?? key}: it is not supported`,
+    );
+  }
+
+  #hasRoomFor({ isPipelined }: Api, size: number): boolean {
+    if (this.#inFlight.size === 0) return true;
+    const { bodyBytesMax, pipelineBatchesMax, pipelineBytesMax } = this.#host.server.limits;
+    if (!isPipelined || this.#inFlight.size >= pipelineBatchesMax) return false;
+    let bytes = size;
+    for (const { heldBytes } of this.#inFlight) bytes += heldBytes;
+    // The budget for requests gives a connection a third at most.
+    return bytes <= Math.min(pipelineBytesMax, bodyBytesMax / 8);
+  }
+
+  /**
+   * Returns a call whose body may be read. If it has a refusal, that is a denial of access, which its API reports.
+   * @throws the refusals that close the connection
+   */
+  async #admit(name: string, size: number, outlivesClient = false): Promise<KafkaCall> {
+    const call = await this.#enter(name, outlivesClient);
+    const { caller, refusal } = call;
+    const isAnonymous = refusal === undefined ? call.isAnonymous : caller?.kind === "anonymous";
+    // Only Produce is admitted for a grant that makes a large request worthwhile.
+    const mayBeLarge = !isAnonymous || (outlivesClient && refusal === undefined);
+    if (size <= SMALL_REQUEST_BYTES || (mayBeLarge && refusal === undefined)) return call;
+    call.close(true);
+    if (!mayBeLarge || refusal === undefined) throw refusal ?? tooLargeError(SMALL_REQUEST_BYTES);
+    // The error has to name each partition of the request, so its body must be read, and counted in a budget.
+    const denied = await this.#enter("Denied", false);
+    denied.refusal ??= refusal;
+    return denied;
+  }
+
+  /** Kafka's clients expect a quota to delay their requests, and not to refuse them. */
+  async #enter(name: string, outlivesClient: boolean): Promise<KafkaCall> {
+    for (;;) {
+      const throttled = this.#meter?.whenFree(this.#closed);
+      if (throttled !== undefined) await throttled;
+      const call = new KafkaCall(name, this, this.#host);
+      const entering = call.enter();
+      if (!outlivesClient) call.whenOver(this.#closed.whenAborted(() => call.close(false)));
+      await entering;
+      this.#meter = call.meter ?? this.#meter;
+      const refusal = call.refusal ?? call.reason;
+      if (refusal === undefined || (isDenial(refusal) && !call.isOver)) return call;
+      call.close(true);
+      if (refusal.reason !== "RATE_LIMITED" || this.#closed.reason !== undefined) throw refusal;
+      const delayMs = Number(refusal.metadata["retryDelayMs"] ?? READMISSION_MS);
+      await pauseUnlessAborted(this.#host.server.clock, delayMs, this.#closed);
+    }
+  }
+
+  /** Returns the frame of the response, which is empty if there is none. It never rejects. */
+  async #serve(api: Api, call: KafkaCall, body: Uint8Array): Promise<Uint8Array[] | undefined> {
+    const { spec } = api;
+    const { version } = call;
+    this.#servingCount += 1;
+    try {
+      const reader = new MessageReader(body, VALUES_MAX);
+      const correlationId = decoded(spec.name, () => reader.int32());
+      if (version < spec.first || version > spec.last)
+        return encodeResponse(spec, 0, correlationId, UNSUPPORTED_VERSION_RESPONSE);
+      const isFlexible = version >= spec.flexibleFrom;
+      const request = decoded(spec.name, () => {
+        call.clientId = reader.clientId();
+        if (isFlexible) reader.skipTaggedFields();
+        return reader.struct(spec.request, version, isFlexible);
+      });
+      const response = await api.serve(request, call);
+      if (call.reason !== undefined && isUnauthenticated(call.reason)) throw call.reason;
+      if (response === undefined) return [];
+      const throttleTimeMs = Math.ceil(call.meter?.waitMs ?? 0);
+      const frame = encodeResponse(spec, version, correlationId, { ...response, throttleTimeMs });
+      const bytes = frame.reduce((sum, { length }) => sum + length, 0);
+      call.meter?.use("bytes", bytes);
+      call.holdResponse(bytes);
+      return frame;
+    } catch (thrown) {
+      const error = call.toError(thrown);
+      call.failed(error);
+      this.#host.logClosing(this.socket, error);
+      this.finish();
+      return undefined;
+    } finally {
+      this.#servingCount -= 1;
+      call.onOrdered();
+    }
+  }
+
+  /** @param frame undefined if the request has failed, after which the client would mistake every later response */
+  async #answer(call: KafkaCall, frame: readonly Uint8Array[] | undefined): Promise<void> {
+    if (frame === undefined) this.#endResponses();
+    else if (this.#closed.reason === undefined) {
+      let isDrained = true;
+      for (const part of frame) isDrained = this.socket.write(part);
+      this.#activeMs = this.#host.server.clock.monotonicMs();
+      if (!isDrained) {
+        call.share?.wait();
+        await this.#drained.wait();
+      }
+    }
+    call.close(true);
+    this.#inFlight.delete(call);
+    this.#progress.wake();
+  }
+
+  /** After SaslHandshake version 0, the credentials come in a bare frame, and an empty frame accepts them. */
+  async #authenticateBare(size: number): Promise<boolean> {
+    if (size < 0 || size > SMALL_REQUEST_BYTES) throw tooLargeError(SMALL_REQUEST_BYTES);
+    const call = await this.#admit("SaslAuthenticate", size);
+    try {
+      const message = await call.readBody(this.#input, size);
+      if (message === undefined) return false;
+      await authenticate(message, call);
+      this.socket.write(new Uint8Array(4));
+      return true;
+    } finally {
+      call.close(true);
+    }
+  }
+
+  #endResponses(): void {
+    if (this.#closed.reason === undefined) this.socket.end();
+    this.#onClosed();
+  }
+
+  /** The Produce requests that have arrived whole are still served, because with `acks=0` a client does not wait. */
+  #onClosed(): void {
+    this.#closed.abort(new ProglogError("CANCELED", "The client closed the connection"));
+    this.#input.end(false);
+    this.#drained.wake();
+  }
+
+  #closeWhenIdle(): void {
+    const { clock } = this.#host.server;
+    if (this.#servingCount > 0) this.#activeMs = clock.monotonicMs();
+    const leftMs = this.#activeMs + IDLE_MS_MAX - clock.monotonicMs();
+    if (leftMs <= 0) this.destroy();
+    else this.#cancelTimer = clock.schedule(leftMs, () => this.#closeWhenIdle());
+  }
+}
+
+/** @throws MESSAGE_INVALID if `read` finds malformed bytes */
+function decoded<T>(apiName: string, read: () => T): T {
+  try {
+    return read();
+  } catch (thrown) {
+    if (!isMalformed(thrown)) throw thrown;
+    const message = `Cannot decode a Kafka ${apiName} request. ${thrown.message}`;
+    throw new ProglogError("MESSAGE_INVALID", message);
+  }
+}

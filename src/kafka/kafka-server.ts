@@ -1,0 +1,69 @@
+import { onAbort } from "../base/abortable.ts";
+import type { Random } from "../base/environment.ts";
+import type { ProglogError } from "../base/errors.ts";
+import type { Reason } from "../base/reasons.ts";
+import { coordinatorApis } from "./apis/coordinator.ts";
+import { fetchApis } from "./apis/fetch.ts";
+import { listOffsetsApis } from "./apis/list-offsets.ts";
+import { metadataApis } from "./apis/metadata.ts";
+import { produceApis } from "./apis/produce.ts";
+import { saslApis } from "./apis/sasl.ts";
+import { withApiVersions } from "./apis/versions.ts";
+import type { KafkaContext } from "./call.ts";
+import { type ConnectionHost, KafkaConnection } from "./connection.ts";
+import type { KafkaSocket } from "./socket.ts";
+
+/** A client reconnects at once, and has the same problem again. So each reason is logged at most this often. */
+const LOG_INTERVAL_MS = 10_000;
+
+/** These end connections in normal operation. */
+const UNLOGGED_REASONS: ReadonlySet<Reason> = new Set(["CANCELED", "DRAINING", "STARTING"]);
+
+export interface KafkaServerOptions extends KafkaContext {
+  readonly random: Random;
+}
+
+/** The front end for Kafka's protocol (ADR 59). The server loads it when the first Kafka client connects. */
+export class KafkaServer {
+  readonly #host: ConnectionHost;
+  readonly #connections = new Set<KafkaConnection>();
+  readonly #loggedMs = new Map<Reason, number>();
+
+  constructor(options: KafkaServerOptions) {
+    const { random, server } = options;
+    const apis = withApiVersions([
+      ...saslApis(),
+      ...metadataApis(),
+      ...produceApis(server, random),
+      ...fetchApis(),
+      ...listOffsetsApis(),
+      ...coordinatorApis(),
+    ]);
+    this.#host = {
+      ...options,
+      apis: new Map(apis.map((api) => [api.spec.key, api])),
+      logClosing: (socket, error) => this.#logClosing(socket, error),
+    };
+    onAbort(server.draining, () => {
+      for (const connection of this.#connections) connection.finish();
+    });
+  }
+
+  /** Takes over a paused socket. Resolves when the connection has ended, and never rejects. */
+  async serve(socket: KafkaSocket): Promise<void> {
+    const connection = new KafkaConnection(socket, this.#host);
+    if (this.#host.server.draining.aborted) connection.finish();
+    this.#connections.add(connection);
+    await connection.run();
+    this.#connections.delete(connection);
+  }
+
+  #logClosing({ remoteAddress }: KafkaSocket, { message, reason }: ProglogError): void {
+    const { clock, logger } = this.#host.server;
+    const nowMs = clock.monotonicMs();
+    const isRecent = nowMs - (this.#loggedMs.get(reason) ?? -LOG_INTERVAL_MS) < LOG_INTERVAL_MS;
+    if (isRecent || UNLOGGED_REASONS.has(reason)) return;
+    this.#loggedMs.set(reason, nowMs);
+    logger.warn("Closed a Kafka connection", { from: remoteAddress, reason, why: message });
+  }
+}

@@ -1,0 +1,45 @@
+/** The Castagnoli polynomial, with the highest power in the lowest bit. */
+const POLYNOMIAL = 0x82f63b78;
+
+/** Sixteen tables of 256 entries. Table `n` has the effect of a byte that `n` bytes follow. */
+const TABLES = makeTables();
+
+/** CRC-32C of `bytes[start, end)`, unsigned. No runtime provides it. It takes 16 bytes in each step. */
+export function crc32c(bytes: Uint8Array, start: number, end: number): number {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  let crc = -1;
+  let at = start;
+  for (; at + 16 <= end; at += 16) {
+    crc =
+      ofWord(crc ^ view.getInt32(at, true), 12 * 256) ^
+      ofWord(view.getInt32(at + 4, true), 8 * 256) ^
+      ofWord(view.getInt32(at + 8, true), 4 * 256) ^
+      ofWord(view.getInt32(at + 12, true), 0);
+  }
+  for (; at < end; at += 1) crc = (TABLES[(crc ^ (bytes[at] ?? 0)) & 255] ?? 0) ^ (crc >>> 8);
+  return ~crc >>> 0;
+}
+
+/** @param base the start of the table for the word's last byte */
+function ofWord(word: number, base: number): number {
+  return (
+    (TABLES[base + 768 + (word & 255)] ?? 0) ^
+    (TABLES[base + 512 + ((word >>> 8) & 255)] ?? 0) ^
+    (TABLES[base + 256 + ((word >>> 16) & 255)] ?? 0) ^
+    (TABLES[base + (word >>> 24)] ?? 0)
+  );
+}
+
+function makeTables(): Int32Array {
+  const tables = new Int32Array(16 * 256);
+  for (let byte = 0; byte < 256; byte += 1) {
+    let crc = byte;
+    for (let bit = 0; bit < 8; bit += 1) crc = (crc >>> 1) ^ ((crc & 1) * POLYNOMIAL);
+    tables[byte] = crc;
+  }
+  for (let at = 256; at < tables.length; at += 1) {
+    const previous = tables[at - 256] ?? 0;
+    tables[at] = (tables[previous & 255] ?? 0) ^ (previous >>> 8);
+  }
+  return tables;
+}

@@ -1,0 +1,169 @@
+import { varintSize, writeVarint } from "../../base/bytes.ts";
+import { copyBytes } from "../../platform/copy-bytes.ts";
+import type { Measure, RecordSlice } from "../../service/log/slices.ts";
+import { RecordLayout } from "../../topics/record-layout.ts";
+import type { RecordRun } from "../../topics/topics.ts";
+import { BATCH, IS_CONTROL, IS_TRANSACTIONAL, MAGIC } from "./batch-format.ts";
+import { crc32c } from "./crc32c.ts";
+
+/** What a record takes in a batch beyond its stored bytes: usually, and at most. */
+const RECORD_OVERHEAD_BYTES = 8;
+const RECORD_OVERHEAD_BYTES_MAX = 28;
+
+/** An offset delta is an int32. Compaction can leave larger gaps. */
+const OFFSET_DELTA_MAX = 2 ** 31 - 1;
+
+/** The one record of a batch that marks a committed transaction: its key is version 0 and type 1. */
+const COMMIT_MARKER = Uint8Array.of(32, 0, 0, 0, 8, 0, 0, 0, 1, 12, 0, 0, 0, 0, 0, 0, 0);
+
+/** Shared by all calls, which are synchronous. */
+const layout = new RecordLayout();
+
+/** Estimates how many records of `run` fit into a batch of `bytesMax` bytes. The first one always counts. */
+export function measureBatch(run: RecordRun, bytesMax: number): Measure {
+  const { ends, offsets, starts } = run;
+  const offsetMax = (offsets[0] ?? 0) + OFFSET_DELTA_MAX;
+  let byteLength = run.count === 0 ? 0 : BATCH.recordsAt;
+  let count = 0;
+  for (; count < run.count; count += 1) {
+    const next = byteLength + (ends[count] ?? 0) - (starts[count] ?? 0) + RECORD_OVERHEAD_BYTES;
+    if (count > 0 && (next > bytesMax || (offsets[count] ?? 0) > offsetMax)) break;
+    byteLength = next;
+  }
+  return { count, byteLength, shiftMax: 0 };
+}
+
+/** Encodes records that {@link measureBatch} has measured as uncompressed batches without a producer, one for each run. */
+export function encodeBatches({ byteLength, recordCount, resumeOffset, runs }: RecordSlice) {
+  const slack = recordCount * (RECORD_OVERHEAD_BYTES_MAX - RECORD_OVERHEAD_BYTES);
+  const target = Buffer.allocUnsafe(byteLength + slack);
+  let at = 0;
+  for (const [index, { measure, run }] of runs.entries()) {
+    const endOffset = runs[index + 1]?.run.offsets[0] ?? resumeOffset;
+    at = writeBatch(target, at, run, measure.count, endOffset);
+  }
+  return target.subarray(0, at);
+}
+
+/**
+ * A batch that only moves a consumer's position to `endOffset`, for a gap that no record follows. Without it the
+ * consumer would never reach the end of the partition. It is a control batch, which all clients skip; after an empty
+ * batch, kafkajs would fetch the same offset for ever.
+ */
+export function encodeGap(endOffset: number): Uint8Array {
+  const target = Buffer.alloc(BATCH.recordsAt + COMMIT_MARKER.length);
+  target.set(COMMIT_MARKER, BATCH.recordsAt);
+  const times = { baseTimeMs: -1, maxTimeMs: -1 };
+  writeHeader(target, { ...times, baseOffset: endOffset - 1, endOffset, count: 1 }, true);
+  return target;
+}
+
+/** @returns the position after the batch */
+function writeBatch(
+  target: Buffer,
+  start: number,
+  run: RecordRun,
+  count: number,
+  endOffset: number,
+): number {
+  const baseOffset = run.offsets[0] ?? 0;
+  let at = start + BATCH.recordsAt;
+  let baseTimeMs = 0;
+  let maxTimeMs = 0;
+  for (let index = 0; index < count; index += 1) {
+    layout.read(run, index);
+    const { timeMs } = layout;
+    if (index === 0) baseTimeMs = timeMs;
+    if (timeMs > maxTimeMs) maxTimeMs = timeMs;
+    at = writeRecord(
+      target,
+      at,
+      run.bytes,
+      timeMs - baseTimeMs,
+      (run.offsets[index] ?? 0) - baseOffset,
+    );
+  }
+  const header = { baseOffset, endOffset, count, baseTimeMs, maxTimeMs };
+  writeHeader(target.subarray(start, at), header, false);
+  return at;
+}
+
+/** Writes the record that {@link layout} has read. @returns the position after it */
+function writeRecord(
+  target: Uint8Array,
+  start: number,
+  source: Uint8Array,
+  timeDelta: number,
+  offsetDelta: number,
+): number {
+  const { headerCount, headers, keyLength } = layout;
+  const valueLength = layout.isTombstone ? -1 : layout.valueLength;
+  let size = 1 + signedSize(timeDelta) + signedSize(offsetDelta) + signedSize(headerCount);
+  size += sizedSize(keyLength) + sizedSize(valueLength);
+  for (let at = 1; at < 4 * headerCount; at += 2) size += sizedSize(headers[at] ?? 0);
+  let at = writeSigned(target, start, size);
+  target[at] = 0;
+  at = writeSigned(target, writeSigned(target, at + 1, timeDelta), offsetDelta);
+  at = writeSized(target, at, source, layout.keyStart, keyLength);
+  at = writeSized(target, at, source, layout.valueStart, valueLength);
+  at = writeSigned(target, at, headerCount);
+  for (let part = 0; part < 4 * headerCount; part += 2)
+    at = writeSized(target, at, source, headers[part] ?? 0, headers[part + 1] ?? 0);
+  return at;
+}
+
+interface BatchHeader {
+  readonly baseOffset: number;
+  /** The offset at which a consumer continues. It may lie beyond the last record. */
+  readonly endOffset: number;
+  readonly count: number;
+  readonly baseTimeMs: number;
+  readonly maxTimeMs: number;
+}
+
+/** Completes a batch whose records have been written. */
+function writeHeader(batch: Buffer, header: BatchHeader, isControl: boolean): void {
+  const { baseOffset, baseTimeMs, count, endOffset, maxTimeMs } = header;
+  batch.writeBigInt64BE(BigInt(baseOffset), BATCH.baseOffsetAt);
+  batch.writeInt32BE(batch.length - BATCH.leaderEpochAt, BATCH.lengthAt);
+  batch.writeInt32BE(-1, BATCH.leaderEpochAt);
+  batch.writeInt8(MAGIC, BATCH.magicAt);
+  batch.writeInt16BE(isControl ? IS_CONTROL | IS_TRANSACTIONAL : 0, BATCH.attributesAt);
+  const lastOffsetDelta = Math.min(endOffset - 1 - baseOffset, OFFSET_DELTA_MAX);
+  batch.writeInt32BE(lastOffsetDelta, BATCH.lastOffsetDeltaAt);
+  batch.writeBigInt64BE(BigInt(baseTimeMs), BATCH.baseTimeAt);
+  batch.writeBigInt64BE(BigInt(maxTimeMs), BATCH.maxTimeAt);
+  // The producer's ID, its epoch and the sequence number are -1, but a control batch must have a producer.
+  batch.fill(255, isControl ? BATCH.sequenceAt : BATCH.producerIdAt, BATCH.countAt);
+  batch.writeInt32BE(count, BATCH.countAt);
+  batch.writeUInt32BE(crc32c(batch, BATCH.attributesAt, batch.length), BATCH.crcAt);
+}
+
+function zigzag(value: number): number {
+  return value < 0 ? -2 * value - 1 : 2 * value;
+}
+
+function signedSize(value: number): number {
+  return varintSize(zigzag(value));
+}
+
+function sizedSize(length: number): number {
+  return signedSize(length) + Math.max(0, length);
+}
+
+function writeSigned(target: Uint8Array, at: number, value: number): number {
+  return writeVarint(target, at, zigzag(value));
+}
+
+function writeSized(
+  target: Uint8Array,
+  at: number,
+  source: Uint8Array,
+  start: number,
+  length: number,
+): number {
+  const next = writeSigned(target, at, length);
+  if (length <= 0) return next;
+  copyBytes(source, start, start + length, target, next);
+  return next + length;
+}

@@ -1,0 +1,55 @@
+import { KafkaError } from "../../base/kafka-errors.ts";
+import { ANY_PART } from "../access/topic-use.ts";
+import type { RequestLimits } from "../limits.ts";
+import { type AppendRequest, checkAppend, meterAppend, useOfBatch } from "../log/append.ts";
+import { AT_LEADER_ONLY, type Operation, operation, withUse } from "../operation.ts";
+
+export interface KafkaAppendRequest extends AppendRequest {
+  /** At least one record has a null key, as opposed to an empty one. */
+  readonly hasNullKey: boolean;
+}
+
+export interface KafkaAcknowledgement {
+  /** The offset of the batch's first record. */
+  readonly firstOffset: number;
+  readonly logStartOffset: number;
+}
+
+/** Kafka's producers limit the bytes of a batch, but not its records. The topic still refuses more than this. */
+const BATCH_RECORDS_MAX = 1_000_000;
+
+const TO_THIS_LEADER = { ...AT_LEADER_ONLY, isWrite: true };
+
+/** Checks that this server leads a partition, and that the caller may append to some part of it. */
+export const CHECK_KAFKA_APPEND = operation(
+  withUse(TO_THIS_LEADER, () => ANY_PART),
+  async (node, request) => void node.topicOf(request),
+);
+
+/** Appends a batch of a Kafka producer, all of it or nothing. Batches are appended in the order of the calls. */
+export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> = {
+  ...withUse(TO_THIS_LEADER, (request: KafkaAppendRequest, limits) =>
+    useOfBatch(request, withoutCountLimit(limits)),
+  ),
+
+  async serve(node, request, context) {
+    checkAppend(request, withoutCountLimit(context.server.limits));
+    const topic = node.topicOf(request);
+    if (request.hasNullKey && topic.info.effectiveSettings.compaction === 1) {
+      const message = `Cannot append to topic "${request.topic}": it is compacted, so every record must have a key`;
+      throw new KafkaError("INVALID_RECORD", "RECORD_INVALID", message);
+    }
+    // After the append, the status could fail although the batch has been committed.
+    const { firstOffset: logStartOffset } = topic.status();
+    const { span, producerOwner: owner } = context;
+    const options = { caller: context, span, sender: context, owner };
+    const { firstOffset } = await topic.produce(request, options);
+    return { firstOffset, logStartOffset };
+  },
+
+  meterRequest: meterAppend,
+};
+
+function withoutCountLimit(limits: RequestLimits): RequestLimits {
+  return { ...limits, batchRecordsMax: BATCH_RECORDS_MAX };
+}

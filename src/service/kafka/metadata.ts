@@ -1,0 +1,96 @@
+import { deniedSight, mayKnow } from "../../access/caller.ts";
+import { AbortSource } from "../../base/abortable.ts";
+import { ProglogError } from "../../base/errors.ts";
+import { isTopicName } from "../../base/topic-names.ts";
+import type { ClusterView } from "../../cluster/cluster-view.ts";
+import type { KafkaBroker, KafkaPartition } from "../../cluster/kafka/kafka-view.ts";
+import { topicNotFound } from "../../topics/errors.ts";
+import { checkTopicName } from "../../topics/names.ts";
+import type { RequestContext } from "../context.ts";
+import { ANYWHERE, operation } from "../operation.ts";
+
+export type Broker = KafkaBroker;
+export type PartitionMetadata = KafkaPartition;
+
+export interface ClusterMetadata {
+  readonly clusterId: string;
+  /** The servers that are not known to be down. */
+  readonly brokers: readonly Broker[];
+  /** The leader of the catalogue; undefined if none is known. */
+  readonly controllerId: number | undefined;
+}
+
+export interface TopicMetadata {
+  readonly name: string;
+  readonly id: number;
+  readonly partitions: readonly PartitionMetadata[];
+}
+
+interface TopicError {
+  readonly name: string;
+  readonly error: ProglogError;
+}
+
+/** Clients ask for metadata most urgently while a cluster has no leader, so the response must not wait for one. */
+const CONFIRM_MS_MAX = 500;
+
+export const DESCRIBE_BROKERS = operation(
+  ANYWHERE,
+  async ({ view }, _request: unknown): Promise<ClusterMetadata> => ({
+    clusterId: view.clusterId,
+    brokers: view.kafka.brokers(),
+    controllerId: view.kafka.controllerId,
+  }),
+);
+
+/** Describes the topics with these names, or all topics that the caller may see. */
+export const DESCRIBE_TOPICS = operation(
+  ANYWHERE,
+  async (node, { names }: { readonly names: readonly string[] | undefined }, context) => {
+    const { view } = node;
+    const { caller } = context;
+    const isShown = (name: string) => caller === undefined || mayKnow(caller, name);
+    const isMissing = (name: string) =>
+      isTopicName(name) && isShown(name) && view.kafka.topic(name) === undefined;
+    const isCurrent = !names?.some(isMissing) || (await confirmCatalogue(view, context));
+
+    const describe = async (name: string): Promise<TopicMetadata | TopicError> => {
+      try {
+        checkTopicName(name);
+        if (caller !== undefined && !isShown(name)) {
+          const denial = deniedSight(caller, name);
+          context.server.guard?.refused(context, denial);
+          throw denial;
+        }
+        const topic = view.kafka.topic(name);
+        if (topic === undefined) throw isCurrent ? topicNotFound(name) : notConfirmed();
+        return { name, id: topic.id, partitions: await view.kafka.partitions(name) };
+      } catch (thrown) {
+        return { name, error: context.toError(thrown) };
+      }
+    };
+    return await Promise.all((names ?? view.kafka.topicNames(isShown)).map(describe));
+  },
+);
+
+/** A topic that another server has just created must not be reported as missing. @returns false if that is unknown */
+async function confirmCatalogue(view: ClusterView, context: RequestContext): Promise<boolean> {
+  const caller = new AbortSource();
+  const cancel = context.server.clock.schedule(CONFIRM_MS_MAX, () => caller.abort(notConfirmed()));
+  try {
+    await view.confirmCatalogue({ caller });
+    return true;
+  } catch (thrown) {
+    if (thrown instanceof ProglogError) return false;
+    throw thrown;
+  } finally {
+    cancel();
+  }
+}
+
+function notConfirmed(): ProglogError {
+  return new ProglogError(
+    "NO_QUORUM",
+    "Cannot tell whether the topic exists: the cluster has no leader",
+  );
+}

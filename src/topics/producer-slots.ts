@@ -1,0 +1,44 @@
+import { OwnerCounts, ownerOf } from "./producer-owners.ts";
+
+/**
+ * Producers of a table without an owner. Adding one more removes the one that was idle for longest. There may be as
+ * many again with an owner (`producer-owners.ts`), and neither kind evicts the other.
+ */
+export const PRODUCERS_MAX = 4_096;
+
+/** A bounded map of producers by their stored IDs, in the order of their last use. */
+export class ProducerSlots<Producer> {
+  readonly #producers = new Map<string, Producer>();
+  readonly #owned = new OwnerCounts();
+
+  /** The one that was idle for longest comes first. */
+  get all(): ReadonlyMap<string, Producer> {
+    return this.#producers;
+  }
+
+  /** Adds or replaces a producer, as the one that was used last. */
+  use(id: string, producer: Producer): void {
+    if (!this.#producers.delete(id)) {
+      const victim = this.#victimFor(id);
+      if (victim !== undefined) {
+        this.#producers.delete(victim);
+        this.#owned.change(victim, -1);
+      }
+      this.#owned.change(id, 1);
+    }
+    this.#producers.set(id, producer);
+  }
+
+  /** The producer that must make room for a new one; undefined if there is room. */
+  #victimFor(newId: string): string | undefined {
+    const ownedCount = this.#owned.total;
+    if (ownerOf(newId) !== undefined) {
+      return ownedCount < PRODUCERS_MAX
+        ? undefined
+        : this.#owned.victimAmong(this.#producers.keys());
+    }
+    if (this.#producers.size - ownedCount < PRODUCERS_MAX) return undefined;
+    for (const id of this.#producers.keys()) if (ownerOf(id) === undefined) return id;
+    return undefined;
+  }
+}
