@@ -3,7 +3,7 @@ import type { AccessCommand, AccessOutcome } from "../access/access-state.ts";
 import type { Member, MemberState } from "../metadata/members.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
 import type { Waiting } from "../topics/topics.ts";
-import type { KafkaView } from "./kafka/kafka-view.ts";
+import type { KafkaCluster } from "./kafka/kafka-cluster.ts";
 
 export const TOPIC_IDS_MAX = 1_000;
 
@@ -271,7 +271,7 @@ export interface ClusterView {
   /** Asks all members how they are: takes up to a second when one does not answer. */
   survey(): Promise<ClusterSurvey>;
   readonly histories: Histories;
-  readonly kafka: KafkaView;
+  readonly kafka: KafkaCluster;
   /** True if this server has lost contact with that one. */
   isDown(nodeId: string): boolean;
   /** In id order. */

@@ -1,7 +1,7 @@
 import type { Abortable } from "../base/abortable.ts";
 import { InvariantError } from "../base/errors.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
-import type { KafkaBroker, KafkaTopic } from "../cluster/kafka/kafka-view.ts";
+import type { KafkaBroker, KafkaTopic } from "../cluster/kafka/kafka-cluster.ts";
 import { KAFKA_LEVEL, needLevel, RECORD_OPTIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { topicNotFound } from "../topics/errors.ts";
 import {

@@ -2,35 +2,10 @@ import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import type { Member } from "../../metadata/members.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
+import type { KafkaBroker, KafkaCluster, KafkaPartition, KafkaTopic } from "./kafka-cluster.ts";
 
-export interface KafkaBroker {
-  /** The Raft ID of the server's replica of the catalogue. It is small, never changes, and is never given twice. */
-  readonly id: number;
-  /** Where Kafka's clients reach the server, as `host:port`. */
-  readonly address: string;
-  /** Empty if it has none. */
-  readonly zone: string;
-}
-
-/** A whole topic, whether it is partitioned or not. */
-export interface KafkaTopic {
-  readonly name: string;
-  readonly id: number;
-  readonly partitionCount: number;
-}
-
-/** The servers of a partition, by their broker IDs. */
-export interface KafkaPartition {
-  /** Undefined if no server that is up is known to lead it. */
-  readonly leaderId: number | undefined;
-  readonly replicas: readonly number[];
-  /** The voters that are up. */
-  readonly inSync: readonly number[];
-  readonly offline: readonly number[];
-}
-
-/** The cluster in the terms of Kafka's protocol, as this server knows it. */
-export class KafkaView {
+/** Answers from the catalogue and the replicas on this server. */
+export class KafkaView implements KafkaCluster {
   readonly #node: LocalNode;
 
   constructor(node: LocalNode) {
@@ -47,19 +22,16 @@ export class KafkaView {
     };
   }
 
-  /** The broker that leads the catalogue; undefined if none that is up is known to. */
   get controllerId(): number | undefined {
     const { catalogue, directory } = this.#node;
     return this.#idIfUp(directory.leaderOf(catalogue.replica)?.nodeId);
   }
 
-  /** The servers that are not known to be down. */
   brokers(): readonly KafkaBroker[] {
     const members = this.#node.catalogue.state.members();
     return members.filter(({ nodeId }) => this.#isUp(nodeId)).map((one) => this.#brokerOf(one));
   }
 
-  /** Finds a topic by its name or its ID, but not by those of a partition. */
   topic(key: string | number): KafkaTopic | undefined {
     const { state } = this.#node.catalogue;
     if (typeof key === "string") return state.partitioned(key) ?? unpartitioned(state.get(key));
@@ -73,7 +45,6 @@ export class KafkaView {
     return this.#node.catalogue.state.topicNames({ isShown, limit: Number.POSITIVE_INFINITY });
   }
 
-  /** The partitions of a topic, in order. */
   async partitions(topic: string): Promise<readonly KafkaPartition[]> {
     return this.#node.catalogue.state.partitionsOf(topic).map((entry) => this.#describe(entry));
   }

@@ -3,7 +3,7 @@ import { AbortSource } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { isTopicName } from "../../base/topic-names.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
-import type { KafkaBroker, KafkaPartition } from "../../cluster/kafka/kafka-view.ts";
+import type { KafkaBroker, KafkaPartition } from "../../cluster/kafka/kafka-cluster.ts";
 import { topicNotFound } from "../../topics/errors.ts";
 import { checkTopicName } from "../../topics/names.ts";
 import type { RequestContext } from "../context.ts";

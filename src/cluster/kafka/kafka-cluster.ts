@@ -1,0 +1,39 @@
+export interface KafkaBroker {
+  /** The Raft ID of the server's replica of the catalogue. It is small, never changes, and is never given twice. */
+  readonly id: number;
+  /** Where Kafka's clients reach the server, as `host:port`. */
+  readonly address: string;
+  /** Empty if it has none. */
+  readonly zone: string;
+}
+
+/** A whole topic, whether it is partitioned or not. */
+export interface KafkaTopic {
+  readonly name: string;
+  readonly id: number;
+  readonly partitionCount: number;
+}
+
+/** The servers of a partition, by their broker IDs. */
+export interface KafkaPartition {
+  /** Undefined if no server that is up is known to lead it. */
+  readonly leaderId: number | undefined;
+  readonly replicas: readonly number[];
+  /** The voters that are up. */
+  readonly inSync: readonly number[];
+  readonly offline: readonly number[];
+}
+
+/** The cluster in the terms of Kafka's protocol, as this server knows it. `kafka-view.ts` implements it. */
+export interface KafkaCluster {
+  readonly self: KafkaBroker;
+  /** The broker that leads the catalogue; undefined if none that is up is known to. */
+  readonly controllerId: number | undefined;
+  /** The servers that are not known to be down. */
+  brokers(): readonly KafkaBroker[];
+  /** Finds a topic by its name or its ID, but not by those of a partition. */
+  topic(key: string | number): KafkaTopic | undefined;
+  topicNames(isShown: (name: string) => boolean): readonly string[];
+  /** The partitions of a topic, in order. */
+  partitions(topic: string): Promise<readonly KafkaPartition[]>;
+}
