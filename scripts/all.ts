@@ -2,7 +2,7 @@
  * Runs the checks of the project (`lib-steps.ts`), and ends with "N passed, N failed".
  *
  *   node scripts/all.ts                      runs all steps but the slow ones that a release needs
- *   node scripts/all.ts --release            runs all steps, with the default settings of Bun's compilers
+ *   node scripts/all.ts --release            runs all steps and all seeds, with the default settings of Bun's compilers
  *   node scripts/all.ts lint bun e2e:rest    runs the steps that have one of these words in their name
  */
 import { spawn } from "node:child_process";
@@ -47,7 +47,7 @@ const LATE_COMPILATION = {
 };
 
 const ENVIRONMENT = {
-  ...(!isRelease && LATE_COMPILATION),
+  ...(!isRelease && { ...LATE_COMPILATION, FEWER_SEEDS: "1" }),
   ...process.env,
   // The tests start Node.js thousands of times, and the cache saves compiling the sources each time.
   NODE_COMPILE_CACHE: resolve("dist/node-compile-cache"),

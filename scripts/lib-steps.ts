@@ -61,6 +61,7 @@ export const RELEASE_STEPS: readonly Step[] = testSteps(
   "kubernetes",
   "clients:rust",
   "bundlers",
+  "setup",
 );
 
 /**

@@ -46,6 +46,7 @@ const SUITES = {
   ),
   "clients:rest": system("test/clients/"),
   kubernetes: system("test/install/kubernetes/"),
+  setup: system("test/install/setup.test.ts"),
   bundlers: system("test/install/npm-bundlers.test.ts"),
   install: system("test/install/"),
   runtime: system("test/runtime/"),

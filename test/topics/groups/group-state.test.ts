@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { seedsFromEnv } from "../../support/prng.ts";
 import { counts, GroupWorld } from "./group-world.ts";
 
-for (const seed of seedsFromEnv(50)) {
+for (const seed of seedsFromEnv(100)) {
   test(`a group keeps its promises, whatever fails: seed ${seed}`, () =>
     new GroupWorld(seed).run());
 }
