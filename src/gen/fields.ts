@@ -466,6 +466,16 @@ export const PEER_REPORT_HISTORY_REQUEST_TOPIC_ID_TAG = 0x10;
 export const PEER_REPORT_HISTORY_RESPONSE_SAMPLES_NUMBER = 1;
 export const PEER_REPORT_HISTORY_RESPONSE_SAMPLES_TAG = 0x0a;
 
+// proglog.internal.v1.CallKafkaRequest
+export const PEER_CALL_KAFKA_REQUEST_HELLO_NUMBER = 1;
+export const PEER_CALL_KAFKA_REQUEST_HELLO_TAG = 0x0a;
+export const PEER_CALL_KAFKA_REQUEST_REQUEST_NUMBER = 2;
+export const PEER_CALL_KAFKA_REQUEST_REQUEST_TAG = 0x12;
+
+// proglog.internal.v1.CallKafkaResponse
+export const PEER_CALL_KAFKA_RESPONSE_RESPONSE_NUMBER = 1;
+export const PEER_CALL_KAFKA_RESPONSE_RESPONSE_TAG = 0x0a;
+
 // proglog.internal.v1.StoppedGroup
 export const PEER_STOPPED_GROUP_TOPIC_NUMBER = 1;
 export const PEER_STOPPED_GROUP_TOPIC_TAG = 0x0a;

@@ -63,6 +63,9 @@ export class SimCalls implements PeerCalls {
   readonly reportHistory: PeerCalls["reportHistory"] = (nodeId, topicId, options) =>
     this.#ask(this.#addressOf(nodeId), topicId, options, (host, sent) => host.reportHistory(sent));
 
+  readonly callKafka: PeerCalls["callKafka"] = (nodeId, request, options) =>
+    this.#ask(this.#addressOf(nodeId), request, options, (host, sent) => host.callKafka(sent));
+
   /** Request and answer are copied: machines share no memory. */
   #ask<Q, A>(
     address: string,

@@ -34,6 +34,7 @@ import {
   NO_RECORDS,
 } from "./batches.ts";
 import { type GroupCommand, readGroupCommand, writeGroupCommand } from "./groups/commands.ts";
+import { KAFKA_OFFSET_CHANGE } from "./kafka-offsets.ts";
 import { TOPIC_SETTING_TABLE, type TopicSettingName } from "./settings.ts";
 
 /**
@@ -155,6 +156,8 @@ const SINGLE_COMMANDS = {
    * longer in the log. The command is ignored if a copy was appended at or after `seenOffset`. Of feature level 9.
    */
   release: [16, struct({ seenOffset: INTEGER, lost: listOf(INTEGER), copies: listOf(BYTES) })],
+  /** Commits or deletes the offset of a consumer group of Kafka's protocol. Of feature level 10. */
+  "kafka-offset": [18, KAFKA_OFFSET_CHANGE],
 } as const;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;

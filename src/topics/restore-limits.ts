@@ -3,6 +3,7 @@ import { BLOCK_OFFSETS_MAX, type RecordBlock } from "../storage/record-block.ts"
 import { IN_FLIGHT, type OpenRecord } from "./groups/open-record.ts";
 import type { GroupState } from "./groups/state.ts";
 import type { Group } from "./groups/table.ts";
+import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "./kafka-offsets.ts";
 import { GROUP_SETTING_TABLE, TOPIC_SETTING_TABLE } from "./settings.ts";
 import type { TopicState } from "./topic-state.ts";
 
@@ -40,6 +41,8 @@ export function checkRestoredState(state: TopicState): void {
   checkRange("consumer group clock", nowMs);
   checkRange("last delivery ID", lastDeliveryId);
   checkRange("last fencing token", lastFencingToken);
+  checkRange("number of Kafka's groups", state.kafkaOffsets.count, KAFKA_GROUPS_MAX);
+  checkRange("size of Kafka's offsets", state.kafkaOffsets.bytes, KAFKA_OFFSETS_BYTES_MAX);
   for (const group of state.groups.all()) checkGroup(group, lastDeliveryId);
 }
 

@@ -9,6 +9,7 @@ import { ScopedTokens } from "./fencing.ts";
 import type { GroupCommand } from "./groups/commands.ts";
 import { type GroupOutcome, GroupTable, type LeaderClock } from "./groups/table.ts";
 import { idBaseAfter } from "./id-base.ts";
+import { KafkaOffsetTable, type KafkaOffsetVerdict } from "./kafka-offsets.ts";
 import { KafkaProducerTable } from "./kafka-producers.ts";
 import type { KeyHash } from "./keys/hash.ts";
 import { forEachAppended } from "./marks.ts";
@@ -71,6 +72,7 @@ export type TopicOutcome =
   | { readonly kind: "clock" }
   | GroupOutcome
   | { readonly kind: "compacted" }
+  | { readonly kind: "kafka-offset"; readonly verdict: KafkaOffsetVerdict }
   | RestoredOutcome
   | Refusal;
 
@@ -119,6 +121,7 @@ const SECTION_RECORD_IDS = 6;
 const SECTION_DELAYS = 7;
 /** Since feature level 10. */
 const SECTION_KAFKA_PRODUCERS = 8;
+const SECTION_KAFKA_OFFSETS = 9;
 
 const TOO_MANY_DELAYED = refuse("DELAYED_RECORDS_FULL", { recordCountMax: WAITING_RECORDS_MAX });
 
@@ -172,6 +175,7 @@ export class TopicState {
   #compaction = NOT_COMPACTED;
   #producers = new ProducerTable();
   #kafkaProducers = new KafkaProducerTable();
+  #kafkaOffsets = new KafkaOffsetTable();
   #ids = new RecordIdTable();
   #groups = new GroupTable();
   #restore: RestorePoint | undefined;
@@ -258,6 +262,15 @@ export class TopicState {
     return this.#groups;
   }
 
+  get kafkaOffsets(): KafkaOffsetTable {
+    return this.#kafkaOffsets;
+  }
+
+  /** True if it has a section that only feature level 10 knows. */
+  get usesKafka(): boolean {
+    return !this.#kafkaProducers.isEmpty || !this.#kafkaOffsets.isUnused;
+  }
+
   get delays(): DelayTable {
     return this.#delays;
   }
@@ -340,6 +353,8 @@ export class TopicState {
         return this.#compact(command);
       case "release":
         return this.#release(command);
+      case "kafka-offset":
+        return { kind: command.kind, verdict: this.#kafkaOffsets.apply(command, command.clockUs) };
     }
   }
 
@@ -654,7 +669,7 @@ export class TopicState {
    */
   #takeOver(
     archived: TopicState,
-    { topicsBefore, keepsRecords }: EndRestoreCommand,
+    { topicsBefore, keepsRecords, clockUs }: EndRestoreCommand,
     idBase: number | undefined,
   ): void {
     const nextOffset = this.#nextOffset;
@@ -664,6 +679,7 @@ export class TopicState {
     const isNewer = archived.#nextOffset > nextOffset;
     if (!isNewer) this.#producers = archived.#producers;
     this.#kafkaProducers = archived.#kafkaProducers.restored(nextOffset);
+    this.#kafkaOffsets = archived.#kafkaOffsets.restored(nextOffset, clockUs);
     archived.#ids.restored(Math.min(archived.#nextOffset, nextOffset), this.#ids);
     this.#ids = archived.#ids;
     this.#fencingToken = archived.#fencingToken;
@@ -710,6 +726,7 @@ export class TopicState {
     this.#compaction = other.#compaction;
     this.#producers = other.#producers;
     this.#kafkaProducers = other.#kafkaProducers;
+    this.#kafkaOffsets = other.#kafkaOffsets;
     this.#ids = other.#ids;
     this.#groups = other.#groups;
     this.#restore = other.#restore;
@@ -772,6 +789,8 @@ export class TopicState {
     if (!this.#delays.isUnused) add(SECTION_DELAYS, (writer) => this.#delays.encode(writer));
     if (!this.#kafkaProducers.isEmpty)
       add(SECTION_KAFKA_PRODUCERS, (writer) => this.#kafkaProducers.encode(writer));
+    if (!this.#kafkaOffsets.isUnused)
+      add(SECTION_KAFKA_OFFSETS, (writer) => this.#kafkaOffsets.encode(writer));
     return sections;
   }
 
@@ -801,6 +820,9 @@ export class TopicState {
         break;
       case SECTION_KAFKA_PRODUCERS:
         this.#kafkaProducers = KafkaProducerTable.decode(reader);
+        break;
+      case SECTION_KAFKA_OFFSETS:
+        this.#kafkaOffsets = KafkaOffsetTable.decode(reader);
         break;
       default:
         throw new NewerFormatError(`A topic's state has the unknown section ${tag}`);

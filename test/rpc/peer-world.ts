@@ -110,6 +110,10 @@ export class FakeHost implements PeerHost {
     return this.answerHistory(topicId);
   }
 
+  async callKafka(request: Uint8Array): Promise<Uint8Array> {
+    return request.toReversed();
+  }
+
   promiseGenesis(request: GenesisRequest): Promise<GenesisAnswer> {
     return this.answerGenesis(request);
   }

@@ -60,6 +60,10 @@ class Host implements PeerHost {
     return Promise.resolve(command);
   }
 
+  callKafka(): Promise<never> {
+    return this.report();
+  }
+
   reportHistory(): Promise<never> {
     return this.report();
   }

@@ -58,6 +58,10 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     state: TopicState.empty({}).encode(),
   },
   release: { kind: "release", seenOffset: 2, lost: [1], copies: [copyOf(Uint8Array.of(18, 0), 0)] },
+  "kafka-offset": {
+    ...{ kind: "kafka-offset", group: "g", term: 2, sequence: 3 },
+    committed: { offset: 1, metadata: "m" },
+  },
   "open-above": { kind: "open-above", producerId: "p", idBase: 2 ** 50 },
   "end-restore-above": {
     ...{ kind: "end-restore-above", source: "c/1", endOffset: 2, topicsBefore: 1, idBase: 2 ** 50 },

@@ -43,6 +43,7 @@ export class TopicTwin {
       case "settings":
       case "group":
       case "release":
+      case "kafka-offset":
         throw new Error("The twin has no settings, no groups and no delays");
       case "clock":
         this.clocks.push({ batch: this.batches.length, clockUs: command.clockUs });

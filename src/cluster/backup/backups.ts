@@ -18,6 +18,7 @@ import { MalformedBytesError } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import {
   ID_BASE_LEVEL,
+  KAFKA_LEVEL,
   MANY_GROUPS_LEVEL,
   needLevel,
   PART_LISTS_LEVEL,
@@ -195,6 +196,13 @@ export class ClusterBackups implements TopicBackups {
       }
       if (!archived.delays.isUnused) {
         needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore delayed records");
+      }
+      if (archived.usesKafka) {
+        needLevel(
+          this.#node.hasLevel,
+          KAFKA_LEVEL,
+          "restore a topic that Kafka's clients have used",
+        );
       }
       for (const name of Object.keys(archived.settings) as TopicSettingName[]) {
         needLevel(this.#node.hasLevel, levelOfSetting(name), `restore the setting ${name}`);

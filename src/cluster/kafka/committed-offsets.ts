@@ -37,7 +37,8 @@ export interface FoundOffset extends TopicPartition, CommittedOffset {
 export interface CommittedOffsets {
   /**
    * Has one result for each change. Its errors are TOPIC_NOT_FOUND, GROUP_LIMIT, FENCED if a later coordinator has
-   * written, and transient ones, whose outcome may be unknown.
+   * written, FIELD_INVALID for an offset that is no safe integer of 0 or more, TOPIC_RESTORING, and NO_QUORUM, whose
+   * outcome is unknown.
    */
   change(
     group: string,

@@ -1,3 +1,5 @@
+import type { CommittedOffsets } from "./committed-offsets.ts";
+
 export interface KafkaBroker {
   /** The Raft ID of the server's replica of the catalogue. It is small, never changes, and is never given twice. */
   readonly id: number;
@@ -27,6 +29,7 @@ export interface KafkaPartition {
 /** The cluster in the terms of Kafka's protocol, as this server knows it. `kafka-view.ts` implements it. */
 export interface KafkaCluster {
   readonly self: KafkaBroker;
+  readonly offsets: CommittedOffsets;
   /** The broker that leads the catalogue; undefined if none that is up is known to. */
   readonly controllerId: number | undefined;
   /** The servers that are not known to be down. */

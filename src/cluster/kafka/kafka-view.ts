@@ -3,13 +3,19 @@ import type { Member } from "../../metadata/members.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import type { KafkaBroker, KafkaCluster, KafkaPartition, KafkaTopic } from "./kafka-cluster.ts";
+import { PartitionLeaders } from "./partition-leaders.ts";
+import { PartitionOffsets } from "./partition-offsets.ts";
 
 /** Answers from the catalogue and the replicas on this server. */
 export class KafkaView implements KafkaCluster {
+  readonly offsets: PartitionOffsets;
   readonly #node: LocalNode;
+  readonly #leaders: PartitionLeaders;
 
   constructor(node: LocalNode) {
     this.#node = node;
+    this.#leaders = new PartitionLeaders(node);
+    this.offsets = new PartitionOffsets(node, this.#leaders);
   }
 
   get self(): KafkaBroker {
@@ -46,14 +52,16 @@ export class KafkaView implements KafkaCluster {
   }
 
   async partitions(topic: string): Promise<readonly KafkaPartition[]> {
-    return this.#node.catalogue.state.partitionsOf(topic).map((entry) => this.#describe(entry));
+    const entries = this.#node.catalogue.state.partitionsOf(topic);
+    await this.#leaders.refresh(entries);
+    return entries.map((entry) => this.#describe(entry));
   }
 
   #describe(entry: CatalogueEntry): KafkaPartition {
     const { state } = this.#node.catalogue;
     const idsOf = (places: CatalogueEntry["replicas"]) =>
       places.flatMap(({ nodeId }) => state.member(nodeId)?.clusterReplicaId ?? []);
-    const leader = this.#leaderOf(entry);
+    const leader = this.#leaders.of(entry);
     // Clients expect the leader among the replicas, also while it is being replaced.
     const places = [...entry.replicas, ...entry.leaving.filter(({ nodeId }) => nodeId === leader)];
     const up = places.filter(({ nodeId }) => this.#isUp(nodeId));
@@ -63,15 +71,6 @@ export class KafkaView implements KafkaCluster {
       inSync: [...new Set(idsOf(up.filter(({ role }) => role === "voter")))],
       offline: idsOf(places.filter((place) => !up.includes(place))),
     };
-  }
-
-  #leaderOf(entry: CatalogueEntry): string | undefined {
-    const { directory, replicas } = this.#node;
-    const partition = replicas.topic(entry.id)?.partition;
-    if (partition === undefined) return directory.preferredLeaders.guess(entry);
-    // A quiescent partition holds no election until something wakes it.
-    if (partition.raft.leaderReplicaId === undefined) partition.raft.wake();
-    return directory.leaderOf(partition)?.nodeId;
   }
 
   #brokerOf({ address, clusterReplicaId: id, nodeId, zone }: Member): KafkaBroker {

@@ -9,6 +9,7 @@ import {
 import type { Member } from "../../metadata/members.ts";
 import type { RaftEnvelope } from "../../raft/state-machine.ts";
 import type { History, Rates, ServerReport } from "../cluster-view.ts";
+import { serveCall } from "../kafka/peer-calls.ts";
 import { type AcceptedOutcome, foreignOutcome } from "../replicas/catalogue-replica.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { type Bootstrap, isRefusedInvitation } from "../startup/bootstrap.ts";
@@ -116,6 +117,10 @@ export class PeerRequestHandler implements PeerHost {
 
   async reportHistory(topicId: number): Promise<History<Rates>> {
     return this.#survey.loadHistory.here(topicId);
+  }
+
+  callKafka(request: Uint8Array): Promise<Uint8Array> {
+    return serveCall(this.#node, request);
   }
 
   promiseGenesis(request: GenesisRequest): Promise<GenesisAnswer> {

@@ -96,6 +96,8 @@ export interface PeerHost extends RaftReceiver {
   report(): Promise<ServerReport>;
   /** The load on this server in the last minutes. @param topicId 0 selects all topics */
   reportHistory(topicId: number): Promise<History<Rates>>;
+  /** `cluster/kafka/peer-messages.ts` has the bytes of both. @throws FIELD_INVALID, FEATURE_LEVEL_LOW */
+  callKafka(request: Uint8Array): Promise<Uint8Array>;
   /** Its vote is synced before it answers. */
   promiseGenesis(request: GenesisRequest, caller: Abortable): Promise<GenesisAnswer>;
   /** @throws SERVER_EXISTS, CLUSTER_FOREIGN when it belongs to a cluster */
@@ -127,6 +129,8 @@ export interface PeerCalls {
     topicId: number,
     options?: PeerCallOptions,
   ): Promise<History<Rates>>;
+  /** See {@link PeerHost.callKafka}. */
+  callKafka(nodeId: string, request: Uint8Array, options?: PeerCallOptions): Promise<Uint8Array>;
   /**
    * Frames as they come: their checksums are the caller's to verify. Leaving the loop ends the call. The next
    * piece is asked for when the last one is dealt with.
@@ -177,6 +181,7 @@ export function offlineNetwork(): NodeNetwork {
       propose: (nodeId) => unreachable(nodeId),
       report: (nodeId) => unreachable(nodeId),
       reportHistory: (nodeId) => unreachable(nodeId),
+      callKafka: (nodeId) => unreachable(nodeId),
       async *copyRange(nodeId) {
         yield await unreachable(nodeId);
       },

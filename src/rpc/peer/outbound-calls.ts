@@ -31,7 +31,12 @@ import type { PeerContext } from "./raft-stream.ts";
 const { method: METHODS } = PeerService;
 
 /** Calls that use an open connection. The others open one, to the server that is at the address now. */
-const SHARING: readonly DescMethod[] = [METHODS.propose, METHODS.report, METHODS.reportHistory];
+const SHARING: readonly DescMethod[] = [
+  METHODS.propose,
+  METHODS.report,
+  METHODS.reportHistory,
+  METHODS.callKafka,
+];
 
 /** Longest silence while a call waits. */
 const TIMEOUT_MS = 5_000;
@@ -81,6 +86,12 @@ export class OutboundCalls implements PeerCalls {
     const message = { hello, topicId: BigInt(topicId) };
     const { samples } = await this.#ask(METHODS.reportHistory, address, message, options);
     return fromLoadSamples(samples);
+  };
+
+  readonly callKafka: PeerCalls["callKafka"] = async (nodeId, request, options) => {
+    const { address, hello } = this.#memberOf(nodeId);
+    const message = { hello, request: Uint8Array.from(request) };
+    return (await this.#ask(METHODS.callKafka, address, message, options)).response;
   };
 
   async *copyRange(

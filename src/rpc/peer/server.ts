@@ -118,6 +118,10 @@ export class PeerServer {
         return { samples: toLoadSamples(await host.reportHistory(Number(topicId))) };
       }),
 
+      callKafka: unary(method.callKafka, async ({ hello, request }, call) => ({
+        response: await this.#callerOf(hello, call).host.callKafka(request),
+      })),
+
       join: unary(method.join, async (request, call) => {
         const { address, processNonce, serverId } = request;
         const host = this.#host();

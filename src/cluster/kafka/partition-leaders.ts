@@ -1,0 +1,99 @@
+import { ProglogError } from "../../base/errors.ts";
+import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
+import type { LocalNode } from "../replicas/reconciler.ts";
+import { atMost } from "../waiting.ts";
+import { callServer } from "./peer-calls.ts";
+import type { ResponseOf } from "./peer-messages.ts";
+
+/** How long a server's response is used without asking it again. */
+const FRESH_MS = 200;
+/** How long after the start of a call anything waits for its response. */
+const WAIT_MS_MAX = 500;
+
+type KnownLeader = ResponseOf<"leaders">[number];
+
+interface AskedServer {
+  /** Its last response, by partition ID. */
+  leaders: ReadonlyMap<number, KnownLeader>;
+  /** Resolves when the call in flight ends, or has taken too long to wait for. */
+  asking: Promise<void> | undefined;
+  freshUntilMs: number;
+  /** Of the catalogue when it was asked. After a change, it may have new replicas. */
+  revision: number;
+}
+
+/** Knows the leaders of partitions: from the replica here, or else by asking the servers that have one. */
+export class PartitionLeaders {
+  readonly #node: LocalNode;
+  readonly #servers = new Map<string, AskedServer>();
+
+  constructor(node: LocalNode) {
+    this.#node = node;
+  }
+
+  /** Updates what {@link of} knows about these partitions, with at most one call to each server. */
+  async refresh(entries: readonly CatalogueEntry[]): Promise<void> {
+    const { catalogue, directory, replicas, server } = this.#node;
+    const elsewhere = entries.filter(({ id }) => replicas.topic(id) === undefined);
+    if (elsewhere.length === 0) return;
+    for (const nodeId of this.#servers.keys()) {
+      if (catalogue.state.member(nodeId) === undefined) this.#servers.delete(nodeId);
+    }
+    const holders = [...new Set(elsewhere.flatMap(holdersOf))].filter(
+      (nodeId) => nodeId !== server.nodeId && directory.isUp(nodeId) !== false,
+    );
+    await Promise.all(holders.map((nodeId) => this.#ask(nodeId)));
+  }
+
+  /** The ID of the server that leads a partition; undefined if none is known to. */
+  of(entry: CatalogueEntry): string | undefined {
+    const { directory, replicas } = this.#node;
+    const partition = replicas.topic(entry.id)?.partition;
+    if (partition !== undefined) {
+      // A quiesced partition holds no election until something wakes it.
+      if (partition.raft.leaderReplicaId === undefined) partition.raft.wake();
+      return directory.leaderOf(partition)?.nodeId;
+    }
+    // A term has at most one leader, so the latest term with a known leader is the best that is known.
+    let latest: KnownLeader | undefined;
+    for (const nodeId of holdersOf(entry)) {
+      const known = this.#servers.get(nodeId)?.leaders.get(entry.id);
+      if (known === undefined || known.leaderReplicaId === 0) continue;
+      if (latest === undefined || known.term > latest.term) latest = known;
+    }
+    return latest && directory.nodeOf(entry.id, latest.leaderReplicaId);
+  }
+
+  #ask(nodeId: string): Promise<void> | undefined {
+    const { catalogue, clock } = this.#node;
+    const { revision } = catalogue.state;
+    const server = this.#servers.get(nodeId) ?? { ...NEVER_ASKED };
+    this.#servers.set(nodeId, server);
+    const isFresh = clock.monotonicMs() < server.freshUntilMs && server.revision === revision;
+    if (server.asking !== undefined || isFresh) return server.asking;
+    const call = callServer(this.#node, nodeId, "leaders", {})
+      .then((response) => {
+        if (response instanceof ProglogError) return;
+        server.leaders = new Map(response.map((known) => [known.partitionId, known]));
+      })
+      .finally(() => {
+        server.asking = undefined;
+        server.freshUntilMs = clock.monotonicMs() + FRESH_MS;
+      });
+    server.revision = revision;
+    server.asking = atMost(clock, WAIT_MS_MAX, call);
+    return server.asking;
+  }
+}
+
+const NEVER_ASKED: Readonly<AskedServer> = {
+  leaders: new Map(),
+  asking: undefined,
+  freshUntilMs: 0,
+  revision: -1,
+};
+
+/** The servers that have a replica of the partition. */
+export function holdersOf({ replicas, leaving }: CatalogueEntry): string[] {
+  return [...replicas, ...leaving].map(({ nodeId }) => nodeId);
+}

@@ -1,0 +1,180 @@
+import { AbortSource } from "../../base/abortable.ts";
+import { ByteReader, ByteWriter, MalformedBytesError } from "../../base/bytes.ts";
+import { ProglogError } from "../../base/errors.ts";
+import { MIB } from "../../base/units.ts";
+import { KAFKA_LEVEL, needLevel } from "../../metadata/feature-levels.ts";
+import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import {
+  formatOf,
+  KAFKA_CALLS,
+  type KafkaCallKind,
+  type PartitionResult,
+  type ReplicaOffsets,
+  type RequestOf,
+  type ResponseOf,
+} from "./peer-messages.ts";
+
+/* Both ends of the calls in `peer-messages.ts`. */
+
+/** A server answers after this time at the latest, so that one slow partition does not fail the others. */
+const SERVE_MS_MAX = 2_000;
+const CALL_MS_MAX = SERVE_MS_MAX + 500;
+
+/** A page of a scan ends with the partition that reaches this size. */
+const PAGE_BYTES = MIB;
+/** An estimate for a replica and for an offset, without their texts. */
+const ITEM_BYTES = 24;
+/** The memory of a proposal, without its texts. */
+const PROPOSAL_BYTES = 256;
+
+/**
+ * Calls a member of the cluster, which may be this server.
+ * @returns the error if there is no response
+ */
+export async function callServer<K extends KafkaCallKind>(
+  node: LocalNode,
+  nodeId: string,
+  kind: K,
+  request: RequestOf<K>,
+): Promise<ResponseOf<K> | ProglogError> {
+  try {
+    if (nodeId === node.server.nodeId) return await HANDLERS[kind](node, request);
+    const format = formatOf(kind);
+    const writer = new ByteWriter().u8(format.tag);
+    format.request.write(writer, request);
+    const bytes = await node.peers.callKafka(nodeId, writer.finish(), { timeoutMs: CALL_MS_MAX });
+    return format.response.read(new ByteReader(bytes));
+  } catch (error) {
+    if (error instanceof ProglogError) return error;
+    if (error instanceof MalformedBytesError) return unreadable("response", error);
+    throw error;
+  }
+}
+
+/** See `PeerHost.callKafka`. */
+export async function serveCall(node: LocalNode, bytes: Uint8Array): Promise<Uint8Array> {
+  const kinds = Object.keys(KAFKA_CALLS) as KafkaCallKind[];
+  const kind = kinds.find((one) => KAFKA_CALLS[one].tag === bytes[0]);
+  if (kind === undefined) throw unreadable("request", new Error("Its kind is unknown"));
+  return await serveKind(node, kind, new ByteReader(bytes.subarray(1)));
+}
+
+async function serveKind<K extends KafkaCallKind>(node: LocalNode, kind: K, reader: ByteReader) {
+  const format = formatOf(kind);
+  let request: RequestOf<K>;
+  try {
+    request = format.request.read(reader);
+  } catch (error) {
+    throw error instanceof MalformedBytesError ? unreadable("request", error) : error;
+  }
+  const writer = new ByteWriter();
+  format.response.write(writer, await HANDLERS[kind](node, request));
+  return writer.finish();
+}
+
+function unreadable(field: string, cause: Error): ProglogError {
+  const message = `Cannot read the ${field} of another server: ${cause.message}`;
+  return new ProglogError("FIELD_INVALID", message, { metadata: { field }, cause });
+}
+
+type Handlers = {
+  readonly [K in KafkaCallKind]: (node: LocalNode, request: RequestOf<K>) => Promise<ResponseOf<K>>;
+};
+
+const HANDLERS: Handlers = {
+  async change(node, { changes, ...stamped }) {
+    needLevel(node.hasLevel, KAFKA_LEVEL, "commit offsets of Kafka's consumer groups");
+    return await inLedPartitions(node, changes, async ({ partition }, { committed }, caller) => {
+      const bytes = PROPOSAL_BYTES + stamped.group.length + (committed?.metadata.length ?? 0);
+      const command = { kind: "kafka-offset", ...stamped, committed } as const;
+      const outcome = await partition.raft.propose(command, { bytes, caller });
+      // A partition refuses the command only while it is being restored.
+      return resultOf(outcome.kind === "kafka-offset" ? outcome.verdict : "restoring");
+    });
+  },
+
+  async read(node, { group, partitionIds }) {
+    const wanted = partitionIds.map((partitionId) => ({ partitionId }));
+    return await inLedPartitions(node, wanted, async ({ partition }, _, caller) => {
+      await partition.raft.readIndex(caller);
+      const { state } = partition.machine;
+      if (state.isRestoring) return resultOf("restoring");
+      return { ...resultOf("done"), committed: state.kafkaOffsets.get(group) };
+    });
+  },
+
+  async scan(node, { group, partitionIds, firstId }) {
+    const topics =
+      partitionIds?.flatMap((id) => node.replicas.topic(id) ?? []) ?? node.replicas.topics();
+    const rest = topics.filter(({ entry }) => entry.id >= firstId);
+    const replicas: ReplicaOffsets[] = [];
+    let bytes = 0;
+    for (const topic of rest.sort((left, right) => left.entry.id - right.entry.id)) {
+      if (bytes >= PAGE_BYTES) return { replicas, nextId: topic.entry.id };
+      const replica = scanReplica(node, topic, group);
+      replicas.push(replica);
+      bytes += ITEM_BYTES;
+      for (const one of replica.offsets)
+        bytes += ITEM_BYTES + one.group.length + one.metadata.length;
+    }
+    return { replicas, nextId: undefined };
+  },
+
+  async leaders(node) {
+    return node.replicas.topics().map(({ partition: { partitionId, raft } }) => ({
+      partitionId,
+      term: raft.term,
+      leaderReplicaId: raft.leaderReplicaId ?? 0,
+    }));
+  },
+};
+
+function scanReplica(
+  { journal }: LocalNode,
+  { partition }: OpenTopic,
+  group: string | undefined,
+): ReplicaOffsets {
+  const { partitionId, replicaId, raft } = partition;
+  const { kafkaOffsets, startOffset, nextOffset } = partition.machine.state;
+  const found = group === undefined ? undefined : kafkaOffsets.get(group);
+  const hasOffsets = group === undefined ? kafkaOffsets.count > 0 : found !== undefined;
+  const isApplied = raft.appliedIndex > 0 && raft.appliedIndex >= journal.lastIndex(replicaId);
+  // After a start with many partitions, its election may not have begun yet.
+  if (raft.leaderReplicaId === undefined && (hasOffsets || !isApplied)) raft.wake();
+  const isLeader = raft.isLeaderReady;
+  let offsets: ReplicaOffsets["offsets"] = [];
+  if (isLeader && hasOffsets)
+    offsets = found ? [found] : Array.from(kafkaOffsets.all(), (one) => ({ ...one, metadata: "" }));
+  const flags = { isLeader, isApplied, hasOffsets };
+  return { partitionId, term: raft.term, ...flags, startOffset, nextOffset, offsets };
+}
+
+/** Does `work` in all partitions at the same time, so that their entries share a sync. */
+async function inLedPartitions<Item extends { readonly partitionId: number }>(
+  { clock, replicas }: LocalNode,
+  items: readonly Item[],
+  work: (topic: OpenTopic, item: Item, caller: AbortSource) => Promise<PartitionResult>,
+): Promise<PartitionResult[]> {
+  const caller = new AbortSource();
+  const late = Promise.withResolvers<PartitionResult>();
+  const cancel = clock.schedule(SERVE_MS_MAX, () => {
+    const problem = "a majority of its replicas did not respond in time";
+    late.resolve(resultOf("unavailable", problem));
+    caller.abort(new ProglogError("DEADLINE_EXCEEDED", problem));
+  });
+  const resultFor = async (item: Item): Promise<PartitionResult> => {
+    const topic = replicas.topic(item.partitionId);
+    if (!topic?.partition.raft.isLeaderReady) return resultOf("unavailable", "it has no leader");
+    try {
+      return await Promise.race([late.promise, work(topic, item, caller)]);
+    } catch (error) {
+      if (error instanceof ProglogError) return resultOf("unavailable", error.message);
+      throw error;
+    }
+  };
+  return await Promise.all(items.map(resultFor)).finally(cancel);
+}
+
+export function resultOf(status: PartitionResult["status"], problem = ""): PartitionResult {
+  return { status, problem, committed: undefined };
+}

@@ -1,0 +1,133 @@
+import { type ByteReader, type ByteWriter, encodeText } from "../base/bytes.ts";
+import { type Decoded, INTEGER, listOf, optional, struct, TEXT } from "../base/codec.ts";
+import { MIB } from "../base/units.ts";
+
+/** The consumer groups of Kafka's protocol that may have an offset in one partition. */
+export const KAFKA_GROUPS_MAX = 4_096;
+/** Their IDs and their metadata together. */
+export const KAFKA_OFFSETS_BYTES_MAX = MIB;
+
+/** Commits an offset, or deletes it. For `term` and `sequence`, see `CommitStamp`. */
+export const KAFKA_OFFSET_CHANGE = struct({
+  group: TEXT,
+  term: INTEGER,
+  sequence: INTEGER,
+  committed: optional(struct({ offset: INTEGER, metadata: TEXT })),
+});
+
+export type KafkaOffsetChange = Decoded<typeof KAFKA_OFFSET_CHANGE>;
+
+/**
+ * - `done`: the change, or a later one of its group, is in effect.
+ * - `fenced`: a later coordinator has written to the partition.
+ * - `overtaken`: a later deletion was applied first, and may have been that of this group.
+ * - `full`: the partition would exceed a limit.
+ */
+export type KafkaOffsetVerdict = "done" | "fenced" | "overtaken" | "full";
+
+const STORED_OFFSET = struct({
+  group: TEXT,
+  offset: INTEGER,
+  metadata: TEXT,
+  commitTimeUs: INTEGER,
+  /** Of its last change in the table's term; 0 if there was none. */
+  sequence: INTEGER,
+});
+
+export type StoredKafkaOffset = Decoded<typeof STORED_OFFSET>;
+
+const TABLE = struct({ term: INTEGER, deletedSequence: INTEGER, offsets: listOf(STORED_OFFSET) });
+
+/** The offsets that the consumer groups of Kafka's protocol have committed in one partition. */
+export class KafkaOffsetTable {
+  /** Of the latest coordinator that has written. */
+  #term = 0;
+  /** Of that coordinator's latest deletion. It stands for the deleted offsets, which are not remembered. */
+  #deletedSequence = 0;
+  readonly #offsets = new Map<string, StoredKafkaOffset>();
+  #bytes = 0;
+
+  get isUnused(): boolean {
+    return this.#term === 0 && this.#deletedSequence === 0 && this.#offsets.size === 0;
+  }
+
+  get count(): number {
+    return this.#offsets.size;
+  }
+
+  /** What counts towards {@link KAFKA_OFFSETS_BYTES_MAX}. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  get(group: string): StoredKafkaOffset | undefined {
+    return this.#offsets.get(group);
+  }
+
+  all(): IterableIterator<StoredKafkaOffset> {
+    return this.#offsets.values();
+  }
+
+  apply(change: KafkaOffsetChange, clockUs: number): KafkaOffsetVerdict {
+    const { group, term, sequence, committed } = change;
+    if (term < this.#term) return "fenced";
+    if (term > this.#term) this.#beginTerm(term);
+    const before = this.#offsets.get(group);
+    if (before !== undefined && sequence < before.sequence) return "done";
+    if (committed === undefined) {
+      this.#deletedSequence = Math.max(this.#deletedSequence, sequence);
+      this.#bytes -= bytesOf(before);
+      this.#offsets.delete(group);
+      return "done";
+    }
+    if (before === undefined && sequence < this.#deletedSequence) return "overtaken";
+    if (before === undefined && this.#offsets.size >= KAFKA_GROUPS_MAX) return "full";
+    const stored = { group, ...committed, commitTimeUs: clockUs, sequence };
+    if (this.#bytes - bytesOf(before) + bytesOf(stored) > KAFKA_OFFSETS_BYTES_MAX) return "full";
+    this.#set(stored);
+    return "done";
+  }
+
+  /**
+   * The table of a topic that was restored from this one, and whose records end before `nextOffset`. It has no stamps,
+   * because the terms of another cluster mean nothing, and its offsets expire as if they were committed at the restore.
+   */
+  restored(nextOffset: number, clockUs: number): KafkaOffsetTable {
+    const table = new KafkaOffsetTable();
+    for (const stored of this.all()) {
+      const offset = Math.min(stored.offset, nextOffset);
+      table.#set({ ...stored, offset, commitTimeUs: clockUs, sequence: 0 });
+    }
+    return table;
+  }
+
+  /** Bytes: see {@link TABLE}. The offsets are in the order of their first commits. */
+  encode(writer: ByteWriter): void {
+    const [term, deletedSequence] = [this.#term, this.#deletedSequence];
+    TABLE.write(writer, { term, deletedSequence, offsets: [...this.all()] });
+  }
+
+  static decode(reader: ByteReader): KafkaOffsetTable {
+    const { term, deletedSequence, offsets } = TABLE.read(reader);
+    const table = new KafkaOffsetTable();
+    table.#term = term;
+    table.#deletedSequence = deletedSequence;
+    for (const stored of offsets) table.#set(stored);
+    return table;
+  }
+
+  #beginTerm(term: number): void {
+    this.#term = term;
+    this.#deletedSequence = 0;
+    for (const stored of this.all()) this.#offsets.set(stored.group, { ...stored, sequence: 0 });
+  }
+
+  #set(stored: StoredKafkaOffset): void {
+    this.#bytes += bytesOf(stored) - bytesOf(this.#offsets.get(stored.group));
+    this.#offsets.set(stored.group, stored);
+  }
+}
+
+function bytesOf(stored: StoredKafkaOffset | undefined): number {
+  return stored === undefined ? 0 : encodeText(stored.group + stored.metadata).length;
+}
