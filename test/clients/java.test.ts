@@ -65,3 +65,7 @@ test("a key has the partition that Kafka's Java client selects", {
     output.trim().split("\n").map(Number),
   );
 });
+
+test("the tables of Kafka's messages are those of its jar", { skip: skipWithout(TOOLS) }, async () => {
+  await runBuildStep([process.execPath, "scripts/generate-kafka.ts", "--check"], { cwd: "." });
+});

@@ -1,0 +1,80 @@
+// @runtimes bun
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { extract } from "tar";
+import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
+import { API_VERSIONS, METADATA } from "../../src/kafka/gen/messages.ts";
+import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
+import { batchOf, fetchFrom, produce } from "./support/batches.ts";
+import { startKafka, until } from "./support/server.ts";
+import { ConnectionClosed, WireClient } from "./support/wire-client.ts";
+
+test("an upgraded server refuses Kafka's protocol until the feature level is raised", async (t) => {
+  const { connect, lines, server } = await startKafka(t, async (cwd) => {
+    await extract({ cwd, file: "test/released/e9e6049c/crash.tar.gz" });
+    return {};
+  });
+  await assert.rejects((await connect()).call(API_VERSIONS, {}, 0), ConnectionClosed);
+  const logged = lines.find(({ message }) => message === "Closed a Kafka connection");
+  assert.match(`${logged?.["why"]}`, /feature level 10.*proglog cluster upgrade/);
+  assert.equal((await server.run(["cluster", "upgrade", "--yes"])).code, 0);
+  assert.equal((await (await connect()).call(API_VERSIONS, {}, 0)).errorCode, 0);
+});
+
+test("only the leader serves a partition, and its successor recognizes a retry", async (t) => {
+  const dir = makeFolder();
+  const servers = new Map<number, LocalServer>();
+  t.after(async () => {
+    await Promise.all(Array.from(servers.values(), (server) => server.stop()));
+    removeFolder(dir);
+  });
+  // Each server advertises its number as its port.
+  for (const number of [1, 2, 3]) {
+    const seed = servers.get(1)?.address;
+    const flags = { "kafka-advertise": `kafka.test:${number}`, ...(seed && { join: seed }) };
+    servers.set(number, await LocalServer.start(join(dir, `${number}`), flags));
+  }
+  const connect = async (number = 0) => {
+    const client = await WireClient.connect(servers.get(number)?.address ?? "");
+    t.after(() => client.close());
+    return client;
+  };
+  const leaderAt = async (number: number, brokerCount: number) => {
+    const client = await connect(number);
+    let leader: number | undefined;
+    await until(async () => {
+      const { brokers, topics } = await client.call(METADATA, { topics: [{ name: "orders" }] });
+      const advertised = brokers.filter(({ host }) => host === "kafka.test");
+      assert.equal(new Set(brokers.map(({ nodeId }) => nodeId)).size, brokers.length);
+      leader = advertised.find(({ nodeId }) => nodeId === topics[0]?.partitions[0]?.leaderId)?.port;
+      return advertised.length === brokerCount && servers.has(leader ?? 0);
+    });
+    return leader ?? 0;
+  };
+  assert.equal((await servers.get(1)?.run(["topic", "create", "orders"]))?.code, 0);
+
+  const batch = batchOf(["a", "b"], { producer: { id: 9, sequence: 0 } });
+  const produceAtLeader = async (asked: number, brokerCount: number) => {
+    let leader = 0;
+    await until(async () => {
+      leader = await leaderAt(asked, brokerCount);
+      const { baseOffset, errorCode } = await produce(await connect(leader), "orders", batch);
+      assert.equal(baseOffset, errorCode === 0 ? 0 : -1);
+      return errorCode === 0;
+    });
+    return leader;
+  };
+  const first = await produceAtLeader(2, 3);
+  const follower = (first % 3) + 1;
+  const client = await connect(follower);
+  assert.equal((await produce(client, "orders", batch)).errorCode, CODES.NOT_LEADER_OR_FOLLOWER);
+  assert.equal((await fetchFrom(client, "orders", 9)).errorCode, CODES.NOT_LEADER_OR_FOLLOWER);
+
+  await until(async () => (await servers.get(first)?.run(["cluster", "status"]))?.code === 0);
+  await servers.get(first)?.stop();
+  servers.delete(first);
+  const second = await produceAtLeader(follower, 2);
+  assert.equal((await fetchFrom(await connect(second), "orders", 0)).highWatermark, 2);
+});

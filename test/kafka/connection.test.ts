@@ -1,0 +1,188 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { get } from "node:https";
+import { join } from "node:path";
+import { test } from "node:test";
+import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
+import { MIB } from "../../src/base/units.ts";
+import {
+  API_VERSIONS,
+  DESCRIBE_CLUSTER,
+  FIND_COORDINATOR,
+  INIT_PRODUCER_ID,
+  METADATA,
+  PRODUCE,
+  SASL_AUTHENTICATE,
+  SASL_HANDSHAKE,
+} from "../../src/kafka/gen/messages.ts";
+import { Provider } from "../access/issuers.ts";
+import { runCli } from "../cli/support/run-cli.ts";
+import { batchOf, fetchFrom, produce } from "./support/batches.ts";
+import { secretOf, startKafka } from "./support/server.ts";
+import { ConnectionClosed, encodeRequest, WireClient } from "./support/wire-client.ts";
+
+const ALL_TOPICS = { topics: null };
+
+/** The beginning of a request of this size. */
+function headOf(size: number, key: number, version: number): Buffer {
+  const head = Buffer.alloc(8);
+  head.writeInt32BE(size);
+  head.writeInt16BE(key, 4);
+  head.writeInt16BE(version, 6);
+  return head;
+}
+
+test("versions are negotiated, and what cannot be answered closes the connection", async (t) => {
+  const { connect, lines } = await startKafka(t, () => ({ "kafka-advertise": "kafka.test:19092" }));
+  const client = await connect();
+  // A version from the future is answered as version 0, so that the client can try a lower one.
+  for (const byte of encodeRequest(API_VERSIONS, {}, 99, 7)) client.socket.write(Buffer.of(byte));
+  assert.equal((await client.nextFrame()).toString("hex"), "00000007002300000001001200000004");
+  const { apiKeys } = await client.call(API_VERSIONS, {}, 4);
+  assert.deepEqual(apiKeys[0], { apiKey: 0, minVersion: 0, maxVersion: 13 });
+  for (let version = 0; version <= METADATA.last; version += 1) {
+    const { brokers, topics } = await client.call(METADATA, ALL_TOPICS, version);
+    assert.deepEqual(brokers, [{ nodeId: 1, host: "kafka.test", port: 19_092, rack: null }]);
+    assert.deepEqual([topics[0]?.name, topics[0]?.partitions[0]?.leaderId], ["default", 1]);
+  }
+  assert.match((await client.call(DESCRIBE_CLUSTER, {})).clusterId, /^[\w-]{22}$/);
+  const transactional = [
+    await client.call(INIT_PRODUCER_ID, { transactionalId: "t" }),
+    await client.call(FIND_COORDINATOR, { keyType: 1 }, 3),
+  ];
+  for (const { errorCode } of transactional)
+    assert.equal(errorCode, CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+
+  const truncated = Buffer.concat([headOf(8, 3, 1), Buffer.alloc(4)]);
+  for (const bytes of [headOf(9, 999, 0), headOf(9, 0, 2), headOf(9 * MIB, 0, 9), truncated]) {
+    const broken = await connect();
+    const earlier = broken.call(METADATA, ALL_TOPICS);
+    broken.socket.write(bytes);
+    await Promise.all([earlier, broken.closed]);
+  }
+  const closings = lines.filter(({ message }) => message === "Closed a Kafka connection");
+  assert.deepEqual(
+    closings.map((line) => line["reason"]),
+    ["UNIMPLEMENTED", "REQUEST_TOO_LARGE", "MESSAGE_INVALID"],
+  );
+});
+
+test("with --kafka off the port speaks only HTTP", async (t) => {
+  const client = await (await startKafka(t, () => ({ kafka: "off" }))).connect();
+  await assert.rejects(client.call(API_VERSIONS, {}, 0), ConnectionClosed);
+});
+
+test("a server that stops answers a waiting Fetch, and closes its connections", async (t) => {
+  const { connect, server } = await startKafka(t);
+  const [idle, client] = [await connect(), await connect()];
+  await client.call(METADATA, ALL_TOPICS);
+  const waiting = fetchFrom(client, "default", 0, { maxWaitMs: 60_000 });
+  await idle.call(METADATA, ALL_TOPICS);
+  await produce(idle, "missing", batchOf(["gives the Fetch time to arrive"]));
+  await Promise.all([server.stop(), idle.closed, client.closed]);
+  assert.deepEqual((await waiting).records, []);
+});
+
+test("SASL", async (t) => {
+  const provider = new Provider("idp");
+  const { call, connect, token } = await startKafka(t, (dir) => ({
+    "jwt-keys": provider.writeKeys(dir),
+  }));
+  const tokenOf = async (name: string, more?: object) =>
+    (await token(name, more)) as { authorization: string };
+  const app = await tokenOf("app");
+  const mayProduce = async (client: WireClient) =>
+    (await produce(client, "default", batchOf(["x"]))).errorCode === 0;
+
+  await t.test("both mechanisms, and the bare frames of version 0", async () => {
+    for (const mechanism of ["PLAIN", "OAUTHBEARER"] as const) {
+      const client = await connect();
+      assert.equal(await mayProduce(client), false);
+      assert.equal((await client.authenticate(secretOf(app), mechanism)).errorCode, 0);
+      assert.equal(await mayProduce(client), true);
+    }
+    const old = await connect();
+    await old.call(SASL_HANDSHAKE, { mechanism: "PLAIN" }, 0);
+    const message = Buffer.from(`\0\0${secretOf(app)}`);
+    old.socket.write(Buffer.concat([headOf(message.length, 0, 0).subarray(0, 4), message]));
+    assert.equal((await old.nextFrame()).length, 0);
+    assert.equal(await mayProduce(old), true);
+  });
+
+  await t.test("a failure names its cause, and closes the connection", async () => {
+    const other = secretOf(await tokenOf("other"));
+    for (const [attempt, code] of [
+      [(client: WireClient) => client.authenticate("wrong"), CODES.SASL_AUTHENTICATION_FAILED],
+      [(client: WireClient) => client.authenticate("a\nb"), CODES.SASL_AUTHENTICATION_FAILED],
+      [(client: WireClient) => client.authenticate(other), CODES.SASL_AUTHENTICATION_FAILED],
+      [(client: WireClient) => client.call(SASL_AUTHENTICATE, {}), CODES.ILLEGAL_SASL_STATE],
+      [(client: WireClient) => client.call(SASL_HANDSHAKE, { mechanism: "SCRAM-SHA-256" }), 33],
+    ] as const) {
+      const client = await connect(app);
+      assert.equal((await attempt(client)).errorCode, code);
+      await client.closed;
+    }
+  });
+
+  await t.test("a JWT's expiry is the session's lifetime, and it can be renewed", async () => {
+    const client = await connect();
+    const proglog = [{ may: ["produce"], topic: "*" }];
+    for (const seconds of [100, 1_000]) {
+      const exp = Math.floor(Date.now() / 1_000) + seconds;
+      const jwt = secretOf(await provider.user("ada", { exp, proglog }));
+      const { sessionLifetimeMs } = await client.authenticate(jwt, "OAUTHBEARER");
+      assert.ok(Math.abs(sessionLifetimeMs / 1_000 - seconds) < 90, `${sessionLifetimeMs}`);
+      assert.equal(await mayProduce(client), true);
+    }
+  });
+
+  await t.test("a revoked token ends a waiting Fetch and an idle connection", async () => {
+    const revoked = await tokenOf("revoked");
+    const [waiter, idle] = [await connect(revoked), await connect(revoked)];
+    const { highWatermark } = await fetchFrom(waiter, "default", 0);
+    const waiting = fetchFrom(waiter, "default", highWatermark, { maxWaitMs: 60_000 });
+    const closed = assert.rejects(waiting, ConnectionClosed);
+    await call("AccessService/RevokeToken", { name: "revoked" });
+    await closed;
+    await assert.rejects(mayProduce(idle), ConnectionClosed);
+  });
+
+  await t.test("a large request is read only from a caller with credentials", async () => {
+    for (const key of [0, 3, 18]) {
+      const anonymous = await connect();
+      anonymous.socket.write(headOf(100_000, key, 3));
+      await anonymous.closed;
+    }
+    const grants = [{ actions: ["ACTION_CONSUME"], topic: "*" }];
+    const reader = await connect(await tokenOf("reader", { grants }));
+    const { errorCode } = await produce(reader, "default", batchOf(["x".repeat(100_000)]));
+    assert.equal(errorCode, CODES.TOPIC_AUTHORIZATION_FAILED);
+  });
+
+  await t.test("a quota delays requests and reports that, but fails none", async () => {
+    const limited = await tokenOf("limited", { limits: { recordsPerSecond: 100 } });
+    const [first, second] = [await connect(limited), await connect(limited)];
+    const partitionData = [{ records: batchOf(Array(250).fill("x")) }];
+    const request = { acks: -1, topicData: [{ name: "default", partitionData }] };
+    assert.ok((await first.call(PRODUCE, request, 12)).throttleTimeMs > 0);
+    assert.deepEqual(await Promise.all([first, second].map(mayProduce)), [true, true]);
+  });
+});
+
+test("with TLS, a connection without ALPN is Kafka's or HTTP by its first byte", async (t) => {
+  let certs = "";
+  const { port } = await startKafka(t, async (dir) => {
+    certs = join(dir, "certs");
+    assert.equal((await runCli(["cert", certs])).code, 0);
+    return { "tls-cert": join(certs, "server.pem"), "tls-key": join(certs, "server.key") };
+  });
+  const ca = readFileSync(join(certs, "ca.pem"));
+  const client = await WireClient.connect(`127.0.0.1:${port}`, { ca });
+  const value = "x".repeat(500_000);
+  assert.equal((await produce(client, "default", batchOf([value]))).errorCode, 0);
+  assert.equal((await fetchFrom(client, "default", 0)).records[0]?.value, value);
+  client.close();
+  const options = { ca, host: "127.0.0.1", port, path: "/livez", ALPNProtocols: [], agent: false };
+  const status = await new Promise((resolve) => get(options, (one) => resolve(one.resume().statusCode)));
+  assert.equal(status, 200);
+});
