@@ -66,6 +66,8 @@ test("a key has the partition that Kafka's Java client selects", {
   );
 });
 
-test("the tables of Kafka's messages are those of its jar", { skip: skipWithout(TOOLS) }, async () => {
+test("the tables of Kafka's messages are those of its jar", {
+  skip: skipWithout(TOOLS),
+}, async () => {
   await runBuildStep([process.execPath, "scripts/generate-kafka.ts", "--check"], { cwd: "." });
 });

@@ -45,7 +45,8 @@ test("a damaged batch with a valid checksum is refused, or gives well-formed rec
     try {
       const batch = readBatch(withChecksum(damaged));
       const { codec } = batch;
-      const plain = codec === 0 ? batch.body : await decompressor.decompress(codec, batch.body, 999);
+      const plain =
+        codec === 0 ? batch.body : await decompressor.decompress(codec, batch.body, 999);
       if (plain === undefined) return;
       const { bytes, ends, starts } = convertRecords(batch, plain, 999).records;
       for (const [at, start] of starts.entries())
@@ -64,7 +65,17 @@ const SCALARS = {
   int32: fc.constantFrom(0, 0, 1, -1, -2, 10_000, 2 ** 31 - 1, -(2 ** 31)),
   int64: fc.constantFrom(0, 1, -1, -2, -3, 2 ** 53, 2 ** 63, -(2 ** 63)),
   uuid: fc.constantFrom(NO_UUID, "f".repeat(32)),
-  string: fc.constantFrom("default", "default", "consumer", "", "a~1", "_cluster", "__proto__", "\0\n", "é".repeat(9_000)),
+  string: fc.constantFrom(
+    "default",
+    "default",
+    "consumer",
+    "",
+    "a~1",
+    "_cluster",
+    "__proto__",
+    "\0\n",
+    "é".repeat(9_000),
+  ),
   bytes: fc.oneof(fc.constantFrom(...BATCHES), fc.uint8Array()),
 };
 
@@ -96,7 +107,9 @@ test("no request causes an internal error", async (t) => {
     await Promise.race([client.nextFrame().catch(() => {}), waited]);
     client.close();
     assert.deepEqual(
-      lines.filter((line) => line["reason"] === "INTERNAL" || /unexpected|Failed/.test(line.message)),
+      lines.filter(
+        (line) => line["reason"] === "INTERNAL" || /unexpected|Failed/.test(line.message),
+      ),
       [],
     );
   });

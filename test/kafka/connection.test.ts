@@ -183,6 +183,8 @@ test("with TLS, a connection without ALPN is Kafka's or HTTP by its first byte",
   assert.equal((await fetchFrom(client, "default", 0)).records[0]?.value, value);
   client.close();
   const options = { ca, host: "127.0.0.1", port, path: "/livez", ALPNProtocols: [], agent: false };
-  const status = await new Promise((resolve) => get(options, (one) => resolve(one.resume().statusCode)));
+  const status = await new Promise((resolve) =>
+    get(options, (one) => resolve(one.resume().statusCode)),
+  );
   assert.equal(status, 200);
 });

@@ -89,7 +89,8 @@ test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
   await t.test("an invalid batch gets Kafka's code and the cause, and stores nothing", async () => {
     await create("strict", { compaction: true });
     await create("keyed", { partitions: 4 });
-    const keyed = (fields: object = {}, options = {}) => batchOf([{ key: "k", ...fields }], options);
+    const keyed = (fields: object = {}, options = {}) =>
+      batchOf([{ key: "k", ...fields }], options);
     const changed = (at: number, byte: number) => withChecksum(keyed().fill(byte, at, at + 1));
     const other = ((partitionOfKey(Buffer.from("k"), 4) ?? 0) + 1) % 4;
     const large = Array(9).fill({ key: "k", value: "x".repeat(1_000_000) });
@@ -125,7 +126,10 @@ test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
     const waiting = fetchFrom(await connect(), "wait", 0, { maxWaitMs: 60_000, minBytes: 500 });
     for (const value of ["a", "b".repeat(500)]) await produce(client, "wait", batchOf([value]));
     assert.deepEqual(valuesOf(await waiting), ["a", "b".repeat(500)]);
-    assert.deepEqual(valuesOf(await fetchFrom(client, "wait", 1, { partitionMaxBytes: 1 })).length, 1);
+    assert.deepEqual(
+      valuesOf(await fetchFrom(client, "wait", 1, { partitionMaxBytes: 1 })).length,
+      1,
+    );
     const orphan = fetchFrom(await connect(), "wait", 2, { maxWaitMs: 60_000 });
     await call("TopicService/TrimTopic", { topic: "wait", beforeOffset: 1 });
     for (const offset of [-1, 0, 3, 2 ** 62]) {
@@ -139,7 +143,8 @@ test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
   await t.test("partitions take turns in a response that is too small for all", async () => {
     await create("turns", { partitions: 3, partitioning: "PARTITIONING_CLIENT" });
     const partitions = [0, 1, 2].map((partition) => ({ partition, partitionMaxBytes: 9_999 }));
-    for (const { partition } of partitions) await produce(client, "turns", batchOf(["x"]), partition);
+    for (const { partition } of partitions)
+      await produce(client, "turns", batchOf(["x"]), partition);
     const served: number[] = [];
     for (const _ of partitions) {
       const request = { maxBytes: 100, topics: [{ topic: "turns", partitions }] };
@@ -163,16 +168,28 @@ test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
   await t.test("offsets are found by the producers' times, which need not rise", async () => {
     await create("times");
     assert.deepEqual(await offsetAt(client, "times", -3), [-1, -1]);
-    const timeAt = (at: number) => ({ 5: 9_000, 9_000: 5_000, 17_000: 7_000 })[at] ?? 1_000;
+    const timeAt = (at: number) => ({ 5: 9_000, 9000: 5_000, 17000: 7_000 })[at] ?? 1_000;
     // One batch may have more records than --batch-records-max.
     const records = Array.from({ length: 20_000 }, (_, at) => ({ timeMs: timeAt(at) }));
     assert.equal((await produce(client, "times", batchOf(records))).errorCode, 0);
     const find = (...times: number[]) =>
       Promise.all(times.map((time) => offsetAt(client, "times", time)));
-    assert.deepEqual(await find(0, 1_001, 9_001, -3), [[0, 1_000], [5, 9_000], [-1, -1], [5, 9_000]]);
+    assert.deepEqual(await find(0, 1_001, 9_001, -3), [
+      [0, 1_000],
+      [5, 9_000],
+      [-1, -1],
+      [5, 9_000],
+    ]);
     await call("TopicService/TrimTopic", { topic: "times", beforeOffset: 6 });
-    assert.deepEqual(await find(-3, 1_001, 5_001), [[17_000, 7_000], [9_000, 5_000], [17_000, 7_000]]);
+    assert.deepEqual(await find(-3, 1_001, 5_001), [
+      [17_000, 7_000],
+      [9_000, 5_000],
+      [17_000, 7_000],
+    ]);
     await produce(client, "times", batchOf([{ timeMs: 8_000 }]));
-    assert.deepEqual(await find(7_001, -2), [[20_000, 8_000], [6, -1]]);
+    assert.deepEqual(await find(7_001, -2), [
+      [20_000, 8_000],
+      [6, -1],
+    ]);
   });
 });

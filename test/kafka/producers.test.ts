@@ -11,10 +11,18 @@ import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
 
 /** Applies a batch through the format of entries. @returns its first offset, or why it is refused */
-function append(state: TopicState, fields: { sequence: number; [name: string]: unknown }, count = 2) {
+function append(
+  state: TopicState,
+  fields: { sequence: number; [name: string]: unknown },
+  count = 2,
+) {
   const kafkaProducer = { id: "p", epoch: 0, mayResume: false, ...fields };
   const records = spansOf(Array(count).fill(Uint8Array.of(0x12, 0)));
-  const conditions = { expectedNextOffset: undefined, producer: undefined, fencingToken: undefined };
+  const conditions = {
+    expectedNextOffset: undefined,
+    producer: undefined,
+    fencingToken: undefined,
+  };
   const entry = encodeEntry([{ kind: "append", ...conditions, kafkaProducer, records }], 1);
   const outcome = state.apply(decodeEntry(entry).commands[0] ?? assert.fail(), 1);
   if (outcome.kind === "refused") return outcome.reason;
@@ -60,7 +68,12 @@ test("Kafka's producers evict each other, but none of ours", () => {
 
 test("after a restore a producer may skip the batches that were lost, and none is acknowledged falsely", () => {
   const archived = new KafkaProducerTable();
-  const batch = (sequence: number, mayResume = false) => ({ id: "p", epoch: 0, sequence, mayResume });
+  const batch = (sequence: number, mayResume = false) => ({
+    id: "p",
+    epoch: 0,
+    sequence,
+    mayResume,
+  });
   const answer = (firstOffset: number) => ({ firstOffset, recordCount: 2, appendTimeUs: 1 });
   for (const sequence of [0, 2, 4]) archived.appended(batch(sequence), answer(sequence));
   const table = archived.restored(4);

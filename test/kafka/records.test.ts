@@ -134,7 +134,11 @@ function snappyOf(steps: readonly Step[], size: number): Buffer {
       const length = Math.min(left, 64);
       if (length >= 4 && length < 12 && distance < 2_048)
         out.push(1 | ((length - 4) << 2) | ((distance >> 8) << 5), distance & 255);
-      else out.push((2 + (distance & 1)) | ((length - 1) << 2), ...little(distance, 2 + 2 * (distance & 1)));
+      else
+        out.push(
+          (2 + (distance & 1)) | ((length - 1) << 2),
+          ...little(distance, 2 + 2 * (distance & 1)),
+        );
     }
   }
   return Buffer.from(out);
@@ -174,7 +178,10 @@ test("every codec gives the original bytes, and stops exactly at its limit", asy
       const expected = Buffer.concat(Array(copies).fill(text));
       const whole = await decompressor.decompress(codec, compressed, expected.length);
       assert.ok(expected.equals(whole ?? assert.fail(`${codec} exceeded its limit`)));
-      assert.equal(await decompressor.decompress(codec, compressed, expected.length - 1), undefined);
+      assert.equal(
+        await decompressor.decompress(codec, compressed, expected.length - 1),
+        undefined,
+      );
     }
   });
   await fc.assert(property, { numRuns: 40 });
@@ -182,7 +189,10 @@ test("every codec gives the original bytes, and stops exactly at its limit", asy
 
 test("gzip and zstd are bounded on the thread pool too", async () => {
   const large = Buffer.alloc(3 << 20, "abc");
-  for (const [codec, compress] of [[GZIP, gzipSync], [ZSTD, zstdCompressSync]] as const) {
+  for (const [codec, compress] of [
+    [GZIP, gzipSync],
+    [ZSTD, zstdCompressSync],
+  ] as const) {
     const decompress = (max: number) => new Decompressor().decompress(codec, compress(large), max);
     assert.ok(large.equals((await decompress(large.length)) ?? Buffer.alloc(0)));
     assert.equal(await decompress(1 << 20), undefined);
