@@ -1,8 +1,9 @@
+import { mayKnow } from "../access/caller.ts";
 import { KafkaError } from "../base/kafka-errors.ts";
 import { PARTITION_COUNT_MAX, partitionName } from "../base/partitions.ts";
 import { isTopicName } from "../base/topic-names.ts";
 import type { TopicRequest } from "../service/operation.ts";
-import type { Service } from "../service/service.ts";
+import type { KafkaCall } from "./call.ts";
 import { NO_UUID } from "./wire/schema.ts";
 
 /* Translates between Kafka's identifiers and ours (ADR 57). */
@@ -25,28 +26,37 @@ export function kafkaClusterId(clusterId: string): string {
 
 /**
  * The name of a topic, with its ID if this server knows it. A name that does not exist is not refused here, so that the
- * caller is authorized before it learns that.
- * @throws UNKNOWN_TOPIC_ID, and UNKNOWN_TOPIC_OR_PARTITION for a name that no topic can have
+ * caller is authorized before it learns that. IDs are easy to guess, so that of a topic on which the caller has no grant
+ * counts as unknown.
+ * @throws UNKNOWN_TOPIC_ID or the refusal of the call for an ID, and UNKNOWN_TOPIC_OR_PARTITION for a name that no topic can have
  */
-export function resolveTopic(service: Service, { name, topicId = NO_UUID }: TopicReference) {
+export function resolveTopic(
+  { caller, refusal, service }: KafkaCall,
+  { name, topicId = NO_UUID }: TopicReference,
+) {
   if (topicId === NO_UUID) {
     if (name !== null && isTopicName(name)) return service.findTopic(name) ?? { name };
     const message = "Cannot use the topic: its name is not valid";
     throw new KafkaError("UNKNOWN_TOPIC_OR_PARTITION", "TOPIC_NAME_INVALID", message);
   }
+  if (refusal !== undefined) throw refusal;
   const id = Number.parseInt(topicId.slice(16), 16);
   const topic = uuidOf(service.clusterId, id) === topicId ? service.findTopic(id) : undefined;
-  if (topic !== undefined) return topic;
-  throw new KafkaError("UNKNOWN_TOPIC_ID", "TOPIC_NOT_FOUND", "No topic has this ID");
+  if (topic !== undefined && (caller === undefined || mayKnow(caller, topic.name))) return topic;
+  throw unknownTopicId();
+}
+
+export function unknownTopicId(): KafkaError {
+  return new KafkaError("UNKNOWN_TOPIC_ID", "TOPIC_NOT_FOUND", "No topic has this ID");
 }
 
 /** The address of a partition in the service's requests. @throws as {@link resolveTopic} */
 export function resolvePartition(
-  service: Service,
+  call: KafkaCall,
   reference: TopicReference,
   index: number,
 ): Required<Pick<TopicRequest, "topic" | "topicId">> {
-  const found = resolveTopic(service, reference);
+  const found = resolveTopic(call, reference);
   const { id: topicId, partitionCount } = "id" in found ? found : { id: 0, partitionCount: 1 };
   if (index === 0 && partitionCount === 1) return { topic: found.name, topicId };
   const isValid = index >= 0 && index < partitionCount;

@@ -2,12 +2,16 @@ import { onAbort } from "../base/abortable.ts";
 import type { Random } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
 import type { Reason } from "../base/reasons.ts";
+import type { RemoteTopics } from "../service/remote-topics.ts";
+import { configApis } from "./apis/configs.ts";
 import { coordinatorApis } from "./apis/coordinator.ts";
 import { fetchApis } from "./apis/fetch.ts";
 import { listOffsetsApis } from "./apis/list-offsets.ts";
 import { metadataApis } from "./apis/metadata.ts";
 import { produceApis } from "./apis/produce.ts";
+import { refusedApis } from "./apis/refused.ts";
 import { saslApis } from "./apis/sasl.ts";
+import { topicApis } from "./apis/topics.ts";
 import { withApiVersions } from "./apis/versions.ts";
 import type { KafkaContext } from "./call.ts";
 import { type ConnectionHost, KafkaConnection } from "./connection.ts";
@@ -21,6 +25,9 @@ const UNLOGGED_REASONS: ReadonlySet<Reason> = new Set(["CANCELED", "DRAINING", "
 
 export interface KafkaServerOptions extends KafkaContext {
   readonly random: Random;
+  readonly remoteTopics: RemoteTopics;
+  /** The partitions of a topic that is created on first use. Default: 0, with which none is created. */
+  readonly autoCreatePartitions?: number;
 }
 
 /** The front end for Kafka's protocol (ADR 59). The server loads it when the first Kafka client connects. */
@@ -31,9 +38,13 @@ export class KafkaServer {
 
   constructor(options: KafkaServerOptions) {
     const { random, server } = options;
+    const admin = { autoCreatePartitions: 0, ...options };
     const apis = withApiVersions([
       ...saslApis(),
-      ...metadataApis(),
+      ...metadataApis(admin),
+      ...topicApis(admin),
+      ...configApis(admin),
+      ...refusedApis(),
       ...produceApis(server, random),
       ...fetchApis(),
       ...listOffsetsApis(),

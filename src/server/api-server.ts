@@ -23,6 +23,7 @@ import { ErrorMap } from "../rpc/calls/error-map.ts";
 import { answerUnknownMethod, ORIGIN } from "../rpc/connect/connect-server.ts";
 import { ForwardingClient } from "../rpc/forward/forwarding-client.ts";
 import { GrpcRemoteLog } from "../rpc/forward/grpc-remote-log.ts";
+import { GrpcRemoteTopics } from "../rpc/forward/grpc-remote-topics.ts";
 import { logService, proglogRsService } from "../rpc/log/log-service.ts";
 import type { Method, ServedService } from "../rpc/method.ts";
 import { MethodServer } from "../rpc/method-server.ts";
@@ -83,7 +84,7 @@ export interface ApiServerOptions {
     readonly random: Random;
   };
   /** For Kafka's protocol; absent: it is not served. */
-  readonly kafka?: { readonly random: Random } | undefined;
+  readonly kafka?: { readonly random: Random; readonly autoCreatePartitions?: number } | undefined;
   /** Prints the page `/metrics`; absent: there is no such page. */
   readonly metrics?: () => Promise<string>;
   /** The same for the port for probes, whose callers have no credentials. */
@@ -155,11 +156,13 @@ export class ApiServer {
     const { kafka } = options;
     if (kafka === undefined) return;
     const { admission, context: server } = this.#calls;
+    const remoteTopics = new GrpcRemoteTopics(forwarding);
     // Servers that no Kafka client connects to never load the front end.
     let loaded: Promise<KafkaServer> | undefined;
     this.onKafka = (socket) => {
       loaded ??= import("../kafka/kafka-server.ts").then(
-        ({ KafkaServer }) => new KafkaServer({ ...kafka, admission, server, service, stats }),
+        ({ KafkaServer }) =>
+          new KafkaServer({ ...kafka, admission, remoteTopics, server, service, stats }),
       );
       loaded
         .then((frontEnd) => frontEnd.serve(socket))

@@ -169,7 +169,9 @@ export class Server {
       clientTls,
       access: { control: this.#access.control, trust: this.#access.trust, random: this.#random },
       peers: this.#network.server,
-      kafka: settings.kafka ? { random: this.#random } : undefined,
+      kafka: settings.kafka
+        ? { random: this.#random, autoCreatePartitions: settings["kafka-auto-create-partitions"] }
+        : undefined,
       buffers: this.#buffers,
       state: this.#state,
       version: versionInfo().version,

@@ -108,6 +108,15 @@ const SETTINGS = {
     "Address that Kafka's clients use to reach this server.",
     "Set it if they connect through a mapped port, a tunnel or a load balancer. Each server needs its own. Defaults to `--advertise`.",
   ]),
+  "kafka-auto-create-partitions": setting(
+    "Kafka",
+    integer({ min: 0, max: TOPIC_SETTINGS.partitions.max }),
+    0,
+    [
+      "Create a missing topic with this many partitions when a Kafka client first uses it.",
+      "0 creates none. The client must allow it, and needs the `manage` permission. It is also the default of Kafka's CreateTopics, which is otherwise 1.",
+    ],
+  ),
 
   "probe-listen": setting("Security", OPTIONAL_HOST_PORT, undefined, [
     "Additional address, without TLS, that serves only the `/livez` and `/readyz` health checks.",

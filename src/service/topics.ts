@@ -14,7 +14,7 @@ import {
   withUse,
 } from "./operation.ts";
 
-interface CreateRequest extends TopicRequest {
+export interface CreateRequest extends TopicRequest {
   readonly settings: TopicSettings;
 }
 
@@ -71,7 +71,7 @@ export const LIST_TOPICS = operation(
   },
 );
 
-interface UpdateRequest extends TopicRequest {
+export interface UpdateRequest extends TopicRequest {
   readonly changes: TopicSettings;
   /** The settings that return to their defaults. */
   readonly cleared: readonly TopicSettingName[];

@@ -1,3 +1,4 @@
+import type { EffectiveSettings } from "../../topics/settings.ts";
 import type { CommittedOffsets } from "./committed-offsets.ts";
 
 export interface KafkaBroker {
@@ -26,12 +27,26 @@ export interface KafkaPartition {
   readonly offline: readonly number[];
 }
 
+/** A partition whose replicas are being moved, by broker IDs. */
+export interface KafkaReassignment {
+  readonly partitionIndex: number;
+  /** Includes those that are added and removed. */
+  readonly replicas: readonly number[];
+  /** Those that do not vote yet. Only a server that has a replica knows them. */
+  readonly addingReplicas: readonly number[];
+  readonly removingReplicas: readonly number[];
+}
+
 /** The cluster in the terms of Kafka's protocol, as this server knows it. `kafka-view.ts` implements it. */
 export interface KafkaCluster {
   readonly self: KafkaBroker;
   readonly offsets: CommittedOffsets;
   /** The broker that leads the catalogue; undefined if none that is up is known to. */
   readonly controllerId: number | undefined;
+  readonly topicSettings: {
+    readonly topicDefaults: EffectiveSettings;
+    readonly topicCountMax: number;
+  };
   /** The servers that are not known to be down. */
   brokers(): readonly KafkaBroker[];
   /** Finds a topic by its name or its ID, but not by those of a partition. */
@@ -39,4 +54,5 @@ export interface KafkaCluster {
   topicNames(isShown: (name: string) => boolean): readonly string[];
   /** The partitions of a topic, in order. */
   partitions(topic: string): Promise<readonly KafkaPartition[]>;
+  reassignments(topic: string): readonly KafkaReassignment[];
 }

@@ -2,7 +2,13 @@ import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import type { Member } from "../../metadata/members.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
-import type { KafkaBroker, KafkaCluster, KafkaPartition, KafkaTopic } from "./kafka-cluster.ts";
+import type {
+  KafkaBroker,
+  KafkaCluster,
+  KafkaPartition,
+  KafkaReassignment,
+  KafkaTopic,
+} from "./kafka-cluster.ts";
 import { PartitionLeaders } from "./partition-leaders.ts";
 import { PartitionOffsets } from "./partition-offsets.ts";
 
@@ -57,19 +63,43 @@ export class KafkaView implements KafkaCluster {
     return entries.map((entry) => this.#describe(entry));
   }
 
-  #describe(entry: CatalogueEntry): KafkaPartition {
+  get topicSettings(): KafkaCluster["topicSettings"] {
+    return this.#node.settings;
+  }
+
+  reassignments(topic: string): readonly KafkaReassignment[] {
+    const entries = this.#node.catalogue.state.partitionsOf(topic);
+    return entries.flatMap(({ id, leaving, replicas }, partitionIndex) => {
+      const raft = this.#node.replicas.topic(id)?.partition?.raft;
+      const voters = raft !== undefined && raft.appliedIndex > 0 ? raft.conf.voters : undefined;
+      const adding = replicas.filter(
+        ({ replicaId, role }) => role === "voter" && voters?.includes(replicaId) === false,
+      );
+      if (adding.length + leaving.length === 0) return [];
+      return {
+        partitionIndex,
+        replicas: [...new Set(this.#idsOf([...replicas, ...leaving]))],
+        addingReplicas: this.#idsOf(adding),
+        removingReplicas: this.#idsOf(leaving),
+      };
+    });
+  }
+
+  #idsOf(places: CatalogueEntry["replicas"]): number[] {
     const { state } = this.#node.catalogue;
-    const idsOf = (places: CatalogueEntry["replicas"]) =>
-      places.flatMap(({ nodeId }) => state.member(nodeId)?.clusterReplicaId ?? []);
+    return places.flatMap(({ nodeId }) => state.member(nodeId)?.clusterReplicaId ?? []);
+  }
+
+  #describe(entry: CatalogueEntry): KafkaPartition {
     const leader = this.#leaders.of(entry);
     // Clients expect the leader among the replicas, also while it is being replaced.
     const places = [...entry.replicas, ...entry.leaving.filter(({ nodeId }) => nodeId === leader)];
     const up = places.filter(({ nodeId }) => this.#isUp(nodeId));
     return {
       leaderId: this.#idIfUp(leader),
-      replicas: [...new Set(idsOf(places))],
-      inSync: [...new Set(idsOf(up.filter(({ role }) => role === "voter")))],
-      offline: idsOf(places.filter((place) => !up.includes(place))),
+      replicas: [...new Set(this.#idsOf(places))],
+      inSync: [...new Set(this.#idsOf(up.filter(({ role }) => role === "voter")))],
+      offline: this.#idsOf(places.filter((place) => !up.includes(place))),
     };
   }
 

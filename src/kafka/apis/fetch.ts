@@ -132,7 +132,7 @@ class Fetch {
     source.stopWaiting = undefined;
     source.isWoken = false;
     try {
-      const { topic, topicId } = resolvePartition(call.service, source.topic, source.index);
+      const { topic, topicId } = resolvePartition(call, source.topic, source.index);
       const request = { topic, topicId, offset: source.offset, bytesMax, measure: measureBatch };
       source.last = await call.run(FETCH_PARTITION, request);
       if (bytesMax > 0) this.#add(source, source.last);

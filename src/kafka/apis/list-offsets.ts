@@ -42,7 +42,7 @@ async function findOffset(topic: { name: string }, index: number, time: number, 
     const query = time >= 0 ? { timeMs: time } : SPECIAL_QUERIES.get(time);
     if (query === undefined)
       throw new KafkaError("UNSUPPORTED_VERSION", "FIELD_INVALID", `Unknown timestamp ${time}`);
-    const address = resolvePartition(call.service, topic, index);
+    const address = resolvePartition(call, topic, index);
     const found = await call.run(FIND_KAFKA_OFFSET, { ...address, query });
     return { offset: found?.offset ?? -1, timestamp: found?.timeMs ?? -1 };
   } catch (thrown) {

@@ -7,6 +7,8 @@ import {
   type TopicMetadata,
 } from "../../service/kafka/metadata.ts";
 import { kafkaClusterId, resolveTopic, type TopicReference, uuidOf } from "../addressing.ts";
+import { createTopic, withDefaults } from "../admin/creation.ts";
+import { type AdminOptions, serveItems } from "../admin/items.ts";
 import { type Api, api } from "../api.ts";
 import { brokerFields } from "../brokers.ts";
 import type { KafkaCall } from "../call.ts";
@@ -31,6 +33,11 @@ const TOPIC_CODES: ErrorCodes = {
   otherwise: "LEADER_NOT_AVAILABLE",
 };
 
+const CREATION_CODES: ErrorCodes = {
+  ...TOPIC_CODES,
+  byReason: { ...TOPIC_CODES.byReason, TOPIC_LIMIT: "UNKNOWN_TOPIC_OR_PARTITION" },
+};
+
 const CLUSTER_CODES: ErrorCodes = {
   byReason: denialsAs("CLUSTER_AUTHORIZATION_FAILED"),
   otherwise: "REQUEST_TIMED_OUT",
@@ -38,13 +45,17 @@ const CLUSTER_CODES: ErrorCodes = {
 
 const BROKER_ENDPOINTS = 1;
 
-export function metadataApis(): Api[] {
-  return [api(METADATA, serveMetadata), api(DESCRIBE_CLUSTER, describeCluster)];
+export function metadataApis(options: AdminOptions): Api[] {
+  return [
+    api(METADATA, (request, call) => serveMetadata(request, call, options)),
+    api(DESCRIBE_CLUSTER, describeCluster),
+  ];
 }
 
 async function serveMetadata(
   request: MetadataRequest,
   call: KafkaCall,
+  options: AdminOptions,
 ): Promise<Init<MetadataResponse>> {
   const isAll = request.topics === null || (call.version === 0 && request.topics.length === 0);
   const references = request.topics ?? [];
@@ -56,12 +67,20 @@ async function serveMetadata(
     if (found === null) unknownIds.add(topicId);
     else names.add(found);
   }
-  const described = await call.run(DESCRIBE_TOPICS, { names: isAll ? undefined : [...names] });
-  const cluster = await call.run(DESCRIBE_BROKERS, undefined);
+  const describe = () => call.run(DESCRIBE_TOPICS, { names: isAll ? undefined : [...names] });
   const byName = new Set(references.map(({ name, topicId }) => topicId === NO_UUID && name));
+  let described = await describe();
+  const mayCreate = request.allowAutoTopicCreation && options.autoCreatePartitions > 0;
+  const missing = described.filter(
+    (one) =>
+      mayCreate && "error" in one && one.error.reason === "TOPIC_NOT_FOUND" && byName.has(one.name),
+  );
+  const refusals = await createOnFirstUse(missing, call, options);
+  if (missing.length > 0) described = await describe();
+  const cluster = await call.run(DESCRIBE_BROKERS, undefined);
   const topics = described.map((topic): TopicFields => {
     if (!("error" in topic)) return topicFields(topic, cluster.clusterId);
-    const { errorCode } = errorFields(topic.error, TOPIC_CODES);
+    const errorCode = refusals.get(topic.name) ?? errorFields(topic.error, TOPIC_CODES).errorCode;
     if (byName.has(topic.name)) return { name: topic.name, errorCode };
     // A caller that has only guessed the ID of a topic must not learn its name.
     const id = call.service.findTopic(topic.name)?.id ?? 0;
@@ -72,9 +91,22 @@ async function serveMetadata(
   return { ...clusterFields(cluster, call), topics };
 }
 
-function nameOfUuid(topicId: string, { service }: KafkaCall): string | null {
+/** @returns the error codes of the topics that were not created */
+async function createOnFirstUse(
+  topics: readonly { readonly name: string }[],
+  call: KafkaCall,
+  options: AdminOptions,
+): Promise<ReadonlyMap<string, number | undefined>> {
+  const results = await serveItems(call, topics, CREATION_CODES, async ({ name }) => {
+    await createTopic(call, withDefaults(name), options);
+    return { errorCode: undefined };
+  });
+  return new Map(results.map(({ errorCode, name }) => [name, errorCode]));
+}
+
+function nameOfUuid(topicId: string, call: KafkaCall): string | null {
   try {
-    return resolveTopic(service, { name: null, topicId }).name;
+    return resolveTopic(call, { name: null, topicId }).name;
   } catch (thrown) {
     if (thrown instanceof KafkaError) return null;
     throw thrown;

@@ -137,7 +137,7 @@ class Produce {
   async #begin(topic: TopicReference, index: number, bytes: Uint8Array | null): Promise<void> {
     const call = this.#call;
     this.#checkRequest();
-    const address = resolvePartition(call.service, topic, index);
+    const address = resolvePartition(call, topic, index);
     const batch = readBatch(bytes);
     const attempt = batch.producer && this.#shared.firstBatches.begin(address, batch.producer);
     try {

@@ -204,7 +204,7 @@ function toTopicFields({ topic, topicId = 0 }: TopicRequest) {
   return { topic, topicId: BigInt(topicId) };
 }
 
-function toConsistencyField({ consistency }: ConsistentRead): ReadConsistency {
+export function toConsistencyField({ consistency }: ConsistentRead): ReadConsistency {
   if (consistency === undefined) return ReadConsistency.UNSPECIFIED;
   return consistency === "leader" ? ReadConsistency.LINEARIZABLE : ReadConsistency.COMMITTED;
 }

@@ -217,7 +217,7 @@ const AGES = [
 ] as const satisfies (readonly [TopicSettingName, keyof TopicSettingsMessage])[];
 
 /** Settings of a request. Ranges are checked later. @throws SETTING_INVALID */
-function toSettings(message: TopicSettingsMessage | undefined): TopicSettings {
+export function toSettings(message: TopicSettingsMessage | undefined): TopicSettings {
   const settings: { -readonly [N in TopicSettingName]?: number } = {};
   if (message === undefined) return settings;
   const { compaction, partitioning, retentionBytes, stampWriter } = message;
@@ -243,7 +243,9 @@ function toSettings(message: TopicSettingsMessage | undefined): TopicSettings {
   return settings;
 }
 
-function toSettingsMessage(settings: TopicSettings): MessageInitShape<typeof TopicSettingsSchema> {
+export function toSettingsMessage(
+  settings: TopicSettings,
+): MessageInitShape<typeof TopicSettingsSchema> {
   const { retentionBytes, compaction, partitioning, stampWriter, ...rest } = settings;
   const message: MessageInitShape<typeof TopicSettingsSchema> = {
     ...rest,
@@ -260,6 +262,12 @@ function toSettingsMessage(settings: TopicSettings): MessageInitShape<typeof Top
     if (ageMs !== undefined) message[field] = toDuration(ageMs);
   }
   return message;
+}
+
+/** The inverse of {@link toChanges}. */
+export function toUpdateMask(changes: TopicSettings, cleared: readonly TopicSettingName[]) {
+  const names = namesOf(FIELDS).filter((name) => name in changes || cleared.includes(name));
+  return { paths: names.map((name) => FIELDS[name]) };
 }
 
 function toTopicMessage(info: TopicInfo) {

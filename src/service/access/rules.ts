@@ -177,6 +177,20 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "kafka/Produce": APPEND,
   "kafka/Fetch": READ,
   "kafka/ListOffsets": READ,
+  "kafka/CreateTopics": MANAGE,
+  "kafka/DeleteTopics": MANAGE,
+  "kafka/DeleteRecords": MANAGE,
+  "kafka/AlterConfigs": MANAGE,
+  "kafka/IncrementalAlterConfigs": MANAGE,
+  "kafka/DescribeConfigs": SIGHT,
+  // The items of DescribeConfigs that name a broker. They show the defaults of topics, as ListTopics does.
+  "kafka/DescribeBrokerConfigs": SOME_SIGHT,
+  "kafka/ListPartitionReassignments": SOME_SIGHT,
+  // Always refused.
+  "kafka/CreatePartitions": IDENTITY,
+  "kafka/DescribeAcls": IDENTITY,
+  "kafka/CreateAcls": IDENTITY,
+  "kafka/DeleteAcls": IDENTITY,
 
   "log.v1.Log/Produce": APPEND,
   "log.v1.Log/Consume": READ,

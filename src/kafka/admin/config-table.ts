@@ -1,0 +1,207 @@
+import { isOnlyCompacted, type TopicEnvironment } from "../../service/kafka/topics.ts";
+import {
+  type EffectiveSettings,
+  TOPIC_SETTINGS,
+  type TopicSettingName,
+} from "../../topics/settings.ts";
+
+/* Kafka's topic settings ("configs"), and what each of them means here. docs/reference/kafka-settings.md explains it. */
+
+export type ConfigType = "boolean" | "string" | "int" | "long" | "double" | "list";
+
+/** The topic that a config belongs to. */
+export interface ConfigScope {
+  readonly settings: EffectiveSettings;
+  readonly environment: TopicEnvironment;
+}
+
+export interface Config {
+  readonly type: ConfigType;
+  /** The lowest number that is valid. Default: 0. */
+  readonly min?: number;
+  /** The only words that are valid. */
+  readonly words?: readonly string[];
+  /** Our setting that stores the value. Without one, a value that is accepted has no effect. */
+  readonly stored?: { readonly as: TopicSettingName; convert(value: string): number };
+  /** Says why a valid value cannot be honoured, or returns undefined if it can. */
+  readonly refuse?: (value: string, scope: ConfigScope) => string | undefined;
+  /** The value that applies. Without this, DescribeConfigs omits the config. */
+  readonly show?: (scope: ConfigScope) => string;
+  /** The broker's config that is the default of this one. */
+  readonly brokerName?: string;
+}
+
+/** Kafka's way to say "no limit". */
+const LONG_MAX = "9223372036854775807";
+
+const { maxRecordBytes: RECORD_BYTES, retentionAgeMs: AGE } = TOPIC_SETTINGS;
+
+export const CLEANUP_POLICY = "cleanup.policy";
+
+/** The items of a config of the type `list`. */
+export function itemsOf(value: string): string[] {
+  return value.trim() === "" ? [] : value.split(",").map((item) => item.trim());
+}
+
+export function cleanupPolicyOf(settings: EffectiveSettings): string {
+  if (settings.compaction === 0) return "delete";
+  return isOnlyCompacted(settings) ? "compact" : "compact,delete";
+}
+
+/** A number that is stored in one of our settings, which may have a smaller range. */
+function clamped(type: ConfigType, as: TopicSettingName, brokerName: string): Config {
+  const rule = TOPIC_SETTINGS[as];
+  const convert = (text: string) => {
+    const value = Number(text);
+    return value === 0 && "orZero" in rule ? 0 : Math.min(Math.max(value, rule.min), rule.max);
+  };
+  return { type, brokerName, stored: { as, convert }, show: ({ settings }) => `${settings[as]}` };
+}
+
+/** A limit that our 0 switches off. So Kafka's 0 becomes the lowest limit that we have. @param off Kafka's value for none */
+function limit(as: TopicSettingName, off: string, brokerName: string): Config {
+  const { min, max } = TOPIC_SETTINGS[as];
+  const convert = (text: string) => {
+    const value = Number(text);
+    return value < 0 || value > max ? 0 : Math.max(value, min, 1);
+  };
+  return {
+    type: "long",
+    min: off === LONG_MAX ? 1 : -1,
+    brokerName,
+    stored: { as, convert },
+    show: ({ settings }) => (settings[as] === 0 ? off : `${settings[as]}`),
+  };
+}
+
+/** A config of which only one value can be honoured. */
+function fixed(type: ConfigType, only: string, why: string): Config {
+  return { type, refuse: (value) => (value === only ? undefined : why), show: () => only };
+}
+
+const ANY_TIMESTAMP: Config = {
+  type: "long",
+  refuse: (value) => (Number(value) > AGE.max ? undefined : "proglog does not limit timestamps"),
+};
+
+function majorityOf(voterCount: number): number {
+  return Math.floor(voterCount / 2) + 1;
+}
+
+const MIN_IN_SYNC: Config = {
+  type: "int",
+  min: 1,
+  brokerName: "min.insync.replicas",
+  refuse(value, { environment, settings: { replicationFactor } }) {
+    const [now, eventually] = environment.voterCounts(replicationFactor);
+    // As in Kafka, a value above the number of replicas means all of them.
+    const demands = [
+      { voters: now, copies: Math.min(Number(value), now) },
+      { voters: eventually, copies: Math.min(Number(value), replicationFactor) },
+    ];
+    const unmet = demands.find(({ copies, voters }) => copies > majorityOf(voters));
+    if (unmet === undefined) return undefined;
+    return `a write is acknowledged when a majority of the voting replicas has synced it, which is ${majorityOf(unmet.voters)} of ${unmet.voters}`;
+  },
+  show: ({ environment, settings }) =>
+    `${majorityOf(environment.voterCounts(settings.replicationFactor)[0])}`,
+};
+
+export const CONFIGS: ReadonlyMap<string, Config> = new Map(
+  Object.entries<Config>({
+    // Stored in our settings. `config-changes.ts` has the rules that involve several of them.
+    [CLEANUP_POLICY]: {
+      type: "list",
+      words: ["compact", "delete"],
+      brokerName: "log.cleanup.policy",
+      stored: { as: "compaction", convert: (value) => Number(itemsOf(value).includes("compact")) },
+      show: ({ settings }) => cleanupPolicyOf(settings),
+    },
+    "retention.ms": limit("retentionAgeMs", "-1", "log.retention.ms"),
+    "retention.bytes": limit("retentionBytes", "-1", "log.retention.bytes"),
+    "min.compaction.lag.ms": clamped(
+      "long",
+      "compactionMinLagMs",
+      "log.cleaner.min.compaction.lag.ms",
+    ),
+    "max.compaction.lag.ms": limit(
+      "compactionMaxLagMs",
+      LONG_MAX,
+      "log.cleaner.max.compaction.lag.ms",
+    ),
+    "delete.retention.ms": clamped(
+      "long",
+      "deletionRetentionMs",
+      "log.cleaner.delete.retention.ms",
+    ),
+    "segment.bytes": { ...clamped("int", "maxSegmentBytes", "log.segment.bytes"), min: 1 },
+    "max.message.bytes": {
+      ...clamped("int", "maxRecordBytes", "message.max.bytes"),
+      refuse: (value) =>
+        Number(value) >= RECORD_BYTES.min && Number(value) <= RECORD_BYTES.max
+          ? undefined
+          : `must be ${RECORD_BYTES.min} to ${RECORD_BYTES.max}`,
+    },
+
+    // Accepted only with the values that describe what the server does anyway.
+    "min.insync.replicas": MIN_IN_SYNC,
+    "unclean.leader.election.enable": {
+      ...fixed(
+        "boolean",
+        "false",
+        "a replica that lacks acknowledged records never becomes the leader",
+      ),
+      brokerName: "unclean.leader.election.enable",
+    },
+    "message.timestamp.type": {
+      ...fixed("string", "CreateTime", "only CreateTime is supported"),
+      brokerName: "log.message.timestamp.type",
+    },
+    "message.timestamp.before.max.ms": { ...ANY_TIMESTAMP, show: () => LONG_MAX },
+    "message.timestamp.after.max.ms": { ...ANY_TIMESTAMP, show: () => LONG_MAX },
+    "message.timestamp.difference.max.ms": ANY_TIMESTAMP,
+    "max.decompressed.message.bytes": {
+      type: "int",
+      refuse: (value, { settings }) =>
+        Number(value) >= settings.maxRecordBytes
+          ? undefined
+          : "set max.message.bytes instead, which limits each record after decompression",
+    },
+    "remote.storage.enable": fixed("boolean", "false", "proglog has no tiered storage"),
+    "errors.deadletterqueue.group.enable": fixed(
+      "boolean",
+      "false",
+      "proglog does not support share groups",
+    ),
+
+    // These tune Kafka's files, or features that are refused above. No value changes what is kept or guaranteed.
+    "compression.type": {
+      type: "string",
+      words: ["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"],
+      brokerName: "compression.type",
+      show: () => "uncompressed",
+    },
+    "compression.gzip.level": { type: "int", min: -1 },
+    "compression.lz4.level": { type: "int" },
+    "compression.zstd.level": { type: "int", min: -131_072 },
+    "file.delete.delay.ms": { type: "long" },
+    "flush.messages": { type: "long", brokerName: "log.flush.interval.messages", show: () => "1" },
+    "flush.ms": { type: "long" },
+    "follower.replication.throttled.replicas": { type: "list" },
+    "index.interval.bytes": { type: "int" },
+    "leader.replication.throttled.replicas": { type: "list" },
+    "local.retention.bytes": { type: "long", min: -2 },
+    "local.retention.ms": { type: "long", min: -2 },
+    "message.downconversion.enable": { type: "boolean" },
+    "message.format.version": { type: "string" },
+    "min.cleanable.dirty.ratio": { type: "double" },
+    preallocate: { type: "boolean" },
+    "remote.copy.lag.bytes": { type: "long", min: -1 },
+    "remote.copy.lag.ms": { type: "long", min: -1 },
+    "remote.log.copy.disable": { type: "boolean" },
+    "remote.log.delete.on.disable": { type: "boolean" },
+    "segment.index.bytes": { type: "int" },
+    "segment.jitter.ms": { type: "long" },
+    "segment.ms": { type: "long", min: 1 },
+  }),
+);

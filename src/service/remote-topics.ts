@@ -1,0 +1,12 @@
+import type { TopicInfo } from "../topics/topics.ts";
+import type { ConsistentRead, TopicRequest } from "./operation.ts";
+import type { Attempt } from "./service.ts";
+import type { CreateRequest, UpdateRequest } from "./topics.ts";
+
+/** As `RemoteLog`, for the operations that administer topics. */
+export interface RemoteTopics {
+  create(attempt: Attempt, request: CreateRequest): Promise<TopicInfo>;
+  get(attempt: Attempt, request: ConsistentRead): Promise<TopicInfo>;
+  update(attempt: Attempt, request: UpdateRequest): Promise<TopicInfo>;
+  delete(attempt: Attempt, request: TopicRequest): Promise<void>;
+}
