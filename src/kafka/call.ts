@@ -1,3 +1,4 @@
+import type { Allocate, BufferPool } from "../base/buffer-pool.ts";
 import { type ProglogError, withOutcome } from "../base/errors.ts";
 import type { Admission } from "../service/admission/admission.ts";
 import { type Channel, RequestContext, type ServerContext } from "../service/context.ts";
@@ -6,12 +7,13 @@ import type { Origin } from "../service/origin.ts";
 import { silentError } from "../service/request-errors.ts";
 import { type Forward, neverForward, type Service, type Span } from "../service/service.ts";
 import type { CallStats } from "../service/stats.ts";
+import { BorrowedBuffers } from "./borrowed-buffers.ts";
 import { type ErrorCodes, type ErrorFields, errorFields } from "./errors.ts";
 import type { KafkaSocket, SocketInput } from "./socket.ts";
 
 /** The objects that all Kafka requests of a server share. */
 export interface KafkaContext {
-  readonly server: ServerContext;
+  readonly server: ServerContext & { readonly buffers: BufferPool };
   readonly admission: Admission;
   readonly service: Service;
   readonly stats: CallStats;
@@ -79,6 +81,8 @@ export class KafkaCall extends RequestContext {
   heldBytes = 0;
   /** The request has passed its records to their topics, so that a later one cannot overtake it. */
   onOrdered = (): void => {};
+  /** Released when the response has been sent. */
+  responseBuffers: BorrowedBuffers | undefined;
   readonly #shared: KafkaContext;
   readonly #channel: CallChannel;
   #isReading = false;
@@ -101,6 +105,10 @@ export class KafkaCall extends RequestContext {
     return this.#shared.service;
   }
 
+  borrowBuffers(): BorrowedBuffers {
+    return new BorrowedBuffers(this.#shared.server.buffers);
+  }
+
   /** Resolves when the admission has decided. A call that it has not admitted has a `refusal`. */
   async enter(): Promise<void> {
     this.#shared.admission.enter(this);
@@ -108,7 +116,7 @@ export class KafkaCall extends RequestContext {
   }
 
   /** Reads the request's body within the memory budgets. Undefined if the connection has ended, or was closed for it. */
-  async readBody(input: SocketInput, size: number): Promise<Buffer | undefined> {
+  async readBody(input: SocketInput, size: number, allocate?: Allocate) {
     this.#isReading = true;
     const reservation = this.reserveBody(size);
     if (reservation?.isGranted === false) {
@@ -117,11 +125,12 @@ export class KafkaCall extends RequestContext {
         this.whenOver(this.whenAborted(resolve));
       });
     }
-    const body = await input.read(size, (bytes) => {
+    const onProgress = (bytes: number) => {
       const error = this.hold(bytes);
       if (error !== undefined) this.abort(error);
       else if (this.heldBytes < size) this.awaitBody();
-    });
+    };
+    const body = await input.read(size, onProgress, allocate);
     this.#isReading = false;
     this.leaveBody();
     reservation?.arrived();

@@ -126,7 +126,9 @@ export class KafkaConnection implements Session {
 
     const call = await this.#admit(api.spec.name, size, api.isPipelined);
     call.version = version;
-    const body = await call.readBody(this.#input, size - API_BYTES);
+    // A pipelined request no longer needs its body when it has called `onOrdered`.
+    const bodyBuffers = api.isPipelined && call.borrowBuffers();
+    const body = await call.readBody(this.#input, size - API_BYTES, bodyBuffers?.allocate);
     if (body === undefined) {
       call.close(false);
       return false;
@@ -137,6 +139,7 @@ export class KafkaConnection implements Session {
     this.#inFlight.add(call);
     this.#answered = this.#answered.then(async () => this.#answer(call, await response));
     await (api.isPipelined ? ordered.promise : this.#answered);
+    bodyBuffers?.release();
     return true;
   }
 
@@ -241,7 +244,10 @@ export class KafkaConnection implements Session {
     if (frame === undefined) this.#endResponses();
     else if (this.#closed.reason === undefined) {
       let isDrained = true;
-      for (const part of frame) isDrained = this.socket.write(part);
+      for (const [at, part] of frame.entries()) {
+        const onSent = at === frame.length - 1 ? call.responseBuffers?.release : undefined;
+        isDrained = this.socket.write(part, onSent);
+      }
       this.#activeMs = this.#host.server.clock.monotonicMs();
       if (!isDrained) {
         call.share?.wait();

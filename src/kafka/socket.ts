@@ -1,3 +1,4 @@
+import type { Allocate } from "../base/buffer-pool.ts";
 import { KIB } from "../base/units.ts";
 import { Wakeup } from "../base/wakeup.ts";
 import type { Connection } from "../service/origin.ts";
@@ -10,8 +11,11 @@ export interface KafkaSocket extends Connection {
   on(event: "close" | "drain", listener: () => void): unknown;
   pause(): unknown;
   resume(): unknown;
-  /** @returns false if the caller should wait for the event `drain` */
-  write(bytes: Uint8Array): boolean;
+  /**
+   * @param onSent called when the socket no longer needs these bytes, nor earlier ones
+   * @returns false if the caller should wait for the event `drain`
+   */
+  write(bytes: Uint8Array, onSent?: () => void): boolean;
   end(): unknown;
 }
 
@@ -48,15 +52,20 @@ export class SocketInput {
   /**
    * Returns the next `count` bytes; undefined if the input ends before them. Only one read may be in progress.
    * @param onProgress gets the size of each part as it arrives
+   * @param allocate provides the memory, if the bytes have arrived in several chunks
    */
-  async read(count: number, onProgress?: (bytes: number) => void): Promise<Buffer | undefined> {
+  async read(
+    count: number,
+    onProgress?: (bytes: number) => void,
+    allocate?: Allocate,
+  ): Promise<Buffer | undefined> {
     this.#wantedBytes = count;
     this.#updateFlow();
     for (let reported = 0; ; await this.#wakeup.wait()) {
       const arrived = Math.min(this.#byteCount, count);
       if (arrived > reported) onProgress?.(arrived - reported);
       reported = arrived;
-      if (this.#byteCount >= count) return this.#take(count);
+      if (this.#byteCount >= count) return this.#take(count, allocate);
       if (this.#isEnded) return undefined;
     }
   }
@@ -73,7 +82,7 @@ export class SocketInput {
     this.#wakeup.wake();
   }
 
-  #take(count: number): Buffer {
+  #take(count: number, allocate: Allocate | undefined): Buffer {
     const parts: Uint8Array[] = [];
     let usedCount = 0;
     for (let left = count; left > 0; usedCount += 1) {
@@ -90,9 +99,9 @@ export class SocketInput {
     this.#byteCount -= count;
     this.#wantedBytes = 0;
     this.#updateFlow();
-    const [only] = parts;
-    if (only === undefined || parts.length > 1) return Buffer.concat(parts, count);
-    return Buffer.from(only.buffer, only.byteOffset, count);
+    const { buffer, byteOffset } =
+      parts.length === 1 ? (parts[0] as Uint8Array) : join(parts, count, allocate);
+    return Buffer.from(buffer, byteOffset, count);
   }
 
   /** The socket is read a little ahead, so that the end of the connection is noticed while a request waits. */
@@ -103,4 +112,14 @@ export class SocketInput {
     if (isFull) this.#socket.pause();
     else this.#socket.resume();
   }
+}
+
+function join(parts: readonly Uint8Array[], count: number, allocate?: Allocate): Uint8Array {
+  const whole = allocate?.(count) ?? Buffer.allocUnsafe(count);
+  let at = 0;
+  for (const part of parts) {
+    whole.set(part, at);
+    at += part.length;
+  }
+  return whole;
 }

@@ -47,6 +47,7 @@ class Fetch {
   constructor(request: FetchRequest, call: KafkaCall) {
     this.#request = request;
     this.#call = call;
+    call.responseBuffers = call.borrowBuffers();
     this.#bytesMax = call.responseBytesMax(Math.min(request.maxBytes, CONSUME_BYTES_MAX));
   }
 
@@ -146,7 +147,9 @@ class Fetch {
   #add(source: Source, { slice }: Fetched): void {
     const fits = this.#byteCount === 0 || this.#byteCount + slice.byteLength <= this.#bytesMax;
     if (fits && slice.resumeOffset > source.offset) {
-      const batches = slice.recordCount > 0 ? encodeBatches(slice) : encodeGap(slice.resumeOffset);
+      const allocate = this.#call.responseBuffers?.allocate;
+      const batches =
+        slice.recordCount > 0 ? encodeBatches(slice, allocate) : encodeGap(slice.resumeOffset);
       source.batches.push(batches);
       source.offset = slice.resumeOffset;
       source.bytesLeft -= batches.length;

@@ -165,7 +165,8 @@ class Produce {
     if (batch.codec !== 0) await call.run(CHECK_KAFKA_APPEND, address);
     const { batchBytesMax } = call.server.limits;
     const body = batch.codec === 0 ? batch.body : await this.#decompress(batch.codec, batch.body);
-    const { records, hasNullKey } = convertRecords(batch, body, batchBytesMax);
+    const buffers = call.borrowBuffers();
+    const { records, hasNullKey } = convertRecords(batch, body, batchBytesMax, buffers.allocate);
     const grownBytes = Math.max(0, records.bytes.length - batch.body.length);
     const refusal = this.#grow(grownBytes);
     if (refusal !== undefined) {
@@ -173,6 +174,8 @@ class Produce {
       throw refusal;
     }
     const result = call.run(KAFKA_APPEND, { ...address, records, hasNullKey, kafkaProducer });
+    // The proposal of a batch that has failed may still hold its records.
+    result.then(buffers.release, () => {});
     return { result: result.finally(() => this.#grow(-grownBytes)) };
   }
 

@@ -1,3 +1,4 @@
+import type { Allocate } from "../../base/buffer-pool.ts";
 import { type RecordSpans, varintSize, writeVarint } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
@@ -89,11 +90,17 @@ export interface ConvertedRecords {
  * @param body the records of `batch`, decompressed
  * @throws KafkaError; BATCH_TOO_LARGE if the result exceeds `bytesMax`
  */
-export function convertRecords(batch: Batch, body: Uint8Array, bytesMax: number): ConvertedRecords {
+export function convertRecords(
+  batch: Batch,
+  body: Uint8Array,
+  bytesMax: number,
+  allocate?: Allocate,
+): ConvertedRecords {
   const { baseTimeMs, count } = batch;
   if (count * RECORD_BYTES_MIN > body.length)
     throw invalid("it has fewer records than it declares");
-  const converter = new Converter(body, count, bytesMax);
+  const size = body.length + count * RECORD_GROWTH_MAX;
+  const converter = new Converter(body, allocate?.(size) ?? Buffer.allocUnsafe(size), bytesMax);
   const [starts, ends] = [new Uint32Array(count), new Uint32Array(count)];
   for (let record = 0; record < count; record += 1) {
     starts[record] = converter.size;
@@ -115,10 +122,11 @@ class Converter {
   /** The end of the current record in the source. */
   #end = 0;
 
-  constructor(source: Uint8Array, count: number, bytesMax: number) {
+  /** @param target is replaced if it is too small */
+  constructor(source: Uint8Array, target: Uint8Array, bytesMax: number) {
     this.#source = source;
     this.#bytesMax = bytesMax;
-    this.#target = Buffer.allocUnsafe(source.length + count * RECORD_GROWTH_MAX);
+    this.#target = target;
   }
 
   convert(baseTimeMs: number): void {

@@ -1,3 +1,4 @@
+import type { Allocate } from "../../base/buffer-pool.ts";
 import { varintSize, writeVarint } from "../../base/bytes.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
 import type { Measure, RecordSlice } from "../../service/log/slices.ts";
@@ -34,9 +35,14 @@ export function measureBatch(run: RecordRun, bytesMax: number): Measure {
 }
 
 /** Encodes records that {@link measureBatch} has measured as uncompressed batches without a producer, one for each run. */
-export function encodeBatches({ byteLength, recordCount, resumeOffset, runs }: RecordSlice) {
+export function encodeBatches(
+  { byteLength, recordCount, resumeOffset, runs }: RecordSlice,
+  allocate?: Allocate,
+): Uint8Array {
   const slack = recordCount * (RECORD_OVERHEAD_BYTES_MAX - RECORD_OVERHEAD_BYTES);
-  const target = Buffer.allocUnsafe(byteLength + slack);
+  const size = byteLength + slack;
+  const { buffer, byteOffset } = allocate?.(size) ?? Buffer.allocUnsafe(size);
+  const target = Buffer.from(buffer, byteOffset, size);
   let at = 0;
   for (const [index, { measure, run }] of runs.entries()) {
     const endOffset = runs[index + 1]?.run.offsets[0] ?? resumeOffset;
