@@ -1,16 +1,16 @@
 /** Compares proglog with other systems on this machine. docs/reference/benchmarks.md describes the method. */
-import { mkdirSync, readFileSync, statfsSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { withBench } from "../rpc/bench-folder.ts";
-import { describeMachine } from "../support/banner.ts";
-import { Comparison, type Settings } from "./comparison.ts";
+import { Comparison } from "./comparison.ts";
 import { buildGenerator } from "./generator.ts";
 import { measureIdle } from "./idle.ts";
 import { runTool } from "./install.ts";
 import { publishedFiles, RESULTS_PATH } from "./publish.ts";
 import { measureCopy, measureFailover, measureRestart } from "./recovery.ts";
 import { BASELINE, decodeResults, encodeResults, type Results } from "./results.ts";
+import { checkMachine, settingsOf } from "./setup.ts";
 import { countSyncs } from "./syncs.ts";
 import { allSystems, installAll, proglogSystem, type System } from "./systems.ts";
 import { sectionsOf } from "./tables.ts";
@@ -24,7 +24,6 @@ import {
 const DEFAULT_SYSTEMS = "proglog,redis,nats,kafka";
 const DEFAULT_PARTS = "one,three,catch-up,idle";
 const LAST_RUN_PATH = "dist/compare.jsonl";
-const FREE_BYTES_MIN = 20e9;
 
 const PARTS = new Map([
   ["one", measureOneServer],
@@ -74,21 +73,6 @@ function parseOptions() {
 
 type Options = ReturnType<typeof parseOptions>;
 
-function settingsOf({ quick, rounds, seconds }: Options): Settings {
-  const settings = {
-    rounds: Number(rounds ?? (quick ? 1 : 5)),
-    seconds: Number(seconds ?? (quick ? 0.3 : 1)),
-    scale: quick ? 0.05 : 1,
-  };
-  if (!Number.isInteger(settings.rounds) || settings.rounds < 1) {
-    throw new Error("--rounds must be a positive integer");
-  }
-  if (!(settings.seconds > 0 && settings.seconds <= 30)) {
-    throw new Error("--seconds must be above 0 and at most 30");
-  }
-  return settings;
-}
-
 function select<Item>(kind: string, list: string, known: ReadonlyMap<string, Item>): Item[] {
   return [...new Set(list.split(","))].map((name) => {
     const item = known.get(name);
@@ -106,14 +90,10 @@ function systemsOf(options: Options): System[] {
 }
 
 async function measure(options: Options): Promise<void> {
-  const settings = settingsOf(options);
+  const settings = settingsOf(options, { rounds: 5, seconds: 1 });
   const parts = select("part", options.parts ?? DEFAULT_PARTS, PARTS);
   const systems = systemsOf(options);
-  if (process.platform !== "linux") throw new Error("The comparison runs on Linux only");
-  mkdirSync("dist", { recursive: true });
-  const machine = describeMachine("dist");
-  const { bavail, bsize } = statfsSync("dist");
-  if (bavail * bsize < FREE_BYTES_MIN) throw new Error("The comparison needs 20 GB of free disk");
+  const machine = checkMachine();
 
   process.stderr.write("Building\n");
   buildGenerator();

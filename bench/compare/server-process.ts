@@ -42,10 +42,10 @@ export class ServerProcess {
     throw new Error(`The server exited: ${readFileSync(this.#logPath, "utf8").slice(-1_000)}`);
   }
 
-  async kill(): Promise<void> {
+  async kill(signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
     if (!this.#isRunning()) return;
     const exited = new Promise((resolve) => this.#child?.once("exit", resolve));
-    this.#child?.kill("SIGKILL");
+    this.#child?.kill(signal);
     await exited;
   }
 

@@ -127,7 +127,7 @@ const NATS: System = {
     }),
 };
 
-const KAFKA: System = {
+export const KAFKA: System = {
   name: "kafka",
   title: "Kafka",
   configuration: "One partition, `acks=all`, `log.flush.interval.messages=1`",
@@ -143,6 +143,9 @@ const KAFKA: System = {
       "controller.listener.names=CONTROLLER",
       `log.dirs=${join(dir, "logs")}`,
       "auto.create.topics.enable=false",
+      "offsets.topic.replication.factor=1",
+      "offsets.topic.num.partitions=1",
+      "group.initial.rebalance.delay.ms=0",
       isSynced ? "log.flush.interval.messages=1" : "",
     ]);
     const clusterId = "cHJvZ2xvZ2JlbmNoMDAwMQ";

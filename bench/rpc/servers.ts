@@ -99,10 +99,10 @@ export function cpuSecondsOf(pid: number): number {
 }
 
 /**
- * The resident memory of a process (`VmRSS`), or its own part of that (`RssAnon`), which excludes the shared pages of
- * the executable. Linux only; elsewhere NaN.
+ * The resident memory of a process (`VmRSS`), its peak (`VmHWM`), or the own part of the resident memory (`RssAnon`),
+ * which excludes the shared pages of the executable. Linux only; elsewhere NaN.
  */
-export function memoryBytesOf(pid: number, field: "VmRSS" | "RssAnon"): number {
+export function memoryBytesOf(pid: number, field: "VmRSS" | "VmHWM" | "RssAnon"): number {
   try {
     const status = readFileSync(`/proc/${pid}/status`, "utf8");
     return Number(new RegExp(`^${field}:\\s+(\\d+) kB`, "m").exec(status)?.[1]) * 1024;

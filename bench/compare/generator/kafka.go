@@ -14,13 +14,14 @@ import (
 // client merges the calls that are in flight on a connection into batches.
 type kafkaTarget struct {
 	addrs   []string
+	topic   string
 	clients []*kgo.Client
 }
 
 func newKafka(o options) (target, error) {
-	t := &kafkaTarget{addrs: o.addrs}
+	t := &kafkaTarget{addrs: o.addrs, topic: o.topic}
 	for range o.conns {
-		client, err := kgo.NewClient(kgo.SeedBrokers(o.addrs...), kgo.DefaultProduceTopic(logName),
+		client, err := kgo.NewClient(kgo.SeedBrokers(o.addrs...), kgo.DefaultProduceTopic(o.topic),
 			kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerLinger(0),
 			kgo.ProducerBatchCompression(kgo.NoCompression()),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(retryEvery),
@@ -35,7 +36,7 @@ func newKafka(o options) (target, error) {
 
 func (t *kafkaTarget) setup(ctx context.Context) error {
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = logName, 1, int16(len(t.addrs))
+	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = t.topic, 1, int16(len(t.addrs))
 	request := kmsg.NewPtrCreateTopicsRequest()
 	request.Topics = append(request.Topics, topic)
 	response, err := request.RequestWith(ctx, t.clients[0])
@@ -60,7 +61,7 @@ func (t *kafkaTarget) consume(
 	ctx context.Context, from kgo.Offset, more func() bool, visit func(*kgo.Record),
 ) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(t.addrs...), kgo.FetchMaxWait(500*time.Millisecond),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{logName: {0: from}}))
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{t.topic: {0: from}}))
 	if err != nil {
 		return err
 	}

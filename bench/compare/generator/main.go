@@ -55,7 +55,7 @@ var modes = map[string]func(context.Context, target, options) (result, error){
 }
 
 type options struct {
-	system, mode string
+	system, mode, topic string
 	// addrs lists the servers. Clients that do not find the leader themselves prefer the first.
 	addrs                       []string
 	pids                        []int
@@ -102,6 +102,7 @@ func parseFlags() (options, error) {
 	var o options
 	flag.StringVar(&o.system, "system", "proglog", "proglog, proglog-stream, redis, nats, kafka, etcd, umadb or s2")
 	flag.StringVar(&o.mode, "mode", "append", "append, fill, scan, tail, steady or probe")
+	flag.StringVar(&o.topic, "topic", logName, "the topic (kafka)")
 	addrs := flag.String("addr", "127.0.0.1:8400", "loopback addresses of the servers, separated by commas")
 	flag.Func("pids", "processes whose CPU time is measured, separated by commas (Linux)", func(list string) error {
 		for text := range strings.SplitSeq(list, ",") {

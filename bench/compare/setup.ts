@@ -1,0 +1,35 @@
+/** What a comparison checks before it starts any server. */
+import { mkdirSync, statfsSync } from "node:fs";
+import { describeMachine } from "../support/banner.ts";
+import type { Settings } from "./comparison.ts";
+
+const FREE_BYTES_MIN = 20e9;
+
+/** Reads the options `--quick`, `--rounds` and `--seconds`. */
+export function settingsOf(
+  { quick, rounds, seconds }: { quick: boolean; rounds?: string; seconds?: string },
+  defaults: Omit<Settings, "scale">,
+): Settings {
+  const settings = {
+    rounds: Number(rounds ?? (quick ? 1 : defaults.rounds)),
+    seconds: Number(seconds ?? (quick ? 0.3 : defaults.seconds)),
+    scale: quick ? 0.05 : 1,
+  };
+  if (!Number.isInteger(settings.rounds) || settings.rounds < 1) {
+    throw new Error("--rounds must be a positive integer");
+  }
+  if (!(settings.seconds > 0 && settings.seconds <= 30)) {
+    throw new Error("--seconds must be above 0 and at most 30");
+  }
+  return settings;
+}
+
+/** @returns a description of the machine. @throws if a comparison cannot run on it */
+export function checkMachine(): string {
+  if (process.platform !== "linux") throw new Error("The comparison runs on Linux only");
+  mkdirSync("dist", { recursive: true });
+  const machine = describeMachine("dist");
+  const { bavail, bsize } = statfsSync("dist");
+  if (bavail * bsize < FREE_BYTES_MIN) throw new Error("The comparison needs 20 GB of free disk");
+  return machine;
+}
