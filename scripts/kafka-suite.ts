@@ -7,6 +7,7 @@
  *   SUITE...        only these suites
  *   --servers 1|3   only with this number of servers; may be repeated
  *   --run PATTERN   only the checks whose name matches this regular expression
+ *   --seconds N     how long the suite `verifiable` kills leaders; the default is 600
  *   --smoke         only what `npm test` runs
  *   --optional      a missing program, such as Java, skips its checks and is no failure
  *
@@ -20,21 +21,44 @@ import {
 } from "../test/clients/kafka/client-suites.ts";
 import { GUIDE_SUITE } from "../test/clients/kafka/guide-suite.ts";
 import type { Suite, SuiteRun } from "../test/clients/kafka/suite.ts";
+import { COMMANDS_SUITE } from "../test/clients/kafka/tools/commands-suite.ts";
+import { CONNECT_SUITE } from "../test/clients/kafka/tools/connect-suite.ts";
+import { KGO_SUITE } from "../test/clients/kafka/tools/kgo-suite.ts";
+import { MIRROR_SUITE } from "../test/clients/kafka/tools/mirror-suite.ts";
+import { STREAMS_SUITE } from "../test/clients/kafka/tools/streams-suite.ts";
+import { VERIFIABLE_SUITE } from "../test/clients/kafka/tools/verifiable-suite.ts";
 import { skipWithout } from "../test/clients/support/test-client.ts";
 import { type Count, runAll } from "./lib-suite.ts";
 
-const SUITES: readonly Suite[] = [CLIENTS_SUITE, END_GAP_SUITE, SECURITY_SUITE, GUIDE_SUITE];
+const SUITES: readonly Suite[] = [
+  CLIENTS_SUITE,
+  END_GAP_SUITE,
+  SECURITY_SUITE,
+  GUIDE_SUITE,
+  KGO_SUITE,
+  COMMANDS_SUITE,
+  CONNECT_SUITE,
+  STREAMS_SUITE,
+  MIRROR_SUITE,
+  VERIFIABLE_SUITE,
+];
 
 const { values: options, positionals: names } = parseArgs({
   allowPositionals: true,
   options: {
     servers: { type: "string", multiple: true },
     run: { type: "string", default: "" },
+    seconds: { type: "string", default: "600" },
     smoke: { type: "boolean", default: false },
     optional: { type: "boolean", default: false },
   },
 });
 const pattern = new RegExp(options.run);
+const faultSeconds = Number(options.seconds);
+if (!(faultSeconds > 0 && faultSeconds <= 3_600)) {
+  process.stderr.write("--seconds must be above 0 and at most 3600.\n");
+  process.exit(2);
+}
 
 async function runSuite({ suite, size }: { suite: Suite; size: number }): Promise<Count> {
   const count = { passed: 0, failed: 0 };
@@ -47,6 +71,7 @@ async function runSuite({ suite, size }: { suite: Suite; size: number }): Promis
   const run: SuiteRun = {
     size,
     isSmoke: options.smoke,
+    faultSeconds,
     isSelected: (name) => pattern.test(name),
     async check(name, check) {
       if (!run.isSelected(name)) return;

@@ -14,7 +14,6 @@ const CLASSES = {
   "kafka-get-offsets": "GetOffsetShell",
   "kafka-producer-perf-test": "ProducerPerformance",
   "kafka-consumer-perf-test": "ConsumerPerformance",
-  "kafka-verifiable-producer": "VerifiableProducer",
   ClientCompatibilityTest: "ClientCompatibilityTest",
 } as const;
 

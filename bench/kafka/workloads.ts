@@ -120,7 +120,14 @@ function javaConsumer(size: Size, stored: StoredTopic, tools: () => ToolRunner):
     run: (deployment) =>
       measureTool(deployment, records, async (address) => {
         groupCount += 1;
-        const args = ["--topic", topic, "--num-records", records, "--group", `${topic}-${groupCount}`];
+        const args = [
+          "--topic",
+          topic,
+          "--num-records",
+          records,
+          "--group",
+          `${topic}-${groupCount}`,
+        ];
         const output = await tools().run("kafka-consumer-perf-test", address, args);
         const lines = output.split("\n").map((line) => line.split(", "));
         const column = (name: string) => {

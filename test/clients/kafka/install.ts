@@ -12,6 +12,13 @@ export const GO_MODULE = join(import.meta.dirname, "go");
 /** The programs run for seconds, so the quick compiler and the simplest garbage collector cost the least CPU time. */
 export const JVM_FLAGS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"] as const;
 
+/** The libraries are not optimized, which halves the time to compile them. */
+export const GO_FLAGS = [
+  "-buildvcs=false",
+  "-ldflags=-s -w",
+  "-gcflags=github.com/...=-N -l -dwarf=false",
+] as const;
+
 /** The version that `test/clients/java` uses, so that Maven downloads the plugin only once. */
 const COPY_DEPENDENCIES =
   "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
@@ -78,14 +85,13 @@ export function compileJava(name: string, files: readonly string[], jars: string
 }
 
 /**
- * Builds a program of {@link GO_MODULE}. The libraries are not optimized, which halves the time to compile them.
+ * Builds a program of {@link GO_MODULE}.
  * @param source a package or a file
  * @returns the executable
  */
 export async function buildGo(name: string, source = `./${name}`): Promise<string> {
   const program = join(BUILT, "go", name);
-  const flags = ["-buildvcs=false", "-ldflags=-s -w", "-gcflags=github.com/...=-N -l -dwarf=false"];
-  await runBuildStep(["go", "build", ...flags, "-o", program, source], {
+  await runBuildStep(["go", "build", ...GO_FLAGS, "-o", program, source], {
     cwd: GO_MODULE,
     env: { CGO_ENABLED: "0" },
   });

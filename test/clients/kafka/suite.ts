@@ -5,6 +5,8 @@ export interface SuiteRun {
   readonly size: number;
   /** Whether to run only the part that belongs to `npm test`. */
   readonly isSmoke: boolean;
+  /** How long a suite that injects faults does so. */
+  readonly faultSeconds: number;
   /** Whether the command line selects the check with this name. */
   isSelected(name: string): boolean;
   /** Runs a check if it is selected, and reports its result. The check fails by throwing. Never rejects. */

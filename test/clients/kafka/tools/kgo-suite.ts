@@ -1,0 +1,67 @@
+/** franz-go's own integration tests. A known failure that passes is an error too. */
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { runCommand } from "../../../e2e/server-process.ts";
+import { runBuildStep } from "../../support/test-client.ts";
+import { BUILT, GO_FLAGS, GO_MODULE } from "../install.ts";
+import { withServers } from "../servers.ts";
+import type { Suite } from "../suite.ts";
+import { KNOWN_FAILURES, KNOWN_SKIPS, PASSING } from "./kgo-tests.ts";
+
+const PROGRAM = join(BUILT, "go", "kgo.test");
+const RECORD_COUNT = 2_000;
+const TESTS_AT_ONCE = 3;
+/** A test that fails may wait forever for records. */
+const TIMEOUTS = { passing: "300s", failing: "45s" };
+
+export const KGO_SUITE: Suite = {
+  name: "kgo",
+  sizes: [1, 3],
+  async run(run) {
+    if (!run.hasTools("kgo", ["go"])) return;
+    const build = ["go", "test", "-c", "-vet=off", ...GO_FLAGS, "-o", PROGRAM];
+    await runBuildStep([...build, "github.com/twmb/franz-go/pkg/kgo"], {
+      cwd: GO_MODULE,
+      env: { CGO_ENABLED: "0" },
+    });
+    await withServers("kgo", { size: run.size }, async ({ dir }, bootstrap) => {
+      const env = {
+        KGO_SEEDS: bootstrap,
+        KGO_TEST_RF: `${run.size}`,
+        KGO_TEST_RECORDS: `${RECORD_COUNT}`,
+      };
+      const names = [...PASSING, ...Object.keys({ ...KNOWN_FAILURES, ...KNOWN_SKIPS })].values();
+      const runTests = async () => {
+        for (const name of names) await run.check(name, () => runTest(name, env, dir));
+      };
+      await Promise.all(Array.from({ length: TESTS_AT_ONCE }, runTests));
+    });
+  },
+};
+
+/** Each test has its own process, because a timeout or a panic ends all tests of a process. */
+async function runTest(name: string, env: Record<string, string>, dir: string): Promise<void> {
+  const [failure, skip] = [KNOWN_FAILURES[name], KNOWN_SKIPS[name]];
+  const timeout = failure === undefined ? TIMEOUTS.passing : TIMEOUTS.failing;
+  const args = ["-test.v", `-test.run=^${name}$`, `-test.timeout=${timeout}`];
+  const { code, stdout, stderr } = await runCommand(args, { command: PROGRAM, env });
+  const log = join(dir, `${name}.log`);
+  writeFileSync(log, `${stdout}${stderr}`);
+  const output = stdout.toString();
+  const details = `${output.slice(-1_500)}See ${log}`;
+
+  // A subtest that skips itself counts as a skip, so that no part of a test is silently left out.
+  let result = "passed";
+  if (code !== 0) result = "failed";
+  else if (/^\s*--- SKIP/m.test(output) || !output.includes(`--- PASS: ${name} `))
+    result = "skipped";
+  const expected = (failure && "failed") ?? (skip && "skipped") ?? "passed";
+  assert.ok(result === expected, `The test ${result}, but should have ${expected}:\n${details}`);
+  const known = failure ?? skip;
+  if (known === undefined) return;
+  assert.ok(
+    known.prints.test(output),
+    `The cause is not the known one (${known.reason}):\n${details}`,
+  );
+}

@@ -1,0 +1,79 @@
+/**
+ * The tests of franz-go's package `kgo` that connect only to the servers in `KGO_SEEDS`. Its other tests use no server, or
+ * dial fixed addresses. Review this list when `go/go.mod` changes the version of franz-go.
+ */
+
+export const PASSING: readonly string[] = [
+  "TestAddRemovePartitions",
+  "TestClient_Produce",
+  "TestClient_ProduceLargeMessages",
+  "TestConsumeTopicRetrieval",
+  "TestConsumeTopicRetrieval_Many",
+  "TestDirectPartitionPurge",
+  "TestGroupETL",
+  "TestGroupSimple",
+  "TestHookPollStart",
+  "TestIssue325",
+  "TestIssue337",
+  "TestIssue434",
+  "TestIssue523",
+  "TestIssue648",
+  "TestIssue769",
+  "TestIssue810",
+  "TestIssue831",
+  "TestIssue865",
+  "TestIssue1034",
+  "TestIssueFetchLargerThanBrokerMaxReadBytes",
+  "TestIssueProduceSyncManualPartitionNegativeDoesNotPanic",
+  "TestPauseIssue489",
+  "TestPauseIssueOct2023",
+  "TestPing",
+  "TestUnknownGroupOffsetFetchPinned",
+];
+
+export interface KnownResult {
+  readonly reason: string;
+  /** The test must print this, so that another cause does not hide behind the known one. */
+  readonly prints: RegExp;
+}
+
+const NO_INTERNAL_TOPIC: KnownResult = {
+  reason: "It expects the topic __consumer_offsets. proglog stores offsets with each partition.",
+  prints: /__consumer_offsets is not in metadata/,
+};
+
+const NO_SHARE_GROUPS: KnownResult = {
+  reason: "proglog has no share groups.",
+  prints: /does not support share groups/,
+};
+
+export const KNOWN_FAILURES: Readonly<Record<string, KnownResult>> = {
+  Test848RegexBrokerResolves: NO_INTERNAL_TOPIC,
+  TestConsumeRegex: NO_INTERNAL_TOPIC,
+  TestConsumeMaxDecompressBatchBytes: {
+    reason:
+      "It expects a batch to stay compressed. proglog stores and serves records uncompressed.",
+    prints: /want ErrDecompressTooLarge/,
+  },
+  TestPooling: {
+    reason: "It expects to use its pool for decompression. proglog serves records uncompressed.",
+    prints: /did not put decompress/,
+  },
+  TestTxnEtl: {
+    reason: "proglog has no transactions.",
+    prints: /TRANSACTIONAL_ID_AUTHORIZATION_FAILED/,
+  },
+};
+
+/** The tests that skip themselves. */
+export const KNOWN_SKIPS: Readonly<Record<string, KnownResult>> = {
+  TestConsumeRegexShareSkipsInternal: NO_SHARE_GROUPS,
+  TestShareGroup: NO_SHARE_GROUPS,
+  TestShareGroupAckOnClose: NO_SHARE_GROUPS,
+  TestShareGroupETL: NO_SHARE_GROUPS,
+  TestShareGroupOffsetsAdmin: NO_SHARE_GROUPS,
+  TestIssueProduceBrokerTooOldFailsRecords: {
+    reason: "Like Kafka, proglog announces Produce from version 0, which librdkafka needs.",
+    prints: /still takes produce v2/,
+  },
+};
