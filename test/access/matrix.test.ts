@@ -2,31 +2,47 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { KAFKA_CODES } from "../../src/base/kafka-errors.ts";
+import { AccessService } from "../../src/gen/proglog/v1/access_service_pb.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
+import { API_VERSIONS, METADATA } from "../../src/kafka/gen/messages.ts";
 import { ACCESS_RULES, type AccessRule } from "../../src/service/access/rules.ts";
+import { fetchFrom } from "../kafka/support/batches.ts";
+import { startKafka } from "../kafka/support/server.ts";
 import { failsWith } from "../rpc/api.ts";
-import { ENTRANCES, type Entrance } from "./matrix/entrances.ts";
+import { ENTRANCES } from "./matrix/entrances.ts";
+import { HANDSHAKE_APIS, KAFKA_CASES, KAFKA_GUARD_NAMES } from "./matrix/kafka-cases.ts";
+import { answerOf, DENIED, KafkaMatrix } from "./matrix/kafka-matrix.ts";
 import { Matrix } from "./matrix/matrix.ts";
+import { PARTITION } from "./matrix/requests.ts";
 
 // The access matrix: every entrance × credential × encoding × direct or forwarded, on real servers. The entrances come
 // from the generated descriptors and the server's routes. docs/adr/0039-access-fails-closed.md says how a new one joins.
 
 /** `ONLY=Receive` checks the entrances with that text in their name. */
 const ROWS = ENTRANCES.filter(({ name }) => name.includes(process.env["ONLY"] ?? ""));
+const KAFKA_ROWS = KAFKA_CASES.filter(({ name }) =>
+  `kafka/${name}`.includes(process.env["ONLY"] ?? ""),
+);
 
 /** Requests that succeed without a change that the snapshot of the state could show. */
 const UNCHANGING =
   /^(?:GET|HEAD) |^grpc\.|\.internal\.|\/(?:Get|List|Find|Read|Capture|Consume|Follow|Who)|\/(?:ChangeSubscriptions|CreateTicket|AddServer|RemoveServer|MoveReplica|TransferLeadership|Rebalance|RaiseFeatureLevel|RestoreState)$/;
 
 let matrix: Matrix;
+let kafka: KafkaMatrix;
 before(async () => {
   matrix = await Matrix.start();
+  kafka = new KafkaMatrix(matrix);
 });
-after(() => matrix.stop());
+after(async () => {
+  await kafka.close();
+  await matrix.stop();
+});
 
 test("every rule of the server belongs to an entrance of the matrix", () => {
-  const guarded = new Set(ENTRANCES.map(({ guardName }) => guardName));
+  const guarded = new Set([...ENTRANCES.map(({ guardName }) => guardName), ...KAFKA_GUARD_NAMES]);
   assert.deepEqual([...guarded].toSorted(), Object.keys(ACCESS_RULES).toSorted());
 });
 
@@ -82,7 +98,7 @@ test("a grant covers the partitions of exactly the topics that it names", async 
 });
 
 /** Ways to lose the guard of a method. The second one checks the caller but forgets the topic. */
-function weakenings({ guardName }: Entrance): readonly AccessRule[] {
+function weakenings(guardName: string): readonly AccessRule[] {
   const needs = ACCESS_RULES[guardName] ?? assert.fail(guardName);
   const removed = { needs: "nothing" } as const;
   if (needs.needs === "topic") return [removed, { needs: "some topic", action: needs.action }];
@@ -98,7 +114,7 @@ test("the matrix fails when the guard of any one entrance is removed or forgets 
   let count = 0;
   for (const entrance of ROWS) {
     const original = table[entrance.guardName] ?? assert.fail(entrance.guardName);
-    for (const weaker of weakenings(entrance)) {
+    for (const weaker of weakenings(entrance.guardName)) {
       const scene = await matrix.newScene();
       table[entrance.guardName] = weaker;
       const faults = await matrix.checkRefusals(entrance, scene, 1).finally(() => {
@@ -110,4 +126,103 @@ test("the matrix fails when the guard of any one entrance is removed or forgets 
   }
   assert.deepEqual(survivors, []);
   t.diagnostic(`${count} weakened guards were noticed; ${matrix.requestCount} requests in all`);
+});
+
+test("every Kafka API has a case, and only valid credentials authenticate", async () => {
+  const { apiKeys } = await (await kafka.connect(0)).call(API_VERSIONS, {}, 0);
+  const covered = [...HANDSHAKE_APIS, ...KAFKA_CASES.map(({ spec }) => spec)].map(({ key }) => key);
+  assert.deepEqual(new Set(apiKeys.map(({ apiKey }) => apiKey)), new Set(covered));
+  for (const kind of ["token", "jwt", "policy"] as const) {
+    const secret = matrix.cluster.credential(kind, "expired").headers["authorization"]?.slice(7);
+    const { errorCode } = await (await kafka.connect(1)).authenticate(secret ?? assert.fail());
+    assert.equal(errorCode, KAFKA_CODES.SASL_AUTHENTICATION_FAILED);
+  }
+});
+
+for (const row of KAFKA_ROWS) {
+  test(`kafka/${row.name} needs: ${row.rule}`, async () => {
+    const scene = await kafka.scene();
+    kafka.spoil(row);
+    const before = await kafka.snapshot(scene);
+    assert.deepEqual(await kafka.checkRefusals(row, scene), []);
+    assert.deepEqual(await kafka.checkExpired(row, scene), []);
+    assert.equal(await kafka.snapshot(scene), before, "refused requests changed the state");
+    assert.deepEqual(await kafka.checkAllowed(row, scene), []);
+    if (row.changes) assert.notEqual(await kafka.snapshot(scene), before);
+  });
+}
+
+test("without a policy, Kafka's APIs refuse a caller that has no fitting grant at all", async (t) => {
+  const { admin, call, connect, token } = await startKafka(t, () => ({ sync: "none" }));
+  await call("TopicService/CreateTopic", { topic: "guarded" });
+  const reader = await token("reader", { grants: [{ actions: ["ACTION_READ"], topic: "other" }] });
+  const { controllerId, topics } = await (await connect(admin)).call(METADATA, {
+    topics: [{ name: "guarded" }],
+  });
+  const subject = {
+    name: "guarded",
+    topicId: topics[0]?.topicId ?? "",
+    newName: "new",
+    brokerId: controllerId,
+  };
+  const faults: string[] = [];
+  for (const row of KAFKA_ROWS.filter(({ rule }) => rule !== "identity")) {
+    for (const header of row.rule === "some sight" ? [undefined] : [undefined, reader]) {
+      const { outcome, text } = await answerOf(row.send(await connect(header), subject));
+      const isRefused =
+        DENIED.test(outcome) ||
+        (row.isList && outcome === "NONE") ||
+        (row.isById && outcome === "UNKNOWN_TOPIC_ID") ||
+        // The large request of an anonymous caller is not read.
+        (header === undefined && row.guardNames.includes("kafka/Denied") && outcome === "closed");
+      if (!isRefused || ((row.isList || row.isById) && text.includes("guarded")))
+        faults.push(`${row.name} ${header ? "with a token" : "anonymously"}: ${outcome} ${text}`);
+    }
+  }
+  assert.deepEqual(faults, []);
+});
+
+test("a revoked token ends its Kafka connections, whatever the API", async () => {
+  const scene = await kafka.scene();
+  assert.deepEqual(await kafka.checkRevoked(KAFKA_ROWS, scene), []);
+});
+
+test("a revoked grant ends a Fetch that waits", async () => {
+  const { cluster } = matrix;
+  const { name: topic } = (await kafka.scene()).scene;
+  const name = "kafka-reader";
+  await cluster.grant(name, [{ may: ["consume"], topic }]);
+  const reader = { name, headers: {}, certificate: await cluster.issuer.certificate(name) };
+  const clients = await Promise.all([0, 1].map((server) => kafka.clientOf(server, reader)));
+  const fetchAll = (maxWaitMs: number) =>
+    clients.map((client) => fetchFrom(client, topic, 50, { partition: PARTITION, maxWaitMs }));
+  const leader = (await Promise.all(fetchAll(0))).findIndex(({ errorCode }) => errorCode === 0);
+  const waiting = Promise.all(fetchAll(60_000));
+  await cluster.admin(AccessService).revokeAccess({ name });
+  await waiting;
+  const next = await Promise.all(fetchAll(0));
+  assert.equal(next[leader]?.errorCode, KAFKA_CODES.TOPIC_AUTHORIZATION_FAILED);
+});
+
+test("the matrix fails when the guard of a Kafka API is removed or forgets the topic", async () => {
+  const table = ACCESS_RULES as Record<string, AccessRule>;
+  // These apply only after the API's own rule has checked the caller in the same way.
+  const seen = new Set(["kafka/Denied", "kafka/DescribeBrokerConfigs"]);
+  const survivors: string[] = [];
+  for (const row of KAFKA_ROWS) {
+    for (const guardName of row.guardNames.filter((name) => !seen.has(name))) {
+      seen.add(guardName);
+      const original = table[guardName] ?? assert.fail(guardName);
+      for (const weaker of weakenings(guardName)) {
+        const scene = await kafka.scene();
+        table[guardName] = weaker;
+        const faults = await kafka.checkRefusals(row, scene);
+        if (faults.length === 0) faults.push(...(await kafka.checkExpired(row, scene)));
+        table[guardName] = original;
+        if (faults.length === 0) survivors.push(`${guardName} with "${weaker.needs}"`);
+        kafka.spoil(row);
+      }
+    }
+  }
+  assert.deepEqual(survivors, []);
 });

@@ -30,6 +30,7 @@ tls:
 clusterSecretName: ""
 
 # Additional settings for `proglog serve`, for example `topic-retention-age: 7d`. See docs/reference/settings.md.
+# A value can contain $(POD_NAME), as `kafka-advertise` needs for Kafka clients outside Kubernetes.
 settings: {}
 
 # Environment variables for the servers, in the format of a container spec. Load secret values from a Secret with

@@ -175,6 +175,7 @@ export class GuardedCluster {
     const flags: Record<string, string> = {
       "tls-client-auth": "request",
       "topic-replication-factor": "1",
+      "kafka-auto-create-partitions": "1",
       sync: "none",
       ...writeIssuers(this.#dir, this.#named.table(this.#named.writeKeys(this.#dir))),
     };

@@ -1,5 +1,5 @@
 # A headless Service that gives each server a DNS name. Clients use it too, because any server forwards requests to the
-# topic's leader.
+# topic's leader. Kafka clients use it to find the servers, and then connect to each pod by its name.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,0 +1,178 @@
+import type { WideAction } from "../../../src/access/grants.ts";
+import * as APIS from "../../../src/kafka/gen/messages.ts";
+import type { ApiSpec, Init } from "../../../src/kafka/wire/schema.ts";
+import { BROKER_RESOURCE, TOPIC_RESOURCE } from "../../kafka/support/admin.ts";
+import { batchOf } from "../../kafka/support/batches.ts";
+import type { WireClient } from "../../kafka/support/wire-client.ts";
+import { KEY, PARTITION } from "./requests.ts";
+import type { NarrowRule } from "./rules.ts";
+
+/* The access that each of Kafka's APIs must need, as docs/reference/kafka.md describes it, and a valid request for it. */
+
+export type KafkaRule =
+  /** The action on the topic of the request. */
+  | Exclude<WideAction, "monitor" | "admin">
+  /** Any action on the topic of the request. */
+  | "sight"
+  /** Any action on any topic. */
+  | "some sight"
+  /** `produce` or `append` on any topic. */
+  | "some produce"
+  /** No invalid credentials. */
+  | "identity";
+
+/** What a request is about. It may or may not exist. */
+export interface Subject {
+  readonly name: string;
+  readonly topicId: string;
+  /** A name that no topic has. The grants that cover `name` cover it too. */
+  readonly newName: string;
+  /** Of the server that gets the request. */
+  readonly brokerId: number;
+}
+
+export interface KafkaCase {
+  readonly name: string;
+  readonly spec: ApiSpec;
+  /** Its keys in the server's table of rules. */
+  readonly guardNames: readonly string[];
+  readonly rule: KafkaRule;
+  readonly narrow?: NarrowRule;
+  /** The request names the topic by its ID only. */
+  readonly isById?: true;
+  /** The request names nothing, and the response omits what the caller may not see. */
+  readonly isList?: true;
+  /** An authorized request changes the state. */
+  readonly changes?: true;
+  /** Only one server serves it. The other answers with this code. */
+  readonly elsewhere?: "NOT_LEADER_OR_FOLLOWER" | "NOT_COORDINATOR";
+  /** The code that an authorized request gets. */
+  readonly allowed?: "POLICY_VIOLATION" | "SECURITY_DISABLED";
+  send(client: WireClient, subject: Subject): Promise<unknown>;
+}
+
+type Options = Partial<KafkaCase> & { readonly version?: number; readonly variant?: string };
+
+function of<Request>(
+  spec: ApiSpec<Request>,
+  rule: KafkaRule,
+  request: (subject: Subject) => NoInfer<Init<Request>>,
+  { variant, version, ...options }: Options = {},
+): KafkaCase {
+  return {
+    ...{ spec, rule, guardNames: [`kafka/${spec.name}`] },
+    name: [spec.name, variant, options.isById && "by ID"].filter(Boolean).join(" "),
+    send: (client, subject) => client.call(spec, request(subject), version),
+    ...options,
+  };
+}
+
+const AT_LEADER = { elsewhere: "NOT_LEADER_OR_FOLLOWER" } as const;
+const APPEND = { ...AT_LEADER, narrow: ["append", "own"], changes: true } as const;
+const READ = { ...AT_LEADER, narrow: ["read", "whole"] } as const;
+
+function produce(value: string) {
+  const partitionData = [{ index: PARTITION, records: batchOf([{ key: KEY, value }]) }];
+  return (topic: Subject) => ({ acks: -1, topicData: [{ ...topic, partitionData }] });
+}
+
+function fetch({ name: topic, topicId }: Subject) {
+  const partitions = [{ partition: PARTITION, fetchOffset: 0, partitionMaxBytes: 1_000 }];
+  return { topics: [{ topic, topicId, partitions }] };
+}
+
+function configs({ name }: Subject) {
+  const config = { name: "retention.ms", value: "86400000" };
+  return { resources: [{ resourceType: TOPIC_RESOURCE, resourceName: name, configs: [config] }] };
+}
+
+/** `matrix.test.ts` checks these by themselves, because they precede authentication. */
+export const HANDSHAKE_APIS = [APIS.API_VERSIONS, APIS.SASL_HANDSHAKE, APIS.SASL_AUTHENTICATE];
+
+export const KAFKA_CASES: readonly KafkaCase[] = [
+  of(APIS.METADATA, "sight", ({ name }) => ({ topics: [{ name }], allowAutoTopicCreation: false })),
+  of(APIS.METADATA, "sight", ({ topicId }) => ({ topics: [{ name: null, topicId }] }), {
+    isById: true,
+  }),
+  of(APIS.METADATA, "sight", () => ({ topics: null }), { variant: "of all topics", isList: true }),
+  of(
+    APIS.METADATA,
+    "manage",
+    ({ newName: name }) => ({ topics: [{ name }], allowAutoTopicCreation: true }),
+    {
+      ...{ variant: "that creates a topic", changes: true, guardNames: ["kafka/CreateTopics"] },
+    },
+  ),
+  of(APIS.DESCRIBE_CLUSTER, "some sight", () => ({})),
+  of(APIS.FIND_COORDINATOR, "some sight", () => ({ coordinatorKeys: ["group"] })),
+  of(APIS.INIT_PRODUCER_ID, "some produce", () => ({ transactionalId: null }), {
+    narrow: ["append", "any"],
+  }),
+
+  of(APIS.PRODUCE, "produce", produce("x"), { ...APPEND, version: 12 }),
+  of(APIS.PRODUCE, "produce", produce("x"), { ...APPEND, isById: true }),
+  of(APIS.PRODUCE, "produce", produce("x".repeat(66_000)), {
+    ...{ ...APPEND, version: 12, variant: "of a large batch", guardNames: ["kafka/Denied"] },
+  }),
+  of(APIS.FETCH, "consume", fetch, { ...READ, version: 12 }),
+  of(APIS.FETCH, "consume", fetch, { ...READ, isById: true }),
+  of(
+    APIS.LIST_OFFSETS,
+    "consume",
+    ({ name }) => ({
+      topics: [{ name, partitions: [{ partitionIndex: PARTITION, timestamp: -1 }] }],
+    }),
+    { ...READ, narrow: ["read", "any"] },
+  ),
+
+  ...[false, true].map((validateOnly) =>
+    of(
+      APIS.CREATE_TOPICS,
+      "manage",
+      ({ newName: name }) => ({
+        topics: [{ name, numPartitions: 1, replicationFactor: 1 }],
+        validateOnly,
+      }),
+      validateOnly ? { variant: "that only validates" } : { changes: true },
+    ),
+  ),
+  of(APIS.DELETE_TOPICS, "manage", ({ name }) => ({ topics: [{ name }] }), { changes: true }),
+  of(APIS.DELETE_TOPICS, "manage", ({ topicId }) => ({ topics: [{ name: null, topicId }] }), {
+    changes: true,
+    isById: true,
+  }),
+  of(
+    APIS.DELETE_RECORDS,
+    "manage",
+    ({ name }) => ({ topics: [{ name, partitions: [{ partitionIndex: PARTITION, offset: 1 }] }] }),
+    { ...AT_LEADER, changes: true },
+  ),
+  of(APIS.DESCRIBE_CONFIGS, "sight", configs),
+  of(
+    APIS.DESCRIBE_CONFIGS,
+    "some sight",
+    ({ brokerId }) => ({
+      resources: [{ resourceType: BROKER_RESOURCE, resourceName: `${brokerId}` }],
+    }),
+    {
+      ...{ variant: "of a broker", guardNames: ["kafka/DescribeBrokerConfigs"] },
+    },
+  ),
+  of(APIS.ALTER_CONFIGS, "manage", configs, { changes: true }),
+  of(APIS.INCREMENTAL_ALTER_CONFIGS, "manage", configs, { changes: true }),
+  of(APIS.LIST_PARTITION_REASSIGNMENTS, "some sight", () => ({ topics: null })),
+
+  of(APIS.CREATE_PARTITIONS, "identity", ({ name }) => ({ topics: [{ name, count: 9 }] }), {
+    allowed: "POLICY_VIOLATION",
+  }),
+  of(APIS.DESCRIBE_ACLS, "identity", () => ({}), { allowed: "SECURITY_DISABLED" }),
+  of(APIS.CREATE_ACLS, "identity", () => ({ creations: [{}] }), { allowed: "SECURITY_DISABLED" }),
+  of(APIS.DELETE_ACLS, "identity", () => ({ filters: [{}] }), { allowed: "SECURITY_DISABLED" }),
+];
+
+/** The rules that the matrix for Kafka's protocol covers. */
+export const KAFKA_GUARD_NAMES: readonly string[] = [
+  ...HANDSHAKE_APIS.map(({ name }) => `kafka/${name}`),
+  "kafka/Authenticate",
+  ...KAFKA_CASES.flatMap(({ guardNames }) => guardNames),
+];
