@@ -1,5 +1,5 @@
 import type { BufferPool } from "../base/buffer-pool.ts";
-import type { Clock, Logger } from "../base/environment.ts";
+import type { Clock, Logger, Random } from "../base/environment.ts";
 import type { Journal } from "../journal/journal.ts";
 import type { HasLevel } from "../metadata/feature-levels.ts";
 import type { FileSystem } from "../platform/file-system.ts";
@@ -20,6 +20,7 @@ import type { ChangeNotifier } from "./waiting.ts";
 export interface NodeContext {
   readonly fs: FileSystem;
   readonly clock: Clock;
+  readonly random: Random;
   readonly logger: Logger;
   readonly settings: NodeSettings;
   readonly server: LocalServer;

@@ -172,6 +172,7 @@ export class Node implements NodeListener {
     const context: NodeContext = {
       ...{ fs, clock, logger, settings, server, journal, unsynced, reserve },
       ...{ network, peers, directory, raft, buffers, hasLevel },
+      random: options.random,
       openSegments: new OpenSegments(settings.openSegmentsMax),
       recentMemory: new RecentRecordsMemory(settings.recentBytesMax),
       keyMemory: new KeyMemory(settings.keyBytesMax),

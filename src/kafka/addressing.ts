@@ -19,6 +19,11 @@ export function uuidOf(clusterId: string, topicId: number): string {
   return clusterId.padEnd(16, "0").slice(0, 16) + topicId.toString(16).padStart(16, "0");
 }
 
+/** The inverse of {@link uuidOf}. It does not check the cluster. */
+export function topicIdOf(uuid: string): number {
+  return Number.parseInt(uuid.slice(16), 16);
+}
+
 /** The cluster's ID in the form that Kafka's tools expect: 16 bytes in base64url. */
 export function kafkaClusterId(clusterId: string): string {
   return Buffer.from(clusterId, "hex").toString("base64url");
@@ -40,7 +45,7 @@ export function resolveTopic(
     throw new KafkaError("UNKNOWN_TOPIC_OR_PARTITION", "TOPIC_NAME_INVALID", message);
   }
   if (refusal !== undefined) throw refusal;
-  const id = Number.parseInt(topicId.slice(16), 16);
+  const id = topicIdOf(topicId);
   const topic = uuidOf(service.clusterId, id) === topicId ? service.findTopic(id) : undefined;
   if (topic !== undefined && (caller === undefined || mayKnow(caller, topic.name))) return topic;
   throw unknownTopicId();

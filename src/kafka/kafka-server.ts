@@ -3,11 +3,15 @@ import type { Random } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
 import type { Reason } from "../base/reasons.ts";
 import type { RemoteTopics } from "../service/remote-topics.ts";
+import { classicGroupApis } from "./apis/classic-groups.ts";
 import { configApis } from "./apis/configs.ts";
+import { consumerGroupApis } from "./apis/consumer-groups.ts";
 import { coordinatorApis } from "./apis/coordinator.ts";
 import { fetchApis } from "./apis/fetch.ts";
+import { groupAdminApis } from "./apis/group-admin.ts";
 import { listOffsetsApis } from "./apis/list-offsets.ts";
 import { metadataApis } from "./apis/metadata.ts";
+import { offsetApis } from "./apis/offsets.ts";
 import { produceApis } from "./apis/produce.ts";
 import { refusedApis } from "./apis/refused.ts";
 import { saslApis } from "./apis/sasl.ts";
@@ -49,6 +53,10 @@ export class KafkaServer {
       ...fetchApis(),
       ...listOffsetsApis(),
       ...coordinatorApis(),
+      ...classicGroupApis(),
+      ...consumerGroupApis(),
+      ...offsetApis(),
+      ...groupAdminApis(),
     ]);
     this.#host = {
       ...options,

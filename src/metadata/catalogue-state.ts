@@ -31,6 +31,7 @@ import {
   SKIPPED_IDS_LEVEL,
   TICKETS_LEVEL,
 } from "./feature-levels.ts";
+import { KAFKA_GROUP_CHANGE, STORED_GROUP_LIMITS } from "./kafka-groups.ts";
 import { KAFKA_ADDRESS, KafkaState } from "./kafka-state.ts";
 import {
   brokenField,
@@ -125,6 +126,8 @@ const COMMANDS = {
   ],
   /** Sets the address at which Kafka's clients reach a member. Of level 10. */
   kafkaAddress: [15, KAFKA_ADDRESS],
+  /** Changes the stored membership of one of Kafka's consumer groups. Of level 10. */
+  kafkaGroup: [16, KAFKA_GROUP_CHANGE],
 } as const;
 
 /** A command before it has its entry, and with that the leader's clock. */
@@ -450,6 +453,8 @@ export class CatalogueState {
         return this.#skip(command);
       case "kafkaAddress":
         return this.#setKafkaAddress(command);
+      case "kafkaGroup":
+        return this.#changeKafkaGroup(command);
       default:
         return never(command);
     }
@@ -697,6 +702,12 @@ export class CatalogueState {
     if (!SERVER_TEXTS.address.test(address)) return refuse("FIELD_INVALID", { field: "address" });
     this.#kafka.setAddress(nodeId, address);
     return { kind: "kafkaChanged" };
+  }
+
+  #changeKafkaGroup(change: CommandOf<"kafkaGroup">): CatalogueOutcome {
+    const limit = this.#kafka.groups.change(change);
+    if (limit === undefined) return { kind: "kafkaChanged" };
+    return refuse("GROUP_LIMIT", { limit: `kafka ${limit}`, limitMax: STORED_GROUP_LIMITS[limit] });
   }
 
   /** True when a topic can be at these places; `_cluster` is on every member. */

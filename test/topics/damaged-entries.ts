@@ -110,6 +110,13 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
     change: { kind: "grant", name: "n", grants: [{ actions: 1, topic: "t" }] },
   },
   skip: { kind: "skip", clockUs: 13, topicsBefore: 9 },
+  kafkaGroup: {
+    kind: "kafkaGroup",
+    clockUs: 1,
+    group: "billing",
+    replaces: false,
+    parts: [{ key: "member", value: Uint8Array.of(1, 2) }],
+  },
   kafkaAddress: { kind: "kafkaAddress", clockUs: 1, nodeId: "a", address: "localhost:9092" },
   createPartitioned: {
     ...{ kind: "createPartitioned", clockUs: 14, name: "p", topicCountMax: 9, restoreSource: "" },

@@ -1,3 +1,6 @@
+import type { Abortable } from "../../base/abortable.ts";
+import type { Random } from "../../base/environment.ts";
+import type { GroupParts, KafkaGroupChange } from "../../metadata/kafka-groups.ts";
 import type { EffectiveSettings } from "../../topics/settings.ts";
 import type { CommittedOffsets } from "./committed-offsets.ts";
 
@@ -47,6 +50,8 @@ export interface KafkaCluster {
     readonly topicDefaults: EffectiveSettings;
     readonly topicCountMax: number;
   };
+  /** Begins to coordinate groups in the catalogue's current term. @throws NOT_LEADER */
+  beginCoordinating(): CoordinatorTerm;
   /** The servers that are not known to be down. */
   brokers(): readonly KafkaBroker[];
   /** Finds a topic by its name or its ID, but not by those of a partition. */
@@ -55,4 +60,19 @@ export interface KafkaCluster {
   /** The partitions of a topic, in order. */
   partitions(topic: string): Promise<readonly KafkaPartition[]>;
   reassignments(topic: string): readonly KafkaReassignment[];
+}
+
+/** One term in which this server leads the catalogue, and therefore coordinates Kafka's groups. */
+export interface CoordinatorTerm {
+  readonly term: number;
+  readonly random: Random;
+  /** Aborted with NOT_LEADER when the term has ended, or {@link end} was called. */
+  readonly ended: Abortable;
+  /** Includes every change that any earlier term has stored. */
+  groups(): ReadonlyMap<string, GroupParts>;
+  /** A change is applied in this term or never. @throws NOT_LEADER, GROUP_LIMIT, and the errors of any proposal */
+  save(change: KafkaGroupChange): Promise<void>;
+  /** Resolves if a majority has confirmed, after the call, that the term lasts. @throws NOT_LEADER, NO_QUORUM */
+  confirm(): Promise<void>;
+  end(): void;
 }

@@ -2,7 +2,9 @@ import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import type { Member } from "../../metadata/members.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
+import { CatalogueTerm, notCoordinator } from "./coordinator-term.ts";
 import type {
+  CoordinatorTerm,
   KafkaBroker,
   KafkaCluster,
   KafkaPartition,
@@ -37,6 +39,11 @@ export class KafkaView implements KafkaCluster {
   get controllerId(): number | undefined {
     const { catalogue, directory } = this.#node;
     return this.#idIfUp(directory.leaderOf(catalogue.replica)?.nodeId);
+  }
+
+  beginCoordinating(): CoordinatorTerm {
+    if (!this.#node.catalogue.isLedHere) throw notCoordinator();
+    return new CatalogueTerm(this.#node);
   }
 
   brokers(): readonly KafkaBroker[] {

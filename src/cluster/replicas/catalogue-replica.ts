@@ -135,10 +135,13 @@ export class CatalogueClient {
       readonly topic?: string;
       readonly caller?: Abortable | undefined;
       readonly makesRoom?: boolean;
+      /** The size of a command that may be large. */
+      readonly extraBytes?: number;
     } = {},
   ): Promise<AcceptedOutcome> {
-    const { topic = CLUSTER_TOPIC_NAME, ...waiting } = options;
-    const outcome = await this.replica.raft.propose(command, { bytes: PROPOSAL_BYTES, ...waiting });
+    const { topic = CLUSTER_TOPIC_NAME, extraBytes = 0, ...waiting } = options;
+    const bytes = PROPOSAL_BYTES + extraBytes;
+    const outcome = await this.replica.raft.propose(command, { bytes, ...waiting });
     if (outcome.kind === "refused") throw refusalError(outcome, topic);
     return outcome;
   }

@@ -48,7 +48,8 @@ export class AuditLog {
       // Every member of a consumer group may try to create it when it starts.
       if (error === "GROUP_EXISTS") return;
       // Callers that may only read can repeat a change as cheaply as a refused call, if it fails or they are anonymous.
-      const isOfReader = context.needs?.needs === "topic" && context.needs.action === "consume";
+      const { needs } = context;
+      const isOfReader = needs !== undefined && "action" in needs && needs.action === "consume";
       if ((error !== undefined || context.isAnonymous) && isOfReader && !this.#countRefusal())
         return;
       // After some errors the result of the change is not known.

@@ -48,6 +48,8 @@ export type AccessRule =
       readonly action: WideAction;
       readonly orAction?: undefined;
       readonly narrow?: NarrowAction;
+      /** Whether the method's changes are logged. Default: false. */
+      readonly isAudited?: boolean;
     }
   /** Any action on at least one topic. The method omits the topics that the caller may not see. */
   | { readonly needs: "some sight" }
@@ -69,6 +71,7 @@ export function isAboutTopic({ needs }: AccessRule): boolean {
 /** Whether the method's changes are logged with their caller: those of topics, groups, the cluster and access. */
 export function isAudited(needs: AccessRule): boolean {
   if (needs.needs === "topic") return needs.isAudited ?? needs.action === "manage";
+  if (needs.needs === "some topic") return needs.isAudited ?? false;
   return needs.needs === "server";
 }
 
@@ -88,6 +91,10 @@ const ADMIN = { needs: "server", action: "admin" } as const;
 export const PEER = { needs: "peer" } as const;
 
 const CHANGE_GROUP = { ...CONSUME, isAudited: true } as const;
+/** The coordinator authorizes each topic of the group (`service/kafka/groups/requester.ts`). */
+const KAFKA_GROUP = { ...CONSUME, needs: "some topic" } as const;
+/** The coordinator decides which calls are administrative changes. */
+const CHANGE_KAFKA_GROUP = { ...KAFKA_GROUP, isAudited: true } as const;
 /** One of the many calls of a restore, which is logged with its first and its last call. */
 const RESTORE_STEP = { ...MANAGE, isAudited: false } as const;
 
@@ -177,6 +184,18 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "kafka/Produce": APPEND,
   "kafka/Fetch": READ,
   "kafka/ListOffsets": READ,
+  "kafka/JoinGroup": KAFKA_GROUP,
+  "kafka/SyncGroup": KAFKA_GROUP,
+  "kafka/Heartbeat": KAFKA_GROUP,
+  "kafka/ConsumerGroupHeartbeat": KAFKA_GROUP,
+  "kafka/OffsetFetch": KAFKA_GROUP,
+  "kafka/ListGroups": KAFKA_GROUP,
+  "kafka/DescribeGroups": KAFKA_GROUP,
+  "kafka/ConsumerGroupDescribe": KAFKA_GROUP,
+  "kafka/LeaveGroup": CHANGE_KAFKA_GROUP,
+  "kafka/OffsetCommit": CHANGE_KAFKA_GROUP,
+  "kafka/OffsetDelete": CHANGE_KAFKA_GROUP,
+  "kafka/DeleteGroups": CHANGE_KAFKA_GROUP,
   "kafka/CreateTopics": MANAGE,
   "kafka/DeleteTopics": MANAGE,
   "kafka/DeleteRecords": MANAGE,

@@ -1,0 +1,165 @@
+import { ProglogError } from "../../base/errors.ts";
+import { KAFKA_CODES } from "../../base/kafka-errors.ts";
+import {
+  DELETE_KAFKA_GROUP,
+  DESCRIBE_KAFKA_GROUPS,
+  type GroupDescription,
+  LIST_KAFKA_GROUPS,
+} from "../../service/kafka/groups/administration.ts";
+import { uuidOf } from "../addressing.ts";
+import { type Api, api } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import { denialsAs, type ErrorCodes } from "../errors.ts";
+import {
+  CONSUMER_GROUP_DESCRIBE,
+  type ConsumerGroupDescribeRequest,
+  DELETE_GROUPS,
+  DESCRIBE_GROUPS,
+  type DeleteGroupsRequest,
+  type DescribeGroupsRequest,
+  LIST_GROUPS,
+  type ListGroupsRequest,
+} from "../gen/messages.ts";
+import { reportOfGroup } from "../group-fields.ts";
+
+/** Earlier versions describe a group that does not exist as `Dead`, without an error. */
+const DESCRIBE_VERSION_WITH_NOT_FOUND = 6;
+
+/** The bits of Kafka's operations READ, DELETE and DESCRIBE. Whoever may describe a group may do all three. */
+const GROUP_OPERATIONS = (1 << 3) | (1 << 6) | (1 << 8);
+
+const CONSUMER_MEMBER_TYPE = 1;
+
+/** ListGroups is not addressed to the coordinator, so clients do not expect NOT_COORDINATOR. */
+const LIST_CODES: ErrorCodes = {
+  byReason: denialsAs("GROUP_AUTHORIZATION_FAILED"),
+  otherwise: "COORDINATOR_NOT_AVAILABLE",
+};
+
+export function groupAdminApis(): Api[] {
+  return [
+    api(LIST_GROUPS, listGroups),
+    api(DESCRIBE_GROUPS, describeGroups),
+    api(CONSUMER_GROUP_DESCRIBE, describeConsumerGroups),
+    api(DELETE_GROUPS, deleteGroups),
+  ];
+}
+
+async function listGroups({ statesFilter, typesFilter }: ListGroupsRequest, call: KafkaCall) {
+  const [hasState, hasType] = [filterOf(statesFilter), filterOf(typesFilter)];
+  try {
+    const all = await call.run(LIST_KAFKA_GROUPS, undefined);
+    const groups = all
+      .filter(({ state, type }) => hasState(state) && hasType(type))
+      .map(({ group, protocolType, state, type }) => ({
+        groupId: group,
+        protocolType,
+        groupState: state,
+        groupType: type,
+      }));
+    return { groups };
+  } catch (thrown) {
+    return call.report(thrown, LIST_CODES);
+  }
+}
+
+/** An empty filter accepts everything. */
+function filterOf(words: readonly string[]): (word: string) => boolean {
+  const accepted = new Set(words.map((word) => word.toLowerCase()));
+  return (word) => accepted.size === 0 || accepted.has(word.toLowerCase());
+}
+
+async function describeGroups(request: DescribeGroupsRequest, call: KafkaCall) {
+  const described = await describe(request.groups, "classic", call);
+  const groups = described.map(({ found, groupId }) => {
+    if (found instanceof ProglogError) {
+      const fields = reportOfGroup(call, found);
+      if (fields.errorCode !== KAFKA_CODES.GROUP_ID_NOT_FOUND) return { groupId, ...fields };
+      const isReported = call.version >= DESCRIBE_VERSION_WITH_NOT_FOUND;
+      return { groupId, groupState: "Dead", ...(isReported && fields) };
+    }
+    return {
+      groupId,
+      groupState: found.state,
+      protocolType: found.protocolType,
+      protocolData: found.protocolName,
+      members: found.members.map((member) => ({
+        ...member,
+        groupInstanceId: member.instanceId,
+        memberMetadata: member.metadata,
+        memberAssignment: member.assignment,
+      })),
+      authorizedOperations: request.includeAuthorizedOperations ? GROUP_OPERATIONS : undefined,
+    };
+  });
+  return { groups };
+}
+
+async function describeConsumerGroups(request: ConsumerGroupDescribeRequest, call: KafkaCall) {
+  const assignmentOf = (
+    topics: readonly { topic: string; topicId: number; partitions: readonly number[] }[],
+  ) => ({
+    topicPartitions: topics.map(({ partitions, topic, topicId }) => ({
+      topicId: uuidOf(call.service.clusterId, topicId),
+      topicName: topic,
+      partitions,
+    })),
+  });
+  const described = await describe(request.groupIds, "consumer", call);
+  const groups = described.map(({ found, groupId }) => {
+    if (found instanceof ProglogError) return { groupId, ...reportOfGroup(call, found) };
+    return {
+      groupId,
+      groupState: found.state,
+      groupEpoch: found.epoch,
+      assignmentEpoch: found.epoch,
+      assignorName: found.assignor,
+      members: found.members.map((member) => ({
+        ...member,
+        memberEpoch: member.epoch,
+        subscribedTopicNames: member.topicNames,
+        subscribedTopicRegex: member.pattern || null,
+        assignment: assignmentOf(member.assigned),
+        targetAssignment: assignmentOf(member.target),
+        memberType: CONSUMER_MEMBER_TYPE,
+      })),
+      authorizedOperations: request.includeAuthorizedOperations ? GROUP_OPERATIONS : undefined,
+    };
+  });
+  return { groups };
+}
+
+/** A group that a request repeats is described once, so that a small request cannot cause a huge response. */
+async function describe<Type extends GroupDescription["type"]>(
+  ids: readonly string[],
+  type: Type,
+  call: KafkaCall,
+) {
+  const groups = [...new Set(ids)];
+  const results = await call
+    .run(DESCRIBE_KAFKA_GROUPS, { groups, type })
+    .catch((thrown: unknown) => {
+      const error = call.toError(thrown);
+      return groups.map(() => error);
+    });
+  return groups.map((groupId, at) => ({
+    groupId,
+    found: results[at] as Extract<GroupDescription, { type: Type }> | ProglogError,
+  }));
+}
+
+async function deleteGroups({ groupsNames }: DeleteGroupsRequest, call: KafkaCall) {
+  call.limitTime();
+  const results = [];
+  for (const group of new Set(groupsNames)) {
+    const remove = (one: KafkaCall) => one.run(DELETE_KAFKA_GROUP, { group });
+    // The audit log has the outcome of a call, so each of several groups needs its own.
+    const isOwnCall = groupsNames.length > 1 && (call.refusal ?? call.reason) === undefined;
+    const fields = await (isOwnCall ? call.nested(DELETE_GROUPS.name, remove) : remove(call)).then(
+      () => ({}),
+      (thrown: unknown) => reportOfGroup(call, thrown),
+    );
+    results.push({ groupId: group, ...fields });
+  }
+  return { results };
+}

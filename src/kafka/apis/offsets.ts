@@ -1,0 +1,181 @@
+import { forEachOf } from "../../base/for-each.ts";
+import {
+  COMMIT_OFFSETS,
+  DELETE_OFFSETS,
+  FETCH_OFFSETS,
+  type FetchedOffset,
+  type NamedPartition,
+} from "../../service/kafka/groups/offsets.ts";
+import { resolveTopic, type TopicReference, uuidOf } from "../addressing.ts";
+import { type Api, api } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import { denialsAs, type ErrorCodes } from "../errors.ts";
+import {
+  OFFSET_COMMIT,
+  OFFSET_DELETE,
+  OFFSET_FETCH,
+  type OffsetCommitRequest,
+  type OffsetDeleteRequest,
+  type OffsetFetchRequest,
+} from "../gen/messages.ts";
+import { memberOf, reportOfGroup } from "../group-fields.ts";
+import { NO_UUID } from "../wire/schema.ts";
+
+const FETCH_VERSION_WITH_GROUPS = 8;
+
+/** Groups of one request whose offsets are read at the same time. */
+const FETCHES_MAX = 8;
+
+/** For the error of one partition. Its leader's errors must not make the client look for another coordinator. */
+const PARTITION_CODES: ErrorCodes = {
+  byReason: {
+    ...denialsAs("TOPIC_AUTHORIZATION_FAILED"),
+    TOPIC_NOT_FOUND: "UNKNOWN_TOPIC_OR_PARTITION",
+    GROUP_LIMIT: "INVALID_COMMIT_OFFSET_SIZE",
+    FENCED: "NOT_COORDINATOR",
+  },
+  otherwise: "COORDINATOR_LOAD_IN_PROGRESS",
+};
+
+type GroupFetch = OffsetFetchRequest["groups"][number];
+
+export function offsetApis(): Api[] {
+  return [
+    api(OFFSET_COMMIT, commitOffsets),
+    api(OFFSET_FETCH, fetchOffsets),
+    api(OFFSET_DELETE, deleteOffsets),
+  ];
+}
+
+async function commitOffsets(request: OffsetCommitRequest, call: KafkaCall) {
+  const { topics } = await changeOffsets(request.topics, call, (items) =>
+    call.run(COMMIT_OFFSETS, {
+      ...memberOf(request),
+      group: request.groupId,
+      generation: request.generationIdOrMemberEpoch,
+      commits: items.map(({ fields, named }) => ({
+        ...named,
+        offset: fields.committedOffset,
+        metadata: fields.committedMetadata ?? "",
+      })),
+    }),
+  );
+  return { topics };
+}
+
+function deleteOffsets({ groupId: group, topics }: OffsetDeleteRequest, call: KafkaCall) {
+  return changeOffsets(topics, call, (items) =>
+    call.run(DELETE_OFFSETS, { group, partitions: items.map(({ named }) => named) }),
+  );
+}
+
+/** Passes the partitions of the known topics to `change`. An error of the group is given to every partition too. */
+async function changeOffsets<Fields extends { readonly partitionIndex: number }>(
+  requested: readonly (TopicReference & { name: string; partitions: readonly Fields[] })[],
+  call: KafkaCall,
+  change: (items: { fields: Fields; named: NamedPartition }[]) => Promise<unknown[]>,
+) {
+  const items: { fields: Fields; named: NamedPartition; result: { errorCode: number } }[] = [];
+  const topics = requested.map((topic) => {
+    const { errorCode, found } = findTopic(topic, call);
+    const partitions = topic.partitions.map((fields) => {
+      const result = { partitionIndex: fields.partitionIndex, errorCode };
+      if (found !== undefined)
+        items.push({ fields, result, named: { ...found, partition: fields.partitionIndex } });
+      return result;
+    });
+    return { ...topic, partitions };
+  });
+  try {
+    const errors = await change(items);
+    for (const [at, { result }] of items.entries()) result.errorCode = codeOf(errors[at], call);
+    return { topics };
+  } catch (thrown) {
+    const { errorCode } = reportOfGroup(call, thrown);
+    for (const { partitions } of topics) for (const one of partitions) one.errorCode = errorCode;
+    return { errorCode, topics };
+  }
+}
+
+async function fetchOffsets(request: OffsetFetchRequest, call: KafkaCall) {
+  call.limitTime();
+  if (call.version < FETCH_VERSION_WITH_GROUPS) {
+    const topics = request.topics?.map((topic) => ({ ...topic, topicId: NO_UUID })) ?? null;
+    const { groupId } = request;
+    return await fetchOfGroup({ groupId, memberId: null, memberEpoch: -1, topics }, call);
+  }
+  // What a request repeats is answered once, so that a small request cannot cause a huge response.
+  const requested = [...new Map(request.groups.map((one) => [one.groupId, one])).values()];
+  const groups = requested.map(({ groupId }) => ({ groupId }));
+  await forEachOf([...requested.entries()], FETCHES_MAX, async ([at, group]) => {
+    groups[at] = await fetchOfGroup(group, call);
+  });
+  return { groups };
+}
+
+async function fetchOfGroup(
+  { groupId, memberEpoch, memberId, topics }: GroupFetch,
+  call: KafkaCall,
+) {
+  const wanted = topics === null ? undefined : distinctTopics(topics, call);
+  const partitions = wanted?.flatMap(({ found, indexes }) =>
+    found === undefined ? [] : indexes.map((partition) => ({ ...found, partition })),
+  );
+  const member = { memberId: memberId ?? "", instanceId: undefined, generation: memberEpoch };
+  let fetched: FetchedOffset[] = [];
+  let errorCode = 0;
+  try {
+    fetched = await call.run(FETCH_OFFSETS, { ...member, group: groupId, partitions });
+  } catch (thrown) {
+    errorCode = reportOfGroup(call, thrown).errorCode;
+  }
+  const fieldsOf = ({ committed, error, partition }: FetchedOffset) => ({
+    partitionIndex: partition,
+    committedOffset: committed?.offset ?? -1,
+    metadata: committed?.metadata ?? "",
+    errorCode: codeOf(error, call),
+  });
+  const byTopic = Map.groupBy(fetched, ({ topic }) => topic);
+  if (wanted === undefined) {
+    const all = Array.from(byTopic, ([name, offsets]) => ({
+      name,
+      topicId: uuidOf(call.service.clusterId, offsets[0]?.topicId ?? 0),
+      partitions: offsets.map(fieldsOf),
+    }));
+    return { groupId, errorCode, topics: all };
+  }
+  // Some clients look only at the errors of partitions, so an error of the group is given to each.
+  const answered = wanted.map(({ found, indexes, reference, ...topic }) => {
+    const failed = { committedOffset: -1, metadata: "", errorCode: errorCode || topic.errorCode };
+    const offsets = found && byTopic.get(found.topic)?.map(fieldsOf);
+    const partitions = offsets ?? indexes.map((partitionIndex) => ({ ...failed, partitionIndex }));
+    return { ...reference, partitions };
+  });
+  return { groupId, errorCode, topics: answered };
+}
+
+function distinctTopics(topics: NonNullable<GroupFetch["topics"]>, call: KafkaCall) {
+  const same = Map.groupBy(topics, ({ name, topicId }) =>
+    topicId === NO_UUID ? name : `/${topicId}`,
+  );
+  return Array.from(same.values(), (repeats) => {
+    const { name, topicId } = repeats[0] as (typeof repeats)[number];
+    const indexes = [...new Set(repeats.flatMap(({ partitionIndexes }) => partitionIndexes))];
+    return { reference: { name, topicId }, indexes, ...findTopic({ name, topicId }, call) };
+  });
+}
+
+/** A name is left for the coordinator to resolve, which does so after it has confirmed its catalogue. */
+function findTopic(reference: TopicReference, call: KafkaCall) {
+  try {
+    const topic = resolveTopic(call, reference);
+    const isById = (reference.topicId ?? NO_UUID) !== NO_UUID && "id" in topic;
+    return { errorCode: 0, found: { topic: topic.name, topicId: isById ? topic.id : undefined } };
+  } catch (thrown) {
+    return { errorCode: codeOf(thrown, call), found: undefined };
+  }
+}
+
+function codeOf(error: unknown, call: KafkaCall): number {
+  return error === undefined ? 0 : call.report(error, PARTITION_CODES).errorCode;
+}

@@ -1,0 +1,117 @@
+import { ProglogError } from "../../../base/errors.ts";
+import { ANYWHERE, operation } from "../../operation.ts";
+import type { AnyGroup } from "./coordinator.ts";
+import { checkGroupId, groupNotEmpty, groupNotFound } from "./errors.ts";
+import {
+  audit,
+  type GroupCall,
+  type GroupRequest,
+  groupCall,
+  groupOperation,
+} from "./group-operation.ts";
+import { deletionOf } from "./offset-keeper.ts";
+import { notLoaded } from "./offsets.ts";
+import { CONSUMER_PROTOCOL_TYPE } from "./subscription.ts";
+
+/* Listing, describing and deleting groups. A group without members exists as long as it has offsets. */
+
+export type GroupDescription = ReturnType<AnyGroup["describe"]>;
+
+export interface ListedGroup extends Pick<AnyGroup, "protocolType" | "state" | "type"> {
+  readonly group: string;
+}
+
+interface DescribeRequest {
+  readonly groups: readonly string[];
+  /** Groups of the other type are reported as not found, after which clients try the other API. */
+  readonly type: AnyGroup["type"];
+}
+
+const EMPTY_GROUP = {
+  type: "classic",
+  state: "Empty",
+  protocolType: CONSUMER_PROTOCOL_TYPE,
+  protocolName: "",
+  members: [],
+} satisfies GroupDescription;
+
+/** Clients ask every broker and combine the results, so only the coordinator lists any. */
+export const LIST_KAFKA_GROUPS = operation(
+  ANYWHERE,
+  async ({ view }, _request: unknown, context): Promise<ListedGroup[]> => {
+    const { controllerId, self } = view.kafka;
+    if (controllerId === undefined)
+      throw new ProglogError("NO_QUORUM", "Cannot list groups: the cluster has no leader");
+    if (controllerId !== self.id) return [];
+    const call = groupCall(view, context);
+    await call.coordinator.confirm();
+    const withOffsets = await groupsWithOffsets(call);
+    const active = call.coordinator.groups();
+    const listed: ListedGroup[] = [];
+    for (const [id, group] of active) {
+      if (![...group.topics()].every(call.requester.mayConsume)) continue;
+      const { protocolType, state, type } = group;
+      listed.push({ group: id, protocolType, state, type });
+    }
+    for (const id of withOffsets) if (!active.has(id)) listed.push({ group: id, ...EMPTY_GROUP });
+    return listed.sort((left, right) => (left.group < right.group ? -1 : 1));
+  },
+);
+
+/** Has a description or an error for each group. */
+export const DESCRIBE_KAFKA_GROUPS = operation(
+  ANYWHERE,
+  async ({ view }, { groups, type }: DescribeRequest, context) => {
+    const call = groupCall(view, context);
+    await call.coordinator.confirm();
+    let withOffsets: Promise<Set<string>> | undefined;
+    const describe = async (id: string): Promise<GroupDescription> => {
+      checkGroupId(id);
+      const group = call.coordinator.group(id);
+      if (group !== undefined) {
+        call.requester.needGroup(group.topics());
+        if (group.type === type) return group.describe();
+        throw groupNotFound(`The group is not a ${type} group`);
+      }
+      if (type !== EMPTY_GROUP.type) throw groupNotFound();
+      withOffsets ??= groupsWithOffsets(call);
+      if ((await withOffsets).has(id)) return EMPTY_GROUP;
+      throw groupNotFound();
+    };
+    return await Promise.all(
+      groups.map((id) => describe(id).catch((thrown: unknown) => context.toError(thrown))),
+    );
+  },
+);
+
+/** Deletes all offsets of a group that has no members. If it fails, some may have been deleted. */
+export const DELETE_KAFKA_GROUP = groupOperation(
+  async ({ group: id }: GroupRequest, { context, coordinator, requester, view }) => {
+    const checkEmpty = () => {
+      const group = coordinator.group(id);
+      if (group === undefined) return;
+      requester.needGroup(group.topics());
+      throw groupNotEmpty();
+    };
+    await coordinator.confirm();
+    checkEmpty();
+    await coordinator.keeper.settled(id);
+    const found = await view.kafka.offsets.find(id).catch(notLoaded);
+    await coordinator.stored(id);
+    checkEmpty();
+    if (found.length === 0) throw groupNotFound();
+    const topics = found.map(({ topic }) => topic);
+    requester.needGroup(topics);
+    audit(context, id, topics);
+    const errors = await coordinator.keeper.change(id, found.map(deletionOf));
+    const error = errors.find((one) => one !== undefined);
+    if (error !== undefined) throw error;
+  },
+);
+
+/** The groups that have offsets in a topic that the caller may consume. */
+async function groupsWithOffsets({ requester, view }: GroupCall): Promise<Set<string>> {
+  const groups = [...(await view.kafka.offsets.groups().catch(notLoaded))];
+  const shown = groups.filter(([, { topics }]) => topics.some(requester.mayConsume));
+  return new Set(shown.map(([id]) => id));
+}

@@ -1,0 +1,433 @@
+import { isTopicName } from "../../../base/topic-names.ts";
+import {
+  ASSIGNORS,
+  type AssignedTopic,
+  byTopic,
+  DEFAULT_ASSIGNOR,
+  keysOf,
+  type PartitionKey,
+  type TopicPartitions,
+} from "./assignors.ts";
+import { checkName, fenced, invalid } from "./errors.ts";
+import { Group, type GroupHost, type MemberClient, type MemberName } from "./group.ts";
+import { HEADER_KEY } from "./group-record.ts";
+import type { Requester } from "./requester.ts";
+import { checkMemberCount, MEMBER_BYTES } from "./room.ts";
+import { CONSUMER_HEADER, CONSUMER_MEMBER, decoded, encoded } from "./stored-forms.ts";
+import { CONSUMER_PROTOCOL_TYPE, isSameList } from "./subscription.ts";
+
+export const CONSUMER_SESSION_MS = 45_000;
+const HEARTBEAT_MS = 3_000;
+/** For a member that waits for partitions. */
+const WAITING_HEARTBEAT_MS = 500;
+
+export const JOIN_EPOCH = 0;
+export const LEAVE_EPOCH = -1;
+/** A static member leaves for a restart, and keeps its partitions until its session ends. */
+export const AWAY_EPOCH = -2;
+
+/** An undefined field is unchanged since the member's last heartbeat. */
+export interface ConsumerHeartbeat extends MemberName, MemberClient {
+  readonly epoch: number;
+  readonly rackId: string | undefined;
+  readonly rebalanceTimeoutMs: number | undefined;
+  readonly assignor: string | undefined;
+  readonly topicNames: readonly string[] | undefined;
+  /** A regular expression; empty if the member has none. */
+  readonly pattern: string | undefined;
+  /** The topics that match the member's pattern and that its caller may consume, sorted. */
+  readonly matchedNames?: readonly string[] | undefined;
+  /** The partitions that the member is using. */
+  readonly owned: readonly TopicPartitions[] | undefined;
+}
+
+export interface ConsumerBeat {
+  readonly memberId: string;
+  readonly epoch: number;
+  readonly heartbeatIntervalMs: number;
+  /** Undefined if the member knows it. */
+  readonly assignment: readonly TopicPartitions[] | undefined;
+}
+
+/** What a member's heartbeats have said about it. */
+interface Profile extends MemberClient {
+  readonly rackId: string | undefined;
+  readonly rebalanceTimeoutMs: number;
+  readonly assignor: string | undefined;
+  readonly topicNames: readonly string[];
+  readonly pattern: string;
+  readonly matchedNames: readonly string[];
+  /** Both lists of names together. */
+  readonly topics: readonly string[];
+}
+
+interface Member extends MemberName, Profile {
+  readonly owner: string;
+  /** Rises when the member gains or has released partitions. */
+  epoch: number;
+  /** Still accepted in heartbeats, because a response may be lost. */
+  previousEpoch: number;
+  /** The member has released no partition since this epoch, so commits from then on cannot overwrite another's. */
+  commitEpochMin: number;
+  isAway: boolean;
+  /** What the member has been told to use. */
+  assigned: Set<PartitionKey>;
+  /** What it has been told to release, and has not reported as released. */
+  revoking: Set<PartitionKey>;
+  /** What it is to have in the end. This is not stored, because the assignors derive it from `assigned`. */
+  target: ReadonlySet<PartitionKey>;
+  /** It has reported that it uses exactly `assigned`. */
+  isInformed: boolean;
+  expireMs: number;
+  /** When it is removed unless `revoking` is empty. */
+  revokeEndMs: number;
+}
+
+/**
+ * A group of the consumer protocol (KIP-848). The coordinator computes a target for every member, and moves each member
+ * towards it in its own heartbeats: the member first releases what it loses, and then gains what is free.
+ *
+ * Invariant: a partition is in `assigned` or `revoking` of at most one member, and exactly then it is in `#held`.
+ */
+export class ConsumerGroup extends Group<Member> {
+  readonly type = "consumer";
+  readonly #findTopic: (name: string) => AssignedTopic | undefined;
+  readonly #held = new Set<PartitionKey>();
+  #epoch = 0;
+  /** The topics from which the targets were computed; undefined if the targets are outdated. */
+  #topics: Map<string, AssignedTopic | undefined> | undefined;
+
+  /** Continues from the host's record. Every member gets a whole session to find this coordinator. */
+  constructor(host: GroupHost, findTopic: (name: string) => AssignedTopic | undefined) {
+    super(host);
+    this.#findTopic = findTopic;
+    for (const [memberId, value] of host.record.parts) {
+      if (memberId === HEADER_KEY) {
+        this.#epoch = decoded(CONSUMER_HEADER, value).epoch;
+        continue;
+      }
+      const fields = decoded(CONSUMER_MEMBER, value);
+      const member: Member = {
+        ...fields,
+        memberId,
+        topics: sorted([...fields.topicNames, ...fields.matchedNames]),
+        assigned: keysOf(fields.assigned),
+        revoking: keysOf(fields.revoking),
+        target: keysOf(fields.assigned),
+        isInformed: false,
+        expireMs: this.nowMs + CONSUMER_SESSION_MS,
+        revokeEndMs: this.nowMs + fields.rebalanceTimeoutMs,
+      };
+      this.add(member);
+      host.account.charge(memberId, member.owner, MEMBER_BYTES + value.length);
+      for (const key of [...member.assigned, ...member.revoking]) this.#held.add(key);
+    }
+  }
+
+  get state(): string {
+    if (!this.hasMembers) return "Empty";
+    this.#computeTargets();
+    return [...this.members.values()].every(isReconciled) ? "Stable" : "Reconciling";
+  }
+
+  get protocolType(): string {
+    return CONSUMER_PROTOCOL_TYPE;
+  }
+
+  /** The regular expression of a member, if it is one of this caller. */
+  patternOf(memberId: string, { owner }: Requester): string | undefined {
+    const member = this.members.get(memberId);
+    return member?.owner === owner ? member.pattern : undefined;
+  }
+
+  heartbeat(request: ConsumerHeartbeat, requester: Requester): ConsumerBeat {
+    checkHeartbeat(request);
+    const { epoch } = request;
+    if (epoch < JOIN_EPOCH) return this.#leave(request, requester);
+    const owned = request.owned && keysOf(request.owned);
+    const member =
+      epoch === JOIN_EPOCH ? this.#join(request, requester) : this.#update(request, requester);
+    member.expireMs = this.nowMs + CONSUMER_SESSION_MS;
+    if (member.topics.some((name) => this.#topics?.get(name)?.id !== this.#findTopic(name)?.id))
+      this.#topics = undefined;
+    this.#computeTargets();
+
+    // A member that has missed an epoch gets it again before it gets another, which would fence it if that is lost too.
+    const hasMissed = epoch !== JOIN_EPOCH && epoch !== member.epoch;
+    const hasChanged = !hasMissed && this.#reconcile(member, owned);
+    if (hasChanged) this.#store(member);
+    if (owned !== undefined) member.isInformed = isSameSet(owned, member.assigned);
+    else if (hasChanged) member.isInformed = false;
+    // After an error, a client sends all fields and expects all of the response.
+    const isFull = request.rebalanceTimeoutMs !== undefined && owned !== undefined;
+    const isSent = isFull || epoch !== member.epoch || !member.isInformed;
+    return {
+      memberId: member.memberId,
+      epoch: member.epoch,
+      heartbeatIntervalMs: isReconciled(member) ? HEARTBEAT_MS : WAITING_HEARTBEAT_MS,
+      assignment: isSent ? byTopic(member.assigned) : undefined,
+    };
+  }
+
+  checkCommit(name: MemberName, epoch: number, requester: Requester): void {
+    const member = this.findOwn(name, requester);
+    if (member.isAway || epoch < member.commitEpochMin || epoch > member.epoch)
+      throw fenced("STALE_MEMBER_EPOCH", `The member's epoch is ${member.epoch}, not ${epoch}`);
+  }
+
+  expire(): void {
+    const { nowMs } = this;
+    for (const member of this.members.values()) {
+      const isStuck = member.revoking.size > 0 && member.revokeEndMs <= nowMs;
+      if (isStuck || member.expireMs <= nowMs) this.remove(member);
+    }
+  }
+
+  describe() {
+    const { state, type } = this;
+    const names = new Map(Array.from(this.#topics ?? [], ([name, topic]) => [topic?.id, name]));
+    const named = (keys: Iterable<PartitionKey>) =>
+      byTopic(keys).flatMap((one) => {
+        const topic = names.get(one.topicId);
+        return topic === undefined ? [] : [{ ...one, topic }];
+      });
+    const members = Array.from(this.members.values(), (member) => ({
+      memberId: member.memberId,
+      instanceId: member.instanceId,
+      rackId: member.rackId,
+      clientId: member.clientId,
+      clientHost: member.clientHost,
+      epoch: member.isAway ? AWAY_EPOCH : member.epoch,
+      topicNames: member.topicNames,
+      pattern: member.pattern,
+      assigned: named(member.assigned),
+      target: named(member.target),
+    }));
+    return { type, state, epoch: this.#epoch, assignor: this.#assignor(), members } as const;
+  }
+
+  protected remove(member: Member): void {
+    for (const key of [...member.assigned, ...member.revoking]) this.#held.delete(key);
+    this.forget(member);
+    this.#changed();
+  }
+
+  /** A member that joins uses no partitions. It inherits the assignment of its former self, if there is one. */
+  #join(request: ConsumerHeartbeat, requester: Requester): Member {
+    const { instanceId } = request;
+    const memberId = request.memberId || this.newMemberId("");
+    const profile = profileOf(request, undefined);
+    requester.needTopics(profile.topicNames);
+    requester.needGroup(this.topics());
+    const sameId = this.members.get(memberId);
+    if (sameId !== undefined) requester.needOwner(sameId.owner);
+    if (sameId !== undefined && sameId.instanceId !== instanceId)
+      throw invalid("The member has joined with another instance ID");
+    const before = sameId ?? this.instance(instanceId);
+    if (before === undefined) checkMemberCount(this.members.size);
+    else if (before !== sameId && !before.isAway)
+      throw fenced("UNRELEASED_INSTANCE_ID", "Another member still uses this group.instance.id");
+    const epoch = this.#epoch + 1;
+    const member: Member = {
+      ...profile,
+      memberId,
+      instanceId,
+      owner: requester.owner,
+      epoch,
+      previousEpoch: epoch,
+      commitEpochMin: epoch,
+      isAway: false,
+      assigned: before?.assigned ?? new Set(),
+      revoking: new Set(),
+      target: before?.target ?? new Set(),
+      isInformed: false,
+      expireMs: 0,
+      revokeEndMs: 0,
+    };
+    this.#checkRoom(before?.memberId ?? memberId, member);
+    if (before !== undefined) {
+      this.#release(before);
+      this.forget(before);
+    }
+    this.add(member);
+    this.#changed();
+    this.#store(member);
+    return member;
+  }
+
+  #update(request: ConsumerHeartbeat, requester: Requester): Member {
+    const member = this.findOwn(request, requester);
+    const { epoch, owned = [] } = request;
+    const hasMissed =
+      epoch === member.previousEpoch && without(keysOf(owned), member.assigned).size === 0;
+    if (member.isAway || (epoch !== member.epoch && !hasMissed))
+      throw fenced("FENCED_MEMBER_EPOCH", `The member's epoch is not ${epoch}; it must join again`);
+    const profile = profileOf(request, member);
+    requester.needTopics(profile.topicNames);
+    if (isSameProfile(profile, member)) return member;
+    this.#checkRoom(member.memberId, { ...member, ...profile });
+    Object.assign(member, profile);
+    this.#changed();
+    this.#store(member);
+    return member;
+  }
+
+  #leave(request: ConsumerHeartbeat, requester: Requester): ConsumerBeat {
+    const member = this.findOwn(request, requester);
+    if (request.epoch === AWAY_EPOCH && member.instanceId !== undefined) {
+      member.isAway = true;
+      member.expireMs = this.nowMs + CONSUMER_SESSION_MS;
+      this.#release(member);
+      this.#store(member);
+    } else {
+      this.remove(member);
+    }
+    const { epoch, memberId } = request;
+    return { memberId, epoch, heartbeatIntervalMs: 0, assignment: undefined };
+  }
+
+  /** Moves a member towards its target. @returns whether it has changed */
+  #reconcile(member: Member, owned: ReadonlySet<PartitionKey> | undefined): boolean {
+    const lost = member.revoking.size > 0 ? undefined : without(member.assigned, member.target);
+    const hasLost = lost !== undefined && lost.size > 0;
+    if (hasLost) {
+      member.assigned = without(member.assigned, lost);
+      member.revoking = lost;
+      member.revokeEndMs = this.nowMs + member.rebalanceTimeoutMs;
+    }
+    const isRevoking = member.revoking.size > 0;
+    // The member keeps its epoch meanwhile, so that it can commit the offsets of what it releases.
+    if ([...member.revoking].some((key) => owned?.has(key) !== false)) return hasLost;
+    this.#release(member);
+    const gained = [...member.target].filter((key) => !this.#held.has(key));
+    if (!isRevoking && gained.length === 0) return false;
+    for (const key of gained) {
+      member.assigned.add(key);
+      this.#held.add(key);
+    }
+    this.#epoch = Math.max(this.#epoch, member.epoch + 1);
+    member.previousEpoch = member.epoch;
+    member.epoch = this.#epoch;
+    if (isRevoking) member.commitEpochMin = member.epoch;
+    return true;
+  }
+
+  #release(member: Member): void {
+    for (const key of member.revoking) this.#held.delete(key);
+    member.revoking = new Set();
+  }
+
+  /** The members or their subscriptions have changed. */
+  #changed(): void {
+    this.#epoch += 1;
+    this.#topics = undefined;
+    this.#storeHeader();
+  }
+
+  #computeTargets(): void {
+    if (this.#topics !== undefined) return;
+    const topics = new Map(Array.from(this.topics(), (name) => [name, this.#findTopic(name)]));
+    const members = [...this.members.values()];
+    const subscribers = members.map((member) => ({
+      name: member.instanceId ?? member.memberId,
+      topics: member.topics.flatMap((name) => topics.get(name) ?? []),
+      previous: member.target,
+    }));
+    const targets = ASSIGNORS.get(this.#assignor())?.(subscribers) ?? [];
+    for (const [at, member] of members.entries()) member.target = targets[at] ?? new Set();
+    this.#topics = topics;
+  }
+
+  /** The one that most members ask for. */
+  #assignor(): string {
+    const members = [...this.members.values()];
+    const votesOf = (name: string) => members.filter(({ assignor }) => assignor === name).length;
+    const names = [...ASSIGNORS.keys()];
+    return names.sort((left, right) => votesOf(right) - votesOf(left))[0] ?? DEFAULT_ASSIGNOR;
+  }
+
+  #checkRoom(key: string, member: Member): void {
+    this.host.account.check(key, member.owner, MEMBER_BYTES + encodeMember(member).length);
+  }
+
+  #store(member: Member): void {
+    const value = encodeMember(member);
+    this.host.account.charge(member.memberId, member.owner, MEMBER_BYTES + value.length);
+    this.host.record.putMember(member.memberId, value);
+    this.#storeHeader();
+  }
+
+  #storeHeader(): void {
+    this.host.record.putHeader(encoded(CONSUMER_HEADER, { type: this.type, epoch: this.#epoch }));
+  }
+}
+
+function checkHeartbeat(request: ConsumerHeartbeat): void {
+  const { assignor, epoch, instanceId } = request;
+  checkName("member ID", request.memberId);
+  checkName("instance ID", instanceId);
+  checkName("rack ID", request.rackId);
+  if (instanceId === "") throw invalid("The instance ID must not be empty");
+  if (epoch < AWAY_EPOCH) throw invalid(`The member epoch ${epoch} is not valid`);
+  if (assignor !== undefined && !ASSIGNORS.has(assignor)) {
+    const message = `The assignor must be one of ${[...ASSIGNORS.keys()].join(", ")}`;
+    throw invalid(message, "UNSUPPORTED_ASSIGNOR");
+  }
+  if (epoch !== JOIN_EPOCH) return;
+  if (request.rebalanceTimeoutMs === undefined)
+    throw invalid("A member that joins must state its rebalance timeout");
+  if (request.topicNames === undefined && request.pattern === undefined)
+    throw invalid("A member that joins must state its topics or a regular expression");
+  if (request.owned?.some(({ partitions }) => partitions.length > 0))
+    throw invalid("A member that joins must not own partitions");
+}
+
+/** A name that no topic can have is dropped, since it would never be assigned. */
+function profileOf(request: ConsumerHeartbeat, before: Profile | undefined): Profile {
+  const names = request.topicNames?.filter((name) => isTopicName(name));
+  const topicNames = names === undefined ? (before?.topicNames ?? []) : sorted(names);
+  const pattern = request.pattern ?? before?.pattern ?? "";
+  const matchedNames = pattern === "" ? [] : (request.matchedNames ?? before?.matchedNames ?? []);
+  return {
+    clientId: request.clientId,
+    clientHost: request.clientHost,
+    rackId: request.rackId ?? before?.rackId,
+    rebalanceTimeoutMs: request.rebalanceTimeoutMs ?? before?.rebalanceTimeoutMs ?? 0,
+    assignor: request.assignor ?? before?.assignor,
+    topicNames,
+    pattern,
+    matchedNames,
+    topics: matchedNames.length === 0 ? topicNames : sorted([...topicNames, ...matchedNames]),
+  };
+}
+
+/** The client's address is left out, so that a new connection causes no write. */
+function isSameProfile(left: Profile, right: Profile): boolean {
+  const fields = ["rackId", "rebalanceTimeoutMs", "assignor", "pattern"] as const;
+  return (
+    fields.every((field) => left[field] === right[field]) &&
+    isSameList(left.topicNames, right.topicNames) &&
+    isSameList(left.matchedNames, right.matchedNames)
+  );
+}
+
+function encodeMember(member: Member): Uint8Array {
+  const partitions = { assigned: byTopic(member.assigned), revoking: byTopic(member.revoking) };
+  return encoded(CONSUMER_MEMBER, { ...member, ...partitions });
+}
+
+function isReconciled({ assigned, revoking, target }: Member): boolean {
+  return revoking.size === 0 && isSameSet(assigned, target);
+}
+
+function isSameSet(left: ReadonlySet<string>, right: ReadonlySet<string>): boolean {
+  return left.size === right.size && without(left, right).size === 0;
+}
+
+function without(keys: ReadonlySet<string>, others: ReadonlySet<string>): Set<string> {
+  return new Set([...keys].filter((key) => !others.has(key)));
+}
+
+function sorted(names: readonly string[]): string[] {
+  return [...new Set(names)].sort();
+}

@@ -1,0 +1,282 @@
+import type { Abortable } from "../../../base/abortable.ts";
+import type { Clock, Logger } from "../../../base/environment.ts";
+import { hasReason, ProglogError } from "../../../base/errors.ts";
+import { KafkaError } from "../../../base/kafka-errors.ts";
+import type { CommittedOffsets } from "../../../cluster/kafka/committed-offsets.ts";
+import type { CoordinatorTerm, KafkaTopic } from "../../../cluster/kafka/kafka-cluster.ts";
+import type { GroupParts } from "../../../metadata/kafka-groups.ts";
+import {
+  ClassicGroup,
+  type GenerationRequest,
+  type IdRequired,
+  type Joined,
+  type JoinRequest,
+  type Synced,
+  type SyncRequest,
+} from "./classic-group.ts";
+import {
+  type ConsumerBeat,
+  ConsumerGroup,
+  type ConsumerHeartbeat,
+  JOIN_EPOCH,
+} from "./consumer-group.ts";
+import { groupNotFound, invalid, unknownMember } from "./errors.ts";
+import type { GroupHost } from "./group.ts";
+import { GroupRecord, HEADER_KEY } from "./group-record.ts";
+import { OffsetKeeper } from "./offset-keeper.ts";
+import type { Requester } from "./requester.ts";
+import { GroupAccount, Room } from "./room.ts";
+import { decoded, GROUP_TYPE } from "./stored-forms.ts";
+import { TopicPatterns } from "./topic-patterns.ts";
+
+/** How often sessions are checked, and failed writes are repeated. */
+const TICK_MS = 250;
+const EXPIRY_CHECK_MS = 3_600_000;
+/** A coordinator that has been replaced without knowing it answers members for at most this long. */
+const CONFIRMED_MS = 1_000;
+
+export type AnyGroup = ClassicGroup | ConsumerGroup;
+
+export interface CoordinatorOptions {
+  readonly term: CoordinatorTerm;
+  readonly offsets: CommittedOffsets;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  findTopic(name: string): KafkaTopic | undefined;
+  topicNames(): readonly string[];
+}
+
+interface Entry {
+  readonly host: GroupHost;
+  group: AnyGroup;
+}
+
+/**
+ * Coordinates all of Kafka's groups for one term of the catalogue. A request of a member takes these steps:
+ *
+ * 1. {@link confirmRecently} checks that the term lasts.
+ * 2. The group's state machine decides, synchronously, and changes the group's record.
+ * 3. The record is stored in the catalogue, if it has changed.
+ * 4. The member gets the response. So the next coordinator knows every assignment that any member knows.
+ */
+export class Coordinator {
+  readonly keeper: OffsetKeeper;
+  readonly #options: CoordinatorOptions;
+  readonly #entries = new Map<string, Entry>();
+  readonly #room = new Room();
+  readonly #patterns: TopicPatterns;
+  #confirmedMs = Number.NEGATIVE_INFINITY;
+  #cancelTick: (() => void) | undefined;
+  #cancelExpiry = (): void => {};
+
+  constructor(options: CoordinatorOptions) {
+    const { clock, offsets, term } = options;
+    this.#options = options;
+    this.keeper = new OffsetKeeper(offsets, term.term, clock);
+    this.#patterns = new TopicPatterns(clock);
+    for (const [id, parts] of term.groups()) {
+      const header = parts.get(HEADER_KEY);
+      this.#open(id, header === undefined ? "classic" : decoded(GROUP_TYPE, header), parts);
+    }
+    this.#expireLater();
+    term.ended.whenAborted(() => this.#end());
+  }
+
+  get hasEnded(): boolean {
+    return this.#options.term.ended.reason !== undefined;
+  }
+
+  /** @throws NOT_LEADER if the term is known to have ended */
+  checkTerm(): void {
+    const { reason } = this.#options.term.ended;
+    if (reason !== undefined) throw reason;
+  }
+
+  /** Resolves if this is still the coordinator after the call. @throws NOT_LEADER, NO_QUORUM */
+  async confirm(): Promise<void> {
+    const askedMs = this.#options.clock.monotonicMs();
+    await this.#options.term.confirm();
+    this.#confirmedMs = Math.max(this.#confirmedMs, askedMs);
+  }
+
+  async confirmRecently(): Promise<void> {
+    if (this.#options.clock.monotonicMs() - this.#confirmedMs > CONFIRMED_MS) await this.confirm();
+  }
+
+  /** Undefined if the group has no members. @throws NOT_LEADER */
+  group(id: string): AnyGroup | undefined {
+    this.checkTerm();
+    const group = this.#entries.get(id)?.group;
+    return group?.hasMembers ? group : undefined;
+  }
+
+  /** The groups that have members. @throws NOT_LEADER */
+  groups(): Map<string, AnyGroup> {
+    this.checkTerm();
+    const entries = [...this.#entries].filter(([, { group }]) => group.hasMembers);
+    return new Map(entries.map(([id, { group }]) => [id, group]));
+  }
+
+  /** Resolves when the group's present state is stored. @throws NOT_LEADER, COORDINATOR_NOT_AVAILABLE */
+  async stored(id: string): Promise<void> {
+    this.checkTerm();
+    const entry = this.#entries.get(id);
+    if (entry === undefined) return;
+    try {
+      await entry.host.record.flush();
+    } catch (thrown) {
+      if (!(thrown instanceof ProglogError)) throw thrown;
+      // Members repeat their requests safely, so an unknown outcome does not concern them.
+      const message = `Cannot store the group. ${thrown.message}`;
+      const failure = new KafkaError("COORDINATOR_NOT_AVAILABLE", thrown.reason, message);
+      throw this.#options.term.ended.reason ?? failure;
+    }
+    if (entry.group.isVacant && entry.host.record.isStored && this.#entries.get(id) === entry)
+      this.#entries.delete(id);
+  }
+
+  async join(
+    id: string,
+    request: JoinRequest,
+    requester: Requester,
+    caller: Abortable,
+  ): Promise<Joined | IdRequired> {
+    return await this.#change<Joined | IdRequired>(id, () => {
+      const group = this.#groupToJoin(id, "classic", requester);
+      if (group.type === "classic") return group.join(request, requester, caller);
+      const message = "The group's members use the consumer protocol (KIP-848)";
+      throw invalid(message, "INCONSISTENT_GROUP_PROTOCOL");
+    });
+  }
+
+  async sync(
+    id: string,
+    request: SyncRequest,
+    requester: Requester,
+    caller: Abortable,
+  ): Promise<Synced> {
+    return await this.#change(id, () => this.#classic(id).sync(request, requester, caller));
+  }
+
+  heartbeat(id: string, request: GenerationRequest, requester: Requester): void {
+    this.#classic(id).heartbeat(request, requester);
+  }
+
+  /** Runs `work`, which removes members, on the group if it exists. */
+  async leave<T>(id: string, work: (group: AnyGroup | undefined) => T): Promise<T> {
+    return await this.#change(id, () => work(this.#entries.get(id)?.group));
+  }
+
+  async consumerHeartbeat(
+    id: string,
+    request: ConsumerHeartbeat,
+    requester: Requester,
+    caller: Abortable,
+  ): Promise<ConsumerBeat> {
+    const matchedNames = await this.#match(id, request, requester, caller);
+    return await this.#change(id, () => {
+      const isJoin = request.epoch === JOIN_EPOCH;
+      const group = isJoin ? this.#groupToJoin(id, "consumer", requester) : this.group(id);
+      if (group?.type === "consumer")
+        return group.heartbeat({ ...request, matchedNames }, requester);
+      throw isJoin
+        ? groupNotFound("The group's members use the classic protocol")
+        : unknownMember();
+    });
+  }
+
+  /** Every heartbeat matches again, so a member follows new topics and changed grants. */
+  async #match(id: string, request: ConsumerHeartbeat, requester: Requester, caller: Abortable) {
+    const group = this.group(id);
+    const known = group?.type === "consumer" && group.patternOf(request.memberId, requester);
+    const pattern = request.pattern ?? known;
+    if (!pattern || request.epoch < JOIN_EPOCH) return undefined;
+    const names = await this.#patterns.match(pattern, this.#options.topicNames(), caller);
+    return names.filter((name) => requester.mayConsume(name)).sort();
+  }
+
+  async #change<T>(id: string, decide: () => T | Promise<T>): Promise<T> {
+    this.checkTerm();
+    let result: T;
+    try {
+      result = await decide();
+    } catch (thrown) {
+      void this.#storeSoon(id);
+      throw thrown;
+    }
+    await this.stored(id);
+    return result;
+  }
+
+  #classic(id: string): ClassicGroup {
+    const group = this.group(id);
+    if (group?.type !== "classic") throw unknownMember();
+    return group;
+  }
+
+  /** A group without members takes the protocol of the member that joins. */
+  #groupToJoin(id: string, type: AnyGroup["type"], requester: Requester): AnyGroup {
+    const entry = this.#entries.get(id) ?? this.#open(id, type, undefined);
+    if (entry.group.type === type) return entry.group;
+    requester.needGroup(entry.group.topics());
+    if (!entry.group.hasMembers) {
+      entry.host.account.releaseAll();
+      entry.group = this.#create(entry.host, type);
+    }
+    return entry.group;
+  }
+
+  #open(id: string, type: AnyGroup["type"], parts: GroupParts | undefined): Entry {
+    const { clock, term } = this.#options;
+    const record = new GroupRecord((change) => term.save({ group: id, ...change }), parts);
+    const host = { id, clock, random: term.random, record, account: new GroupAccount(this.#room) };
+    const entry = { host, group: this.#create(host, type) };
+    this.#entries.set(id, entry);
+    this.#cancelTick ??= clock.schedule(TICK_MS, () => this.#tick());
+    return entry;
+  }
+
+  #create(host: GroupHost, type: AnyGroup["type"]): AnyGroup {
+    if (type === "classic") return new ClassicGroup(host);
+    return new ConsumerGroup(host, this.#options.findTopic);
+  }
+
+  #tick(): void {
+    this.#cancelTick = undefined;
+    if (this.hasEnded || this.#entries.size === 0) return;
+    this.#cancelTick = this.#options.clock.schedule(TICK_MS, () => this.#tick());
+    for (const [id, { group, host }] of this.#entries) {
+      if (group.hasMembers) this.keeper.noteUse(id);
+      group.expire();
+      if (group.isVacant || !host.record.isStored) void this.#storeSoon(id);
+    }
+  }
+
+  /** No request waits for this write. If it fails, the next tick repeats it. */
+  async #storeSoon(id: string): Promise<void> {
+    await this.stored(id).catch((error: unknown) => this.#logUnexpected(error));
+  }
+
+  #expireLater(): void {
+    this.#cancelExpiry = this.#options.clock.schedule(EXPIRY_CHECK_MS, async () => {
+      await this.confirm()
+        .then(() => this.keeper.expire((id) => this.group(id) !== undefined))
+        .catch((error: unknown) => this.#logUnexpected(error));
+      if (!this.hasEnded) this.#expireLater();
+    });
+  }
+
+  #logUnexpected(error: unknown): void {
+    if (error instanceof ProglogError && !hasReason(error, "INTERNAL")) return;
+    this.#options.logger.error("Failed to maintain Kafka's groups", {}, error);
+  }
+
+  #end(): void {
+    this.#cancelTick?.();
+    this.#cancelExpiry();
+    const reason = this.#options.term.ended.reason as ProglogError;
+    for (const { group } of this.#entries.values())
+      if (group.type === "classic") group.endWaits(reason);
+    this.#entries.clear();
+  }
+}

@@ -1,0 +1,133 @@
+import type { Clock, Random } from "../../../base/environment.ts";
+import { fencedInstance, unknownMember } from "./errors.ts";
+import type { GroupRecord } from "./group-record.ts";
+import type { Requester } from "./requester.ts";
+import type { GroupAccount } from "./room.ts";
+
+/** How a request names a member. A static member also has the ID of its instance. */
+export interface MemberName {
+  readonly memberId: string;
+  readonly instanceId: string | undefined;
+}
+
+/** What describes the client of a member. */
+export interface MemberClient {
+  readonly clientId: string;
+  readonly clientHost: string;
+}
+
+export interface BaseMember extends MemberName {
+  readonly owner: string;
+  /** The topics on which it needs `consume`. */
+  readonly topics: readonly string[];
+}
+
+export interface GroupHost {
+  readonly id: string;
+  readonly clock: Pick<Clock, "monotonicMs">;
+  readonly random: Random;
+  readonly record: GroupRecord;
+  readonly account: GroupAccount;
+}
+
+/**
+ * What the state machines of both protocols share. They do no I/O: they change their {@link GroupRecord}, and the
+ * coordinator stores it before it sends a response that depends on it.
+ */
+export abstract class Group<Member extends BaseMember = BaseMember> {
+  abstract readonly type: "classic" | "consumer";
+  protected readonly host: GroupHost;
+  /** In the order in which they joined. */
+  protected readonly members = new Map<string, Member>();
+  readonly #instances = new Map<string, Member>();
+
+  constructor(host: GroupHost) {
+    this.host = host;
+  }
+
+  /** Kafka's name of the group's state. */
+  abstract get state(): string;
+
+  abstract get protocolType(): string;
+
+  /** Removes the members whose time is over. The coordinator calls it periodically. */
+  abstract expire(): void;
+
+  /** @throws unless the member may commit offsets with this generation or epoch */
+  abstract checkCommit(name: MemberName, generation: number, requester: Requester): void;
+
+  /** Removes a member, and has its partitions assigned to the others. */
+  protected abstract remove(member: Member): void;
+
+  get hasMembers(): boolean {
+    return this.members.size > 0;
+  }
+
+  /** Nothing is lost if the group is forgotten. */
+  get isVacant(): boolean {
+    return !this.hasMembers;
+  }
+
+  /** The topics of all members. */
+  topics(): Set<string> {
+    const all = new Set<string>();
+    for (const { topics } of this.members.values()) for (const topic of topics) all.add(topic);
+    return all;
+  }
+
+  /**
+   * Removes a member at its own request or that of an administrator, who may omit the member ID of a static member.
+   * @returns whether it was an administrator
+   */
+  leave(name: MemberName, requester: Requester): boolean {
+    const member = name.memberId === "" ? this.instance(name.instanceId) : this.find(name);
+    if (member === undefined) throw unknownMember();
+    const isOther = name.memberId === "" || member.owner !== requester.owner;
+    if (isOther) requester.needGroup(this.topics());
+    this.remove(member);
+    return isOther;
+  }
+
+  protected get nowMs(): number {
+    return this.host.clock.monotonicMs();
+  }
+
+  protected instance(instanceId: string | undefined): Member | undefined {
+    return instanceId === undefined ? undefined : this.#instances.get(instanceId);
+  }
+
+  /** @throws UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID */
+  protected find({ instanceId, memberId }: MemberName): Member {
+    const member =
+      instanceId === undefined ? this.members.get(memberId) : this.instance(instanceId);
+    if (member === undefined) throw unknownMember();
+    if (member.memberId !== memberId) throw fencedInstance();
+    return member;
+  }
+
+  /** As {@link find}, for a request that only the member itself may make. */
+  protected findOwn(name: MemberName, requester: Requester): Member {
+    const member = this.find(name);
+    requester.needOwner(member.owner);
+    return member;
+  }
+
+  protected add(member: Member): void {
+    this.members.set(member.memberId, member);
+    if (member.instanceId !== undefined) this.#instances.set(member.instanceId, member);
+  }
+
+  protected forget({ instanceId, memberId }: Member): void {
+    this.members.delete(memberId);
+    if (instanceId !== undefined) this.#instances.delete(instanceId);
+    this.host.account.release(memberId);
+    this.host.record.deleteMember(memberId);
+  }
+
+  /** A random UUID, after a prefix if there is one. Assignors sort members by their IDs, and so by that prefix. */
+  protected newMemberId(prefix: string): string {
+    const hex = Buffer.from(this.host.random.bytes(16)).toString("hex");
+    const uuid = hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+    return prefix === "" ? uuid : `${prefix.slice(0, 64).toWellFormed()}-${uuid}`;
+  }
+}

@@ -1,0 +1,202 @@
+import { hasReason, ProglogError } from "../../../base/errors.ts";
+import { KafkaError } from "../../../base/kafka-errors.ts";
+import type {
+  CommittedOffset,
+  OffsetChange,
+  TopicPartition,
+} from "../../../cluster/kafka/committed-offsets.ts";
+import { topicNotFound } from "../../../topics/errors.ts";
+import type { Connection } from "../../origin.ts";
+import { groupNotEmpty, groupNotFound, invalid, unknownMember } from "./errors.ts";
+import type { MemberName } from "./group.ts";
+import { audit, type GroupCall, type GroupRequest, groupOperation } from "./group-operation.ts";
+import { deletionOf } from "./offset-keeper.ts";
+import { CONSUMER_PROTOCOL_TYPE } from "./subscription.ts";
+
+/* The operations on committed offsets. Each first confirms that this server is still the coordinator. */
+
+export const OFFSET_METADATA_BYTES_MAX = 4_096;
+
+/** A consumer that assigns partitions to itself commits as an administrator does, but every few seconds. */
+const AUDIT_INTERVAL_MS = 60_000;
+
+export interface NamedPartition {
+  readonly topic: string;
+  /** If it is set, only the topic with this ID is accepted. */
+  readonly topicId?: number | undefined;
+  readonly partition: number;
+}
+
+interface Commit extends NamedPartition {
+  /** A negative offset deletes the committed one. */
+  readonly offset: number;
+  readonly metadata: string;
+}
+
+interface MemberRequest extends GroupRequest, MemberName {
+  /** The generation or the member's epoch. It is negative if the caller is not a member. */
+  readonly generation: number;
+}
+
+interface CommitRequest extends MemberRequest {
+  readonly commits: readonly Commit[];
+}
+
+interface FetchRequest extends MemberRequest {
+  /** Undefined selects all that have an offset, in the topics that the caller may consume. */
+  readonly partitions: readonly NamedPartition[] | undefined;
+}
+
+interface DeleteRequest extends GroupRequest {
+  readonly partitions: readonly NamedPartition[];
+}
+
+export interface FetchedOffset extends NamedPartition {
+  /** Undefined if nothing is committed, or if there is an error. */
+  readonly committed?: CommittedOffset | undefined;
+  readonly error?: ProglogError;
+}
+
+/** The last commit from outside a group that was logged for each connection. */
+const auditedCommits = new WeakMap<Connection, { readonly group: string; readonly atMs: number }>();
+
+/** Returns the error of each commit, or undefined. */
+export const COMMIT_OFFSETS = groupOperation((request: CommitRequest, call) =>
+  call.coordinator.keeper.track(request.group, commit(request, call)),
+);
+
+/** Fails as a whole if any offset is unknown, because a client that is told of none starts from another position. */
+export const FETCH_OFFSETS = groupOperation(
+  async (request: FetchRequest, call): Promise<FetchedOffset[]> => {
+    const { coordinator, requester, view } = call;
+    const { group: id, partitions } = request;
+    await Promise.all([coordinator.confirm(), coordinator.keeper.settled(id)]);
+    const group = coordinator.group(id);
+    if (group?.type === "consumer" && request.generation >= 0)
+      group.checkCommit(request, request.generation, requester);
+    if (partitions === undefined) {
+      const found = await view.kafka.offsets.find(id).catch(notLoaded);
+      const shown = found.filter(({ topic }) => requester.mayConsume(topic));
+      return shown.map((committed) => ({ ...committed, committed }));
+    }
+    const located = locateAll(partitions, call);
+    const results = await forValid(located, (valid) => view.kafka.offsets.read(id, valid));
+    return partitions.map((partition, at) => {
+      const result = results[at];
+      if (result instanceof ProglogError)
+        return hasReason(result, "TOPIC_NOT_FOUND") ? partition : { ...partition, error: result };
+      if (result?.status !== "fulfilled") return notLoaded(result?.reason);
+      return { ...partition, committed: result.value };
+    });
+  },
+);
+
+/** Returns the error of each partition, or undefined. */
+export const DELETE_OFFSETS = groupOperation(
+  async ({ group: id, partitions }: DeleteRequest, call) => {
+    const { context, coordinator, requester, view } = call;
+    await coordinator.confirm();
+    await coordinator.keeper.settled(id);
+    if (coordinator.group(id) === undefined) {
+      const found = await view.kafka.offsets.find(id).catch(notLoaded);
+      if (!found.some(({ topic }) => requester.mayConsume(topic))) throw groupNotFound();
+    }
+    await coordinator.stored(id);
+    const group = coordinator.group(id);
+    const subscribed = group?.topics() ?? new Set();
+    requester.needGroup(subscribed);
+    if (group !== undefined && group.protocolType !== CONSUMER_PROTOCOL_TYPE) throw groupNotEmpty();
+    const changes = locateAll(partitions, call).map((located) => {
+      if (located instanceof ProglogError) return located;
+      if (!subscribed.has(located.topic)) return deletionOf(located);
+      return invalid("A member of the group subscribes to the topic", "GROUP_SUBSCRIBED_TO_TOPIC");
+    });
+    audit(context, id, topicsOf(changes));
+    return await forValid(changes, (valid) => coordinator.keeper.change(id, valid));
+  },
+);
+
+/** A commit is checked and stamped in one step, so a member that loses a partition cannot overwrite its next owner. */
+async function commit(request: CommitRequest, call: GroupCall): Promise<unknown[]> {
+  const { coordinator, requester } = call;
+  const { commits, generation, group: id } = request;
+  await coordinator.confirm();
+  const isOutside = generation < 0 && request.memberId === "";
+  // The next coordinator must not revive members that would overwrite this commit.
+  if (isOutside) await coordinator.stored(id);
+  const group = coordinator.group(id);
+  if (group === undefined ? generation >= 0 : isOutside) throw unknownMember();
+  group?.checkCommit(request, generation, requester);
+  const changes = locateAll(commits, call).map((located, at) =>
+    located instanceof ProglogError ? located : changeOf(located, commits[at] as Commit),
+  );
+  return await forValid(changes, (valid) => {
+    if (group === undefined) auditReset(id, valid, call);
+    return coordinator.keeper.change(id, valid);
+  });
+}
+
+function changeOf(partition: TopicPartition, { metadata, offset }: Commit) {
+  if (Buffer.byteLength(metadata) > OFFSET_METADATA_BYTES_MAX) {
+    const message = `The metadata of an offset must have at most ${OFFSET_METADATA_BYTES_MAX} bytes`;
+    return invalid(message, "OFFSET_METADATA_TOO_LARGE");
+  }
+  if (offset > Number.MAX_SAFE_INTEGER)
+    return invalid("An offset must be below 2^53", "INVALID_COMMIT_OFFSET_SIZE");
+  return { ...partition, committed: offset < 0 ? undefined : { offset, metadata } };
+}
+
+function auditReset(group: string, changes: readonly OffsetChange[], call: GroupCall): void {
+  const { context, coordinator } = call;
+  if (changes.every((change) => coordinator.keeper.isUnchanged(group, change))) return;
+  const atMs = context.server.clock.monotonicMs();
+  const last = auditedCommits.get(context.origin.connection);
+  if (last?.group === group && atMs - last.atMs < AUDIT_INTERVAL_MS) return;
+  auditedCommits.set(context.origin.connection, { group, atMs });
+  audit(context, group, topicsOf(changes));
+}
+
+/** Authorizes each topic once, and then finds the partitions. */
+function locateAll(partitions: readonly NamedPartition[], { requester, view }: GroupCall) {
+  const find = (name: string) => {
+    try {
+      requester.needTopics([name]);
+      return view.kafka.topic(name) ?? topicNotFound(name);
+    } catch (thrown) {
+      if (thrown instanceof ProglogError) return thrown;
+      throw thrown;
+    }
+  };
+  const names = new Set(partitions.map(({ topic }) => topic));
+  const topics = new Map(Array.from(names, (name) => [name, find(name)]));
+  let missing: ProglogError | undefined;
+  return partitions.map(({ partition, topic, topicId }): TopicPartition | ProglogError => {
+    const found = topics.get(topic);
+    if (found instanceof ProglogError) return found;
+    const isFound = found !== undefined && (topicId ?? found.id) === found.id;
+    if (isFound && partition >= 0 && partition < found.partitionCount)
+      return { topic, topicId: found.id, partition };
+    missing ??= new ProglogError("TOPIC_NOT_FOUND", "The topic has no such partition");
+    return missing;
+  });
+}
+
+/** Runs `work`, synchronously, on the items that are not errors, and puts its results in their places. */
+async function forValid<Item, Result>(
+  items: readonly (Item | ProglogError)[],
+  work: (valid: Item[]) => Promise<Result[]>,
+): Promise<(Result | ProglogError | undefined)[]> {
+  const valid = items.filter((item): item is Item => !(item instanceof ProglogError));
+  const results = (valid.length === 0 ? [] : await work(valid)).values();
+  return items.map((item) => (item instanceof ProglogError ? item : results.next().value));
+}
+
+function topicsOf(changes: readonly (OffsetChange | ProglogError)[]): string[] {
+  return changes.flatMap((change) => (change instanceof ProglogError ? [] : change.topic));
+}
+
+/** Kafka sends this code after each of its own fail-overs, so all clients retry it. */
+export function notLoaded(thrown: unknown): never {
+  if (!(thrown instanceof ProglogError)) throw thrown;
+  throw new KafkaError("COORDINATOR_LOAD_IN_PROGRESS", thrown.reason, thrown.message);
+}

@@ -1,0 +1,39 @@
+import { isTopicName } from "../../../base/topic-names.ts";
+
+export const CONSUMER_PROTOCOL_TYPE = "consumer";
+
+export interface Protocol {
+  readonly name: string;
+  readonly metadata: Uint8Array;
+}
+
+/**
+ * The topics on which a member of a classic group needs `consume`, sorted. These are the ones that it subscribes to. If
+ * they are not known, the group's ID takes their place.
+ */
+export function topicsOf(group: string, type: string, protocols: readonly Protocol[]): string[] {
+  if (type !== CONSUMER_PROTOCOL_TYPE) return [group];
+  const topics = protocols.flatMap(({ metadata }) => parseSubscription(metadata) ?? [group]);
+  return [...new Set(topics)].sort();
+}
+
+export function isSameList(left: readonly string[], right: readonly string[]): boolean {
+  return left.length === right.length && left.every((item, at) => item === right[at]);
+}
+
+/** Every version of a subscription begins with `[version int16][count int32]` and the names as `[length int16][text]`. */
+function parseSubscription({ buffer, byteOffset, length }: Uint8Array): string[] | undefined {
+  const bytes = Buffer.from(buffer, byteOffset, length);
+  if (length < 6) return undefined;
+  const names: string[] = [];
+  let at = 6;
+  for (let left = bytes.readUInt32BE(2); left > 0; left -= 1) {
+    const end = at + 2 > length ? Number.POSITIVE_INFINITY : at + 2 + bytes.readUInt16BE(at);
+    if (end > length) return undefined;
+    const name = bytes.toString("latin1", at + 2, end);
+    if (!isTopicName(name)) return undefined;
+    names.push(name);
+    at = end;
+  }
+  return names;
+}
