@@ -3,6 +3,7 @@ import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
 import { NewGroupDialog } from "./group-dialogs.tsx";
 import { behindText, figureOf, groupWarnings, oldestPendingText } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
+import { KafkaGroups } from "./kafka-groups.tsx";
 import { Failure, Table } from "./parts.tsx";
 import { groups } from "./session.ts";
 import { type Layout, PARTITIONS_MS } from "./topic-state.ts";
@@ -41,7 +42,9 @@ export function GroupsPart(props: { readonly topic: string; readonly layout: Lay
             {warning}
           </p>
         ))}
-      {found?.length === 0 && <p class="card empty">This topic has no consumer groups.</p>}
+      {found?.length === 0 && !value?.mayHaveKafkaGroups && (
+        <p class="card empty">This topic has no consumer groups.</p>
+      )}
       {found !== undefined && found.length > 0 && (
         <Table columns={COLUMNS} more={MORE_COLUMNS}>
           {found.map((group) => (
@@ -49,6 +52,7 @@ export function GroupsPart(props: { readonly topic: string; readonly layout: Lay
           ))}
         </Table>
       )}
+      {value?.mayHaveKafkaGroups && <KafkaGroups topic={topic} />}
       {isNew && (
         <NewGroupDialog
           topic={topic}

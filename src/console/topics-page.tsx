@@ -1,17 +1,18 @@
 import { useState } from "preact/hooks";
 import { namePartitions, PARTITION_COUNT_MAX } from "../base/partitions.ts";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
-import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
+import type { Group, KafkaGroup } from "../gen/proglog/v1/group_service_pb.ts";
 import { Partitioning } from "../gen/proglog/v1/topic_service_pb.ts";
 import { askEach } from "./ask-each.ts";
 import { FirstRecord } from "./first-record.tsx";
 import { behindText, furthestBehind } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
+import { kafkaBehindText, listKafkaGroups } from "./kafka-groups.tsx";
 import { LoadCharts, type Loads, useLoads } from "./load-charts.tsx";
 import { loadOf } from "./load-samples.ts";
 import { Dialog, Failure, Form, Heading, Table } from "./parts.tsx";
 import { groups, may, topics } from "./session.ts";
-import { ago, count, orUnknown, rate, size } from "./text.ts";
+import { ago, count, orUnknown, rate, size, visible } from "./text.ts";
 import {
   type Layout,
   layoutOf,
@@ -37,6 +38,8 @@ interface Row {
   readonly layout: Layout | undefined;
   readonly totals: Totals | undefined;
   readonly groups: readonly Group[] | undefined;
+  /** The one of Kafka's groups with the highest lag, if there is one. */
+  readonly kafka: readonly KafkaGroup[] | undefined;
 }
 
 export function TopicsPage() {
@@ -140,12 +143,11 @@ function NewTopicDialog({ onClose }: { readonly onClose: () => void }) {
 function TopicTable({ rows, loads }: { readonly rows: readonly Row[]; readonly loads: Loads }) {
   return (
     <Table columns={COLUMNS} more={MORE_COLUMNS}>
-      {rows.map(({ name, layout, totals, groups: found }) => {
+      {rows.map(({ name, layout, totals, groups: found, kafka }) => {
         const { partitionCount = 1 } = layout ?? {};
         const { unknown = [] } = totals ?? {};
         const isPartial = unknown.length > 0;
         const now = loadOf(loads.servers ?? [], name);
-        const slowest = furthestBehind(found ?? []);
         return (
           <tr key={name}>
             <th scope="row">
@@ -161,22 +163,34 @@ function TopicTable({ rows, loads }: { readonly rows: readonly Row[]; readonly l
               {orUnknown(isPartial ? undefined : totals, (all) => ago(all.lastAppendUs))}
             </td>
             <td class="wrapped">
-              {slowest === undefined ? (
-                orUnknown(found, () => "–")
-              ) : (
-                <a
-                  href={placeOf("topics", name, "groups", slowest.name)}
-                  class={behindText(slowest) === undefined ? "" : "behind"}
-                >
-                  <span class="word">{slowest.name}:</span> {behindText(slowest) ?? "up to date"}
-                </a>
-              )}
+              <HighestLag topic={name} own={found} kafka={kafka} />
             </td>
           </tr>
         );
       })}
     </Table>
   );
+}
+
+function HighestLag(props: {
+  readonly topic: string;
+  readonly own: Row["groups"];
+  readonly kafka: Row["kafka"];
+}) {
+  const own = furthestBehind(props.own ?? []);
+  const [kafka] = props.kafka ?? [];
+  const link = (name: string, behind: string | undefined, ...place: string[]) => (
+    <a
+      href={placeOf("topics", props.topic, "groups", ...place)}
+      class={behind === undefined ? "" : "behind"}
+    >
+      <span class="word">{name}:</span> {behind ?? "up to date"}
+    </a>
+  );
+  if (kafka && (own === undefined || kafka.lagRecords > (own.status?.lagRecords ?? 0n)))
+    return link(`${visible(kafka.name)} (Kafka)`, kafkaBehindText(kafka));
+  if (own !== undefined) return link(own.name, behindText(own), own.name);
+  return <>{orUnknown(props.own && props.kafka, () => "–")}</>;
 }
 
 async function readRows(namePrefix: string, wanted: number, signal: AbortSignal) {
@@ -202,11 +216,19 @@ async function readRow(name: string, signal: AbortSignal): Promise<Row> {
       )
       .catch(() => undefined),
   ]);
+  const kafka = listed?.mayHaveKafkaGroups
+    ? await listKafkaGroups(name, 1, signal).then(
+        (list) =>
+          list.groups.length === 0 && list.unknownPartitions.length > 0 ? undefined : list.groups,
+        () => undefined,
+      )
+    : [];
   signal.throwIfAborted();
   return {
     name,
     layout: topic?.topic && layoutOf(topic.topic),
     totals: topic && totalsOf(topic),
     groups: listed?.groups,
+    kafka,
   };
 }

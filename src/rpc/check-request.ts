@@ -179,6 +179,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   },
   "proglog.v1.GetGroupRequest": IN_GROUP,
   "proglog.v1.ListGroupsRequest": { topic: TOPIC, page_token: PAGE_TOKEN },
+  "proglog.v1.ListKafkaGroupsRequest": { topic: TOPIC },
   "proglog.v1.UpdateGroupRequest": IN_GROUP,
   "proglog.v1.DeleteGroupRequest": IN_GROUP,
   "proglog.v1.ReceiveRequest": { ...IN_GROUP, member: MEMBER },

@@ -10,6 +10,7 @@ import type {
   GroupInfo,
   GroupProgress,
   GroupSettings,
+  KafkaGroupList,
   Limits,
   LogStatus,
   NewToken,
@@ -214,6 +215,21 @@ function decodeStatus(status: unknown): LogStatus {
     lastAppendTime: timeOfUs(lastAppendTimeUnixUs),
     shortenedDeduplicationWindow:
       shortenedWindow === undefined ? undefined : decodeDuration(shortenedWindow),
+  };
+}
+
+export function decodeKafkaGroups(json: Json): KafkaGroupList {
+  const { groups = [], omittedGroups, unknownPartitions = [] } = json;
+  return {
+    groups: (groups as Json[]).map((group) => ({
+      name: `${group["name"] ?? ""}`,
+      lag: countOf(group["lagRecords"]),
+      isIncomplete: group["incomplete"] === true,
+      committedPartitions: countOf(group["committedPartitions"]),
+      commitTime: timeOfUs(group["commitTimeUnixUs"]),
+    })),
+    omittedGroups: countOf(omittedGroups),
+    unknownPartitions: unknownPartitions as number[],
   };
 }
 

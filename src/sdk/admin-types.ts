@@ -141,6 +141,27 @@ export interface GroupInfo extends GroupProgress {
   readonly isIncomplete: boolean;
 }
 
+/** The progress of a consumer group of Kafka's clients in one topic. It is managed with Kafka's tools. */
+export interface KafkaGroupInfo {
+  /** The group ID, which can be any text. */
+  readonly name: string;
+  /** The records after its committed offsets, in all partitions. */
+  readonly lag: number;
+  /** True if `lag` is a lower bound, because a partition is unknown, or has records but no offset of this group. */
+  readonly isIncomplete: boolean;
+  /** The number of partitions in which it has committed an offset. */
+  readonly committedPartitions: number;
+  readonly commitTime: Date | undefined;
+}
+
+export interface KafkaGroupList {
+  readonly groups: readonly KafkaGroupInfo[];
+  /** The number of groups with the lowest lag that were omitted, because there are more than 10,000. */
+  readonly omittedGroups: number;
+  /** The partitions whose offsets could not be read. Groups that have offsets only there are missing. */
+  readonly unknownPartitions: readonly number[];
+}
+
 export interface GroupPartition {
   readonly partition: number;
   /** Undefined if it is unknown, for the reason in `error`. */
@@ -302,6 +323,8 @@ export interface Admin {
   /** Returns a consumer group with its lag and its members. */
   getGroup(topic: string, group: string): Promise<GroupDetails>;
   listGroups(topic: string): Promise<GroupInfo[]>;
+  /** Lists the groups of Kafka's clients that have committed offsets in a topic. Needs a server of version 0.6.0. */
+  listKafkaGroups(topic: string): Promise<KafkaGroupList>;
   updateGroup(
     topic: string,
     group: string,

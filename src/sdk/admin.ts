@@ -10,6 +10,7 @@ import {
   decodeAccess,
   decodeCaller,
   decodeGroup,
+  decodeKafkaGroups,
   decodeNewToken,
   decodeToken,
   decodeTopic,
@@ -176,6 +177,8 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
           "groups",
         )
       ).map(decodeGroup),
+    listKafkaGroups: async (topic) =>
+      decodeKafkaGroups(await calls.repeatable("GroupService/ListKafkaGroups", topicOf(topic))),
     updateGroup,
     async deleteGroup(topic, group) {
       await calls.once("GroupService/DeleteGroup", groupOf(topic, group));

@@ -125,7 +125,8 @@ export const LIST_GROUPS = operation(
     const groupsMax = Math.floor(PARTITION_STATUSES_MAX / (request.routedIn?.partitionCount ?? 1));
     const limit = Math.min(request.limit, groupsMax + 1);
     const names = groups.list(request.after, limit);
-    return { found: await Promise.all(names.map((name) => groups.get(name))), limit };
+    const found = await Promise.all(names.map((name) => groups.get(name)));
+    return { found, limit, hasKafkaGroups: groups.hasKafkaGroups };
   },
 );
 

@@ -128,6 +128,14 @@ export class KafkaOffsetTable {
   }
 }
 
+/** The records of a partition from a committed offset on. As in Kafka's tools, offsets without a record count too. */
+export function kafkaLagOf(
+  offset: number,
+  { startOffset, nextOffset }: { readonly startOffset: number; readonly nextOffset: number },
+): number {
+  return Math.max(0, nextOffset - Math.max(offset, startOffset));
+}
+
 function bytesOf(stored: StoredKafkaOffset | undefined): number {
   return stored === undefined ? 0 : encodeText(stored.group + stored.metadata).length;
 }

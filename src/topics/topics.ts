@@ -566,6 +566,8 @@ export interface AsideRecord {
  * name a group throw GROUP_NOT_FOUND; those that change one throw what {@link Topic.trim} throws.
  */
 export interface TopicGroups {
+  /** Consumer groups of Kafka's protocol have committed offsets here. They are not among these groups. */
+  readonly hasKafkaGroups: boolean;
   /** @throws GROUP_EXISTS, GROUP_LIMIT, SETTING_INVALID, FEATURE_LEVEL_LOW */
   create(group: string, offset: number, settings: GroupSettings): Promise<GroupInfo>;
   get(group: string): Promise<GroupInfo>;

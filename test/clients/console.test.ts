@@ -13,7 +13,11 @@ import {
   ListServersResponseSchema,
   ReplicaRole,
 } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
-import { ListGroupsResponseSchema, Outcome } from "../../src/gen/proglog/v1/group_service_pb.ts";
+import {
+  ListGroupsResponseSchema,
+  ListKafkaGroupsResponseSchema,
+  Outcome,
+} from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { ConsumeResponseSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import {
   FindOffsetResponseSchema,
@@ -451,6 +455,21 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
         assert.equal(isInView, true, `the ${title} are wider than ${width} pixels`);
       }
     }
+  });
+
+  test("Kafka's groups are shown with their lag, and their IDs stay text", async () => {
+    const groups = [
+      { name: "<b>x</b>\n", lagRecords: 42n, incomplete: true },
+      { name: "cut off", incomplete: true },
+    ];
+    await respond(ListTopicsResponseSchema, { topics: [{ name: "orders" }] });
+    await respond(ListGroupsResponseSchema, { mayHaveKafkaGroups: true });
+    await respond(ListKafkaGroupsResponseSchema, { groups, unknownPartitions: [2] });
+    await visit("");
+    await page.getByRole("link", { name: "<b>x</b>\u240a (Kafka): at least 42" }).click();
+    await page.getByRole("row", { name: "<b>x</b>\u240a at least 42" }).waitFor();
+    await page.getByRole("row", { name: "cut off unknown" }).waitFor();
+    await page.getByText("unknown in partition 2").waitFor();
   });
 
   test("a topic is made and deleted", async () => {

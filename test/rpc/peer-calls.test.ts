@@ -130,6 +130,8 @@ test("the promise of genesis and a proposal take their ways", async (t) => {
   two.host.answerProposal = async (from, command) => Uint8Array.of(from.length, ...command);
   const outcome = await one.network.peers.propose("two", Uint8Array.of(7, 8));
   assert.deepEqual([...outcome], [3, 7, 8]);
+  const large = Uint8Array.from({ length: 5_000 }, (_, at) => at);
+  assert.deepEqual([...(await one.network.peers.callKafka("two", large))], [...large].reverse());
   two.host.admits = () => false;
   await assert.rejects(one.network.peers.propose("two", Uint8Array.of(7)), reason("PEER_UNKNOWN"));
   await assert.rejects(

@@ -158,6 +158,20 @@ function decodeStatus(status) {
         shortenedDeduplicationWindow: shortenedWindow === undefined ? undefined : decodeDuration(shortenedWindow),
     };
 }
+export function decodeKafkaGroups(json) {
+    const { groups = [], omittedGroups, unknownPartitions = [] } = json;
+    return {
+        groups: groups.map((group) => ({
+            name: `${group["name"] ?? ""}`,
+            lag: countOf(group["lagRecords"]),
+            isIncomplete: group["incomplete"] === true,
+            committedPartitions: countOf(group["committedPartitions"]),
+            commitTime: timeOfUs(group["commitTimeUnixUs"]),
+        })),
+        omittedGroups: countOf(omittedGroups),
+        unknownPartitions: unknownPartitions,
+    };
+}
 export function decodeGroup(json) {
     const { topic, name, createTime, settings, effectiveSettings, status = {}, ...rest } = json;
     const partitions = rest["partitions"]?.map((one) => ({

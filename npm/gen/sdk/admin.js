@@ -6,7 +6,7 @@
 import { partitionName, topicOfName } from "../base/partitions.js";
 import { layoutOf } from "../client-core/partition-layout.js";
 import { AdminCalls } from "./admin-calls.js";
-import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeNewToken, decodeToken, decodeTopic, decodeTopicDetails, encodeChanges, encodeDuration, encodeFields, encodeGrants, GROUP_FIELDS, LIMIT_FIELDS, TOPIC_FIELDS, timeOf, } from "./admin-json.js";
+import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeKafkaGroups, decodeNewToken, decodeToken, decodeTopic, decodeTopicDetails, encodeChanges, encodeDuration, encodeFields, encodeGrants, GROUP_FIELDS, LIMIT_FIELDS, TOPIC_FIELDS, timeOf, } from "./admin-json.js";
 import { readStart } from "./arguments.js";
 import { listDeadLetters } from "./dead-letters.js";
 import { checkKnown, invalid, toChoice, toCount, toName } from "./input.js";
@@ -137,6 +137,7 @@ function groupMethods(calls) {
             };
         },
         listGroups: async (topic) => (await calls.list("GroupService/ListGroups", { ...topicOf(topic), ...ALL_PARTITIONS }, "groups")).map(decodeGroup),
+        listKafkaGroups: async (topic) => decodeKafkaGroups(await calls.repeatable("GroupService/ListKafkaGroups", topicOf(topic))),
         updateGroup,
         async deleteGroup(topic, group) {
             await calls.once("GroupService/DeleteGroup", groupOf(topic, group));

@@ -4,9 +4,11 @@ import {
   type AsideRecord,
   AsideRecordSchema,
   GroupSchema,
+  KafkaGroupSchema,
 } from "../../gen/proglog/v1/group_service_pb.ts";
 import { choice } from "../../server/setting-types.ts";
 import { GROUP_NAME } from "../../topics/names.ts";
+import { failureOf } from "../client/failure.ts";
 import {
   type Command,
   type CommandInput,
@@ -17,10 +19,11 @@ import {
 } from "../command.ts";
 import { UsageError } from "../errors.ts";
 import { describeGroup, groupTable, printLag, warningsOf } from "../group-reports.ts";
+import { kafkaGroupTable, listKafkaGroups } from "../kafka-groups.ts";
 import { addressOf, layoutIn, readPartition } from "../partitions.ts";
 import { countRecords, plural, protoJson, protoLines, table } from "../results.ts";
 import { findPlace, parseStartPlace, START_PLACES, type StartPlace } from "../selection.ts";
-import { type ServerConnection, serverCommand } from "../server-connection.ts";
+import { itemsOf, type ServerConnection, serverCommand } from "../server-connection.ts";
 import { GROUP_SETTINGS } from "../settings.ts";
 import { printTime } from "../time.ts";
 
@@ -88,11 +91,40 @@ export const GROUP_COMMANDS: readonly Command[] = [
         "Print the name and lag of each consumer group.",
     },
     arguments: [TOPIC_ARGUMENT],
-    flags: [PARTITION_FLAG, OUTPUT_FLAG],
+    flags: [
+      flag("--kafka", "List only the consumer groups of Kafka's clients."),
+      PARTITION_FLAG,
+      OUTPUT_FLAG,
+    ],
+    details: [
+      "The groups of Kafka's clients that have committed offsets in the topic follow in a table of their own. As JSON, they are printed only with --kafka. They are managed with Kafka's tools.",
+    ],
     async call(server, input, context) {
-      const groups = await server.listGroups(await readAddress(server, input));
+      const topic = await readAddress(server, input);
+      if (input.has("kafka")) {
+        const groups = await listKafkaGroups(server, topic, context);
+        context.print(protoLines(KafkaGroupSchema, groups), kafkaGroupTable(groups));
+        return;
+      }
+      let mayHaveKafkaGroups = false;
+      const groups = await itemsOf("groups", async (page) => {
+        const response = await server.groups.listGroups({
+          topic,
+          includePartitions: true,
+          ...page,
+        });
+        mayHaveKafkaGroups ||= response.mayHaveKafkaGroups === true;
+        return response;
+      });
       for (const warning of groups.flatMap(warningsOf)) context.say(warning);
       context.print(protoLines(GroupSchema, groups), groupTable(groups));
+      if (!mayHaveKafkaGroups || context.isJson) return;
+      // They need `consume` on the topic, and the others do not.
+      const kafkaGroups = await listKafkaGroups(server, topic, context).catch((thrown: unknown) => {
+        context.say(`Cannot list Kafka's consumer groups: ${failureOf(thrown).message}`);
+        return [];
+      });
+      if (kafkaGroups.length > 0) context.print("", `\n${kafkaGroupTable(kafkaGroups)}`);
     },
   }),
   serverCommand({

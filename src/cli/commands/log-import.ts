@@ -387,6 +387,8 @@ function warningsOf(
     );
   }
   if (state?.groups.isEmpty === false) warnings.push("consumer groups are not imported");
+  if ((state?.kafkaOffsets.count ?? 0) > 0)
+    warnings.push("the committed offsets of Kafka's consumer groups are not imported");
   if (orphanCount > 0) {
     warnings.push(
       `skipped ${plural(orphanCount, "delayed record")} that only consumer groups could still receive`,

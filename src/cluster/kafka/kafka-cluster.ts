@@ -40,6 +40,23 @@ export interface KafkaReassignment {
   readonly removingReplicas: readonly number[];
 }
 
+/** A consumer group's progress in one topic, by its committed offsets. */
+export interface KafkaGroupLag {
+  readonly name: string;
+  readonly lagRecords: number;
+  /** The lag is a lower bound: a partition is unknown, or has records but no offset of the group. */
+  readonly isIncomplete: boolean;
+  /** The partitions in which it has an offset. */
+  readonly partitionCount: number;
+  /** Of its latest commit. */
+  readonly commitTimeUs: number;
+}
+
+export interface KafkaGroupLags {
+  readonly groups: readonly KafkaGroupLag[];
+  readonly unknownPartitions: readonly number[];
+}
+
 /** The cluster in the terms of Kafka's protocol, as this server knows it. `kafka-view.ts` implements it. */
 export interface KafkaCluster {
   readonly self: KafkaBroker;
@@ -59,6 +76,8 @@ export interface KafkaCluster {
   topicNames(isShown: (name: string) => boolean): readonly string[];
   /** The partitions of a topic, in order. */
   partitions(topic: string): Promise<readonly KafkaPartition[]>;
+  /** The groups with offsets in a topic, or in the partition with this name. Undefined if it does not exist. */
+  lags(name: string): Promise<KafkaGroupLags | undefined>;
   reassignments(topic: string): readonly KafkaReassignment[];
 }
 

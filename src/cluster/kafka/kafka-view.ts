@@ -3,10 +3,12 @@ import type { Member } from "../../metadata/members.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { CatalogueTerm, notCoordinator } from "./coordinator-term.ts";
+import { readLags } from "./group-lag.ts";
 import type {
   CoordinatorTerm,
   KafkaBroker,
   KafkaCluster,
+  KafkaGroupLags,
   KafkaPartition,
   KafkaReassignment,
   KafkaTopic,
@@ -95,6 +97,13 @@ export class KafkaView implements KafkaCluster {
   #idsOf(places: CatalogueEntry["replicas"]): number[] {
     const { state } = this.#node.catalogue;
     return places.flatMap(({ nodeId }) => state.member(nodeId)?.clusterReplicaId ?? []);
+  }
+
+  async lags(name: string): Promise<KafkaGroupLags | undefined> {
+    const { state } = this.#node.catalogue;
+    const entry = state.get(name);
+    const entries = entry === undefined ? state.partitionsOf(name) : [entry];
+    return entries.length === 0 ? undefined : await readLags(this.#node, entries);
   }
 
   #describe(entry: CatalogueEntry): KafkaPartition {

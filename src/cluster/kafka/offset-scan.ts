@@ -23,8 +23,8 @@ const RETRY_MS = 200;
 const NAMED_PARTITIONS_MAX = 4_096;
 
 export interface OffsetScan {
-  /** The covered partitions that have offsets, as their leaders report them. */
-  readonly found: readonly { readonly entry: CatalogueEntry; readonly leader: ReplicaOffsets }[];
+  /** Each with the report of its leader, or of another replica if it has no offsets. */
+  readonly covered: readonly { readonly entry: CatalogueEntry; readonly replica: ReplicaOffsets }[];
   /** The partitions whose offsets are unknown. */
   readonly missed: readonly CatalogueEntry[];
 }
@@ -44,28 +44,28 @@ export async function scanOffsets(
 ): Promise<OffsetScan> {
   const { catalogue, clock } = node;
   const endMs = clock.monotonicMs() + retryMs;
-  const found: OffsetScan["found"][number][] = [];
+  const covered: OffsetScan["covered"][number][] = [];
   for (let open = entries; ; await pause(clock, RETRY_MS)) {
     const scans = await scanServers(node, open, group);
     const isLast = clock.monotonicMs() >= endMs;
     // Meanwhile, a partition may have been deleted or moved.
     const current = open.flatMap(({ id }) => catalogue.state.byId(id) ?? []);
     open = current.filter((entry) => {
-      const cover = coverOf(node, entry, scans, isLast && retryMs > 0);
-      if (typeof cover === "object" && cover.hasOffsets) found.push({ entry, leader: cover });
-      return cover === "missed";
+      const replica = coverOf(node, entry, scans, isLast && retryMs > 0);
+      if (replica !== undefined) covered.push({ entry, replica });
+      return replica === undefined;
     });
-    if (open.length === 0 || isLast) return { found, missed: open };
+    if (open.length === 0 || isLast) return { covered, missed: open };
   }
 }
 
-/** @param hasWaited an election would have ended by now */
+/** The report that covers a partition, if there is one. @param hasWaited an election would have ended by now */
 function coverOf(
   { directory }: LocalNode,
   entry: CatalogueEntry,
   scans: ReadonlyMap<string, ServerScan>,
   hasWaited: boolean,
-): ReplicaOffsets | "empty" | "missed" {
+): ReplicaOffsets | undefined {
   const replicaOn = (nodeId: string) => scans.get(nodeId)?.get(entry.id);
   const voters = entry.replicas.filter(({ role }) => role === "voter");
   const isMajority = (counts: (nodeId: string) => boolean) =>
@@ -74,10 +74,11 @@ function coverOf(
   const termMax = Math.max(...replicas.map(({ term }) => term));
   const leader = replicas.find(({ isLeader, term }) => isLeader && term === termMax);
   if (leader !== undefined && isMajority((nodeId) => scans.has(nodeId))) return leader;
-  if (replicas.length === 0 || replicas.some(({ hasOffsets }) => hasOffsets)) return "missed";
-  if (isMajority((nodeId) => replicaOn(nodeId)?.isApplied === true)) return "empty";
+  if (replicas.some(({ hasOffsets }) => hasOffsets)) return undefined;
+  const [longest] = replicas.sort((left, right) => right.nextOffset - left.nextOffset);
+  if (isMajority((nodeId) => replicaOn(nodeId)?.isApplied === true)) return longest;
   const canElect = !hasWaited && isMajority((nodeId) => directory.isUp(nodeId) !== false);
-  return canElect ? "missed" : "empty";
+  return canElect ? undefined : longest;
 }
 
 /** By node ID. A server that does not respond is left out. */

@@ -87,16 +87,16 @@ export class PartitionOffsets implements CommittedOffsets {
   }
 
   async find(group: string): Promise<FoundOffset[]> {
-    return (await this.#scanAll(group)).flatMap(({ entry, leader }) =>
-      leader.offsets.map((one) => ({ ...topicPartitionOf(entry), group, ...committedOf(one) })),
+    return (await this.#scanAll(group)).flatMap(({ entry, replica }) =>
+      replica.offsets.map((one) => ({ ...topicPartitionOf(entry), group, ...committedOf(one) })),
     );
   }
 
   async groups(): ReturnType<CommittedOffsets["groups"]> {
     const groups = new Map<string, { readonly topics: string[]; commitTimeUs: number }>();
-    for (const { entry, leader } of await this.#scanAll(undefined)) {
+    for (const { entry, replica } of await this.#scanAll(undefined)) {
       const { topic } = topicPartitionOf(entry);
-      for (const { group, commitTimeUs } of leader.offsets) {
+      for (const { group, commitTimeUs } of replica.offsets) {
         const known = groups.get(group) ?? { topics: [], commitTimeUs };
         groups.set(group, known);
         known.commitTimeUs = Math.max(known.commitTimeUs, commitTimeUs);
@@ -108,11 +108,12 @@ export class PartitionOffsets implements CommittedOffsets {
   }
 
   /** In ID order. */
-  async #scanAll(group: string | undefined): Promise<OffsetScan["found"]> {
+  async #scanAll(group: string | undefined): Promise<OffsetScan["covered"]> {
     const entries = this.#node.catalogue.state.entries();
-    const { found, missed } = await scanOffsets(this.#node, entries, group, RETRY_MS_MAX);
+    const { covered, missed } = await scanOffsets(this.#node, entries, group, RETRY_MS_MAX);
     const topic = missed[0]?.name;
-    if (topic === undefined) return found.toSorted((left, right) => left.entry.id - right.entry.id);
+    if (topic === undefined)
+      return covered.toSorted((left, right) => left.entry.id - right.entry.id);
     const message = `Cannot list the offsets of Kafka's consumer groups: topic "${topic}" has no leader, and may have some`;
     throw new ProglogError("NO_QUORUM", message, { metadata: { topic, outcome: "none" } });
   }

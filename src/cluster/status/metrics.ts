@@ -15,6 +15,7 @@ import type { ClusterStatus, ClusterView } from "../cluster-view.ts";
 import type { Retention } from "../maintenance/retention.ts";
 import type { Checkpoints } from "../replicas/checkpoints.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import { KAFKA_GROUP_METRICS, readKafkaGroups } from "./kafka-group-metrics.ts";
 import { CounterSums } from "./partition-sums.ts";
 import type { Survey } from "./survey.ts";
 
@@ -440,7 +441,7 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
   ),
 });
 
-export const TOPIC_METRICS = { ...TOPICS, ...GROUPS };
+export const TOPIC_METRICS = { ...TOPICS, ...GROUPS, ...KAFKA_GROUP_METRICS };
 
 async function agesOf(
   { partition, handle }: OpenTopic,
@@ -511,7 +512,7 @@ export class TopicMetrics implements MetricSource<number> {
     const shown = [...topics.filter(isNamed), ...others];
     this.#sums.begin();
     const readings = shown.flatMap(([topic, all]) => this.#combine(TOPICS, all, { topic }));
-    return [...readings, ...this.#readGroups(shown)];
+    return [...readings, ...this.#readGroups(shown), ...readKafkaGroups(shown)];
   }
 
   #readGroups(topics: readonly Replicas[]): readonly Reading<string, number>[] {

@@ -29,6 +29,7 @@ import {
   SKIP_DEAD_LETTERS,
   UPDATE_GROUP,
 } from "../../service/groups.ts";
+import { LIST_KAFKA_GROUPS } from "../../service/kafka-group-lag.ts";
 import { CONSUME_BYTES_MAX, FORWARDED_JSON_BYTES_MAX } from "../../service/limits.ts";
 import type { TopicRequest } from "../../service/operation.ts";
 import { fieldError } from "../../service/request-errors.ts";
@@ -121,13 +122,31 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
           includesPartitions: message.includePartitions,
           ...readPage(message, `groups ${message.topic}`),
         }),
-        ({ found, limit }, { list, topic }) => {
+        ({ found, limit, hasKafkaGroups }, { list, topic }) => {
           const { items, nextPageToken } = pageOf(found, { limit, list }, ({ name }) => name);
-          return { groups: items.map((info) => toMessage(topic, info)), nextPageToken };
+          const groups = items.map((info) => toMessage(topic, info));
+          return { groups, nextPageToken, ...(hasKafkaGroups && { mayHaveKafkaGroups: true }) };
         },
       ),
       method.listGroups.output,
       listFromPartitions,
+    ),
+
+    listKafkaGroups: messages(
+      method.listKafkaGroups,
+      LIST_KAFKA_GROUPS,
+      ({ topic, maxGroups }) => ({ topic, groupsMax: maxGroups }),
+      ({ groups, omittedCount, unknownPartitions }) => ({
+        groups: groups.map((group) => ({
+          name: group.name,
+          lagRecords: BigInt(Math.min(group.lagRecords, Number.MAX_SAFE_INTEGER)),
+          incomplete: group.isIncomplete,
+          committedPartitions: group.partitionCount,
+          commitTimeUnixUs: BigInt(group.commitTimeUs),
+        })),
+        omittedGroups: omittedCount,
+        unknownPartitions: [...unknownPartitions],
+      }),
     ),
 
     updateGroup: withFieldNames(

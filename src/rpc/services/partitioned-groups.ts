@@ -123,7 +123,9 @@ export async function listFromPartitions(
     return sumGroup(topic.name, ofGroup) ?? [];
   });
   const after = end !== undefined || names.length < found.length ? names.at(-1) : undefined;
-  return { groups, nextPageToken: after ? writePageToken({ list: request.list, after }) : "" };
+  const nextPageToken = after ? writePageToken({ list: request.list, after }) : "";
+  const mayHaveKafkaGroups = outcomes.some((one) => one.error || one.value.mayHaveKafkaGroups);
+  return { groups, nextPageToken, ...(mayHaveKafkaGroups && { mayHaveKafkaGroups }) };
 }
 
 /** Lists partition by partition. It fails at one that cannot be reached, so that the list has no silent gap. */

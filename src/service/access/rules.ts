@@ -122,6 +122,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.GroupService/CreateGroup": { ...CHANGE_GROUP, orAction: "manage" },
   "proglog.v1.GroupService/GetGroup": GROUP_SIGHT,
   "proglog.v1.GroupService/ListGroups": GROUP_SIGHT,
+  "proglog.v1.GroupService/ListKafkaGroups": CONSUME,
   "proglog.v1.GroupService/UpdateGroup": MANAGE,
   "proglog.v1.GroupService/DeleteGroup": MANAGE,
   "proglog.v1.GroupService/Receive": WORK,

@@ -53,6 +53,7 @@ interface LaterSettling {
 /** The API of one topic's consumer groups. It turns calls into commands, and their outcomes into responses. */
 export class GroupsHandle implements TopicGroups {
   readonly #led: LedGroups;
+  readonly #replica: TopicReplica;
   /**
    * A dispatcher is created on first use, and dropped when its consumer group is deleted or the leadership is lost. A
    * failed one is also dropped by a move.
@@ -77,6 +78,7 @@ export class GroupsHandle implements TopicGroups {
     idBase: number,
     onBug: GroupBugListener,
   ) {
+    this.#replica = replica;
     this.#idBase = idBase;
     this.#topicsBefore = topicsBefore;
     this.#led = new LedGroups(topic, replica, raft, clock, levels, onBug);
@@ -85,6 +87,10 @@ export class GroupsHandle implements TopicGroups {
     });
     // A trim may remove the record that blocks a lane. No delivery may be picked while an entry is being applied.
     replica.onTrimmed = () => queueMicrotask(() => this.#notifyAll());
+  }
+
+  get hasKafkaGroups(): boolean {
+    return this.#replica.state.kafkaOffsets.count > 0;
   }
 
   async create(group: string, offset: number, settings: GroupSettings): Promise<GroupInfo> {

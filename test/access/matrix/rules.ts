@@ -86,7 +86,7 @@ export interface PartitionRule {
 
 /** Methods whose sample request is routed by its key, is sent to all partitions, or concerns the catalogue. */
 const ACCEPT_TOPIC =
-  /\/(?:Produce|ProduceStream|GetLatest|CreateTicket|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|MoveGroup|FindReadyPartitions|ListAside|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
+  /\/(?:Produce|ProduceStream|GetLatest|CreateTicket|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|ListKafkaGroups|MoveGroup|FindReadyPartitions|ListAside|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
 
 const REFUSE_PARTITION: readonly (readonly [RegExp, string])[] = [
   [/\/(?:CreateTopic|BeginRestore)$/, "TOPIC_NAME_INVALID"],

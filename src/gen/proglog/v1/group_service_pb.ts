@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/group_service.proto.
  */
 export const file_proglog_v1_group_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5wcm9nbG9nL3YxL2dyb3VwX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEipgIKBUdyb3VwEg0KBXRvcGljGAEgASgJEgwKBG5hbWUYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuR3JvdXBTZXR0aW5ncxInCgZzdGF0dXMYBiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEi4KCnBhcnRpdGlvbnMYCSADKAsyGi5wcm9nbG9nLnYxLkdyb3VwUGFydGl0aW9uEhIKCmluY29tcGxldGUYCiABKAgihQEKDkdyb3VwUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEg0KBWVycm9yGAMgASgJEg8KB21pc3NpbmcYBCABKAgSFwoPc2V0dGluZ3NfZGlmZmVyGAUgASgIIsQDCg1Hcm91cFNldHRpbmdzEiUKBW9yZGVyGAEgASgOMhYucHJvZ2xvZy52MS5Hcm91cE9yZGVyEigKBWxlYXNlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDG1heF9hdHRlbXB0cxgDIAEoDUgAiAEBEi4KC3JldHJ5X2RlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEh0KEG1heF9vcGVuX3JlY29yZHMYBSABKA1IAYgBARIeChFtYXhfYXNpZGVfcmVjb3JkcxgGIAEoDUgCiAEBEhwKD21heF9rZXlzX2JlaGluZBgHIAEoDUgDiAEBEiAKE2NvbnRpbnVlX3Bhc3RfYXNpZGUYCCABKAhIBIgBARIcCg9ob2xkc19yZXRlbnRpb24YCSABKAhIBYgBAUIPCg1fbWF4X2F0dGVtcHRzQhMKEV9tYXhfb3Blbl9yZWNvcmRzQhQKEl9tYXhfYXNpZGVfcmVjb3Jkc0ISChBfbWF4X2tleXNfYmVoaW5kQhYKFF9jb250aW51ZV9wYXN0X2FzaWRlQhIKEF9ob2xkc19yZXRlbnRpb24ijgQKC0dyb3VwU3RhdHVzEhAKCHBvc2l0aW9uGAEgASgEEhMKC2xhZ19yZWNvcmRzGAIgASgEEhoKEm9sZGVzdF9vcGVuX29mZnNldBgDIAEoBBIlChhvbGRlc3Rfb3Blbl90aW1lX3VuaXhfdXMYBCABKANIAIgBARIZChFpbl9mbGlnaHRfcmVjb3JkcxgFIAEoDRIXCg93YWl0aW5nX3JlY29yZHMYBiABKA0SFQoNYXNpZGVfcmVjb3JkcxgHIAEoDRITCgtrZXlzX2JlaGluZBgIIAEoDRIWCg5hY3RpdmVfbWVtYmVycxgJIAEoDRIZChFvdmVydGFrZW5fcmVjb3JkcxgKIAEoBBIOCgZtb3ZpbmcYCyABKAgSLwoNcmVhY2hlZF9saW1pdBgMIAEoDjIYLnByb2dsb2cudjEuUmVhY2hlZExpbWl0EhwKD2Jsb2NraW5nX29mZnNldBgNIAEoBEgBiAEBEhwKD2Jsb2NrZWRfcmVjb3JkcxgOIAEoBEgCiAEBEg4KBmZhaWxlZBgPIAEoCBIcCg9kZWxheWVkX3JlY29yZHMYECABKARIA4gBAUIbChlfb2xkZXN0X29wZW5fdGltZV91bml4X3VzQhIKEF9ibG9ja2luZ19vZmZzZXRCEgoQX2Jsb2NrZWRfcmVjb3Jkc0ISChBfZGVsYXllZF9yZWNvcmRzIt8BChJDcmVhdGVHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEAoGb2Zmc2V0GAMgASgESAASFgoMbGFzdF9yZWNvcmRzGAQgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgFIAEoA0gAEhAKCHRvcGljX2lkGAYgASgEEisKCHNldHRpbmdzGAcgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgIIAEoCEIHCgVzdGFydCI3ChNDcmVhdGVHcm91cFJlc3BvbnNlEiAKBWdyb3VwGAEgASgLMhEucHJvZ2xvZy52MS5Hcm91cCJoCg9HZXRHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSGwoTaW5jbHVkZV9sYWdfaGlzdG9yeRgDIAEoCBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYBCABKAgiiwEKEEdldEdyb3VwUmVzcG9uc2USIAoFZ3JvdXAYASABKAsyES5wcm9nbG9nLnYxLkdyb3VwEigKB21lbWJlcnMYAiADKAsyFy5wcm9nbG9nLnYxLkdyb3VwTWVtYmVyEisKC2xhZ19oaXN0b3J5GAMgASgLMhYucHJvZ2xvZy52MS5MYWdIaXN0b3J5ImEKCkxhZ0hpc3RvcnkSKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJgoHc2FtcGxlcxgCIAMoCzIVLnByb2dsb2cudjEuTGFnU2FtcGxlIjUKCUxhZ1NhbXBsZRIYCgtsYWdfcmVjb3JkcxgBIAEoBEgAiAEBQg4KDF9sYWdfcmVjb3JkcyI2CgtHcm91cE1lbWJlchIMCgRuYW1lGAEgASgJEhkKEWluX2ZsaWdodF9yZWNvcmRzGAIgASgNImUKEUxpc3RHcm91cHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoBRISCgpwYWdlX3Rva2VuGAMgASgJEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgEIAEoCCJQChJMaXN0R3JvdXBzUmVzcG9uc2USIQoGZ3JvdXBzGAEgAygLMhEucHJvZ2xvZy52MS5Hcm91cBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkivgEKElVwZGF0ZUdyb3VwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIrCghzZXR0aW5ncxgDIAEoCzIZLnByb2dsb2cudjEuR3JvdXBTZXR0aW5ncxIvCgt1cGRhdGVfbWFzaxgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2sSEAoIdG9waWNfaWQYBiABKAQSGgoSaW5jbHVkZV9wYXJ0aXRpb25zGAggASgIIjcKE1VwZGF0ZUdyb3VwUmVzcG9uc2USIAoFZ3JvdXAYASABKAsyES5wcm9nbG9nLnYxLkdyb3VwIkQKEkRlbGV0ZUdyb3VwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIQCgh0b3BpY19pZBgGIAEoBCIVChNEZWxldGVHcm91cFJlc3BvbnNlIpIBCgpTZXR0bGVtZW50EhMKC2RlbGl2ZXJ5X2lkGAEgASgEEg8KB29mZnNldHMYAiADKAQSJAoHb3V0Y29tZRgDIAEoDjITLnByb2dsb2cudjEuT3V0Y29tZRIoCgVkZWxheRgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZyZWFzb24YBSABKAki4AEKDlJlY2VpdmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEg4KBm1lbWJlchgDIAEoCRIQCghzZXF1ZW5jZRgEIAEoBBIrCgtzZXR0bGVtZW50cxgFIAMoCzIWLnByb2dsb2cudjEuU2V0dGxlbWVudBIQCgh0b3BpY19pZBgGIAEoBBITCgttYXhfcmVjb3JkcxgHIAEoBRIRCgltYXhfYnl0ZXMYCCABKAUSJwoEd2FpdBgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJNCg5SZWNlaXZlZFJlY29yZBIqCgZyZWNvcmQYASABKAsyGi5wcm9nbG9nLnYxLkNvbnN1bWVkUmVjb3JkEg8KB2F0dGVtcHQYAiABKA0ixAIKD1JlY2VpdmVSZXNwb25zZRIrCgdyZWNvcmRzGAEgAygLMhoucHJvZ2xvZy52MS5SZWNlaXZlZFJlY29yZBITCgtkZWxpdmVyeV9pZBgCIAEoBBIzChBsZWFzZV9lbmRzX2FmdGVyGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhUKDWZlbmNpbmdfdG9rZW4YBCABKAQSFQoNZmVuY2luZ19zY29wZRgFIAEoCRIUCgxsb3N0X29mZnNldHMYBiADKAQSEgoKbG9zdF9jb3VudBgHIAEoDRITCgthbGxfc2V0dGxlZBgIIAEoCBIQCgh0b3BpY19pZBgJIAEoBBI7ChhyZW5ld2VkX2xlYXNlX2VuZHNfYWZ0ZXIYCiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ijgEKDVNldHRsZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDgoGbWVtYmVyGAMgASgJEhAKCHNlcXVlbmNlGAQgASgEEisKC3NldHRsZW1lbnRzGAUgAygLMhYucHJvZ2xvZy52MS5TZXR0bGVtZW50EhAKCHRvcGljX2lkGAYgASgEIm8KDlNldHRsZVJlc3BvbnNlEjMKEGxlYXNlX2VuZHNfYWZ0ZXIYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFAoMbG9zdF9vZmZzZXRzGAIgAygEEhIKCmxvc3RfY291bnQYAyABKA0iiQEKGkZpbmRSZWFkeVBhcnRpdGlvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhIKCnBhcnRpdGlvbnMYAyADKA0SEAoIdG9waWNfaWQYBiABKAQSJwoEd2FpdBgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKSAQobRmluZFJlYWR5UGFydGl0aW9uc1Jlc3BvbnNlEhgKEHJlYWR5X3BhcnRpdGlvbnMYASADKA0SQAoWdW5hdmFpbGFibGVfcGFydGl0aW9ucxgCIAMoCzIgLnByb2dsb2cudjEuVW5hdmFpbGFibGVQYXJ0aXRpb24SFwoPcGFydGl0aW9uX2NvdW50GAMgASgNInAKFFVuYXZhaWxhYmxlUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZyZWFzb24YAiABKAkSDQoFZXJyb3IYAyABKAkSJgoGbGVhZGVyGAQgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50IrABChBNb3ZlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKBm9mZnNldBgDIAEoBEgAEhYKDGxhc3RfcmVjb3JkcxgEIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBSABKANIABIQCgh0b3BpY19pZBgGIAEoBBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYCCABKAhCBwoFc3RhcnQibgoRTW92ZUdyb3VwUmVzcG9uc2USDgoGb2Zmc2V0GAEgASgEEhkKEWluX2ZsaWdodF9yZWNvcmRzGAIgASgNEi4KCnBhcnRpdGlvbnMYAyADKAsyGi5wcm9nbG9nLnYxLk1vdmVkUGFydGl0aW9uIjMKDk1vdmVkUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZvZmZzZXQYAiABKAQikQEKC0FzaWRlUmVjb3JkEg4KBm9mZnNldBgBIAEoBBIQCghhdHRlbXB0cxgCIAEoDRIOCgZyZWFzb24YAyABKAkSKgoGcmVjb3JkGAQgASgLMhoucHJvZ2xvZy52MS5Db25zdW1lZFJlY29yZBIWCglwYXJ0aXRpb24YBSABKA1IAIgBAUIMCgpfcGFydGl0aW9uIowBChBMaXN0QXNpZGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJEhcKD2luY2x1ZGVfcmVjb3JkcxgFIAEoCBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYBiABKAgiVgoRTGlzdEFzaWRlUmVzcG9uc2USKAoHcmVjb3JkcxgBIAMoCzIXLnByb2dsb2cudjEuQXNpZGVSZWNvcmQSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIlQKEVJldHJ5QXNpZGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEg8KB29mZnNldHMYAyADKAQSEAoIdG9waWNfaWQYBiABKAQiIwoSUmV0cnlBc2lkZVJlc3BvbnNlEg0KBWNvdW50GAEgASgNIlMKEFNraXBBc2lkZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDwoHb2Zmc2V0cxgDIAMoBBIQCgh0b3BpY19pZBgGIAEoBCIiChFTa2lwQXNpZGVSZXNwb25zZRINCgVjb3VudBgBIAEoDSpvCgpHcm91cE9yZGVyEhsKF0dST1VQX09SREVSX1VOU1BFQ0lGSUVEEAASFwoTR1JPVVBfT1JERVJfUEVSX0tFWRABEhUKEUdST1VQX09SREVSX1RPVEFMEAISFAoQR1JPVVBfT1JERVJfTk9ORRADKooBCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABIQCgxPVVRDT01FX0RPTkUQARIUChBPVVRDT01FX1JFTEVBU0VEEAISEgoOT1VUQ09NRV9GQUlMRUQQAxIVChFPVVRDT01FX1NFVF9BU0lERRAEEhMKD09VVENPTUVfUkVORVdFRBAFKo0BCgxSZWFjaGVkTGltaXQSHQoZUkVBQ0hFRF9MSU1JVF9VTlNQRUNJRklFRBAAEh4KGlJFQUNIRURfTElNSVRfT1BFTl9SRUNPUkRTEAESHwobUkVBQ0hFRF9MSU1JVF9BU0lERV9SRUNPUkRTEAISHQoZUkVBQ0hFRF9MSU1JVF9LRVlTX0JFSElORBADMr4HCgxHcm91cFNlcnZpY2USTgoLQ3JlYXRlR3JvdXASHi5wcm9nbG9nLnYxLkNyZWF0ZUdyb3VwUmVxdWVzdBofLnByb2dsb2cudjEuQ3JlYXRlR3JvdXBSZXNwb25zZRJKCghHZXRHcm91cBIbLnByb2dsb2cudjEuR2V0R3JvdXBSZXF1ZXN0GhwucHJvZ2xvZy52MS5HZXRHcm91cFJlc3BvbnNlIgOQAgESUAoKTGlzdEdyb3VwcxIdLnByb2dsb2cudjEuTGlzdEdyb3Vwc1JlcXVlc3QaHi5wcm9nbG9nLnYxLkxpc3RHcm91cHNSZXNwb25zZSIDkAIBEk4KC1VwZGF0ZUdyb3VwEh4ucHJvZ2xvZy52MS5VcGRhdGVHcm91cFJlcXVlc3QaHy5wcm9nbG9nLnYxLlVwZGF0ZUdyb3VwUmVzcG9uc2USTgoLRGVsZXRlR3JvdXASHi5wcm9nbG9nLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBofLnByb2dsb2cudjEuRGVsZXRlR3JvdXBSZXNwb25zZRJCCgdSZWNlaXZlEhoucHJvZ2xvZy52MS5SZWNlaXZlUmVxdWVzdBobLnByb2dsb2cudjEuUmVjZWl2ZVJlc3BvbnNlEj8KBlNldHRsZRIZLnByb2dsb2cudjEuU2V0dGxlUmVxdWVzdBoaLnByb2dsb2cudjEuU2V0dGxlUmVzcG9uc2USawoTRmluZFJlYWR5UGFydGl0aW9ucxImLnByb2dsb2cudjEuRmluZFJlYWR5UGFydGl0aW9uc1JlcXVlc3QaJy5wcm9nbG9nLnYxLkZpbmRSZWFkeVBhcnRpdGlvbnNSZXNwb25zZSIDkAIBEkgKCU1vdmVHcm91cBIcLnByb2dsb2cudjEuTW92ZUdyb3VwUmVxdWVzdBodLnByb2dsb2cudjEuTW92ZUdyb3VwUmVzcG9uc2USTQoJTGlzdEFzaWRlEhwucHJvZ2xvZy52MS5MaXN0QXNpZGVSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5MaXN0QXNpZGVSZXNwb25zZSIDkAIBEksKClJldHJ5QXNpZGUSHS5wcm9nbG9nLnYxLlJldHJ5QXNpZGVSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5SZXRyeUFzaWRlUmVzcG9uc2USSAoJU2tpcEFzaWRlEhwucHJvZ2xvZy52MS5Ta2lwQXNpZGVSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5Ta2lwQXNpZGVSZXNwb25zZUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("Ch5wcm9nbG9nL3YxL2dyb3VwX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEipgIKBUdyb3VwEg0KBXRvcGljGAEgASgJEgwKBG5hbWUYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuR3JvdXBTZXR0aW5ncxInCgZzdGF0dXMYBiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEi4KCnBhcnRpdGlvbnMYCSADKAsyGi5wcm9nbG9nLnYxLkdyb3VwUGFydGl0aW9uEhIKCmluY29tcGxldGUYCiABKAgihQEKDkdyb3VwUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEg0KBWVycm9yGAMgASgJEg8KB21pc3NpbmcYBCABKAgSFwoPc2V0dGluZ3NfZGlmZmVyGAUgASgIIsQDCg1Hcm91cFNldHRpbmdzEiUKBW9yZGVyGAEgASgOMhYucHJvZ2xvZy52MS5Hcm91cE9yZGVyEigKBWxlYXNlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDG1heF9hdHRlbXB0cxgDIAEoDUgAiAEBEi4KC3JldHJ5X2RlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEh0KEG1heF9vcGVuX3JlY29yZHMYBSABKA1IAYgBARIeChFtYXhfYXNpZGVfcmVjb3JkcxgGIAEoDUgCiAEBEhwKD21heF9rZXlzX2JlaGluZBgHIAEoDUgDiAEBEiAKE2NvbnRpbnVlX3Bhc3RfYXNpZGUYCCABKAhIBIgBARIcCg9ob2xkc19yZXRlbnRpb24YCSABKAhIBYgBAUIPCg1fbWF4X2F0dGVtcHRzQhMKEV9tYXhfb3Blbl9yZWNvcmRzQhQKEl9tYXhfYXNpZGVfcmVjb3Jkc0ISChBfbWF4X2tleXNfYmVoaW5kQhYKFF9jb250aW51ZV9wYXN0X2FzaWRlQhIKEF9ob2xkc19yZXRlbnRpb24ijgQKC0dyb3VwU3RhdHVzEhAKCHBvc2l0aW9uGAEgASgEEhMKC2xhZ19yZWNvcmRzGAIgASgEEhoKEm9sZGVzdF9vcGVuX29mZnNldBgDIAEoBBIlChhvbGRlc3Rfb3Blbl90aW1lX3VuaXhfdXMYBCABKANIAIgBARIZChFpbl9mbGlnaHRfcmVjb3JkcxgFIAEoDRIXCg93YWl0aW5nX3JlY29yZHMYBiABKA0SFQoNYXNpZGVfcmVjb3JkcxgHIAEoDRITCgtrZXlzX2JlaGluZBgIIAEoDRIWCg5hY3RpdmVfbWVtYmVycxgJIAEoDRIZChFvdmVydGFrZW5fcmVjb3JkcxgKIAEoBBIOCgZtb3ZpbmcYCyABKAgSLwoNcmVhY2hlZF9saW1pdBgMIAEoDjIYLnByb2dsb2cudjEuUmVhY2hlZExpbWl0EhwKD2Jsb2NraW5nX29mZnNldBgNIAEoBEgBiAEBEhwKD2Jsb2NrZWRfcmVjb3JkcxgOIAEoBEgCiAEBEg4KBmZhaWxlZBgPIAEoCBIcCg9kZWxheWVkX3JlY29yZHMYECABKARIA4gBAUIbChlfb2xkZXN0X29wZW5fdGltZV91bml4X3VzQhIKEF9ibG9ja2luZ19vZmZzZXRCEgoQX2Jsb2NrZWRfcmVjb3Jkc0ISChBfZGVsYXllZF9yZWNvcmRzIt8BChJDcmVhdGVHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEAoGb2Zmc2V0GAMgASgESAASFgoMbGFzdF9yZWNvcmRzGAQgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgFIAEoA0gAEhAKCHRvcGljX2lkGAYgASgEEisKCHNldHRpbmdzGAcgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgIIAEoCEIHCgVzdGFydCI3ChNDcmVhdGVHcm91cFJlc3BvbnNlEiAKBWdyb3VwGAEgASgLMhEucHJvZ2xvZy52MS5Hcm91cCJoCg9HZXRHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSGwoTaW5jbHVkZV9sYWdfaGlzdG9yeRgDIAEoCBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYBCABKAgiiwEKEEdldEdyb3VwUmVzcG9uc2USIAoFZ3JvdXAYASABKAsyES5wcm9nbG9nLnYxLkdyb3VwEigKB21lbWJlcnMYAiADKAsyFy5wcm9nbG9nLnYxLkdyb3VwTWVtYmVyEisKC2xhZ19oaXN0b3J5GAMgASgLMhYucHJvZ2xvZy52MS5MYWdIaXN0b3J5ImEKCkxhZ0hpc3RvcnkSKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJgoHc2FtcGxlcxgCIAMoCzIVLnByb2dsb2cudjEuTGFnU2FtcGxlIjUKCUxhZ1NhbXBsZRIYCgtsYWdfcmVjb3JkcxgBIAEoBEgAiAEBQg4KDF9sYWdfcmVjb3JkcyI2CgtHcm91cE1lbWJlchIMCgRuYW1lGAEgASgJEhkKEWluX2ZsaWdodF9yZWNvcmRzGAIgASgNImUKEUxpc3RHcm91cHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoBRISCgpwYWdlX3Rva2VuGAMgASgJEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgEIAEoCCKOAQoSTGlzdEdyb3Vwc1Jlc3BvbnNlEiEKBmdyb3VwcxgBIAMoCzIRLnByb2dsb2cudjEuR3JvdXASFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEiIKFW1heV9oYXZlX2thZmthX2dyb3VwcxgDIAEoCEgAiAEBQhgKFl9tYXlfaGF2ZV9rYWZrYV9ncm91cHMiOwoWTGlzdEthZmthR3JvdXBzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgptYXhfZ3JvdXBzGAIgASgFInUKF0xpc3RLYWZrYUdyb3Vwc1Jlc3BvbnNlEiYKBmdyb3VwcxgBIAMoCzIWLnByb2dsb2cudjEuS2Fma2FHcm91cBIWCg5vbWl0dGVkX2dyb3VwcxgCIAEoBRIaChJ1bmtub3duX3BhcnRpdGlvbnMYAyADKAUifgoKS2Fma2FHcm91cBIMCgRuYW1lGAEgASgJEhMKC2xhZ19yZWNvcmRzGAIgASgEEhIKCmluY29tcGxldGUYAyABKAgSHAoUY29tbWl0dGVkX3BhcnRpdGlvbnMYBCABKAUSGwoTY29tbWl0X3RpbWVfdW5peF91cxgFIAEoAyK+AQoSVXBkYXRlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEisKCHNldHRpbmdzGAMgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIQCgh0b3BpY19pZBgGIAEoBBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYCCABKAgiNwoTVXBkYXRlR3JvdXBSZXNwb25zZRIgCgVncm91cBgBIAEoCzIRLnByb2dsb2cudjEuR3JvdXAiRAoSRGVsZXRlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKCHRvcGljX2lkGAYgASgEIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UikgEKClNldHRsZW1lbnQSEwoLZGVsaXZlcnlfaWQYASABKAQSDwoHb2Zmc2V0cxgCIAMoBBIkCgdvdXRjb21lGAMgASgOMhMucHJvZ2xvZy52MS5PdXRjb21lEigKBWRlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBnJlYXNvbhgFIAEoCSLgAQoOUmVjZWl2ZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDgoGbWVtYmVyGAMgASgJEhAKCHNlcXVlbmNlGAQgASgEEisKC3NldHRsZW1lbnRzGAUgAygLMhYucHJvZ2xvZy52MS5TZXR0bGVtZW50EhAKCHRvcGljX2lkGAYgASgEEhMKC21heF9yZWNvcmRzGAcgASgFEhEKCW1heF9ieXRlcxgIIAEoBRInCgR3YWl0GAkgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIk0KDlJlY2VpdmVkUmVjb3JkEioKBnJlY29yZBgBIAEoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQSDwoHYXR0ZW1wdBgCIAEoDSLEAgoPUmVjZWl2ZVJlc3BvbnNlEisKB3JlY29yZHMYASADKAsyGi5wcm9nbG9nLnYxLlJlY2VpdmVkUmVjb3JkEhMKC2RlbGl2ZXJ5X2lkGAIgASgEEjMKEGxlYXNlX2VuZHNfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFQoNZmVuY2luZ190b2tlbhgEIAEoBBIVCg1mZW5jaW5nX3Njb3BlGAUgASgJEhQKDGxvc3Rfb2Zmc2V0cxgGIAMoBBISCgpsb3N0X2NvdW50GAcgASgNEhMKC2FsbF9zZXR0bGVkGAggASgIEhAKCHRvcGljX2lkGAkgASgEEjsKGHJlbmV3ZWRfbGVhc2VfZW5kc19hZnRlchgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKOAQoNU2V0dGxlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIOCgZtZW1iZXIYAyABKAkSEAoIc2VxdWVuY2UYBCABKAQSKwoLc2V0dGxlbWVudHMYBSADKAsyFi5wcm9nbG9nLnYxLlNldHRsZW1lbnQSEAoIdG9waWNfaWQYBiABKAQibwoOU2V0dGxlUmVzcG9uc2USMwoQbGVhc2VfZW5kc19hZnRlchgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIUCgxsb3N0X29mZnNldHMYAiADKAQSEgoKbG9zdF9jb3VudBgDIAEoDSKJAQoaRmluZFJlYWR5UGFydGl0aW9uc1JlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEgoKcGFydGl0aW9ucxgDIAMoDRIQCgh0b3BpY19pZBgGIAEoBBInCgR3YWl0GAkgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIpIBChtGaW5kUmVhZHlQYXJ0aXRpb25zUmVzcG9uc2USGAoQcmVhZHlfcGFydGl0aW9ucxgBIAMoDRJAChZ1bmF2YWlsYWJsZV9wYXJ0aXRpb25zGAIgAygLMiAucHJvZ2xvZy52MS5VbmF2YWlsYWJsZVBhcnRpdGlvbhIXCg9wYXJ0aXRpb25fY291bnQYAyABKA0icAoUVW5hdmFpbGFibGVQYXJ0aXRpb24SEQoJcGFydGl0aW9uGAEgASgNEg4KBnJlYXNvbhgCIAEoCRINCgVlcnJvchgDIAEoCRImCgZsZWFkZXIYBCABKAsyFi5wcm9nbG9nLnYxLkxlYWRlckhpbnQisAEKEE1vdmVHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEAoGb2Zmc2V0GAMgASgESAASFgoMbGFzdF9yZWNvcmRzGAQgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgFIAEoA0gAEhAKCHRvcGljX2lkGAYgASgEEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgIIAEoCEIHCgVzdGFydCJuChFNb3ZlR3JvdXBSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSGQoRaW5fZmxpZ2h0X3JlY29yZHMYAiABKA0SLgoKcGFydGl0aW9ucxgDIAMoCzIaLnByb2dsb2cudjEuTW92ZWRQYXJ0aXRpb24iMwoOTW92ZWRQYXJ0aXRpb24SEQoJcGFydGl0aW9uGAEgASgNEg4KBm9mZnNldBgCIAEoBCKRAQoLQXNpZGVSZWNvcmQSDgoGb2Zmc2V0GAEgASgEEhAKCGF0dGVtcHRzGAIgASgNEg4KBnJlYXNvbhgDIAEoCRIqCgZyZWNvcmQYBCABKAsyGi5wcm9nbG9nLnYxLkNvbnN1bWVkUmVjb3JkEhYKCXBhcnRpdGlvbhgFIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24ijAEKEExpc3RBc2lkZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkSFwoPaW5jbHVkZV9yZWNvcmRzGAUgASgIEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgGIAEoCCJWChFMaXN0QXNpZGVSZXNwb25zZRIoCgdyZWNvcmRzGAEgAygLMhcucHJvZ2xvZy52MS5Bc2lkZVJlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiVAoRUmV0cnlBc2lkZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDwoHb2Zmc2V0cxgDIAMoBBIQCgh0b3BpY19pZBgGIAEoBCIjChJSZXRyeUFzaWRlUmVzcG9uc2USDQoFY291bnQYASABKA0iUwoQU2tpcEFzaWRlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIPCgdvZmZzZXRzGAMgAygEEhAKCHRvcGljX2lkGAYgASgEIiIKEVNraXBBc2lkZVJlc3BvbnNlEg0KBWNvdW50GAEgASgNKm8KCkdyb3VwT3JkZXISGwoXR1JPVVBfT1JERVJfVU5TUEVDSUZJRUQQABIXChNHUk9VUF9PUkRFUl9QRVJfS0VZEAESFQoRR1JPVVBfT1JERVJfVE9UQUwQAhIUChBHUk9VUF9PUkRFUl9OT05FEAMqigEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEhAKDE9VVENPTUVfRE9ORRABEhQKEE9VVENPTUVfUkVMRUFTRUQQAhISCg5PVVRDT01FX0ZBSUxFRBADEhUKEU9VVENPTUVfU0VUX0FTSURFEAQSEwoPT1VUQ09NRV9SRU5FV0VEEAUqjQEKDFJlYWNoZWRMaW1pdBIdChlSRUFDSEVEX0xJTUlUX1VOU1BFQ0lGSUVEEAASHgoaUkVBQ0hFRF9MSU1JVF9PUEVOX1JFQ09SRFMQARIfChtSRUFDSEVEX0xJTUlUX0FTSURFX1JFQ09SRFMQAhIdChlSRUFDSEVEX0xJTUlUX0tFWVNfQkVISU5EEAMynwgKDEdyb3VwU2VydmljZRJOCgtDcmVhdGVHcm91cBIeLnByb2dsb2cudjEuQ3JlYXRlR3JvdXBSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5DcmVhdGVHcm91cFJlc3BvbnNlEkoKCEdldEdyb3VwEhsucHJvZ2xvZy52MS5HZXRHcm91cFJlcXVlc3QaHC5wcm9nbG9nLnYxLkdldEdyb3VwUmVzcG9uc2UiA5ACARJQCgpMaXN0R3JvdXBzEh0ucHJvZ2xvZy52MS5MaXN0R3JvdXBzUmVxdWVzdBoeLnByb2dsb2cudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlIgOQAgESXwoPTGlzdEthZmthR3JvdXBzEiIucHJvZ2xvZy52MS5MaXN0S2Fma2FHcm91cHNSZXF1ZXN0GiMucHJvZ2xvZy52MS5MaXN0S2Fma2FHcm91cHNSZXNwb25zZSIDkAIBEk4KC1VwZGF0ZUdyb3VwEh4ucHJvZ2xvZy52MS5VcGRhdGVHcm91cFJlcXVlc3QaHy5wcm9nbG9nLnYxLlVwZGF0ZUdyb3VwUmVzcG9uc2USTgoLRGVsZXRlR3JvdXASHi5wcm9nbG9nLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBofLnByb2dsb2cudjEuRGVsZXRlR3JvdXBSZXNwb25zZRJCCgdSZWNlaXZlEhoucHJvZ2xvZy52MS5SZWNlaXZlUmVxdWVzdBobLnByb2dsb2cudjEuUmVjZWl2ZVJlc3BvbnNlEj8KBlNldHRsZRIZLnByb2dsb2cudjEuU2V0dGxlUmVxdWVzdBoaLnByb2dsb2cudjEuU2V0dGxlUmVzcG9uc2USawoTRmluZFJlYWR5UGFydGl0aW9ucxImLnByb2dsb2cudjEuRmluZFJlYWR5UGFydGl0aW9uc1JlcXVlc3QaJy5wcm9nbG9nLnYxLkZpbmRSZWFkeVBhcnRpdGlvbnNSZXNwb25zZSIDkAIBEkgKCU1vdmVHcm91cBIcLnByb2dsb2cudjEuTW92ZUdyb3VwUmVxdWVzdBodLnByb2dsb2cudjEuTW92ZUdyb3VwUmVzcG9uc2USTQoJTGlzdEFzaWRlEhwucHJvZ2xvZy52MS5MaXN0QXNpZGVSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5MaXN0QXNpZGVSZXNwb25zZSIDkAIBEksKClJldHJ5QXNpZGUSHS5wcm9nbG9nLnYxLlJldHJ5QXNpZGVSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5SZXRyeUFzaWRlUmVzcG9uc2USSAoJU2tpcEFzaWRlEhwucHJvZ2xvZy52MS5Ta2lwQXNpZGVSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5Ta2lwQXNpZGVSZXNwb25zZUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Group describes a consumer group.
@@ -696,6 +696,14 @@ export type ListGroupsResponse = Message<"proglog.v1.ListGroupsResponse"> & {
    * @generated from field: string next_page_token = 2;
    */
   nextPageToken: string;
+
+  /**
+   * True if ListKafkaGroups may have something to report: Kafka's clients have committed
+   * offsets in the topic, or a partition could not be asked. Otherwise it is not set.
+   *
+   * @generated from field: optional bool may_have_kafka_groups = 3;
+   */
+  mayHaveKafkaGroups?: boolean | undefined;
 };
 
 /**
@@ -704,6 +712,122 @@ export type ListGroupsResponse = Message<"proglog.v1.ListGroupsResponse"> & {
  */
 export const ListGroupsResponseSchema: GenMessage<ListGroupsResponse> = /*@__PURE__*/
   messageDesc(file_proglog_v1_group_service, 12);
+
+/**
+ * Request message for GroupService.ListKafkaGroups.
+ *
+ * @generated from message proglog.v1.ListKafkaGroupsRequest
+ */
+export type ListKafkaGroupsRequest = Message<"proglog.v1.ListKafkaGroupsRequest"> & {
+  /**
+   * Name of the topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Maximum number of groups to return. Those with the lowest lag are omitted. 0 and values
+   * above 10,000 are treated as 10,000, and negative values fail with INVALID_ARGUMENT.
+   *
+   * @generated from field: int32 max_groups = 2;
+   */
+  maxGroups: number;
+};
+
+/**
+ * Describes the message proglog.v1.ListKafkaGroupsRequest.
+ * Use `create(ListKafkaGroupsRequestSchema)` to create a new message.
+ */
+export const ListKafkaGroupsRequestSchema: GenMessage<ListKafkaGroupsRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 13);
+
+/**
+ * Response message for GroupService.ListKafkaGroups.
+ *
+ * @generated from message proglog.v1.ListKafkaGroupsResponse
+ */
+export type ListKafkaGroupsResponse = Message<"proglog.v1.ListKafkaGroupsResponse"> & {
+  /**
+   * The groups. Their names have at most 2 MiB in total.
+   *
+   * @generated from field: repeated proglog.v1.KafkaGroup groups = 1;
+   */
+  groups: KafkaGroup[];
+
+  /**
+   * Number of groups that were omitted because of the limits.
+   *
+   * @generated from field: int32 omitted_groups = 2;
+   */
+  omittedGroups: number;
+
+  /**
+   * Partitions whose offsets could not be read. Groups that have offsets only there are
+   * missing. A topic that is not partitioned has the partition 0.
+   *
+   * @generated from field: repeated int32 unknown_partitions = 3;
+   */
+  unknownPartitions: number[];
+};
+
+/**
+ * Describes the message proglog.v1.ListKafkaGroupsResponse.
+ * Use `create(ListKafkaGroupsResponseSchema)` to create a new message.
+ */
+export const ListKafkaGroupsResponseSchema: GenMessage<ListKafkaGroupsResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 14);
+
+/**
+ * KafkaGroup is the progress of a consumer group of Kafka's clients in one topic.
+ *
+ * @generated from message proglog.v1.KafkaGroup
+ */
+export type KafkaGroup = Message<"proglog.v1.KafkaGroup"> & {
+  /**
+   * The group ID. It can be any text, including control characters.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Offsets between the committed offset and the end, summed over the partitions. Records
+   * that retention has removed do not count.
+   *
+   * @generated from field: uint64 lag_records = 2;
+   */
+  lagRecords: bigint;
+
+  /**
+   * `lag_records` is a lower bound, because a partition is unknown, or has records but no
+   * committed offset of this group.
+   *
+   * @generated from field: bool incomplete = 3;
+   */
+  incomplete: boolean;
+
+  /**
+   * Number of partitions in which the group has a committed offset.
+   *
+   * @generated from field: int32 committed_partitions = 4;
+   */
+  committedPartitions: number;
+
+  /**
+   * Time of its latest commit, or of a later restore, in microseconds since the Unix epoch.
+   *
+   * @generated from field: int64 commit_time_unix_us = 5;
+   */
+  commitTimeUnixUs: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.KafkaGroup.
+ * Use `create(KafkaGroupSchema)` to create a new message.
+ */
+export const KafkaGroupSchema: GenMessage<KafkaGroup> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 15);
 
 /**
  * Request message for GroupService.UpdateGroup.
@@ -759,7 +883,7 @@ export type UpdateGroupRequest = Message<"proglog.v1.UpdateGroupRequest"> & {
  * Use `create(UpdateGroupRequestSchema)` to create a new message.
  */
 export const UpdateGroupRequestSchema: GenMessage<UpdateGroupRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 13);
+  messageDesc(file_proglog_v1_group_service, 16);
 
 /**
  * Response message for GroupService.UpdateGroup.
@@ -780,7 +904,7 @@ export type UpdateGroupResponse = Message<"proglog.v1.UpdateGroupResponse"> & {
  * Use `create(UpdateGroupResponseSchema)` to create a new message.
  */
 export const UpdateGroupResponseSchema: GenMessage<UpdateGroupResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 14);
+  messageDesc(file_proglog_v1_group_service, 17);
 
 /**
  * Request message for GroupService.DeleteGroup.
@@ -815,7 +939,7 @@ export type DeleteGroupRequest = Message<"proglog.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 15);
+  messageDesc(file_proglog_v1_group_service, 18);
 
 /**
  * Response message for GroupService.DeleteGroup.
@@ -830,7 +954,7 @@ export type DeleteGroupResponse = Message<"proglog.v1.DeleteGroupResponse"> & {
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 16);
+  messageDesc(file_proglog_v1_group_service, 19);
 
 /**
  * Settlement reports one outcome for records of one delivery.
@@ -886,7 +1010,7 @@ export type Settlement = Message<"proglog.v1.Settlement"> & {
  * Use `create(SettlementSchema)` to create a new message.
  */
 export const SettlementSchema: GenMessage<Settlement> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 17);
+  messageDesc(file_proglog_v1_group_service, 20);
 
 /**
  * Request message for GroupService.Receive.
@@ -972,7 +1096,7 @@ export type ReceiveRequest = Message<"proglog.v1.ReceiveRequest"> & {
  * Use `create(ReceiveRequestSchema)` to create a new message.
  */
 export const ReceiveRequestSchema: GenMessage<ReceiveRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 18);
+  messageDesc(file_proglog_v1_group_service, 21);
 
 /**
  * ReceivedRecord is a record delivered to a member of a consumer group.
@@ -1001,7 +1125,7 @@ export type ReceivedRecord = Message<"proglog.v1.ReceivedRecord"> & {
  * Use `create(ReceivedRecordSchema)` to create a new message.
  */
 export const ReceivedRecordSchema: GenMessage<ReceivedRecord> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 19);
+  messageDesc(file_proglog_v1_group_service, 22);
 
 /**
  * Response message for GroupService.Receive.
@@ -1097,7 +1221,7 @@ export type ReceiveResponse = Message<"proglog.v1.ReceiveResponse"> & {
  * Use `create(ReceiveResponseSchema)` to create a new message.
  */
 export const ReceiveResponseSchema: GenMessage<ReceiveResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 20);
+  messageDesc(file_proglog_v1_group_service, 23);
 
 /**
  * Request message for GroupService.Settle. Its field numbers match those of ReceiveRequest.
@@ -1156,7 +1280,7 @@ export type SettleRequest = Message<"proglog.v1.SettleRequest"> & {
  * Use `create(SettleRequestSchema)` to create a new message.
  */
 export const SettleRequestSchema: GenMessage<SettleRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 21);
+  messageDesc(file_proglog_v1_group_service, 24);
 
 /**
  * Response message for GroupService.Settle.
@@ -1192,7 +1316,7 @@ export type SettleResponse = Message<"proglog.v1.SettleResponse"> & {
  * Use `create(SettleResponseSchema)` to create a new message.
  */
 export const SettleResponseSchema: GenMessage<SettleResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 22);
+  messageDesc(file_proglog_v1_group_service, 25);
 
 /**
  * Request message for GroupService.FindReadyPartitions.
@@ -1241,7 +1365,7 @@ export type FindReadyPartitionsRequest = Message<"proglog.v1.FindReadyPartitions
  * Use `create(FindReadyPartitionsRequestSchema)` to create a new message.
  */
 export const FindReadyPartitionsRequestSchema: GenMessage<FindReadyPartitionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 23);
+  messageDesc(file_proglog_v1_group_service, 26);
 
 /**
  * Response message for GroupService.FindReadyPartitions.
@@ -1276,7 +1400,7 @@ export type FindReadyPartitionsResponse = Message<"proglog.v1.FindReadyPartition
  * Use `create(FindReadyPartitionsResponseSchema)` to create a new message.
  */
 export const FindReadyPartitionsResponseSchema: GenMessage<FindReadyPartitionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 24);
+  messageDesc(file_proglog_v1_group_service, 27);
 
 /**
  * UnavailablePartition is a partition from which a consumer group cannot receive.
@@ -1319,7 +1443,7 @@ export type UnavailablePartition = Message<"proglog.v1.UnavailablePartition"> & 
  * Use `create(UnavailablePartitionSchema)` to create a new message.
  */
 export const UnavailablePartitionSchema: GenMessage<UnavailablePartition> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 25);
+  messageDesc(file_proglog_v1_group_service, 28);
 
 /**
  * Request message for GroupService.MoveGroup. Its field numbers match those of
@@ -1394,7 +1518,7 @@ export type MoveGroupRequest = Message<"proglog.v1.MoveGroupRequest"> & {
  * Use `create(MoveGroupRequestSchema)` to create a new message.
  */
 export const MoveGroupRequestSchema: GenMessage<MoveGroupRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 26);
+  messageDesc(file_proglog_v1_group_service, 29);
 
 /**
  * Response message for GroupService.MoveGroup.
@@ -1429,7 +1553,7 @@ export type MoveGroupResponse = Message<"proglog.v1.MoveGroupResponse"> & {
  * Use `create(MoveGroupResponseSchema)` to create a new message.
  */
 export const MoveGroupResponseSchema: GenMessage<MoveGroupResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 27);
+  messageDesc(file_proglog_v1_group_service, 30);
 
 /**
  * MovedPartition is the new position of a consumer group in one partition.
@@ -1457,7 +1581,7 @@ export type MovedPartition = Message<"proglog.v1.MovedPartition"> & {
  * Use `create(MovedPartitionSchema)` to create a new message.
  */
 export const MovedPartitionSchema: GenMessage<MovedPartition> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 28);
+  messageDesc(file_proglog_v1_group_service, 31);
 
 /**
  * AsideRecord describes a dead letter.
@@ -1507,7 +1631,7 @@ export type AsideRecord = Message<"proglog.v1.AsideRecord"> & {
  * Use `create(AsideRecordSchema)` to create a new message.
  */
 export const AsideRecordSchema: GenMessage<AsideRecord> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 29);
+  messageDesc(file_proglog_v1_group_service, 32);
 
 /**
  * Request message for GroupService.ListAside.
@@ -1566,7 +1690,7 @@ export type ListAsideRequest = Message<"proglog.v1.ListAsideRequest"> & {
  * Use `create(ListAsideRequestSchema)` to create a new message.
  */
 export const ListAsideRequestSchema: GenMessage<ListAsideRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 30);
+  messageDesc(file_proglog_v1_group_service, 33);
 
 /**
  * Response message for GroupService.ListAside.
@@ -1594,7 +1718,7 @@ export type ListAsideResponse = Message<"proglog.v1.ListAsideResponse"> & {
  * Use `create(ListAsideResponseSchema)` to create a new message.
  */
 export const ListAsideResponseSchema: GenMessage<ListAsideResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 31);
+  messageDesc(file_proglog_v1_group_service, 34);
 
 /**
  * Request message for GroupService.RetryAside.
@@ -1637,7 +1761,7 @@ export type RetryAsideRequest = Message<"proglog.v1.RetryAsideRequest"> & {
  * Use `create(RetryAsideRequestSchema)` to create a new message.
  */
 export const RetryAsideRequestSchema: GenMessage<RetryAsideRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 32);
+  messageDesc(file_proglog_v1_group_service, 35);
 
 /**
  * Response message for GroupService.RetryAside.
@@ -1658,7 +1782,7 @@ export type RetryAsideResponse = Message<"proglog.v1.RetryAsideResponse"> & {
  * Use `create(RetryAsideResponseSchema)` to create a new message.
  */
 export const RetryAsideResponseSchema: GenMessage<RetryAsideResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 33);
+  messageDesc(file_proglog_v1_group_service, 36);
 
 /**
  * Request message for GroupService.SkipAside.
@@ -1701,7 +1825,7 @@ export type SkipAsideRequest = Message<"proglog.v1.SkipAsideRequest"> & {
  * Use `create(SkipAsideRequestSchema)` to create a new message.
  */
 export const SkipAsideRequestSchema: GenMessage<SkipAsideRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 34);
+  messageDesc(file_proglog_v1_group_service, 37);
 
 /**
  * Response message for GroupService.SkipAside.
@@ -1722,7 +1846,7 @@ export type SkipAsideResponse = Message<"proglog.v1.SkipAsideResponse"> & {
  * Use `create(SkipAsideResponseSchema)` to create a new message.
  */
 export const SkipAsideResponseSchema: GenMessage<SkipAsideResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 35);
+  messageDesc(file_proglog_v1_group_service, 38);
 
 /**
  * GroupOrder is the ordering guarantee of a consumer group.
@@ -1966,6 +2090,20 @@ export const GroupService: GenService<{
     methodKind: "unary";
     input: typeof ListGroupsRequestSchema;
     output: typeof ListGroupsResponseSchema;
+  },
+  /**
+   * ListKafkaGroups lists the consumer groups of Kafka's clients that have committed offsets
+   * in a topic or a partition, with their lag, sorted by name. They are managed with Kafka's
+   * tools; the other methods of this service do not accept them. It does not wait for a
+   * partition that has no leader. It needs the action `consume` on the topic. Servers before
+   * 0.6.0 do not have this method.
+   *
+   * @generated from rpc proglog.v1.GroupService.ListKafkaGroups
+   */
+  listKafkaGroups: {
+    methodKind: "unary";
+    input: typeof ListKafkaGroupsRequestSchema;
+    output: typeof ListKafkaGroupsResponseSchema;
   },
   /**
    * UpdateGroup changes the settings of a consumer group. Existing leases keep their
