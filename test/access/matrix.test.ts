@@ -13,7 +13,8 @@ import { startKafka } from "../kafka/support/server.ts";
 import { failsWith } from "../rpc/api.ts";
 import { ENTRANCES } from "./matrix/entrances.ts";
 import { HANDSHAKE_APIS, KAFKA_CASES, KAFKA_GUARD_NAMES } from "./matrix/kafka-cases.ts";
-import { answerOf, DENIED, KafkaMatrix } from "./matrix/kafka-matrix.ts";
+import { createGroup, NO_GROUP } from "./matrix/kafka-groups.ts";
+import { answerOf, faultsOfRefusal, KafkaMatrix } from "./matrix/kafka-matrix.ts";
 import { Matrix } from "./matrix/matrix.ts";
 import { PARTITION } from "./matrix/requests.ts";
 
@@ -141,7 +142,7 @@ test("every Kafka API has a case, and only valid credentials authenticate", asyn
 
 for (const row of KAFKA_ROWS) {
   test(`kafka/${row.name} needs: ${row.rule}`, async () => {
-    const scene = await kafka.scene();
+    const scene = await kafka.scene(row);
     kafka.spoil(row);
     const before = await kafka.snapshot(scene);
     assert.deepEqual(await kafka.checkRefusals(row, scene), []);
@@ -154,29 +155,24 @@ for (const row of KAFKA_ROWS) {
 
 test("without a policy, Kafka's APIs refuse a caller that has no fitting grant at all", async (t) => {
   const { admin, call, connect, token } = await startKafka(t, () => ({ sync: "none" }));
-  await call("TopicService/CreateTopic", { topic: "guarded" });
+  await call("TopicService/CreateTopic", { topic: "guarded", settings: { partitions: 2 } });
   const reader = await token("reader", { grants: [{ actions: ["ACTION_READ"], topic: "other" }] });
-  const { controllerId, topics } = await (await connect(admin)).call(METADATA, {
-    topics: [{ name: "guarded" }],
-  });
-  const subject = {
-    name: "guarded",
-    topicId: topics[0]?.topicId ?? "",
-    newName: "new",
-    brokerId: controllerId,
-  };
+  const client = await connect(admin);
+  const { controllerId, topics } = await client.call(METADATA, { topics: [{ name: "guarded" }] });
+  const topic = { name: "guarded", topicId: topics[0]?.topicId ?? "", newName: "new" };
   const faults: string[] = [];
   for (const row of KAFKA_ROWS.filter(({ rule }) => rule !== "identity")) {
+    const group = row.group ? await createGroup(client, row.group, topic.name) : NO_GROUP;
+    const subject = { ...topic, ...group, brokerId: controllerId };
     for (const header of row.rule === "some sight" ? [undefined] : [undefined, reader]) {
-      const { outcome, text } = await answerOf(row.send(await connect(header), subject));
-      const isRefused =
-        DENIED.test(outcome) ||
-        (row.isList && outcome === "NONE") ||
-        (row.isById && outcome === "UNKNOWN_TOPIC_ID") ||
-        // The large request of an anonymous caller is not read.
-        (header === undefined && row.guardNames.includes("kafka/Denied") && outcome === "closed");
-      if (!isRefused || ((row.isList || row.isById) && text.includes("guarded")))
-        faults.push(`${row.name} ${header ? "with a token" : "anonymously"}: ${outcome} ${text}`);
+      const answer = await answerOf(row.send(await connect(header), subject));
+      // The large request of an anonymous caller is not read.
+      if (header === undefined && row.guardNames.includes("kafka/Denied"))
+        assert.equal(answer.outcome, "closed");
+      else
+        faults.push(
+          ...faultsOfRefusal(row, subject, answer, true).map((one) => `${row.name}: ${one}`),
+        );
     }
   }
   assert.deepEqual(faults, []);
@@ -214,7 +210,7 @@ test("the matrix fails when the guard of a Kafka API is removed or forgets the t
       seen.add(guardName);
       const original = table[guardName] ?? assert.fail(guardName);
       for (const weaker of weakenings(guardName)) {
-        const scene = await kafka.scene();
+        const scene = await kafka.scene(row);
         table[guardName] = weaker;
         const faults = await kafka.checkRefusals(row, scene);
         if (faults.length === 0) faults.push(...(await kafka.checkExpired(row, scene)));

@@ -3,7 +3,8 @@ import * as APIS from "../../../src/kafka/gen/messages.ts";
 import type { ApiSpec, Init } from "../../../src/kafka/wire/schema.ts";
 import { BROKER_RESOURCE, TOPIC_RESOURCE } from "../../kafka/support/admin.ts";
 import { batchOf } from "../../kafka/support/batches.ts";
-import type { WireClient } from "../../kafka/support/wire-client.ts";
+import { encodeRequest, type WireClient } from "../../kafka/support/wire-client.ts";
+import { type GroupKind, type GroupSubject, joinRequest, newGroupId } from "./kafka-groups.ts";
 import { KEY, PARTITION } from "./requests.ts";
 import type { NarrowRule } from "./rules.ts";
 
@@ -22,7 +23,7 @@ export type KafkaRule =
   | "identity";
 
 /** What a request is about. It may or may not exist. */
-export interface Subject {
+export interface Subject extends GroupSubject {
   readonly name: string;
   readonly topicId: string;
   /** A name that no topic has. The grants that cover `name` cover it too. */
@@ -40,14 +41,20 @@ export interface KafkaCase {
   readonly narrow?: NarrowRule;
   /** The request names the topic by its ID only. */
   readonly isById?: true;
-  /** The request names nothing, and the response omits what the caller may not see. */
-  readonly isList?: true;
+  /** The request names no topic, and the response omits this unless the caller may see it. */
+  readonly lists?: "name" | "topicId" | "groupId";
+  /** The group that the request needs. */
+  readonly group?: GroupKind;
+  /** A caller without access is told this in place of a denial. */
+  readonly hiddenAs?: "GROUP_ID_NOT_FOUND";
   /** An authorized request changes the state. */
   readonly changes?: true;
   /** Only one server serves it. The other answers with this code. */
-  readonly elsewhere?: "NOT_LEADER_OR_FOLLOWER" | "NOT_COORDINATOR";
-  /** The code that an authorized request gets. */
-  readonly allowed?: "POLICY_VIOLATION" | "SECURITY_DISABLED";
+  readonly elsewhere?: "NOT_LEADER_OR_FOLLOWER" | "NOT_COORDINATOR" | "omitted";
+  /** The code that a caller with the rule's grant gets. */
+  readonly allowed?: "POLICY_VIOLATION" | "SECURITY_DISABLED" | "GROUP_AUTHORIZATION_FAILED";
+  /** Whether the request contains the name of the subject's topic. */
+  names(subject: Subject): boolean;
   send(client: WireClient, subject: Subject): Promise<unknown>;
 }
 
@@ -62,6 +69,8 @@ function of<Request>(
   return {
     ...{ spec, rule, guardNames: [`kafka/${spec.name}`] },
     name: [spec.name, variant, options.isById && "by ID"].filter(Boolean).join(" "),
+    names: (subject) =>
+      encodeRequest(spec, request(subject), version ?? spec.last).includes(subject.name),
     send: (client, subject) => client.call(spec, request(subject), version),
     ...options,
   };
@@ -86,6 +95,88 @@ function configs({ name }: Subject) {
   return { resources: [{ resourceType: TOPIC_RESOURCE, resourceName: name, configs: [config] }] };
 }
 
+const CLASSIC = { group: "classic", elsewhere: "NOT_COORDINATOR" } as const;
+const CONSUMER = { ...CLASSIC, group: "consumer" } as const;
+const EMPTY = { ...CLASSIC, group: "empty" } as const;
+const HIDDEN = { ...EMPTY, hiddenAs: "GROUP_ID_NOT_FOUND" } as const;
+
+function commit({ generationId, groupId, memberId, name, topicId }: Subject) {
+  const topics = [
+    { name, topicId, partitions: [{ partitionIndex: PARTITION, committedOffset: 2 }] },
+  ];
+  return { groupId, memberId, generationIdOrMemberEpoch: generationId, topics };
+}
+
+function offsets({ groupId, name, topicId }: Subject) {
+  return { groups: [{ groupId, topics: [{ name, topicId, partitionIndexes: [PARTITION] }] }] };
+}
+
+const NEW_MEMBER = { memberId: "new", rebalanceTimeoutMs: 1_000 };
+
+const GROUP_CASES: readonly KafkaCase[] = [
+  of(APIS.JOIN_GROUP, "consume", ({ groupId, name }) => joinRequest(groupId, name), {
+    ...EMPTY,
+    changes: true,
+  }),
+  // Some of the refused callers may consume this topic, but not that of the member that they would replace.
+  of(APIS.JOIN_GROUP, "consume", ({ groupId }) => joinRequest(groupId, "other"), {
+    ...CLASSIC,
+    variant: "with another topic",
+    allowed: "GROUP_AUTHORIZATION_FAILED",
+  }),
+  of(APIS.SYNC_GROUP, "consume", (member) => member, CLASSIC),
+  of(APIS.HEARTBEAT, "consume", (member) => member, CLASSIC),
+  of(
+    APIS.LEAVE_GROUP,
+    "consume",
+    ({ groupId, memberId }) => ({ groupId, members: [{ memberId }] }),
+    { ...CLASSIC, changes: true },
+  ),
+  of(
+    APIS.CONSUMER_GROUP_HEARTBEAT,
+    "consume",
+    ({ groupId, name }) => ({ groupId, ...NEW_MEMBER, subscribedTopicNames: [name] }),
+    { ...EMPTY, changes: true },
+  ),
+  of(APIS.CONSUMER_GROUP_HEARTBEAT, "consume", (member) => ({ ...member, memberEpoch: -1 }), {
+    ...CONSUMER,
+    variant: "that leaves",
+    changes: true,
+  }),
+  of(
+    APIS.CONSUMER_GROUP_HEARTBEAT,
+    "consume",
+    () => ({ groupId: newGroupId(), ...NEW_MEMBER, subscribedTopicRegex: "guarded.*" }),
+    { ...EMPTY, variant: "with a pattern", lists: "topicId" },
+  ),
+  of(APIS.OFFSET_COMMIT, "consume", commit, { ...CLASSIC, version: 9, changes: true }),
+  of(APIS.OFFSET_COMMIT, "consume", commit, { ...EMPTY, isById: true, changes: true }),
+  of(APIS.OFFSET_FETCH, "consume", offsets, { ...EMPTY, version: 9 }),
+  of(APIS.OFFSET_FETCH, "consume", offsets, { ...EMPTY, isById: true }),
+  of(APIS.OFFSET_FETCH, "consume", ({ groupId }) => ({ groups: [{ groupId, topics: null }] }), {
+    ...EMPTY,
+    version: 9,
+    variant: "of all topics",
+    lists: "name",
+  }),
+  of(APIS.OFFSET_DELETE, "consume", commit, { ...HIDDEN, changes: true }),
+  of(APIS.LIST_GROUPS, "consume", () => ({}), {
+    ...CLASSIC,
+    lists: "groupId",
+    elsewhere: "omitted",
+  }),
+  of(APIS.DESCRIBE_GROUPS, "consume", ({ groupId }) => ({ groups: [groupId] }), CLASSIC),
+  of(APIS.DESCRIBE_GROUPS, "consume", ({ groupId }) => ({ groups: [groupId] }), {
+    ...HIDDEN,
+    variant: "without members",
+  }),
+  of(APIS.CONSUMER_GROUP_DESCRIBE, "consume", ({ groupId }) => ({ groupIds: [groupId] }), CONSUMER),
+  of(APIS.DELETE_GROUPS, "consume", ({ groupId }) => ({ groupsNames: [groupId] }), {
+    ...EMPTY,
+    changes: true,
+  }),
+];
+
 /** `matrix.test.ts` checks these by themselves, because they precede authentication. */
 export const HANDSHAKE_APIS = [APIS.API_VERSIONS, APIS.SASL_HANDSHAKE, APIS.SASL_AUTHENTICATE];
 
@@ -94,7 +185,7 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
   of(APIS.METADATA, "sight", ({ topicId }) => ({ topics: [{ name: null, topicId }] }), {
     isById: true,
   }),
-  of(APIS.METADATA, "sight", () => ({ topics: null }), { variant: "of all topics", isList: true }),
+  of(APIS.METADATA, "sight", () => ({ topics: null }), { variant: "of all topics", lists: "name" }),
   of(
     APIS.METADATA,
     "manage",
@@ -161,6 +252,8 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
   of(APIS.ALTER_CONFIGS, "manage", configs, { changes: true }),
   of(APIS.INCREMENTAL_ALTER_CONFIGS, "manage", configs, { changes: true }),
   of(APIS.LIST_PARTITION_REASSIGNMENTS, "some sight", () => ({ topics: null })),
+
+  ...GROUP_CASES,
 
   of(APIS.CREATE_PARTITIONS, "identity", ({ name }) => ({ topics: [{ name, count: 9 }] }), {
     allowed: "POLICY_VIOLATION",

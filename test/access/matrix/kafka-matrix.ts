@@ -6,13 +6,14 @@ import { ConnectionClosed, WireClient } from "../../kafka/support/wire-client.ts
 import { bearer, type Credential, KINDS, TOPIC_ACTIONS } from "./callers.ts";
 import type { GuardedCluster } from "./cluster.ts";
 import type { KafkaCase, Subject } from "./kafka-cases.ts";
+import { createGroup, NO_GROUP, stateOfGroup } from "./kafka-groups.ts";
 import type { Matrix } from "./matrix.ts";
 import { PARTITION_COUNT, type Scene, SECRET } from "./requests.ts";
 
 const NOBODY: Credential = { name: "no credential", headers: {} };
 
 const CLOSED = "closed";
-export const DENIED = /^(?:TOPIC|GROUP|CLUSTER)_AUTHORIZATION_FAILED$/;
+const DENIED = /^(?:TOPIC|GROUP|CLUSTER)_AUTHORIZATION_FAILED$/;
 
 /** A caller that must be refused. */
 interface Column {
@@ -40,6 +41,34 @@ export async function answerOf(
     if (thrown instanceof ConnectionClosed) return { text: "", outcome: CLOSED };
     throw thrown;
   }
+}
+
+/**
+ * What is wrong with the answer to a caller that must be refused.
+ * @param isElsewhere the server is not the coordinator, and need not look at the request
+ */
+export function faultsOfRefusal(
+  row: KafkaCase,
+  subject: Subject,
+  { outcome, text }: { readonly outcome: string; readonly text: string },
+  isStranger: boolean,
+  isElsewhere = false,
+): string[] {
+  const accepted = [
+    row.hiddenAs,
+    isStranger && row.isById && "UNKNOWN_TOPIC_ID",
+    row.lists && "NONE",
+    isElsewhere && "NOT_COORDINATOR",
+  ];
+  const faults: string[] = [];
+  if (!DENIED.test(outcome) && !accepted.includes(outcome))
+    faults.push(`${outcome}, expected a denial`);
+  if (text.includes(SECRET)) faults.push("the response has stored data");
+  if (row.lists && text.includes(subject[row.lists]))
+    faults.push(`the list shows too much: ${text}`);
+  if (isStranger && text.includes(subject.name) && !row.names(subject))
+    faults.push(`the response names the topic: ${text}`);
+  return faults;
 }
 
 /** As {@link Matrix}, for Kafka's protocol. It uses the same cluster and the same callers. */
@@ -86,14 +115,20 @@ export class KafkaMatrix {
     return client;
   }
 
-  /** Rows share a scene until one of them may have changed it. */
-  async scene(): Promise<KafkaScene> {
+  /** Rows share a topic until one of them may have changed it. Each gets a new group if it needs one. */
+  async scene(row?: KafkaCase): Promise<KafkaScene> {
     this.#scene ??= await this.#newScene();
-    return this.#scene;
+    const scene = this.#scene;
+    if (row?.group === undefined) return scene;
+    const kind = KINDS[this.#turn++ % KINDS.length] ?? assert.fail();
+    const owner = this.#cluster.credential(kind, "only-consume");
+    const client = await this.clientOf(scene.coordinator, owner);
+    const group = await createGroup(client, row.group, scene.scene.name);
+    return { ...scene, owner, subjects: scene.subjects.map((one) => ({ ...one, ...group })) };
   }
 
-  spoil({ changes }: KafkaCase): void {
-    if (changes) this.#scene = undefined;
+  spoil({ changes, group }: KafkaCase): void {
+    if (changes && group === undefined) this.#scene = undefined;
   }
 
   /** A partitioned topic with records, as the requests to each server name it. */
@@ -101,14 +136,17 @@ export class KafkaMatrix {
     const scene = await this.#matrix.newScene(true);
     await this.#cluster.settle();
     const admin = await this.clientOf(0, this.#cluster.credential("token", "only-admin"));
-    const { brokers, topics } = await admin.call(METADATA, { topics: [{ name: scene.name }] });
+    const { brokers, controllerId, topics } = await admin.call(METADATA, {
+      topics: [{ name: scene.name }],
+    });
     const { topicId } = topics[0] ?? assert.fail();
     const newName = scene.newTopicName();
     const subjects = this.#cluster.servers.map(({ address }) => {
       const broker = brokers.find(({ port }) => address.endsWith(`:${port}`)) ?? assert.fail();
-      return { name: scene.name, topicId, newName, brokerId: broker.nodeId };
+      return { ...NO_GROUP, name: scene.name, topicId, newName, brokerId: broker.nodeId };
     });
-    return { scene, subjects };
+    const coordinator = subjects.findIndex(({ brokerId }) => brokerId === controllerId);
+    return { scene, subjects, coordinator };
   }
 
   /** Sends the request to both servers as every caller that must be refused. @returns the faults */
@@ -157,7 +195,7 @@ export class KafkaMatrix {
   async checkAllowed(row: KafkaCase, first: KafkaScene): Promise<string[]> {
     const faults: string[] = [];
     let scene = first;
-    for (const credential of this.#rightCredentials(row)) {
+    for (const credential of first.owner ? [first.owner] : this.#rightCredentials(row)) {
       const outcomes: string[] = [];
       for (const server of [0, 1]) {
         const subject = { ...subjectOf(scene, server), newName: scene.scene.newTopicName() };
@@ -168,7 +206,9 @@ export class KafkaMatrix {
           answer = await answerOf(row.send(client, subject));
         const { outcome, text } = answer;
         outcomes.push(
-          row.isList && outcome === "NONE" && !text.includes(subject.name) ? "omitted" : outcome,
+          row.lists && outcome === "NONE" && !text.includes(subject[row.lists])
+            ? "omitted"
+            : outcome,
         );
         if (row.spec.name === "DeleteTopics" && server === 0) scene = await this.#newScene();
       }
@@ -179,7 +219,14 @@ export class KafkaMatrix {
     return faults;
   }
 
-  async snapshot({ scene }: KafkaScene): Promise<string> {
+  async snapshot({ coordinator, owner, scene, subjects }: KafkaScene): Promise<string> {
+    if (owner !== undefined) {
+      const admin = await this.clientOf(
+        coordinator,
+        this.#cluster.credential("token", "only-admin"),
+      );
+      return await stateOfGroup(admin, subjects[0]?.groupId ?? "");
+    }
     await this.#cluster.settle();
     return await this.#cluster.snapshot(scene.name, PARTITION_COUNT);
   }
@@ -199,15 +246,10 @@ export class KafkaMatrix {
     const client = await this.clientOf(server, credential);
     const subject = subjectOf(scene, server);
     const { outcome, text } = await answerOf(row.send(client, subject));
-    const faults: string[] = [];
-    const isHidden = isStranger && row.isById && outcome === "UNKNOWN_TOPIC_ID";
-    const isOmitted = row.isList && outcome === "NONE";
-    if (!DENIED.test(outcome) && !isHidden && !isOmitted)
-      faults.push(`${outcome}, expected a denial`);
-    if (text.includes(SECRET)) faults.push("the response has a record");
-    if ((row.isList || (isStranger && row.isById)) && text.includes("guarded"))
-      faults.push(`the response names the topic: ${text}`);
-    if (isStranger) {
+    const isElsewhere = row.group !== undefined && server !== scene.coordinator;
+    const faults = faultsOfRefusal(row, subject, { outcome, text }, isStranger, isElsewhere);
+    // A list does not depend on what the request names.
+    if (isStranger && row.lists === undefined) {
       // Here the topic is missing, and the new name is taken.
       const topicId = subject.topicId.slice(0, 24).padEnd(32, "7");
       const opposite = { ...subject, name: subject.newName, newName: subject.name, topicId };
@@ -263,6 +305,10 @@ export interface KafkaScene {
   readonly scene: Scene;
   /** By the number of the server. */
   readonly subjects: readonly Subject[];
+  /** The number of the server that coordinates groups. */
+  readonly coordinator: number;
+  /** The caller that has created the group, if there is one. */
+  readonly owner?: Credential;
 }
 
 export function subjectOf({ subjects }: KafkaScene, server: number): Subject {
