@@ -257,6 +257,7 @@ export class Coordinator {
     await this.stored(id).catch((error: unknown) => this.#logUnexpected(error));
   }
 
+  /** A check that fails is made up for by the next. */
   #expireLater(): void {
     this.#cancelExpiry = this.#options.clock.schedule(EXPIRY_CHECK_MS, async () => {
       await this.confirm()

@@ -1,12 +1,17 @@
 import type { Clock } from "../../../base/environment.ts";
-import { ProglogError } from "../../../base/errors.ts";
 import type {
   CommittedOffsets,
+  FoundOffset,
   OffsetChange,
   TopicPartition,
 } from "../../../cluster/kafka/committed-offsets.ts";
 
-export const OFFSET_RETENTION_MS = 7 * 24 * 3_600_000;
+const DAY_MS = 24 * 3_600_000;
+const OFFSET_RETENTION_MS = 7 * DAY_MS;
+/** A group's latest commit is at most this much older than its last use. */
+const RENEWAL_MS = DAY_MS;
+/** A coordinator must itself have seen a group unused for this long, so that members can return after a long outage. */
+const IDLE_MS_MIN = DAY_MS;
 
 const REMEMBERED_MAX = 100_000;
 const REMEMBERED_METADATA_MAX = 64;
@@ -27,8 +32,10 @@ export class OffsetKeeper {
   readonly #inFlight = new Map<string, Set<Promise<unknown>>>();
   /** Lets a commit that changes nothing be skipped, so that it does not wake an idle partition. */
   readonly #sent = new Map<string, Sent>();
-  /** Since when each group with offsets is known to have had no members and no commits. */
-  #idleSinceMs = new Map<string, number>();
+  /** Since when each group with offsets is known to have had no members and no commits. {@link expire} creates it. */
+  #idleSinceMs: Map<string, number> | undefined;
+  /** The group whose offsets {@link expire} is reading. A change of that group resets it. */
+  #rewriting: string | undefined;
 
   constructor(offsets: CommittedOffsets, term: number, clock: Clock) {
     this.#offsets = offsets;
@@ -37,7 +44,7 @@ export class OffsetKeeper {
   }
 
   noteUse(group: string): void {
-    this.#idleSinceMs.delete(group);
+    this.#idleSinceMs?.delete(group);
   }
 
   /** Whether the partition is known to have this offset already. */
@@ -51,8 +58,13 @@ export class OffsetKeeper {
    * A later call wins over an earlier one, whichever arrives first. Of several changes of one partition, the last counts.
    * @returns the error of each change, or undefined
    */
-  async change(group: string, changes: readonly OffsetChange[]): Promise<unknown[]> {
+  change(group: string, changes: readonly OffsetChange[]): Promise<unknown[]> {
     this.noteUse(group);
+    if (this.#rewriting === group) this.#rewriting = undefined;
+    return this.#send(group, changes);
+  }
+
+  async #send(group: string, changes: readonly OffsetChange[]): Promise<unknown[]> {
     const latest = new Map(changes.map((change) => [keyOf(group, change), change]));
     const needed = [...latest].filter(([, change]) => !this.isUnchanged(group, change));
     if (needed.length === 0) return changes.map(() => undefined);
@@ -92,26 +104,38 @@ export class OffsetKeeper {
   }
 
   /**
-   * Deletes the offsets of groups that this coordinator has seen unused for the whole retention. It knows nothing about
-   * earlier terms, so a fail-over, a restart or a restore begins that time again.
+   * Deletes the offsets of groups that have been unused for the whole retention. The next coordinator does not know when
+   * a group last had members, so the offsets of a group that is in use are committed again when they are a day old.
    */
   async expire(hasMembers: (group: string) => boolean): Promise<void> {
-    // The next commit of every active group is sent, which keeps its commit time recent.
     this.#sent.clear();
-    try {
-      const groups = [...(await this.#offsets.groups()).keys()].filter((one) => !hasMembers(one));
-      const nowMs = this.#clock.monotonicMs();
-      this.#idleSinceMs = new Map(groups.map((one) => [one, this.#idleSinceMs.get(one) ?? nowMs]));
-      const isExpired = (group: string) =>
-        nowMs - (this.#idleSinceMs.get(group) ?? nowMs) >= OFFSET_RETENTION_MS;
-      for (const group of groups.filter(isExpired)) {
-        const found = await this.#offsets.find(group);
-        if (isExpired(group)) await this.change(group, found.map(deletionOf));
+    const groups = await this.#offsets.groups();
+    const before = this.#idleSinceMs;
+    const nowMs = this.#clock.monotonicMs();
+    const idle = [...groups.keys()].filter((group) => !hasMembers(group));
+    const idleSinceMs = new Map(idle.map((group) => [group, before?.get(group) ?? nowMs]));
+    this.#idleSinceMs = idleSinceMs;
+    for (const [group, { commitTimeUs }] of groups) {
+      const ageMs = (this.#clock.wallUs() - commitTimeUs) / 1_000;
+      const isIdle = () => nowMs - (idleSinceMs.get(group) ?? nowMs) >= IDLE_MS_MIN;
+      if (hasMembers(group) || before?.has(group) === false) {
+        if (ageMs >= RENEWAL_MS) await this.#rewrite(group, renewalOf, () => true);
+      } else if (ageMs >= OFFSET_RETENTION_MS + RENEWAL_MS && isIdle()) {
+        await this.#rewrite(group, deletionOf, isIdle);
       }
-    } catch (thrown) {
-      // The next check tries again.
-      if (!(thrown instanceof ProglogError)) throw thrown;
     }
+  }
+
+  /** Changes all offsets of a group, unless another change comes between reading and writing them. */
+  async #rewrite(
+    group: string,
+    changeOf: (found: FoundOffset) => OffsetChange,
+    isStillDue: () => boolean,
+  ): Promise<void> {
+    this.#rewriting = group;
+    await this.settled(group);
+    const found = await this.#offsets.find(group);
+    if (this.#rewriting === group && isStillDue()) await this.#send(group, found.map(changeOf));
   }
 
   #remember(key: string, { committed }: OffsetChange): Sent | undefined {
@@ -127,6 +151,10 @@ export class OffsetKeeper {
 
 export function deletionOf({ partition, topic, topicId }: TopicPartition): OffsetChange {
   return { topic, topicId, partition, committed: undefined };
+}
+
+function renewalOf(found: FoundOffset): OffsetChange {
+  return { ...deletionOf(found), committed: { offset: found.offset, metadata: found.metadata } };
 }
 
 function keyOf(group: string, { partition, topicId }: TopicPartition): string {

@@ -2,6 +2,9 @@ import { isTopicName } from "../../../base/topic-names.ts";
 
 export const CONSUMER_PROTOCOL_TYPE = "consumer";
 
+/** As many as a request may list. Every heartbeat authorizes each of them. */
+const SUBSCRIBED_TOPICS_MAX = 32_768;
+
 export interface Protocol {
   readonly name: string;
   readonly metadata: Uint8Array;
@@ -9,12 +12,13 @@ export interface Protocol {
 
 /**
  * The topics on which a member of a classic group needs `consume`, sorted. These are the ones that it subscribes to. If
- * they are not known, the group's ID takes their place.
+ * they are not known, or too many, the group's ID takes their place.
  */
 export function topicsOf(group: string, type: string, protocols: readonly Protocol[]): string[] {
   if (type !== CONSUMER_PROTOCOL_TYPE) return [group];
   const topics = protocols.flatMap(({ metadata }) => parseSubscription(metadata) ?? [group]);
-  return [...new Set(topics)].sort();
+  const distinct = new Set(topics);
+  return distinct.size > SUBSCRIBED_TOPICS_MAX ? [group] : [...distinct].sort();
 }
 
 export function isSameList(left: readonly string[], right: readonly string[]): boolean {
