@@ -19,7 +19,7 @@ const APIS = `
   DeleteAcls DeleteGroups DeleteRecords DeleteTopics DescribeAcls DescribeCluster DescribeConfigs DescribeGroups Fetch
   FindCoordinator Heartbeat IncrementalAlterConfigs InitProducerId JoinGroup LeaveGroup ListGroups ListOffsets
   ListPartitionReassignments Metadata OffsetCommit OffsetDelete OffsetFetch Produce SaslAuthenticate SaslHandshake
-  SyncGroup
+  ShareGroupHeartbeat SyncGroup
 `
   .trim()
   .split(/\s+/);

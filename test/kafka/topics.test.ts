@@ -14,6 +14,7 @@ import {
   INIT_PRODUCER_ID,
   LIST_PARTITION_REASSIGNMENTS,
   METADATA,
+  SHARE_GROUP_HEARTBEAT,
 } from "../../src/kafka/gen/messages.ts";
 import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
 import { alter, createTopic, deleteRecords, describe, entriesOf } from "./support/admin.ts";
@@ -146,6 +147,7 @@ test("topics are administered on one server", async (t) => {
       [deleted.filterResults[0], "SECURITY_DISABLED", /no Kafka ACLs/],
       [await found(1), "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", /transactions/],
       [await found(2), "INVALID_REQUEST", /share groups/],
+      [await client.call(SHARE_GROUP_HEARTBEAT, {}), "UNSUPPORTED_VERSION", /share groups/],
     ] as const;
     for (const [fields, code, message] of cases) {
       assert.equal(fields?.errorCode, CODES[code]);

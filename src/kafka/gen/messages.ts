@@ -1723,6 +1723,54 @@ export const SASL_HANDSHAKE: ApiSpec<SaslHandshakeRequest, SaslHandshakeResponse
   ],
 };
 
+export interface ShareGroupHeartbeatRequest {
+  /** Versions 0+. */ readonly groupId: string;
+  /** Versions 0+. */ readonly memberId: string;
+  /** Versions 0+. */ readonly memberEpoch: number;
+  /** Versions 0+. */ readonly rackId: string | null;
+  /** Versions 0+. */ readonly subscribedTopicNames: readonly string[] | null;
+}
+
+export interface ShareGroupHeartbeatResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly errorCode: number;
+  /** Versions 0+. */ readonly errorMessage: string | null;
+  /** Versions 0+. */ readonly memberId: string | null;
+  /** Versions 0+. */ readonly memberEpoch: number;
+  /** Versions 0+. */ readonly heartbeatIntervalMs: number;
+  /** Versions 0+. */ readonly assignment: {
+    /** Versions 0+. */ readonly topicPartitions: readonly {
+      /** Versions 0+. */ readonly topicId: string;
+      /** Versions 0+. */ readonly partitions: readonly number[];
+    }[];
+  } | null;
+}
+
+export const SHARE_GROUP_HEARTBEAT: ApiSpec<ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse> = {
+  name: "ShareGroupHeartbeat", key: 76, first: 1, last: 1, flexibleFrom: 0,
+  request: [
+    { name: "groupId", first: 0, last: 32767, type: "string" },
+    { name: "memberId", first: 0, last: 32767, type: "string" },
+    { name: "memberEpoch", first: 0, last: 32767, type: "int32" },
+    { name: "rackId", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    { name: "subscribedTopicNames", first: 0, last: 32767, isList: true, nullableFrom: 0, fallback: null, type: "string" },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "errorCode", first: 0, last: 32767, type: "int16" },
+    { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    { name: "memberId", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    { name: "memberEpoch", first: 0, last: 32767, type: "int32" },
+    { name: "heartbeatIntervalMs", first: 0, last: 32767, type: "int32" },
+    { name: "assignment", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: [
+      { name: "topicPartitions", first: 0, last: 32767, isList: true, type: [
+        { name: "topicId", first: 0, last: 32767, type: "uuid" },
+        { name: "partitions", first: 0, last: 32767, isList: true, type: "int32" },
+      ] },
+    ] },
+  ],
+};
+
 export interface SyncGroupRequest {
   /** Versions 0+. */ readonly groupId: string;
   /** Versions 0+. */ readonly generationId: number;

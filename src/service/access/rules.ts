@@ -211,6 +211,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "kafka/DescribeAcls": IDENTITY,
   "kafka/CreateAcls": IDENTITY,
   "kafka/DeleteAcls": IDENTITY,
+  "kafka/ShareGroupHeartbeat": IDENTITY,
 
   "log.v1.Log/Produce": APPEND,
   "log.v1.Log/Consume": READ,

@@ -52,7 +52,11 @@ export interface KafkaCase {
   /** Only one server serves it. The other answers with this code. */
   readonly elsewhere?: "NOT_LEADER_OR_FOLLOWER" | "NOT_COORDINATOR" | "omitted";
   /** The code that a caller with the rule's grant gets. */
-  readonly allowed?: "POLICY_VIOLATION" | "SECURITY_DISABLED" | "GROUP_AUTHORIZATION_FAILED";
+  readonly allowed?:
+    | "POLICY_VIOLATION"
+    | "SECURITY_DISABLED"
+    | "GROUP_AUTHORIZATION_FAILED"
+    | "UNSUPPORTED_VERSION";
   /** Whether the request contains the name of the subject's topic. */
   names(subject: Subject): boolean;
   send(client: WireClient, subject: Subject): Promise<unknown>;
@@ -261,6 +265,7 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
   of(APIS.DESCRIBE_ACLS, "identity", () => ({}), { allowed: "SECURITY_DISABLED" }),
   of(APIS.CREATE_ACLS, "identity", () => ({ creations: [{}] }), { allowed: "SECURITY_DISABLED" }),
   of(APIS.DELETE_ACLS, "identity", () => ({ filters: [{}] }), { allowed: "SECURITY_DISABLED" }),
+  of(APIS.SHARE_GROUP_HEARTBEAT, "identity", () => ({}), { allowed: "UNSUPPORTED_VERSION" }),
 ];
 
 /** The rules that the matrix for Kafka's protocol covers. */

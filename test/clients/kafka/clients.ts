@@ -60,7 +60,8 @@ const clientJars = once(() =>
     `org.apache.kafka:kafka-clients:${KAFKA_VERSION}`,
     "org.slf4j:slf4j-simple:1.7.36",
     "com.google.code.gson:gson:2.14.0",
-    // The client needs it to read a JWT.
+    // The client needs these two for OAUTHBEARER.
+    "org.bitbucket.b_c:jose4j:0.9.6",
     "com.fasterxml.jackson.core:jackson-databind:2.21.7",
   ]),
 );
@@ -151,7 +152,7 @@ export const CLIENTS: readonly Client[] = [
     name: "platformatic",
     tools: ["npm"],
     isSmoke: false,
-    // It corrupts a timestamp that is years from the first one of its batch, with Kafka too.
+    // A timestamp that is years from the first one of its batch comes back changed, from Kafka too.
     lacks: ["distant timestamps", "share groups"],
     prepare: () => javaScriptDriver("platformatic.js"),
   },

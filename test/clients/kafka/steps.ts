@@ -336,7 +336,9 @@ async function readRecordOfCurl(session: Session, servers: Servers): Promise<voi
 /** A client that retried would report a timeout instead, or would not finish. */
 async function failToBeginTransaction(session: Session, servers: Servers): Promise<void> {
   await servers.create(session.name);
-  await session.expectError({ operation: "transaction" }, /transactional.?id.?authorization/i);
+  // kafkajs replaces every error of FindCoordinator with a message of its own.
+  const expected = /transactional.?id.?authorization|^Failed to find group coordinator$/i;
+  await session.expectError({ operation: "transaction" }, expected);
 }
 
 async function failToJoinShareGroup(session: Session, servers: Servers): Promise<void> {

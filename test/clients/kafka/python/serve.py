@@ -1,6 +1,8 @@
 """The drivers' side of the protocol that ../driver.ts defines."""
 
+import io
 import json
+import logging
 import ssl
 import sys
 
@@ -9,10 +11,13 @@ def serve(**operations):
     """Performs the requests on standard input until it ends. Each operation returns its response."""
     for line in sys.stdin:
         request = json.loads(line)
+        # aiokafka and kafka-python only log why they cannot connect.
+        log = io.StringIO()
+        logging.basicConfig(stream=log, level=logging.WARNING, force=True)
         try:
             response = operations[request["operation"]](request)
         except Exception as error:  # noqa: BLE001 (the checker judges every error)
-            response = {"error": repr(error)}
+            response = {"error": f"{error!r}\n{log.getvalue()[-2_000:]}"}
         print(json.dumps(response), flush=True)
 
 

@@ -37,6 +37,12 @@ func perform(request driver.Request) (response driver.Response, err error) {
 		return response, err
 	}
 	defer client.Close()
+	// A producer would retry rejected credentials for ever.
+	if request.Security != nil {
+		if err := client.Ping(ctx); err != nil {
+			return response, err
+		}
+	}
 
 	switch request.Operation {
 	case "create":
