@@ -52,8 +52,8 @@ export const KNOWN_FAILURES: Readonly<Record<string, KnownResult>> = {
   TestConsumeRegex: NO_INTERNAL_TOPIC,
   TestConsumeMaxDecompressBatchBytes: {
     reason:
-      "It expects a batch to stay compressed. proglog stores and serves records uncompressed.",
-    prints: /want ErrDecompressTooLarge/,
+      "Its records of 1 MiB fit only when compressed. proglog limits and stores them uncompressed.",
+    prints: /MESSAGE_TOO_LARGE/,
   },
   TestPooling: {
     reason: "It expects to use its pool for decompression. proglog serves records uncompressed.",
