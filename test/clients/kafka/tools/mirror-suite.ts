@@ -1,6 +1,7 @@
 /** MirrorMaker 2 migrates the records, settings and group offsets of a real Kafka, with the recipe of the guide. */
 import assert from "node:assert/strict";
-import { appendFileSync } from "node:fs";
+import { appendFileSync, mkdirSync } from "node:fs";
+import { join } from "node:path";
 import { KAFKA } from "../../../../bench/compare/systems.ts";
 import {
   DELETE_RECORDS,
@@ -44,12 +45,12 @@ export const MIRROR_SUITE: Suite = {
 async function migrate({ dir }: ClusterProcesses, proglog: string): Promise<void> {
   const java = await installFrameworks();
   await JavaPrograms.during(dir, async (programs) => {
-    const kafka = await startKafka(programs, dir);
+    const kafka = await startKafka(programs, join(dir, "kafka"));
     await fill(programs, kafka);
     const config = writeRecipe("mirror.properties", { dir, proglog, kafka });
     appendFileSync(
       config,
-      "plugin.discovery=service_load\nsync.topic.configs.interval.seconds=5\n",
+      "sync.topic.configs.interval.seconds=5\n",
     );
     programs.start("mirror", java, ["org.apache.kafka.connect.mirror.MirrorMaker", config]);
 
@@ -84,6 +85,7 @@ async function startKafka(programs: JavaPrograms, dir: string): Promise<string> 
   const java = await installTools();
   const [client, peer] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
   const own = { client, peer, monitor: "" };
+  mkdirSync(dir);
   const setup = { dir, index: 0, own, all: [own], isSynced: false };
   programs.start("kafka", java, KAFKA.configure(setup, java));
   await programs.eventually("Kafka", async () => {

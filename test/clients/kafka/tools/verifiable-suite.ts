@@ -76,7 +76,7 @@ class FaultRun {
 
     const observing = Promise.all(GROUPS.map((group) => this.#observe(group)));
     try {
-      const killCount = await this.#killLeaders(seconds, restarting);
+      await this.#killLeaders(seconds, restarting);
       producer.assertRunning();
       await this.#programs.stop(producer);
       const log = await this.#readLog();
@@ -85,7 +85,7 @@ class FaultRun {
       });
       await this.#whenCommitted("the last commits", (offsets) => `${offsets}` === `${ends}`);
       await Promise.all([...steady, ...restarting].map((one) => this.#programs.stop(one)));
-      this.#judge(log, killCount);
+      this.#judge(log);
     } finally {
       this.#isOver = true;
       await observing;
@@ -114,8 +114,8 @@ class FaultRun {
     ]);
   }
 
-  /** @returns the number of kills */
-  async #killLeaders(seconds: number, restarting: readonly ServerProcess[]): Promise<number> {
+  /** A kill waits until the previous server is ready again, so a slow machine takes longer than `seconds`. */
+  async #killLeaders(seconds: number, restarting: readonly ServerProcess[]): Promise<void> {
     const killCount = Math.ceil((seconds * 1_000) / KILL_INTERVAL_MS);
     const startMs = performance.now();
     let restarts: Promise<unknown> = Promise.resolve();
@@ -141,7 +141,8 @@ class FaultRun {
       assert.ok(crashed === undefined, `A server has exited: ${crashed?.log.slice(-2_000)}`);
     }
     await restarts;
-    return killCount;
+    const tookSeconds = Math.round((performance.now() - startMs) / 1_000);
+    process.stdout.write(`# ${killCount} kills in ${tookSeconds} s\n`);
   }
 
   async #observe(group: (typeof GROUPS)[number]): Promise<void> {
@@ -179,7 +180,7 @@ class FaultRun {
     });
   }
 
-  #judge(log: History["log"], killCount: number): void {
+  #judge(log: History["log"]): void {
     const produced = readProducerOutput(this.#programs.outputOf("producer"));
     const groups = [...this.#observations].map(([name, observations]) => {
       const outputs = MEMBERS.map((member) => this.#programs.outputOf(`${name}-${member}`));
@@ -187,7 +188,7 @@ class FaultRun {
     });
     const anomalies = findAnomalies({ ...produced, log, groups });
     const lines = [
-      `${killCount} kills; ${produced.sentCount} records sent, ${produced.acknowledged.length} acknowledged, ` +
+      `${produced.sentCount} records sent, ${produced.acknowledged.length} acknowledged, ` +
         `${log.length} stored; the longest pause of a partition was ${produced.pauseMsMax} ms`,
       ...groups.map(({ name, members, observations }) => {
         const count = (kind: string) => members.flat().filter((one) => one.kind === kind).length;
