@@ -7,7 +7,7 @@ import { runBuildStep } from "../../support/test-client.ts";
 import { BUILT, GO_FLAGS, GO_MODULE } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
-import { KNOWN_FAILURES, KNOWN_SKIPS, PASSING } from "./kgo-tests.ts";
+import { KNOWN_FAILURES, KNOWN_SKIPS, PASSING, RUN_TWICE } from "./kgo-tests.ts";
 
 const PROGRAM = join(BUILT, "go", "kgo.test");
 const RECORD_COUNT = 2_000;
@@ -45,10 +45,11 @@ async function runTest(name: string, env: Record<string, string>, dir: string): 
   const [failure, skip] = [KNOWN_FAILURES[name], KNOWN_SKIPS[name]];
   const timeout = failure === undefined ? TIMEOUTS.passing : TIMEOUTS.failing;
   const args = ["-test.v", `-test.run=^${name}$`, `-test.timeout=${timeout}`];
+  if (RUN_TWICE.includes(name)) args.push("-test.count=2");
   const { code, stdout, stderr } = await runCommand(args, { command: PROGRAM, env });
   const log = join(dir, `${name}.log`);
   writeFileSync(log, `${stdout}${stderr}`);
-  const output = stdout.toString();
+  const output = stdout.toString().split(`=== RUN   ${name}\n`).at(-1) ?? "";
   const details = `${output.slice(-1_500)}See ${log}`;
 
   // A subtest that skips itself counts as a skip, so that no part of a test is silently left out.

@@ -31,6 +31,9 @@ export const PASSING: readonly string[] = [
   "TestUnknownGroupOffsetFetchPinned",
 ];
 
+/** Its first run skips KIP-848, because it checks for that before the process has asked the server for its APIs. */
+export const RUN_TWICE: readonly string[] = ["TestGroupSimple"];
+
 export interface KnownResult {
   readonly reason: string;
   /** The test must print this, so that another cause does not hide behind the known one. */

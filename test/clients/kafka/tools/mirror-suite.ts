@@ -48,10 +48,7 @@ async function migrate({ dir }: ClusterProcesses, proglog: string): Promise<void
     const kafka = await startKafka(programs, join(dir, "kafka"));
     await fill(programs, kafka);
     const config = writeRecipe("mirror.properties", { dir, proglog, kafka });
-    appendFileSync(
-      config,
-      "sync.topic.configs.interval.seconds=5\n",
-    );
+    appendFileSync(config, "sync.topic.configs.interval.seconds=5\n");
     programs.start("mirror", java, ["org.apache.kafka.connect.mirror.MirrorMaker", config]);
 
     for (const [topic, settings] of Object.entries(SETTINGS)) {
