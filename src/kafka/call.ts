@@ -1,5 +1,6 @@
 import type { Allocate, BufferPool } from "../base/buffer-pool.ts";
 import { type ProglogError, withOutcome } from "../base/errors.ts";
+import { pause } from "../base/pause.ts";
 import type { Admission } from "../service/admission/admission.ts";
 import { type Channel, RequestContext, type ServerContext } from "../service/context.ts";
 import type { Operation } from "../service/operation.ts";
@@ -39,6 +40,9 @@ export interface Session {
 /** For requests whose timeout is absent or not positive. */
 const TIMEOUT_MS_DEFAULT = 30_000;
 const TIMEOUT_MS_MAX = 600_000;
+
+/** After this many partitions, a request lets other work run. */
+const TURN_ITEMS = 1_024;
 
 /** A request is only a part of its connection's bytes, so it is paused by not reading them. */
 class CallChannel implements Channel {
@@ -86,6 +90,8 @@ export class KafkaCall extends RequestContext {
   readonly #shared: KafkaContext;
   readonly #channel: CallChannel;
   #isReading = false;
+  #itemCount = 0;
+  #nextTurn: Promise<void> | undefined;
 
   /** @param name of the API. `kafka/NAME` selects the access rule, and labels the metrics */
   constructor(name: string, session: Session, shared: KafkaContext, origin = session.origin) {
@@ -153,6 +159,18 @@ export class KafkaCall extends RequestContext {
     this.giveUpMs = clock.monotonicMs() + this.deadlineMs;
     this.dueMs = this.giveUpMs;
     if (!this.isOver) deadlines.watch(this);
+  }
+
+  /** An abort would release the memory of a response in the budget, although its client has not read it yet. */
+  endTimeLimit(): void {
+    this.server.deadlines.delete(this);
+  }
+
+  /** Await this before each partition. Most need no I/O, so thousands of them would stall the event loop. */
+  pace(): Promise<void> | undefined {
+    this.#itemCount += 1;
+    if (this.#itemCount % TURN_ITEMS === 0) this.#nextTurn = pause(this.server.clock, 0);
+    return this.#nextTurn;
   }
 
   /** As `Service.run`. A call that the admission has refused gets that refusal for every operation. */

@@ -27,6 +27,9 @@ const LINGER_MS = 500;
 /** The wait before a request is admitted again, if the refusal names none. */
 const READMISSION_MS = 100;
 
+/** The list items of an anonymous caller's request. Each can cost an error, which is far larger than the item. */
+const ANONYMOUS_ITEMS_MAX = 2_048;
+
 /** The key and the version of the API, which begin every request. */
 const API_BYTES = 4;
 
@@ -154,14 +157,18 @@ export class KafkaConnection implements Session {
     );
   }
 
+  /** A request that exceeded a budget would close the connection, so it waits for earlier ones while memory is short. */
   #hasRoomFor({ isPipelined }: Api, size: number): boolean {
     if (this.#inFlight.size === 0) return true;
-    const { bodyBytesMax, pipelineBatchesMax, pipelineBytesMax } = this.#host.server.limits;
+    const { pipelineBatchesMax, pipelineBytesMax } = this.#host.server.limits;
     if (!isPipelined || this.#inFlight.size >= pipelineBatchesMax) return false;
     let bytes = size;
-    for (const { heldBytes } of this.#inFlight) bytes += heldBytes;
-    // The budget for requests gives a connection a third at most.
-    return bytes <= Math.min(pipelineBytesMax, bodyBytesMax / 8);
+    for (const { budget, heldBytes } of this.#inFlight) {
+      // No budget counts a call that was refused.
+      if (budget?.hasSpareRoom(size) !== true) return false;
+      bytes += heldBytes;
+    }
+    return bytes <= pipelineBytesMax;
   }
 
   /**
@@ -170,10 +177,9 @@ export class KafkaConnection implements Session {
    */
   async #admit(name: string, size: number, outlivesClient = false): Promise<KafkaCall> {
     const call = await this.#enter(name, outlivesClient);
-    const { caller, refusal } = call;
-    const isAnonymous = refusal === undefined ? call.isAnonymous : caller?.kind === "anonymous";
+    const { refusal } = call;
     // Only Produce is admitted for a grant that makes a large request worthwhile.
-    const mayBeLarge = !isAnonymous || (outlivesClient && refusal === undefined);
+    const mayBeLarge = !isAnonymous(call) || (outlivesClient && refusal === undefined);
     if (size <= SMALL_REQUEST_BYTES || (mayBeLarge && refusal === undefined)) return call;
     call.close(true);
     if (!mayBeLarge || refusal === undefined) throw refusal ?? tooLargeError(SMALL_REQUEST_BYTES);
@@ -208,7 +214,7 @@ export class KafkaConnection implements Session {
     const { version } = call;
     this.#servingCount += 1;
     try {
-      const reader = new MessageReader(body, VALUES_MAX);
+      const reader = new MessageReader(body, isAnonymous(call) ? ANONYMOUS_ITEMS_MAX : VALUES_MAX);
       const correlationId = decoded(spec.name, () => reader.int32());
       if (version < spec.first || version > spec.last)
         return encodeResponse(spec, 0, correlationId, UNSUPPORTED_VERSION_RESPONSE);
@@ -219,6 +225,7 @@ export class KafkaConnection implements Session {
         return reader.struct(spec.request, version, isFlexible);
       });
       const response = await api.serve(request, call);
+      call.endTimeLimit();
       if (call.reason !== undefined && isUnauthenticated(call.reason)) throw call.reason;
       if (response === undefined) return [];
       const throttleTimeMs = Math.ceil(call.meter?.waitMs ?? 0);
@@ -226,6 +233,8 @@ export class KafkaConnection implements Session {
       const bytes = frame.reduce((sum, { length }) => sum + length, 0);
       call.meter?.use("bytes", bytes);
       call.holdResponse(bytes);
+      // Such responses can pile up, and errors make them much larger than their requests.
+      if (api.isPipelined) call.hold(bytes);
       return frame;
     } catch (thrown) {
       const error = call.toError(thrown);
@@ -246,7 +255,7 @@ export class KafkaConnection implements Session {
       let isDrained = true;
       for (const [at, part] of frame.entries()) {
         const onSent = at === frame.length - 1 ? call.responseBuffers?.release : undefined;
-        isDrained = this.socket.write(part, onSent);
+        if (!this.socket.write(part, onSent)) isDrained = false;
       }
       this.#activeMs = this.#host.server.clock.monotonicMs();
       if (!isDrained) {
@@ -293,6 +302,11 @@ export class KafkaConnection implements Session {
     if (leftMs <= 0) this.destroy();
     else this.#cancelTimer = clock.schedule(leftMs, () => this.#closeWhenIdle());
   }
+}
+
+/** As `call.isAnonymous`, which is not set for a call that was refused. */
+function isAnonymous(call: KafkaCall): boolean {
+  return call.refusal === undefined ? call.isAnonymous : call.caller?.kind === "anonymous";
 }
 
 /** @throws MESSAGE_INVALID if `read` finds malformed bytes */

@@ -51,7 +51,7 @@ export class SocketInput {
 
   /**
    * Returns the next `count` bytes; undefined if the input ends before them. Only one read may be in progress.
-   * @param onProgress gets the size of each part as it arrives
+   * @param onProgress gets the bytes that have arrived already, even if none have, and then the size of each part
    * @param allocate provides the memory, if the bytes have arrived in several chunks
    */
   async read(
@@ -63,7 +63,7 @@ export class SocketInput {
     this.#updateFlow();
     for (let reported = 0; ; await this.#wakeup.wait()) {
       const arrived = Math.min(this.#byteCount, count);
-      if (arrived > reported) onProgress?.(arrived - reported);
+      if (arrived >= reported) onProgress?.(arrived - reported);
       reported = arrived;
       if (this.#byteCount >= count) return this.#take(count, allocate);
       if (this.#isEnded) return undefined;

@@ -21,8 +21,9 @@ export async function inflate(
   isInline: boolean,
 ): Promise<Uint8Array | undefined> {
   const { now, later } = FORMATS[format];
-  // Each chunk costs a round trip to the thread pool.
-  const chunkSize = Math.max(1_024, Math.min(bytesMax, 4 * bytes.length, 2 ** 20));
+  // Each chunk costs a round trip to the thread pool, and a small input can have a large output.
+  const expectedBytes = Math.max(4 * bytes.length, isInline ? 0 : 2 ** 19);
+  const chunkSize = Math.max(1_024, Math.min(bytesMax, expectedBytes, 2 ** 20));
   const options = { maxOutputLength: bytesMax, chunkSize };
   try {
     return isInline ? now(bytes, options) : await later(bytes, options);

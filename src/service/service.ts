@@ -164,7 +164,13 @@ export class Service {
       if (route.kind === "missing") throw topicNotFound(target.topic);
       if (route.kind !== "here")
         throw notLeader(target.topic, route.kind === "there" ? route.leader : undefined);
-      outcome = await operation.serve(node, request, context, target.need);
+      try {
+        outcome = await operation.serve(node, request, context, target.need);
+      } catch (thrown) {
+        // A failed assertion concerns this partition, and not the one that the call has started last.
+        context.partition = target;
+        throw context.toError(thrown);
+      }
     } else if (
       cluster?.routePartition(target, target.need).kind !== "here" ||
       cluster.partitioned(target.topic) !== undefined

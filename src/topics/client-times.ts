@@ -4,7 +4,7 @@ import { KIB } from "../base/units.ts";
 import { RecordLayout } from "./record-layout.ts";
 import type { RecordSource } from "./topics.ts";
 
-/** The offsets that share an entry of the index. A search reads one such range. */
+/** The offsets that share an entry of the index. A search reads at most one such range again. */
 const RANGE_OFFSETS = 8_192;
 
 const SCAN_LIMITS = { recordsMax: RANGE_OFFSETS, bytesMax: 256 * KIB, givesBack: true };
@@ -41,8 +41,13 @@ export class ClientTimeIndex {
   /** The first record whose time is at least `timeMs`. */
   async firstFrom(timeMs: number, caller: Abortable): Promise<TimedOffset | undefined> {
     for (const number of this.#rangeNumbers()) {
-      if ((await this.#complete(number, caller)).timeMsMax < timeMs) continue;
-      const { first } = await this.#scan(number, UNREAD, timeMs, caller);
+      const known = this.#known(number);
+      const first = await this.#scan(
+        number,
+        known.timeMsMax < timeMs ? known : UNREAD,
+        timeMs,
+        caller,
+      );
       if (first !== undefined) return first;
     }
     return undefined;
@@ -53,12 +58,13 @@ export class ClientTimeIndex {
     for (;;) {
       let [best, timeMsMax] = [0, -1];
       for (const number of this.#rangeNumbers()) {
-        const range = await this.#complete(number, caller);
+        await this.#scan(number, this.#known(number), Number.POSITIVE_INFINITY, caller);
+        const range = this.#known(number);
         if (range.timeMsMax > timeMsMax) [best, timeMsMax] = [number, range.timeMsMax];
       }
       if (timeMsMax < 0) return undefined;
       // If that record is gone, the scan has corrected its range.
-      const { first } = await this.#scan(best, UNREAD, timeMsMax, caller);
+      const first = await this.#scan(best, UNREAD, timeMsMax, caller);
       if (first !== undefined) return first;
     }
   }
@@ -70,23 +76,23 @@ export class ClientTimeIndex {
     for (let number = first; number * RANGE_OFFSETS < nextOffset; number += 1) yield number;
   }
 
-  async #complete(number: number, caller: Abortable): Promise<Range> {
-    const known = this.#ranges.get(number) ?? UNREAD;
-    if (known.endOffset === (number + 1) * RANGE_OFFSETS) return known;
-    return await this.#scan(number, known, Number.POSITIVE_INFINITY, caller);
-  }
-
-  /** Reads the rest of a range and stores the result. `first` is the first record read whose time is at least `timeMs`. */
+  /**
+   * Reads a range from the end of `known` on, and stores what it learns.
+   * @returns the first record whose time is at least `timeMs`, at which it stops
+   */
   async #scan(number: number, known: Range, timeMs: number, caller: Abortable) {
     const topic = this.#topic;
+    if (known.endOffset === (number + 1) * RANGE_OFFSETS) return undefined;
     const endOffset = Math.min((number + 1) * RANGE_OFFSETS, topic.status().nextOffset);
     const layout = new RecordLayout();
     let { timeMsMax } = known;
     let first: TimedOffset | undefined;
     for (let next = Math.max(number * RANGE_OFFSETS, known.endOffset); ; ) {
+      next = Math.min(Math.max(next, topic.status().firstOffset), endOffset);
+      if (next === endOffset || next > this.#known(number).endOffset)
+        this.#ranges.set(number, { endOffset: next, timeMsMax });
+      if (next === endOffset || first !== undefined) return first;
       if (caller.reason !== undefined) throw caller.reason;
-      next = Math.max(next, topic.status().firstOffset);
-      if (next >= endOffset) break;
       const run = await topic.readRun(next, { ...SCAN_LIMITS, endOffset }).catch((error) => {
         const isTrimmed = next < topic.status().firstOffset;
         if (!isTrimmed || !hasReason(error, "OFFSET_OUT_OF_RANGE")) throw error;
@@ -101,7 +107,9 @@ export class ClientTimeIndex {
       next = run.resumeOffset;
       run.giveBack?.();
     }
-    this.#ranges.set(number, { endOffset, timeMsMax });
-    return { endOffset, timeMsMax, first };
+  }
+
+  #known(number: number): Range {
+    return this.#ranges.get(number) ?? UNREAD;
   }
 }

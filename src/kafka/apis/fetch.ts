@@ -1,4 +1,5 @@
 import { onAbort } from "../../base/abortable.ts";
+import { forEachOf } from "../../base/for-each.ts";
 import { KAFKA_CODES } from "../../base/kafka-errors.ts";
 import { Wakeup } from "../../base/wakeup.ts";
 import { FETCH_PARTITION, type Fetched } from "../../service/kafka/read.ts";
@@ -10,6 +11,12 @@ import { READ_CODES } from "../errors.ts";
 import { FETCH, type FetchRequest, type FetchResponse } from "../gen/messages.ts";
 import { encodeBatches, encodeGap, measureBatch } from "../records/encode-batch.ts";
 import type { Init } from "../wire/schema.ts";
+
+/** A Fetch that has records and waits for more checks this often whether other calls need its memory. */
+const HOLD_CHECK_MS = 100;
+
+/** Partitions of one request whose offsets are checked at the same time. */
+const CHECKS_MAX = 64;
 
 export function fetchApis(): Api[] {
   return [api(FETCH, async (request, call) => await new Fetch(request, call).serve())];
@@ -43,6 +50,8 @@ class Fetch {
   #byteCount = 0;
   /** The response is sent without waiting for more records. */
   #isDue = false;
+  /** The response has no room for more records, so no other partition is read. */
+  #isFull = false;
 
   constructor(request: FetchRequest, call: KafkaCall) {
     this.#request = request;
@@ -78,9 +87,9 @@ class Fetch {
     // Only a confirmation of leadership or the budget for responses can take longer than the wait.
     call.limitTime(waitMs + CONSUME_WAIT_MS_MAX / 2);
     const dueMs = call.server.clock.monotonicMs() + waitMs;
-    await Promise.all(sources.map((source) => this.#read(source, 0)));
+    await forEachOf(sources, CHECKS_MAX, (source) => this.#read(source, 0));
     await this.#readAvailable(sources);
-    const isComplete = () => this.#isDue || this.#byteCount >= minBytes;
+    const isComplete = () => this.#isDue || this.#isFull || this.#byteCount >= minBytes;
     if (isComplete() || waitMs === 0) return;
     const end = () => {
       this.#isDue = true;
@@ -94,7 +103,10 @@ class Fetch {
     ];
     while (!isComplete()) {
       for (const source of sources) this.#watch(source);
+      const cancel =
+        this.#byteCount > 0 ? clock.schedule(HOLD_CHECK_MS, this.#wakeup.wake) : undefined;
       await this.#wakeup.wait();
+      cancel?.();
       if (!this.#isDue) await this.#readAvailable(sources);
     }
     for (const cancel of cancels) cancel();
@@ -112,12 +124,17 @@ class Fetch {
 
   async #readAvailable(sources: readonly Source[]): Promise<void> {
     const available = sources.filter(hasRecords);
-    if (available.length === 0) return;
+    if (available.length === 0 && this.#byteCount === 0) return;
     const { share } = this.#call;
     const wanted = available.reduce((sum, { bytesLeft }) => sum + bytesLeft, this.#byteCount);
     const reserved = Math.max(1, Math.min(wanted, this.#bytesMax));
-    if (share?.tryTake(reserved) === false) await share.take(reserved);
+    if (share?.tryTake(reserved) === false) {
+      // Sending the records that have been read is what makes room.
+      if (this.#byteCount > 0) this.#isFull = true;
+      else await share.take(reserved);
+    }
     for (const source of available) {
+      if (this.#isFull) break;
       const bytesLeft = Math.min(source.bytesLeft, this.#bytesMax - this.#byteCount);
       // The first record of a response is returned whatever its size (KIP-74).
       if (bytesLeft > 0 || this.#byteCount === 0) await this.#read(source, Math.max(1, bytesLeft));
@@ -129,6 +146,7 @@ class Fetch {
   /** @param bytesMax 0 only checks the offset, and learns the partition's end. It never rejects */
   async #read(source: Source, bytesMax: number): Promise<void> {
     const call = this.#call;
+    await call.pace();
     source.stopWaiting?.();
     source.stopWaiting = undefined;
     source.isWoken = false;
@@ -145,8 +163,9 @@ class Fetch {
   }
 
   #add(source: Source, { slice }: Fetched): void {
-    const fits = this.#byteCount === 0 || this.#byteCount + slice.byteLength <= this.#bytesMax;
-    if (fits && slice.resumeOffset > source.offset) {
+    if (this.#byteCount > 0 && this.#byteCount + slice.byteLength > this.#bytesMax) {
+      this.#isFull = true;
+    } else if (slice.resumeOffset > source.offset) {
       const allocate = this.#call.responseBuffers?.allocate;
       const batches =
         slice.recordCount > 0 ? encodeBatches(slice, allocate) : encodeGap(slice.resumeOffset);

@@ -32,6 +32,7 @@ async function listOffsets(request: ListOffsetsRequest, call: KafkaCall) {
   }));
   const searches = topics.flatMap(({ partitions }) => partitions);
   await forEachOf(searches, SEARCHES_MAX, async (search) => {
+    await call.pace();
     Object.assign(search, await findOffset(search, search.partitionIndex, search.timestamp, call));
   });
   return { topics };

@@ -1,7 +1,7 @@
 import type { Random } from "../../base/environment.ts";
-import { ProglogError } from "../../base/errors.ts";
+import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
-import { pause } from "../../base/pause.ts";
+import { pause, pauseUnlessAborted } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
 import type { ServerContext } from "../../service/context.ts";
 import { CHECK_KAFKA_APPEND, KAFKA_APPEND } from "../../service/kafka/append.ts";
@@ -14,6 +14,7 @@ import { AUTHORIZE, type TopicRequest } from "../../service/operation.ts";
 import type { KafkaProducerBatch } from "../../topics/topics.ts";
 import { resolvePartition, type TopicReference } from "../addressing.ts";
 import { type Api, api, SMALL_REQUEST_BYTES } from "../api.ts";
+import type { BorrowedBuffers } from "../borrowed-buffers.ts";
 import type { KafkaCall } from "../call.ts";
 import { denialsAs, type ErrorCodes, noTransactions, OF_PARTITIONS } from "../errors.ts";
 import { FirstBatches } from "../first-batches.ts";
@@ -23,7 +24,12 @@ import {
   type ProduceRequest,
   type ProduceResponse,
 } from "../gen/messages.ts";
-import { type Batch, convertRecords, readBatch } from "../records/decode-batch.ts";
+import {
+  type Batch,
+  type ConvertedRecords,
+  convertRecords,
+  readBatch,
+} from "../records/decode-batch.ts";
 import { Decompressor } from "../records/decompress.ts";
 import type { Init } from "../wire/schema.ts";
 
@@ -53,6 +59,16 @@ const INIT_CODES: ErrorCodes = {
 
 /** After this many decompressed bytes, a request lets other work run. */
 const TURN_BYTES = MIB;
+
+/** The memory that a converted record takes beyond its bytes: its span, and the spare room of its buffer. */
+const RECORD_COST_BYTES = 20;
+
+/** How often a batch that waits for memory checks the budget. */
+const ROOM_CHECK_MS = 20;
+
+interface Converted extends ConvertedRecords {
+  readonly buffers: BorrowedBuffers;
+}
 
 export function produceApis({ clock, limits }: ServerContext, random: Random): Api[] {
   const shared = { decompressor: new Decompressor(), firstBatches: new FirstBatches(clock) };
@@ -111,6 +127,7 @@ class Produce {
     call.limitTime(timeoutMs);
     for (const topic of topicData) {
       for (const { index, records } of topic.partitionData) {
+        await call.pace();
         try {
           await this.#begin(topic, index, records);
         } catch (thrown) {
@@ -163,20 +180,28 @@ class Produce {
     const call = this.#call;
     // Nothing is decompressed for a caller without a grant on the topic, or for a partition that is led elsewhere.
     if (batch.codec !== 0) await call.run(CHECK_KAFKA_APPEND, address);
-    const { batchBytesMax } = call.server.limits;
-    const body = batch.codec === 0 ? batch.body : await this.#decompress(batch.codec, batch.body);
-    const buffers = call.borrowBuffers();
-    const { records, hasNullKey } = convertRecords(batch, body, batchBytesMax, buffers.allocate);
-    const grownBytes = Math.max(0, records.bytes.length - batch.body.length);
-    const refusal = this.#grow(grownBytes);
-    if (refusal !== undefined) {
-      this.#grow(-grownBytes);
-      throw refusal;
+    let converted: Converted | undefined = await this.#convert(batch);
+    const addedBytes = Math.max(0, converted.records.bytes.length - batch.body.length);
+    const grownBytes = addedBytes + batch.count * RECORD_COST_BYTES;
+    call.meter?.use("bytes", addedBytes);
+    if (!this.#tryGrow(grownBytes)) {
+      // A refusal would let later batches overtake this one. So it waits, and holds no more than its request meanwhile.
+      converted.buffers.release();
+      converted = undefined;
+      await this.#growLater(grownBytes);
     }
+    const { buffers, hasNullKey, records } = converted ?? (await this.#convert(batch));
     const result = call.run(KAFKA_APPEND, { ...address, records, hasNullKey, kafkaProducer });
     // The proposal of a batch that has failed may still hold its records.
     result.then(buffers.release, () => {});
     return { result: result.finally(() => this.#grow(-grownBytes)) };
+  }
+
+  async #convert(batch: Batch): Promise<Converted> {
+    const { batchBytesMax } = this.#call.server.limits;
+    const body = batch.codec === 0 ? batch.body : await this.#decompress(batch.codec, batch.body);
+    const buffers = this.#call.borrowBuffers();
+    return { ...convertRecords(batch, body, batchBytesMax, buffers.allocate), buffers };
   }
 
   #checkRequest(): void {
@@ -215,8 +240,22 @@ class Produce {
 
   #grow(bytes: number): ProglogError | undefined {
     this.#grownBytes += bytes;
-    if (bytes > 0) this.#call.meter?.use("bytes", bytes);
     return this.#call.hold(bytes);
+  }
+
+  #tryGrow(bytes: number): boolean {
+    if (this.#grow(bytes) === undefined) return true;
+    this.#grow(-bytes);
+    return false;
+  }
+
+  /** @throws the reason of the call, if it is aborted before the budget has room */
+  async #growLater(bytes: number): Promise<void> {
+    const call = this.#call;
+    do {
+      await pauseUnlessAborted(call.server.clock, ROOM_CHECK_MS, call);
+      if (call.reason !== undefined) throw withOutcome(call.reason, "none");
+    } while (!this.#tryGrow(bytes));
   }
 
   /** The offset is -1, because a client could take any other for a success. */

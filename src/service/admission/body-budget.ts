@@ -55,6 +55,13 @@ export class BodyBudget {
     return tooMany(this.#bytes, this.#whose, bytesMax);
   }
 
+  /** Whether a client that can be made to wait may send this much more. It leaves room for those that cannot. */
+  hasSpareRoom(byteCount: number): boolean {
+    const { bytes, bytesMax } = this.#all;
+    const ownBytesMax = Math.min(bytesMax / 8, this.#bytesMax / 2);
+    return bytes + byteCount <= bytesMax / 2 && this.#bytes + byteCount <= ownBytesMax;
+  }
+
   release(byteCount: number): void {
     this.#all.bytes -= byteCount;
     this.#bytes -= byteCount;

@@ -15,8 +15,11 @@ export interface KafkaAcknowledgement {
   readonly logStartOffset: number;
 }
 
-/** Kafka's producers limit the bytes of a batch, but not its records. The topic still refuses more than this. */
-const BATCH_RECORDS_MAX = 1_000_000;
+/**
+ * Kafka's producers limit the bytes of a batch, but not its records. This many of the smallest fit into Kafka's default
+ * of 1 MiB. A batch is appended in one turn of the event loop, so the limit also bounds how long other work waits.
+ */
+const BATCH_RECORDS_MIN = 150_000;
 
 const TO_THIS_LEADER = { ...AT_LEADER_ONLY, isWrite: true };
 
@@ -29,11 +32,11 @@ export const CHECK_KAFKA_APPEND = operation(
 /** Appends a batch of a Kafka producer, all of it or nothing. Batches are appended in the order of the calls. */
 export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> = {
   ...withUse(TO_THIS_LEADER, (request: KafkaAppendRequest, limits) =>
-    useOfBatch(request, withoutCountLimit(limits)),
+    useOfBatch(request, kafkaLimits(limits)),
   ),
 
   async serve(node, request, context) {
-    checkAppend(request, withoutCountLimit(context.server.limits));
+    checkAppend(request, kafkaLimits(context.server.limits));
     const topic = node.topicOf(request);
     if (request.hasNullKey && topic.info.effectiveSettings.compaction === 1) {
       const message = `Cannot append to topic "${request.topic}": it is compacted, so every record must have a key`;
@@ -50,6 +53,6 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
   meterRequest: meterAppend,
 };
 
-function withoutCountLimit(limits: RequestLimits): RequestLimits {
-  return { ...limits, batchRecordsMax: BATCH_RECORDS_MAX };
+function kafkaLimits(limits: RequestLimits): RequestLimits {
+  return { ...limits, batchRecordsMax: Math.max(limits.batchRecordsMax, BATCH_RECORDS_MIN) };
 }
