@@ -50,8 +50,8 @@ export interface CommittedOffsets {
     group: string,
     partitions: readonly TopicPartition[],
   ): Promise<PromiseSettledResult<CommittedOffset | undefined>[]>;
-  /** All offsets of a group, in all topics. @throws NO_QUORUM if some may be missing */
-  find(group: string): Promise<FoundOffset[]>;
+  /** All offsets of a group, by default in all topics. @throws NO_QUORUM if some may be missing */
+  find(group: string, topics?: readonly string[]): Promise<FoundOffset[]>;
   /** Each group that has offsets, with its topics and its latest commit. @throws NO_QUORUM if some may be missing */
   groups(): Promise<
     Map<string, { readonly topics: readonly string[]; readonly commitTimeUs: number }>

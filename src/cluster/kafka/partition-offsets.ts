@@ -28,6 +28,9 @@ const RETRY_MS = 100;
 const CALL_PARTITIONS_MAX = 512;
 const CALL_METADATA_LENGTH_MAX = 16 * KIB;
 
+/** A scan of this server does no I/O, so scans let other work run after this many partitions. */
+const TURN_PARTITIONS = 1_024;
+
 /** A partition of a request, and its result so far. */
 interface Task<Item> {
   readonly item: Item;
@@ -45,6 +48,9 @@ type Send<Item> = (
 export class PartitionOffsets implements CommittedOffsets {
   readonly #node: LocalNode;
   readonly #leaders: PartitionLeaders;
+  /** Resolves when the latest scan may begin. */
+  #turn = Promise.resolve();
+  #partitionsInTurn = 0;
 
   constructor(node: LocalNode, leaders: PartitionLeaders) {
     this.#node = node;
@@ -86,8 +92,8 @@ export class PartitionOffsets implements CommittedOffsets {
     });
   }
 
-  async find(group: string): Promise<FoundOffset[]> {
-    return (await this.#scanAll(group)).flatMap(({ entry, replica }) =>
+  async find(group: string, topics?: readonly string[]): Promise<FoundOffset[]> {
+    return (await this.#scanAll(group, topics)).flatMap(({ entry, replica }) =>
       replica.offsets.map((one) => ({ ...topicPartitionOf(entry), group, ...committedOf(one) })),
     );
   }
@@ -108,8 +114,19 @@ export class PartitionOffsets implements CommittedOffsets {
   }
 
   /** In ID order. */
-  async #scanAll(group: string | undefined): Promise<OffsetScan["covered"]> {
-    const entries = this.#node.catalogue.state.entries();
+  async #scanAll(
+    group: string | undefined,
+    topics?: readonly string[],
+  ): Promise<OffsetScan["covered"]> {
+    const { catalogue, clock } = this.#node;
+    const { state } = catalogue;
+    const entries = topics?.flatMap((topic) => state.partitionsOf(topic)) ?? state.entries();
+    if (this.#partitionsInTurn >= TURN_PARTITIONS) {
+      this.#partitionsInTurn = 0;
+      this.#turn = this.#turn.then(() => pause(clock, 0));
+    }
+    this.#partitionsInTurn += entries.length;
+    await this.#turn;
     const { covered, missed } = await scanOffsets(this.#node, entries, group, RETRY_MS_MAX);
     const topic = missed[0]?.name;
     if (topic === undefined)

@@ -27,6 +27,9 @@ interface DescribeRequest {
   readonly type: AnyGroup["type"];
 }
 
+/** Up to so many groups are looked up one by one, which does not depend on the partitions of other groups. */
+const SINGLE_LOOKUPS_MAX = 8;
+
 const EMPTY_GROUP = {
   type: "classic",
   state: "Empty",
@@ -65,6 +68,14 @@ export const DESCRIBE_KAFKA_GROUPS = operation(
     const call = groupCall(view, context);
     await call.coordinator.confirm();
     let withOffsets: Promise<Set<string>> | undefined;
+    const hasOffsets = async (id: string) => {
+      if (groups.length > SINGLE_LOOKUPS_MAX) {
+        withOffsets ??= groupsWithOffsets(call);
+        return (await withOffsets).has(id);
+      }
+      const found = await view.kafka.offsets.find(id).catch(notLoaded);
+      return found.some(({ topic }) => call.requester.mayConsume(topic));
+    };
     const describe = async (id: string): Promise<GroupDescription> => {
       checkGroupId(id);
       const group = call.coordinator.group(id);
@@ -74,8 +85,7 @@ export const DESCRIBE_KAFKA_GROUPS = operation(
         throw groupNotFound(`The group is not a ${type} group`);
       }
       if (type !== EMPTY_GROUP.type) throw groupNotFound();
-      withOffsets ??= groupsWithOffsets(call);
-      if ((await withOffsets).has(id)) return EMPTY_GROUP;
+      if (await hasOffsets(id)) return EMPTY_GROUP;
       throw groupNotFound();
     };
     return await Promise.all(
@@ -93,6 +103,7 @@ export const DELETE_KAFKA_GROUP = groupOperation(
       requester.needGroup(group.topics());
       throw groupNotEmpty();
     };
+    if (context.reason !== undefined) throw context.reason;
     await coordinator.confirm();
     checkEmpty();
     await coordinator.keeper.settled(id);

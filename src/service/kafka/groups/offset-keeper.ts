@@ -115,13 +115,13 @@ export class OffsetKeeper {
     const idle = [...groups.keys()].filter((group) => !hasMembers(group));
     const idleSinceMs = new Map(idle.map((group) => [group, before?.get(group) ?? nowMs]));
     this.#idleSinceMs = idleSinceMs;
-    for (const [group, { commitTimeUs }] of groups) {
+    for (const [group, { commitTimeUs, topics }] of groups) {
       const ageMs = (this.#clock.wallUs() - commitTimeUs) / 1_000;
       const isIdle = () => nowMs - (idleSinceMs.get(group) ?? nowMs) >= IDLE_MS_MIN;
       if (hasMembers(group) || before?.has(group) === false) {
-        if (ageMs >= RENEWAL_MS) await this.#rewrite(group, renewalOf, () => true);
+        if (ageMs >= RENEWAL_MS) await this.#rewrite(group, topics, renewalOf, () => true);
       } else if (ageMs >= OFFSET_RETENTION_MS + RENEWAL_MS && isIdle()) {
-        await this.#rewrite(group, deletionOf, isIdle);
+        await this.#rewrite(group, topics, deletionOf, isIdle);
       }
     }
   }
@@ -129,12 +129,13 @@ export class OffsetKeeper {
   /** Changes all offsets of a group, unless another change comes between reading and writing them. */
   async #rewrite(
     group: string,
+    topics: readonly string[],
     changeOf: (found: FoundOffset) => OffsetChange,
     isStillDue: () => boolean,
   ): Promise<void> {
     this.#rewriting = group;
     await this.settled(group);
-    const found = await this.#offsets.find(group);
+    const found = await this.#offsets.find(group, topics);
     if (this.#rewriting === group && isStillDue()) await this.#send(group, found.map(changeOf));
   }
 

@@ -68,8 +68,10 @@ export const COMMIT_OFFSETS = groupOperation((request: CommitRequest, call) =>
 /** Fails as a whole if any offset is unknown, because a client that is told of none starts from another position. */
 export const FETCH_OFFSETS = groupOperation(
   async (request: FetchRequest, call): Promise<FetchedOffset[]> => {
-    const { coordinator, requester, view } = call;
+    const { context, coordinator, requester, view } = call;
     const { group: id, partitions } = request;
+    // A request may name thousands of groups, and outlast its client or its deadline.
+    if (context.reason !== undefined) throw context.reason;
     await Promise.all([coordinator.confirm(), coordinator.keeper.settled(id)]);
     const group = coordinator.group(id);
     if (group?.type === "consumer" && request.generation >= 0)
