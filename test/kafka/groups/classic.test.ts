@@ -185,3 +185,14 @@ test("the group's ID stands for the topics of a subscription that cannot be read
     assert.deepEqual(of(whole.slice(0, length)), ["g"]);
   assert.deepEqual(of(Uint8Array.of(0, 0, 255, 255, 255, 255)), ["g"]);
 });
+
+test("a commit renews the session, since heartbeats wait behind it on their connection", async () => {
+  const { beat, cluster, commit, join, sync } = setUp();
+  const member = await join();
+  await sync(member);
+  for (let count = 0; count < 3; count += 1) {
+    await cluster.clock.advance(6_000);
+    assert.equal(await commit(member), "NONE");
+  }
+  assert.equal(await beat(member), "NONE");
+});

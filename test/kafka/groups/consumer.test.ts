@@ -164,3 +164,31 @@ test("range gives a member the same partitions of topics that have equally many"
   await beat("b", fields);
   assert.deepEqual((await beat("a", { epoch })).partitions, [0, 1, 0, 1]);
 });
+
+test("the partitions of a group count against its caller's share, also those of a later topic", async () => {
+  const { cluster } = setUp();
+  const beat = (group: string, fields: Partial<ConsumerHeartbeat>) =>
+    cluster.coordinator.consumerHeartbeat(group, beatRequest("a", fields), ANYONE, NEVER);
+  const topicNames = ["large"];
+  const early = await beat("early", { topicNames });
+  const other = await beat("other", { topicNames: ["a-name-that-is-longer"] });
+  cluster.createTopic("large", 10_000);
+  await beat("first", { topicNames });
+  // Other members take the rest of the share, in ever smaller steps.
+  let count = 0;
+  for (const size of [1_000_000, 100_000]) {
+    const protocols = [{ name: "p", metadata: new Uint8Array(size) }];
+    const request = joinRequest({ protocolType: "connect", protocols });
+    const join = () => cluster.coordinator.join(`filler-${count}`, request, ANYONE, NEVER);
+    while ((await codeOf(join)) === "NONE") count += 1;
+  }
+  const subscribeAll = async () => [
+    await codeOf(() => beat("late", { topicNames })),
+    await codeOf(() => beat("other", { epoch: other.epoch, topicNames })),
+    await codeOf(() => beat("early", { epoch: early.epoch })),
+  ];
+  assert.deepEqual(await subscribeAll(), Array(3).fill("GROUP_MAX_SIZE_REACHED"));
+  await beat("first", { epoch: LEAVE_EPOCH });
+  await beat("other", { epoch: other.epoch });
+  assert.equal((await beat("early", { epoch: early.epoch })).assignment?.length, 1);
+});

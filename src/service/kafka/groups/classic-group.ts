@@ -228,6 +228,8 @@ export class ClassicGroup extends Group<Member> {
     const member = this.findOwn(name, requester);
     if (generation !== this.#generation || member.isNew) throw illegalGeneration();
     if (this.#state === "CompletingRebalance") throw rebalancing();
+    // As in Kafka, a commit counts as a heartbeat. The real ones wait behind it while a partition has no leader.
+    if (member.topics.every(requester.mayConsume)) this.#renew(member);
   }
 
   override leave(name: MemberName, requester: Requester): boolean {

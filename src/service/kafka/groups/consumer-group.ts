@@ -12,7 +12,7 @@ import { checkName, fenced, invalid } from "./errors.ts";
 import { Group, type GroupHost, type MemberClient, type MemberName } from "./group.ts";
 import { HEADER_KEY } from "./group-record.ts";
 import type { Requester } from "./requester.ts";
-import { checkMemberCount, MEMBER_BYTES } from "./room.ts";
+import { checkMemberCount, MEMBER_BYTES, PARTITION_BYTES } from "./room.ts";
 import { CONSUMER_HEADER, CONSUMER_MEMBER, decoded, encoded } from "./stored-forms.ts";
 import { CONSUMER_PROTOCOL_TYPE, isSameList } from "./subscription.ts";
 
@@ -96,6 +96,8 @@ export class ConsumerGroup extends Group<Member> {
   #epoch = 0;
   /** The topics from which the targets were computed; undefined if the targets are outdated. */
   #topics: Map<string, AssignedTopic | undefined> | undefined;
+  /** The partitions for which the group has room, and the caller that it counts against. */
+  #reserved = { count: 0, owner: "" };
 
   /** Continues from the host's record. Every member gets a whole session to find this coordinator. */
   constructor(host: GroupHost, findTopic: (name: string) => AssignedTopic | undefined) {
@@ -121,6 +123,7 @@ export class ConsumerGroup extends Group<Member> {
       this.add(member);
       host.account.charge(memberId, member.owner, MEMBER_BYTES + value.length);
       for (const key of [...member.assigned, ...member.revoking]) this.#held.add(key);
+      this.#chargePartitions(this.#held.size, member.owner);
     }
   }
 
@@ -147,9 +150,12 @@ export class ConsumerGroup extends Group<Member> {
     const owned = request.owned && keysOf(request.owned);
     const member =
       epoch === JOIN_EPOCH ? this.#join(request, requester) : this.#update(request, requester);
-    member.expireMs = this.nowMs + CONSUMER_SESSION_MS;
-    if (member.topics.some((name) => this.#topics?.get(name)?.id !== this.#findTopic(name)?.id))
+    const isNew = (name: string) => this.#topics?.get(name)?.id !== this.#findTopic(name)?.id;
+    if (this.#topics === undefined || member.topics.some(isNew)) {
+      this.#reservePartitions(member);
       this.#topics = undefined;
+    }
+    member.expireMs = this.nowMs + CONSUMER_SESSION_MS;
     this.#computeTargets();
 
     // A member that has missed an epoch gets it again before it gets another, which would fence it if that is lost too.
@@ -185,7 +191,7 @@ export class ConsumerGroup extends Group<Member> {
 
   describe() {
     const { state, type } = this;
-    const names = new Map(Array.from(this.#topics ?? [], ([name, topic]) => [topic?.id, name]));
+    const names = new Map(Array.from(this.topics(), (name) => [this.#findTopic(name)?.id, name]));
     const named = (keys: Iterable<PartitionKey>) =>
       byTopic(keys).flatMap((one) => {
         const topic = names.get(one.topicId);
@@ -209,6 +215,7 @@ export class ConsumerGroup extends Group<Member> {
   protected remove(member: Member): void {
     for (const key of [...member.assigned, ...member.revoking]) this.#held.delete(key);
     this.forget(member);
+    if (!this.hasMembers) this.#chargePartitions(0, member.owner);
     this.#changed();
   }
 
@@ -265,11 +272,12 @@ export class ConsumerGroup extends Group<Member> {
     const profile = profileOf(request, member);
     requester.needTopics(profile.topicNames);
     if (isSameProfile(profile, member)) return member;
-    this.#checkRoom(member.memberId, { ...member, ...profile });
-    Object.assign(member, profile);
+    const updated = { ...member, ...profile };
+    this.#checkRoom(member.memberId, updated);
+    this.add(updated);
     this.#changed();
-    this.#store(member);
-    return member;
+    this.#store(updated);
+    return updated;
   }
 
   #leave(request: ConsumerHeartbeat, requester: Requester): ConsumerBeat {
@@ -326,6 +334,10 @@ export class ConsumerGroup extends Group<Member> {
 
   #computeTargets(): void {
     if (this.#topics !== undefined) return;
+    const count = this.#partitionCountOf(this.topics());
+    // A topic has been created. The next heartbeat reserves room for it.
+    if (count > this.#reserved.count) return;
+    this.#chargePartitions(Math.max(count, this.#held.size), this.#reserved.owner);
     const topics = new Map(Array.from(this.topics(), (name) => [name, this.#findTopic(name)]));
     const members = [...this.members.values()];
     const subscribers = members.map((member) => ({
@@ -348,6 +360,26 @@ export class ConsumerGroup extends Group<Member> {
 
   #checkRoom(key: string, member: Member): void {
     this.host.account.check(key, member.owner, MEMBER_BYTES + encodeMember(member).length);
+    this.#reservePartitions(member);
+  }
+
+  /** Makes room for the partitions of the group and of this member. @throws GROUP_MAX_SIZE_REACHED */
+  #reservePartitions({ owner, topics }: Member): void {
+    const count = this.#partitionCountOf(new Set([...this.topics(), ...topics]));
+    if (count <= this.#reserved.count) return;
+    this.host.account.check(HEADER_KEY, owner, count * PARTITION_BYTES);
+    this.#chargePartitions(count, owner);
+  }
+
+  #chargePartitions(count: number, owner: string): void {
+    this.#reserved = { count, owner };
+    this.host.account.charge(HEADER_KEY, owner, count * PARTITION_BYTES);
+  }
+
+  #partitionCountOf(names: ReadonlySet<string>): number {
+    let count = 0;
+    for (const name of names) count += this.#findTopic(name)?.partitionCount ?? 0;
+    return count;
   }
 
   #store(member: Member): void {

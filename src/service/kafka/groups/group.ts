@@ -40,6 +40,8 @@ export abstract class Group<Member extends BaseMember = BaseMember> {
   /** In the order in which they joined. */
   protected readonly members = new Map<string, Member>();
   readonly #instances = new Map<string, Member>();
+  /** The number of members that have each topic. */
+  readonly #topicCounts = new Map<string, number>();
 
   constructor(host: GroupHost) {
     this.host = host;
@@ -70,9 +72,7 @@ export abstract class Group<Member extends BaseMember = BaseMember> {
 
   /** The topics of all members. */
   topics(): Set<string> {
-    const all = new Set<string>();
-    for (const { topics } of this.members.values()) for (const topic of topics) all.add(topic);
-    return all;
+    return new Set(this.#topicCounts.keys());
   }
 
   /**
@@ -112,12 +112,16 @@ export abstract class Group<Member extends BaseMember = BaseMember> {
     return member;
   }
 
+  /** Replaces the member with the same ID, if there is one. */
   protected add(member: Member): void {
+    this.#countTopics(this.members.get(member.memberId), -1);
+    this.#countTopics(member, 1);
     this.members.set(member.memberId, member);
     if (member.instanceId !== undefined) this.#instances.set(member.instanceId, member);
   }
 
   protected forget({ instanceId, memberId }: Member): void {
+    this.#countTopics(this.members.get(memberId), -1);
     this.members.delete(memberId);
     if (instanceId !== undefined) this.#instances.delete(instanceId);
     this.host.account.release(memberId);
@@ -129,5 +133,13 @@ export abstract class Group<Member extends BaseMember = BaseMember> {
     const hex = Buffer.from(this.host.random.bytes(16)).toString("hex");
     const uuid = hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
     return prefix === "" ? uuid : `${prefix.slice(0, 64).toWellFormed()}-${uuid}`;
+  }
+
+  #countTopics(member: Member | undefined, change: number): void {
+    for (const topic of member?.topics ?? []) {
+      const count = (this.#topicCounts.get(topic) ?? 0) + change;
+      if (count === 0) this.#topicCounts.delete(topic);
+      else this.#topicCounts.set(topic, count);
+    }
   }
 }

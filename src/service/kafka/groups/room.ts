@@ -7,6 +7,8 @@ export const ALL_GROUPS_BYTES_MAX = 24 * MIB;
 
 /** Counted for each member beside its encoded size. It also bounds the number of groups. */
 export const MEMBER_BYTES = 768;
+/** Counted for each partition that the coordinator assigns in a group (KIP-848). */
+export const PARTITION_BYTES = 32;
 
 /** The memory of all groups. A caller may use at most as much as it leaves free, so none can take it all. */
 export class Room {
