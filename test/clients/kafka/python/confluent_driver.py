@@ -12,6 +12,7 @@ from confluent_kafka import (
     TopicPartition,
 )
 from confluent_kafka.admin import AdminClient, NewTopic
+
 from serve import consumed_record, headers_of, serve, to_bytes
 
 BATCHING = {

@@ -4,6 +4,7 @@ from contextlib import closing
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.net.sasl.oauth import AbstractTokenProvider
+
 from serve import connection_options, polled_records, send_arguments, serve
 
 BATCHING = {
