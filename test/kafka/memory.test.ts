@@ -70,6 +70,28 @@ test("a server with little memory", async (t) => {
     assert.equal((await small).baseOffset, (await large).baseOffset + 1);
   });
 
+  await t.test("batches of many connections do not overflow the queue of proposals", async () => {
+    const producers = await Promise.all(Array.from({ length: 3 }, () => connect()));
+    const batch = batchOf(Array(8).fill(record), zstd);
+    const { produce: append } = TopicHandle.prototype;
+    const opened = Promise.withResolvers<void>();
+    let count = 0;
+    TopicHandle.prototype.produce = async () => {
+      count += 1;
+      await opened.promise;
+      throw new ProglogError("NOT_LEADER", "Not the leader");
+    };
+    const sending = producers.map((one) => produce(one, "default", batch));
+    // Large batches are decompressed in order, so the others are done when this one has been refused.
+    await produce(await connect(), "default", batchOf([record.repeat(10)], zstd));
+    const proposedCount = count;
+    opened.resolve();
+    await Promise.all(sending).finally(() => {
+      TopicHandle.prototype.produce = append;
+    });
+    assert.equal(proposedCount, 2);
+  });
+
   await t.test("a few compressed bytes cannot hold a million records", async () => {
     const count = 150_001;
     const compress = (one: Buffer) => zstdCompressSync(Buffer.alloc(count * one.length, one));
@@ -87,7 +109,7 @@ test("a server with little memory", async (t) => {
       read.add(this);
       return readTail.apply(this, args);
     };
-    const request = { maxBytes: MIB, topics: [{ topic: "wide", partitions }] };
+    const request = { topics: [{ topic: "wide", partitions }] };
     await (await connect()).call(FETCH, request, 12).finally(() => {
       TopicHandle.prototype.readTail = readTail;
     });
@@ -95,9 +117,9 @@ test("a server with little memory", async (t) => {
   });
 
   await t.test("a Fetch that waits for minBytes gives way to other consumers", async () => {
-    const topics = [{ topic: "wide", partitions: partitions.slice(0, 3) }];
+    const topics = [{ topic: "wide", partitions: partitions.slice(0, 1) }];
     const request = { maxWaitMs: 60_000, minBytes: 100 * MIB, topics };
-    const consumers = await Promise.all(partitions.map(() => connect()));
+    const consumers = await Promise.all(Array.from({ length: 12 }, () => connect()));
     await Promise.any(consumers.map((one) => one.call(FETCH, request, 12)));
     for (const consumer of consumers) consumer.close();
   });
@@ -106,7 +128,7 @@ test("a server with little memory", async (t) => {
     const stalled = await connect();
     stalled.socket.pause();
     calls.length = 0;
-    for (const _ of partitions)
+    for (let count = 0; count < 50; count += 1)
       stalled.send(FETCH, { topics: [{ topic: "wide", partitions }] }, 12);
     const isBlocked = (one: KafkaCall) =>
       !one.isOver && (one.session.socket as Socket).writableNeedDrain;

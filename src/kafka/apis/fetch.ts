@@ -18,6 +18,9 @@ const HOLD_CHECK_MS = 100;
 /** Partitions of one request whose offsets are checked at the same time. */
 const CHECKS_MAX = 64;
 
+/** One response takes at most this part of the budget, so that a few consumers that stop reading cannot fill it. */
+const RESPONSE_BYTES_PART = 1 / 8;
+
 export function fetchApis(): Api[] {
   return [api(FETCH, async (request, call) => await new Fetch(request, call).serve())];
 }
@@ -57,7 +60,10 @@ class Fetch {
     this.#request = request;
     this.#call = call;
     call.responseBuffers = call.borrowBuffers();
-    this.#bytesMax = call.responseBytesMax(Math.min(request.maxBytes, CONSUME_BYTES_MAX));
+    const shareBytes = Math.floor(RESPONSE_BYTES_PART * call.server.limits.answerBytesMax);
+    this.#bytesMax = call.responseBytesMax(
+      Math.min(request.maxBytes, CONSUME_BYTES_MAX, shareBytes),
+    );
   }
 
   async serve(): Promise<Init<FetchResponse>> {

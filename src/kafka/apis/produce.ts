@@ -3,6 +3,7 @@ import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
 import { pause, pauseUnlessAborted } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
+import { LARGE_MESSAGE_BYTES } from "../../service/admission/intake.ts";
 import type { ServerContext } from "../../service/context.ts";
 import { CHECK_KAFKA_APPEND, KAFKA_APPEND } from "../../service/kafka/append.ts";
 import {
@@ -63,6 +64,9 @@ const TURN_BYTES = MIB;
 /** The memory that a converted record takes beyond its bytes: its span, and the spare room of its buffer. */
 const RECORD_COST_BYTES = 20;
 
+/** Batches that grow much wait while this part of the budget for requests is growth, as large requests wait for the intake. */
+const GROWN_BYTES_PART = 1 / 8;
+
 /** How often a batch that waits for memory checks the budget. */
 const ROOM_CHECK_MS = 20;
 
@@ -71,7 +75,11 @@ interface Converted extends ConvertedRecords {
 }
 
 export function produceApis({ clock, limits }: ServerContext, random: Random): Api[] {
-  const shared = { decompressor: new Decompressor(), firstBatches: new FirstBatches(clock) };
+  const shared = {
+    decompressor: new Decompressor(),
+    firstBatches: new FirstBatches(clock),
+    grownBytes: 0,
+  };
   return [
     api(PRODUCE, (request, call) => new Produce(request, call, shared).serve(), {
       bytesMax: messageBytesMax(limits, false),
@@ -99,6 +107,8 @@ export function produceApis({ clock, limits }: ServerContext, random: Random): A
 interface Shared {
   readonly decompressor: Decompressor;
   readonly firstBatches: FirstBatches;
+  /** The memory by which the batches of all requests in flight have grown. */
+  grownBytes: number;
 }
 
 /**
@@ -190,11 +200,16 @@ class Produce {
       converted = undefined;
       await this.#growLater(grownBytes);
     }
-    const { buffers, hasNullKey, records } = converted ?? (await this.#convert(batch));
+    const shrink = () => this.#grow(-grownBytes);
+    converted ??= await this.#convert(batch).catch((thrown: unknown) => {
+      shrink();
+      throw thrown;
+    });
+    const { buffers, hasNullKey, records } = converted;
     const result = call.run(KAFKA_APPEND, { ...address, records, hasNullKey, kafkaProducer });
     // The proposal of a batch that has failed may still hold its records.
     result.then(buffers.release, () => {});
-    return { result: result.finally(() => this.#grow(-grownBytes)) };
+    return { result: result.finally(shrink) };
   }
 
   async #convert(batch: Batch): Promise<Converted> {
@@ -240,10 +255,13 @@ class Produce {
 
   #grow(bytes: number): ProglogError | undefined {
     this.#grownBytes += bytes;
+    this.#shared.grownBytes += bytes;
     return this.#call.hold(bytes);
   }
 
   #tryGrow(bytes: number): boolean {
+    const grownBytesMax = GROWN_BYTES_PART * this.#call.server.limits.bodyBytesMax;
+    if (bytes > LARGE_MESSAGE_BYTES && this.#shared.grownBytes > grownBytesMax) return false;
     if (this.#grow(bytes) === undefined) return true;
     this.#grow(-bytes);
     return false;

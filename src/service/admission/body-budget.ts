@@ -55,11 +55,14 @@ export class BodyBudget {
     return tooMany(this.#bytes, this.#whose, bytesMax);
   }
 
-  /** Whether a client that can be made to wait may send this much more. It leaves room for those that cannot. */
+  /**
+   * Whether a client that can be made to wait may send this much more. That leaves room for those that cannot, also in
+   * the queue of proposals, which refuses appends well before this budget is full.
+   */
   hasSpareRoom(byteCount: number): boolean {
     const { bytes, bytesMax } = this.#all;
     const ownBytesMax = Math.min(bytesMax / 8, this.#bytesMax / 2);
-    return bytes + byteCount <= bytesMax / 2 && this.#bytes + byteCount <= ownBytesMax;
+    return bytes + byteCount <= bytesMax / 4 && this.#bytes + byteCount <= ownBytesMax;
   }
 
   release(byteCount: number): void {
