@@ -10,6 +10,7 @@
  *   npm run sim -- --product --minutes 30
  *
  *   --product     runs the model of the whole product (test/sim/product/) instead of that of replication
+ *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
  *   --seed N      the first seed; default: one that nobody had before
  *   --seeds K     so many, one after the other; default 1
  *   --minutes M   as many as begin within that time
@@ -29,6 +30,7 @@ const VIOLATIONS_SHOWN = 10;
 const { values: options } = parseArgs({
   options: {
     product: { type: "boolean" },
+    kafka: { type: "boolean" },
     seed: { type: "string" },
     seeds: { type: "string" },
     minutes: { type: "string" },
@@ -37,6 +39,9 @@ const { values: options } = parseArgs({
     mutant: { type: "string" },
   },
 });
+
+const isKafkaOnly = options.kafka === true;
+const isProduct = options.product === true || isKafkaOnly;
 
 function integer(text: string, flag: string): number {
   const value = Number(text);
@@ -82,23 +87,23 @@ const totals = new Map<string, number>();
 async function runAndShow(seed: number): Promise<readonly string[]> {
   const began = performance.now();
   const seconds = () => ((performance.now() - began) / 1000).toFixed(1);
-  if (options.product !== true) {
+  if (!isProduct) {
     const result = await runSeed(seed, run);
     show(result, seconds());
     return result.violations;
   }
-  const { violations, counts, digest } = await runProduct(seed, run);
+  const { violations, counts, digest } = await runProduct(seed, { ...run, isKafkaOnly });
   for (const [name, times] of counts) totals.set(name, (totals.get(name) ?? 0) + times);
   const verdict = violations.length === 0 ? "ok" : "FAILED";
-  const facts = `${seconds()} s, ${digest.slice(0, 12)}; servers ${serverCountOf(seed)}`;
+  const facts = `${seconds()} s, ${digest.slice(0, 12)}; servers ${serverCountOf(seed, { isKafkaOnly })}`;
   process.stdout.write(`seed ${seed}: ${verdict} (${facts})\n`);
   for (const text of violations.slice(0, VIOLATIONS_SHOWN)) process.stdout.write(`  ${text}\n`);
   return violations;
 }
 
-if (options.product === true && options.mutant !== undefined) {
+if (isProduct && options.mutant !== undefined) {
   process.stderr.write(
-    "Cannot use --mutant with --product: mutants belong to the model of replication\n",
+    "Cannot use --mutant with --product or --kafka: mutants belong to the model of replication\n",
   );
   process.exit(2);
 }

@@ -41,12 +41,14 @@ interface ServerFeatures {
   readonly archive?: ArchiveOptions;
   /** Creates the access control. `node` returns undefined until the node is open. */
   readonly access?: (node: () => Node | undefined) => NonNullable<ApiServerOptions["access"]>;
+  /** Makes the server speak Kafka's protocol, and gets the function that accepts such connections. */
+  readonly kafka?: (accept: NonNullable<ApiServer["onKafka"]>) => void;
 }
 
 /** Opens a whole server on a simulated machine: the API that answers clients, and the node that has the topics. */
 export async function openSimulatedServer(
   parts: ServerParts,
-  { archive, access }: ServerFeatures = {},
+  { archive, access, kafka }: ServerFeatures = {},
 ): Promise<SimulatedServer & { readonly node: Node }> {
   const { clock, cluster, core, fs, logger, network, onFailure, port, random } = parts;
   const state = new ServingState();
@@ -58,9 +60,11 @@ export async function openSimulatedServer(
     self: () => node && { serverId: node.identity.nodeId, address: port.address },
     version: cluster.version,
     ...(access && { access: access(() => node) }),
+    kafka: kafka && { random },
     ...{ state, clock, logger, onFatal: onFailure },
   });
   port.onStream = api.onStream;
+  if (api.onKafka !== undefined) kafka?.(api.onKafka);
   node = await Node.open({
     ...{ fs, clock, random, logger, core, network, cluster, archive, onFailure },
     settings: { ...SMALL, ...parts.settings },

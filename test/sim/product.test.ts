@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../support/prng.ts";
-import { FEATURES } from "./product/features.ts";
+import { FEATURES, KAFKA_FEATURES } from "./product/features.ts";
 import { type ProductResult, runProduct, serverCountOf } from "./product/run.ts";
 
 /** Odd seeds have one server, even ones three. */
@@ -12,13 +12,18 @@ const SEEDS = [1, 2];
 /** Every change of the product changes all runs. These seeds run only as long as a rare operation has not happened. */
 const SPARE_SEEDS = [3, 5, 7, 9, 11, 13, 15, 17, 19, 21];
 
-const results = new Map<number, ProductResult>();
+/** For runs with only Kafka's clients. Those with odd seeds begin with an upgrade. */
+const KAFKA_SEEDS = [1];
+const SPARE_KAFKA_SEEDS = [2, 3, 4, 5, 6];
+
+const results = new Map<string, ProductResult>();
 
 /** Runs a seed once, and asserts that it violates no property. */
-async function resultOf(seed: number): Promise<ProductResult> {
-  const result = results.get(seed) ?? (await runProduct(seed));
-  results.set(seed, result);
-  const replay = `Repeat it: npm run sim -- --product --seed ${seed} --trace FILE`;
+async function resultOf(seed: number, isKafkaOnly = false): Promise<ProductResult> {
+  const flags = `${isKafkaOnly ? "--kafka" : "--product"} --seed ${seed}`;
+  const result = results.get(flags) ?? (await runProduct(seed, { isKafkaOnly }));
+  results.set(flags, result);
+  const replay = `Repeat it: npm run sim -- ${flags} --trace FILE`;
   assert.equal(result.violations.length, 0, [...result.violations, replay].join("\n"));
   return result;
 }
@@ -32,15 +37,27 @@ for (const seed of seedsFromEnv(SEEDS)) {
   });
 }
 
+// Goal: while leaders change, Kafka's clients see no lost, duplicated or reordered record, and no offset that goes back.
+for (const seed of seedsFromEnv(KAFKA_SEEDS)) {
+  test(`Kafka's clients see no anomaly under frequent faults (seed ${seed})`, async () => {
+    await resultOf(seed, true);
+  });
+}
+
 test("every operation and every fault of the model has happened", {
   skip: process.env["SEED"] !== undefined,
 }, async () => {
-  const declared = FEATURES.flatMap(({ counts }) => counts);
+  const declared = [...new Set([...FEATURES, ...KAFKA_FEATURES])].flatMap(({ counts }) => counts);
   const reached = new Set<string>();
-  for (const seed of [...SEEDS, ...SPARE_SEEDS]) {
-    for (const name of (await resultOf(seed)).counts.keys()) reached.add(name);
-    if (declared.every((name) => reached.has(name))) break;
-  }
+  const run = async (seed: number, isKafkaOnly = false) => {
+    for (const name of (await resultOf(seed, isKafkaOnly)).counts.keys()) reached.add(name);
+  };
+  for (const seed of SEEDS) await run(seed);
+  for (const seed of KAFKA_SEEDS) await run(seed, true);
+  const missing = () => declared.filter((name) => !reached.has(name));
+  for (const seed of SPARE_KAFKA_SEEDS)
+    if (missing().some((name) => name.startsWith("Kafka:"))) await run(seed, true);
+  for (const seed of SPARE_SEEDS) if (missing().length > 0) await run(seed);
   // This also fails for a count that no feature declares.
   assert.deepEqual([...reached].sort(), declared.sort());
 });

@@ -21,6 +21,8 @@ import { SimNetwork } from "../../../src/testing/sim-network.ts";
 import { SimPort } from "../../../src/testing/sim-port.ts";
 import { ARCHIVE_DIR, Archives } from "./archives.ts";
 import { grpcTransport } from "./grpc.ts";
+import { SimSocket, type SocketFault } from "./kafka/socket.ts";
+import { OUTDATED_VERSION } from "./process.ts";
 
 export const ARCHIVE_INTERVAL_MS = 3_000;
 export const ARCHIVE_RETENTION_MS = 7 * 86_400_000;
@@ -29,10 +31,15 @@ const RETENTION_INTERVAL_MS = 500;
 /** The timeout of all clients. Some faults last longer, so that some outcomes are unknown. */
 export const TIMEOUT_MS = 5_000;
 
+/** A server whose links were cut hears of a new leader within this time after they are repaired. */
+const REJOIN_MS = 1_000;
+
 interface ClusterOptions {
   readonly serverCount: number;
   /** Few recent records stay in memory, so that their buffers are reused and readers use the files. */
   readonly hasSmallCache: boolean;
+  /** The servers begin with the version before Kafka's protocol. */
+  readonly isOutdated?: boolean;
   readonly random: () => number;
   readonly core: RaftCore;
   /** Called when a server fails without a cause. */
@@ -48,6 +55,13 @@ export class Cluster {
   readonly archives: Archives;
   readonly machines: readonly Machine[];
   readonly hosts: Host[] = [];
+  /** The names of the machines that start {@link OUTDATED_VERSION}. */
+  readonly outdated: Set<string>;
+  /** Decides the fate of each write to a Kafka connection. */
+  socketFault: SocketFault = () => undefined;
+  readonly #kafkaListeners = new WeakMap<object, (socket: SimSocket) => void>();
+  /** The times for which servers were cut off from their peers. */
+  readonly #isolations: { readonly address: string; untilUs: number }[] = [];
   readonly #administrator: ReturnType<typeof newSecret>;
   readonly #nodes = new WeakMap<object, Node>();
   readonly #random: () => number;
@@ -63,7 +77,7 @@ export class Cluster {
     introduce: async () => {},
   };
 
-  constructor({ serverCount, hasSmallCache, random, core, ...observers }: ClusterOptions) {
+  constructor({ serverCount, hasSmallCache, isOutdated, random, core, ...observers }: ClusterOptions) {
     const { clock } = this;
     const seed = () => integerFrom(random, 1, 2 ** 31);
     this.#random = random;
@@ -71,6 +85,7 @@ export class Cluster {
     this.archives = new Archives(makeRandom(seed()));
     this.#administrator = newSecret(new SeededRandom(seed()));
     const names = Array.from({ length: serverCount }, (_, at) => `server-${at + 1}`);
+    this.outdated = new Set(isOutdated ? names : []);
     const join = serverCount === 1 ? [] : names.map((name) => `${name}:7420`);
     this.machines = names.map((name) => {
       return new Machine({
@@ -106,17 +121,59 @@ export class Cluster {
     return host;
   }
 
+  /** Opens a connection for Kafka's protocol. @returns undefined if no server listens */
+  dialKafka(host: Host, address: string): SimSocket | undefined {
+    const port = this.network.at(address);
+    const accept = port && this.#kafkaListeners.get(port);
+    if (!(port instanceof SimPort) || accept === undefined) return undefined;
+    const [near, far] = SimSocket.pair(host.port, port, () => this.socketFault());
+    accept(far);
+    return near;
+  }
+
+  /** The server that believes that it leads a partition, or the catalogue. */
+  leaderOf(topic: string): Machine | undefined {
+    return this.machines.find(
+      (machine) => machine.server?.cluster.routePartition({ topic }, "leader").kind === "here",
+    );
+  }
+
+  /**
+   * Cuts a server off from its peers, but not from clients.
+   * @param isHeard its own messages still arrive, so its peers store entries of which it learns nothing
+   * @returns what repairs all links
+   */
+  isolate({ name, address }: Machine, isHeard = false): () => void {
+    const others = this.machines.map((machine) => machine.name).filter((other) => other !== name);
+    if (isHeard) for (const other of others) this.network.cut(other, name);
+    else this.network.partition([[name], others]);
+    const isolation = { address, untilUs: Number.POSITIVE_INFINITY };
+    if (others.length > 0) this.#isolations.push(isolation);
+    return () => {
+      this.network.heal();
+      isolation.untilUs = this.clock.wallUs() + REJOIN_MS * 1_000;
+    };
+  }
+
+  /** Whether the server may have been a leader that did not know of its successor, at some time since `sinceUs`. */
+  wasIsolated(address: string, sinceUs: number): boolean {
+    return this.#isolations.some((one) => one.address === address && one.untilUs >= sinceUs);
+  }
+
   /** Connects the parts as `Server` does, without its files. */
   async #open(parts: ServerParts) {
     const { clock, port, random } = parts;
     this.#serverConnections.add(port.connection);
-    const server = await openSimulatedServer(parts, {
+    const version = this.outdated.has(port.name) ? OUTDATED_VERSION : parts.cluster.version;
+    const versioned = { ...parts, cluster: { ...parts.cluster, version } };
+    const server = await openSimulatedServer(versioned, {
       archive: {
         name: ARCHIVE_DIR,
         open: async () => this.archives.open(ARCHIVE_DIR, clock),
         intervalMs: ARCHIVE_INTERVAL_MS,
         retentionMs: ARCHIVE_RETENTION_MS,
       },
+      kafka: (accept) => this.#kafkaListeners.set(port, accept),
       access: (node) => {
         const signer = new TicketSigner(`the secret of ${port.address}`);
         const control = new AccessControl({

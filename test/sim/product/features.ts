@@ -6,6 +6,11 @@ import { EXPIRY } from "./actors/expiry.ts";
 import { FAULTS } from "./actors/faults.ts";
 import { GROUPS } from "./actors/groups.ts";
 import { IMPORTS } from "./actors/imports.ts";
+import { KAFKA_CONSUMERS } from "./actors/kafka-consumers.ts";
+import { KAFKA_FAIL_OVERS } from "./actors/kafka-fail-overs.ts";
+import { KAFKA_CLASSIC_GROUP, KAFKA_CONSUMER_GROUP } from "./actors/kafka-groups.ts";
+import { KAFKA_PRODUCERS } from "./actors/kafka-producers.ts";
+import { LEADERSHIP } from "./actors/leadership.ts";
 import { OPERATOR } from "./actors/operator.ts";
 import { PRODUCE_COMMAND } from "./actors/produce-command.ts";
 import { PRODUCERS } from "./actors/producers.ts";
@@ -14,12 +19,16 @@ import { RESTORES } from "./actors/restores.ts";
 import { ROUTES } from "./actors/routes.ts";
 import { STREAMS } from "./actors/streams.ts";
 import { TOKENS } from "./actors/tokens.ts";
+import { UPGRADE } from "./actors/upgrade.ts";
 import { WEBHOOKS } from "./actors/webhooks.ts";
 import type { Feature } from "./world.ts";
 
-/** Every run has all of them. They prepare and finish in this order. */
+const KAFKA = [KAFKA_PRODUCERS, KAFKA_CONSUMERS, KAFKA_CLASSIC_GROUP, KAFKA_CONSUMER_GROUP];
+
+/** The features of a whole run. They prepare and finish in this order. */
 export const FEATURES: readonly Feature[] = [
   FAULTS,
+  LEADERSHIP,
   OPERATOR,
   TOKENS,
   PRODUCERS,
@@ -30,10 +39,17 @@ export const FEATURES: readonly Feature[] = [
   DELAYS,
   GROUPS,
   READERS,
+  ...KAFKA,
   BACKUPS,
   RESTORES,
   IMPORTS,
   EXPIRY,
   CHARTS,
   ROUTES,
+];
+
+/** The features of a run that spends its time on Kafka's clients and on fail-overs. */
+export const KAFKA_FEATURES: readonly Feature[] = [
+  ...[FAULTS, LEADERSHIP, OPERATOR, TOKENS, UPGRADE, KAFKA_FAIL_OVERS],
+  ...KAFKA,
 ];

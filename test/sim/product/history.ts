@@ -55,7 +55,13 @@ export class TopicHistory {
   readonly createdUs: number;
   /** When an operator learned that it was deleted. */
   deletedUs = Number.POSITIVE_INFINITY;
+  /** An operator has begun to delete it. */
+  isDeleting = false;
   isRestoring = false;
+  /** For a restored topic: its source, and a time up to which the archive is known to have had that topic's state. */
+  origin: { readonly source: TopicHistory; readonly savedUs: number } | undefined;
+  /** The highest end that Kafka's clients were told. A leader may apply a record later than its followers. */
+  reportedEnd = 0;
   isCompacted = false;
   retentionMs = 0;
   /** Each value that the setting `maxRecordBytes` has had. */
@@ -105,6 +111,11 @@ export class TopicHistory {
 
   get isDeleted(): boolean {
     return this.deletedUs < Number.POSITIVE_INFINITY;
+  }
+
+  /** One sync can commit both records and the deletion of their topic. Then the witness never sees those records. */
+  mayHaveUnseen(offset: number): boolean {
+    return this.isDeleting && offset >= this.now.nextOffset;
   }
 
   get now(): Moment {

@@ -67,13 +67,17 @@ export class Ledger {
       if (offset !== undefined) return entries[offset]?.content === sent.id;
       return entries.some((entry) => entry?.content === sent.id);
     });
-    if (isStored) return;
+    if (isStored || topics.some((topic) => topic.mayHaveUnseen(offset ?? -1))) return;
     const place = offset === undefined ? "" : ` at offset ${offset} in partition ${partition}`;
     const other = topics.at(-1)?.entries[offset ?? -1];
     const instead = other === undefined ? "" : `: ${topics.at(-1)} has ${describe(other)}`;
     this.#report(
       `Record ${sent.id} was acknowledged${place} of ${sent.topic} and is not stored there${instead}`,
     );
+  }
+
+  isStored(sent: Sent | undefined): boolean {
+    return sent !== undefined && this.#stored.has(sent.id);
   }
 
   /** The record must never be stored. */

@@ -6,11 +6,16 @@ import type { Readable } from "node:stream";
 import { FolderStore } from "../../../src/archive/folder-store.ts";
 import type { ArchiveStore } from "../../../src/archive/store.ts";
 import type { Clock, Random } from "../../../src/base/environment.ts";
+import { LocalServer } from "../../../src/cluster/control/local-server.ts";
+import { KAFKA_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { NodeFileSystem } from "../../../src/platform/node-file-system.ts";
 import type { Archives } from "./archives.ts";
 
 type Undo = () => void;
+
+/** A server with this version runs the current code, but announces the feature level before Kafka's protocol. */
+export const OUTDATED_VERSION = "outdated";
 
 const STORE_METHODS = ["put", "putIfAbsent", "get", "list", "delete"] as const;
 
@@ -39,9 +44,10 @@ class StrongRef<T> {
   }
 }
 
-/** Replaces the time, the random numbers, weak references and the directories of archives. */
+/** Replaces the time, the random numbers, weak references, the directories of archives, and the feature level. */
 export function simulateProcess(clock: Clock, random: Random, archives: Archives): Undo {
   const clearRealTimer = clearTimeout;
+  const { info } = LocalServer.prototype;
   const forward = (method: (typeof STORE_METHODS)[number]) =>
     function (this: ArchiveStore, ...values: unknown[]): unknown {
       return Reflect.apply(archives.open(this.name, clock)[method], undefined, values);
@@ -62,6 +68,12 @@ export function simulateProcess(clock: Clock, random: Random, archives: Archives
       getRandomValues(bytes: Uint8Array) {
         bytes.set(random.bytes(bytes.length));
         return bytes;
+      },
+    }),
+    replace(LocalServer.prototype, {
+      info(this: LocalServer) {
+        const real = info.call(this);
+        return real.version === OUTDATED_VERSION ? { ...real, featureLevel: KAFKA_LEVEL - 1 } : real;
       },
     }),
     replace(

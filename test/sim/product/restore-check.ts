@@ -22,6 +22,8 @@ export interface RestoreVerdict {
   readonly difference: string | undefined;
   /** It is a partition that ends at its own snapshot, before the requested time. The command must say so. */
   readonly isEarlier?: boolean;
+  /** The restore has at least the state that the source had at this time. */
+  readonly savedUs?: number;
 }
 
 /**
@@ -127,5 +129,5 @@ function compare(
     }
     return undefined;
   };
-  return { source, endOffset, isEarlier, difference: findProblem() };
+  return { source, endOffset, isEarlier, savedUs: lastUs(savedByThen), difference: findProblem() };
 }

@@ -6,9 +6,9 @@ import { isRunning } from "../../../src/testing/sim-machine.ts";
 import { Trace } from "../trace.ts";
 import { Violations } from "../violation.ts";
 import { Cluster } from "./cluster.ts";
-import { FEATURES } from "./features.ts";
+import { FEATURES, KAFKA_FEATURES } from "./features.ts";
 import { simulateProcess } from "./process.ts";
-import { World } from "./world.ts";
+import { type Feature, World } from "./world.ts";
 
 /** The simulated time for which the actors work under faults. */
 const WORK_MS = 60_000;
@@ -28,9 +28,12 @@ const LAZY_MODULES = [
     ...["appends", "bulk", "keys", "read"].map((name) => `partitioned-${name}`),
   ].map((name) => `npm/gen/sdk/${name}.js`),
   "src/archive/folder-store.ts",
+  "src/kafka/kafka-server.ts",
 ];
 
 export interface ProductOptions {
+  /** Runs only {@link KAFKA_FEATURES}, on three servers. */
+  readonly isKafkaOnly?: boolean;
   /** A file that gets every command, fault and violation. */
   readonly tracePath?: string;
   readonly logger?: (machine: string) => Logger;
@@ -44,8 +47,8 @@ export interface ProductResult {
   readonly digest: string;
 }
 
-export function serverCountOf(seed: number): number {
-  return seed % 2 === 0 ? 3 : 1;
+export function serverCountOf(seed: number, { isKafkaOnly }: ProductOptions = {}): number {
+  return isKafkaOnly === true || seed % 2 === 0 ? 3 : 1;
 }
 
 /** Runs all features of the product together, under the faults that the seed determines. */
@@ -63,21 +66,24 @@ export async function runProduct(
   };
   const random = makeRandom(seed);
   const cluster: Cluster = new Cluster({
-    ...{ serverCount: serverCountOf(seed), random, core: await seededCore(seed), report },
+    ...{ serverCount: serverCountOf(seed, options), random, core: await seededCore(seed), report },
+    isOutdated: options.isKafkaOnly === true && seed % 2 === 1,
     hasSmallCache: seed % 4 >= 2,
     trace: (line) => lines.add(line),
     logger: options.logger ?? (() => SILENT_LOGGER),
   });
   const { clock } = cluster;
   const world = new World(cluster, random, { report, trace });
+  if (options.isKafkaOnly === true) world.kafkaSlowness = 1;
   const undo = simulateProcess(clock, new SeededRandom(seed), cluster.archives);
   try {
     let isDone = false;
-    void play(world)
-      .catch((error) => report(error instanceof Error ? `${error.stack}` : `${error}`))
-      .then(() => {
+    const features = options.isKafkaOnly === true ? KAFKA_FEATURES : FEATURES;
+    world.spawn(
+      play(world, features).then(() => {
         isDone = true;
-      });
+      }),
+    );
     // After a violation the histories no longer say what is right, so the run ends at the first one.
     while (!isDone && violations.found.length === 0) {
       await settle();
@@ -100,12 +106,12 @@ export async function runProduct(
   return { violations: [...violations.found], counts: world.counts, digest: lines.digest() };
 }
 
-async function play(world: World): Promise<void> {
+async function play(world: World, features: readonly Feature[]): Promise<void> {
   const { machines } = world.cluster;
   for (const machine of machines) machine.start();
   while (!machines.every(isRunning)) await world.sleep(20);
   const { actors } = world;
-  actors.push(...FEATURES.map((feature) => feature.create(world)));
+  actors.push(...features.map((feature) => feature.create(world)));
   for (const actor of actors) await actor.prepare?.();
   world.cluster.clock.schedule(WORK_MS, () => {
     world.isEnding = true;

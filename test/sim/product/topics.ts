@@ -86,6 +86,7 @@ export async function deleteTopic(
   topic: TopicHistory,
 ): Promise<void> {
   const request = { topic: topic.whole.name, topicId: BigInt(topic.whole.id) };
+  for (const one of topic.siblings) one.isDeleting = true;
   await world.insist(`delete ${topic}`, async () => {
     const { failure } = await world.attempt(() => topics.deleteTopic(request));
     return failure?.reason === "TOPIC_NOT_FOUND" ? undefined : failure?.message;

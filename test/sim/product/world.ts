@@ -66,6 +66,8 @@ export class World {
   applicationToken = "";
   applicationName = "";
   isEnding = false;
+  /** The factor of the pauses of Kafka's clients. Among all other features they work less, to keep a run short. */
+  kafkaSlowness = 4;
   /** Real I/O that is in progress. The clock stands until it is done. */
   realWork: Promise<unknown> | undefined;
   readonly #random: () => number;
@@ -105,6 +107,11 @@ export class World {
 
   sleep(minMs: number, maxMs = minMs): Promise<void> {
     return pause(this.cluster.clock, this.integer(minMs, maxMs));
+  }
+
+  /** Lets work continue in the background. Its failure is a violation. */
+  spawn(work: Promise<unknown>): void {
+    work.catch((error) => this.report(error instanceof Error ? `${error.stack}` : `${error}`));
   }
 
   /** Repeats `step` until the run ends, with a random pause before each. */

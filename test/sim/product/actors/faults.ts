@@ -24,13 +24,8 @@ const SERVER_FAULTS: Readonly<Record<string, Fault>> = {
       for (const machine of machines) machine.start();
     };
   },
-  "fault: server partitioned from its peers"(world) {
-    const { machines, network } = world.cluster;
-    const { name } = world.pick(machines);
-    const others = machines.map((machine) => machine.name).filter((other) => other !== name);
-    network.partition([[name], others]);
-    return () => network.heal();
-  },
+  "fault: server partitioned from its peers": (world) =>
+    world.cluster.isolate(world.pick(world.cluster.machines)),
 };
 
 const OTHER_FAULTS: Readonly<Record<string, Fault>> = {
@@ -49,7 +44,10 @@ const OTHER_FAULTS: Readonly<Record<string, Fault>> = {
 
 /** Breaks servers, the network and the archive's storage, and repairs each fault after a while. */
 export const FAULTS: Feature = {
-  counts: [...Object.keys({ ...SERVER_FAULTS, ...OTHER_FAULTS }), "fault: response lost"],
+  counts: [
+    ...Object.keys({ ...SERVER_FAULTS, ...OTHER_FAULTS }),
+    ...["fault: response lost", "fault: connection reset", "fault: connection stalled"],
+  ],
   create(world) {
     const { hosts, machines } = world.cluster;
     const inject = async (faults: Readonly<Record<string, Fault>>) => {
@@ -63,6 +61,12 @@ export const FAULTS: Feature = {
     };
     return {
       async run() {
+        world.cluster.socketFault = () => {
+          if (world.isEnding || !world.chance(0.015)) return undefined;
+          const isReset = world.chance(0.5);
+          world.count(`fault: connection ${isReset ? "reset" : "stalled"}`);
+          return isReset ? "reset" : world.integer(10, world.chance(0.25) ? 8_000 : 1_500);
+        };
         await Promise.all([
           world.repeat(2_000, 10_000, () => inject(SERVER_FAULTS)),
           world.repeat(4_000, 14_000, () => inject(OTHER_FAULTS)),

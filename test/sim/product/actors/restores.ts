@@ -124,11 +124,12 @@ export const RESTORES: Feature = {
           world.witness.named(name ?? topic.whole.name),
           others,
         );
-        const { source, endOffset, difference } = verdict;
+        const { source, endOffset, difference, savedUs = 0 } = verdict;
         verdicts.set(topic, verdict);
         world.trace(`restored ${topic} from ${source}`);
         if (difference === undefined) {
           topic.entries = source?.entries.slice(0, endOffset) ?? [];
+          topic.origin = source && { source, savedUs };
           topic.copies = source?.copies.slice(0, endOffset) ?? [];
         } else
           world.report(

@@ -2,10 +2,13 @@ import type { Log } from "proglog";
 import { EXIT } from "../../../../src/cli/errors.ts";
 import type { ServerConnection } from "../../../../src/cli/server-connection.ts";
 import { Action } from "../../../../src/gen/proglog/v1/access_service_pb.ts";
+import { FETCH } from "../../../../src/kafka/gen/messages.ts";
 import type { Host, PlainResponse } from "../cluster.ts";
 import { collect } from "../collect.ts";
 import { proglog } from "../command-line.ts";
 import { fromClient } from "../history.ts";
+import { codeOf, KafkaClient } from "../kafka/client.ts";
+import { PRODUCE_BY_NAME, produceOnce } from "../kafka/produce.ts";
 import { KEYS, STANDING_TOPICS } from "../topics.ts";
 import type { Feature, World } from "../world.ts";
 import { GROUP } from "./groups.ts";
@@ -34,6 +37,8 @@ interface Holder {
   readonly host: Host;
   readonly log: Log;
   readonly services: ServerConnection;
+  /** Its connections stay open when the token is revoked. */
+  readonly kafka: KafkaClient;
   /** Its tickets, by the path of the stream. */
   readonly tickets: Map<string, string>;
   /** Its revocation has been requested, so servers may refuse it. */
@@ -77,6 +82,21 @@ function failureOf(response: PlainResponse | undefined): Unsuccessful | undefine
   return new Unsuccessful(response?.status === 401 || response?.status === 403);
 }
 
+/** Sends a Kafka request to the servers in turn, until one leads the partition. @param send returns the error code */
+async function atKafkaLeader(
+  { kafka }: Holder,
+  send: (address: string) => Promise<string | undefined>,
+): Promise<Unsuccessful | undefined> {
+  kafka.isRejected = false;
+  for (const { address } of kafka.world.cluster.machines) {
+    const code = await send(address);
+    if (code === "NONE") return undefined;
+    if (code !== "NOT_LEADER_OR_FOLLOWER")
+      return new Unsuccessful(code === "TOPIC_AUTHORIZATION_FAILED" || kafka.isRejected);
+  }
+  return new Unsuccessful(false);
+}
+
 const OPERATIONS: Readonly<Record<string, Operation>> = {
   append: {
     needs: PRODUCE,
@@ -115,6 +135,29 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
       const url = `${world.pick(host.urls)}/streams/${topic}`;
       const response = await host.request(url, secret, { method: "POST", body: sent.id });
       return failureOf(response) ?? world.ledger.acknowledge(sent);
+    },
+  },
+  "produce with Kafka's protocol": {
+    ...{ needs: PRODUCE, narrow: APPEND, isKeyed: true },
+    call({ ledger, witness }, holder, name, isAllowed, key) {
+      const sent = ledger.add(name, key);
+      if (!isAllowed) ledger.refuse(sent);
+      const index = witness.usableNamed(name).find((one) => one.mayHold(key))?.partition ?? 0;
+      return atKafkaLeader(holder, (address) =>
+        produceOnce(holder.kafka, address, { name, index }, [sent], { version: PRODUCE_BY_NAME }),
+      );
+    },
+  },
+  "fetch with Kafka's protocol": {
+    ...{ needs: CONSUME, narrow: READ },
+    call({ witness }, holder, topic) {
+      const fetchOffset = witness.usableNamed(topic)[0]?.now.firstOffset;
+      const topics = [{ topic, partitions: [{ fetchOffset, partitionMaxBytes: 1 }] }];
+      return atKafkaLeader(holder, async (address) => {
+        const response = await holder.kafka.call(address, FETCH, { topics }, { version: 12 });
+        const result = response?.responses[0]?.partitions[0];
+        return result && codeOf(result);
+      });
     },
   },
   read: {
@@ -213,6 +256,7 @@ export const TOKENS: Feature = {
         host,
         log: host.connect(token.secret),
         services: host.services(token.secret),
+        kafka: new KafkaClient(world, host, token.secret),
       };
       const holder = {
         ...token,

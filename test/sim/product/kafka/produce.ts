@@ -1,0 +1,64 @@
+import type { KafkaCodeName } from "../../../../src/base/kafka-errors.ts";
+import { PRODUCE } from "../../../../src/kafka/gen/messages.ts";
+import { type BatchOptions, batchOf } from "../../../kafka/support/batches.ts";
+import { ID_HEADER } from "../history.ts";
+import type { Sent } from "../ledger.ts";
+import type { World } from "../world.ts";
+import { codeOf, type KafkaClient, type Place } from "./client.ts";
+
+/** The last version that addresses topics by name. */
+export const PRODUCE_BY_NAME = 12;
+
+/** Less than the client's timeout, so that the server's can be seen too. */
+const SERVER_TIMEOUT_MS = 2_500;
+
+interface ProduceOptions extends Pick<BatchOptions, "producer"> {
+  readonly version: number;
+  readonly acks?: number;
+}
+
+/**
+ * Sends one batch once, and checks an acknowledgement against the history.
+ * @returns "unknown" if the batch may have been appended; every code but NONE promises that this attempt was not
+ */
+export async function produceOnce(
+  client: KafkaClient,
+  address: string,
+  { name, topicId, index }: Pick<Place, "name" | "index"> & Partial<Place>,
+  records: readonly Sent[],
+  { version, acks = -1, ...options }: ProduceOptions,
+): Promise<KafkaCodeName | "unknown"> {
+  const { world } = client;
+  const batch = batchOf(records.map(toRecord), options);
+  const topicData = [{ name, topicId, partitionData: [{ index, records: batch }] }];
+  const request = { acks, timeoutMs: SERVER_TIMEOUT_MS, topicData };
+  const response = await client.call(address, PRODUCE, request, { version });
+  const result = response?.responses[0]?.partitionResponses[0];
+  const code = result && codeOf(result);
+  const what = `Produce of ${records.map(({ id }) => id)} to ${name} ${index} at ${address}`;
+  const producer = JSON.stringify(options.producer);
+  world.trace(`${what} by ${producer}: ${code} ${result?.errorMessage ?? result?.baseOffset}`);
+  if (result === undefined || code === undefined) return "unknown";
+  if (code === "NONE") acknowledge(world, records, index, result.baseOffset);
+  else if (result.baseOffset !== -1) world.report(`${what} got ${code} with an offset`);
+  return code === "REQUEST_TIMED_OUT" ? "unknown" : code;
+}
+
+function toRecord({ id, key, isDeletion, sentUs }: Sent) {
+  const fields = { key: key === "" ? null : key, timeMs: Math.floor(sentUs / 1_000) };
+  if (!isDeletion) return { ...fields, value: id };
+  return { ...fields, value: null, headers: [[ID_HEADER, id] as const] };
+}
+
+/** Kafka's partition 0 is also the only log of a topic that is not partitioned. */
+function acknowledge(world: World, records: readonly Sent[], index: number, offset: number): void {
+  for (const [at, sent] of records.entries()) {
+    const topics = world.witness
+      .named(sent.topic, sent.sentUs)
+      .filter(({ partition = 0 }) => partition === index);
+    const topic = topics.find(({ entries }) => entries[offset + at]?.content === sent.id);
+    const likely = topic ?? topics.findLast((one) => one.mayHaveUnseen(offset + at));
+    world.ledger.acknowledge(sent, offset + at, likely === undefined ? index : likely.partition);
+    if (topic !== undefined) topic.reportedEnd = Math.max(topic.reportedEnd, offset + at + 1);
+  }
+}
