@@ -48,6 +48,11 @@ async function take<T>(records: AsyncIterable<T>, count = Number.POSITIVE_INFINI
 
 const textOf = (record: LogRecord) => record.text();
 
+test("a read of the last records of an empty partitioned topic returns none", async () => {
+  const topic = await create("Empty", 2);
+  assert.deepEqual(await textsOf(topic.read({ from: -1 })), []);
+});
+
 test("a read merges the partitions by time, and resumes at the cursor of any record", async () => {
   const topic = await create("Merged", 4);
   const partitions = [2, 0, 0, 3, 2, 0, 3];

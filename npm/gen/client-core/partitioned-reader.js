@@ -42,7 +42,9 @@ export class PartitionedReader {
         const starts = lastRecords && !selection?.isNewestFirst
             ? await this.#findLast(lastRecords)
             : this.#starts(lastRecords === undefined ? undefined : { lastRecords });
-        yield* merge(options, starts, this.#tracker);
+        // An empty topic leaves no partition to read.
+        if (starts.length > 0)
+            yield* merge(options, starts, this.#tracker);
     }
     /** Reads newest first to find where the last `count` records begin in each partition. */
     async #findLast(count) {

@@ -77,7 +77,14 @@ export class Cluster {
     introduce: async () => {},
   };
 
-  constructor({ serverCount, hasSmallCache, isOutdated, random, core, ...observers }: ClusterOptions) {
+  constructor({
+    serverCount,
+    hasSmallCache,
+    isOutdated,
+    random,
+    core,
+    ...observers
+  }: ClusterOptions) {
     const { clock } = this;
     const seed = () => integerFrom(random, 1, 2 ** 31);
     this.#random = random;

@@ -73,7 +73,9 @@ export function simulateProcess(clock: Clock, random: Random, archives: Archives
     replace(LocalServer.prototype, {
       info(this: LocalServer) {
         const real = info.call(this);
-        return real.version === OUTDATED_VERSION ? { ...real, featureLevel: KAFKA_LEVEL - 1 } : real;
+        return real.version === OUTDATED_VERSION
+          ? { ...real, featureLevel: KAFKA_LEVEL - 1 }
+          : real;
       },
     }),
     replace(

@@ -1,5 +1,5 @@
-import { CLUSTER_TOPIC_NAME } from "../../../../src/topics/names.ts";
 import type { Machine } from "../../../../src/testing/sim-machine.ts";
+import { CLUSTER_TOPIC_NAME } from "../../../../src/topics/names.ts";
 import { historyOf, KafkaClient, type Place } from "../kafka/client.ts";
 import { Producer, sendOnce } from "../kafka/producer.ts";
 import { Reader } from "../kafka/reader.ts";
@@ -77,7 +77,9 @@ export const KAFKA_FAIL_OVERS: Feature = {
 
     return {
       run: () =>
-        world.repeat(300, 2_500, () => (world.chance(0.2) ? replaceCoordinator() : replaceLeader())),
+        world.repeat(300, 2_500, () =>
+          world.chance(0.2) ? replaceCoordinator() : replaceLeader(),
+        ),
     };
   },
 };

@@ -96,7 +96,9 @@ function groupActor(world: World, id: string, topics: string[], newMember: NewMe
       const client = connect(world.cluster.administratorToken, [name]);
       await world.insist(`fetch the offset of group ${id} in ${topic}`, async () => {
         await client.client.refresh();
-        const places = client.client.placesOf(name).filter((one) => historyOf(world, one) === topic);
+        const places = client.client
+          .placesOf(name)
+          .filter((one) => historyOf(world, one) === topic);
         return (await client.fetchOffsets(places)).size > 0 ? undefined : "the request fails";
       });
       client.client.close();

@@ -8,7 +8,12 @@ import {
 import { TIMEOUT_MS } from "../cluster.ts";
 import type { World } from "../world.ts";
 import type { Place } from "./client.ts";
-import { type Assignment, decodeAssignment, encodeAssignment, encodeSubscription } from "./consumer-protocol.ts";
+import {
+  type Assignment,
+  decodeAssignment,
+  encodeAssignment,
+  encodeSubscription,
+} from "./consumer-protocol.ts";
 import type { GroupClient, Owned } from "./group-client.ts";
 
 const SESSION_TIMEOUT_MS = 6_000;
@@ -56,7 +61,8 @@ export class Plans {
     for (const name of partitions.map(nameOf)) {
       const first = plan.owners.get(name) ?? owner;
       plan.owners.set(name, owner);
-      if (first !== owner) return `Both ${first} and ${owner} own ${name} in generation ${generation}`;
+      if (first !== owner)
+        return `Both ${first} and ${owner} own ${name} in generation ${generation}`;
     }
     return undefined;
   }
@@ -117,7 +123,8 @@ export class ClassicMember {
     const code = this.#judge("Heartbeat", await this.#group.call(HEARTBEAT, this.#identity));
     if (code === "NONE") this.#checkCurrent("Heartbeat", this.#plan, latest, sinceUs);
     // The leader joins again when the partitions have changed.
-    const isOutdated = this.#isLeader && this.#plans.get(this.#plan)?.partitionNames !== this.#partitionNames();
+    const isOutdated =
+      this.#isLeader && this.#plans.get(this.#plan)?.partitionNames !== this.#partitionNames();
     if ((code === "NONE" && !isOutdated) || code === "retry") return;
     if (code === "REBALANCE_IN_PROGRESS") await this.#group.pauseByChance(0.25);
     if (code === "NONE" || code === "REBALANCE_IN_PROGRESS") await this.commit();
@@ -131,7 +138,9 @@ export class ClassicMember {
     const request = {
       ...{ ...this.#identity, ...PROTOCOL },
       ...{ sessionTimeoutMs: SESSION_TIMEOUT_MS, rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS },
-      protocols: [{ name: PROTOCOL.protocolName, metadata: encodeSubscription(group.group.topics) }],
+      protocols: [
+        { name: PROTOCOL.protocolName, metadata: encodeSubscription(group.group.topics) },
+      ],
     };
     const joined = await group.call(JOIN_GROUP, request, REBALANCE_TIMEOUT_MS + TIMEOUT_MS);
     const code = this.#judge(`JoinGroup (${joined?.generationId})`, joined);
@@ -172,7 +181,9 @@ export class ClassicMember {
   #checkCurrent(api: string, plan: number, latest: number, sinceUs: number): void {
     const world = this.#world;
     if (plan >= latest || world.cluster.wasIsolated(this.#group.coordinator ?? "", sinceUs)) return;
-    world.report(`${api} confirms assignment ${plan} to ${this.#memberId} after assignment ${latest}`);
+    world.report(
+      `${api} confirms assignment ${plan} to ${this.#memberId} after assignment ${latest}`,
+    );
   }
 
   #partitionNames(): string {

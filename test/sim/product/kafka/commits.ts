@@ -66,7 +66,9 @@ export class Commits {
     const problem = this.#problemOf(topic, offset, found, sinceUs);
     if (problem !== undefined) {
       const what = found === undefined ? "" : ` from ${describe(found)}`;
-      this.#world.report(`Group ${this.#group} has offset ${offset} in ${topic}${what}: ${problem}`);
+      this.#world.report(
+        `Group ${this.#group} has offset ${offset} in ${topic}${what}: ${problem}`,
+      );
     }
     if (found === undefined) return;
     found.wasFetched = true;

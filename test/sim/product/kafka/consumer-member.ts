@@ -104,7 +104,9 @@ export class ConsumerMember {
     const what = `Heartbeat by ${this.#memberId} (${memberEpoch} to ${response?.memberEpoch}, ${assigned})`;
     const code = this.#group.judge(what, response, [
       ...(["FENCED_MEMBER_EPOCH", "UNKNOWN_MEMBER_ID"] as const),
-      ...(this.#instanceId === null ? [] : (["UNRELEASED_INSTANCE_ID", "FENCED_INSTANCE_ID"] as const)),
+      ...(this.#instanceId === null
+        ? []
+        : (["UNRELEASED_INSTANCE_ID", "FENCED_INSTANCE_ID"] as const)),
     ]);
     this.isFenced ||= code === "FENCED_INSTANCE_ID";
     return { response, code };

@@ -164,7 +164,10 @@ export class GroupClient {
       const expected = [...FENCED, ...TOPIC_MISSING, "REQUEST_TIMED_OUT"] as const;
       const code = this.judge(what, resultOf(response, place), expected);
       const isRefused = code !== "retry" && FENCED.includes(code);
-      commits.answered(commit, code === "NONE" ? "acknowledged" : isRefused ? "refused" : "unknown");
+      commits.answered(
+        commit,
+        code === "NONE" ? "acknowledged" : isRefused ? "refused" : "unknown",
+      );
       if (code !== "NONE") continue;
       cursor.committed = commit.offset;
       this.#world.count("Kafka: commit acknowledged");
@@ -218,7 +221,9 @@ function byTopic<Item extends { readonly place: Place }>(items: readonly Item[])
 }
 
 function resultOf<Result extends { readonly partitionIndex: number }>(
-  response: { readonly topics: readonly { topicId: string; partitions: readonly Result[] }[] } | undefined,
+  response:
+    | { readonly topics: readonly { topicId: string; partitions: readonly Result[] }[] }
+    | undefined,
   { topicId, index }: Place,
 ): Result | undefined {
   const topic = response?.topics.find((one) => one.topicId === topicId);
