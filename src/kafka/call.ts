@@ -31,8 +31,8 @@ export interface Session {
   sasl: { readonly mechanism: string; readonly isBare: boolean } | undefined;
   /** Selects the partition with which the next Fetch begins. */
   fetchCount: number;
-  /** Reads no more requests, and closes the connection after the responses to those in flight. */
-  finish(): void;
+  /** Reads no more requests, and closes the connection `delayMs` after the responses to those in flight. */
+  finish(delayMs?: number): void;
   /** Closes the connection at once. */
   destroy(): void;
 }

@@ -45,7 +45,8 @@ export interface ConnectionHost extends KafkaContext {
  * 1. Its size and API are read, and it waits for the earlier requests as far as it must.
  * 2. The service admits it. A caller that exceeds a rate limit waits here.
  * 3. The body is read within the memory budgets, and decoded.
- * 4. The API serves it. Consecutive Produce requests overlap, so that they share a sync.
+ * 4. Its API in `apis/` serves it, by operations of `service/kafka/`. Consecutive Produce requests overlap, so that they
+ *    share a sync.
  * 5. The response is sent after those of all earlier requests.
  *
  * A request that cannot be answered closes the connection, which is the only error that the protocol has for it.
@@ -69,6 +70,7 @@ export class KafkaConnection implements Session {
   #answered: Promise<void> = Promise.resolve();
   #meter: CallerMeter | undefined;
   #isFinishing = false;
+  #closingDelayMs = 0;
   /** Requests whose API has not returned yet. */
   #servingCount = 0;
   #activeMs: number;
@@ -98,12 +100,15 @@ export class KafkaConnection implements Session {
     this.#input.end(true);
     await this.#answered;
     this.#cancelTimer();
+    if (this.#closingDelayMs > 0)
+      await pauseUnlessAborted(server.clock, this.#closingDelayMs, this.#closed);
     if (this.#closed.reason === undefined) this.socket.end();
     await pauseUnlessAborted(server.clock, LINGER_MS, this.#closed);
     this.socket.destroy();
   }
 
-  finish(): void {
+  finish(delayMs = 0): void {
+    this.#closingDelayMs = delayMs;
     this.#isFinishing = true;
     this.#input.end(true);
   }

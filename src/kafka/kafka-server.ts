@@ -12,7 +12,7 @@ import { groupAdminApis } from "./apis/group-admin.ts";
 import { listOffsetsApis } from "./apis/list-offsets.ts";
 import { metadataApis } from "./apis/metadata.ts";
 import { offsetApis } from "./apis/offsets.ts";
-import { produceApis } from "./apis/produce.ts";
+import { produceApis, type Warn } from "./apis/produce.ts";
 import { refusedApis } from "./apis/refused.ts";
 import { saslApis } from "./apis/sasl.ts";
 import { topicApis } from "./apis/topics.ts";
@@ -21,7 +21,7 @@ import type { KafkaContext } from "./call.ts";
 import { type ConnectionHost, KafkaConnection } from "./connection.ts";
 import type { KafkaSocket } from "./socket.ts";
 
-/** A client reconnects at once, and has the same problem again. So each reason is logged at most this often. */
+/** A client tends to have the same problem again at once. So each message and reason is logged at most this often. */
 const LOG_INTERVAL_MS = 10_000;
 
 /** These end connections in normal operation. */
@@ -38,7 +38,7 @@ export interface KafkaServerOptions extends KafkaContext {
 export class KafkaServer {
   readonly #host: ConnectionHost;
   readonly #connections = new Set<KafkaConnection>();
-  readonly #loggedMs = new Map<Reason, number>();
+  readonly #loggedMs = new Map<string, number>();
 
   constructor(options: KafkaServerOptions) {
     const { random, server } = options;
@@ -49,7 +49,7 @@ export class KafkaServer {
       ...topicApis(admin),
       ...configApis(admin),
       ...refusedApis(),
-      ...produceApis(server, random),
+      ...produceApis(server, random, (message, fields) => this.#warn(message, fields)),
       ...fetchApis(),
       ...listOffsetsApis(),
       ...coordinatorApis(),
@@ -78,11 +78,16 @@ export class KafkaServer {
   }
 
   #logClosing({ remoteAddress }: KafkaSocket, { message, reason }: ProglogError): void {
+    if (UNLOGGED_REASONS.has(reason)) return;
+    this.#warn("Closed a Kafka connection", { from: remoteAddress, reason, why: message });
+  }
+
+  #warn(...[message, fields]: Parameters<Warn>): void {
     const { clock, logger } = this.#host.server;
     const nowMs = clock.monotonicMs();
-    const isRecent = nowMs - (this.#loggedMs.get(reason) ?? -LOG_INTERVAL_MS) < LOG_INTERVAL_MS;
-    if (isRecent || UNLOGGED_REASONS.has(reason)) return;
-    this.#loggedMs.set(reason, nowMs);
-    logger.warn("Closed a Kafka connection", { from: remoteAddress, reason, why: message });
+    const key = `${message} ${fields.reason}`;
+    if (nowMs - (this.#loggedMs.get(key) ?? -LOG_INTERVAL_MS) < LOG_INTERVAL_MS) return;
+    this.#loggedMs.set(key, nowMs);
+    logger.warn(message, fields);
   }
 }

@@ -20,7 +20,7 @@ async function offsetAt(client: WireClient, name: string, timestamp: number) {
 }
 
 test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
-  const { call, connect } = await startKafka(t, () => ({ "retention-interval": "1s" }));
+  const { call, connect, lines } = await startKafka(t, () => ({ "retention-interval": "1s" }));
   const client = await connect();
   const create = async (topic: string, settings: object = {}) =>
     assert.equal((await call("TopicService/CreateTopic", { topic, settings })).outcome, "ok");
@@ -119,6 +119,11 @@ test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
       assert.deepEqual([errorCode, baseOffset], [code, -1], errorMessage ?? "");
     }
     assert.deepEqual(await offsetAt(client, "strict", -1), [0, -1]);
+    const warnings = lines.filter(({ message }) => message === "Refused a Kafka batch");
+    const misplaced = warnings.find((line) => line["reason"] === "WRONG_PARTITION");
+    assert.equal(misplaced?.["topic"], "keyed");
+    assert.match(`${misplaced?.["why"]}`, /partitioner=murmur2_random/);
+    assert.ok(!warnings.some((line) => line["reason"] === "TOPIC_NOT_FOUND"));
   });
 
   await t.test("a Fetch waits for minBytes, and ends when its topic is deleted", async () => {

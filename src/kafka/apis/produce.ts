@@ -1,7 +1,8 @@
-import type { Random } from "../../base/environment.ts";
+import type { LogFields, Random } from "../../base/environment.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
-import { KafkaError } from "../../base/kafka-errors.ts";
+import { KAFKA_CODES, KafkaError } from "../../base/kafka-errors.ts";
 import { pause, pauseUnlessAborted } from "../../base/pause.ts";
+import type { Reason } from "../../base/reasons.ts";
 import { MIB } from "../../base/units.ts";
 import { LARGE_MESSAGE_BYTES } from "../../service/admission/intake.ts";
 import type { ServerContext } from "../../service/context.ts";
@@ -13,7 +14,7 @@ import {
 } from "../../service/limits.ts";
 import { AUTHORIZE, type TopicRequest } from "../../service/operation.ts";
 import type { KafkaProducerBatch } from "../../topics/topics.ts";
-import { resolvePartition, type TopicReference } from "../addressing.ts";
+import { resolvePartition, type TopicReference, topicIdOf } from "../addressing.ts";
 import { type Api, api, SMALL_REQUEST_BYTES } from "../api.ts";
 import type { BorrowedBuffers } from "../borrowed-buffers.ts";
 import type { KafkaCall } from "../call.ts";
@@ -53,6 +54,17 @@ const APPEND_CODES: ErrorCodes = {
   otherwise: "REQUEST_TIMED_OUT",
 };
 
+/** Clients drop a batch after these codes. Many show only the code, and before version 8 a response has no message. */
+const LOGGED_CODES: ReadonlySet<number> = new Set([
+  KAFKA_CODES.INVALID_RECORD,
+  KAFKA_CODES.INVALID_TIMESTAMP,
+  KAFKA_CODES.MESSAGE_TOO_LARGE,
+  KAFKA_CODES.UNSUPPORTED_COMPRESSION_TYPE,
+]);
+
+/** Logs a warning, unless it was recently logged for the same reason. */
+export type Warn = (message: string, fields: LogFields & { readonly reason: Reason }) => void;
+
 const INIT_CODES: ErrorCodes = {
   byReason: denialsAs("CLUSTER_AUTHORIZATION_FAILED"),
   otherwise: "COORDINATOR_LOAD_IN_PROGRESS",
@@ -74,10 +86,11 @@ interface Converted extends ConvertedRecords {
   readonly buffers: BorrowedBuffers;
 }
 
-export function produceApis({ clock, limits }: ServerContext, random: Random): Api[] {
+export function produceApis({ clock, limits }: ServerContext, random: Random, warn: Warn): Api[] {
   const shared = {
     decompressor: new Decompressor(),
     firstBatches: new FirstBatches(clock),
+    warn,
     grownBytes: 0,
   };
   return [
@@ -107,13 +120,17 @@ export function produceApis({ clock, limits }: ServerContext, random: Random): A
 interface Shared {
   readonly decompressor: Decompressor;
   readonly firstBatches: FirstBatches;
+  readonly warn: Warn;
   /** The memory by which the batches of all requests in flight have grown. */
   grownBytes: number;
 }
 
 /**
- * Serves one Produce. It passes the batches to their partitions one after the other, and then waits for all of them.
- * Whatever `acks` is, a batch is committed like any other append.
+ * Serves one Produce. It takes the batches through these steps one after the other, and then waits for all of them:
+ *
+ * 1. The partition is resolved, and the batch's header is checked.
+ * 2. The records are decompressed and converted to our format, within the memory budget.
+ * 3. `KAFKA_APPEND` appends them. Whatever `acks` is, the batch is committed like any other append.
  */
 class Produce {
   readonly #request: ProduceRequest;
@@ -141,7 +158,7 @@ class Produce {
         try {
           await this.#begin(topic, index, records);
         } catch (thrown) {
-          this.#results.push(Promise.resolve(this.#failure(index, thrown)));
+          this.#results.push(Promise.resolve(this.#failure(topic, index, thrown)));
         }
       }
     }
@@ -176,7 +193,7 @@ class Produce {
         },
         (thrown: unknown) => {
           attempt?.failed();
-          return this.#failure(index, thrown);
+          return this.#failure(topic, index, thrown);
         },
       );
       this.#results.push(result);
@@ -277,7 +294,18 @@ class Produce {
   }
 
   /** The offset is -1, because a client could take any other for a success. */
-  #failure(index: number, thrown: unknown): PartitionFields {
-    return { index, baseOffset: -1, ...this.#call.report(thrown, APPEND_CODES) };
+  #failure({ name, topicId }: TopicReference, index: number, thrown: unknown): PartitionFields {
+    const call = this.#call;
+    const error = call.toError(thrown);
+    const fields = call.report(error, APPEND_CODES);
+    if (LOGGED_CODES.has(fields.errorCode)) {
+      this.#shared.warn("Refused a Kafka batch", {
+        from: call.session.socket.remoteAddress,
+        topic: name || call.service.findTopic(topicIdOf(topicId ?? ""))?.name,
+        reason: error.reason,
+        why: fields.errorMessage,
+      });
+    }
+    return { index, baseOffset: -1, ...fields };
   }
 }

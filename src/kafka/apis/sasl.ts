@@ -24,6 +24,9 @@ const MECHANISMS = new Map<string, (message: string) => string | undefined>([
 
 const FAILURE_CODES: ErrorCodes = { byReason: {}, otherwise: "SASL_AUTHENTICATION_FAILED" };
 
+/** kafka-python discards the error of a failed exchange if the end of the connection arrives together with it. */
+const CLOSING_DELAY_MS = 100;
+
 export function saslApis(): Api[] {
   const options = { bytesMax: SMALL_REQUEST_BYTES };
   return [
@@ -35,7 +38,7 @@ export function saslApis(): Api[] {
           session.sasl = { mechanism, isBare: version === 0 };
           return { mechanisms };
         }
-        session.finish();
+        session.finish(CLOSING_DELAY_MS);
         return { errorCode: KAFKA_CODES.UNSUPPORTED_SASL_MECHANISM, mechanisms };
       },
       options,
@@ -44,7 +47,7 @@ export function saslApis(): Api[] {
       SASL_AUTHENTICATE,
       async ({ authBytes }, call) => {
         if (call.session.sasl === undefined) {
-          call.session.finish();
+          call.session.finish(CLOSING_DELAY_MS);
           const errorMessage = "SaslHandshake must precede SaslAuthenticate";
           return { errorCode: KAFKA_CODES.ILLEGAL_SASL_STATE, errorMessage };
         }
@@ -53,7 +56,7 @@ export function saslApis(): Api[] {
         } catch (thrown) {
           // Clients give up after a failed authentication, so a transient error only closes the connection.
           if (!isUnauthenticated(call.toError(thrown))) throw thrown;
-          call.session.finish();
+          call.session.finish(CLOSING_DELAY_MS);
           return call.report(thrown, FAILURE_CODES);
         }
       },

@@ -60,7 +60,7 @@ async function produceAndConsume(
 async function failWithWrongToken(session: Session, server: SecureServer): Promise<void> {
   const security = { ca: server.ca, mechanism: "PLAIN", token: "wrong" } as const;
   const records = [plainRecord("refused")];
-  // kafka-python discards a response that arrives together with the end of the connection, and retries until it times out.
+  // kafka-python only logs a failed authentication while it bootstraps, and retries until it times out.
   const expected = /authenticat|^KafkaTimeoutError\("Unable to bootstrap/i;
   await session.expectError(
     { operation: "produce", topic: "default", security, records },
