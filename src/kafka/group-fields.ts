@@ -7,7 +7,7 @@ import { denialsAs, type ErrorCodes, type ErrorFields } from "./errors.ts";
 
 const CLIENT_ID_CHARACTERS_MAX = 255;
 
-export const GROUP_CODES: ErrorCodes = {
+const GROUP_CODES: ErrorCodes = {
   byReason: {
     ...denialsAs("GROUP_AUTHORIZATION_FAILED"),
     NOT_LEADER: "NOT_COORDINATOR",

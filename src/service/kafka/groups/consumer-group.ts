@@ -146,7 +146,7 @@ export class ConsumerGroup extends Group<Member> {
   heartbeat(request: ConsumerHeartbeat, requester: Requester): ConsumerBeat {
     checkHeartbeat(request);
     const { epoch } = request;
-    if (epoch < JOIN_EPOCH) return this.#leave(request, requester);
+    if (epoch === LEAVE_EPOCH || epoch === AWAY_EPOCH) return this.#leave(request, requester);
     const owned = request.owned && keysOf(request.owned);
     const member =
       epoch === JOIN_EPOCH ? this.#join(request, requester) : this.#update(request, requester);

@@ -52,10 +52,12 @@ interface Entry {
 }
 
 /**
- * Coordinates all of Kafka's groups for one term of the catalogue. A request of a member takes these steps:
+ * Coordinates all of Kafka's groups for one term of the catalogue. A request of a member arrives through an
+ * operation in `membership.ts`, and takes these steps:
  *
  * 1. {@link confirmRecently} checks that the term lasts.
- * 2. The group's state machine decides, synchronously, and changes the group's record.
+ * 2. The group's state machine (`classic-group.ts`, or `consumer-group.ts` for KIP-848) decides, synchronously, and
+ *    changes the group's record. A JoinGroup or a SyncGroup may then wait for the other members.
  * 3. The record is stored in the catalogue, if it has changed.
  * 4. The member gets the response. So the next coordinator knows every assignment that any member knows.
  */
