@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { MIB } from "../../src/base/units.ts";
+import * as MESSAGES from "../../src/kafka/gen/messages.ts";
 import {
   API_VERSIONS,
   DESCRIBE_CLUSTER,
@@ -65,6 +66,20 @@ test("versions are negotiated, and what cannot be answered closes the connection
     closings.map((line) => line["reason"]),
     ["UNIMPLEMENTED", "REQUEST_TOO_LARGE", "MESSAGE_INVALID"],
   );
+});
+
+test("the reference lists the APIs and versions that ApiVersions announces", async (t) => {
+  const client = await (await startKafka(t)).connect();
+  const names = new Map(Object.values(MESSAGES).map(({ key, name }) => [key, name]));
+  const { apiKeys } = await client.call(API_VERSIONS, {}, 4);
+  const announced = apiKeys.map(({ apiKey, maxVersion, minVersion }) => {
+    // Produce is announced from version 0, which the reference explains.
+    const first = apiKey === PRODUCE.key ? PRODUCE.first : minVersion;
+    return `${names.get(apiKey)} ${first === maxVersion ? first : `${first}–${maxVersion}`}`;
+  });
+  const page = readFileSync(new URL("../../docs/reference/kafka.md", import.meta.url), "utf8");
+  const table = page.split("\n\n").find((block) => block.includes("| API and versions |"));
+  assert.deepEqual(table?.match(/\w+ \d+(–\d+)?(?=,| \|)/g)?.sort(), announced.sort());
 });
 
 test("with --kafka off the port speaks only HTTP", async (t) => {
