@@ -6,6 +6,7 @@ import { decodeFrames } from "../storage/frame-run.ts";
 import type { Log } from "../storage/log.ts";
 import type { FrameLimits } from "../storage/log-types.ts";
 import { HEADER_BYTES } from "../storage/scan.ts";
+import { READ_BUFFER_BYTES } from "../storage/sparse-reader.ts";
 import { findTime } from "./append-times.ts";
 import { withoutCopies } from "./delays/views.ts";
 import { inTopic, outOfRange } from "./errors.ts";
@@ -135,7 +136,9 @@ export class TopicReader {
     if (inMemory !== undefined) return inMemory;
     const from = toOffset(offset);
     const end = toOffset(Math.min(limits.endOffset ?? nextOffset, nextOffset));
-    const { recordsMax, bytesMax, givesBack } = limits;
+    const { recordsMax, givesBack } = limits;
+    // Only reads of up to this size reuse their memory.
+    const bytesMax = givesBack ? Math.min(limits.bytesMax, READ_BUFFER_BYTES) : limits.bytesMax;
     const bounded = { recordsMax: Math.min(recordsMax, end - from), bytesMax, end, givesBack };
     try {
       return await this.#repairing(from, async () => {

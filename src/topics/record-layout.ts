@@ -45,16 +45,16 @@ export class RecordLayout {
     let timeUs = Number.POSITIVE_INFINITY;
     for (const end = ends[index] ?? 0; this.#at < end; ) {
       const tag = this.#field();
-      const value = this.#value;
+      const value = this.#value | 0;
       if (tag === RECORD_VALUE_TAG) {
         this.valueStart = this.#at - value;
         this.valueLength = value;
       } else if (tag === RECORD_KEY_TAG) {
         this.keyStart = this.#at - value;
         this.keyLength = value;
-      } else if (tag === RECORD_CLIENT_TIME_UNIX_US_TAG) timeUs = value;
+      } else if (tag === RECORD_CLIENT_TIME_UNIX_US_TAG) timeUs = this.#value;
       else if (tag === RECORD_HEADERS_TAG) this.#readHeader(this.#at - value, this.#at);
-      else if (tag === RECORD_DELETION_TAG) this.isTombstone = value !== 0;
+      else if (tag === RECORD_DELETION_TAG) this.isTombstone = this.#value !== 0;
     }
     if (timeUs > Number.MAX_SAFE_INTEGER) timeUs = appendTimesUs[index] ?? 0;
     this.timeMs = Math.floor(timeUs / 1_000);
@@ -64,14 +64,14 @@ export class RecordLayout {
     let [nameStart, nameLength, valueStart, valueLength, isNull] = [0, 0, 0, 0, false];
     for (this.#at = start; this.#at < end; ) {
       const tag = this.#field();
-      const value = this.#value;
+      const value = this.#value | 0;
       if (tag === HEADER_NAME_TAG) {
         nameStart = this.#at - value;
         nameLength = value;
       } else if (tag === HEADER_VALUE_TAG) {
         valueStart = this.#at - value;
         valueLength = value;
-      } else if (tag === HEADER_IS_NULL_TAG) isNull = value !== 0;
+      } else if (tag === HEADER_IS_NULL_TAG) isNull = this.#value !== 0;
     }
     const at = 4 * this.headerCount++;
     this.headers[at] = nameStart;
@@ -82,22 +82,27 @@ export class RecordLayout {
 
   /** Advances past one field. @returns its tag */
   #field(): number {
-    const tag = this.#varint();
+    const tag = this.#varint() | 0;
     const wireType = tag & 7;
     if (wireType === VARINT || wireType === LENGTH_DELIMITED) this.#value = this.#varint();
     else this.#value = wireType === FIXED64 ? 8 : 4;
-    if (wireType !== VARINT) this.#at += this.#value;
+    if (wireType !== VARINT) this.#at += this.#value | 0;
     return tag;
   }
 
   #varint(): number {
-    let byte = this.#bytes[this.#at++] ?? 0;
-    if (byte < 128) return byte;
-    let value = byte & 127;
-    for (let scale = 128; byte >= 128; scale *= 128) {
-      byte = this.#bytes[this.#at++] ?? 0;
-      value += (byte & 127) * scale;
+    const bytes = this.#bytes;
+    let at = this.#at;
+    // Integers of 28 bits are several times faster than floating-point numbers.
+    let low = 0;
+    for (let shift = 0; shift < 28; shift += 7) {
+      const byte = bytes[at++] ?? 0;
+      low |= (byte & 127) << shift;
+      if (byte >= 128) continue;
+      this.#at = at;
+      return low;
     }
-    return value;
+    this.#at = at;
+    return low + this.#varint() * 2 ** 28;
   }
 }

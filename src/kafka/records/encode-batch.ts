@@ -150,7 +150,7 @@ function zigzag(value: number): number {
 }
 
 function signedSize(value: number): number {
-  return varintSize(zigzag(value));
+  return value >= -64 && value < 64 ? 1 : varintSize(zigzag(value));
 }
 
 function sizedSize(length: number): number {
@@ -158,7 +158,16 @@ function sizedSize(length: number): number {
 }
 
 function writeSigned(target: Uint8Array, at: number, value: number): number {
-  return writeVarint(target, at, zigzag(value));
+  // Nearly all numbers of a record take one or two bytes.
+  if (value < -8_192 || value >= 8_192) return writeVarint(target, at, zigzag(value));
+  const small = (value << 1) ^ (value >> 31);
+  if (small < 128) {
+    target[at] = small;
+    return at + 1;
+  }
+  target[at] = small | 128;
+  target[at + 1] = small >> 7;
+  return at + 2;
 }
 
 function writeSized(
