@@ -21,13 +21,14 @@ const LIVES = 8;
 /** Some lives have a checkpoint in their middle, and all have entries after it, which the next life applies again. */
 const SETTINGS = { checkpointBytes: 48 * 1_024 };
 
+const seeds = seedsFromEnv(15);
 const counts = new Map<string, number>();
 
 // Goal: a condition over keys comes out as the topic's history says, whatever the replica has in memory. Method:
 // bursts of appends, some under conditions that nearly hold, trims and changes of the window on a simulated disk;
 // between lives a clean stop, a kill or a power cut; a twin that looks everything up in the history. Replay one:
 // SEED=17 node --test FILE
-for (const seed of seedsFromEnv(15)) {
+for (const seed of seeds) {
   test(`conditions over keys come out as the history says, over restarts (seed ${seed})`, async () => {
     await new Lives(makeRandom(seed * 7_919)).run();
   });
@@ -36,7 +37,7 @@ for (const seed of seedsFromEnv(15)) {
 test("the seeds came to every outcome", () => {
   if (process.env["SEED"] !== undefined) return;
   for (const outcome of ["appended", "KEY_CHANGED", "CONDITION_EXPIRED"]) {
-    assert.ok((counts.get(outcome) ?? 0) > 300, `${outcome}: ${counts.get(outcome)}`);
+    assert.ok((counts.get(outcome) ?? 0) > 20 * seeds.length, `${outcome}: ${counts.get(outcome)}`);
   }
 });
 

@@ -34,8 +34,8 @@ function isValidSlowly(source: Uint8Array, kind: "record" | "header" = "record")
   try {
     while (reader.pos < reader.len) {
       const [number, wireType] = reader.tag();
-      const known = kind === "record" ? number <= 5 : number <= 2;
-      const isNumber = kind === "record" && number >= 4;
+      const known = kind === "record" ? number <= 5 : number <= 3;
+      const isNumber = kind === "record" ? number >= 4 : number === 3;
       const wanted = isNumber ? WireType.Varint : WireType.LengthDelimited;
       if (known && wireType !== wanted) return false;
       if (wireType === WireType.StartGroup || wireType === WireType.EndGroup) return false;

@@ -41,6 +41,8 @@ async function startServer(t: TestContext): Promise<{ address: string; probeAddr
 const RARE = new Set([
   "proglog_tls_certificate_expiry_seconds",
   "proglog_raft_peer_lag_entries",
+  "proglog_kafka_group_lag_records",
+  "proglog_kafka_group_partitions",
   "v8js_gc_duration_seconds",
 ]);
 

@@ -31,13 +31,14 @@ interface Habits {
   readonly newProducers: boolean;
 }
 
+const seeds = seedsFromEnv(20);
 const counts = { refused: 0, opened: 0 };
 
 // Goal: a lost checkpoint never silently costs an acknowledged record, brings back a refused one, or moves one.
 // Method: bursts of all kinds of commands on a simulated disk, ended by a clean stop, a kill or a power cut; the
 // checkpoint is deleted; then either the topic is set aside, untouched, and is whole with its checkpoint, or an
 // oracle finds what the clients were told. Replay one: SEED=17 node --test FILE
-for (const seed of seedsFromEnv(20)) {
+for (const seed of seeds) {
   test(`without its checkpoint a topic is as clients know it, or is set aside (seed ${seed})`, async () => {
     await new Lives(makeRandom(seed * 6_151)).run();
   });
@@ -46,7 +47,7 @@ for (const seed of seedsFromEnv(20)) {
 test("the seeds came to both", () => {
   if (process.env["SEED"] !== undefined) return;
   const { refused, opened } = counts;
-  assert.ok(refused > 15 && opened > 15, JSON.stringify(counts));
+  assert.ok(Math.min(refused, opened) > 0.75 * seeds.length, JSON.stringify(counts));
 });
 
 class Lives {

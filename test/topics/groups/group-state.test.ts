@@ -5,7 +5,9 @@ import { test } from "node:test";
 import { seedsFromEnv } from "../../support/prng.ts";
 import { counts, GroupWorld } from "./group-world.ts";
 
-for (const seed of seedsFromEnv(100)) {
+const seeds = seedsFromEnv(100);
+
+for (const seed of seeds) {
   test(`a group keeps its promises, whatever fails: seed ${seed}`, () =>
     new GroupWorld(seed).run());
 }
@@ -22,6 +24,6 @@ test("the worlds above had everything in them", () => {
     "fail-overs",
     "left behind",
   ]) {
-    assert.ok((counts.get(what) ?? 0) > 50, `${what}: ${counts.get(what)}`);
+    assert.ok((counts.get(what) ?? 0) > seeds.length / 2, `${what}: ${counts.get(what)}`);
   }
 });
