@@ -20,7 +20,7 @@ import { ProglogError } from "../base/errors.ts";
  *              names as wide as Kafka's
  *              topics: delayed records, record IDs, stamped writers and their settings; consumer groups that
  *              oversubscribe a topic
- *     level 10 the catalogue: the servers' addresses for Kafka's clients, state version 6
+ *     level 10 the catalogue: the servers' addresses for Kafka's clients, the members of Kafka's groups, state version 6
  *              topics: Kafka's idempotent producers, the committed offsets of its consumer groups
  *
  * Nothing is added to a level that a released version has: the next one begins.
