@@ -1,13 +1,13 @@
 /**
- * Generates src/gen from the protos and src/console, and npm/gen from the sources of the client. `--check` generates into
- * a temporary directory and fails when the committed files differ, so that nobody ships an outdated contract or client.
+ * Generates src/gen from the protos and src/console, npm/gen from the sources of the client, and the retry tables of the
+ * Python and Go libraries. `--check` fails when the committed files differ, so that nobody ships an outdated contract or client.
  *
- *   node scripts/generate.ts            both
- *   node scripts/generate.ts npm/gen    only that one
+ *   node scripts/generate.ts            everything
+ *   node scripts/generate.ts npm/gen    only that one; the retry tables are `reasons`
  */
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
 import { CLIENT_DIR, generateClient } from "./lib-client.ts";
 import { consoleModule } from "./lib-console.ts";
@@ -15,10 +15,11 @@ import { fieldsModule } from "./lib-fields.ts";
 
 const SOURCE_DIR = "src/gen";
 
-/** In this order, since the client imports from the first. */
-const GENERATORS = new Map([
-  [SOURCE_DIR, generateSources],
-  [CLIENT_DIR, generateClient],
+/** In this order, since the others import from the first. */
+const GENERATORS = new Map<string, (isCheck: boolean) => void | Promise<void>>([
+  [SOURCE_DIR, (isCheck) => (isCheck ? check(SOURCE_DIR, generateSources) : generateSources(SOURCE_DIR))],
+  [CLIENT_DIR, (isCheck) => (isCheck ? check(CLIENT_DIR, generateClient) : generateClient(CLIENT_DIR))],
+  ["reasons", generateReasons],
 ]);
 
 function filesOf(dir: string): Map<string, string> {
@@ -41,6 +42,25 @@ function generateSources(out: string): void {
   }
 }
 
+async function generateReasons(isCheck: boolean): Promise<void> {
+  // Loaded only now, because it imports src/gen.
+  const { goReasons, pythonReasons } = await import("./lib-reasons.ts");
+  for (const [file, text] of [
+    ["clients/go/reasons_gen.go", goReasons()],
+    ["clients/python/src/proglog/_reasons.py", pythonReasons()],
+  ] as const) {
+    if (!isCheck) {
+      mkdirSync(dirname(file), { recursive: true });
+      writeFileSync(file, text);
+    } else if (readFileSync(file, "utf8") !== text) reportOutdated(`${file} is outdated`);
+  }
+}
+
+function reportOutdated(message: string): void {
+  process.stderr.write(`${message}\nRun "npm run generate" and commit the result.\n`);
+  process.exitCode = 1;
+}
+
 function check(target: string, generate: (out: string) => void): void {
   const out = mkdtempSync("node_modules/.generated-");
   try {
@@ -50,11 +70,7 @@ function check(target: string, generate: (out: string) => void): void {
     const stale = [...new Set([...want.keys(), ...have.keys()])].filter(
       (name) => want.get(name) !== have.get(name),
     );
-    if (stale.length > 0) {
-      process.stderr.write(`${target} is outdated: ${stale.join(", ")}\n`);
-      process.stderr.write('Run "npm run generate" and commit the result.\n');
-      process.exitCode = 1;
-    }
+    if (stale.length > 0) reportOutdated(`${target} is outdated: ${stale.join(", ")}`);
   } finally {
     rmSync(out, { recursive: true, force: true });
   }
@@ -69,6 +85,5 @@ for (const target of positionals.length > 0 ? positionals : GENERATORS.keys()) {
   if (generate === undefined) {
     throw new Error(`Cannot generate ${target}: write ${[...GENERATORS.keys()].join(" or ")}`);
   }
-  if (values.check) check(target, generate);
-  else generate(target);
+  await generate(values.check === true);
 }

@@ -10,7 +10,7 @@ export interface CallFailure {
 }
 
 /** Reasons for which a write may have been made when the error has no `outcome`. */
-const OPEN_REASONS: readonly string[] = ["INTERNAL", "CANCELED", "DEADLINE_EXCEEDED"];
+export const OPEN_REASONS: readonly string[] = ["INTERNAL", "CANCELED", "DEADLINE_EXCEEDED"];
 
 /** Whether a write that a server refused may have been made all the same. */
 export function isOutcomeOpen(reason: string, metadata: Readonly<Record<string, string>>): boolean {
@@ -19,7 +19,7 @@ export function isOutcomeOpen(reason: string, metadata: Readonly<Record<string, 
 }
 
 /** Reasons for which another server may take the same call. */
-const ELSEWHERE: ReadonlySet<string> = new Set([
+export const ELSEWHERE: ReadonlySet<string> = new Set([
   "STARTING",
   "DRAINING",
   "NOT_LEADER",

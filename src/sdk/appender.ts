@@ -29,7 +29,7 @@ const SIGNAL_OVERHEAD_BYTES = 800;
 const DEADLINE_SPREAD = 0.1;
 
 /** Reasons for which a smaller batch may be appended. */
-const TOO_MUCH: readonly unknown[] = ["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"];
+export const TOO_MUCH: readonly unknown[] = ["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"];
 
 /** Loads `partitioned-appends.ts`, whose lanes are appenders themselves. */
 type LoadPartitions = () => Promise<{
