@@ -70,7 +70,7 @@ export const RELEASE_STEPS: readonly Step[] = testSteps(
  */
 export const BUILT_STEPS: readonly Step[] = [
   ...RELEASE_STEPS,
-  ...testSteps("e2e:upgrade", "e2e:cluster"),
+  ...testSteps("e2e:upgrade", "e2e:cluster", "clients:scenarios"),
   ...testSteps("rpc", "e2e:rest", "rest", "cli"),
   ...testSteps("clients:browser", "clients:go", "clients:java", "clients:proxies", "clients:pages"),
   ...testSteps("install", "sim"),

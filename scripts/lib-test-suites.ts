@@ -37,6 +37,7 @@ const SUITES = {
   "clients:java": system("test/clients/java.test.ts"),
   "clients:proxies": system("test/clients/proxies.test.ts"),
   "clients:rust": system("test/clients/rust.test.ts"),
+  "clients:scenarios": system("test/clients/scenarios.test.ts"),
   "clients:pages": system(
     "test/clients/answers.test.ts",
     "test/clients/application.test.ts",

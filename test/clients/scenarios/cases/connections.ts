@@ -1,0 +1,109 @@
+import { plain, type Scenario } from "../scenario.ts";
+
+/** With one replica, the leader stays where it is. */
+const PINNED = { replicationFactor: 1 };
+const MAY_USE = { grants: [{ actions: ["produce", "consume"], topic: "$topic" }] };
+const REFUSED = { kind: "log", mayBeDone: false, isRetryable: false };
+
+export const CONNECTIONS: readonly Scenario[] = [
+  {
+    name: "a client passes over a dead address",
+    group: {},
+    steps: [
+      ...["writer", "reader", "worker", "admin"].map((client) => ({ op: "connect", client, via: "dead-first" })),
+      { op: "append", client: "writer", record: { value: "a" } },
+      { op: "read", client: "reader", values: ["a"] },
+      { op: "getGroup", client: "admin", ok: { lag: 1 } },
+      { op: "work", client: "worker", start: "worker" },
+      { next: "worker" },
+    ],
+  },
+  {
+    name: "a read or worker that reaches no server fails, unless it is told to wait",
+    group: {},
+    steps: [
+      { given: plain("a") },
+      { proxy: "refuse" },
+      { op: "connect", client: "patient", waitForServer: true },
+      { op: "read", client: "patient", follow: true, start: "tail" },
+      { op: "work", client: "patient", start: "worker" },
+      { op: "read", follow: true, error: { kind: "log", code: "unavailable", reason: null } },
+      { op: "work", error: { kind: "log", code: "unavailable" } },
+      { proxy: "pass" },
+      { receive: "tail", values: ["a"] },
+      { next: "worker" },
+    ],
+  },
+  {
+    name: "without a token, calls go straight to the leader's advertised address, unless that is turned off",
+    topic: PINNED,
+    isPublic: true,
+    connect: { via: "follower", token: null },
+    steps: [
+      { route: "direct" },
+      { op: "close" },
+      { op: "connect", via: "follower", token: null, direct: false },
+      { route: "proxy" },
+    ],
+  },
+  {
+    name: "calls with a token go to an advertised address only if it is trusted",
+    topic: PINNED,
+    connect: { via: "follower" },
+    steps: [
+      { route: "proxy" },
+      { op: "close" },
+      { op: "connect", via: "follower", direct: [] },
+      { route: "proxy" },
+      { op: "close" },
+      { op: "connect", via: "follower", direct: "$advertised" },
+      { route: "direct" },
+    ],
+  },
+  {
+    name: "missing, invalid and insufficient credentials are final errors",
+    connect: { token: null },
+    steps: [
+      { op: "append", record: { value: "a" }, error: { ...REFUSED, code: "unauthenticated", reason: "CREDENTIALS_MISSING" } },
+      { op: "connect", client: "forger", token: "no-such-token" },
+      { op: "read", client: "forger", error: { reason: "CREDENTIALS_INVALID", isRetryable: false } },
+      { admin: "createToken", args: ["$topic", { grants: [{ actions: ["read"], topic: "$topic" }] }], as: "token" },
+      { op: "connect", client: "reader", token: "$token.secret" },
+      { op: "read", client: "reader", values: [], repeats: true },
+      { op: "append", client: "reader", record: { value: "a" }, error: { ...REFUSED, code: "permission_denied", reason: "ACCESS_DENIED" } },
+    ],
+  },
+  {
+    name: "when a token expires, a client continues only if its token function has a new one",
+    steps: [
+      { admin: "createToken", args: ["$topic", MAY_USE], as: "old" },
+      { op: "connect", client: "fixed", token: "$old.secret" },
+      { op: "connect", client: "renewing", token: "$old.secret", isTokenFunction: true },
+      { op: "append", client: "renewing", record: { value: "before" }, repeats: true },
+      { op: "read", client: "fixed", follow: true, start: "fixed" },
+      { op: "read", client: "renewing", follow: true, start: "renewing" },
+      { receive: "fixed", values: ["before"] },
+      { receive: "renewing", values: ["before"] },
+      { admin: "replaceToken", args: ["$topic", { oldTtl: "3s" }], as: "new" },
+      { op: "setToken", client: "renewing", token: "$new.secret" },
+      { finish: "fixed", error: { code: "unauthenticated" } },
+      { op: "append", client: "fixed", record: { value: "expired" }, error: { ...REFUSED, code: "unauthenticated" } },
+      { op: "append", client: "renewing", record: { value: "after" } },
+      { receive: "renewing", values: ["after"] },
+    ],
+  },
+  {
+    name: "TLS needs the server's CA and a client certificate",
+    topic: false,
+    connect: { via: "tls", token: null, tls: "$tls" },
+    steps: [
+      { op: "createTopic", ifExists: "fail", settings: {} },
+      { op: "append", record: { value: "secret" } },
+      { op: "read", values: ["secret"] },
+      { op: "connect", client: "anonymous", via: "tls", token: null, tls: { caFile: "$tls.caFile" } },
+      { op: "read", client: "anonymous", error: { kind: "log" }, values: [] },
+      { op: "connect", client: "distrustful", via: "tls", token: null },
+      { op: "read", client: "distrustful", error: { kind: "log" }, values: [] },
+    ],
+  },
+];

@@ -1,0 +1,41 @@
+/** Builds and starts the driver of each library. */
+import { join, resolve } from "node:path";
+import { installPython } from "../support/python-packages.ts";
+import { runBuildStep, skipWithout } from "../support/test-client.ts";
+import { DriverProcess } from "./driver-process.ts";
+import type { Language } from "./scenario.ts";
+
+const BUILT = resolve("dist/clients/scenarios");
+
+const TOOLS = { typescript: [], python: ["python3"], asyncio: ["python3"], go: ["go"] };
+
+/** @returns why the language cannot be tested on this machine, or false */
+export function skipLanguage(language: Language): string | false {
+  return skipWithout(TOOLS[language]);
+}
+
+export async function startDriver(language: Language): Promise<DriverProcess> {
+  if (language === "go") return await startGo();
+  if (language !== "typescript") return await startPython(language);
+  return new DriverProcess(language, ["node", join(import.meta.dirname, "typescript-driver.ts")]);
+}
+
+async function startGo(): Promise<DriverProcess> {
+  const program = join(BUILT, "go-driver");
+  const build = ["go", "build", "-ldflags=-s -w", "-o", program, "./internal/driver"];
+  await runBuildStep(build, { cwd: "clients/go" });
+  return new DriverProcess("go", [program]);
+}
+
+let installed: Promise<void> | undefined;
+
+async function startPython(language: "python" | "asyncio"): Promise<DriverProcess> {
+  const packages = join(BUILT, "python-packages");
+  installed ??= installPython(packages, "clients/python/tests/requirements.txt");
+  await installed;
+  const command = ["python3", "clients/python/tests/driver.py"];
+  return new DriverProcess(language, [...command, language === "python" ? "sync" : "asyncio"], {
+    PYTHONPATH: `${packages}:${resolve("clients/python/src")}`,
+    PYTHONPYCACHEPREFIX: join(BUILT, "python-cache"),
+  });
+}

@@ -1,0 +1,229 @@
+/** Performs the steps of one scenario for one language. */
+import assert from "node:assert/strict";
+import { setTimeout as pause } from "node:timers/promises";
+import type { AnyRecord } from "proglog";
+import type { DriverProcess } from "./driver-process.ts";
+import { byKey, checkRecords, Handlings, Operation } from "./operation.ts";
+import { assertMatch, show, substitute } from "./patterns.ts";
+import { Proxies, unusedPort } from "./proxy.ts";
+import type { Fields, Language, NewRecord, Outcome, Request, Scenario, Step } from "./scenario.ts";
+import { valuesOf } from "./scenario.ts";
+import { type Party, PUBLIC_PREFIX, type Servers } from "./servers.ts";
+
+const GROUP = "workers";
+const POLL_MS = 100;
+/** Only ends a step that hangs. */
+const STEP_MS_MAX = Number(process.env["STEP_MS_MAX"] ?? 60_000);
+/** Far more forwarded calls than a client needs to look for the leader. */
+const FORWARDED_CALLS = 20;
+
+export interface Setting {
+  readonly servers: Servers;
+  readonly party: Party;
+  readonly drivers: ReadonlyMap<Language, DriverProcess>;
+  readonly language: Language;
+}
+
+export function killsLeader({ steps }: Scenario): boolean {
+  return steps.some((step) => "together" in step && step.together === "kill");
+}
+
+let runCount = 0;
+
+export async function runScenario(scenario: Scenario, setting: Setting): Promise<void> {
+  runCount += 1;
+  const topic = `${scenario.isPublic ? PUBLIC_PREFIX : ""}${setting.language}-${runCount}`;
+  const run = new Run(setting, topic, await Proxies.start(setting.servers.addresses));
+  try {
+    await run.prepare(scenario);
+    for (const step of [{ op: "connect", ...scenario.connect }, ...scenario.steps]) {
+      await run.perform(step);
+    }
+    await run.closeClients();
+  } finally {
+    setting.party.leave();
+    await run.cleanUp();
+  }
+}
+
+class Run {
+  readonly #setting: Setting;
+  readonly #servers: Servers;
+  readonly #topic: string;
+  readonly #proxies: Proxies;
+  readonly #saved: Record<string, unknown>;
+  readonly #clients = new Map<string, DriverProcess>();
+  readonly #started = new Map<string, Operation>();
+  readonly #handlings = new Handlings();
+  #isOver = false;
+  /** Why the step that is being repeated has not succeeded yet. */
+  #obstacle = "";
+
+  constructor(setting: Setting, topic: string, proxies: Proxies) {
+    this.#setting = setting;
+    this.#servers = setting.servers;
+    this.#topic = topic;
+    this.#proxies = proxies;
+    const { urls, tlsFiles } = setting.servers;
+    this.#saved = { topic, advertised: urls, tls: tlsFiles, inOneHourMs: Date.now() + 3_600_000 };
+  }
+
+  async prepare(scenario: Scenario): Promise<void> {
+    const { topic = {}, group } = scenario;
+    if (topic) await this.#servers.admin.createTopic(this.#topic, topic);
+    if (group) await this.#servers.admin.createGroup(this.#topic, GROUP, group);
+    if (killsLeader(scenario)) await this.#servers.lead(this.#topic);
+  }
+
+  async perform(step: Step): Promise<void> {
+    const late = Promise.withResolvers<never>();
+    this.#obstacle = "";
+    const onLate = () => late.reject(new Error(`It did not finish. ${this.#obstacle}`));
+    // The runs for which a step waits have their own limits.
+    const timer = "together" in step ? undefined : setTimeout(onLate, STEP_MS_MAX);
+    try {
+      await Promise.race([late.promise, this.#dispatch(substitute(step, this.#saved))]);
+    } catch (error) {
+      const message = `Step ${show(step).slice(0, 400)}\n${(error as Error).message}`;
+      throw Object.assign(new Error(message), { stack: message });
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /** Every scenario also checks that its clients close, with whatever they still have in progress. */
+  async closeClients(): Promise<void> {
+    for (const operation of this.#started.values()) operation.serve();
+    for (const client of [...this.#clients.keys()]) await this.perform({ op: "close", client });
+  }
+
+  async cleanUp(): Promise<void> {
+    this.#isOver = true;
+    for (const operation of this.#started.values()) operation.serve();
+    for (const [client, driver] of this.#clients) {
+      driver.send({ op: "close", client: `${this.#topic}/${client}` });
+    }
+    await this.#proxies.set("refuse");
+    // Fewer topics make the failover cheaper. Not every scenario leaves one.
+    await this.#servers.admin.deleteTopic(this.#topic).catch(() => {});
+  }
+
+  async #dispatch(step: Step): Promise<unknown> {
+    if ("op" in step) {
+      return await (step.repeats ? this.#repeat(() => this.#request(step)) : this.#request(step));
+    }
+    if ("finish" in step) return this.#save(step, await this.#named(step.finish).finish(step));
+    if ("cancel" in step) {
+      await this.#named(step.cancel).cancel();
+      return step.waits ?? (await this.#named(step.cancel).whenCanceled());
+    }
+    if ("next" in step) {
+      const event = await this.#named(step.next).next();
+      assertMatch(event, step.event ?? {});
+      return this.#save(step, event);
+    }
+    if ("receive" in step) {
+      const events: Fields[] = [];
+      const { length } = "values" in step ? step.values : step.byKey;
+      while (events.length < length) events.push(await this.#named(step.receive).next());
+      return checkRecords(events, step);
+    }
+    if ("reply" in step) return this.#named(step.reply).reply(step.with);
+    if ("serve" in step) return step.serve.map((name) => this.#named(name).serve());
+    if ("hold" in step) return step.hold.map((name) => this.#named(name).hold());
+    if ("handled" in step) {
+      const until = { lag: 0, inFlightRecords: 0, isIncomplete: false };
+      await this.#dispatch({ admin: "getGroup", args: [this.#topic, GROUP], until });
+      return this.#handlings.check(step.handled, step.mayRepeat === true);
+    }
+    if ("given" in step) {
+      return await this.#servers.log.topic(this.#topic).appendAll(step.given as AnyRecord[]);
+    }
+    if ("stored" in step) return await this.#checkStored(step.stored);
+    if ("storedAtLeast" in step) return await this.#read(step.storedAtLeast);
+    if ("admin" in step) {
+      const method = this.#servers.admin[step.admin] as (...args: unknown[]) => Promise<unknown>;
+      const call = () => method.call(this.#servers.admin, ...step.args);
+      if (step.until === undefined) return this.#save(step, await call());
+      return await this.#repeat(async () => assertMatch(await call(), step.until));
+    }
+    if ("proxy" in step) return await this.#proxies.set(step.proxy);
+    if ("route" in step) return await this.#checkRoute(step.route);
+    if ("together" in step) return await this.#setting.party.arrive(step.together, this.#topic);
+    return await pause(step.pauseMs);
+  }
+
+  async #request(step: Request): Promise<void> {
+    const { ok, error, events, values, byKey, as, start, repeats, language, via, ...fields } = step;
+    const client = `${step["client"] ?? "main"}`;
+    const { drivers, language: own } = this.#setting;
+    let defaults: Fields = { topic: this.#topic, group: GROUP };
+    if (step.op === "connect") {
+      this.#clients.set(client, drivers.get((language as Language) ?? own) as DriverProcess);
+      defaults = { urls: await this.#urls(via), token: this.#servers.token };
+    }
+    const driver = this.#clients.get(client) as DriverProcess;
+    const all = { ...defaults, ...fields, client: `${this.#topic}/${client}` };
+    const request = Object.fromEntries(Object.entries(all).filter(([, value]) => value !== null));
+    const operation = new Operation(driver, request, this.#handlings);
+    if (step.op === "connect" && error) this.#clients.delete(client);
+    if (start === undefined) this.#save(step, await operation.finish(step));
+    else this.#started.set(start, operation);
+  }
+
+  async #urls(via: unknown): Promise<readonly unknown[]> {
+    const { urls } = this.#proxies;
+    if (via === "tls") return [await this.#servers.tlsUrl()];
+    if (via === "follower") return [urls[await this.#servers.followerOf(this.#topic)]];
+    return via === "dead-first" ? [`http://127.0.0.1:${await unusedPort()}`, ...urls] : urls;
+  }
+
+  #named(name: string): Operation {
+    return this.#started.get(name) ?? assert.fail(`No request was started as ${name}`);
+  }
+
+  #save({ as }: Outcome, value: unknown): void {
+    if (as !== undefined) this.#saved[as] = value;
+  }
+
+  async #repeat<T>(attempt: () => Promise<T>): Promise<T> {
+    for (;;) {
+      try {
+        return await attempt();
+      } catch (error) {
+        if (this.#isOver) throw error;
+        this.#obstacle = (error as Error).message;
+        await pause(POLL_MS);
+      }
+    }
+  }
+
+  /** Reads the topic once it has this many records. */
+  #read(count: number): Promise<(NewRecord & { partition: number | undefined })[]> {
+    return this.#repeat(async () => {
+      const records = [];
+      for await (const record of this.#servers.log.topic(this.#topic).read()) {
+        const key = new TextDecoder().decode(record.key);
+        records.push({ key, value: record.text(), partition: record.partition });
+      }
+      assert.ok(records.length >= count, `The topic has only ${show(valuesOf(records))}`);
+      return records;
+    });
+  }
+
+  async #checkStored(expected: readonly NewRecord[]): Promise<void> {
+    const records = await this.#read(expected.length);
+    if (records[0]?.partition === undefined) assertMatch(valuesOf(records), valuesOf(expected));
+    else assert.deepEqual(byKey(records), byKey(expected));
+  }
+
+  async #checkRoute(route: "direct" | "proxy"): Promise<void> {
+    for (let count = 0; route === "direct" || count < FORWARDED_CALLS; count += 1) {
+      const value = `which way does record ${count} go?`;
+      await this.#request({ op: "append", record: { value } });
+      if (!this.#proxies.hasSeen(value)) return assert.equal("direct", route);
+      // The client looks for the leader in the background.
+      await pause(POLL_MS / 2);
+    }
+  }
+}

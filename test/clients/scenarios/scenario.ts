@@ -1,0 +1,114 @@
+/** The form of a scenario. README.md describes the requests, and `patterns.ts` how results are compared. */
+import type { Admin, GroupSettings, TopicSettings } from "proglog/admin";
+
+export const LANGUAGES = ["typescript", "python", "asyncio", "go"] as const;
+export type Language = (typeof LANGUAGES)[number];
+
+export type Fields = Readonly<Record<string, unknown>>;
+
+export interface NewRecord extends Fields {
+  readonly value?: string;
+  readonly key?: string;
+}
+
+/**
+ * In all steps, a text such as `"$first.record.cursor"` stands for a part of what an earlier step has saved with `as`.
+ * Predefined are `$topic`, `$advertised` (the servers' own URLs), `$tls` (the files of a client) and `$inOneHourMs`.
+ */
+export interface Scenario {
+  readonly name: string;
+  /** The settings with which the runner creates `$topic`, or false if it does not. */
+  readonly topic?: TopicSettings | false;
+  /** The runner creates the group `workers` with these settings. */
+  readonly group?: GroupSettings;
+  /** More fields for the `connect` of the client `main`, which precedes the steps. */
+  readonly connect?: Fields;
+  /** A token may be left out for this topic. */
+  readonly isPublic?: true;
+  /** Runs once, with clients in all languages, instead of once for each language. */
+  readonly isMixed?: true;
+  readonly steps: readonly Step[];
+}
+
+/** Without `error`, the request must succeed. */
+export interface Outcome {
+  readonly ok?: unknown;
+  readonly error?: unknown;
+  /** All events of the request. */
+  readonly events?: unknown;
+  /** The values of the records that it has read, in order. */
+  readonly values?: readonly (string | undefined)[];
+  /** The same, but in order only within each key. */
+  readonly byKey?: readonly NewRecord[];
+  /** Saves the result, with its `events`. */
+  readonly as?: string;
+}
+
+/**
+ * A request to a driver. `client` defaults to `main`, `topic` to `$topic`, and `group` to `workers`. `connect` gets the
+ * administrator's token unless it has `token`, and takes `language` and `via`: `"dead-first"`, `"follower"` or `"tls"`.
+ */
+export interface Request extends Outcome, Fields {
+  readonly op: string;
+  /** Continues with the next step at once. Later steps refer to the request by this name. */
+  readonly start?: string;
+  /** Repeats the request until it has the expected outcome. */
+  readonly repeats?: true;
+}
+
+export type Step =
+  | Request
+  /** Waits for the end of a request. */
+  | ({ readonly finish: string } & Outcome)
+  /** Stops a read or a worker, and waits for its end. With `waits: false`, only asks it to stop. */
+  | { readonly cancel: string; readonly waits?: false }
+  /** Waits for the next event of a request. */
+  | { readonly next: string; readonly event?: unknown; readonly as?: string }
+  /** Waits for the next records of a read. */
+  | { readonly receive: string; readonly values: readonly (string | undefined)[] }
+  | { readonly receive: string; readonly byKey: readonly NewRecord[] }
+  /** Answers the call that `next` has last taken from a request. */
+  | { readonly reply: string; readonly with?: Fields }
+  /** From now on, the handlers of these workers return at once, or wait for `reply` again. */
+  | { readonly serve: readonly string[] }
+  | { readonly hold: readonly string[] }
+  /** Waits until the group is done, and checks that the workers got these records, each key in order and one at a time. */
+  | { readonly handled: readonly NewRecord[]; readonly mayRepeat?: true }
+  /** The runner appends these records. */
+  | { readonly given: readonly NewRecord[] }
+  /** Waits until the topic has as many records, and compares them in order, or by key if it is partitioned. */
+  | { readonly stored: readonly NewRecord[] }
+  | { readonly storedAtLeast: number }
+  /** The runner calls `proglog/admin`. With `until`, it does so until the result matches. */
+  | { readonly admin: keyof Admin; readonly args: readonly unknown[]; readonly until?: unknown; readonly as?: string }
+  /** Sets the mode of the proxy. Except for `drop-responses`, this also cuts all its connections. */
+  | { readonly proxy: "pass" | "drop-responses" | "refuse" }
+  /** Appends until a record bypasses the proxy, or checks that none of many does. */
+  | { readonly route: "direct" | "proxy" }
+  /** Waits for the other languages, and then does this once for all their topics. */
+  | { readonly together: Shared }
+  | { readonly pauseMs: number };
+
+/** `kill` ends the server that leads the topics, and to which the clients are connected, with SIGKILL. */
+export type Shared = "backup" | "restore" | "kill";
+
+/** Records with the values `PREFIX0`, `PREFIX1` and so on, which take turns at `keyCount` keys. */
+export function numbered(prefix: string, count: number, keyCount = 0): NewRecord[] {
+  return Array.from({ length: count }, (_, at) => ({
+    value: `${prefix}${at}`,
+    ...(keyCount > 0 && { key: `k${at % keyCount}` }),
+  }));
+}
+
+export function plain(...values: string[]): NewRecord[] {
+  return values.map((value) => ({ value }));
+}
+
+export function valuesOf(records: readonly NewRecord[]): (string | undefined)[] {
+  return records.map(({ value }) => value);
+}
+
+/** Opens the connection and the producer. It may be repeated, because a short timeout can expire on a busy machine. */
+export function warmUp(value: string): Request {
+  return { op: "append", record: { value, id: value }, repeats: true };
+}

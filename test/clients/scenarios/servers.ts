@@ -1,0 +1,135 @@
+/** The servers that all scenarios share, and the faults that they share. */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { connect, type Log } from "proglog";
+import { type Admin, createAdmin } from "proglog/admin";
+import type { ClusterNode } from "../../e2e/cluster-node.ts";
+import { ClusterProcesses, until } from "../../e2e/cluster-processes.ts";
+import { EXECUTABLE, makeFolder, removeFolder, ServerProcess } from "../../e2e/server-process.ts";
+import { runBuildStep } from "../support/test-client.ts";
+import type { Shared } from "./scenario.ts";
+
+/** Anonymous callers may use the topics whose names begin with this. */
+export const PUBLIC_PREFIX = "public-";
+
+/** Three servers that require a token, and on demand a fourth one that requires a client certificate. */
+export class Servers {
+  readonly log: Log;
+  readonly admin: Admin;
+  readonly token: string;
+  readonly addresses: readonly string[];
+  readonly #cluster: ClusterProcesses;
+  /** The server that `kill` ends. Clients list it first. */
+  readonly #first: ClusterNode;
+  #tls: Promise<ServerProcess> | undefined;
+
+  private constructor(cluster: ClusterProcesses) {
+    this.#cluster = cluster;
+    this.#first = cluster.nodes[0] as ClusterNode;
+    this.addresses = cluster.nodes.map(({ address }) => address);
+    this.token = this.#first.adminToken;
+    this.log = connect(this.urls.toReversed(), { token: this.token, direct: false });
+    this.admin = createAdmin(this.log);
+  }
+
+  static async start(): Promise<Servers> {
+    const options = { dir: makeFolder("scenarios"), hasPings: false, isClosed: true };
+    const servers = new Servers(await ClusterProcesses.start(options));
+    await servers.admin.grantAccess("anonymous", [
+      { actions: ["produce", "consume"], topic: `${PUBLIC_PREFIX}*` },
+    ]);
+    return servers;
+  }
+
+  get urls(): string[] {
+    return this.addresses.map((address) => `http://${address}`);
+  }
+
+  get tlsFiles() {
+    const file = (name: string) => join(this.#cluster.dir, "certs", name);
+    return { caFile: file("ca.pem"), certFile: file("billing.pem"), keyFile: file("billing.key") };
+  }
+
+  async tlsUrl(): Promise<string> {
+    this.#tls ??= this.#startTls();
+    return `https://${(await this.#tls).address}`;
+  }
+
+  /** @returns the index of a server that does not lead the topic */
+  async followerOf(topic: string): Promise<number> {
+    return this.#cluster.nodes.indexOf(await this.#cluster.followerOf(topic));
+  }
+
+  /** Makes the first server the leader of a topic, or of its first partition. */
+  async lead(topic: string): Promise<void> {
+    const name = (await this.admin.getTopic(topic)).partitions ? `${topic}~0` : topic;
+    const first = this.#first;
+    await until(`the first server to lead ${name}`, 60_000, async () => {
+      if ((await this.#cluster.leaderOf(name)) === first) return true;
+      // It is refused until the server has caught up.
+      await first.calls.cluster.transferLeadership({ topic: name, serverId: first.id }).catch(() => {});
+      return undefined;
+    });
+  }
+
+  async perform(action: Shared, topics: readonly string[]): Promise<void> {
+    if (action === "kill") {
+      // The cluster may have balanced its leaders since the topics were created.
+      await Promise.all(topics.map((topic) => this.lead(topic)));
+      assert.equal(await this.#first.kill(), 137);
+    } else {
+      const archive = join(this.#cluster.dir, "archive");
+      const env = { PROGLOG_SERVER: this.#first.address, PROGLOG_TOKEN: this.token };
+      await runBuildStep([EXECUTABLE, action, archive, ...topics], { env });
+    }
+  }
+
+  async close(): Promise<void> {
+    await this.log.close();
+    await Promise.all([this.#cluster.close(), this.#tls?.then((server) => server.kill())]);
+    removeFolder(this.#cluster.dir);
+  }
+
+  async #startTls(): Promise<ServerProcess> {
+    const certs = join(this.#cluster.dir, "certs");
+    await runBuildStep([EXECUTABLE, "cert", certs, "--client", "billing"]);
+    const flags = [
+      ...["--tls-cert", join(certs, "server.pem"), "--tls-key", join(certs, "server.key")],
+      ...["--tls-client-ca", this.tlsFiles.caFile],
+    ];
+    return await ServerProcess.start(join(this.#cluster.dir, "data-tls"), { flags });
+  }
+}
+
+/** Runs that share their faults. An action is performed once, when every run that has not ended waits for it. */
+export class Party {
+  readonly #servers: Servers;
+  #size: number;
+  #waiting: { action: Shared; topic: string; resolve(done: Promise<void>): void }[] = [];
+
+  constructor(servers: Servers, size: number) {
+    this.#servers = servers;
+    this.#size = size;
+  }
+
+  arrive(action: Shared, topic: string): Promise<void> {
+    return new Promise((resolve) => {
+      this.#waiting.push({ action, topic, resolve });
+      this.#performIfComplete();
+    });
+  }
+
+  leave(): void {
+    this.#size -= 1;
+    this.#performIfComplete();
+  }
+
+  #performIfComplete(): void {
+    const waiting = this.#waiting;
+    if (waiting[0] === undefined || waiting.length < this.#size) return;
+    this.#waiting = [];
+    const topics = waiting.map(({ topic }) => topic);
+    const done = this.#servers.perform(waiting[0].action, topics);
+    for (const { resolve } of waiting) resolve(done);
+  }
+}
