@@ -59,6 +59,7 @@ export const RELEASE_STEPS: readonly Step[] = testSteps(
   "e2e:upgrade-first",
   "e2e:workloads",
   "kubernetes",
+  "clients:grpc-go",
   "clients:rust",
   "bundlers",
   "setup",
@@ -72,7 +73,7 @@ export const BUILT_STEPS: readonly Step[] = [
   ...RELEASE_STEPS,
   ...testSteps("e2e:upgrade", "e2e:cluster", "clients:scenarios"),
   ...testSteps("rpc", "e2e:rest", "rest", "cli"),
-  ...testSteps("clients:browser", "clients:go", "clients:java", "clients:proxies", "clients:pages"),
+  ...testSteps("clients:browser", "clients:java", "clients:proxies", "clients:pages"),
   ...testSteps("install", "sim"),
   {
     name: "clients:kafka",

@@ -33,7 +33,7 @@ const SUITES = {
   "e2e:workloads": system("test/e2e/partitions.test.ts", "test/e2e/transfers.test.ts"),
   "e2e:rest": system("test/e2e/"),
   "clients:browser": system("test/clients/browser.test.ts"),
-  "clients:go": system("test/clients/go.test.ts"),
+  "clients:grpc-go": system("test/clients/grpc-go.test.ts"),
   "clients:java": system("test/clients/java.test.ts"),
   "clients:proxies": system("test/clients/proxies.test.ts"),
   "clients:rust": system("test/clients/rust.test.ts"),

@@ -1,11 +1,11 @@
-# Stock Go code for the messages and for both libraries. The plugins are the tools of go.mod:
+# Stock Go code for the messages and for grpc-go. The plugins are the tools of go.mod:
 # go build -o ../../../dist/clients/go/plugins/ tool
 version: v2
 clean: true
 inputs:
   - directory: ../../../proto
-    # What the programs call, those of the documentation too.
-    types: [log.v1.Log, proglog.v1.GroupService, proglog.v1.LogService, proglog.v1.TopicService]
+    # What the program calls.
+    types: [log.v1.Log, proglog.v1.LogService, proglog.v1.TopicService]
 managed:
   enabled: true
   override:
@@ -18,8 +18,3 @@ plugins:
   - local: ../../../dist/clients/go/plugins/protoc-gen-go-grpc
     out: gen
     opt: paths=source_relative
-  - local: ../../../dist/clients/go/plugins/protoc-gen-connect-go
-    out: gen
-    opt: [paths=source_relative, simple]
-    # Go takes a second to compile a service of this one.
-    types: [log.v1.Log, proglog.v1.LogService, proglog.v1.TopicService]

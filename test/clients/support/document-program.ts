@@ -1,29 +1,18 @@
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
+import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { makeFolder, removeFolder, ServerProcess } from "../../e2e/server-process.ts";
 
 const ADDRESS_THERE = "127.0.0.1:8400";
 const WAIT_MS_MAX = 60_000;
 
-/**
- * @param service that the program calls
- * @returns the first such program in the language's guide, as if its server were at `address`
- */
-export function documentProgram(
-  language: string,
-  address: string,
-  service: "LogService" | "GroupService" = "LogService",
-): string {
+/** @returns the first program in the language's guide, as if its server were at `address` */
+export function documentProgram(language: string, address: string): string {
   const guide = `docs/guides/${language === "ts" ? "other-languages" : language}.md`;
   const block = new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\`$`, "gms");
   const programs = [...readFileSync(guide, "utf8").matchAll(block)].map(([, body = ""]) => body);
-  const isWorker = service === "GroupService";
-  const program = programs.find(
-    (body) => body.includes(ADDRESS_THERE) && body.includes("GroupService") === isWorker,
-  );
-  assert.ok(program !== undefined, `no program in ${language} for ${service} in ${guide}`);
+  const program = programs.find((body) => body.includes(ADDRESS_THERE));
+  assert.ok(program !== undefined, `no program in ${language} in ${guide}`);
   return program.replaceAll(ADDRESS_THERE, address);
 }
 
@@ -39,54 +28,6 @@ export async function checkDocumentProgram(build: Build, env: Environment = {}):
   await withServer((server) => checkPrinted(server, build, env));
 }
 
-/**
- * Runs a worker of the document, which is a member of the group `billing`.
- * @throws unless it prints each record, and has settled all of them when it ends by SIGTERM
- */
-export async function checkDocumentWorker(build: Build, env: Environment = {}): Promise<void> {
-  await withServer(async (server) => {
-    const { groups, log } = server.clients();
-    await groups.createGroup({ topic: "default", group: "billing" });
-    await log.produce({ topic: "default", records: [{ value: Buffer.from("hello") }] });
-    await checkPrinted(server, build, env, async (child) => {
-      child.kill("SIGTERM");
-      assert.deepEqual(await once(child, "exit"), [0, null]);
-    });
-    const { group } = await groups.getGroup({ topic: "default", group: "billing" });
-    assert.equal(group?.status?.oldestOpenOffset, 2n);
-  });
-}
-
-/**
- * Runs a worker whose work takes three seconds after it has printed its record, with a lease of two seconds.
- * @throws if another member gets the record meanwhile
- */
-export async function checkSlowWorker(build: Build, env: Environment = {}): Promise<void> {
-  await withServer(async (server) => {
-    const { groups, log } = server.clients();
-    const names = { topic: "default", group: "billing" };
-    await groups.createGroup({ ...names, settings: { lease: { seconds: 2n } } });
-    await log.produce({ topic: "default", records: [{ value: Buffer.from("hello") }] });
-    const [command = "", ...args] = await build(server.address);
-    const child = spawn(command, args, {
-      stdio: ["ignore", "pipe", "inherit"],
-      env: { ...process.env, ...env },
-      timeout: WAIT_MS_MAX,
-      killSignal: "SIGKILL",
-    });
-    try {
-      const exited = once(child, "exit");
-      await Promise.race([once(child.stdout, "data"), exited]);
-      child.kill("SIGTERM");
-      const other = await groups.receive({ ...names, member: "other", wait: { seconds: 3n } });
-      assert.deepEqual([other.records, await exited], [[], [0, null]]);
-      assert.equal((await groups.getGroup(names)).group?.status?.oldestOpenOffset, 1n);
-    } finally {
-      child.kill("SIGKILL");
-    }
-  });
-}
-
 async function withServer(check: (server: ServerProcess) => Promise<void>): Promise<void> {
   const dir = makeFolder("document");
   const server = await ServerProcess.start(dir);
@@ -98,12 +39,10 @@ async function withServer(check: (server: ServerProcess) => Promise<void>): Prom
   }
 }
 
-/** @param then what is done with the program when it has printed both records */
 async function checkPrinted(
   server: ServerProcess,
   build: Build,
   env: Environment,
-  then = async (_: ChildProcess) => {},
 ): Promise<void> {
   const [command = "", ...args] = await build(server.address);
   const child = spawn(command, args, {
@@ -124,7 +63,7 @@ async function checkPrinted(
         const records = [{ value: Buffer.from("from elsewhere") }];
         await server.clients().log.produce({ topic: "default", records });
       }
-      if (output === "0 hello\n1 from elsewhere\n") return await then(child);
+      if (output === "0 hello\n1 from elsewhere\n") return;
     }
     assert.fail(`it printed: ${output}${errors}`);
   } finally {
