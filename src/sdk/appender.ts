@@ -63,9 +63,8 @@ export class Appender {
     const parts = partsOf(record, schema !== undefined);
     const bytes = encodeParts(parts);
     checkOptions(options);
-    if (ifNextOffset !== undefined && !(Number.isSafeInteger(ifNextOffset) && ifNextOffset >= 0)) {
-      throw new TypeError(`Cannot use ${ifNextOffset} as ifNextOffset: expected an offset`);
-    }
+    checkCount(ifNextOffset, "ifNextOffset: expected an offset");
+    checkCount(partition, "partition: expected an integer of 0 or more");
     if (signal?.aborted) throw canceled(signal, false);
     const memoryBytes = bytes.length + APPEND_OVERHEAD_BYTES + (signal ? SIGNAL_OVERHEAD_BYTES : 0);
     const { waitingBytes } = this.#memory;
@@ -202,4 +201,10 @@ export class Appender {
     this.#recordsMax = Math.ceil(records.length / 2);
     return [];
   }
+}
+
+/** Like `toCount`, whose module would make the bundle for browsers larger. */
+function checkCount(value: number | undefined, what: string): void {
+  if (value === undefined || (Number.isSafeInteger(value) && value >= 0)) return;
+  throw new TypeError(`Cannot use ${value} as ${what}`);
 }

@@ -16,7 +16,6 @@ import { layoutOf, type PartitionLayout } from "../client-core/partition-layout.
 import * as extras from "./append-extras.ts";
 import { Appender, WAITING_BYTES_MAX } from "./appender.ts";
 import type { BatchSender } from "./batch-sender.ts";
-import { toCount } from "./input.ts";
 import { type LogError, withMore } from "./log-error.ts";
 import {
   inPartition,
@@ -180,7 +179,7 @@ export class PartitionedAppends implements Partitions {
       if (one.nextOffset === undefined || partitionCount === 1) return placed?.partition;
       throw partitionRequired(name, layout, "append with ifNextOffset");
     }
-    const partition = toCount(one.partition, "partition");
+    const { partition } = one;
     if (partition >= partitionCount) throw noSuchPartition(name, partition, partitionCount);
     // The server would refuse the whole batch, with the records of other callers.
     if (isByKey && placed?.selector instanceof Uint8Array && placed.partition !== partition) {
