@@ -17,8 +17,14 @@ const SOURCE_DIR = "src/gen";
 
 /** In this order, since the others import from the first. */
 const GENERATORS = new Map<string, (isCheck: boolean) => void | Promise<void>>([
-  [SOURCE_DIR, (isCheck) => (isCheck ? check(SOURCE_DIR, generateSources) : generateSources(SOURCE_DIR))],
-  [CLIENT_DIR, (isCheck) => (isCheck ? check(CLIENT_DIR, generateClient) : generateClient(CLIENT_DIR))],
+  [
+    SOURCE_DIR,
+    (isCheck) => (isCheck ? check(SOURCE_DIR, generateSources) : generateSources(SOURCE_DIR)),
+  ],
+  [
+    CLIENT_DIR,
+    (isCheck) => (isCheck ? check(CLIENT_DIR, generateClient) : generateClient(CLIENT_DIR)),
+  ],
   ["reasons", generateReasons],
 ]);
 

@@ -18,12 +18,24 @@ const RULES: readonly (readonly [name: string, text: string, reasons: Iterable<u
     "the same call may succeed later",
     ENTRIES.filter(([, { retry }]) => retry !== "no").map(([reason]) => reason),
   ],
-  ["LEAVES_OUTCOME_OPEN", 'a write may have happened, if the metadata has no "outcome"', OPEN_REASONS],
+  [
+    "LEAVES_OUTCOME_OPEN",
+    'a write may have happened, if the metadata has no "outcome"',
+    OPEN_REASONS,
+  ],
   ["TRIES_NEXT_SERVER", "another server may accept the same call", ELSEWHERE],
   ["ENDS_DIRECT_CALLS", "a direct call is repeated at once on the usual route", OF_THE_SERVER],
   ["ENDS_DIRECT_CALLS_LATE", "direct calls end, but this call has used up its time", LATE],
-  ["IS_FAILED_CONDITION", "a condition failed, which proves that no attempt was appended", REFUSALS],
-  ["IS_PRODUCER_OUT_OF_STEP", "the topic does not know the producer's epoch and sequence", OUT_OF_STEP],
+  [
+    "IS_FAILED_CONDITION",
+    "a condition failed, which proves that no attempt was appended",
+    REFUSALS,
+  ],
+  [
+    "IS_PRODUCER_OUT_OF_STEP",
+    "the topic does not know the producer's epoch and sequence",
+    OUT_OF_STEP,
+  ],
   ["NEEDS_SMALLER_BATCH", "a smaller batch may be accepted", TOO_MUCH],
   ["OUTDATES_LAYOUT", "the topic is not the one whose partitions the client knows", REPLACED],
 ];

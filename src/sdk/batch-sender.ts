@@ -23,7 +23,11 @@ import type { Partitions } from "./waiting.ts";
 export const REFUSALS: readonly unknown[] = ["OFFSET_MISMATCH", "KEY_CHANGED", "CONDITION_EXPIRED"];
 
 /** The topic does not have the producer's epoch and sequence: it has forgotten them, or another topic has its name. */
-export const OUT_OF_STEP: readonly unknown[] = ["PRODUCER_UNKNOWN", "SEQUENCE_GAP", "SEQUENCE_TOO_OLD"];
+export const OUT_OF_STEP: readonly unknown[] = [
+  "PRODUCER_UNKNOWN",
+  "SEQUENCE_GAP",
+  "SEQUENCE_TOO_OLD",
+];
 
 /** What must be so when a batch is appended. @property topicId 0, or absent: any topic of that name */
 interface Conditions extends AppendConditions {

@@ -32,7 +32,11 @@ import type { Partitions, Waiting } from "./waiting.ts";
 const UNPARTITIONED = { topicId: 0, partitionCount: 1, isByKey: true };
 
 /** The topic is not the one whose layout was used. */
-export const REPLACED: readonly unknown[] = ["TOPIC_REPLACED", "TOPIC_NOT_FOUND", "PARTITION_REQUIRED"];
+export const REPLACED: readonly unknown[] = [
+  "TOPIC_REPLACED",
+  "TOPIC_NOT_FOUND",
+  "PARTITION_REQUIRED",
+];
 /** The wait for a server that still reports the layout that another one has refused. */
 const OUTDATED_MS = 100;
 

@@ -67,6 +67,10 @@ test("the client libraries", { concurrency: true }, async (t) => {
   );
   await runTogether(scenarios.filter(killsLeader));
   for (const [language, { errors }] of drivers) {
-    assert.doesNotMatch(errors, /DATA RACE|Traceback/, `The driver for ${language} reported a fault`);
+    assert.doesNotMatch(
+      errors,
+      /DATA RACE|Traceback/,
+      `The driver for ${language} reported a fault`,
+    );
   }
 });

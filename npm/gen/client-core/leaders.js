@@ -41,12 +41,12 @@ const QUIET_MS = {
     "GroupService/Receive": 5_000,
 };
 /** Reasons that concern the server that was called, or the route to it. A proxy may add credentials, for example. */
-const OF_THE_SERVER = new Set([
+export const OF_THE_SERVER = new Set([
     ...["STARTING", "DRAINING", "NOT_LEADER", "DISK_FAILED", "WRONG_SERVER"],
     ...["CREDENTIALS_MISSING", "CREDENTIALS_INVALID", "ACCESS_DENIED"],
 ]);
 /** The same, but the call has used up its time. */
-const LATE = new Set(["NO_QUORUM", "DEADLINE_EXCEEDED"]);
+export const LATE = new Set(["NO_QUORUM", "DEADLINE_EXCEEDED"]);
 /** `ID@HOST:PORT`. The pattern admits nothing that could add a user, a path or a query to a URL. */
 const HINT = /^([\w.-]{1,64})@((?:[\w.-]{1,253}|\[[\da-f:.]{2,45}\]):\d{1,5})$/i;
 /** Whether only a leader serves a method, such as `LogService/Produce`. Other calls always take the usual route. */

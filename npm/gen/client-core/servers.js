@@ -1,13 +1,13 @@
 // Generated from src/client-core/servers.ts by "npm run generate". Do not edit.
 /** Reasons for which a write may have been made when the error has no `outcome`. */
-const OPEN_REASONS = ["INTERNAL", "CANCELED", "DEADLINE_EXCEEDED"];
+export const OPEN_REASONS = ["INTERNAL", "CANCELED", "DEADLINE_EXCEEDED"];
 /** Whether a write that a server refused may have been made all the same. */
 export function isOutcomeOpen(reason, metadata) {
     const outcome = metadata["outcome"];
     return outcome === undefined ? OPEN_REASONS.includes(reason) : outcome === "unknown";
 }
 /** Reasons for which another server may take the same call. */
-const ELSEWHERE = new Set([
+export const ELSEWHERE = new Set([
     "STARTING",
     "DRAINING",
     "NOT_LEADER",

@@ -189,7 +189,7 @@ export function decodeGroup(json) {
         ownSettings: decodeFields(GROUP_FIELDS, settings),
         ...decodeProgress(status),
         isIncomplete: rest["incomplete"] === true,
-        ...(partitions && { partitions, position: undefined, oldestOpenOffset: undefined }),
+        ...(partitions?.[0] && { partitions, position: undefined, oldestOpenOffset: undefined }),
     };
 }
 function decodeProgress(status) {

@@ -20,7 +20,7 @@ const SIGNAL_OVERHEAD_BYTES = 800;
  */
 const DEADLINE_SPREAD = 0.1;
 /** Reasons for which a smaller batch may be appended. */
-const TOO_MUCH = ["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"];
+export const TOO_MUCH = ["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"];
 /** Appends to one topic: what comes while a batch is under way makes up the next one. */
 export class Appender {
     waiting = [];
@@ -42,9 +42,8 @@ export class Appender {
         const parts = partsOf(record, schema !== undefined);
         const bytes = encodeParts(parts);
         checkOptions(options);
-        if (ifNextOffset !== undefined && !(Number.isSafeInteger(ifNextOffset) && ifNextOffset >= 0)) {
-            throw new TypeError(`Cannot use ${ifNextOffset} as ifNextOffset: expected an offset`);
-        }
+        checkCount(ifNextOffset, "ifNextOffset: expected an offset");
+        checkCount(partition, "partition: expected an integer of 0 or more");
         if (signal?.aborted)
             throw canceled(signal, false);
         const memoryBytes = bytes.length + APPEND_OVERHEAD_BYTES + (signal ? SIGNAL_OVERHEAD_BYTES : 0);
@@ -190,4 +189,10 @@ export class Appender {
         this.#recordsMax = Math.ceil(records.length / 2);
         return [];
     }
+}
+/** Like `toCount`, whose module would make the bundle for browsers larger. */
+function checkCount(value, what) {
+    if (value === undefined || (Number.isSafeInteger(value) && value >= 0))
+        return;
+    throw new TypeError(`Cannot use ${value} as ${what}`);
 }

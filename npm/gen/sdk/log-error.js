@@ -28,8 +28,8 @@ export function canceled({ reason }, mayBeDone) {
         cause: reason,
     });
 }
-/** Codes of calls that may succeed later, beside those for which the server says so. */
-const PASSING_CODES = ["unavailable", "deadline_exceeded", "canceled"];
+/** Codes of calls that may succeed later, beside those for which the server says so. @internal */
+export const PASSING_CODES = ["unavailable", "deadline_exceeded", "canceled"];
 /** An error as Connect has it in JSON. @returns undefined when it is none: then another program has answered @internal */
 export function decodeError(json) {
     const { code, message, details } = (json ?? {});

@@ -16,7 +16,6 @@ import { pause } from "../base/pause.js";
 import { layoutOf } from "../client-core/partition-layout.js";
 import * as extras from "./append-extras.js";
 import { Appender, WAITING_BYTES_MAX } from "./appender.js";
-import { toCount } from "./input.js";
 import { withMore } from "./log-error.js";
 import { inPartition, noSuchPartition, partitionRequired, wrongPartition, } from "./partition-errors.js";
 import { CallLimits, isGivenUp, PartitionSender } from "./partition-sender.js";
@@ -25,7 +24,7 @@ import { withRetries } from "./retry.js";
 /** That of a topic with one partition. */
 const UNPARTITIONED = { topicId: 0, partitionCount: 1, isByKey: true };
 /** The topic is not the one whose layout was used. */
-const REPLACED = ["TOPIC_REPLACED", "TOPIC_NOT_FOUND", "PARTITION_REQUIRED"];
+export const REPLACED = ["TOPIC_REPLACED", "TOPIC_NOT_FOUND", "PARTITION_REQUIRED"];
 /** The wait for a server that still reports the layout that another one has refused. */
 const OUTDATED_MS = 100;
 /** @param sender that of the topic's own name @param required its refusal, which has the layout */
@@ -167,7 +166,7 @@ export class PartitionedAppends {
                 return placed?.partition;
             throw partitionRequired(name, layout, "append with ifNextOffset");
         }
-        const partition = toCount(one.partition, "partition");
+        const { partition } = one;
         if (partition >= partitionCount)
             throw noSuchPartition(name, partition, partitionCount);
         // The server would refuse the whole batch, with the records of other callers.

@@ -50,5 +50,10 @@ export function substitute<T>(value: T, saved: Fields): T {
 }
 
 export function show(value: unknown): string {
-  return inspect(value, { depth: 5, breakLength: Infinity, maxArrayLength: 12, maxStringLength: 300 });
+  return inspect(value, {
+    depth: 5,
+    breakLength: Infinity,
+    maxArrayLength: 12,
+    maxStringLength: 300,
+  });
 }

@@ -54,7 +54,11 @@ export class Proxies {
   }
 
   #relay(client: Socket, address: string): void {
-    const server = connect({ host: "127.0.0.1", port: Number(address.split(":")[1]), noDelay: true });
+    const server = connect({
+      host: "127.0.0.1",
+      port: Number(address.split(":")[1]),
+      noDelay: true,
+    });
     for (const [socket, other] of [
       [client, server],
       [server, client],

@@ -137,7 +137,9 @@ class Run {
       return this.#handlings.check(step.handled, step.mayRepeat === true);
     }
     if ("given" in step) {
-      return await this.#servers.log.topic(this.#topic).appendAll(step.given as AnyRecord[]);
+      return await this.#servers.log
+        .topic(this.#topic)
+        .appendAll(step.given as readonly AnyRecord[]);
     }
     if ("stored" in step) return await this.#checkStored(step.stored);
     if ("storedAtLeast" in step) return await this.#read(step.storedAtLeast);

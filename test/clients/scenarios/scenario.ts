@@ -80,7 +80,12 @@ export type Step =
   | { readonly stored: readonly NewRecord[] }
   | { readonly storedAtLeast: number }
   /** The runner calls `proglog/admin`. With `until`, it does so until the result matches. */
-  | { readonly admin: keyof Admin; readonly args: readonly unknown[]; readonly until?: unknown; readonly as?: string }
+  | {
+      readonly admin: keyof Admin;
+      readonly args: readonly unknown[];
+      readonly until?: unknown;
+      readonly as?: string;
+    }
   /** Sets the mode of the proxy. Except for `drop-responses`, this also cuts all its connections. */
   | { readonly proxy: "pass" | "drop-responses" | "refuse" }
   /** Appends until a record bypasses the proxy, or checks that none of many does. */

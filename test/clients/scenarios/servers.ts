@@ -1,5 +1,7 @@
 /** The servers that all scenarios share, and the faults that they share. */
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { connect, type Log } from "proglog";
 import { type Admin, createAdmin } from "proglog/admin";
@@ -33,11 +35,19 @@ export class Servers {
   }
 
   static async start(): Promise<Servers> {
-    const options = { dir: makeFolder("scenarios"), hasPings: false, isClosed: true };
-    const servers = new Servers(await ClusterProcesses.start(options));
-    await servers.admin.grantAccess("anonymous", [
-      { actions: ["produce", "consume"], topic: `${PUBLIC_PREFIX}*` },
-    ]);
+    const dir = makeFolder("scenarios");
+    const secret = join(dir, "cluster-secret");
+    writeFileSync(secret, randomBytes(32).toString("hex"), { mode: 0o600 });
+    const flags = ["--cluster-secret-file", secret];
+    const servers = new Servers(
+      await ClusterProcesses.start({ dir, flags, hasPings: false, isClosed: true }),
+    );
+    try {
+      await servers.#requireTokens();
+    } catch (error) {
+      await servers.close();
+      throw error;
+    }
     return servers;
   }
 
@@ -67,7 +77,9 @@ export class Servers {
     await until(`the first server to lead ${name}`, 60_000, async () => {
       if ((await this.#cluster.leaderOf(name)) === first) return true;
       // It is refused until the server has caught up.
-      await first.calls.cluster.transferLeadership({ topic: name, serverId: first.id }).catch(() => {});
+      await first.calls.cluster
+        .transferLeadership({ topic: name, serverId: first.id })
+        .catch(() => {});
       return undefined;
     });
   }
@@ -88,6 +100,28 @@ export class Servers {
     await this.log.close();
     await Promise.all([this.#cluster.close(), this.#tls?.then((server) => server.kill())]);
     removeFolder(this.#cluster.dir);
+  }
+
+  /** The first grant turns on access control. Only then do the servers tell each other their administrator tokens. */
+  async #requireTokens(): Promise<void> {
+    await this.admin.grantAccess("anonymous", [
+      { actions: ["produce", "consume"], topic: `${PUBLIC_PREFIX}*` },
+    ]);
+    for (const url of this.urls) {
+      const statusWith = async (headers: Record<string, string>) => {
+        const response = await fetch(`${url}/proglog.v1.TopicService/GetTopic`, {
+          method: "POST",
+          headers: { "content-type": "application/json", ...headers },
+          body: JSON.stringify({ topic: "default" }),
+        });
+        await response.arrayBuffer();
+        return response.status;
+      };
+      await until(`${url} to require and accept the token`, 60_000, async () => {
+        if ((await statusWith({})) === 200) return undefined;
+        return (await statusWith({ authorization: `Bearer ${this.token}` })) === 200 || undefined;
+      });
+    }
   }
 
   async #startTls(): Promise<ServerProcess> {

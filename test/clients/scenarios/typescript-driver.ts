@@ -158,7 +158,11 @@ async function administer(log: Log, request: Json): Promise<unknown> {
   const admin = createAdmin(log);
   if (op === "getTopic") {
     const { settings, partitions } = await admin.getTopic(topic);
-    return { ...settings, retentionAgeMs: settings.retentionAge, partitions: partitions?.length ?? 1 };
+    return {
+      ...settings,
+      retentionAgeMs: settings.retentionAge,
+      partitions: partitions?.length ?? 1,
+    };
   }
   if (op === "getGroup") {
     const { settings, lag, deadLetters } = await admin.getGroup(topic, group);
@@ -172,7 +176,8 @@ async function administer(log: Log, request: Json): Promise<unknown> {
 for await (const line of createInterface({ input: process.stdin })) {
   const request = JSON.parse(line);
   const { id } = request;
-  const write = (message: object) => process.stdout.write(`${JSON.stringify({ id, ...message })}\n`);
+  const write = (message: object) =>
+    process.stdout.write(`${JSON.stringify({ id, ...message })}\n`);
   const canceled = new AbortController();
   cancels.set(id, canceled);
   void settle(perform(request, (event) => write({ event }), canceled.signal)).then((result) => {

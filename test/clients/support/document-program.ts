@@ -39,11 +39,7 @@ async function withServer(check: (server: ServerProcess) => Promise<void>): Prom
   }
 }
 
-async function checkPrinted(
-  server: ServerProcess,
-  build: Build,
-  env: Environment,
-): Promise<void> {
+async function checkPrinted(server: ServerProcess, build: Build, env: Environment): Promise<void> {
   const [command = "", ...args] = await build(server.address);
   const child = spawn(command, args, {
     stdio: ["ignore", "pipe", "pipe"],

@@ -9,18 +9,45 @@ export const APPENDS: readonly Scenario[] = [
   {
     name: "a record keeps its key, value and headers",
     steps: [
-      { op: "append", record: { key: "ключ", value: "größe ✓", headers: [["from", "shop"], ["empty", ""]] }, ok: { offset: 0, isDuplicate: false } },
+      {
+        op: "append",
+        record: {
+          key: "ключ",
+          value: "größe ✓",
+          headers: [
+            ["from", "shop"],
+            ["empty", ""],
+          ],
+        },
+        ok: { offset: 0, isDuplicate: false },
+      },
       { op: "append", record: { value: "" }, ok: { offset: 1 } },
-      { op: "read", events: [
-        { record: { offset: 0, key: "ключ", value: "größe ✓", headers: { from: "shop", empty: "" }, id: null, notBeforeMs: null } },
-        { record: { offset: 1, key: "", value: "", isDeletion: false } },
-      ] },
+      {
+        op: "read",
+        events: [
+          {
+            record: {
+              offset: 0,
+              key: "ключ",
+              value: "größe ✓",
+              headers: { from: "shop", empty: "" },
+              id: null,
+              notBeforeMs: null,
+            },
+          },
+          { record: { offset: 1, key: "", value: "", isDeletion: false } },
+        ],
+      },
     ],
   },
   {
     name: "appends that are not awaited keep their order, and a closed client refuses more",
     steps: [
-      { op: "appendEach", records: MANY, ok: { results: MANY.map((_, offset) => ({ ok: { offset } })) } },
+      {
+        op: "appendEach",
+        records: MANY,
+        ok: { results: MANY.map((_, offset) => ({ ok: { offset } })) },
+      },
       { stored: MANY },
       { op: "close" },
       { op: "append", record: { value: "too late" }, error: { mayBeDone: false } },
@@ -35,7 +62,10 @@ export const APPENDS: readonly Scenario[] = [
       { op: "appendEach", records: MANY, start: "each" },
       { storedAtLeast: 2 },
       { proxy: "pass" },
-      { finish: "each", ok: { results: MANY.map((_, at) => ({ ok: { offset: at + 1, isDuplicate: false } })) } },
+      {
+        finish: "each",
+        ok: { results: MANY.map((_, at) => ({ ok: { offset: at + 1, isDuplicate: false } })) },
+      },
       { proxy: "drop-responses" },
       { op: "appendAll", records: BULK, start: "bulk" },
       { storedAtLeast: MANY.length + 2 },
@@ -50,7 +80,11 @@ export const APPENDS: readonly Scenario[] = [
     steps: [
       warmUp("first"),
       { proxy: "drop-responses" },
-      { op: "append", record: { value: "unknown" }, error: { kind: "log", mayBeDone: true, isRetryable: true } },
+      {
+        op: "append",
+        record: { value: "unknown" },
+        error: { kind: "log", mayBeDone: true, isRetryable: true },
+      },
       { proxy: "pass" },
       warmUp("next"),
       { stored: plain("first", "unknown", "next") },
@@ -63,8 +97,11 @@ export const APPENDS: readonly Scenario[] = [
       { proxy: "refuse" },
       { op: "append", record: { value: "unsent" }, error: { ...UNREACHED, isRetryable: true } },
       {
-        op: "appendAll", records: Array(1_000).fill({ value: "large", size: HALF_MIB }), reportsTaken: true,
-        error: { ...UNREACHED, appendedCount: 0 }, events: { atMost: 200 },
+        op: "appendAll",
+        records: Array(1_000).fill({ value: "large", size: HALF_MIB }),
+        reportsTaken: true,
+        error: { ...UNREACHED, appendedCount: 0 },
+        events: { atMost: 200 },
       },
       { proxy: "pass" },
       warmUp("first"),
@@ -76,14 +113,28 @@ export const APPENDS: readonly Scenario[] = [
     topic: { maxRecordBytes: 2_048 },
     steps: [
       {
-        op: "appendEach", records: [{ value: "a" }, { value: "large", size: 4_096 }, { value: "b" }],
-        ok: { results: [
-          { ok: { offset: 0 } },
-          { error: { code: "invalid_argument", reason: "RECORD_TOO_LARGE", mayBeDone: false, isRetryable: false } },
-          { ok: { offset: 1 } },
-        ] },
+        op: "appendEach",
+        records: [{ value: "a" }, { value: "large", size: 4_096 }, { value: "b" }],
+        ok: {
+          results: [
+            { ok: { offset: 0 } },
+            {
+              error: {
+                code: "invalid_argument",
+                reason: "RECORD_TOO_LARGE",
+                mayBeDone: false,
+                isRetryable: false,
+              },
+            },
+            { ok: { offset: 1 } },
+          ],
+        },
       },
-      { op: "appendAll", records: [{ value: "large", size: 4_096 }, { value: "c" }], error: { reason: "RECORD_TOO_LARGE", appendedCount: 0 } },
+      {
+        op: "appendAll",
+        records: [{ value: "large", size: 4_096 }, { value: "c" }],
+        error: { reason: "RECORD_TOO_LARGE", appendedCount: 0 },
+      },
       { op: "append", record: { value: "d" } },
       { stored: plain("a", "b", "d") },
     ],
@@ -93,7 +144,12 @@ export const APPENDS: readonly Scenario[] = [
     connect: { direct: false },
     steps: [
       { op: "append", record: { value: "a" }, ifNextOffset: 0, ok: { offset: 0 } },
-      { op: "append", record: { value: "late" }, ifNextOffset: 0, error: { code: "failed_precondition", reason: "OFFSET_MISMATCH", mayBeDone: false } },
+      {
+        op: "append",
+        record: { value: "late" },
+        ifNextOffset: 0,
+        error: { code: "failed_precondition", reason: "OFFSET_MISMATCH", mayBeDone: false },
+      },
       { proxy: "drop-responses" },
       { op: "append", record: { value: "b" }, ifNextOffset: 1, start: "lost" },
       { storedAtLeast: 2 },
@@ -111,13 +167,25 @@ export const APPENDS: readonly Scenario[] = [
       { next: "one", event: { records: [{ value: "100" }, null] } },
       { next: "other", event: { records: [{ value: "100" }] } },
       { given: [{ key: "carl", value: "5" }] },
-      { reply: "one", with: { records: [{ key: "anna", value: "70" }, { key: "ben", value: "30" }] } },
+      {
+        reply: "one",
+        with: {
+          records: [
+            { key: "anna", value: "70" },
+            { key: "ben", value: "30" },
+          ],
+        },
+      },
       { finish: "one", ok: { count: 2 } },
       { reply: "other", with: { records: [{ key: "anna", value: "101" }] } },
       { next: "other", event: { records: [{ value: "70" }] } },
       { reply: "other", with: { records: [{ key: "anna", value: "71" }] } },
       { finish: "other", ok: { count: 1 } },
-      { op: "latest", keys: ["ben", "dora", "anna"], ok: { records: [{ value: "30" }, null, { value: "71", offset: 4 }] } },
+      {
+        op: "latest",
+        keys: ["ben", "dora", "anna"],
+        ok: { records: [{ value: "30" }, null, { value: "71", offset: 4 }] },
+      },
     ],
   },
   {
@@ -148,14 +216,24 @@ export const APPENDS: readonly Scenario[] = [
     steps: [
       { op: "append", record: { value: "a", id: "one" } },
       {
-        op: "appendEach", records: [{ value: "b", id: "two" }, { value: "again", id: "one" }, { value: "c" }],
-        ok: { results: [
-          { ok: { offset: 1, isDuplicate: false } },
-          { ok: { offset: 0, isDuplicate: true } },
-          { ok: { offset: 2, isDuplicate: false } },
-        ] },
+        op: "appendEach",
+        records: [{ value: "b", id: "two" }, { value: "again", id: "one" }, { value: "c" }],
+        ok: {
+          results: [
+            { ok: { offset: 1, isDuplicate: false } },
+            { ok: { offset: 0, isDuplicate: true } },
+            { ok: { offset: 2, isDuplicate: false } },
+          ],
+        },
       },
-      { op: "appendAll", records: [{ value: "again", id: "two" }, { value: "d", id: "three" }], ok: { count: 1, duplicateCount: 1 } },
+      {
+        op: "appendAll",
+        records: [
+          { value: "again", id: "two" },
+          { value: "d", id: "three" },
+        ],
+        ok: { count: 1, duplicateCount: 1 },
+      },
       { op: "read", events: ["one", "two", null, "three"].map((id) => ({ record: { id } })) },
     ],
   },
@@ -163,8 +241,20 @@ export const APPENDS: readonly Scenario[] = [
     name: "a tombstone is appended and read",
     topic: { compaction: true, compactionMinLag: "1h" },
     steps: [
-      { op: "appendAll", records: [{ key: "a", value: "1" }, { key: "a", isDeletion: true }] },
-      { op: "read", events: [{ record: { isDeletion: false } }, { record: { key: "a", value: "", isDeletion: true } }] },
+      {
+        op: "appendAll",
+        records: [
+          { key: "a", value: "1" },
+          { key: "a", isDeletion: true },
+        ],
+      },
+      {
+        op: "read",
+        events: [
+          { record: { isDeletion: false } },
+          { record: { key: "a", value: "", isDeletion: true } },
+        ],
+      },
     ],
   },
   {

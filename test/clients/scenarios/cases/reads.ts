@@ -28,7 +28,15 @@ export const READS: readonly Scenario[] = [
       { op: "read", key: "k1", values: ["r1", "r3", "r5"] },
       { op: "read", key: "k0", from: { last: 2 }, values: ["r2", "r4"] },
       { op: "read", key: "absent", values: [] },
-      { op: "read", from: { offset: 7 }, error: { code: "out_of_range", reason: "OFFSET_OUT_OF_RANGE", metadata: { nextOffset: "6" } } },
+      {
+        op: "read",
+        from: { offset: 7 },
+        error: {
+          code: "out_of_range",
+          reason: "OFFSET_OUT_OF_RANGE",
+          metadata: { nextOffset: "6" },
+        },
+      },
     ],
   },
   {
@@ -37,9 +45,18 @@ export const READS: readonly Scenario[] = [
       { given: SIX },
       { op: "connect", client: "peer", language: "typescript" },
       { op: "read", client: "peer", limit: 3, as: "peer" },
-      { op: "read", limit: 3, events: [{}, {}, { record: { cursor: "$peer.events.2.record.cursor" } }] },
+      {
+        op: "read",
+        limit: 3,
+        events: [{}, {}, { record: { cursor: "$peer.events.2.record.cursor" } }],
+      },
       { op: "read", from: { cursor: "$peer.events.2.record.cursor" }, values: ["r3", "r4", "r5"] },
-      { op: "read", key: "k1", from: { cursor: "$peer.events.1.record.cursor" }, values: ["r3", "r5"] },
+      {
+        op: "read",
+        key: "k1",
+        from: { cursor: "$peer.events.1.record.cursor" },
+        values: ["r3", "r5"],
+      },
     ],
   },
   {
@@ -74,7 +91,12 @@ export const READS: readonly Scenario[] = [
       { proxy: "pass" },
       { finish: "tail", error: GONE, values: ["old"] },
       { op: "read", values: ["new", "newer"], repeats: true },
-      { op: "read", from: { cursor: "$old.record.cursor" }, error: { code: "not_found", reason: "TOPIC_REPLACED" }, values: [] },
+      {
+        op: "read",
+        from: { cursor: "$old.record.cursor" },
+        error: { code: "not_found", reason: "TOPIC_REPLACED" },
+        values: [],
+      },
     ],
   },
 ];

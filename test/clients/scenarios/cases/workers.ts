@@ -1,7 +1,10 @@
 import { numbered, plain, type Scenario } from "../scenario.ts";
 
 const JOBS = numbered("job", 200, 9);
-const PAIR = [{ key: "a", value: "a1" }, { key: "a", value: "a2" }];
+const PAIR = [
+  { key: "a", value: "a1" },
+  { key: "a", value: "a2" },
+];
 
 export const WORKERS: readonly Scenario[] = [
   {
@@ -41,7 +44,11 @@ export const WORKERS: readonly Scenario[] = [
       { next: "worker", event: { record: { value: "a1" } } },
       { proxy: "drop-responses" },
       { serve: ["worker"] },
-      { admin: "getGroup", args: ["$topic", "workers"], until: { oldestOpenOffset: { oneOf: [1, 2] } } },
+      {
+        admin: "getGroup",
+        args: ["$topic", "workers"],
+        until: { oldestOpenOffset: { oneOf: [1, 2] } },
+      },
       { proxy: "pass" },
       { handled: PAIR },
     ],
@@ -56,7 +63,11 @@ export const WORKERS: readonly Scenario[] = [
       { reply: "worker", with: { fail: "card declined" } },
       { next: "worker", event: { record: { value: "a1" }, attempt: 2 } },
       { reply: "worker", with: { fail: "card declined" } },
-      { admin: "listDeadLetters", args: ["$topic", "workers"], until: [{ offset: 0, attempts: 2, reason: { contains: "card declined" } }] },
+      {
+        admin: "listDeadLetters",
+        args: ["$topic", "workers"],
+        until: [{ offset: 0, attempts: 2, reason: { contains: "card declined" } }],
+      },
       { op: "getGroup", ok: { deadLetters: 1 } },
       { given: [{ key: "b", value: "b1" }] },
       { next: "worker", event: { record: { value: "b1" } } },
@@ -92,7 +103,11 @@ export const WORKERS: readonly Scenario[] = [
       { cancel: "first", waits: false },
       { reply: "first", with: { blockMs: 300 } },
       { cancel: "first" },
-      { admin: "getGroup", args: ["$topic", "workers"], until: { inFlightRecords: 0, oldestOpenOffset: 2 } },
+      {
+        admin: "getGroup",
+        args: ["$topic", "workers"],
+        until: { inFlightRecords: 0, oldestOpenOffset: 2 },
+      },
       { op: "work", start: "second" },
       { next: "second", event: { record: { value: "job2" }, attempt: 1 } },
       { serve: ["second"] },
@@ -106,8 +121,18 @@ export const WORKERS: readonly Scenario[] = [
     group: {},
     steps: [
       { op: "append", record: { value: "in an hour", notBeforeMs: "$inOneHourMs" } },
-      { op: "appendAll", records: [{ value: "in a day", delayMs: 86_400_000 }, { value: "soon", delayMs: 300 }] },
-      { op: "read", limit: 1, events: [{ record: { value: "in an hour", notBeforeMs: "$inOneHourMs" } }] },
+      {
+        op: "appendAll",
+        records: [
+          { value: "in a day", delayMs: 86_400_000 },
+          { value: "soon", delayMs: 300 },
+        ],
+      },
+      {
+        op: "read",
+        limit: 1,
+        events: [{ record: { value: "in an hour", notBeforeMs: "$inOneHourMs" } }],
+      },
       { op: "work", start: "worker" },
       { next: "worker", event: { record: { value: "soon", originalOffset: 2 } } },
       { reply: "worker" },
