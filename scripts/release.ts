@@ -1,5 +1,5 @@
 /**
- * Makes a release in `dist/release/`: an archive for each platform, Debian packages, the npm package,
+ * Makes a release in `dist/release/`: an archive for each platform, Debian packages, the npm package, the Python wheel,
  * `install.sh`, the container file, the SBOM, the changes, and `SHA256SUMS` of them all. The runtimes are
  * those that npm publishes, of the version in package.json.
  *
@@ -9,11 +9,12 @@
  *   npm run release -- --quick                     for tests: of this machine alone, not compressed, and with its
  *                                                  executable as dist/proglog
  */
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import {
   chmodSync,
   copyFileSync,
+  existsSync,
   linkSync,
   mkdirSync,
   readdirSync,
@@ -98,6 +99,19 @@ async function release(target: Target): Promise<void> {
   rmSync(dir, { recursive: true });
 }
 
+/** Only a quick release may lack the wheel, on a machine without pip. */
+function buildWheel(): void {
+  if (options.quick === true && spawnSync("python3", ["-c", "import pip"]).status !== 0) return;
+  const flags = ["--quiet", "--disable-pip-version-check", "--no-deps", "--wheel-dir", OUT];
+  execFileSync("python3", ["-m", "pip", "wheel", ...flags, "./clients/python"], {
+    stdio: ["ignore", "ignore", "inherit"],
+    env: { ...process.env, SOURCE_DATE_EPOCH: `${FILE_TIME.getTime() / 1_000}` },
+  });
+  if (!existsSync(join(OUT, `proglog-${VERSION}-py3-none-any.whl`))) {
+    throw new Error(`The version in clients/python/pyproject.toml must be ${VERSION}`);
+  }
+}
+
 /** SHA-256 of all files of the release, by their names. */
 function checksums(): Map<string, string> {
   const sum = (name: string) =>
@@ -123,6 +137,7 @@ mkdirSync(OUT, { recursive: true });
 for (const target of chosen) await release(target);
 execFileSync("node", ["scripts/build-npm.ts"], { stdio: ["ignore", "ignore", "inherit"] });
 copyFileSync(`dist/proglog-${VERSION}.tgz`, join(OUT, `proglog-${VERSION}.tgz`));
+buildWheel();
 copyFileSync("deploy/install.sh", join(OUT, "install.sh"));
 copyFileSync("deploy/Containerfile", join(OUT, "Containerfile"));
 writeFileSync(join(OUT, `proglog-${VERSION}.spdx.json`), `${JSON.stringify(SBOM, undefined, 2)}\n`);

@@ -10,7 +10,11 @@ import { LogError, withMore } from "./log-error.js";
 /** Reasons for which a condition does not hold. */
 export const REFUSALS = ["OFFSET_MISMATCH", "KEY_CHANGED", "CONDITION_EXPIRED"];
 /** The topic does not have the producer's epoch and sequence: it has forgotten them, or another topic has its name. */
-export const OUT_OF_STEP = ["PRODUCER_UNKNOWN", "SEQUENCE_GAP", "SEQUENCE_TOO_OLD"];
+export const OUT_OF_STEP = [
+    "PRODUCER_UNKNOWN",
+    "SEQUENCE_GAP",
+    "SEQUENCE_TOO_OLD",
+];
 /**
  * Sends batches to one topic, one after the other, and retries each until it is appended or refused, or its deadline has
  * passed. It is an idempotent producer, so a batch that is sent again is appended once.

@@ -24,7 +24,11 @@ import { withRetries } from "./retry.js";
 /** That of a topic with one partition. */
 const UNPARTITIONED = { topicId: 0, partitionCount: 1, isByKey: true };
 /** The topic is not the one whose layout was used. */
-export const REPLACED = ["TOPIC_REPLACED", "TOPIC_NOT_FOUND", "PARTITION_REQUIRED"];
+export const REPLACED = [
+    "TOPIC_REPLACED",
+    "TOPIC_NOT_FOUND",
+    "PARTITION_REQUIRED",
+];
 /** The wait for a server that still reports the layout that another one has refused. */
 const OUTDATED_MS = 100;
 /** @param sender that of the topic's own name @param required its refusal, which has the layout */

@@ -1,0 +1,115 @@
+"""Checks and conversions of arguments. They raise TypeError or ValueError before any request."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from datetime import datetime, timedelta, timezone
+from typing import Any, TypeAlias
+
+Data: TypeAlias = bytes | bytearray | memoryview | str
+Duration: TypeAlias = float | timedelta
+Start: TypeAlias = str | int | datetime
+
+EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+COUNT_MAX = 2**53 - 1
+_SECONDS_MAX = 100_000 * 86_400
+_KEY_BYTES_MAX = 1_024
+_KEYS_MAX = 1_000
+_PARTITIONS_MAX = 1_024
+
+
+def to_bytes(data: object, what: str) -> bytes:
+    if isinstance(data, bytes):
+        return data
+    if isinstance(data, str):
+        return data.encode()
+    if isinstance(data, bytearray | memoryview):
+        return bytes(data)
+    raise TypeError(f"{what} must be bytes or str, not {type(data).__name__}")
+
+
+def to_count(value: object, what: str, low: int = 0, high: int = COUNT_MAX) -> int:
+    if not isinstance(value, int) or isinstance(value, bool):
+        raise TypeError(f"{what} must be an int, not {type(value).__name__}")
+    if not low <= value <= high:
+        raise ValueError(f"{what} must be from {low} to {high}, not {value}")
+    return value
+
+
+def to_partition(value: object) -> int | None:
+    return None if value is None else to_count(value, "partition", 0, _PARTITIONS_MAX - 1)
+
+
+def to_seconds(value: object, what: str, high: float = _SECONDS_MAX) -> float:
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
+    if not isinstance(value, int | float) or isinstance(value, bool):
+        raise TypeError(f"{what} must be seconds or a timedelta, not {type(value).__name__}")
+    if not 0 <= value <= high:
+        raise ValueError(f"{what} must be from 0 to {high} seconds, not {value}")
+    return value
+
+
+def duration_fields(seconds: float) -> dict[str, int]:
+    """Return the fields of a google.protobuf.Duration."""
+    whole, micros = divmod(round(seconds * 1_000_000), 1_000_000)
+    return {"seconds": whole, "nanos": micros * 1_000}
+
+
+def to_micros(value: object, what: str) -> int:
+    if not isinstance(value, datetime):
+        raise TypeError(f"{what} must be a datetime, not {type(value).__name__}")
+    if value.utcoffset() is None:
+        raise ValueError(f"{what} must have a time zone, as in datetime.now(timezone.utc)")
+    return max(0, (value - EPOCH) // timedelta(microseconds=1))
+
+
+def from_micros(micros: int) -> datetime:
+    return EPOCH + timedelta(microseconds=micros)
+
+
+def to_name(name: object, what: str, length_max: int) -> str:
+    if not isinstance(name, str):
+        raise TypeError(f"the name of a {what} must be a str, not {type(name).__name__}")
+    if not re.fullmatch(r"[A-Za-z0-9._-]+", name) or len(name) > length_max:
+        raise ValueError(
+            f"the name of a {what} must have 1 to {length_max} characters from A-Z, a-z, 0-9, "
+            f'".", "_" and "-", not {name[:300]!r}'
+        )
+    return name
+
+
+def to_key(key: object) -> bytes:
+    """Convert a key that is to be looked up."""
+    result = to_bytes(key, "key")
+    if not 1 <= len(result) <= _KEY_BYTES_MAX:
+        raise ValueError(f"key must have 1 to {_KEY_BYTES_MAX} bytes, not {len(result)}")
+    return result
+
+
+def to_keys(keys: Iterable[Data], count_min: int) -> list[bytes]:
+    if isinstance(keys, str | bytes):
+        raise TypeError("keys must be a list of keys, not a single key")
+    result = [to_key(key) for key in keys]
+    to_count(len(result), "the number of keys", count_min, _KEYS_MAX)
+    return result
+
+
+def start_fields(start: object) -> dict[str, Any]:
+    """Return the field `start` of a request."""
+    if start == "start":
+        return {}
+    if start == "end":
+        return {"last_records": 0}
+    if isinstance(start, str):
+        raise ValueError(f'start must be "start", "end", an int or a datetime, not {start[:40]!r}')
+    if isinstance(start, datetime):
+        return {"append_time_unix_us": to_micros(start, "start")}
+    number = to_count(start, "start", -COUNT_MAX)
+    return {"offset": number} if number >= 0 else {"last_records": -number}
+
+
+def check_callable(value: object, what: str) -> None:
+    if not callable(value):
+        raise TypeError(f"{what} must be callable, not {type(value).__name__}")

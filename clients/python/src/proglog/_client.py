@@ -1,0 +1,206 @@
+"""The core that both APIs share: an event loop on a thread of its own.
+
+Because no code of the program runs there, a handler that blocks delays no lease renewal. The
+methods of Client are for the program's threads, and return futures that either API can wait for.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import contextlib
+import os
+import threading
+import weakref
+from collections.abc import Callable, Coroutine, Sequence
+from concurrent.futures import Future
+from contextvars import ContextVar
+from typing import Any, TypeVar
+
+from ._appender import Appender
+from ._arguments import Duration, to_seconds
+from ._connections import TLS
+from ._errors import closed
+from ._reader import Read
+from ._records import Record
+from ._tasks import Stopped, Tasks, Threads, until
+from ._transport import TokenSource, Transport
+from ._worker import Worker
+
+T = TypeVar("T")
+
+HANDLING: ContextVar[Client | None] = ContextVar("proglog_handling", default=None)
+"""The client whose handler is running."""
+
+# Topics that are used again within this many others keep their producers without a handle.
+_RECENT_TOPICS_MAX = 1_000
+
+
+class Client:
+    def __init__(
+        self,
+        urls: str | Sequence[str],
+        token: TokenSource,
+        timeout: Duration,
+        wait_for_server: bool,
+        direct: bool | Callable[[str], bool],
+        tls: TLS | None,
+    ) -> None:
+        seconds = to_seconds(timeout, "timeout")
+        if seconds == 0:
+            raise ValueError("timeout must be more than 0")
+        self.transport = Transport(urls, token, seconds, wait_for_server, direct, tls)
+        self.threads = Threads()
+        self._pid = os.getpid()
+        self._lock = threading.RLock()
+        self._appenders: weakref.WeakValueDictionary[str, Appender] = weakref.WeakValueDictionary()
+        self._recent: dict[str, Appender] = {}
+        self._failed: set[Appender] = set()
+        self._workers: dict[Worker, Future[None]] = {}
+        self._calls = Tasks()
+        self._closing: Future[None] | None = None
+        self._is_closed = False
+        self._loop = asyncio.new_event_loop()
+        self._ended: asyncio.Future[None] = self._loop.create_future()
+        threading.Thread(target=self._run_loop, name="proglog", daemon=True).start()
+        atexit.register(self._at_exit)
+
+    def appender(self, topic: str) -> Appender:
+        """All handles of a topic share one appender, so that their records stay in order."""
+        with self._lock:
+            appender = self._appenders.get(topic)
+            if appender is None:
+                appender = Appender(self.transport, self._loop, topic, self._failed.add)
+                appender.is_closed = self._is_closed
+                self._appenders[topic] = self._recent[topic] = appender
+                if len(self._recent) > _RECENT_TOPICS_MAX:
+                    del self._recent[next(iter(self._recent))]
+            return appender
+
+    def check_process(self) -> None:
+        if os.getpid() != self._pid:
+            raise RuntimeError("A client cannot be used after fork(); connect in the child process")
+
+    def call(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+        """Run `work` on the loop. Closing waits for it, and canceling the future cancels it."""
+        try:
+            self.check_process()
+            with self._lock:
+                if self._is_closed:
+                    raise closed()
+                return asyncio.run_coroutine_threadsafe(self._track(work), self._loop)
+        except BaseException:
+            work.close()
+            raise
+
+    def next_page(self, read: Read) -> Future[list[Record]]:
+        """Closing the client ends a follower normally, and any other read with an error."""
+
+        async def fetch() -> list[Record]:
+            try:
+                return await until(self._ended, until(read.stopped(), read.next_page()))
+            except Stopped:
+                if read.follows or read.is_closed:
+                    return []
+                raise closed() from None
+
+        if self._is_closed and read.follows and read.is_open:
+            ended: Future[list[Record]] = Future()
+            ended.set_result([])
+            return ended
+        return self.call(fetch())
+
+    def close_read(self, read: Read) -> None:
+        read.is_closed = True
+        # The loop may have ended.
+        with contextlib.suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(read.close)
+
+    def run(self, worker: Worker) -> Future[None]:
+        with self._lock:
+            if self._closing is not None:
+                raise closed()
+            future = self._workers[worker] = self.call(worker.run())
+        future.add_done_callback(lambda _: self._workers.pop(worker))
+        return future
+
+    def flush(self) -> Future[None]:
+        return self.call(self._flush())
+
+    def close(self) -> Future[None]:
+        """Only the first caller gets the failures of appends."""
+        self.check_process()
+        if HANDLING.get() is self:
+            raise RuntimeError("close() would wait for the handler that calls it; use stop instead")
+        done: Future[None] = Future()
+        done.set_running_or_notify_cancel()
+        with self._lock:
+            if self._closing is None:
+                self._closing = done
+                self._loop.call_soon_threadsafe(self._begin_closing, done)
+            else:
+                self._closing.add_done_callback(lambda _: done.set_result(None))
+        return done
+
+    def _run_loop(self) -> None:
+        self._loop.run_forever()
+        self._loop.close()
+
+    async def _track(self, work: Coroutine[Any, Any, T]) -> T:
+        return await self._calls.start(work)
+
+    async def _flush(self) -> None:
+        with self._lock:
+            appenders = list(self._appenders.values())
+        for appender in appenders:
+            await appender.flush()
+        failed = list(self._failed)
+        self._failed.clear()
+        errors = [error for appender in failed if (error := appender.take_unseen())]
+        if errors:
+            errors[0].may_be_done = any(error.may_be_done for error in errors)
+            raise errors[0]
+
+    def _begin_closing(self, done: Future[None]) -> None:
+        def on_closed(task: asyncio.Task[None]) -> None:
+            self._loop.stop()
+            if (error := task.exception()) is None:
+                done.set_result(None)
+            else:
+                done.set_exception(error)
+
+        self._closer = self._loop.create_task(self._close())
+        self._closer.add_done_callback(on_closed)
+
+    async def _close(self) -> None:
+        # Handlers in progress may still use the client.
+        with self._lock:
+            workers = dict(self._workers)
+        for worker in workers:
+            worker.stop()
+        await asyncio.gather(*map(asyncio.wrap_future, workers.values()), return_exceptions=True)
+        with self._lock:
+            self._is_closed = True
+            for appender in self._appenders.values():
+                appender.close()
+        self._ended.set_result(None)
+        try:
+            # A call that was accepted a moment ago takes two turns of the loop to begin.
+            for _ in range(2):
+                await asyncio.sleep(0)
+            await self._calls.wait()
+            await self._flush()
+        finally:
+            await asyncio.sleep(0)
+            rest = asyncio.all_tasks() - {asyncio.current_task()}
+            for task in rest:
+                task.cancel()
+            await asyncio.gather(*rest, return_exceptions=True)
+            self.transport.close()
+            self.threads.close()
+            atexit.unregister(self._at_exit)
+
+    def _at_exit(self) -> None:
+        """Send the pending appends of a client that the program has not closed."""
+        if os.getpid() == self._pid and not self._is_closed:
+            self.flush().result()

@@ -1,0 +1,156 @@
+"""The gRPC channels to the servers.
+
+Calls use the futures of grpcio's synchronous API. `grpc.aio` shares one poller between all event
+loops of a process, so it would disturb a program that uses it on a loop of its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import ssl
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import grpc
+
+from ._errors import LogError, from_rpc, metadata_of
+
+# Long polls occupy streams, of which servers and proxies allow a limited number per connection.
+_CALLS_PER_CHANNEL = 100
+_OPTIONS = (
+    # A topic can allow records of 100 MiB.
+    ("grpc.max_receive_message_length", 128 * 2**20),
+    ("grpc.max_metadata_size", 64 * 2**10),
+    # Gives each channel its own connection, without the reconnection backoff of an earlier one.
+    ("grpc.use_local_subchannel_pool", 1),
+    ("grpc.service_config_disable_resolution", 1),
+)
+
+
+@dataclass(frozen=True)
+class TLS:
+    """The PEM files for `https` URLs.
+
+    Attributes:
+        ca_file: The authorities to trust. By default, these are the public ones that grpcio has.
+        cert_file: A client certificate.
+        key_file: The private key of that certificate, without a passphrase.
+    """
+
+    ca_file: str | os.PathLike[str] | None = None
+    cert_file: str | os.PathLike[str] | None = None
+    key_file: str | os.PathLike[str] | None = None
+
+
+def to_origin(url: object) -> str:
+    """Check the URL of a server, and return it as SCHEME://HOST:PORT."""
+    if not isinstance(url, str):
+        raise TypeError(f"the URL of a server must be a str, not {type(url).__name__}")
+    parts = urlsplit(url)
+    if "@" in url:
+        raise ValueError("the URL of a server must not contain credentials; pass token instead")
+    has_more = parts.path.strip("/") or parts.query or parts.fragment
+    if parts.scheme not in ("http", "https") or not parts.hostname or has_more:
+        raise ValueError(f"expected a URL such as http://127.0.0.1:8400, not {url!r}")
+    host = f"[{parts.hostname}]" if ":" in parts.hostname else parts.hostname
+    return f"{parts.scheme}://{host}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
+
+
+@dataclass(eq=False)
+class _Channel:
+    channel: grpc.Channel
+    call_count: int = 0
+    is_retired: bool = False
+
+
+class Connections:
+    def __init__(self, tls: TLS) -> None:
+        if (tls.cert_file is None) != (tls.key_file is None):
+            raise ValueError("a client certificate needs both cert_file and key_file")
+        files = (tls.ca_file, tls.key_file, tls.cert_file)
+        self._ca, self._key, self._cert = (Path(f).read_bytes() if f else None for f in files)
+        # gRPC would report an invalid file only as a failed connection.
+        try:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            if tls.ca_file:
+                context.load_verify_locations(tls.ca_file)
+            if tls.cert_file:
+                context.load_cert_chain(tls.cert_file, tls.key_file, password="")
+        except ssl.SSLError as error:
+            raise ValueError(f"cannot use the files of {tls}: {error}") from error
+        self._channels: dict[tuple[str, bool], list[_Channel]] = {}
+
+    async def call(
+        self,
+        url: str,
+        path: str,
+        request: bytes,
+        timeout: float,
+        headers: Sequence[tuple[str, str]] = (),
+        *,
+        is_anonymous: bool = False,
+    ) -> tuple[bytes, dict[str, str | bytes]]:
+        """Return the response and its headers. An anonymous call has no client certificate."""
+        channels = self._channels.setdefault((url, is_anonymous and self._cert is not None), [])
+        usable = (c for c in channels if not c.is_retired and c.call_count < _CALLS_PER_CHANNEL)
+        used = next(usable, None)
+        if used is None:
+            used = _Channel(self._open(url, is_anonymous))
+            channels.append(used)
+        used.call_count += 1
+        try:
+            return await _call(used.channel, path, request, timeout, headers)
+        except grpc.RpcError as failure:
+            error: LogError = from_rpc(failure, url)
+            # Without a response the connection may be dead, so later calls get a new one.
+            used.is_retired |= error.reason is None
+            raise error from None
+        finally:
+            used.call_count -= 1
+            if used.is_retired and used.call_count == 0:
+                channels.remove(used)
+                used.channel.close()
+
+    def close(self) -> None:
+        for channels in self._channels.values():
+            for one in channels:
+                one.channel.close()
+
+    def _open(self, url: str, is_anonymous: bool) -> grpc.Channel:
+        scheme, address = url.split("://")
+        # Without "dns:///", gRPC would take a host named "unix" for a scheme.
+        target = f"dns:///{address}"
+        if scheme == "http":
+            return grpc.insecure_channel(target, _OPTIONS)
+        key, cert = (None, None) if is_anonymous else (self._key, self._cert)
+        credentials = grpc.ssl_channel_credentials(self._ca, key, cert)
+        return grpc.secure_channel(target, credentials, _OPTIONS)
+
+
+async def _call(
+    channel: grpc.Channel,
+    path: str,
+    request: bytes,
+    timeout: float,
+    headers: Sequence[tuple[str, str]],
+) -> tuple[bytes, dict[str, str | bytes]]:
+    loop = asyncio.get_running_loop()
+    done = asyncio.Event()
+
+    def on_done(_: object) -> None:
+        # The loop may have ended before a canceled call does.
+        with contextlib.suppress(RuntimeError):
+            loop.call_soon_threadsafe(done.set)
+
+    method: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(path)
+    call = method.future(request, timeout, tuple(headers))
+    call.add_done_callback(on_done)
+    try:
+        await done.wait()
+    finally:
+        call.cancel()
+    return call.result(), metadata_of(call.initial_metadata())

@@ -1,0 +1,540 @@
+from google.protobuf import duration_pb2 as _duration_pb2
+from google.protobuf import field_mask_pb2 as _field_mask_pb2
+from google.protobuf import timestamp_pb2 as _timestamp_pb2
+from . import record_pb2 as _record_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class GroupOrder(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    GROUP_ORDER_UNSPECIFIED: _ClassVar[GroupOrder]
+    GROUP_ORDER_PER_KEY: _ClassVar[GroupOrder]
+    GROUP_ORDER_TOTAL: _ClassVar[GroupOrder]
+    GROUP_ORDER_NONE: _ClassVar[GroupOrder]
+
+class Outcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    OUTCOME_UNSPECIFIED: _ClassVar[Outcome]
+    OUTCOME_DONE: _ClassVar[Outcome]
+    OUTCOME_RELEASED: _ClassVar[Outcome]
+    OUTCOME_FAILED: _ClassVar[Outcome]
+    OUTCOME_SET_ASIDE: _ClassVar[Outcome]
+    OUTCOME_RENEWED: _ClassVar[Outcome]
+
+class ReachedLimit(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    REACHED_LIMIT_UNSPECIFIED: _ClassVar[ReachedLimit]
+    REACHED_LIMIT_OPEN_RECORDS: _ClassVar[ReachedLimit]
+    REACHED_LIMIT_ASIDE_RECORDS: _ClassVar[ReachedLimit]
+    REACHED_LIMIT_KEYS_BEHIND: _ClassVar[ReachedLimit]
+GROUP_ORDER_UNSPECIFIED: GroupOrder
+GROUP_ORDER_PER_KEY: GroupOrder
+GROUP_ORDER_TOTAL: GroupOrder
+GROUP_ORDER_NONE: GroupOrder
+OUTCOME_UNSPECIFIED: Outcome
+OUTCOME_DONE: Outcome
+OUTCOME_RELEASED: Outcome
+OUTCOME_FAILED: Outcome
+OUTCOME_SET_ASIDE: Outcome
+OUTCOME_RENEWED: Outcome
+REACHED_LIMIT_UNSPECIFIED: ReachedLimit
+REACHED_LIMIT_OPEN_RECORDS: ReachedLimit
+REACHED_LIMIT_ASIDE_RECORDS: ReachedLimit
+REACHED_LIMIT_KEYS_BEHIND: ReachedLimit
+
+class Group(_message.Message):
+    __slots__ = ("topic", "name", "create_time", "settings", "effective_settings", "status", "partitions", "incomplete")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CREATE_TIME_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    EFFECTIVE_SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    name: str
+    create_time: _timestamp_pb2.Timestamp
+    settings: GroupSettings
+    effective_settings: GroupSettings
+    status: GroupStatus
+    partitions: _containers.RepeatedCompositeFieldContainer[GroupPartition]
+    incomplete: bool
+    def __init__(self, topic: _Optional[str] = ..., name: _Optional[str] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[GroupPartition, _Mapping]]] = ..., incomplete: bool = ...) -> None: ...
+
+class GroupPartition(_message.Message):
+    __slots__ = ("partition", "status", "error", "missing", "settings_differ")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    MISSING_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_DIFFER_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    status: GroupStatus
+    error: str
+    missing: bool
+    settings_differ: bool
+    def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., error: _Optional[str] = ..., missing: bool = ..., settings_differ: bool = ...) -> None: ...
+
+class GroupSettings(_message.Message):
+    __slots__ = ("order", "lease", "max_attempts", "retry_delay", "max_open_records", "max_aside_records", "max_keys_behind", "continue_past_aside", "holds_retention")
+    ORDER_FIELD_NUMBER: _ClassVar[int]
+    LEASE_FIELD_NUMBER: _ClassVar[int]
+    MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    RETRY_DELAY_FIELD_NUMBER: _ClassVar[int]
+    MAX_OPEN_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    MAX_ASIDE_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    MAX_KEYS_BEHIND_FIELD_NUMBER: _ClassVar[int]
+    CONTINUE_PAST_ASIDE_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_RETENTION_FIELD_NUMBER: _ClassVar[int]
+    order: GroupOrder
+    lease: _duration_pb2.Duration
+    max_attempts: int
+    retry_delay: _duration_pb2.Duration
+    max_open_records: int
+    max_aside_records: int
+    max_keys_behind: int
+    continue_past_aside: bool
+    holds_retention: bool
+    def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: bool = ..., holds_retention: bool = ...) -> None: ...
+
+class GroupStatus(_message.Message):
+    __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "blocking_offset", "blocked_records", "failed", "delayed_records")
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    LAG_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    OLDEST_OPEN_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    OLDEST_OPEN_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    IN_FLIGHT_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    WAITING_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    ASIDE_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    KEYS_BEHIND_FIELD_NUMBER: _ClassVar[int]
+    ACTIVE_MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    OVERTAKEN_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    MOVING_FIELD_NUMBER: _ClassVar[int]
+    REACHED_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    BLOCKING_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    DELAYED_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    position: int
+    lag_records: int
+    oldest_open_offset: int
+    oldest_open_time_unix_us: int
+    in_flight_records: int
+    waiting_records: int
+    aside_records: int
+    keys_behind: int
+    active_members: int
+    overtaken_records: int
+    moving: bool
+    reached_limit: ReachedLimit
+    blocking_offset: int
+    blocked_records: int
+    failed: bool
+    delayed_records: int
+    def __init__(self, position: _Optional[int] = ..., lag_records: _Optional[int] = ..., oldest_open_offset: _Optional[int] = ..., oldest_open_time_unix_us: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., waiting_records: _Optional[int] = ..., aside_records: _Optional[int] = ..., keys_behind: _Optional[int] = ..., active_members: _Optional[int] = ..., overtaken_records: _Optional[int] = ..., moving: bool = ..., reached_limit: _Optional[_Union[ReachedLimit, str]] = ..., blocking_offset: _Optional[int] = ..., blocked_records: _Optional[int] = ..., failed: bool = ..., delayed_records: _Optional[int] = ...) -> None: ...
+
+class CreateGroupRequest(_message.Message):
+    __slots__ = ("topic", "group", "offset", "last_records", "append_time_unix_us", "topic_id", "settings", "include_partitions")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    offset: int
+    last_records: int
+    append_time_unix_us: int
+    topic_id: int
+    settings: GroupSettings
+    include_partitions: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., include_partitions: bool = ...) -> None: ...
+
+class CreateGroupResponse(_message.Message):
+    __slots__ = ("group",)
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    group: Group
+    def __init__(self, group: _Optional[_Union[Group, _Mapping]] = ...) -> None: ...
+
+class GetGroupRequest(_message.Message):
+    __slots__ = ("topic", "group", "include_lag_history", "include_partitions")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_LAG_HISTORY_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    include_lag_history: bool
+    include_partitions: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., include_lag_history: bool = ..., include_partitions: bool = ...) -> None: ...
+
+class GetGroupResponse(_message.Message):
+    __slots__ = ("group", "members", "lag_history")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    LAG_HISTORY_FIELD_NUMBER: _ClassVar[int]
+    group: Group
+    members: _containers.RepeatedCompositeFieldContainer[GroupMember]
+    lag_history: LagHistory
+    def __init__(self, group: _Optional[_Union[Group, _Mapping]] = ..., members: _Optional[_Iterable[_Union[GroupMember, _Mapping]]] = ..., lag_history: _Optional[_Union[LagHistory, _Mapping]] = ...) -> None: ...
+
+class LagHistory(_message.Message):
+    __slots__ = ("interval", "samples")
+    INTERVAL_FIELD_NUMBER: _ClassVar[int]
+    SAMPLES_FIELD_NUMBER: _ClassVar[int]
+    interval: _duration_pb2.Duration
+    samples: _containers.RepeatedCompositeFieldContainer[LagSample]
+    def __init__(self, interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., samples: _Optional[_Iterable[_Union[LagSample, _Mapping]]] = ...) -> None: ...
+
+class LagSample(_message.Message):
+    __slots__ = ("lag_records",)
+    LAG_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    lag_records: int
+    def __init__(self, lag_records: _Optional[int] = ...) -> None: ...
+
+class GroupMember(_message.Message):
+    __slots__ = ("name", "in_flight_records")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    IN_FLIGHT_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    in_flight_records: int
+    def __init__(self, name: _Optional[str] = ..., in_flight_records: _Optional[int] = ...) -> None: ...
+
+class ListGroupsRequest(_message.Message):
+    __slots__ = ("topic", "page_size", "page_token", "include_partitions")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    page_size: int
+    page_token: str
+    include_partitions: bool
+    def __init__(self, topic: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_partitions: bool = ...) -> None: ...
+
+class ListGroupsResponse(_message.Message):
+    __slots__ = ("groups", "next_page_token", "may_have_kafka_groups")
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    MAY_HAVE_KAFKA_GROUPS_FIELD_NUMBER: _ClassVar[int]
+    groups: _containers.RepeatedCompositeFieldContainer[Group]
+    next_page_token: str
+    may_have_kafka_groups: bool
+    def __init__(self, groups: _Optional[_Iterable[_Union[Group, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., may_have_kafka_groups: bool = ...) -> None: ...
+
+class ListKafkaGroupsRequest(_message.Message):
+    __slots__ = ("topic", "max_groups")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    MAX_GROUPS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    max_groups: int
+    def __init__(self, topic: _Optional[str] = ..., max_groups: _Optional[int] = ...) -> None: ...
+
+class ListKafkaGroupsResponse(_message.Message):
+    __slots__ = ("groups", "omitted_groups", "unknown_partitions")
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    OMITTED_GROUPS_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    groups: _containers.RepeatedCompositeFieldContainer[KafkaGroup]
+    omitted_groups: int
+    unknown_partitions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, groups: _Optional[_Iterable[_Union[KafkaGroup, _Mapping]]] = ..., omitted_groups: _Optional[int] = ..., unknown_partitions: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class KafkaGroup(_message.Message):
+    __slots__ = ("name", "lag_records", "incomplete", "committed_partitions", "commit_time_unix_us")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    LAG_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
+    COMMITTED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    COMMIT_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    lag_records: int
+    incomplete: bool
+    committed_partitions: int
+    commit_time_unix_us: int
+    def __init__(self, name: _Optional[str] = ..., lag_records: _Optional[int] = ..., incomplete: bool = ..., committed_partitions: _Optional[int] = ..., commit_time_unix_us: _Optional[int] = ...) -> None: ...
+
+class UpdateGroupRequest(_message.Message):
+    __slots__ = ("topic", "group", "settings", "update_mask", "topic_id", "include_partitions")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    UPDATE_MASK_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    settings: GroupSettings
+    update_mask: _field_mask_pb2.FieldMask
+    topic_id: int
+    include_partitions: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., update_mask: _Optional[_Union[_field_mask_pb2.FieldMask, _Mapping]] = ..., topic_id: _Optional[int] = ..., include_partitions: bool = ...) -> None: ...
+
+class UpdateGroupResponse(_message.Message):
+    __slots__ = ("group",)
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    group: Group
+    def __init__(self, group: _Optional[_Union[Group, _Mapping]] = ...) -> None: ...
+
+class DeleteGroupRequest(_message.Message):
+    __slots__ = ("topic", "group", "topic_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    topic_id: int
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class DeleteGroupResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class Settlement(_message.Message):
+    __slots__ = ("delivery_id", "offsets", "outcome", "delay", "reason")
+    DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    DELAY_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    delivery_id: int
+    offsets: _containers.RepeatedScalarFieldContainer[int]
+    outcome: Outcome
+    delay: _duration_pb2.Duration
+    reason: str
+    def __init__(self, delivery_id: _Optional[int] = ..., offsets: _Optional[_Iterable[int]] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class ReceiveRequest(_message.Message):
+    __slots__ = ("topic", "group", "member", "sequence", "settlements", "topic_id", "max_records", "max_bytes", "wait")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    SETTLEMENTS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    MAX_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
+    WAIT_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    member: str
+    sequence: int
+    settlements: _containers.RepeatedCompositeFieldContainer[Settlement]
+    topic_id: int
+    max_records: int
+    max_bytes: int
+    wait: _duration_pb2.Duration
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., sequence: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[Settlement, _Mapping]]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+
+class ReceivedRecord(_message.Message):
+    __slots__ = ("record", "attempt")
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    record: _record_pb2.ConsumedRecord
+    attempt: int
+    def __init__(self, record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., attempt: _Optional[int] = ...) -> None: ...
+
+class ReceiveResponse(_message.Message):
+    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
+    LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    FENCING_SCOPE_FIELD_NUMBER: _ClassVar[int]
+    LOST_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    LOST_COUNT_FIELD_NUMBER: _ClassVar[int]
+    ALL_SETTLED_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    RENEWED_LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[ReceivedRecord]
+    delivery_id: int
+    lease_ends_after: _duration_pb2.Duration
+    fencing_token: int
+    fencing_scope: str
+    lost_offsets: _containers.RepeatedScalarFieldContainer[int]
+    lost_count: int
+    all_settled: bool
+    topic_id: int
+    renewed_lease_ends_after: _duration_pb2.Duration
+    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: bool = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+
+class SettleRequest(_message.Message):
+    __slots__ = ("topic", "group", "member", "sequence", "settlements", "topic_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    SETTLEMENTS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    member: str
+    sequence: int
+    settlements: _containers.RepeatedCompositeFieldContainer[Settlement]
+    topic_id: int
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., sequence: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[Settlement, _Mapping]]] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class SettleResponse(_message.Message):
+    __slots__ = ("lease_ends_after", "lost_offsets", "lost_count")
+    LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
+    LOST_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    LOST_COUNT_FIELD_NUMBER: _ClassVar[int]
+    lease_ends_after: _duration_pb2.Duration
+    lost_offsets: _containers.RepeatedScalarFieldContainer[int]
+    lost_count: int
+    def __init__(self, lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ...) -> None: ...
+
+class FindReadyPartitionsRequest(_message.Message):
+    __slots__ = ("topic", "group", "partitions", "topic_id", "wait")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    WAIT_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    partitions: _containers.RepeatedScalarFieldContainer[int]
+    topic_id: int
+    wait: _duration_pb2.Duration
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+
+class FindReadyPartitionsResponse(_message.Message):
+    __slots__ = ("ready_partitions", "unavailable_partitions", "partition_count")
+    READY_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    UNAVAILABLE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_COUNT_FIELD_NUMBER: _ClassVar[int]
+    ready_partitions: _containers.RepeatedScalarFieldContainer[int]
+    unavailable_partitions: _containers.RepeatedCompositeFieldContainer[UnavailablePartition]
+    partition_count: int
+    def __init__(self, ready_partitions: _Optional[_Iterable[int]] = ..., unavailable_partitions: _Optional[_Iterable[_Union[UnavailablePartition, _Mapping]]] = ..., partition_count: _Optional[int] = ...) -> None: ...
+
+class UnavailablePartition(_message.Message):
+    __slots__ = ("partition", "reason", "error", "leader")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    LEADER_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    reason: str
+    error: str
+    leader: _record_pb2.LeaderHint
+    def __init__(self, partition: _Optional[int] = ..., reason: _Optional[str] = ..., error: _Optional[str] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ...) -> None: ...
+
+class MoveGroupRequest(_message.Message):
+    __slots__ = ("topic", "group", "offset", "last_records", "append_time_unix_us", "topic_id", "include_partitions")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    offset: int
+    last_records: int
+    append_time_unix_us: int
+    topic_id: int
+    include_partitions: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., include_partitions: bool = ...) -> None: ...
+
+class MoveGroupResponse(_message.Message):
+    __slots__ = ("offset", "in_flight_records", "partitions")
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    IN_FLIGHT_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    offset: int
+    in_flight_records: int
+    partitions: _containers.RepeatedCompositeFieldContainer[MovedPartition]
+    def __init__(self, offset: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[MovedPartition, _Mapping]]] = ...) -> None: ...
+
+class MovedPartition(_message.Message):
+    __slots__ = ("partition", "offset")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    offset: int
+    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class AsideRecord(_message.Message):
+    __slots__ = ("offset", "attempts", "reason", "record", "partition")
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    offset: int
+    attempts: int
+    reason: str
+    record: _record_pb2.ConsumedRecord
+    partition: int
+    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ...) -> None: ...
+
+class ListAsideRequest(_message.Message):
+    __slots__ = ("topic", "group", "page_size", "page_token", "include_records", "include_partitions")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    page_size: int
+    page_token: str
+    include_records: bool
+    include_partitions: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: bool = ..., include_partitions: bool = ...) -> None: ...
+
+class ListAsideResponse(_message.Message):
+    __slots__ = ("records", "next_page_token")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[AsideRecord]
+    next_page_token: str
+    def __init__(self, records: _Optional[_Iterable[_Union[AsideRecord, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class RetryAsideRequest(_message.Message):
+    __slots__ = ("topic", "group", "offsets", "topic_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    offsets: _containers.RepeatedScalarFieldContainer[int]
+    topic_id: int
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class RetryAsideResponse(_message.Message):
+    __slots__ = ("count",)
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    count: int
+    def __init__(self, count: _Optional[int] = ...) -> None: ...
+
+class SkipAsideRequest(_message.Message):
+    __slots__ = ("topic", "group", "offsets", "topic_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    offsets: _containers.RepeatedScalarFieldContainer[int]
+    topic_id: int
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class SkipAsideResponse(_message.Message):
+    __slots__ = ("count",)
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    count: int
+    def __init__(self, count: _Optional[int] = ...) -> None: ...

@@ -1,0 +1,236 @@
+from google.protobuf import duration_pb2 as _duration_pb2
+from . import record_pb2 as _record_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class ProduceRequest(_message.Message):
+    __slots__ = ("topic", "records", "expected_next_offset", "producer", "fencing_token", "topic_id", "unchanged_keys", "unchanged_since", "fencing_scope", "record_options")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    UNCHANGED_KEYS_FIELD_NUMBER: _ClassVar[int]
+    UNCHANGED_SINCE_FIELD_NUMBER: _ClassVar[int]
+    FENCING_SCOPE_FIELD_NUMBER: _ClassVar[int]
+    RECORD_OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    records: _containers.RepeatedCompositeFieldContainer[_record_pb2.Record]
+    expected_next_offset: int
+    producer: Producer
+    fencing_token: int
+    topic_id: int
+    unchanged_keys: _containers.RepeatedScalarFieldContainer[bytes]
+    unchanged_since: int
+    fencing_scope: str
+    record_options: _containers.RepeatedCompositeFieldContainer[RecordOptions]
+    def __init__(self, topic: _Optional[str] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., expected_next_offset: _Optional[int] = ..., producer: _Optional[_Union[Producer, _Mapping]] = ..., fencing_token: _Optional[int] = ..., topic_id: _Optional[int] = ..., unchanged_keys: _Optional[_Iterable[bytes]] = ..., unchanged_since: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., record_options: _Optional[_Iterable[_Union[RecordOptions, _Mapping]]] = ...) -> None: ...
+
+class RecordOptions(_message.Message):
+    __slots__ = ("index", "id", "delay", "not_before_unix_us")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    DELAY_FIELD_NUMBER: _ClassVar[int]
+    NOT_BEFORE_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    id: str
+    delay: _duration_pb2.Duration
+    not_before_unix_us: int
+    def __init__(self, index: _Optional[int] = ..., id: _Optional[str] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., not_before_unix_us: _Optional[int] = ...) -> None: ...
+
+class Producer(_message.Message):
+    __slots__ = ("id", "epoch", "sequence")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    epoch: int
+    sequence: int
+    def __init__(self, id: _Optional[str] = ..., epoch: _Optional[int] = ..., sequence: _Optional[int] = ...) -> None: ...
+
+class ProduceResponse(_message.Message):
+    __slots__ = ("first_offset", "last_offset", "append_time_unix_us", "durability", "duplicate", "leader_hint", "duplicate_records", "partition")
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LAST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    DURABILITY_FIELD_NUMBER: _ClassVar[int]
+    DUPLICATE_FIELD_NUMBER: _ClassVar[int]
+    LEADER_HINT_FIELD_NUMBER: _ClassVar[int]
+    DUPLICATE_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    first_offset: int
+    last_offset: int
+    append_time_unix_us: int
+    durability: _record_pb2.Durability
+    duplicate: bool
+    leader_hint: _record_pb2.LeaderHint
+    duplicate_records: _containers.RepeatedCompositeFieldContainer[DuplicateRecord]
+    partition: int
+    def __init__(self, first_offset: _Optional[int] = ..., last_offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., durability: _Optional[_Union[_record_pb2.Durability, str]] = ..., duplicate: bool = ..., leader_hint: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., duplicate_records: _Optional[_Iterable[_Union[DuplicateRecord, _Mapping]]] = ..., partition: _Optional[int] = ...) -> None: ...
+
+class DuplicateRecord(_message.Message):
+    __slots__ = ("index", "offset")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    offset: int
+    def __init__(self, index: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class ProduceStreamRequest(_message.Message):
+    __slots__ = ("batches",)
+    BATCHES_FIELD_NUMBER: _ClassVar[int]
+    batches: _containers.RepeatedCompositeFieldContainer[ProduceRequest]
+    def __init__(self, batches: _Optional[_Iterable[_Union[ProduceRequest, _Mapping]]] = ...) -> None: ...
+
+class ProduceStreamResponse(_message.Message):
+    __slots__ = ("acknowledgements",)
+    ACKNOWLEDGEMENTS_FIELD_NUMBER: _ClassVar[int]
+    acknowledgements: _containers.RepeatedCompositeFieldContainer[ProduceResponse]
+    def __init__(self, acknowledgements: _Optional[_Iterable[_Union[ProduceResponse, _Mapping]]] = ...) -> None: ...
+
+class OpenProducerRequest(_message.Message):
+    __slots__ = ("topic", "producer_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    producer_id: str
+    def __init__(self, topic: _Optional[str] = ..., producer_id: _Optional[str] = ...) -> None: ...
+
+class OpenProducerResponse(_message.Message):
+    __slots__ = ("epoch", "max_in_flight")
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    MAX_IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    epoch: int
+    max_in_flight: int
+    def __init__(self, epoch: _Optional[int] = ..., max_in_flight: _Optional[int] = ...) -> None: ...
+
+class ConsumeRequest(_message.Message):
+    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "max_records", "max_bytes", "wait", "key", "direction", "clean_offset")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    MAX_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
+    WAIT_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    DIRECTION_FIELD_NUMBER: _ClassVar[int]
+    CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    offset: int
+    last_records: int
+    append_time_unix_us: int
+    consistency: _record_pb2.ReadConsistency
+    topic_id: int
+    max_records: int
+    max_bytes: int
+    wait: _duration_pb2.Duration
+    key: bytes
+    direction: _record_pb2.ReadDirection
+    clean_offset: int
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ...) -> None: ...
+
+class ConsumeResponse(_message.Message):
+    __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "filtered", "clean_offset", "partition")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    RESUME_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    FILTERED_FIELD_NUMBER: _ClassVar[int]
+    CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]
+    resume_offset: int
+    high_watermark: int
+    topic_id: int
+    filtered: bool
+    clean_offset: int
+    partition: int
+    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., filtered: bool = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
+
+class ConsumeStreamRequest(_message.Message):
+    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_INTERVAL_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    DIRECTION_FIELD_NUMBER: _ClassVar[int]
+    CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    offset: int
+    last_records: int
+    append_time_unix_us: int
+    consistency: _record_pb2.ReadConsistency
+    topic_id: int
+    end_offset: int
+    heartbeat_interval: _duration_pb2.Duration
+    key: bytes
+    direction: _record_pb2.ReadDirection
+    clean_offset: int
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ...) -> None: ...
+
+class ConsumeStreamResponse(_message.Message):
+    __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "heartbeat_interval", "filtered", "clean_offset", "partition")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    RESUME_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_INTERVAL_FIELD_NUMBER: _ClassVar[int]
+    FILTERED_FIELD_NUMBER: _ClassVar[int]
+    CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]
+    resume_offset: int
+    high_watermark: int
+    topic_id: int
+    heartbeat_interval: _duration_pb2.Duration
+    filtered: bool
+    clean_offset: int
+    partition: int
+    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filtered: bool = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
+
+class GetLatestRequest(_message.Message):
+    __slots__ = ("topic", "keys", "read_offset", "consistency", "topic_id", "max_bytes")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    READ_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    keys: _containers.RepeatedScalarFieldContainer[bytes]
+    read_offset: int
+    consistency: _record_pb2.ReadConsistency
+    topic_id: int
+    max_bytes: int
+    def __init__(self, topic: _Optional[str] = ..., keys: _Optional[_Iterable[bytes]] = ..., read_offset: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_bytes: _Optional[int] = ...) -> None: ...
+
+class GetLatestResponse(_message.Message):
+    __slots__ = ("results", "read_offset", "topic_id", "partition")
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    READ_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    results: _containers.RepeatedCompositeFieldContainer[LatestRecord]
+    read_offset: int
+    topic_id: int
+    partition: int
+    def __init__(self, results: _Optional[_Iterable[_Union[LatestRecord, _Mapping]]] = ..., read_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
+
+class LatestRecord(_message.Message):
+    __slots__ = ("record",)
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    record: _record_pb2.ConsumedRecord
+    def __init__(self, record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ...) -> None: ...

@@ -1,0 +1,80 @@
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class Durability(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    DURABILITY_UNSPECIFIED: _ClassVar[Durability]
+    DURABILITY_NOT_SYNCED: _ClassVar[Durability]
+    DURABILITY_SYNCED_ONE: _ClassVar[Durability]
+    DURABILITY_SYNCED_QUORUM: _ClassVar[Durability]
+
+class ReadConsistency(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    READ_CONSISTENCY_UNSPECIFIED: _ClassVar[ReadConsistency]
+    READ_CONSISTENCY_LINEARIZABLE: _ClassVar[ReadConsistency]
+    READ_CONSISTENCY_COMMITTED: _ClassVar[ReadConsistency]
+
+class ReadDirection(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    READ_DIRECTION_UNSPECIFIED: _ClassVar[ReadDirection]
+    READ_DIRECTION_OLDEST_FIRST: _ClassVar[ReadDirection]
+    READ_DIRECTION_NEWEST_FIRST: _ClassVar[ReadDirection]
+DURABILITY_UNSPECIFIED: Durability
+DURABILITY_NOT_SYNCED: Durability
+DURABILITY_SYNCED_ONE: Durability
+DURABILITY_SYNCED_QUORUM: Durability
+READ_CONSISTENCY_UNSPECIFIED: ReadConsistency
+READ_CONSISTENCY_LINEARIZABLE: ReadConsistency
+READ_CONSISTENCY_COMMITTED: ReadConsistency
+READ_DIRECTION_UNSPECIFIED: ReadDirection
+READ_DIRECTION_OLDEST_FIRST: ReadDirection
+READ_DIRECTION_NEWEST_FIRST: ReadDirection
+
+class Record(_message.Message):
+    __slots__ = ("key", "value", "headers", "client_time_unix_us", "deletion")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    HEADERS_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    DELETION_FIELD_NUMBER: _ClassVar[int]
+    key: bytes
+    value: bytes
+    headers: _containers.RepeatedCompositeFieldContainer[Header]
+    client_time_unix_us: int
+    deletion: bool
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., client_time_unix_us: _Optional[int] = ..., deletion: bool = ...) -> None: ...
+
+class Header(_message.Message):
+    __slots__ = ("name", "value", "is_null")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    IS_NULL_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    value: bytes
+    is_null: bool
+    def __init__(self, name: _Optional[str] = ..., value: _Optional[bytes] = ..., is_null: bool = ...) -> None: ...
+
+class ConsumedRecord(_message.Message):
+    __slots__ = ("offset", "append_time_unix_us", "record")
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    offset: int
+    append_time_unix_us: int
+    record: Record
+    def __init__(self, offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., record: _Optional[_Union[Record, _Mapping]] = ...) -> None: ...
+
+class LeaderHint(_message.Message):
+    __slots__ = ("server_id", "address", "term")
+    SERVER_ID_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    server_id: str
+    address: str
+    term: int
+    def __init__(self, server_id: _Optional[str] = ..., address: _Optional[str] = ..., term: _Optional[int] = ...) -> None: ...

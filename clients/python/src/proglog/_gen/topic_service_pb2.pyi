@@ -1,0 +1,248 @@
+from google.protobuf import duration_pb2 as _duration_pb2
+from google.protobuf import field_mask_pb2 as _field_mask_pb2
+from google.protobuf import timestamp_pb2 as _timestamp_pb2
+from . import record_pb2 as _record_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class Partitioning(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    PARTITIONING_UNSPECIFIED: _ClassVar[Partitioning]
+    PARTITIONING_KEY: _ClassVar[Partitioning]
+    PARTITIONING_CLIENT: _ClassVar[Partitioning]
+PARTITIONING_UNSPECIFIED: Partitioning
+PARTITIONING_KEY: Partitioning
+PARTITIONING_CLIENT: Partitioning
+
+class Topic(_message.Message):
+    __slots__ = ("name", "id", "create_time", "settings", "effective_settings")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    CREATE_TIME_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    EFFECTIVE_SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    id: int
+    create_time: _timestamp_pb2.Timestamp
+    settings: TopicSettings
+    effective_settings: TopicSettings
+    def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[TopicSettings, _Mapping]] = ...) -> None: ...
+
+class TopicSettings(_message.Message):
+    __slots__ = ("max_record_bytes", "max_segment_bytes", "max_segment_records", "retention_age", "retention_bytes", "replication_factor", "conflict_window_records", "compaction", "compaction_min_lag", "compaction_max_lag", "deletion_retention", "deduplication_window", "stamp_writer", "max_delay", "partitions", "partitioning")
+    MAX_RECORD_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MAX_SEGMENT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MAX_SEGMENT_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    RETENTION_AGE_FIELD_NUMBER: _ClassVar[int]
+    RETENTION_BYTES_FIELD_NUMBER: _ClassVar[int]
+    REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
+    CONFLICT_WINDOW_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    COMPACTION_FIELD_NUMBER: _ClassVar[int]
+    COMPACTION_MIN_LAG_FIELD_NUMBER: _ClassVar[int]
+    COMPACTION_MAX_LAG_FIELD_NUMBER: _ClassVar[int]
+    DELETION_RETENTION_FIELD_NUMBER: _ClassVar[int]
+    DEDUPLICATION_WINDOW_FIELD_NUMBER: _ClassVar[int]
+    STAMP_WRITER_FIELD_NUMBER: _ClassVar[int]
+    MAX_DELAY_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONING_FIELD_NUMBER: _ClassVar[int]
+    max_record_bytes: int
+    max_segment_bytes: int
+    max_segment_records: int
+    retention_age: _duration_pb2.Duration
+    retention_bytes: int
+    replication_factor: int
+    conflict_window_records: int
+    compaction: bool
+    compaction_min_lag: _duration_pb2.Duration
+    compaction_max_lag: _duration_pb2.Duration
+    deletion_retention: _duration_pb2.Duration
+    deduplication_window: _duration_pb2.Duration
+    stamp_writer: bool
+    max_delay: _duration_pb2.Duration
+    partitions: int
+    partitioning: Partitioning
+    def __init__(self, max_record_bytes: _Optional[int] = ..., max_segment_bytes: _Optional[int] = ..., max_segment_records: _Optional[int] = ..., retention_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., replication_factor: _Optional[int] = ..., conflict_window_records: _Optional[int] = ..., compaction: bool = ..., compaction_min_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., compaction_max_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deletion_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deduplication_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., stamp_writer: bool = ..., max_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ...) -> None: ...
+
+class PartitionStatus(_message.Message):
+    __slots__ = ("partition", "status", "error", "settings_differ")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_DIFFER_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    status: TopicStatus
+    error: str
+    settings_differ: bool
+    def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[TopicStatus, _Mapping]] = ..., error: _Optional[str] = ..., settings_differ: bool = ...) -> None: ...
+
+class TopicStatus(_message.Message):
+    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication")
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LAST_APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    LEADER_FIELD_NUMBER: _ClassVar[int]
+    COMPACTION_FIELD_NUMBER: _ClassVar[int]
+    DEDUPLICATION_FIELD_NUMBER: _ClassVar[int]
+    first_offset: int
+    next_offset: int
+    disk_bytes: int
+    last_append_time_unix_us: int
+    leader: _record_pb2.LeaderHint
+    compaction: CompactionStatus
+    deduplication: DeduplicationStatus
+    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ...) -> None: ...
+
+class DeduplicationStatus(_message.Message):
+    __slots__ = ("ids", "max_ids", "evicted_ids", "shortened_window")
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    MAX_IDS_FIELD_NUMBER: _ClassVar[int]
+    EVICTED_IDS_FIELD_NUMBER: _ClassVar[int]
+    SHORTENED_WINDOW_FIELD_NUMBER: _ClassVar[int]
+    ids: int
+    max_ids: int
+    evicted_ids: int
+    shortened_window: _duration_pb2.Duration
+    def __init__(self, ids: _Optional[int] = ..., max_ids: _Optional[int] = ..., evicted_ids: _Optional[int] = ..., shortened_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+
+class CompactionStatus(_message.Message):
+    __slots__ = ("clean_offset", "pending_bytes", "removed_records", "freed_bytes", "deletion_marks")
+    CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    PENDING_BYTES_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    FREED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DELETION_MARKS_FIELD_NUMBER: _ClassVar[int]
+    clean_offset: int
+    pending_bytes: int
+    removed_records: int
+    freed_bytes: int
+    deletion_marks: int
+    def __init__(self, clean_offset: _Optional[int] = ..., pending_bytes: _Optional[int] = ..., removed_records: _Optional[int] = ..., freed_bytes: _Optional[int] = ..., deletion_marks: _Optional[int] = ...) -> None: ...
+
+class CreateTopicRequest(_message.Message):
+    __slots__ = ("topic", "settings")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    settings: TopicSettings
+    def __init__(self, topic: _Optional[str] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ...) -> None: ...
+
+class CreateTopicResponse(_message.Message):
+    __slots__ = ("topic",)
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    topic: Topic
+    def __init__(self, topic: _Optional[_Union[Topic, _Mapping]] = ...) -> None: ...
+
+class GetTopicRequest(_message.Message):
+    __slots__ = ("topic", "consistency", "include_partitions")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    consistency: _record_pb2.ReadConsistency
+    include_partitions: bool
+    def __init__(self, topic: _Optional[str] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., include_partitions: bool = ...) -> None: ...
+
+class GetTopicResponse(_message.Message):
+    __slots__ = ("topic", "status", "partitions")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    topic: Topic
+    status: TopicStatus
+    partitions: _containers.RepeatedCompositeFieldContainer[PartitionStatus]
+    def __init__(self, topic: _Optional[_Union[Topic, _Mapping]] = ..., status: _Optional[_Union[TopicStatus, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ...) -> None: ...
+
+class ListTopicsRequest(_message.Message):
+    __slots__ = ("page_size", "page_token", "name_prefix")
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    NAME_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    page_size: int
+    page_token: str
+    name_prefix: str
+    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., name_prefix: _Optional[str] = ...) -> None: ...
+
+class ListTopicsResponse(_message.Message):
+    __slots__ = ("topics", "next_page_token")
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    topics: _containers.RepeatedCompositeFieldContainer[Topic]
+    next_page_token: str
+    def __init__(self, topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class UpdateTopicRequest(_message.Message):
+    __slots__ = ("topic", "settings", "update_mask")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    UPDATE_MASK_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    settings: TopicSettings
+    update_mask: _field_mask_pb2.FieldMask
+    def __init__(self, topic: _Optional[str] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., update_mask: _Optional[_Union[_field_mask_pb2.FieldMask, _Mapping]] = ...) -> None: ...
+
+class UpdateTopicResponse(_message.Message):
+    __slots__ = ("topic",)
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    topic: Topic
+    def __init__(self, topic: _Optional[_Union[Topic, _Mapping]] = ...) -> None: ...
+
+class DeleteTopicRequest(_message.Message):
+    __slots__ = ("topic", "topic_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    topic_id: int
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class DeleteTopicResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class TrimTopicRequest(_message.Message):
+    __slots__ = ("topic", "before_offset", "topic_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    before_offset: int
+    topic_id: int
+    def __init__(self, topic: _Optional[str] = ..., before_offset: _Optional[int] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class TrimTopicResponse(_message.Message):
+    __slots__ = ("first_offset",)
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    first_offset: int
+    def __init__(self, first_offset: _Optional[int] = ...) -> None: ...
+
+class FindOffsetRequest(_message.Message):
+    __slots__ = ("topic", "last_records", "append_time_unix_us", "consistency")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    last_records: int
+    append_time_unix_us: int
+    consistency: _record_pb2.ReadConsistency
+    def __init__(self, topic: _Optional[str] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ...) -> None: ...
+
+class FindOffsetResponse(_message.Message):
+    __slots__ = ("offset", "first_offset", "next_offset", "topic_id", "clean_offset")
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    offset: int
+    first_offset: int
+    next_offset: int
+    topic_id: int
+    clean_offset: int
+    def __init__(self, offset: _Optional[int] = ..., first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., clean_offset: _Optional[int] = ...) -> None: ...

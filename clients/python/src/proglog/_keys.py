@@ -1,0 +1,152 @@
+"""Reads the latest records of keys, and appends on the condition that they have not changed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from time import monotonic
+
+from ._errors import LogError, in_partition
+from ._gen.log_service_pb2 import GetLatestRequest, GetLatestResponse
+from ._partitions import Layout, partition_name
+from ._producer import Producer
+from ._reasons import IS_FAILED_CONDITION
+from ._records import AppendedAll, NewRecord, Record, encode_batch
+from ._tasks import gather
+from ._transport import Transport
+
+_SEARCHES_MAX = 8
+
+
+@dataclass
+class Snapshot:
+    keys: Sequence[bytes]
+    is_named: bool = False
+    """The caller has chosen the partition."""
+    records: list[Record | None] = field(default_factory=list)
+    offset: int | None = None
+    topic_id: int = 0
+    partition: int | None = None
+
+
+class Keys:
+    def __init__(
+        self, transport: Transport, topic: str, producer_of: Callable[[str], Producer]
+    ) -> None:
+        self._transport = transport
+        self._topic = topic
+        self._producer_of = producer_of
+
+    async def latest(self, keys: Sequence[bytes], partition: int | None) -> list[Record | None]:
+        if not keys:
+            return []
+        try:
+            return (await self._snapshot(keys, partition)).records
+        except LogError as error:
+            return await self._search(Layout.of(self._topic, error), keys)
+
+    async def begin(self, keys: Sequence[bytes], partition: int | None) -> Snapshot:
+        try:
+            return await self._snapshot(keys, partition)
+        except LogError as error:
+            raise Layout.of(self._topic, error).required("run transact") from None
+
+    async def commit(self, read: Snapshot, records: Sequence[NewRecord]) -> AppendedAll | None:
+        """Return None after a conflict."""
+        if not records:
+            return AppendedAll(0, 0, {})
+        deadline = monotonic() + self._transport.timeout
+        name = self._topic
+        if read.partition is not None:
+            name = partition_name(name, read.partition)
+            await self._check_ids(read, records, deadline)
+        request = encode_batch(records)
+        request.topic_id, request.unchanged_since = read.topic_id, read.offset or 0
+        request.unchanged_keys.extend(read.keys)
+        try:
+            response = await self._producer_of(name).send(request, deadline)
+        except LogError as error:
+            if error.reason in IS_FAILED_CONDITION:
+                return None
+            if error.reason == "WRONG_PARTITION" and not read.is_named:
+                raise self._spanning() from error
+            raise
+        count = len(records) - len(response.duplicate_records)
+        last_offsets = {read.partition or 0: response.last_offset} if count else {}
+        return AppendedAll(count, len(records) - count, last_offsets)
+
+    async def _check_ids(
+        self, read: Snapshot, records: Sequence[NewRecord], deadline: float
+    ) -> None:
+        """A record without a key is deduplicated only in the partition of its ID."""
+        ids = [record.id for record in records if record.id is not None and not record.key]
+        if ids and not read.is_named:
+            layout = await self._producer_of(self._topic).find_layout(deadline)
+            if any(layout.partition_of(b"", id) != read.partition for id in ids):
+                raise self._spanning()
+
+    def _spanning(self) -> LogError:
+        message = (
+            f'Cannot use these keys and records of topic "{self._topic}" in one call: they belong '
+            "to several partitions, and a call is atomic only within one"
+        )
+        return LogError(message, "invalid_argument", "KEYS_SPAN_PARTITIONS", {"topic": self._topic})
+
+    async def _snapshot(self, keys: Sequence[bytes], partition: int | None) -> Snapshot:
+        if partition is not None:
+            try:
+                name = partition_name(self._topic, partition)
+                return await self._read(name, Snapshot(keys, is_named=True))
+            except LogError as error:
+                # The only partition of a topic has the topic's own name.
+                if partition > 0 or error.reason != "TOPIC_NOT_FOUND":
+                    raise
+        return await self._read(self._topic, Snapshot(keys))
+
+    async def _read(self, name: str, read: Snapshot) -> Snapshot:
+        """Fill the snapshot, with several calls if the records do not fit in one response."""
+        while len(read.records) < len(read.keys):
+            request = GetLatestRequest(
+                topic=name,
+                keys=read.keys[len(read.records) :],
+                read_offset=read.offset,
+                topic_id=read.topic_id,
+            )
+            try:
+                response = await self._transport.call(
+                    "LogService/GetLatest", request, GetLatestResponse, is_patient=True
+                )
+            except LogError as error:
+                if error.reason != "OFFSET_OUT_OF_RANGE" or read.offset is None:
+                    raise
+                # Compaction or retention has passed the snapshot.
+                read.records, read.offset = [], None
+                continue
+            read.offset, read.topic_id = response.read_offset, response.topic_id
+            if response.HasField("partition"):
+                read.partition = response.partition
+                name = partition_name(self._topic, response.partition)
+            read.records += (
+                Record(one.record, response.partition) if one.HasField("record") else None
+                for one in response.results
+            )
+        return read
+
+    async def _search(self, layout: Layout, keys: Sequence[bytes]) -> list[Record | None]:
+        """Find the record of each key with the latest append time in any partition."""
+        latest: list[Record | None] = [None] * len(keys)
+        partitions = iter(range(layout.count))
+
+        async def search() -> None:
+            for partition in partitions:
+                try:
+                    read = Snapshot(keys, topic_id=layout.topic_id)
+                    await self._read(layout.name(partition), read)
+                except LogError as error:
+                    raise in_partition(error, self._topic, partition) from None
+                for at, (new, old) in enumerate(zip(read.records, latest, strict=True)):
+                    if new and (not old or (new.time, partition) > (old.time, old.partition)):
+                        latest[at] = new
+
+        await gather(search() for _ in range(_SEARCHES_MAX))
+        return latest

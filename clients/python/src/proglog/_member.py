@@ -1,0 +1,191 @@
+"""One member of a consumer group in one partition: its calls, and the leases of its records."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from time import monotonic
+from typing import TypeVar
+
+from google.protobuf.message import Message
+
+from ._arguments import duration_fields
+from ._errors import LogError, logger
+from ._gen import group_service_pb2 as pb
+from ._tasks import Backoff
+from ._transport import Transport
+
+M = TypeVar("M", bound=Message)
+
+_RECEIVE = "GroupService/Receive"
+_SETTLE = "GroupService/Settle"
+# A lease is renewed when half of it is left, but not more often than this.
+_RENEW_SECONDS_MIN = 0.2
+
+
+@dataclass
+class Lease:
+    """The records of one delivery."""
+
+    id: int
+    records: Sequence[pb.ReceivedRecord]
+    ends_at: float
+    open_offset: int
+    """A record that is not settled yet. Renewing its lease renews that of the others."""
+    lost: threading.Event = field(default_factory=threading.Event)
+
+
+async def persist(
+    transport: Transport, method: str, request: Message, response: type[M], wait: float = 0
+) -> tuple[M, float]:
+    """Retry a call without limit. Return the response, and when its request was sent."""
+    backoff = Backoff()
+    while True:
+        sent_at = monotonic()
+        try:
+            return await transport.attempt(method, request, response, wait=wait), sent_at
+        except LogError as error:
+            if not error.is_retryable:
+                raise
+            logger.debug("Retrying %s: %s", method, error)
+        await asyncio.sleep(backoff.next())
+
+
+class Member:
+    """The server recognizes a retry by its sequence number, so a name is never used again."""
+
+    def __init__(self, transport: Transport, topic: str, group: str, name: str) -> None:
+        self._transport = transport
+        self._topic, self._group, self._name = topic, group, name
+        self._receive_count = 0
+        self._settle_count = 0
+        # They go with the next call.
+        self._settlements: list[pb.Settlement] = []
+        self._unanswered: pb.ReceiveRequest | None = None
+
+    async def receive(self, count: int, wait: int) -> Lease | None:
+        self._receive_count += 1
+        request = self._unanswered = pb.ReceiveRequest(
+            topic=self._topic,
+            group=self._group,
+            member=self._name,
+            sequence=self._receive_count,
+            settlements=self._settlements,
+            max_records=count,
+            wait={"seconds": wait},
+        )
+        self._settlements = []
+        response, sent_at = await persist(
+            self._transport, _RECEIVE, request, pb.ReceiveResponse, wait
+        )
+        self._unanswered = None
+        self._report_late(response.lost_count)
+        if not response.records:
+            return None
+        ends_at = sent_at + response.lease_ends_after.ToNanoseconds() / 1e9
+        first = response.records[0].record.offset
+        return Lease(response.delivery_id, response.records, ends_at, first)
+
+    def settle(
+        self,
+        delivery_id: int,
+        records: Sequence[pb.ReceivedRecord],
+        outcome: pb.Outcome,
+        reason: str = "",
+        delay: float | None = None,
+    ) -> None:
+        """Note an outcome, which the next call reports."""
+        if records:
+            settlement = pb.Settlement(
+                delivery_id=delivery_id,
+                offsets=[one.record.offset for one in records],
+                outcome=outcome,
+                reason=reason,
+                delay=None if delay is None else duration_fields(delay),
+            )
+            self._settlements.append(settlement)
+
+    async def flush(self) -> None:
+        """Try once to report the outcomes. If that fails, the next call reports them."""
+        sent, self._settlements = self._settlements, []
+        try:
+            if sent:
+                await self._transport.attempt(_SETTLE, self._settling(sent), pb.SettleResponse)
+        except LogError:
+            self._settlements[:0] = sent
+
+    async def drain(self) -> None:
+        """Report the outcomes, with retries."""
+        if self._settlements:
+            request = self._settling(self._settlements)
+            response, _ = await persist(self._transport, _SETTLE, request, pb.SettleResponse)
+            self._settlements = []
+            self._report_late(response.lost_count)
+
+    async def close(self, deadline: float) -> None:
+        """Report the outcomes, and release whatever an interrupted Receive has got."""
+        request = self._unanswered
+        try:
+            if request is not None:
+                # If the server has not seen the call, it now delivers one record at most.
+                request.max_records = 1
+                request.ClearField("wait")
+                response = await self._transport.call(
+                    _RECEIVE, request, pb.ReceiveResponse, deadline=deadline
+                )
+                request = None
+                self.settle(response.delivery_id, response.records, pb.OUTCOME_RELEASED)
+            if self._settlements:
+                settling = self._settling(self._settlements)
+                await self._transport.call(_SETTLE, settling, pb.SettleResponse, deadline=deadline)
+        except LogError as error:
+            if self._settlements or (request is not None and request.settlements):
+                logger.warning('Group "%s" may deliver records again: %s', self._group, error)
+
+    @contextlib.contextmanager
+    def renewing(self, lease: Lease) -> Iterator[None]:
+        if monotonic() >= lease.ends_at:
+            lease.lost.set()
+        task = asyncio.create_task(self._renew(lease))
+        try:
+            yield
+        finally:
+            task.cancel()
+
+    async def _renew(self, lease: Lease) -> None:
+        while (left := lease.ends_at - monotonic()) > 0:
+            await asyncio.sleep(min(left, max(left / 2, _RENEW_SECONDS_MIN)))
+            sent_at = monotonic()
+            renewal = pb.Settlement(
+                delivery_id=lease.id, offsets=[lease.open_offset], outcome=pb.OUTCOME_RENEWED
+            )
+            try:
+                response = await self._transport.attempt(
+                    _SETTLE, self._settling([renewal]), pb.SettleResponse, lease.ends_at
+                )
+            except LogError:
+                continue
+            if response.lost_count:
+                break
+            lease.ends_at = sent_at + response.lease_ends_after.ToNanoseconds() / 1e9
+        lease.lost.set()
+        message = 'Lost the lease on offset %d of "%s" in group "%s"'
+        logger.warning(message, lease.open_offset, self._topic, self._group)
+
+    def _settling(self, settlements: Sequence[pb.Settlement]) -> pb.SettleRequest:
+        self._settle_count += 1
+        return pb.SettleRequest(
+            topic=self._topic,
+            group=self._group,
+            member=self._name,
+            sequence=self._settle_count,
+            settlements=settlements,
+        )
+
+    def _report_late(self, count: int) -> None:
+        if count:
+            message = '%d records of "%s" in group "%s" were settled too late and redelivered'
+            logger.warning(message, count, self._topic, self._group)

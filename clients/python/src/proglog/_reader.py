@@ -1,0 +1,366 @@
+"""Reads a topic page by page, and follows it with long polls.
+
+Partitions are merged by append time. The merge waits for a page that is on its way, but not for a
+partition that has caught up, fails or is slow. Each partition has at most one page and one call,
+and calls start only while the program waits for records, so an abandoned read does no work.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import math
+import time
+from collections import deque
+from dataclasses import dataclass, field
+from time import monotonic
+from typing import Any
+
+from ._arguments import Data, Start, start_fields, to_key, to_partition
+from ._cursor import Cursor, Position, format_cursor, parse_cursor
+from ._errors import LogError, in_partition
+from ._gen.log_service_pb2 import ConsumeRequest, ConsumeResponse
+from ._gen.record_pb2 import (
+    READ_CONSISTENCY_LINEARIZABLE,
+    READ_DIRECTION_NEWEST_FIRST,
+    ConsumedRecord,
+)
+from ._partitions import Layout, partition_name
+from ._records import Record
+from ._tasks import Backoff, Tasks, gather
+from ._transport import Transport
+
+_CONSUME = "LogService/Consume"
+_WAIT_SECONDS = 5
+# If no awaited page arrives for this time, the other partitions continue without it.
+_PATIENCE_SECONDS = 1.0
+# One page of every partition has about this size.
+_PAGES_BYTES = 16 * 2**20
+_PAGE_BYTES_MAX = 500_000
+_RECORD_OVERHEAD_BYTES = 128
+
+
+@dataclass(eq=False)
+class _Feed:
+    """The records of one partition that wait for the program."""
+
+    partition: int
+    name: str
+    topic_id: int
+    start: dict[str, Any]
+    clean_offset: int = 0
+    end: int | None = None
+    records: deque[ConsumedRecord] = field(default_factory=deque)
+    is_behind: bool = True
+    is_done: bool = False
+    is_fetching: bool = False
+    lost_at: float | None = None
+    backoff: Backoff = field(default_factory=Backoff)
+
+
+class Read:
+    """Checks its arguments on the caller's thread. Everything else runs on the loop."""
+
+    def __init__(
+        self,
+        transport: Transport,
+        topic: str,
+        start: Start,
+        key: Data | None,
+        partition: int | None,
+        follows: bool,
+    ) -> None:
+        is_cursor = isinstance(start, str) and start not in ("start", "end")
+        self._cursor = parse_cursor(str(start)) if is_cursor else None
+        self._start = {} if is_cursor else start_fields(start)
+        self._key = b"" if key is None else to_key(key)
+        self._partition = to_partition(partition)
+        self.follows = follows
+        self._transport = transport
+        self._topic = topic
+        self._feeds: list[_Feed] = []
+        self.is_open = False
+        self.is_closed = False
+        self._stopped: asyncio.Future[None] | None = None
+        self._topic_id = 0
+        self._time_us = 0
+        self._positions: list[Position] = [None]
+        self._awaited: set[_Feed] = set()
+        self._failure: Exception | None = None
+        self._changed = asyncio.Event()
+        self._fetches = Tasks()
+
+    async def next_page(self) -> list[Record]:
+        """Return the next records, or none at the end."""
+        try:
+            if not self.is_open:
+                await self._open()
+                self.is_open = True
+            while True:
+                self._changed.clear()
+                if self._failure is not None:
+                    raise self._failure
+                self._fetch_all()
+                has_records = any(feed.records for feed in self._feeds)
+                if has_records and not self._awaited:
+                    return self._merge()
+                if not has_records and all(feed.is_done for feed in self._feeds):
+                    return []
+                try:
+                    patience = _PATIENCE_SECONDS if self._awaited else None
+                    await asyncio.wait_for(self._changed.wait(), patience)
+                except asyncio.TimeoutError:
+                    self._awaited.clear()
+        except Exception:
+            self._fetches.cancel()
+            raise
+
+    def stopped(self) -> asyncio.Future[None]:
+        """Return a future that is done once the read is closed."""
+        self._stopped = self._stopped or asyncio.get_running_loop().create_future()
+        return self._stopped
+
+    def close(self) -> None:
+        self._fetches.cancel()
+        self.stopped().cancel()
+
+    async def _open(self) -> None:
+        cursor = self._cursor
+        if cursor is not None and len(cursor.positions) > 1:
+            return await self._resume_all(cursor)
+        try:
+            return await self._open_one(cursor)
+        except LogError as error:
+            layout = Layout.of(self._topic, error)
+        if cursor is not None:
+            # The IDs of a topic's partitions follow its own.
+            own = cursor.topic_id - layout.topic_id - 1
+            if not 0 <= own < layout.count:
+                raise self._replaced()
+            advice = f"the cursor covers only one, so pass partition={own}"
+            raise layout.required("resume the read", advice)
+        if "offset" in self._start:
+            raise layout.required("read from an offset", "pass a cursor, or the argument partition")
+        last = self._start.get("last_records")
+        self._topic_id, self._positions = layout.topic_id, [None] * layout.count
+        self._time_us = self._start.get("append_time_unix_us", 0)
+        if last is not None:
+            self._time_us = time.time_ns() // 1_000
+        self._feeds = [self._feed(layout, number) for number in range(layout.count)]
+        if last == 0:
+            for feed in self._feeds:
+                feed.start = self._start
+        elif last is not None:
+            await self._find_last(last)
+
+    async def _open_one(self, cursor: Cursor | None) -> None:
+        """Read a topic with one partition, or the partition of the key or of the argument."""
+        feed = _Feed(0, self._topic, 0, self._start)
+        if cursor is not None:
+            self._time_us, self._positions = cursor.time_us, list(cursor.positions)
+            feed = self._feed(Layout(self._topic, cursor.topic_id), 0)
+        if self._partition is not None:
+            feed.name = partition_name(self._topic, self._partition)
+        try:
+            response = await self._first_call(self._request(feed))
+        except LogError as error:
+            # The only partition of a topic has the topic's own name.
+            if self._partition != 0 or error.reason != "TOPIC_NOT_FOUND":
+                raise
+            feed.name = self._topic
+            response = await self._first_call(self._request(feed))
+        if response.HasField("partition"):
+            feed.partition = response.partition
+            feed.name = partition_name(self._topic, response.partition)
+        self._topic_id = feed.topic_id = response.topic_id
+        self._feeds = [feed]
+        self._receive(feed, response)
+
+    async def _resume_all(self, cursor: Cursor) -> None:
+        layout = Layout(self._topic, cursor.topic_id, len(cursor.positions))
+        only = self._partition
+        try:
+            probe = ConsumeRequest(topic=self._topic, key=self._key, last_records=0)
+            response = await self._first_call(probe)
+            is_own = response.topic_id == cursor.topic_id + 1 + response.partition
+            is_same = response.HasField("partition") and is_own
+            only = response.partition if only is None else only
+        except LogError as error:
+            found = Layout.of(self._topic, error)
+            is_same = (found.topic_id, found.count) == (layout.topic_id, layout.count)
+        if not is_same:
+            raise self._replaced()
+        layout.check(only or 0)
+        self._topic_id, self._time_us = cursor.topic_id, cursor.time_us
+        self._positions = list(cursor.positions)
+        numbers = range(layout.count) if only is None else [only]
+        self._feeds = [self._feed(layout, number) for number in numbers]
+
+    async def _find_last(self, count: int) -> None:
+        """Read newest first, to find where the last records of the whole topic begin."""
+        newest: list[tuple[int, int, int]] = []
+
+        async def search(feed: _Feed) -> None:
+            request = self._request(feed)
+            request.ClearField("start")
+            request.direction = READ_DIRECTION_NEWEST_FIRST
+            request.consistency = READ_CONSISTENCY_LINEARIZABLE
+            request.max_records = min(request.max_records, count)
+            while True:
+                try:
+                    deadline = monotonic() + _WAIT_SECONDS if self.follows else None
+                    response = await self._transport.call(
+                        _CONSUME, request, ConsumeResponse, is_patient=True, deadline=deadline
+                    )
+                except LogError as error:
+                    if self.follows and error.is_retryable:
+                        return
+                    raise in_partition(error, self._topic, feed.partition) from None
+                if not request.HasField("offset"):
+                    self._move(feed, response.high_watermark, response.clean_offset)
+                    feed.end = None if self.follows else response.high_watermark
+                for record in response.records:
+                    entry = (record.append_time_unix_us, feed.partition, record.offset)
+                    if len(newest) < count:
+                        heapq.heappush(newest, entry)
+                    elif heapq.heappushpop(newest, entry) is entry:
+                        return
+                if response.resume_offset == 0:
+                    return
+                request.offset = response.resume_offset
+
+        await gather(search(feed) for feed in self._feeds)
+        self._time_us = newest[0][0] if len(newest) == count else 0
+        for _, partition, offset in newest:
+            position = self._positions[partition]
+            if position is not None and offset < position[0]:
+                self._positions[partition] = (offset, position[1])
+        for feed in self._feeds:
+            feed.start, feed.clean_offset = self._start_of(feed.partition)
+
+    def _feed(self, layout: Layout, partition: int) -> _Feed:
+        return _Feed(partition, layout.name(partition), layout.topic_id, *self._start_of(partition))
+
+    def _start_of(self, partition: int) -> tuple[dict[str, Any], int]:
+        position = self._positions[partition]
+        if position is not None:
+            return {"offset": position[0]}, position[1]
+        return ({"append_time_unix_us": self._time_us} if self._time_us else {}), 0
+
+    async def _first_call(self, request: ConsumeRequest) -> ConsumeResponse:
+        is_endless = self.follows and self._transport.waits_for_server
+        deadline = math.inf if is_endless else None
+        return await self._transport.call(_CONSUME, request, ConsumeResponse, deadline=deadline)
+
+    def _request(self, feed: _Feed) -> ConsumeRequest:
+        share = min(_PAGE_BYTES_MAX, _PAGES_BYTES // len(self._positions))
+        request = ConsumeRequest(
+            topic=feed.name,
+            topic_id=feed.topic_id,
+            key=self._key,
+            clean_offset=feed.clean_offset,
+            max_bytes=share,
+            max_records=share // _RECORD_OVERHEAD_BYTES,
+            **feed.start,
+        )
+        if not self.follows:
+            request.consistency = READ_CONSISTENCY_LINEARIZABLE
+        elif not feed.is_behind:
+            request.wait.seconds = _WAIT_SECONDS
+        return request
+
+    def _fetch_all(self) -> None:
+        for feed in self._feeds:
+            if not (feed.records or feed.is_done or feed.is_fetching):
+                feed.is_fetching = True
+                if feed.is_behind and feed.lost_at is None:
+                    self._awaited.add(feed)
+                self._fetches.start(self._fetch(feed))
+
+    async def _fetch(self, feed: _Feed) -> None:
+        try:
+            if feed.lost_at is not None:
+                await asyncio.sleep(feed.backoff.next())
+            request = self._request(feed)
+            response = await self._transport.attempt(
+                _CONSUME, request, ConsumeResponse, wait=request.wait.seconds
+            )
+            self._receive(feed, response)
+        except LogError as error:
+            feed.lost_at = feed.lost_at or monotonic()
+            is_late = not self.follows and monotonic() - feed.lost_at > self._transport.timeout
+            if is_late or not error.is_retryable:
+                is_merged = len(self._positions) > 1
+                named = in_partition(error, self._topic, feed.partition) if is_merged else error
+                self._failure = self._failure or named
+            elif "last_records" in feed.start:
+                # The read starts where the partition ended then, not when it is back.
+                feed.start, _ = self._start_of(feed.partition)
+        except Exception as error:
+            self._failure = error
+        finally:
+            feed.is_fetching = False
+            self._awaited.discard(feed)
+            self._changed.set()
+
+    def _receive(self, feed: _Feed, response: ConsumeResponse) -> None:
+        if self._key and not response.filtered:
+            raise LogError("The server is too old to read by key; upgrade it", "unimplemented")
+        resume = response.resume_offset
+        feed.records.extend(response.records)
+        if not self.follows:
+            feed.end = response.high_watermark if feed.end is None else feed.end
+            resume = min(resume, feed.end)
+            feed.is_done = resume == feed.end
+            while feed.records and feed.records[-1].offset >= feed.end:
+                feed.records.pop()
+        feed.start = {"offset": resume}
+        feed.clean_offset = response.clean_offset or feed.clean_offset
+        feed.is_behind = not feed.is_done and (not self.follows or resume < response.high_watermark)
+        feed.lost_at = None
+        feed.backoff.reset()
+        self._move(feed, feed.records[0].offset if feed.records else resume, feed.clean_offset)
+
+    def _move(self, feed: _Feed, offset: int, clean_offset: int) -> None:
+        self._positions[feed.partition if len(self._positions) > 1 else 0] = (offset, clean_offset)
+
+    def _merge(self) -> list[Record]:
+        """Take records until a partition that has more of them needs its next page."""
+        topic_id, time_us, base = self._topic_id, self._time_us, tuple(self._positions)
+        is_merged = len(base) > 1
+        # The records share these changes, so that a cursor costs nothing until it is asked for.
+        changes: list[tuple[int, Position]] = []
+
+        def cursor_at(index: int) -> str:
+            positions = list(base)
+            for slot, position in changes[: index + 1] if is_merged else [changes[index]]:
+                positions[slot] = position
+            return format_cursor(Cursor(topic_id, positions, time_us))
+
+        page: list[Record] = []
+        ready = [
+            (f.records[0].append_time_unix_us, f.partition, f) for f in self._feeds if f.records
+        ]
+        heapq.heapify(ready)
+        while ready:
+            _, partition, feed = ready[0]
+            message = feed.records.popleft()
+            offset = feed.start["offset"] if is_merged and not feed.records else message.offset + 1
+            slot, position = partition if is_merged else 0, (offset, feed.clean_offset)
+            self._positions[slot] = position
+            changes.append((slot, position))
+            page.append(Record(message, partition, cursor_at, len(page)))
+            if feed.records:
+                heapq.heapreplace(ready, (feed.records[0].append_time_unix_us, partition, feed))
+            elif feed.is_behind:
+                break
+            else:
+                heapq.heappop(ready)
+        return page
+
+    def _replaced(self) -> LogError:
+        message = (
+            f'Cannot resume the read of topic "{self._topic}": the cursor belongs to another '
+            "topic, or to an earlier one of this name"
+        )
+        return LogError(message, "not_found", "TOPIC_REPLACED", {"topic": self._topic})

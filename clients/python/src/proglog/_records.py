@@ -1,0 +1,337 @@
+"""Records as programs write and read them, and the results of appends."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import datetime
+from typing import Any, NamedTuple, TypeAlias
+
+from ._arguments import (
+    Data,
+    Duration,
+    duration_fields,
+    from_micros,
+    to_bytes,
+    to_micros,
+    to_seconds,
+)
+from ._gen.log_service_pb2 import ProduceRequest, ProduceResponse
+from ._gen.record_pb2 import ConsumedRecord
+
+Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
+
+_RESERVED_PREFIX = "proglog-"
+_ID_LENGTH_MAX = 256
+_RETRY_AFTER_SECONDS_MAX = 7 * 86_400
+# Estimates of the memory that a header and the options of a record need besides their bytes.
+_HEADER_BYTES = 320
+_OPTIONS_BYTES = 512
+
+
+class NewRecord:
+    """A record to append. Strings are stored as UTF-8.
+
+    Args:
+        key: Identifies the entity that the record belongs to. The records of a key stay in order.
+        headers: A mapping, or pairs of name and value, in which a name can occur more than once.
+        id: If the topic has had a record with this key and ID within its deduplication window,
+            this one is not appended.
+        delay: Consumer groups receive the record only after this time. Reads return it at once.
+        not_before: Like `delay`, but a point in time on the server's clock.
+    """
+
+    __slots__ = ("_fields", "_options", "_size", "id", "key", "value")
+
+    def __init__(
+        self,
+        value: Data,
+        *,
+        key: Data | None = None,
+        headers: Headers | None = None,
+        id: str | None = None,
+        delay: Duration | None = None,
+        not_before: datetime | None = None,
+    ) -> None:
+        self.value = value if type(value) is bytes else to_bytes(value, "value")
+        self.key = b"" if key is None else to_bytes(key, "key")
+        self.id = id
+        self._size = len(self.value) + len(self.key)
+        # The other fields of the messages Record and RecordOptions.
+        self._fields: dict[str, Any] | None = None
+        self._options: dict[str, Any] | None = None
+        if headers is not None:
+            encoded = _encode_headers(headers)
+            self._fields = {"headers": encoded}
+            self._size += sum(len(h["name"]) + len(h["value"]) + _HEADER_BYTES for h in encoded)
+        if id is not None or delay is not None or not_before is not None:
+            self._options = _encode_options(id, delay, not_before)
+            self._size += _OPTIONS_BYTES
+
+    @classmethod
+    def tombstone(
+        cls,
+        key: Data,
+        *,
+        headers: Headers | None = None,
+        id: str | None = None,
+        delay: Duration | None = None,
+        not_before: datetime | None = None,
+    ) -> NewRecord:
+        """Make a record that marks its key as deleted, for a compacted topic."""
+        record = cls(b"", key=key, headers=headers, id=id, delay=delay, not_before=not_before)
+        if not record.key:
+            raise ValueError("a tombstone must have a key")
+        record._fields = {**(record._fields or {}), "deletion": True}
+        return record
+
+    def __repr__(self) -> str:
+        return f"NewRecord({self.value!r}, key={self.key!r})"
+
+
+def _encode_headers(headers: Headers) -> list[dict[str, Any]]:
+    if isinstance(headers, str | bytes):
+        raise TypeError("headers must be a mapping, or pairs of name and value")
+    encoded = []
+    for name, value in headers.items() if isinstance(headers, Mapping) else headers:
+        if not isinstance(name, str):
+            raise TypeError(f"the name of a header must be a str, not {type(name).__name__}")
+        if name.startswith(_RESERVED_PREFIX):
+            raise ValueError(f'header names that start with "{_RESERVED_PREFIX}" are reserved')
+        encoded.append({"name": name.encode(), "value": to_bytes(value, f"header {name!r}")})
+    return encoded
+
+
+def _encode_options(id: object, delay: object, not_before: object) -> dict[str, Any]:
+    options: dict[str, Any] = {}
+    if id is not None:
+        if not isinstance(id, str):
+            raise TypeError(f"id must be a str, not {type(id).__name__}")
+        if not 1 <= len(id) <= _ID_LENGTH_MAX:
+            raise ValueError(f"id must have 1 to {_ID_LENGTH_MAX} characters, not {len(id)}")
+        options["id"] = id.encode()
+    if delay is not None and not_before is not None:
+        raise ValueError("a record can have either delay or not_before")
+    if delay is not None:
+        options["delay"] = duration_fields(to_seconds(delay, "delay"))
+    if not_before is not None:
+        options["not_before_unix_us"] = to_micros(not_before, "not_before")
+    return options
+
+
+class Record:
+    """A record that was read. It can be appended again, which copies it."""
+
+    __slots__ = ("_cursor_at", "_index", "_message", "partition")
+
+    def __init__(
+        self,
+        message: ConsumedRecord,
+        partition: int,
+        cursor_at: Callable[[int], str] | None = None,
+        index: int = 0,
+    ) -> None:
+        self._message = message
+        self._cursor_at = cursor_at
+        self._index = index
+        self.partition = partition
+        """The partition that holds the record. It is 0 if the topic is not partitioned."""
+
+    @property
+    def offset(self) -> int:
+        """The position of the record in its partition."""
+        return self._message.offset
+
+    @property
+    def time(self) -> datetime:
+        """When the server appended the record, in UTC."""
+        return from_micros(self._message.append_time_unix_us)
+
+    @property
+    def key(self) -> bytes:
+        """The key, which is empty if the record has none."""
+        return self._message.record.key
+
+    @property
+    def value(self) -> bytes:
+        return self._message.record.value
+
+    @property
+    def headers(self) -> dict[str, bytes]:
+        """The headers by name. A name that occurs more than once has its last value."""
+        return dict(self.header_list)
+
+    @property
+    def header_list(self) -> list[tuple[str, bytes]]:
+        """All headers in order."""
+        headers = self._message.record.headers
+        return [(h.name, h.value) for h in headers if not h.name.startswith(_RESERVED_PREFIX)]
+
+    @property
+    def is_deletion(self) -> bool:
+        """Whether the record is a tombstone."""
+        return self._message.record.deletion
+
+    @property
+    def id(self) -> str | None:
+        return self._reserved("id")
+
+    @property
+    def not_before(self) -> datetime | None:
+        """When a delayed record is due for consumer groups."""
+        text = self._reserved("not-before")
+        return None if text is None else from_micros(int(text))
+
+    @property
+    def writer(self) -> str | None:
+        """The caller that appended the record, if the topic has `stamp_writer`."""
+        return self._reserved("writer")
+
+    @property
+    def original_offset(self) -> int | None:
+        """Groups receive a delayed record under a new offset. This is the one it was given."""
+        text = self._reserved("original-offset")
+        return None if text is None else int(text)
+
+    @property
+    def cursor(self) -> str:
+        """The position after this record. Pass it to `read` as `start` to resume there."""
+        if self._cursor_at is None:
+            raise AttributeError("only the records of read() have a cursor")
+        return self._cursor_at(self._index)
+
+    def text(self) -> str:
+        """Decode the value as UTF-8."""
+        return self.value.decode()
+
+    def json(self) -> Any:
+        """Parse the value as JSON."""
+        return json.loads(self.value)
+
+    def _reserved(self, name: str) -> str | None:
+        for header in reversed(self._message.record.headers):
+            if header.name == _RESERVED_PREFIX + name:
+                return header.value.decode(errors="replace")
+        return None
+
+    def __repr__(self) -> str:
+        place = f"partition={self.partition}, offset={self.offset}"
+        return f"{type(self).__name__}({place}, key={self.key!r}, value={self.value!r})"
+
+
+class Delivery(Record):
+    """A record that a consumer group has delivered to a handler.
+
+    Attributes:
+        attempt: The number of this attempt to process the record, starting at 1.
+        lease_lost: Set when the lease is lost, for example after a long network outage. Stop
+            processing the record then, because another member may receive it.
+    """
+
+    __slots__ = ("_retry_seconds", "attempt", "lease_lost")
+
+    def __init__(
+        self, message: ConsumedRecord, partition: int, attempt: int, lease_lost: threading.Event
+    ) -> None:
+        super().__init__(message, partition)
+        self.attempt = attempt
+        self.lease_lost = lease_lost
+        self._retry_seconds: float | None = None
+
+    def retry_after(self, delay: Duration) -> None:
+        """Have the record delivered again after up to 7 days, without using an attempt.
+
+        It takes effect when the handler returns. Later records of the key wait for this one.
+        """
+        self._retry_seconds = to_seconds(delay, "delay", _RETRY_AFTER_SECONDS_MAX)
+
+
+AnyRecord: TypeAlias = Data | NewRecord | Record
+
+
+class Appended(NamedTuple):
+    """An acknowledged record. If it repeats an ID, `offset` is that of the first record."""
+
+    offset: int
+    partition: int
+    time: datetime
+    is_duplicate: bool
+
+
+class AppendedAll(NamedTuple):
+    """The result of `append_all` or `transact`."""
+
+    appended_count: int
+    duplicate_count: int
+    """The records that were not appended because they repeat an ID."""
+    last_offsets: Mapping[int, int]
+    """The offset of the last record that was appended, for each partition that got any."""
+
+
+def to_record(record: AnyRecord) -> NewRecord:
+    if isinstance(record, NewRecord):
+        return record
+    if not isinstance(record, Record):
+        return NewRecord(record)
+    copy = NewRecord(
+        record.value,
+        key=record.key,
+        headers=record.header_list,
+        id=record.id,
+        not_before=record.not_before,
+    )
+    source = record._message.record
+    copy._fields = {**(copy._fields or {}), "deletion": source.deletion}
+    if source.HasField("client_time_unix_us"):
+        copy._fields["client_time_unix_us"] = source.client_time_unix_us
+    return copy
+
+
+def build_record(
+    value: AnyRecord,
+    key: Data | None,
+    headers: Headers | None,
+    id: str | None,
+    delay: Duration | None,
+    not_before: datetime | None,
+) -> NewRecord:
+    """Convert the arguments of `append`."""
+    if not isinstance(value, (NewRecord, Record)):
+        return NewRecord(value, key=key, headers=headers, id=id, delay=delay, not_before=not_before)
+    if any(option is not None for option in (key, headers, id, delay, not_before)):
+        raise TypeError("key, headers, id, delay and not_before go with a value, not with a record")
+    return to_record(value)
+
+
+def encode_batch(records: Iterable[NewRecord]) -> ProduceRequest:
+    request = ProduceRequest()
+    add = request.records.add
+    for index, record in enumerate(records):
+        if record._fields is None:
+            add(key=record.key, value=record.value)
+        else:
+            add(key=record.key, value=record.value, **record._fields)
+        if record._options is not None:
+            request.record_options.add(index=index, **record._options)
+    return request
+
+
+def offsets_of(response: ProduceResponse, count: int) -> tuple[Sequence[int], Mapping[int, int]]:
+    """Return the offset of each record of a batch, and those of the duplicates by their index."""
+    duplicates = {one.index: one.offset for one in response.duplicate_records}
+    appended = range(response.first_offset, response.first_offset + count)
+    if not duplicates:
+        return appended, duplicates
+    fresh = iter(appended)
+    return [duplicates[at] if at in duplicates else next(fresh) for at in range(count)], duplicates
+
+
+def check_iterable(records: object) -> None:
+    if isinstance(records, (str, bytes, bytearray, Mapping)):
+        raise TypeError(f"expected an iterable of records, not {type(records).__name__}")
+
+
+def to_records(records: Iterable[AnyRecord] | None) -> list[NewRecord]:
+    check_iterable(records)
+    return [] if records is None else [to_record(record) for record in records]

@@ -1,0 +1,217 @@
+"""Makes calls: chooses the server, adds the token, and retries."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from time import monotonic
+from typing import TypeAlias, TypeVar
+
+from google.protobuf.message import Message
+
+from ._connections import TLS, Connections, to_origin
+from ._errors import LogError, is_unavailable, timed_out, with_outcome
+from ._leaders import SERVER_ID_HEADER, Leader, Leaders
+from ._reasons import ENDS_DIRECT_CALLS, ENDS_DIRECT_CALLS_LATE
+from ._tasks import Backoff, Stopped, until
+
+M = TypeVar("M", bound=Message)
+TokenSource: TypeAlias = str | Callable[[], Awaitable[object]] | None
+
+# The longest wait for a response, besides that of a long poll and of the bytes on a slow line.
+ANSWER_SECONDS = 10.0
+_SLOW_LINE_BYTES_PER_SECOND = 32_000
+# A lease renewal waits this long for the token function, and then uses the previous token.
+_RENEWAL_TOKEN_SECONDS = 0.1
+
+# The methods that only a leader serves, with the silence after which the leader is probed.
+_QUIET_SECONDS = {
+    "LogService/OpenProducer": 1.0,
+    "LogService/Produce": 1.0,
+    "LogService/GetLatest": 1.0,
+    "GroupService/Settle": 1.0,
+    "GroupService/Receive": 5.0,
+}
+
+
+def _check_token(token: object) -> str:
+    if not isinstance(token, str):
+        raise TypeError(f"token must be a str, not {type(token).__name__}")
+    if not re.fullmatch(r"[!-~]+", token.strip()):
+        raise ValueError("token must be one line of ASCII characters without spaces")
+    return token.strip()
+
+
+class Transport:
+    def __init__(
+        self,
+        urls: str | Sequence[str],
+        token: TokenSource,
+        timeout: float,
+        waits_for_server: bool,
+        direct: bool | Callable[[str], bool],
+        tls: TLS | None,
+    ) -> None:
+        self._urls = [to_origin(url) for url in ([urls] if isinstance(urls, str) else urls)]
+        if not self._urls:
+            raise ValueError("expected the URL of at least one server")
+        is_plain = [url.startswith("http:") for url in self._urls]
+        if tls is not None and not isinstance(tls, TLS):
+            raise TypeError(f"tls must be a proglog.TLS, not {type(tls).__name__}")
+        if tls is not None and any(is_plain):
+            raise ValueError("with tls, every URL must start with https://")
+        if not (isinstance(direct, bool) or callable(direct)):
+            raise TypeError(f"direct must be a bool or a function, not {type(direct).__name__}")
+        self.timeout = timeout
+        self.waits_for_server = waits_for_server
+        self._get_token = token if callable(token) else None
+        self._token = None if token is None or callable(token) else _check_token(token)
+        self._at = 0
+        self._connections = Connections(tls or TLS())
+        has_no_secret = token is None and all(is_plain)
+        trusts = direct if callable(direct) else lambda _: has_no_secret
+        self._leaders = Leaders(self._connections, self._urls, trusts) if direct else None
+
+    async def call(
+        self,
+        method: str,
+        request: Message,
+        response: type[M],
+        *,
+        is_repeatable: bool = True,
+        is_patient: bool = False,
+        deadline: float | None = None,
+    ) -> M:
+        """Make a call with retries, by default until the client's timeout.
+
+        Args:
+            is_repeatable: The call does no harm if it is made twice.
+            is_patient: Keeps trying when no server responds, which may mean a wrong address.
+        """
+        deadline = deadline or monotonic() + self.timeout
+        backoff = Backoff()
+        attempts = unanswered = 0
+        may_be_done = False
+        while True:
+            try:
+                return await self.attempt(method, request, response, deadline)
+            except LogError as error:
+                attempts += 1
+                may_be_done |= error.may_be_done
+                unanswered = unanswered + 1 if error.reason is None else 0
+                # The extra attempt replaces a connection that was closed while it was idle.
+                is_absent = unanswered > len(self._urls)
+                has_other = attempts < len(self._urls) and is_unavailable(error)
+                delay = 0 if has_other else backoff.next()
+                if (
+                    not error.is_retryable
+                    or (may_be_done and not is_repeatable)
+                    or (is_absent and not (is_patient or self.waits_for_server))
+                    or monotonic() + delay >= deadline
+                ):
+                    raise with_outcome(error, may_be_done) from error.__cause__
+            await asyncio.sleep(delay)
+
+    async def attempt(
+        self,
+        method: str,
+        request: Message,
+        response: type[M],
+        deadline: float = math.inf,
+        wait: float = 0.0,
+    ) -> M:
+        """Make a call once. If its server is unavailable, the next call goes to another one.
+
+        Args:
+            wait: How long the server may hold a long poll.
+        """
+        body = request.SerializeToString()
+        allowed = ANSWER_SECONDS + wait + len(body) / _SLOW_LINE_BYTES_PER_SECOND
+        deadline = min(deadline, monotonic() + allowed)
+        headers = await self._authorization(method, deadline)
+        partition: str = getattr(request, "topic", "")
+        try:
+            return await self._route(method, partition, body, response, deadline, headers)
+        except LogError as error:
+            # The token may have expired on the way, or during a long poll.
+            if error.reason == "CREDENTIALS_EXPIRED":
+                error.is_retryable = await self._authorization(method, deadline) != headers
+            raise
+
+    async def _route(
+        self,
+        method: str,
+        partition: str,
+        body: bytes,
+        response: type[M],
+        deadline: float,
+        headers: Sequence[tuple[str, str]],
+    ) -> M:
+        leaders = self._leaders if method in _QUIET_SECONDS else None
+
+        async def send(url: str, *more: tuple[str, str]) -> M:
+            timeout = max(0.001, deadline - monotonic())
+            encoded, fields = await self._connections.call(
+                url, f"/proglog.v1.{method}", body, timeout, (*headers, *more)
+            )
+            hint = fields.get("proglog-forwarded-to")
+            if leaders is not None and (hint is not None or not more):
+                leaders.learn(partition, url, hint)
+            return response.FromString(encoded)
+
+        leader = await leaders.find(partition) if leaders else None
+        if leaders and leader and leader.url:
+            call = send(leader.url, (SERVER_ID_HEADER, leader.id))
+            result = await self._direct(leaders, leader, leader.url, _QUIET_SECONDS[method], call)
+            if result is not None:
+                return result
+        at = self._at
+        try:
+            return await send(self._urls[at])
+        except LogError as error:
+            if at == self._at and (is_unavailable(error) or error.code == "deadline_exceeded"):
+                self._at = (at + 1) % len(self._urls)
+            raise
+
+    def close(self) -> None:
+        self._connections.close()
+
+    async def _direct(
+        self, leaders: Leaders, leader: Leader, url: str, quiet: float, call: Awaitable[M]
+    ) -> M | None:
+        """Return None if the call had no effect, and should take the usual route."""
+        silence = asyncio.create_task(leaders.wait_for_silence(leader, url, quiet))
+        try:
+            result = await until(silence, call)
+        except Stopped:
+            if leader.url == url:
+                leader.lose()
+            raise timed_out(f"Cannot call {url}: it stopped responding", may_be_done=True) from None
+        except LogError as error:
+            is_of_server = error.reason is None or error.reason in ENDS_DIRECT_CALLS
+            if leader.url == url and (is_of_server or error.reason in ENDS_DIRECT_CALLS_LATE):
+                leader.lose()
+            if is_of_server and not error.may_be_done:
+                return None
+            raise
+        finally:
+            silence.cancel()
+        leader.heard_at = monotonic()
+        leader.backoff.reset()
+        return result
+
+    async def _authorization(self, method: str, deadline: float) -> list[tuple[str, str]]:
+        if self._get_token is not None:
+            # The function may need the program's event loop, which a handler can block.
+            is_urgent = method == "GroupService/Settle" and self._token is not None
+            timeout = _RENEWAL_TOKEN_SECONDS if is_urgent else deadline - monotonic()
+            try:
+                self._token = _check_token(await asyncio.wait_for(self._get_token(), timeout))
+            except asyncio.TimeoutError:
+                if not is_urgent:
+                    raise timed_out("Cannot get a token: the function timed out") from None
+            except Exception as error:
+                raise LogError(f"Cannot get a token: {error}", "unauthenticated") from error
+        return [] if self._token is None else [("authorization", f"Bearer {self._token}")]

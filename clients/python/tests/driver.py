@@ -1,0 +1,348 @@
+"""The driver for the shared scenarios. test/clients/scenarios/README.md describes its protocol.
+
+With the argument `sync`, each request has a thread, on which its coroutine never suspends. With
+`asyncio`, all requests share one event loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import itertools
+import json
+import logging
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from datetime import datetime, timedelta, timezone
+from typing import Any
+
+import proglog
+import proglog.aio
+from proglog import TLS, Appended, Delivery, LogError, NewRecord, Record
+
+Json = dict[str, Any]
+
+IS_SYNC = sys.argv[1] == "sync"
+EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+MILLISECOND = timedelta(milliseconds=1)
+SETTINGS = {
+    "partitions": "partitions",
+    "partitioning": "partitioning",
+    "retentionAgeMs": "retention_age",
+    "maxRecordBytes": "max_record_bytes",
+    "compaction": "compaction",
+    "leaseMs": "lease",
+    "maxAttempts": "max_attempts",
+    "retryDelayMs": "retry_delay",
+}
+
+output = threading.Lock()
+clients: dict[str, Any] = {}
+tokens: dict[str, str] = {}
+cancels: dict[int, Future[None]] = {}
+replies: dict[int, Future[Json]] = {}
+call_numbers = itertools.count(1)
+
+
+def write(message: Json) -> None:
+    with output:
+        print(json.dumps(message), flush=True)
+
+
+async def resolve(value: Any) -> Any:
+    return await value if inspect.isawaitable(value) else value
+
+
+def finish(coroutine: Any) -> Any:
+    """Run a coroutine that never suspends."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        return end.value
+    raise AssertionError("the coroutine has suspended")
+
+
+def callback(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    return (lambda argument: finish(function(argument))) if IS_SYNC else function
+
+
+def to_new_record(fields: Json) -> NewRecord:
+    options: Json = {"headers": fields.get("headers"), "id": fields.get("id")}
+    if "delayMs" in fields:
+        options["delay"] = fields["delayMs"] / 1_000
+    if "notBeforeMs" in fields:
+        options["not_before"] = EPOCH + fields["notBeforeMs"] * MILLISECOND
+    if fields.get("isDeletion"):
+        return NewRecord.tombstone(fields.get("key", ""), **options)
+    value: Any = fields.get("value")
+    if "size" in fields:
+        value = (value or "").encode().ljust(fields["size"], b".")
+    return NewRecord(value, key=fields.get("key"), **options)
+
+
+def to_start(position: Any) -> Any:
+    match position:
+        case {"offset": start} | {"cursor": start}:
+            return start
+        case {"last": count}:
+            return -count or "end"
+        case {"timeMs": ms}:
+            return EPOCH + ms * MILLISECOND
+    return position
+
+
+def to_settings(request: Json) -> Json:
+    given = request.get("settings", {}).items()
+    return {
+        SETTINGS[name]: value / 1_000 if name.endswith("Ms") else value for name, value in given
+    }
+
+
+def from_settings(settings: Json) -> Json:
+    found = ((name, settings[own]) for name, own in SETTINGS.items() if own in settings)
+    return {name: value // MILLISECOND if name.endswith("Ms") else value for name, value in found}
+
+
+def from_record(record: Record | None) -> Json | None:
+    if record is None:
+        return None
+    return {
+        "offset": record.offset,
+        "partition": record.partition,
+        "timeMs": (record.time - EPOCH) // MILLISECOND,
+        "key": record.key.decode(),
+        "value": record.text(),
+        "headers": {name: value.decode() for name, value in record.headers.items()},
+        "isDeletion": record.is_deletion,
+        "id": record.id,
+        "notBeforeMs": record.not_before and (record.not_before - EPOCH) // MILLISECOND,
+        "originalOffset": record.original_offset,
+        "writer": record.writer,
+        "cursor": getattr(record, "cursor", None),
+    }
+
+
+def from_appended(result: Appended) -> Json:
+    return {
+        "offset": result.offset,
+        "partition": result.partition,
+        "isDuplicate": result.is_duplicate,
+    }
+
+
+def from_error(error: BaseException) -> Json:
+    if isinstance(error, LogError):
+        return {
+            "kind": "log",
+            "message": str(error),
+            "code": error.code,
+            "reason": error.reason,
+            "metadata": error.metadata,
+            "isRetryable": error.is_retryable,
+            "mayBeDone": error.may_be_done,
+            "appendedCount": error.appended_count,
+        }
+    if isinstance(error, asyncio.CancelledError):
+        return {"kind": "canceled", "message": "canceled"}
+    kind = "argument" if isinstance(error, TypeError | ValueError) else "other"
+    return {"kind": kind, "message": str(error)}
+
+
+async def ask(id: int, event: Json) -> Json:
+    """Let the runner decide what a callback does."""
+    number = next(call_numbers)
+    pending = replies[number] = Future()
+    write({"id": id, "event": {"call": number, **event}})
+    reply = pending.result() if IS_SYNC else await asyncio.wrap_future(pending)
+    time.sleep(reply.get("blockMs", 0) / 1_000)
+    if "fail" in reply:
+        raise RuntimeError(reply["fail"])
+    return reply
+
+
+def on_cancel(id: int, stop: Callable[[], object]) -> None:
+    """The synchronous API has its own ways to stop. In asyncio, the task is canceled."""
+    if IS_SYNC:
+        cancels[id].add_done_callback(lambda _: stop())
+
+
+def connect(request: Json) -> None:
+    name, direct, tls = request["client"], request.get("direct", True), request.get("tls")
+    tokens[name] = request.get("token", "")
+    clients[name] = (proglog if IS_SYNC else proglog.aio).connect(
+        request["urls"],
+        token=(lambda: tokens[name]) if request.get("isTokenFunction") else request.get("token"),
+        tls=tls and TLS(tls["caFile"], tls.get("certFile"), tls.get("keyFile")),
+        timeout=request.get("timeoutMs", 30_000) / 1_000,
+        wait_for_server=request.get("waitForServer", False),
+        direct=direct.__contains__ if isinstance(direct, list) else direct,
+    )
+
+
+async def append_each(topic: Any, request: Json) -> Json:
+    started: list[Any] = []
+    for fields in request["records"]:
+        try:
+            submitted = topic.submit(to_new_record(fields))
+            started.append(submitted if IS_SYNC else await submitted)
+        except Exception as error:
+            started.append(error)
+    results = []
+    for pending in started:
+        try:
+            if isinstance(pending, Exception):
+                raise pending
+            results.append({"ok": from_appended(pending.result() if IS_SYNC else await pending)})
+        except Exception as error:
+            results.append({"error": from_error(error)})
+    return {"results": results}
+
+
+async def append_all(topic: Any, request: Json) -> Json:
+    def records() -> Iterator[NewRecord]:
+        for count, fields in enumerate(request["records"], 1):
+            if request.get("reportsTaken"):
+                write({"id": request["id"], "event": {"taken": count}})
+            yield to_new_record(fields)
+
+    result = await resolve(topic.append_all(records(), partition=request.get("partition")))
+    return {"count": result.appended_count, "duplicateCount": result.duplicate_count or None}
+
+
+async def read(topic: Any, request: Json) -> None:
+    options = {name: request[name] for name in ("key", "partition", "follow") if name in request}
+    reader = topic.read(to_start(request.get("from", "start")), **options)
+    on_cancel(request["id"], lambda: reader.close())
+    for count in itertools.count(1):
+        record = next(reader, None) if IS_SYNC else await anext(reader, None)
+        if record is not None:
+            write({"id": request["id"], "event": {"record": from_record(record)}})
+        if record is None or count == request.get("limit"):
+            break
+    await resolve(reader.close() if IS_SYNC else reader.aclose())
+
+
+async def transact(topic: Any, request: Json) -> Json:
+    async def decide(records: list[Record | None]) -> list[NewRecord]:
+        reply = await ask(request["id"], {"records": [from_record(one) for one in records]})
+        return [to_new_record(fields) for fields in reply.get("records", [])]
+
+    result = await resolve(topic.transact(request["keys"], callback(decide)))
+    return {"count": result.appended_count}
+
+
+async def work(topic: Any, request: Json) -> None:
+    async def handle(record: Delivery) -> None:
+        reply = await ask(request["id"], {"record": from_record(record), "attempt": record.attempt})
+        if "retryAfterMs" in reply:
+            record.retry_after(reply["retryAfterMs"] / 1_000)
+
+    stop = threading.Event()
+    on_cancel(request["id"], stop.set)
+    running = topic.group(request["group"]).run(
+        callback(handle),
+        concurrency=request.get("concurrency", 1),
+        start=to_start(request.get("from")),
+        stop=stop if IS_SYNC else None,
+    )
+    await resolve(running)
+
+
+async def perform_on_topic(log: Any, request: Json) -> Any:
+    topic, settings = log.topic(request["topic"]), to_settings(request)
+    match request["op"]:
+        case "append":
+            appending = topic.append(
+                to_new_record(request["record"]),
+                if_next_offset=request.get("ifNextOffset"),
+                partition=request.get("partition"),
+            )
+            return from_appended(await resolve(appending))
+        case "appendEach":
+            return await append_each(topic, request)
+        case "appendAll":
+            return await append_all(topic, request)
+        case "read":
+            await read(topic, request)
+        case "latest":
+            records = await resolve(topic.latest(request["keys"]))
+            return {"records": [from_record(record) for record in records]}
+        case "transact":
+            return await transact(topic, request)
+        case "work":
+            await work(topic, request)
+        case "createTopic":
+            await resolve(log.create_topic(topic.name, if_exists=request["ifExists"], **settings))
+        case "updateTopic":
+            await resolve(topic.update(**settings))
+        case "getTopic":
+            info = await resolve(topic.info())
+            return {**from_settings(info.settings), "partitions": len(info.partitions)}
+        case "deleteTopic":
+            await resolve(topic.delete())
+        case "createGroup":
+            settings.update(
+                if_exists=request["ifExists"], start=to_start(request.get("from", "start"))
+            )
+            await resolve(topic.create_group(request["group"], **settings))
+        case "updateGroup":
+            await resolve(topic.group(request["group"]).update(**settings))
+        case "getGroup":
+            info = await resolve(topic.group(request["group"]).info())
+            return {
+                **from_settings(info.settings),
+                "lag": info.lag,
+                "deadLetters": info.dead_letters,
+            }
+        case "deleteGroup":
+            await resolve(topic.group(request["group"]).delete())
+        case op:
+            raise NotImplementedError(op)
+
+
+async def respond(request: Json) -> None:
+    result = None
+    try:
+        match request["op"]:
+            case "connect":
+                connect(request)
+            case "setToken":
+                tokens[request["client"]] = request["token"]
+            case "close":
+                await resolve(clients[request["client"]].close())
+            case "cancel":
+                cancels[request["target"]].cancel()
+            case "reply":
+                replies.pop(request["call"]).set_result(request)
+            case _:
+                result = await perform_on_topic(clients[request["client"]], request)
+    except (Exception, asyncio.CancelledError) as error:
+        write({"id": request["id"], "error": from_error(error)})
+    else:
+        write({"id": request["id"], "ok": result or {}})
+
+
+def main() -> None:
+    # The scenarios make handlers and appends fail on purpose.
+    logging.getLogger("proglog").setLevel(logging.ERROR)
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+
+    def start_task(request: Json) -> None:
+        task = loop.create_task(respond(request))
+        cancels[request["id"]].add_done_callback(lambda _: loop.call_soon(task.cancel))
+
+    for line in sys.stdin.buffer:
+        request = json.loads(line)
+        cancels[request["id"]] = Future()
+        if IS_SYNC:
+            threading.Thread(target=finish, args=(respond(request),), daemon=True).start()
+        else:
+            loop.call_soon_threadsafe(start_task, request)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,135 @@
+"""What only Python has: interrupts, exits, threads, and results that nobody takes.
+
+PROGLOG_URL names the server. test/clients/python-package.test.ts starts one.
+"""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+import threading
+import uuid
+from collections.abc import Iterator
+
+import pytest
+
+from proglog import Delivery, Log, LogError, Topic, _appender, aio, connect
+
+URL = os.environ.get("PROGLOG_URL", "")
+pytestmark = pytest.mark.skipif(not URL, reason="needs a server at PROGLOG_URL")
+
+
+@pytest.fixture
+def log() -> Iterator[Log]:
+    with connect(URL) as log:
+        yield log
+
+
+@pytest.fixture
+def topic(log: Log) -> Topic:
+    return log.create_topic(uuid.uuid4().hex)
+
+
+def start(program: str, topic: Topic) -> "subprocess.Popen[str]":
+    head = f"import sys; sys.path = {sys.path}; URL, TOPIC = {URL!r}, {topic.name!r}\n"
+    pipe = subprocess.PIPE
+    command = [sys.executable, "-u", "-c", head + program]
+    return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True)
+
+
+def test_a_failure_is_raised_once_by_whoever_looks_first(log: Log) -> None:
+    missing = log.topic("missing")
+    with pytest.raises(LogError):
+        missing.submit("seen").result()
+    log.flush()
+    missing.submit("unseen")
+    with pytest.raises(LogError) as caught:
+        log.close()
+    assert caught.value.reason == "TOPIC_NOT_FOUND"
+
+
+def test_a_full_buffer_makes_submit_wait(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_appender, "PENDING_BYTES_MAX", 2_500)
+    pending = [topic.submit(bytes(600)) for _ in range(6)]
+    assert all(one.done() for one in pending[:4])
+    assert [one.result().offset for one in pending] == list(range(6))
+
+
+def test_pending_appends_are_sent_at_exit(topic: Topic) -> None:
+    child = start("import proglog; proglog.connect(URL).topic(TOPIC).submit('last')", topic)
+    assert child.communicate(timeout=60) == ("", "")
+    assert [record.text() for record in topic.read()] == ["last"]
+
+
+SYNC_WORKER = """
+import proglog, time
+def handle(record):
+    print("begun"); time.sleep(0.5); print("finished")
+with proglog.connect(URL) as log:
+    log.topic(TOPIC).group("g").run(handle)
+"""
+ASYNC_WORKER = """
+import asyncio, proglog.aio
+async def handle(record):
+    print("begun"); await asyncio.sleep(0.5); print("finished")
+async def main():
+    async with proglog.aio.connect(URL) as log:
+        await log.topic(TOPIC).group("g").run(handle)
+asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize("program", [SYNC_WORKER, ASYNC_WORKER], ids=["sync", "asyncio"])
+def test_ctrl_c_stops_a_worker_gracefully(topic: Topic, program: str) -> None:
+    topic.append("work")
+    group = topic.create_group("g")
+    child = start(program, topic)
+    assert child.stdout is not None and child.stdout.readline() == "begun\n"
+    child.send_signal(signal.SIGINT)
+    output, errors = child.communicate(timeout=60)
+    assert errors.endswith("KeyboardInterrupt\n")
+    # Before Python 3.11, asyncio.run cancels all tasks at once, so the record is released.
+    is_canceled = program == ASYNC_WORKER and sys.version_info < (3, 11)
+    info = group.info()
+    assert (output, info.lag, info.in_flight) == (
+        ("", 1, 0) if is_canceled else ("finished\n", 0, 0)
+    )
+
+
+def test_a_handler_sees_that_its_lease_is_lost(log: Log, topic: Topic) -> None:
+    topic.append("work")
+    group = topic.create_group("g", lease=1)
+    stop = threading.Event()
+    seen = []
+
+    def handle(record: Delivery) -> None:
+        stop.set()
+        with pytest.raises(RuntimeError, match="would wait for the handler"):
+            log.close()
+        group.delete()
+        seen.append(record.lease_lost.wait(30))
+
+    group.run(handle, stop=stop)
+    assert seen == [True]
+
+
+def test_a_canceled_wait_loses_no_record_and_closing_ends_a_tail(topic: Topic) -> None:
+    async def token() -> str:
+        raise OSError("no token today")
+
+    async def main() -> None:
+        async with aio.connect(URL) as log:
+            tail = log.topic(topic.name).read(follow=True)
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(anext(tail), 0.05)
+            topic.append("kept")
+            assert (await anext(tail)).text() == "kept"
+            rest = asyncio.ensure_future(anext(tail, None))
+            await asyncio.sleep(0)
+        assert await rest is None
+        async with aio.connect(URL, token=token) as log:
+            with pytest.raises(LogError, match="no token today"):
+                await log.list_topics()
+
+    asyncio.run(main())
