@@ -1,10 +1,11 @@
 /**
  * How fast programs append many records with `appendAll`, beside `proglog produce` with the same lines. Each is a process
  * of its own, as users run them, and its time is that of the whole process. The server is the executable.
+ * `--go` measures the Go library instead of the TypeScript client.
  *
  *   npm run build:exe && npm run build:npm && node bench/append-all.ts --rounds 5 --bytes 14 --records 4000000
  */
-import { spawnSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { closeSync, openSync, writeFileSync, writeSync } from "node:fs";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
@@ -18,6 +19,7 @@ const { values } = parseArgs({
     rounds: { type: "string", default: "3" },
     bytes: { type: "string", default: "14" },
     records: { type: "string", default: "4000000" },
+    go: { type: "boolean", default: false },
   },
 });
 const [rounds, valueBytes, count] = [values.rounds, values.bytes, values.records].map(Number) as [
@@ -61,17 +63,30 @@ function writeLines(path: string): void {
   closeSync(file);
 }
 
+function goEntrants(bench: Bench, server: Server, lines: string): readonly Entrant[] {
+  const program = resolve(bench.folder("go-client"));
+  execFileSync("go", ["build", "-o", program, "./internal/bench"], { cwd: "clients/go" });
+  return Object.entries({ AppendAll: "all", AppendAsync: "async" }).map(([method, mode]) => ({
+    name: `${method}, Go`,
+    fields: { valueBytes },
+    run: async () => measured(server, program, [`http://${server.address}`, lines, mode]),
+    ratios: { toProduce: "proglog produce" },
+  }));
+}
+
 function entrants(bench: Bench, server: Server): readonly Entrant[] {
   const [lines, program] = [bench.folder("lines"), bench.folder("program.mjs")];
   writeLines(lines);
   writeFileSync(program, PROGRAM);
   const produce = ["produce", "default", lines];
+  const cli = {
+    name: "proglog produce",
+    fields: { valueBytes },
+    run: async () => measured(server, "dist/proglog", produce),
+  };
+  if (values.go) return [cli, ...goEntrants(bench, server, lines)];
   return [
-    {
-      name: "proglog produce",
-      fields: { valueBytes },
-      run: async () => measured(server, "dist/proglog", produce),
-    },
+    cli,
     ...RUNTIMES.map((runtime) => ({
       name: `appendAll, ${runtime}`,
       fields: { valueBytes },

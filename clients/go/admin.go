@@ -1,0 +1,277 @@
+package proglog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/fieldmaskpb"
+
+	"example.com/proglog/internal/pb"
+)
+
+// TopicInfo describes a topic.
+type TopicInfo struct {
+	Name string
+	// ID differs from that of any earlier topic with the same name.
+	ID      uint64
+	Created time.Time
+	// Settings holds what was set for this topic. Effective includes the defaults.
+	Settings, Effective TopicSettings
+	// Partitions is set only by [Topic.Info]. A topic that is not partitioned has one.
+	Partitions []PartitionInfo
+}
+
+// PartitionInfo describes one partition of a topic.
+type PartitionInfo struct {
+	// Status is nil if it is unknown. Problem then tells why.
+	Status  *PartitionStatus
+	Problem string
+}
+
+// PartitionStatus is the current state of a partition.
+type PartitionStatus struct {
+	FirstOffset, NextOffset, DiskBytes int64
+	// Leader is the ID of the server that leads the partition, if one does.
+	Leader string
+}
+
+// GroupInfo describes a consumer group. Its numbers are sums over all partitions.
+type GroupInfo struct {
+	Name    string
+	Created time.Time
+	// Settings holds what was set for this group. Effective includes the defaults.
+	Settings, Effective GroupSettings
+	// Lag is the number of records that the group still has to process, without dead letters.
+	Lag int64
+	// InFlight records are leased to members, and Waiting records await redelivery.
+	InFlight, Waiting, DeadLetters int
+	// Incomplete is true if the numbers are lower bounds, for example because a partition has no leader.
+	Incomplete bool
+}
+
+// admin makes an administrative call, unless its arguments are invalid.
+func (c *Client) admin(ctx context.Context, invalid *Error, call *call) *Error {
+	if invalid != nil {
+		return invalid
+	}
+	ctx, done := until(ctx, c.life)
+	defer done()
+	return c.retrier(false).do(ctx, call)
+}
+
+func newCall(method string, request, response proto.Message) *call {
+	return &call{method: method, request: request, response: response}
+}
+
+func maskOf(settings proto.Message, reset []string) *fieldmaskpb.FieldMask {
+	if len(reset) == 0 {
+		return nil
+	}
+	mask := &fieldmaskpb.FieldMask{Paths: slices.Clone(reset)}
+	for field := range settings.ProtoReflect().Range {
+		mask.Paths = append(mask.Paths, string(field.Name()))
+	}
+	return mask
+}
+
+// Create creates the topic. It fails with [ReasonTopicExists] if the topic exists. If that error has [Error.MayBeDone],
+// an attempt of this call whose response was lost may have created it.
+func (t *Topic) Create(ctx context.Context, settings TopicSettings) (TopicInfo, error) {
+	var response pb.CreateTopicResponse
+	encoded, err := settings.encode()
+	request := &pb.CreateTopicRequest{Topic: t.name, Settings: encoded}
+	if err := t.client.admin(ctx, cmp.Or(t.checkWhole(), err), newCall("TopicService/CreateTopic", request, &response)); err != nil {
+		return TopicInfo{}, err
+	}
+	return topicInfo(response.Topic), nil
+}
+
+// Ensure creates the topic unless it exists. An existing topic keeps its settings.
+func (t *Topic) Ensure(ctx context.Context, settings TopicSettings) error {
+	if _, err := t.Create(ctx, settings); !errors.Is(err, ReasonTopicExists) {
+		return err
+	}
+	return nil
+}
+
+// Info returns the settings of the topic and the state of its partitions.
+func (t *Topic) Info(ctx context.Context) (TopicInfo, error) {
+	var response pb.GetTopicResponse
+	request := &pb.GetTopicRequest{Topic: t.name, IncludePartitions: true}
+	if err := t.client.admin(ctx, t.checkWhole(), newCall("TopicService/GetTopic", request, &response)); err != nil {
+		return TopicInfo{}, err.withOutcome(false)
+	}
+	if len(response.Partitions) == 0 {
+		response.Partitions = []*pb.PartitionStatus{{Status: response.Status}}
+	}
+	info := topicInfo(response.Topic)
+	for _, one := range response.Partitions {
+		partition := PartitionInfo{Problem: one.Error}
+		if s := one.Status; s != nil {
+			partition.Status = &PartitionStatus{int64(s.FirstOffset), int64(s.NextOffset), int64(s.DiskBytes), s.Leader.GetServerId()}
+		}
+		info.Partitions = append(info.Partitions, partition)
+	}
+	return info, nil
+}
+
+// Update changes the settings that are set. reset names settings that return to their defaults, as the API spells
+// them, such as "retention_age".
+func (t *Topic) Update(ctx context.Context, settings TopicSettings, reset ...string) (TopicInfo, error) {
+	var response pb.UpdateTopicResponse
+	encoded, err := settings.encode()
+	request := &pb.UpdateTopicRequest{Topic: t.name, Settings: encoded, UpdateMask: maskOf(encoded, reset)}
+	if err := t.client.admin(ctx, cmp.Or(t.checkWhole(), err), newCall("TopicService/UpdateTopic", request, &response)); err != nil {
+		return TopicInfo{}, err
+	}
+	return topicInfo(response.Topic), nil
+}
+
+// Delete permanently deletes the topic, its records and its consumer groups. It is not retried after an unknown outcome,
+// because a retry could delete a new topic of the same name.
+func (t *Topic) Delete(ctx context.Context) error {
+	c := newCall("TopicService/DeleteTopic", &pb.DeleteTopicRequest{Topic: t.name}, &pb.DeleteTopicResponse{})
+	c.isUnsafe = true
+	return t.client.admin(ctx, t.checkWhole(), c).orNil()
+}
+
+// Topics lists the topics that the caller may see, sorted by name. An error is the last element.
+func (c *Client) Topics(ctx context.Context) iter.Seq2[TopicInfo, error] {
+	return pagesOf(topicInfo, func(token string) ([]*pb.Topic, string, *Error) {
+		var response pb.ListTopicsResponse
+		err := c.admin(ctx, nil, newCall("TopicService/ListTopics", &pb.ListTopicsRequest{PageToken: token}, &response))
+		return response.Topics, response.NextPageToken, err
+	})
+}
+
+// Groups lists the consumer groups of the topic, sorted by name. An error is the last element.
+func (t *Topic) Groups(ctx context.Context) iter.Seq2[GroupInfo, error] {
+	return pagesOf(groupInfo, func(token string) ([]*pb.Group, string, *Error) {
+		var response pb.ListGroupsResponse
+		request := &pb.ListGroupsRequest{Topic: t.name, PageToken: token, IncludePartitions: true}
+		err := t.client.admin(ctx, t.checkWhole(), newCall("GroupService/ListGroups", request, &response))
+		return response.Groups, response.NextPageToken, err
+	})
+}
+
+func pagesOf[Item, Info any](convert func(Item) Info, fetch func(token string) ([]Item, string, *Error)) iter.Seq2[Info, error] {
+	return func(yield func(Info, error) bool) {
+		for token, isLast := "", false; !isLast; {
+			items, next, err := fetch(token)
+			if err != nil {
+				yield(*new(Info), err.withOutcome(false))
+				return
+			}
+			for _, item := range items {
+				if !yield(convert(item), nil) {
+					return
+				}
+			}
+			token, isLast = next, next == ""
+		}
+	}
+}
+
+// change makes a call that changes a group. include is the request's field include_partitions, which servers before
+// 0.5.0 reject, so it is set only for a topic that needs it.
+func (g *Group) change(ctx context.Context, r *retrier, c *call, include *bool) *Error {
+	ctx, done := until(ctx, r.client.life)
+	defer done()
+	err := r.do(ctx, c)
+	if layoutOf(err) != nil {
+		*include = true
+		return r.do(ctx, c)
+	}
+	return err
+}
+
+// Create creates the consumer group at a position, which cannot be a cursor. It fails with [ReasonGroupExists] if the
+// group exists. If that error has [Error.MayBeDone], an attempt of this call may have created it.
+func (g *Group) Create(ctx context.Context, from Position, settings GroupSettings) (GroupInfo, error) {
+	info, err := g.create(ctx, g.topic.client.retrier(false), from, settings)
+	return info, err.orNil()
+}
+
+func (g *Group) create(ctx context.Context, r *retrier, from Position, settings GroupSettings) (GroupInfo, *Error) {
+	encoded, err := settings.encode()
+	request := &pb.CreateGroupRequest{Topic: g.topic.name, Group: g.name, Settings: encoded}
+	switch {
+	case from.cursor != nil:
+		err = invalid("a consumer group cannot start at a cursor")
+	case from.offset != nil:
+		request.Start = &pb.CreateGroupRequest_Offset{Offset: *from.offset}
+	case from.last != nil:
+		request.Start = &pb.CreateGroupRequest_LastRecords{LastRecords: *from.last}
+	case from.timeUs != nil:
+		request.Start = &pb.CreateGroupRequest_AppendTimeUnixUs{AppendTimeUnixUs: *from.timeUs}
+	}
+	var response pb.CreateGroupResponse
+	if err = cmp.Or(g.check(), from.err, err); err == nil {
+		err = g.change(ctx, r, newCall("GroupService/CreateGroup", request, &response), &request.IncludePartitions)
+	}
+	if err != nil {
+		return GroupInfo{}, err
+	}
+	return groupInfo(response.Group), nil
+}
+
+// Ensure creates the consumer group unless it exists. An existing group keeps its position and its settings.
+func (g *Group) Ensure(ctx context.Context, from Position, settings GroupSettings) error {
+	if _, err := g.Create(ctx, from, settings); !errors.Is(err, ReasonGroupExists) {
+		return err
+	}
+	return nil
+}
+
+// Info returns the settings and the progress of the consumer group.
+func (g *Group) Info(ctx context.Context) (GroupInfo, error) {
+	var response pb.GetGroupResponse
+	request := &pb.GetGroupRequest{Topic: g.topic.name, Group: g.name, IncludePartitions: true}
+	if err := g.topic.client.admin(ctx, g.check(), newCall("GroupService/GetGroup", request, &response)); err != nil {
+		return GroupInfo{}, err.withOutcome(false)
+	}
+	return groupInfo(response.Group), nil
+}
+
+// Update changes the settings that are set. reset is as in [Topic.Update].
+func (g *Group) Update(ctx context.Context, settings GroupSettings, reset ...string) (GroupInfo, error) {
+	var response pb.UpdateGroupResponse
+	encoded, err := settings.encode()
+	request := &pb.UpdateGroupRequest{Topic: g.topic.name, Group: g.name, Settings: encoded, UpdateMask: maskOf(encoded, reset)}
+	if err = cmp.Or(g.check(), err); err == nil {
+		err = g.change(ctx, g.topic.client.retrier(false), newCall("GroupService/UpdateGroup", request, &response), &request.IncludePartitions)
+	}
+	if err != nil {
+		return GroupInfo{}, err
+	}
+	return groupInfo(response.Group), nil
+}
+
+// Delete deletes the consumer group and its progress. Like [Topic.Delete], it is not retried after an unknown outcome.
+func (g *Group) Delete(ctx context.Context) error {
+	c := newCall("GroupService/DeleteGroup", &pb.DeleteGroupRequest{Topic: g.topic.name, Group: g.name}, &pb.DeleteGroupResponse{})
+	c.isUnsafe = true
+	return g.topic.client.admin(ctx, g.check(), c).orNil()
+}
+
+func topicInfo(t *pb.Topic) TopicInfo {
+	return TopicInfo{
+		Name: t.GetName(), ID: t.GetId(), Created: t.GetCreateTime().AsTime(),
+		Settings: decodeTopicSettings(t.GetSettings()), Effective: decodeTopicSettings(t.GetEffectiveSettings()),
+	}
+}
+
+func groupInfo(g *pb.Group) GroupInfo {
+	s := g.GetStatus()
+	return GroupInfo{
+		Name: g.GetName(), Created: g.GetCreateTime().AsTime(),
+		Settings: decodeGroupSettings(g.GetSettings()), Effective: decodeGroupSettings(g.GetEffectiveSettings()),
+		Lag: int64(s.GetLagRecords()), InFlight: int(s.GetInFlightRecords()), Waiting: int(s.GetWaitingRecords()),
+		DeadLetters: int(s.GetAsideRecords()), Incomplete: g.GetIncomplete() || s == nil || s.BlockedRecords == nil,
+	}
+}

@@ -1,0 +1,349 @@
+package proglog
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"example.com/proglog/internal/pb"
+)
+
+const (
+	// entryOverheadBytes is the memory of a pending append besides its encoded record.
+	entryOverheadBytes = 256
+	// outdatedDelay is the wait for a server that still reports the layout that another one has rejected.
+	outdatedDelay = 100 * time.Millisecond
+	// A partition that has failed gets no records without a key for this time.
+	avoidTime = 5 * time.Second
+)
+
+type encodedRecord struct {
+	bytes   []byte
+	options *pb.RecordOptions
+}
+
+// key returns the key, which is the first field of the encoding.
+func (r encodedRecord) key() []byte {
+	number, _, size := protowire.ConsumeTag(r.bytes)
+	if size < 0 || number != 1 {
+		return nil
+	}
+	key, _ := protowire.ConsumeBytes(r.bytes[size:])
+	return key
+}
+
+// entry is one pending append.
+type entry struct {
+	encodedRecord
+	// conditional is set for an entry that is a batch of its own.
+	conditional *conditional
+	owner       owner
+	// index is the position in an AppendAll.
+	index     int
+	partition int
+	deadline  time.Time
+	// isTaken is true while a producer may be sending it.
+	isTaken bool
+}
+
+type conditional struct {
+	nextOffset *uint64
+	// The rest belongs to a transaction. more holds its records after the first.
+	more           []encodedRecord
+	unchangedKeys  [][]byte
+	unchangedSince *uint64
+	topicID        uint64
+	// isPlaced is true if the keys that were read have selected the partition, and not the caller.
+	isPlaced bool
+}
+
+// owner is the call that an entry belongs to. Its methods run under the appender's lock.
+type owner interface {
+	admitted(*appender, *entry)
+	// wants returns false if the entry is no longer to be sent.
+	wants(*entry) bool
+	// finished must not keep results.
+	finished(e *entry, results []Appended, err *Error)
+}
+
+func (e *entry) records(yield func(encodedRecord) bool) {
+	if yield(e.encodedRecord) && e.conditional != nil {
+		slices.Values(e.conditional.more)(yield)
+	}
+}
+
+func (e *entry) memoryBytes() int {
+	size := 0
+	for record := range e.records {
+		size += len(record.bytes) + len(record.options.GetId()) + entryOverheadBytes
+	}
+	return size
+}
+
+// isMovable reports whether any partition can take the entry.
+func (e *entry) isMovable() bool {
+	return e.partition == anyPartition && e.conditional == nil && len(e.key()) == 0 && e.options.GetId() == ""
+}
+
+// appender distributes the appends to a topic over lanes, one for each partition. The records of a key stay in order
+// because they take one lane. When the topic proves to be replaced, every lane returns its entries, and nothing is sent
+// until the new layout is known.
+type appender struct {
+	client *Client
+	topic  string
+
+	mu sync.Mutex
+	// layout is nil while it has to be found. Entries then wait in returned, which goes first, and in held.
+	layout         *layout
+	returned, held []*entry
+	isFinding      bool
+	lanes          map[int]*lane
+	runningLanes   int
+	// turn is the partition that takes the records without a key.
+	turn int
+	// memoryBytes covers all entries that have not finished.
+	memoryBytes int
+	// freed, if not nil, is closed when memoryBytes decreases.
+	freed    chan struct{}
+	isClosed bool
+}
+
+func (c *Client) appender(topic string) *appender {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if a := c.appenders[topic]; a != nil || c.appenders == nil {
+		return a
+	}
+	if len(c.appenders) >= appendersMax {
+		for name, a := range c.appenders {
+			// The appender's lock usually comes first, so this must not wait for it.
+			if a.mu.TryLock() {
+				if a.memoryBytes == 0 && a.freed == nil {
+					a.isClosed = true
+					delete(c.appenders, name)
+				}
+				a.mu.Unlock()
+			}
+		}
+	}
+	a := &appender{client: c, topic: topic, turn: rand.N(partitionsMax)}
+	c.appenders[topic] = a
+	return a
+}
+
+// add hands an entry to the topic's appender, which it returns. a is the result of an earlier call, or nil.
+func (t *Topic) add(ctx context.Context, a *appender, e *entry) (*appender, *Error) {
+	for ; ; a = nil {
+		if a == nil {
+			if a = t.client.appender(t.name); a == nil {
+				return nil, closedError()
+			}
+		}
+		if isOpen, err := a.add(ctx, e); isOpen {
+			return a, err
+		}
+	}
+}
+
+func (a *appender) add(ctx context.Context, e *entry) (isOpen bool, _ *Error) {
+	if ctx.Err() != nil {
+		return true, contextError(ctx, false)
+	}
+	size, limit := e.memoryBytes(), a.client.bufferBytes
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for a.memoryBytes > 0 && a.memoryBytes+size > limit && !a.isClosed {
+		waiting, cancel := context.WithTimeout(ctx, a.client.timeout+a.client.timeout/2)
+		isFreed := a.awaitFreed(waiting)
+		cancel()
+		if ctx.Err() != nil {
+			return true, contextError(ctx, false)
+		}
+		if !isFreed {
+			message := "cannot append: the pending appends fill the buffer of " + strconv.Itoa(limit) + " bytes"
+			return true, &Error{Code: "resource_exhausted", Message: message, Retryable: true}
+		}
+	}
+	if a.isClosed {
+		return false, nil
+	}
+	a.memoryBytes += size
+	e.deadline = time.Now().Add(a.client.timeout)
+	e.owner.admitted(a, e)
+	if a.layout != nil && a.route(e) != nil {
+		// The layout may be outdated, so only a fresh one may reject an entry.
+		a.layout = nil
+	}
+	if a.layout == nil {
+		a.held = append(a.held, e)
+		a.findLayout()
+	}
+	return true, nil
+}
+
+// awaitFreed releases the lock while it waits.
+func (a *appender) awaitFreed(ctx context.Context) bool {
+	if a.freed == nil {
+		a.freed = make(chan struct{})
+	}
+	freed := a.freed
+	a.mu.Unlock()
+	defer a.mu.Lock()
+	select {
+	case <-freed:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (a *appender) whenIdle(ctx context.Context) *Error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for a.memoryBytes > 0 {
+		if !a.awaitFreed(ctx) {
+			return contextError(ctx, true)
+		}
+	}
+	return nil
+}
+
+func (a *appender) close() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.isClosed = true
+}
+
+// The methods below require the lock.
+
+func (a *appender) finish(e *entry, results []Appended, err *Error) {
+	a.memoryBytes -= e.memoryBytes()
+	e.owner.finished(e, results, err)
+	if a.freed != nil {
+		close(a.freed)
+		a.freed = nil
+	}
+}
+
+// route passes an entry to its lane, or returns why the layout does not allow it.
+func (a *appender) route(e *entry) *Error {
+	partition, err := a.place(e)
+	if err != nil {
+		return err
+	}
+	l := a.lane(partition)
+	// A partition that fails must not fill the buffer that the others need.
+	if l.failure != nil && a.layout.count > 1 && len(l.queue) > 0 && a.memoryBytes > a.client.bufferBytes/2 && e.index == 0 {
+		a.finish(e, nil, l.named(l.failure.withOutcome(false)))
+		return nil
+	}
+	l.queue = append(l.queue, e)
+	if !l.isRunning {
+		l.isRunning = true
+		a.runningLanes++
+		a.client.tasks.start(l.run)
+	}
+	return nil
+}
+
+func (a *appender) lane(partition int) *lane {
+	l := a.lanes[partition]
+	if l == nil {
+		l = newLane(a, partition)
+		a.lanes[partition] = l
+	}
+	return l
+}
+
+func (a *appender) place(e *entry) (int, *Error) {
+	layout := a.layout
+	switch {
+	case e.partition >= layout.count:
+		return 0, layout.missing(a.topic, e.partition)
+	case layout.count == 1:
+		return 0, nil
+	case e.partition != anyPartition:
+		return e.partition, a.checkKeys(e)
+	case e.conditional != nil:
+		return 0, layout.required(a.topic, "append with a condition")
+	}
+	if partition := partitionOf(e.key(), e.options.GetId(), layout.count); partition != anyPartition {
+		return partition, nil
+	}
+	for range layout.count {
+		if a.turn %= layout.count; a.lanes[a.turn].isHealthy() {
+			break
+		}
+		a.turn++
+	}
+	return a.turn % layout.count, nil
+}
+
+// checkKeys finds a key in the wrong partition, for which the server would reject the records of other callers too.
+func (a *appender) checkKeys(e *entry) *Error {
+	if !a.layout.isByKey {
+		return nil
+	}
+	isPlaced := e.conditional != nil && e.conditional.isPlaced
+	for record := range e.records {
+		key := record.key()
+		own := partitionOf(key, record.options.GetId(), a.layout.count)
+		if own == anyPartition || own == e.partition || len(key) == 0 && !isPlaced {
+			continue
+		}
+		metadata := map[string]string{"topic": a.topic, "partition": strconv.Itoa(e.partition)}
+		if isPlaced {
+			metadata["otherKey"], metadata["otherPartition"] = string(key), strconv.Itoa(own)
+			return refusal(ReasonKeysSpanPartitions, metadata, "cannot append to partition %d of topic %q after reading keys of partition %d: "+
+				"a transaction is atomic only within one partition", own, a.topic, e.partition)
+		}
+		metadata["key"], metadata["expectedPartition"] = string(key), strconv.Itoa(own)
+		return refusal(ReasonWrongPartition, metadata, "cannot use key %.100q in partition %d of topic %q: the key belongs to partition %d",
+			key, e.partition, a.topic, own)
+	}
+	return nil
+}
+
+// findLayout opens a producer on the topic's own name, which only a topic with one partition accepts. It does nothing
+// until all lanes have returned their entries.
+func (a *appender) findLayout() {
+	if a.layout != nil || a.isFinding || a.runningLanes > 0 || len(a.returned)+len(a.held) == 0 {
+		return
+	}
+	a.isFinding = true
+	isRepeated := len(a.returned) > 0
+	a.held, a.returned = append(a.returned, a.held...), nil
+	deadline := a.held[0].deadline
+	a.client.tasks.start(func() {
+		if isRepeated {
+			sleep(a.client.life, outdatedDelay)
+		}
+		p := newProducer(a.client, a.topic, 0)
+		err := p.retry(deadline, func() *Error { return p.open(deadline) })
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		entries := a.held
+		a.isFinding, a.held, a.lanes, a.layout = false, nil, map[int]*lane{}, layoutOf(err)
+		if err == nil {
+			a.layout = &layout{count: 1}
+			a.lane(0).producer = p
+		}
+		for _, e := range entries {
+			if a.layout != nil {
+				if err := a.route(e); err != nil {
+					a.finish(e, nil, err)
+				}
+			} else if err.Retryable && e.deadline.Sub(deadline) > a.client.timeout/deadlineSpread {
+				a.held = append(a.held, e)
+			} else {
+				a.finish(e, nil, err.withOutcome(false))
+			}
+		}
+		a.findLayout()
+	})
+}

@@ -1,0 +1,114 @@
+package proglog
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// cursor is a position in all partitions of a topic. Its text is the same in all client libraries:
+//
+//	c POSITION - POSITION - ... - [TIME _] TOPIC_ID        POSITION = [OFFSET [_ CLEAN_OFFSET]]
+//
+// Numbers are in base 36. An empty position belongs to a partition that has not been read yet, which starts at TIME, or
+// at its first record. A read of a single partition has one position and the ID of that partition.
+type cursor struct {
+	topicID   uint64
+	positions []position
+	timeUs    uint64
+}
+
+type position struct {
+	partition           int
+	isSet               bool
+	offset, cleanOffset uint64
+}
+
+var pairPattern = regexp.MustCompile(`^([0-9a-z]{1,11})(?:_([0-9a-z]{1,11}))?$`)
+
+// parsePair returns how many numbers text has, or 0 if it is invalid.
+func parsePair(text string) (first, second uint64, count int) {
+	match := pairPattern.FindStringSubmatch(text)
+	if match == nil {
+		return 0, 0, 0
+	}
+	first, _ = strconv.ParseUint(match[1], 36, 64)
+	second, _ = strconv.ParseUint("0"+match[2], 36, 64)
+	if first >= numberLimit || second >= numberLimit {
+		return 0, 0, 0
+	}
+	return first, second, 1 + min(len(match[2]), 1)
+}
+
+// parseCursor returns nil if text is not a cursor.
+func parseCursor(text string) *cursor {
+	text, ok := strings.CutPrefix(text, "c")
+	parts := strings.SplitN(text, "-", partitionsMax+1)
+	if !ok || len(parts) < 2 {
+		return nil
+	}
+	c := &cursor{}
+	for partition, part := range parts[:len(parts)-1] {
+		offset, cleanOffset, count := parsePair(part)
+		if count == 0 && part != "" {
+			return nil
+		}
+		c.positions = append(c.positions, position{partition, count > 0, offset, cleanOffset})
+	}
+	first, second, count := parsePair(parts[len(parts)-1])
+	if c.topicID = first; count == 2 {
+		c.timeUs, c.topicID = first, second
+	}
+	// A request with the ID 0 would accept any topic.
+	if c.topicID == 0 {
+		return nil
+	}
+	return c
+}
+
+func (c *cursor) String() string {
+	text, hasUnread := []byte("c"), false
+	for _, p := range c.positions {
+		if p.isSet {
+			text = strconv.AppendUint(text, p.offset, 36)
+			if p.cleanOffset != 0 || len(c.positions) == 1 {
+				text = strconv.AppendUint(append(text, '_'), p.cleanOffset, 36)
+			}
+		}
+		text, hasUnread = append(text, '-'), hasUnread || !p.isSet
+	}
+	if hasUnread && c.timeUs > 0 {
+		text = append(strconv.AppendUint(text, c.timeUs, 36), '_')
+	}
+	return string(strconv.AppendUint(text, c.topicID, 36))
+}
+
+// cursorMark is a cursor as a base and the changes since. Records share both, so a mark costs no copy.
+type cursorMark struct {
+	base    *cursor
+	changes []position
+}
+
+func (m *cursorMark) move(partition int, offset, cleanOffset uint64) {
+	if len(m.changes) == cap(m.changes) {
+		m.base = m.cursor()
+		m.changes = make([]position, 0, max(256, len(m.base.positions)))
+	}
+	m.changes = append(m.changes, position{partition, true, offset, cleanOffset})
+}
+
+func (m cursorMark) cursor() *cursor {
+	c := &cursor{m.base.topicID, slices.Clone(m.base.positions), m.base.timeUs}
+	for _, change := range m.changes {
+		c.positions[change.partition] = change
+	}
+	return c
+}
+
+func (m cursorMark) String() string {
+	if m.base == nil {
+		return ""
+	}
+	return m.cursor().String()
+}

@@ -1,0 +1,181 @@
+// The driver translates the protocol of test/clients/scenarios/README.md into calls of the library's public API.
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"io"
+	"log"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"example.com/proglog"
+)
+
+type object = map[string]any
+
+// request has the fields of all operations.
+type request struct {
+	ID, Target, Call                                     int64
+	Op, Client, Topic, Group, IfExists                   string
+	URLs, Keys                                           []string
+	Token, Key, Fail                                     *string
+	TimeoutMs, RetryAfterMs, IfNextOffset                *int64
+	BlockMs                                              int64
+	WaitForServer, IsTokenFunction, ReportsTaken, Follow bool
+	Direct, From                                         json.RawMessage
+	TLS                                                  *struct{ CAFile, CertFile, KeyFile string }
+	Record                                               newRecord
+	Records                                              []newRecord
+	Partition                                            *int
+	Limit, Concurrency                                   int
+	Settings                                             settings
+}
+
+type client struct {
+	*proglog.Client
+	token atomic.Pointer[string]
+}
+
+var (
+	clients, cancels, replies sync.Map
+	callCount                 atomic.Int64
+	outputLock                sync.Mutex
+)
+
+func emit(id int64, kind string, value any) {
+	outputLock.Lock()
+	defer outputLock.Unlock()
+	if err := json.NewEncoder(os.Stdout).Encode(object{"id": id, kind: value}); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func main() {
+	for input := json.NewDecoder(os.Stdin); ; {
+		r := &request{}
+		if err := input.Decode(r); err == io.EOF {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(context.Background())
+		cancels.Store(r.ID, cancel)
+		go func() {
+			defer cancel()
+			defer cancels.Delete(r.ID)
+			result, err := r.perform(ctx)
+			if err == nil {
+				emit(r.ID, "ok", result)
+				return
+			}
+			failure := describeError(err)
+			if count, ok := result["appendedCount"]; ok {
+				failure["appendedCount"] = count
+			}
+			emit(r.ID, "error", failure)
+		}()
+	}
+}
+
+// ask emits the event of a callback, and waits for the runner's reply.
+func (r *request) ask(event object) (*request, error) {
+	call, replied := callCount.Add(1), make(chan *request, 1)
+	replies.Store(call, replied)
+	event["call"] = call
+	emit(r.ID, "event", event)
+	reply := <-replied
+	time.Sleep(time.Duration(reply.BlockMs) * time.Millisecond)
+	if reply.Fail != nil {
+		return nil, errors.New(*reply.Fail)
+	}
+	return reply, nil
+}
+
+func (r *request) connect() (err error) {
+	c := &client{}
+	c.token.Store(r.Token)
+	options := []proglog.Option{proglog.WithLogger(slog.New(slog.DiscardHandler))}
+	if r.IsTokenFunction {
+		options = append(options, proglog.WithTokenFunc(func(context.Context) (string, error) { return *c.token.Load(), nil }))
+	} else if r.Token != nil {
+		options = append(options, proglog.WithToken(*r.Token))
+	}
+	if r.TimeoutMs != nil {
+		options = append(options, proglog.WithTimeout(*duration(r.TimeoutMs)))
+	}
+	if r.WaitForServer {
+		options = append(options, proglog.WithWaitForServer())
+	}
+	var trusted []string
+	if string(r.Direct) == "false" {
+		options = append(options, proglog.WithoutDirectCalls())
+	} else if json.Unmarshal(r.Direct, &trusted) == nil && trusted != nil {
+		options = append(options, proglog.WithTrustedLeaders(func(url string) bool { return slices.Contains(trusted, url) }))
+	}
+	if r.TLS != nil {
+		authority, err := os.ReadFile(r.TLS.CAFile)
+		if err != nil {
+			return err
+		}
+		config := &tls.Config{RootCAs: x509.NewCertPool()}
+		config.RootCAs.AppendCertsFromPEM(authority)
+		if r.TLS.CertFile != "" {
+			certificate, err := tls.LoadX509KeyPair(r.TLS.CertFile, r.TLS.KeyFile)
+			if err != nil {
+				return err
+			}
+			config.Certificates = []tls.Certificate{certificate}
+		}
+		options = append(options, proglog.WithTLS(config))
+	}
+	if c.Client, err = proglog.Connect(strings.Join(r.URLs, ","), options...); err == nil {
+		clients.Store(r.Client, c)
+	}
+	return err
+}
+
+func (r *request) perform(ctx context.Context) (object, error) {
+	switch r.Op {
+	case "connect":
+		return object{}, r.connect()
+	case "cancel":
+		if cancel, ok := cancels.Load(r.Target); ok {
+			cancel.(context.CancelFunc)()
+		}
+		return object{}, nil
+	case "reply":
+		if replied, ok := replies.LoadAndDelete(r.Call); ok {
+			replied.(chan *request) <- r
+		}
+		return object{}, nil
+	}
+	found, ok := clients.Load(r.Client)
+	if !ok {
+		return nil, errors.New("no such client: " + r.Client)
+	}
+	c := found.(*client)
+	topic := c.Topic(r.Topic)
+	if r.Partition != nil {
+		topic = topic.Partition(*r.Partition)
+	}
+	switch r.Op {
+	case "setToken":
+		c.token.Store(r.Token)
+		return object{}, nil
+	case "close":
+		return object{}, c.Close()
+	}
+	if strings.HasSuffix(r.Op, "Topic") || strings.HasSuffix(r.Op, "Group") {
+		return r.administer(ctx, topic)
+	}
+	return r.useRecords(ctx, topic)
+}

@@ -1,0 +1,139 @@
+package proglog
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+
+	"example.com/proglog/internal/pb"
+)
+
+// callKeysMax limits the keys of one request, and so those of a transaction.
+const callKeysMax = 1000
+
+// snapshot holds the latest records of some keys in one partition, as they were at one moment.
+type snapshot struct {
+	records    []*StoredRecord
+	readOffset uint64
+	topicID    uint64
+	partition  int
+}
+
+// Latest returns the latest record of each key, in the order of keys, from one consistent snapshot. The record is nil
+// for a key that has none.
+//
+// In a topic that is partitioned by key, the keys must belong to one partition. In one that is partitioned by client,
+// Latest searches all partitions, which is no snapshot, and returns the records with the latest append times.
+func (t *Topic) Latest(ctx context.Context, keys ...[]byte) ([]*StoredRecord, error) {
+	found, err := t.snapshot(ctx, keys)
+	layout := layoutOf(err)
+	if layout == nil {
+		return found.records, err.orNil()
+	}
+	records := make([]*StoredRecord, len(keys))
+	for partition := range layout.count {
+		found, err := t.readLatest(ctx, partitionName(t.name, partition), layout.topicID, keys)
+		if err != nil {
+			return nil, err.inPartition(t.name, partition)
+		}
+		for at, record := range found.records {
+			if record != nil && (records[at] == nil || !record.Time.Before(records[at].Time)) {
+				records[at] = record
+			}
+		}
+	}
+	return records, nil
+}
+
+func (t *Topic) snapshot(ctx context.Context, keys [][]byte) (found snapshot, err *Error) {
+	if err := cmp.Or(t.err, checkKeys(keys...)); err != nil {
+		return found, err
+	}
+	err = t.inChosenPartition(func(name string) *Error {
+		found, err = t.readLatest(ctx, name, 0, keys)
+		return err
+	})
+	return found, err
+}
+
+func (t *Topic) readLatest(ctx context.Context, name string, topicID uint64, keys [][]byte) (snapshot, *Error) {
+	ctx, done := until(ctx, t.client.life)
+	defer done()
+	retrier := &retrier{client: t.client, isReached: true}
+	request := &pb.GetLatestRequest{Topic: name, TopicId: topicID}
+	var found snapshot
+	// A response has as many results as fit.
+	for len(found.records) < len(keys) {
+		rest := keys[len(found.records):]
+		request.Keys = rest[:min(len(rest), callKeysMax)]
+		var response pb.GetLatestResponse
+		err := retrier.do(ctx, &call{method: "LogService/GetLatest", leaderOf: request.Topic, request: request, response: &response})
+		if err == nil && (len(response.Results) == 0 || len(response.Results) > len(request.Keys)) {
+			err = &Error{Code: "internal", Message: "cannot read the latest records: the response has the wrong number of results"}
+		}
+		if err != nil {
+			return snapshot{}, err.withOutcome(false)
+		}
+		found.readOffset, found.topicID, found.partition = response.ReadOffset, response.TopicId, int(response.GetPartition())
+		request.ReadOffset, request.TopicId = &response.ReadOffset, response.TopicId
+		if response.Partition != nil {
+			request.Topic = partitionName(t.name, found.partition)
+		}
+		for _, result := range response.Results {
+			var record *StoredRecord
+			if result.Record != nil {
+				record = decodeRecord(result.Record, found.partition)
+			}
+			found.records = append(found.records, record)
+		}
+	}
+	return found, nil
+}
+
+// Transact performs an atomic read-modify-write on 1 to 1,000 keys. It passes the latest record of each key to decide,
+// or nil for a key that has none, and appends the records that decide returns if none of the keys has changed meanwhile.
+// After a conflict it reads and decides again, until ctx ends, so decide should have no side effects.
+//
+// The keys and the records must belong to one partition. If decide returns an error, nothing is appended and Transact
+// returns that error. Otherwise the result has one element for each record.
+func (t *Topic) Transact(ctx context.Context, keys [][]byte, decide func(latest []*StoredRecord) ([]Record, error)) ([]Appended, error) {
+	if len(keys) == 0 || len(keys) > callKeysMax || decide == nil {
+		return nil, invalid("a transaction needs 1 to %d keys and a function", callKeysMax)
+	}
+	// The request may outlive a call that is canceled.
+	owned := make([][]byte, len(keys))
+	for at, key := range keys {
+		owned[at] = bytes.Clone(key)
+	}
+	for {
+		found, err := t.snapshot(ctx, owned)
+		if layout := layoutOf(err); layout != nil {
+			return nil, layout.required(t.name, "run a transaction")
+		} else if err != nil {
+			return nil, err
+		}
+		records, decideErr := decide(found.records)
+		if decideErr != nil || len(records) == 0 {
+			return nil, decideErr
+		}
+		encoded := make([]encodedRecord, len(records))
+		for at := range records {
+			if encoded[at].bytes, encoded[at].options, err = records[at].encode(); err != nil {
+				return nil, err
+			}
+		}
+		p, err := t.enqueue(ctx, &entry{encodedRecord: encoded[0], partition: found.partition, conditional: &conditional{
+			more: encoded[1:], unchangedKeys: owned, unchangedSince: &found.readOffset, topicID: found.topicID,
+			isPlaced: t.partition == anyPartition,
+		}}, false)
+		if err == nil {
+			err = p.await(ctx)
+		}
+		if err == nil {
+			return p.results, nil
+		}
+		if !err.Reason.isFailedCondition() {
+			return nil, err
+		}
+	}
+}

@@ -1,0 +1,274 @@
+package proglog
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"example.com/proglog/internal/pb"
+)
+
+const (
+	// A member asks for more records at once as long as it finishes them within quickTime. What it has not begun after
+	// slowTime goes back, so that no record waits for the work on another one.
+	quickTime          = 50 * time.Millisecond
+	slowTime           = 200 * time.Millisecond
+	deliveryRecordsMax = 100
+	renewDelayMin      = 100 * time.Millisecond
+	// The server stores this many bytes of a failure's reason.
+	reasonBytesMax = 200
+)
+
+// deliverySize adapts the number of records to ask for to the speed of the handler.
+type deliverySize struct{ value atomic.Int32 }
+
+func (s *deliverySize) get() int32 { return max(s.value.Load(), 1) }
+
+func (s *deliverySize) adapt(took time.Duration) {
+	if took < quickTime {
+		s.value.Store(min(2*s.get(), deliveryRecordsMax))
+	} else if took > slowTime {
+		s.value.Store(s.get() / 2)
+	}
+}
+
+type outcome struct {
+	kind   pb.Outcome
+	reason string
+	delay  *durationpb.Duration
+}
+
+var released = outcome{kind: pb.Outcome_OUTCOME_RELEASED}
+
+// outcomeOf interprets the result of a handler.
+func outcomeOf(err error) outcome {
+	if err == nil {
+		return outcome{kind: pb.Outcome_OUTCOME_DONE}
+	}
+	if delay, ok := errors.AsType[retryAfter](err); ok {
+		return outcome{kind: pb.Outcome_OUTCOME_RELEASED, delay: durationpb.New(time.Duration(delay))}
+	}
+	text := err.Error()
+	result := outcome{kind: pb.Outcome_OUTCOME_FAILED, reason: strings.ToValidUTF8(text[:min(len(text), reasonBytesMax)], "?")}
+	if _, ok := errors.AsType[deadLetter](err); ok {
+		result.kind = pb.Outcome_OUTCOME_SET_ASIDE
+	}
+	return result
+}
+
+// member receives the records of one partition and reports their outcomes. The server recognizes a repeated call by its
+// sequence number. A member makes one call at a time.
+type member struct {
+	worker            *worker
+	topic, id         string
+	partition         int
+	retrier           *retrier
+	receives, settles uint64
+	isAnswered        bool
+	// unanswered is the last Receive, as long as it has no response. It may have settled records, and leased others.
+	unanswered *pb.ReceiveRequest
+
+	// mu guards waiting, and the progress of the lease.
+	mu sync.Mutex
+	// waiting holds the settlements that go with the next call.
+	waiting []*pb.Settlement
+}
+
+// lease is one delivery of records.
+type lease struct {
+	id      uint64
+	records []*pb.ReceivedRecord
+	// end is when other members may get the records. It belongs to keep.
+	end time.Time
+	// The records from begun to held have not been passed to the handler.
+	begun, held int
+}
+
+// receive reports the waiting settlements and gets more records. It returns nil if there are none.
+func (m *member) receive(count int32, wait time.Duration) (*lease, *Error) {
+	// The first response shows that the server is the right one.
+	if !m.isAnswered {
+		wait = 0
+	}
+	m.receives++
+	m.unanswered = &pb.ReceiveRequest{
+		Topic: m.topic, Group: m.worker.name, Member: m.id, Sequence: m.receives,
+		Settlements: m.waiting, MaxRecords: count, Wait: durationpb.New(wait),
+	}
+	var response pb.ReceiveResponse
+	c := &call{method: "GroupService/Receive", leaderOf: m.topic, wait: wait, request: m.unanswered, response: &response}
+	if err := m.retrier.do(m.worker.ctx, c); err != nil {
+		if !err.MayBeDone {
+			m.unanswered = nil
+		}
+		return nil, err
+	}
+	m.isAnswered, m.unanswered, m.waiting = true, nil, nil
+	m.noteLost(response.LostCount)
+	if len(response.Records) == 0 {
+		return nil, nil
+	}
+	end := c.sent.Add(response.LeaseEndsAfter.AsDuration())
+	return &lease{id: response.DeliveryId, records: response.Records, end: end, held: len(response.Records)}, nil
+}
+
+func (m *member) noteLost(count uint32) {
+	if count > 0 {
+		m.worker.warn("records were delivered again before their outcome arrived", "partition", m.partition, "count", count)
+	}
+}
+
+// settle queues an outcome. The lock must be held.
+func (m *member) settle(l *lease, records []*pb.ReceivedRecord, result outcome) {
+	if len(records) == 0 {
+		return
+	}
+	settlement := &pb.Settlement{DeliveryId: l.id, Outcome: result.kind, Reason: result.reason, Delay: result.delay}
+	for _, received := range records {
+		settlement.Offsets = append(settlement.Offsets, received.Record.GetOffset())
+	}
+	m.waiting = append(m.waiting, settlement)
+}
+
+// release gives back the records that were not begun. The lock must be held.
+func (m *member) release(l *lease) {
+	m.settle(l, l.records[l.begun:l.held], released)
+	l.held = l.begun
+}
+
+func (m *member) settleCall(settlements []*pb.Settlement, end time.Time) (*call, *pb.SettleResponse) {
+	m.settles++
+	request := &pb.SettleRequest{Topic: m.topic, Group: m.worker.name, Member: m.id, Sequence: m.settles, Settlements: settlements}
+	response := &pb.SettleResponse{}
+	return &call{method: "GroupService/Settle", leaderOf: m.topic, end: end, request: request, response: response}, response
+}
+
+// try makes a call at each server at most once.
+func (m *member) try(ctx context.Context, c *call) *Error {
+	t := m.worker.client.transport
+	return t.inTurn(ctx, c, len(t.urls))
+}
+
+// work passes the records of a lease to the handler, one after the other. It calls before first, if that is not nil.
+func (m *member) work(l *lease, size *deliverySize, before func()) {
+	w := m.worker
+	leased, lose := context.WithCancelCause(w.values)
+	keeping, stopKeeping := context.WithCancel(leased)
+	if time.Until(l.end) <= 0 {
+		lose(ErrLeaseLost)
+	}
+	var keeper sync.WaitGroup
+	keeper.Go(func() { m.keep(keeping, l, func() { lose(ErrLeaseLost) }) })
+	defer lose(nil)
+	defer keeper.Wait()
+	defer stopKeeping()
+	if before != nil {
+		before()
+	}
+	start := time.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for l.begun < l.held && w.ctx.Err() == nil && leased.Err() == nil {
+		received := l.records[l.begun : l.begun+1]
+		l.begun++
+		m.mu.Unlock()
+		result := w.attempt(leased, Delivery{decodeRecord(received[0].Record, m.partition), int(received[0].Attempt)})
+		m.mu.Lock()
+		if leased.Err() != nil {
+			break
+		}
+		m.settle(l, received, result)
+		// Later records of its key must wait for it.
+		if result.kind != pb.Outcome_OUTCOME_DONE {
+			break
+		}
+	}
+	if leased.Err() == nil {
+		m.release(l)
+	} else if context.Cause(leased) == ErrLeaseLost {
+		w.warn("a lease was lost, so its records will be delivered again", "partition", m.partition)
+	}
+	size.adapt(time.Since(start))
+}
+
+// keep releases the records that have waited too long, and renews the lease until ctx ends.
+func (m *member) keep(ctx context.Context, l *lease, lose func()) {
+	expiry := time.AfterFunc(time.Until(l.end), lose)
+	defer expiry.Stop()
+	// A call leaves time for another one, in case its server hangs.
+	callEnd := func() time.Time { return time.Now().Add(max(time.Until(l.end)*2/3, time.Second)) }
+	if !sleep(ctx, min(slowTime, time.Until(l.end)/2)) {
+		return
+	}
+	m.mu.Lock()
+	m.release(l)
+	sent, open := m.waiting, l.records[max(l.begun, 1)-1].Record.GetOffset()
+	m.waiting = nil
+	isIdle := l.begun == 0
+	m.mu.Unlock()
+	if len(sent) > 0 {
+		// It is not canceled when the handler returns, because the outcomes would then be reported twice.
+		c, _ := m.settleCall(sent, callEnd())
+		if m.try(m.worker.values, c) != nil {
+			m.mu.Lock()
+			m.waiting = append(sent, m.waiting...)
+			m.mu.Unlock()
+		}
+	}
+	renewal := []*pb.Settlement{{DeliveryId: l.id, Offsets: []uint64{open}, Outcome: pb.Outcome_OUTCOME_RENEWED}}
+	for delay := time.Until(l.end) / 2; !isIdle && sleep(ctx, max(delay, renewDelayMin)); {
+		c, response := m.settleCall(renewal, callEnd())
+		if m.try(ctx, c) != nil {
+			delay = min(time.Until(l.end)/4, time.Second)
+			continue
+		}
+		if response.LostCount > 0 {
+			lose()
+			return
+		}
+		l.end = c.sent.Add(response.LeaseEndsAfter.AsDuration())
+		expiry.Reset(time.Until(l.end))
+		delay = time.Until(l.end) / 2
+	}
+}
+
+// drain reports the waiting settlements, with the retries of receive.
+func (m *member) drain() *Error {
+	if len(m.waiting) == 0 {
+		return nil
+	}
+	c, response := m.settleCall(m.waiting, time.Time{})
+	if err := m.retrier.do(m.worker.ctx, c); err != nil {
+		return err
+	}
+	m.waiting = nil
+	m.noteLost(response.LostCount)
+	return nil
+}
+
+// close reports the waiting settlements, and releases what an interrupted Receive has leased. It tries only once: if it
+// fails, the lease expires and the records are delivered again.
+func (m *member) close() {
+	ctx, cancel := context.WithTimeout(m.worker.values, answerTime)
+	defer cancel()
+	if request := m.unanswered; request != nil {
+		// The server knows the call by its number. If it has not seen it, it delivers at most one record.
+		request.MaxRecords, request.Wait = 1, nil
+		var response pb.ReceiveResponse
+		if m.try(ctx, &call{method: "GroupService/Receive", leaderOf: m.topic, request: request, response: &response}) == nil {
+			m.waiting = nil
+			m.settle(&lease{id: response.DeliveryId}, response.Records, released)
+		}
+	}
+	if len(m.waiting) > 0 {
+		c, _ := m.settleCall(m.waiting, time.Time{})
+		if err := m.try(ctx, c); err != nil {
+			m.worker.warn("cannot report the last outcomes, so their records may be delivered again", "partition", m.partition, "error", err)
+		}
+	}
+}

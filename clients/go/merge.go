@@ -1,0 +1,212 @@
+package proglog
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"example.com/proglog/internal/pb"
+)
+
+const (
+	pageRecordsMax = 10_000
+	pageBytesMax   = 1 << 20
+	// One page of every partition has about this size. A read holds two pages of each.
+	pagesBytes = 16 << 20
+	pagesHeld  = 2
+	pollTime   = 10 * time.Second
+	// If an awaited page does not arrive in this time, the records of the other partitions are delivered without it.
+	patienceTime = time.Second
+)
+
+// feed fetches the records of one partition, page by page.
+type feed struct {
+	// slot is the index of its position in the cursor.
+	partition, slot int
+
+	// These belong to the feed's goroutine.
+	retrier *retrier
+	request *pb.ConsumeRequest
+	// first is the response to request, if it has been made already.
+	first *pb.ConsumeResponse
+	// fallback replaces a request for the end of the partition that fails, since the end may move meanwhile.
+	fallback *pb.ConsumeRequest
+	end      *uint64
+
+	// room holds a token for each page that the reader has not finished.
+	room chan struct{}
+
+	// These belong to the reader. The first page has a record.
+	pages []page
+	// isAwaited is true while the reader has no record of it, but expects one soon.
+	isAwaited bool
+}
+
+type page struct {
+	feed                      *feed
+	records                   []*pb.ConsumedRecord
+	resumeOffset, cleanOffset uint64
+	isBehind, isLast          bool
+	err                       *Error
+}
+
+func (f *feed) consume(ctx context.Context) (*pb.ConsumeResponse, *Error) {
+	response := &pb.ConsumeResponse{}
+	c := &call{method: "LogService/Consume", request: f.request, response: response, wait: f.request.Wait.AsDuration()}
+	if fallback := f.fallback; fallback != nil {
+		f.fallback = nil
+		if f.retrier.client.transport.once(ctx, c) == nil {
+			return response, nil
+		}
+		f.request, c.request = fallback, fallback
+	}
+	if err := f.retrier.do(ctx, c); err != nil {
+		return nil, err
+	}
+	if len(f.request.Key) > 0 && !response.Filtered {
+		return nil, &Error{Code: "unimplemented", Message: "the server is too old to read by key; upgrade it"}
+	}
+	return response, nil
+}
+
+// run never blocks on pages, which has room for all that the feeds may hold.
+func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
+	for {
+		select {
+		case f.room <- struct{}{}:
+		case <-ctx.Done():
+			return
+		}
+		response := f.first
+		if f.first = nil; response == nil {
+			var err *Error
+			if response, err = f.consume(ctx); err != nil {
+				pages <- page{feed: f, err: err}
+				return
+			}
+		}
+		if f.end == nil && !follows {
+			f.end = new(response.HighWatermark)
+		}
+		p := page{
+			feed: f, records: response.Records, resumeOffset: response.ResumeOffset,
+			cleanOffset: cmp.Or(response.CleanOffset, f.request.CleanOffset),
+			isBehind:    response.ResumeOffset < response.HighWatermark,
+		}
+		if f.end != nil {
+			p.records = slices.DeleteFunc(p.records, func(record *pb.ConsumedRecord) bool { return record.Offset >= *f.end })
+			p.resumeOffset = min(p.resumeOffset, *f.end)
+			p.isLast = p.resumeOffset == *f.end
+			p.isBehind = !p.isLast
+		}
+		pages <- p
+		if p.isLast {
+			return
+		}
+		f.request.Start, f.request.CleanOffset = &pb.ConsumeRequest_Offset{Offset: p.resumeOffset}, p.cleanOffset
+		f.request.Consistency, f.request.Wait = pb.ReadConsistency_READ_CONSISTENCY_UNSPECIFIED, durationpb.New(pollTime)
+		if p.isBehind && len(f.request.Key) > 0 {
+			// A scan for a key must not wait at the end of the topic for a record that need not come.
+			f.request.Wait = nil
+		}
+	}
+}
+
+// merge yields the records of all feeds by append time. It waits for a page that is on its way, but not for a partition
+// that has caught up, fails or is slow.
+func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Error {
+	fetching, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	pages := make(chan page, pagesHeld*len(r.feeds))
+	for _, f := range r.feeds {
+		f.room, f.isAwaited = make(chan struct{}, pagesHeld), true
+		running.Go(func() { f.run(fetching, r.follows, pages) })
+	}
+	open, awaited := len(r.feeds), len(r.feeds)
+	// ready holds the feeds that have a record. The one with the oldest record is last.
+	var ready []*feed
+	// advance drops the finished pages of a feed, and files it as ready or awaited.
+	advance := func(f *feed) *Error {
+		for len(f.pages[0].records) == 0 {
+			p := f.pages[0]
+			if p.err != nil {
+				if ctx.Err() == nil && len(r.mark.base.positions) > 1 {
+					return p.err.inPartition(r.name, f.partition)
+				}
+				return p.err
+			}
+			r.mark.move(f.slot, p.resumeOffset, p.cleanOffset)
+			f.pages = slices.Delete(f.pages, 0, 1)
+			<-f.room
+			if p.isLast {
+				open--
+			}
+			if len(f.pages) == 0 {
+				if f.isAwaited = p.isBehind; f.isAwaited {
+					awaited++
+				}
+				return nil
+			}
+		}
+		at, _ := slices.BinarySearchFunc(ready, f, func(a, b *feed) int {
+			return cmp.Or(cmp.Compare(b.pages[0].records[0].AppendTimeUnixUs, a.pages[0].records[0].AppendTimeUnixUs), b.partition-a.partition)
+		})
+		ready = slices.Insert(ready, at, f)
+		return nil
+	}
+
+	for open > 0 {
+		if ctx.Err() != nil {
+			return contextError(ctx, false)
+		}
+		if len(ready) > 0 && awaited == 0 && len(pages) == 0 {
+			f := ready[len(ready)-1]
+			ready = ready[:len(ready)-1]
+			p := &f.pages[0]
+			record := decodeRecord(p.records[0], f.partition)
+			p.records = p.records[1:]
+			r.mark.move(f.slot, uint64(record.Offset)+1, p.cleanOffset)
+			if record.mark = r.mark; !yield(record) {
+				return nil
+			}
+			if err := advance(f); err != nil {
+				return err
+			}
+			continue
+		}
+		var impatient <-chan time.Time
+		if len(ready) > 0 {
+			impatient = time.After(patienceTime)
+		}
+		select {
+		case <-ctx.Done():
+		case <-impatient:
+			awaited = 0
+			for _, f := range r.feeds {
+				f.isAwaited = false
+			}
+		case p := <-pages:
+			f := p.feed
+			if f.pages = append(f.pages, p); len(f.pages) > 1 {
+				continue
+			}
+			if f.isAwaited {
+				f.isAwaited = false
+				awaited--
+			}
+			if len(p.records) > 0 {
+				r.mark.move(f.slot, p.records[0].Offset, p.cleanOffset)
+			}
+			if err := advance(f); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

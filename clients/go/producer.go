@@ -1,0 +1,228 @@
+package proglog
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"example.com/proglog/internal/pb"
+)
+
+// batch is the content of one ProduceRequest.
+type batch struct {
+	entries  []*entry
+	size     int
+	deadline time.Time
+	// mayBeAppended is true if any attempt had an unknown outcome. A later rejection does not change that.
+	mayBeAppended bool
+	// isGivenUp is true if its retries were stopped so that its entries can form other batches.
+	isGivenUp bool
+}
+
+// producer is an idempotent producer: the server appends a batch once, however often it is sent with the same epoch and
+// sequence number. That leads to two rules:
+//
+//  1. A batch that may have been appended is retried only under its original number.
+//  2. If such a batch is given up, its number is not used again, because the lost attempt may still arrive. The producer
+//     closes its epoch instead, and opening the next one fences that attempt.
+type producer struct {
+	client  *Client
+	topic   string
+	topicID uint64
+	id      string
+	isOpen  bool
+	// sequence is that of the oldest unacknowledged batch.
+	epoch, sequence uint64
+	// timeUs is the append time of the last batch of this epoch.
+	timeUs int64
+}
+
+func newProducer(c *Client, topic string, topicID uint64) *producer {
+	return &producer{client: c, topic: topic, topicID: topicID, id: rand.Text()}
+}
+
+func (p *producer) open(deadline time.Time) *Error {
+	if p.isOpen {
+		return nil
+	}
+	var response pb.OpenProducerResponse
+	err := p.client.transport.once(p.client.life, &call{
+		method: "LogService/OpenProducer", leaderOf: p.topic, end: deadline,
+		request: &pb.OpenProducerRequest{Topic: p.topic, ProducerId: p.id}, response: &response,
+	})
+	if err != nil {
+		return err.withOutcome(false)
+	}
+	p.isOpen, p.epoch, p.sequence, p.timeUs = true, response.Epoch, 0, 0
+	return nil
+}
+
+// request encodes the batch that follows the oldest unacknowledged one by ahead.
+func (p *producer) request(b *batch, ahead int) *pb.ProduceRequest {
+	request := &pb.ProduceRequest{
+		Topic: p.topic, TopicId: p.topicID,
+		Producer: &pb.Producer{Id: p.id, Epoch: p.epoch, Sequence: p.sequence + uint64(ahead)},
+	}
+	if c := b.entries[0].conditional; c != nil {
+		request.ExpectedNextOffset, request.UnchangedKeys, request.UnchangedSince = c.nextOffset, c.unchangedKeys, c.unchangedSince
+		if c.topicID != 0 {
+			request.TopicId = c.topicID
+		}
+	}
+	// The records are already encoded, so they join the message as raw fields.
+	message := request.ProtoReflect()
+	number := message.Descriptor().Fields().ByName("records").Number()
+	records, index := make([]byte, 0, b.size+4*len(b.entries)), uint32(0)
+	for _, e := range b.entries {
+		for record := range e.records {
+			records = protowire.AppendBytes(protowire.AppendTag(records, number, protowire.BytesType), record.bytes)
+			if o := record.options; o != nil {
+				request.RecordOptions = append(request.RecordOptions, &pb.RecordOptions{Index: index, Id: o.Id, Due: o.Due})
+			}
+			index++
+		}
+	}
+	message.SetUnknown(records)
+	return request
+}
+
+// appended counts the oldest batch as appended.
+func (p *producer) appended(response *pb.ProduceResponse) *Error {
+	// Below feature level 8, a restored topic may know the epoch from an earlier topic of that name.
+	if response.Duplicate && response.AppendTimeUnixUs < p.timeUs && len(response.DuplicateRecords) == 0 {
+		return refusal(ReasonProducerUnknown, nil, "cannot append: the topic was replaced")
+	}
+	p.timeUs = response.AppendTimeUnixUs
+	p.sequence++
+	return nil
+}
+
+// retry calls try until it succeeds, its error is final, or the deadline is near.
+func (p *producer) retry(deadline time.Time, try func() *Error) *Error {
+	var delays backoff
+	for {
+		err := try()
+		delay := delays.next()
+		if err == nil || !err.Retryable || time.Until(deadline) < delay {
+			return err
+		}
+		if !sleep(p.client.life, delay) {
+			return closedError()
+		}
+	}
+}
+
+// deliver sends the oldest unacknowledged batch until it is appended or rejected, or its deadline has passed.
+func (p *producer) deliver(b *batch, givesUp func(*Error) bool) (*pb.ProduceResponse, *Error) {
+	response := &pb.ProduceResponse{}
+	var last *Error
+	isReopened := false
+	send := func() *Error {
+		if err := p.open(b.deadline); err != nil {
+			return err
+		}
+		c := &call{method: "LogService/Produce", leaderOf: p.topic, end: b.deadline, request: p.request(b, 0), response: response}
+		if err := p.client.transport.once(p.client.life, c); err != nil {
+			b.mayBeAppended = b.mayBeAppended || err.MayBeDone
+			return err
+		}
+		return p.appended(response)
+	}
+	err := p.retry(b.deadline, func() *Error {
+		if last != nil && givesUp(last) {
+			b.isGivenUp = true
+			return &Error{}
+		}
+		last = send()
+		// No other client has this ID, so only a restored topic can have fenced it.
+		isForgotten := last != nil && (last.Reason == ReasonProducerFenced || last.Reason.isProducerOutOfStep())
+		if isForgotten && !b.mayBeAppended && !isReopened {
+			p.isOpen, isReopened = false, true
+			last = send()
+		}
+		return last
+	})
+	if err == nil {
+		return response, nil
+	}
+	if b.isGivenUp {
+		err = last
+	}
+	if b.mayBeAppended {
+		p.isOpen = false
+	}
+	// The server recognizes a retry before it checks conditions, so a failed condition proves that no attempt succeeded.
+	return nil, err.withOutcome(b.mayBeAppended && !err.Reason.isFailedCondition())
+}
+
+// stream sends several batches at once, so that the server does not idle between them. It returns those that were not
+// acknowledged, for deliver to retry.
+func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceResponse)) []*batch {
+	t, deadline := p.client.transport, round[0].deadline
+	if p.open(deadline) != nil || t.isHTTP1.Load() {
+		return round
+	}
+	size := 0
+	for _, b := range round {
+		size += b.size
+	}
+	c := &call{method: "LogService/ProduceStream", leaderOf: p.topic, end: deadline}
+	err := t.attempt(p.client.life, c, size, func(ctx context.Context, stub *stub, header http.Header) (http.Header, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		stream := stub.CallBidiStream(ctx)
+		maps.Copy(stream.RequestHeader(), header)
+		sent := make(chan struct{})
+		go func(sender producer, round []*batch) {
+			defer close(sent)
+			defer stream.CloseRequest()
+			for ahead, b := range round {
+				body, err := proto.Marshal(&pb.ProduceStreamRequest{Batches: []*pb.ProduceRequest{sender.request(b, ahead)}})
+				// Receive reports why the stream has ended.
+				if err != nil || stream.Send((*frame)(&body)) != nil {
+					return
+				}
+			}
+		}(*p, round)
+		defer func() {
+			cancel()
+			stream.CloseResponse()
+			<-sent
+		}()
+		for {
+			body, err := stream.Receive()
+			if errors.Is(err, io.EOF) && len(round) == 0 {
+				return stream.ResponseHeader(), nil
+			}
+			var response pb.ProduceStreamResponse
+			if err == nil {
+				err = proto.Unmarshal(*body, &response)
+			}
+			if err != nil {
+				return nil, err
+			}
+			for _, acknowledgement := range response.Acknowledgements[:min(len(response.Acknowledgements), len(round))] {
+				if err := p.appended(acknowledgement); err != nil {
+					return nil, err
+				}
+				acknowledge(round[0], acknowledgement)
+				round = round[1:]
+			}
+		}
+	})
+	if err != nil && !err.MayBeDone && (err.Reason == "" || !err.Retryable) {
+		// The first of the rest was rejected, so none was appended. The next epoch fences those still in flight.
+		p.isOpen = false
+		return round
+	}
+	for _, b := range round {
+		b.mayBeAppended = true
+	}
+	return round
+}

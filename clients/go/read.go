@@ -1,0 +1,312 @@
+package proglog
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"example.com/proglog/internal/pb"
+)
+
+// Position is where a read or a consumer group starts. The zero value is the oldest retained record.
+type Position struct {
+	offset, last *uint64
+	timeUs       *int64
+	cursor       *cursor
+	err          *Error
+}
+
+// FromStart starts at the oldest retained record.
+func FromStart() Position { return Position{} }
+
+// FromEnd starts after the newest record.
+func FromEnd() Position { return FromLast(0) }
+
+// FromLast starts at the last count records. In a read, it counts the records of all partitions together.
+func FromLast(count int) Position {
+	if count < 0 || int64(count) >= numberLimit {
+		return Position{err: invalid("cannot start at the last %d records", count)}
+	}
+	return Position{last: new(uint64(count))}
+}
+
+// FromOffset starts at an offset. A partitioned topic needs [Topic.Partition] for it, or a key that determines one.
+func FromOffset(offset int64) Position {
+	if offset < 0 || offset >= numberLimit {
+		return Position{err: invalid("cannot start at offset %d", offset)}
+	}
+	return Position{offset: new(uint64(offset))}
+}
+
+// FromTime starts at the first record that was appended at or after t.
+func FromTime(t time.Time) Position {
+	if !isValidTime(t) {
+		return Position{err: invalid("the start time must be between the years 1970 and 2255")}
+	}
+	return Position{timeUs: new(t.UnixMicro())}
+}
+
+// AfterCursor resumes a read after the record that has this [StoredRecord.Cursor]. If the topic has been deleted and
+// created again, the read fails with [ReasonTopicReplaced].
+func AfterCursor(text string) Position {
+	c := parseCursor(text)
+	if c == nil {
+		return Position{err: invalid("cannot use %.40q as a cursor: expected the whole cursor of a record", text)}
+	}
+	return Position{cursor: c}
+}
+
+// ReadOption configures [Topic.Read]. It is a [Position], [WithKey] or [Follow].
+type ReadOption interface{ configureRead(*reading) *Error }
+
+func (p Position) configureRead(r *reading) *Error {
+	r.from = p
+	return p.err
+}
+
+type readOption func(*reading) *Error
+
+func (o readOption) configureRead(r *reading) *Error { return o(r) }
+
+// WithKey reads only the records with this key, which has 1 to 1,024 bytes.
+func WithKey(key []byte) ReadOption {
+	key = bytes.Clone(key)
+	return readOption(func(r *reading) *Error {
+		r.key = key
+		return checkKeys(key)
+	})
+}
+
+// Follow keeps waiting for new records, and retries lost connections without limit.
+func Follow() ReadOption {
+	return readOption(func(r *reading) *Error {
+		r.follows = true
+		return nil
+	})
+}
+
+// Read returns the records of the topic in order, from the oldest one unless a [Position] is given. It stops where the
+// topic ended when the read began, unless it has [Follow]. After a lost connection, it resumes without a gap or a
+// repeat. The partitions of a topic are merged by append time, in order within each partition and so within each key.
+//
+// An error is the last element, and has a nil record. A read with Follow ends without an error when the client is
+// closed, and with the error of ctx when that ends.
+func (t *Topic) Read(ctx context.Context, options ...ReadOption) iter.Seq2[*StoredRecord, error] {
+	return func(yield func(*StoredRecord, error) bool) {
+		r, err := &reading{Topic: t}, t.err
+		for _, option := range options {
+			if option == nil {
+				err = invalid("an option is nil")
+			} else {
+				err = cmp.Or(err, option.configureRead(r))
+			}
+		}
+		if err == nil && t.client.stopping.Err() != nil {
+			err = closedError()
+		}
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		ctx, done := until(ctx, t.client.stopping)
+		defer done()
+		if err = r.start(ctx); err == nil {
+			err = r.merge(ctx, func(record *StoredRecord) bool { return yield(record, nil) })
+		}
+		if err != nil && !(r.follows && errors.Is(err, ErrClosed)) {
+			yield(nil, err.withOutcome(false))
+		}
+	}
+}
+
+// reading is the state of one read.
+type reading struct {
+	*Topic
+	from    Position
+	key     []byte
+	follows bool
+	feeds   []*feed
+	mark    cursorMark
+}
+
+func (r *reading) newRequest(name string, from Position) *pb.ConsumeRequest {
+	request := &pb.ConsumeRequest{Topic: name, Key: r.key, MaxRecords: pageRecordsMax, MaxBytes: pageBytesMax}
+	switch {
+	case from.offset != nil:
+		request.Start = &pb.ConsumeRequest_Offset{Offset: *from.offset}
+	case from.last != nil:
+		request.Start = &pb.ConsumeRequest_LastRecords{LastRecords: *from.last}
+	case from.timeUs != nil:
+		request.Start = &pb.ConsumeRequest_AppendTimeUnixUs{AppendTimeUnixUs: *from.timeUs}
+	}
+	if !r.follows {
+		request.Consistency = pb.ReadConsistency_READ_CONSISTENCY_LINEARIZABLE
+	}
+	return request
+}
+
+// resume returns the request that continues one position of a cursor.
+func (r *reading) resume(name string, c *cursor, at int) *pb.ConsumeRequest {
+	var from Position
+	if p := c.positions[at]; p.isSet {
+		from.offset = &p.offset
+	} else if c.timeUs > 0 {
+		from.timeUs = new(int64(c.timeUs))
+	}
+	request := r.newRequest(name, from)
+	request.TopicId, request.CleanOffset = c.topicID, c.positions[at].cleanOffset
+	return request
+}
+
+// start makes the first request, which tells whether the read covers several partitions, and creates the feeds.
+func (r *reading) start(ctx context.Context) *Error {
+	c := r.from.cursor
+	if c != nil && len(c.positions) > 1 {
+		return r.startAtCursor(ctx, c)
+	}
+	f := &feed{retrier: r.client.retrier(r.follows)}
+	err := r.inChosenPartition(func(name string) (err *Error) {
+		if f.request = r.newRequest(name, r.from); c != nil {
+			f.request = r.resume(name, c, 0)
+		}
+		f.first, err = f.consume(ctx)
+		return err
+	})
+	if err == nil {
+		f.partition, f.request.TopicId = int(f.first.GetPartition()), f.first.TopicId
+		r.feeds, r.mark.base = []*feed{f}, &cursor{topicID: f.first.TopicId, positions: make([]position, 1)}
+		return nil
+	}
+	layout := layoutOf(err)
+	switch {
+	case layout == nil:
+		return err
+	case c != nil && (c.topicID <= layout.topicID || c.topicID > layout.topicID+uint64(layout.count)):
+		return r.replaced()
+	case c != nil:
+		return layout.required(r.name, "resume the read at the cursor of one partition")
+	case r.from.offset != nil:
+		return layout.required(r.name, "read from an offset")
+	}
+	c = &cursor{topicID: layout.topicID, positions: make([]position, layout.count)}
+	if r.from.timeUs != nil {
+		c.timeUs = uint64(*r.from.timeUs)
+	}
+	isAtEnd := r.from.last != nil && *r.from.last == 0
+	if isAtEnd {
+		c.timeUs = uint64(time.Now().UnixMicro())
+	}
+	r.addFeeds(c, anyPartition)
+	if isAtEnd {
+		for _, f := range r.feeds {
+			f.fallback, f.request.Start = proto.CloneOf(f.request), &pb.ConsumeRequest_LastRecords{}
+		}
+	} else if r.from.last != nil {
+		return r.findLast(ctx, int(*r.from.last))
+	}
+	return nil
+}
+
+// startAtCursor makes sure that the cursor covers the partitions of this topic.
+func (r *reading) startAtCursor(ctx context.Context, c *cursor) *Error {
+	probe := &feed{retrier: r.client.retrier(r.follows), request: r.newRequest(r.name, FromEnd())}
+	response, err := probe.consume(ctx)
+	found, only := layoutOf(err), r.partition
+	switch {
+	case found != nil:
+		if found.topicID != c.topicID || found.count != len(c.positions) {
+			return r.replaced()
+		}
+	case err != nil:
+		return err
+	// The key has selected a partition. The IDs of a topic's partitions follow its own.
+	case response.Partition == nil || int(*response.Partition) >= len(c.positions) ||
+		response.TopicId != c.topicID+1+uint64(*response.Partition):
+		return r.replaced()
+	case only == anyPartition:
+		only = int(*response.Partition)
+	}
+	if only >= len(c.positions) {
+		return (&layout{count: len(c.positions)}).missing(r.name, only)
+	}
+	r.addFeeds(c, only)
+	return nil
+}
+
+func (r *reading) replaced() *Error {
+	return refusal(ReasonTopicReplaced, map[string]string{"topic": r.name},
+		"cannot resume the read of topic %q: the cursor belongs to another topic, or to an earlier one of this name", r.name)
+}
+
+func (r *reading) addFeeds(c *cursor, only int) {
+	r.mark.base = c
+	for partition := range c.positions {
+		if only == anyPartition || only == partition {
+			r.feeds = append(r.feeds, &feed{
+				retrier:   &retrier{client: r.client, isPatient: r.follows, isReached: true},
+				request:   r.resume(partitionName(r.name, partition), c, partition),
+				partition: partition, slot: partition,
+			})
+		}
+	}
+	for _, f := range r.feeds {
+		f.request.MaxBytes = int32(min(pageBytesMax, pagesBytes/len(r.feeds)))
+		f.request.MaxRecords = int32(min(pageRecordsMax, pagesBytes/len(r.feeds)/entryOverheadBytes))
+	}
+}
+
+// findLast reads each partition newest first, to find where the last count records of the topic begin.
+func (r *reading) findLast(ctx context.Context, count int) *Error {
+	type found struct {
+		timeUs    int64
+		partition int
+		offset    uint64
+	}
+	var newest []found
+	starts := make([]position, len(r.feeds))
+	for _, f := range r.feeds {
+		back := &feed{retrier: f.retrier, request: proto.CloneOf(f.request)}
+		back.request.Direction = pb.ReadDirection_READ_DIRECTION_NEWEST_FIRST
+		back.request.MaxRecords = int32(min(count, pageRecordsMax))
+		for isDone := false; !isDone; {
+			page, err := back.consume(ctx)
+			if err != nil {
+				return err.inPartition(r.name, f.partition)
+			}
+			if !starts[f.partition].isSet {
+				starts[f.partition] = position{f.partition, true, page.HighWatermark, page.CleanOffset}
+				f.end = &page.HighWatermark
+			}
+			for _, record := range page.Records {
+				newest = append(newest, found{record.AppendTimeUnixUs, f.partition, record.Offset})
+			}
+			slices.SortFunc(newest, func(a, b found) int {
+				return cmp.Or(cmp.Compare(b.timeUs, a.timeUs), b.partition-a.partition, cmp.Compare(b.offset, a.offset))
+			})
+			newest = newest[:min(len(newest), count)]
+			// Older records of this partition matter only while its oldest one so far is among the newest.
+			isDone = page.ResumeOffset == 0 || len(newest) == count && len(page.Records) > 0 &&
+				!slices.ContainsFunc(newest[:count-1], func(one found) bool {
+					return one.partition == f.partition && one.offset == page.Records[len(page.Records)-1].Offset
+				})
+			back.request.Start = &pb.ConsumeRequest_Offset{Offset: page.ResumeOffset}
+		}
+	}
+	for _, one := range newest {
+		starts[one.partition].offset = min(starts[one.partition].offset, one.offset)
+	}
+	r.mark.base.positions = starts
+	for at, f := range r.feeds {
+		f.request.Start, f.request.CleanOffset = &pb.ConsumeRequest_Offset{Offset: starts[at].offset}, starts[at].cleanOffset
+		if r.follows {
+			f.end = nil
+		}
+	}
+	return nil
+}

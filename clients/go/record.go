@@ -1,0 +1,151 @@
+package proglog
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"example.com/proglog/internal/pb"
+)
+
+const (
+	idCharactersMax = 256
+	keyBytesMax     = 1024
+	// The server adds headers with this prefix, and rejects them in an append.
+	reservedPrefix = "proglog-"
+	// Offsets and times in microseconds stay below this value.
+	numberLimit = 1 << 53
+)
+
+// Record is the content of a record. An append copies it, so the caller may reuse its slices.
+type Record struct {
+	// Key identifies the entity that the record belongs to. It selects the partition, and a consumer group processes
+	// the records of each key in order.
+	Key     []byte
+	Value   []byte
+	Headers []Header
+	// Tombstone marks Key as deleted. In a compacted topic, compaction then removes the key's earlier records.
+	Tombstone bool
+	// ID deduplicates the record, and has up to 256 characters. If a record with the same key and ID was appended
+	// within the topic's deduplication window, by any process, this one is not appended.
+	ID string
+	// Delay holds the record back from consumer groups for this time. Reads return it immediately.
+	Delay time.Duration
+	// NotBefore is like Delay, but a time on the server's clock. A record can have only one of the two.
+	NotBefore time.Time
+	// EventTime is an optional time of the producer's choice. Kafka's clients see it as the record's timestamp.
+	EventTime time.Time
+}
+
+// Header is metadata of a record. Headers keep their order, and a name may occur more than once.
+type Header struct {
+	Name  string
+	Value []byte
+}
+
+// StoredRecord is a record that was read from a topic.
+type StoredRecord struct {
+	Record
+	// Partition is 0 if the topic is not partitioned.
+	Partition int
+	// Offset is the position of the record in its partition.
+	Offset int64
+	// Time is when the server appended the record.
+	Time time.Time
+	// Writer is the authenticated caller that appended the record, if the topic has the setting StampWriter.
+	Writer string
+	// OriginalOffset is the offset that the append returned. It differs from Offset when a consumer group receives a
+	// delayed record.
+	OriginalOffset int64
+
+	mark cursorMark
+}
+
+// Cursor returns the position of [Topic.Read] after this record, in all partitions that the read covers. Pass it to
+// [AfterCursor] to resume without a gap or a repeat. The text is URL-safe, and the libraries for other languages accept
+// it too. It is empty for a record that did not come from a read.
+func (r *StoredRecord) Cursor() string { return r.mark.String() }
+
+// encode validates a record and encodes it as a Record message. options is nil if the record needs none.
+func (r *Record) encode() (encoded []byte, options *pb.RecordOptions, _ *Error) {
+	message := pb.Record{Key: r.Key, Value: r.Value, Deletion: r.Tombstone}
+	if r.Tombstone && len(r.Key) == 0 {
+		return nil, nil, invalid("a tombstone needs a key")
+	}
+	for _, header := range r.Headers {
+		if strings.HasPrefix(header.Name, reservedPrefix) {
+			return nil, nil, invalid("cannot use the header %q: names that start with %q are reserved", header.Name, reservedPrefix)
+		}
+		message.Headers = append(message.Headers, &pb.Header{Name: header.Name, Value: header.Value})
+	}
+	if !r.EventTime.IsZero() {
+		message.ClientTimeUnixUs = new(r.EventTime.UnixMicro())
+	}
+	encoded, err := proto.Marshal(&message)
+	if err != nil {
+		return nil, nil, invalid("cannot encode the record: %v", err)
+	}
+	if r.ID == "" && r.Delay == 0 && r.NotBefore.IsZero() {
+		return encoded, nil, nil
+	}
+	options = &pb.RecordOptions{Id: r.ID}
+	switch {
+	case !utf8.ValidString(r.ID) || utf8.RuneCountInString(r.ID) > idCharactersMax:
+		return nil, nil, invalid("an ID must be valid UTF-8 of at most %d characters", idCharactersMax)
+	case r.Delay < 0:
+		return nil, nil, invalid("cannot use the negative delay %v", r.Delay)
+	case r.Delay > 0 && !r.NotBefore.IsZero():
+		return nil, nil, invalid("cannot use both Delay and NotBefore for one record")
+	case r.Delay > 0:
+		options.Due = &pb.RecordOptions_Delay{Delay: durationpb.New(r.Delay)}
+	case !r.NotBefore.IsZero():
+		if !isValidTime(r.NotBefore) {
+			return nil, nil, invalid("NotBefore must be between the years 1970 and 2255")
+		}
+		options.Due = &pb.RecordOptions_NotBeforeUnixUs{NotBeforeUnixUs: r.NotBefore.UnixMicro()}
+	}
+	return encoded, options, nil
+}
+
+func isValidTime(t time.Time) bool { return t.Unix() >= 0 && t.Unix() < numberLimit/1_000_000 }
+
+func decodeRecord(consumed *pb.ConsumedRecord, partition int) *StoredRecord {
+	content := consumed.GetRecord()
+	r := &StoredRecord{
+		Record:    Record{Key: content.GetKey(), Value: content.GetValue(), Tombstone: content.GetDeletion()},
+		Partition: partition, Offset: int64(consumed.GetOffset()), Time: time.UnixMicro(consumed.GetAppendTimeUnixUs()),
+	}
+	r.OriginalOffset = r.Offset
+	if content != nil && content.ClientTimeUnixUs != nil {
+		r.EventTime = time.UnixMicro(*content.ClientTimeUnixUs)
+	}
+	for _, header := range content.GetHeaders() {
+		name, isReserved := strings.CutPrefix(header.Name, reservedPrefix)
+		switch {
+		case !isReserved:
+			r.Headers = append(r.Headers, Header{header.Name, header.Value})
+		case name == "id":
+			r.ID = string(header.Value)
+		case name == "writer":
+			r.Writer = string(header.Value)
+		case name == "not-before":
+			us, _ := strconv.ParseInt(string(header.Value), 10, 64)
+			r.NotBefore = time.UnixMicro(us)
+		case name == "original-offset":
+			r.OriginalOffset, _ = strconv.ParseInt(string(header.Value), 10, 64)
+		}
+	}
+	return r
+}
+
+func checkKeys(keys ...[]byte) *Error {
+	if slices.ContainsFunc(keys, func(key []byte) bool { return len(key) == 0 || len(key) > keyBytesMax }) {
+		return invalid("a key to look up must have 1 to %d bytes", keyBytesMax)
+	}
+	return nil
+}

@@ -1,0 +1,209 @@
+package proglog
+
+import (
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"example.com/proglog/internal/pb"
+)
+
+// Partitioning determines which partition a record with a key belongs to.
+type Partitioning int32
+
+const (
+	// PartitionByKey selects the partition by the hash of the key, as Kafka's Java client does.
+	PartitionByKey = Partitioning(pb.Partitioning_PARTITIONING_KEY)
+	// PartitionByClient lets clients choose the partition with [Topic.Partition].
+	PartitionByClient = Partitioning(pb.Partitioning_PARTITIONING_CLIENT)
+)
+
+// Order is the ordering guarantee of a consumer group.
+type Order int32
+
+const (
+	// OrderPerKey processes the records of each key in order.
+	OrderPerKey = Order(pb.GroupOrder_GROUP_ORDER_PER_KEY)
+	// OrderTotal processes all records in order, by one member at a time.
+	OrderTotal = Order(pb.GroupOrder_GROUP_ORDER_TOTAL)
+	// OrderNone processes records in any order.
+	OrderNone = Order(pb.GroupOrder_GROUP_ORDER_NONE)
+)
+
+// TopicSettings holds the settings of a topic. A nil field selects the default, or in an update leaves the setting
+// unchanged. Set a field with new, as in Partitions: new(8).
+type TopicSettings struct {
+	// Partitions is the number of partitions, from 1 to 1,024. It cannot be changed later.
+	Partitions *int
+	// ReplicationFactor is the number of servers that hold a replica, from 1 to 7.
+	ReplicationFactor *int
+	// RetentionAge removes older records. 0 disables it.
+	RetentionAge *time.Duration
+	// RetentionBytes is the size to retain in each partition. 0 disables it.
+	RetentionBytes *int64
+	// MaxRecordBytes limits the size of a record.
+	MaxRecordBytes *int
+	// MaxSegmentBytes is the size at which a segment is closed.
+	MaxSegmentBytes *int
+	// MaxSegmentRecords is the number of records at which a segment is closed.
+	MaxSegmentRecords *int
+	// ConflictWindowRecords is how many recent records a transaction can be checked against.
+	ConflictWindowRecords *int
+	// Compaction keeps only the latest record of each key.
+	Compaction *bool
+	// CompactionMinLag is the minimum age at which a record can be compacted.
+	CompactionMinLag *time.Duration
+	// CompactionMaxLag is the maximum time that a record waits for compaction. 0 is no limit.
+	CompactionMaxLag *time.Duration
+	// DeletionRetention is how long a tombstone stays visible after compaction.
+	DeletionRetention *time.Duration
+	// DeduplicationWindow is how long the topic remembers the ID of a record.
+	DeduplicationWindow *time.Duration
+	// MaxDelay is the longest delay of a record. 0 rejects delayed records.
+	MaxDelay *time.Duration
+	// StampWriter records which authenticated caller appended each record.
+	StampWriter *bool
+	// Partitioning is PartitionByKey by default. It cannot be changed later.
+	Partitioning Partitioning
+}
+
+func (s TopicSettings) encode() (*pb.TopicSettings, *Error) {
+	var err *Error
+	encoded := &pb.TopicSettings{
+		Partitions: unsigned[uint32](s.Partitions, "Partitions", &err),
+		ReplicationFactor: unsigned[uint32](s.ReplicationFactor, "ReplicationFactor", &err),
+		RetentionAge: duration(s.RetentionAge, "RetentionAge", &err),
+		RetentionBytes: unsigned[uint64](s.RetentionBytes, "RetentionBytes", &err),
+		MaxRecordBytes: unsigned[uint32](s.MaxRecordBytes, "MaxRecordBytes", &err),
+		MaxSegmentBytes: unsigned[uint32](s.MaxSegmentBytes, "MaxSegmentBytes", &err),
+		MaxSegmentRecords: unsigned[uint32](s.MaxSegmentRecords, "MaxSegmentRecords", &err),
+		ConflictWindowRecords: unsigned[uint32](s.ConflictWindowRecords, "ConflictWindowRecords", &err),
+		Compaction: s.Compaction,
+		CompactionMinLag: duration(s.CompactionMinLag, "CompactionMinLag", &err),
+		CompactionMaxLag: duration(s.CompactionMaxLag, "CompactionMaxLag", &err),
+		DeletionRetention: duration(s.DeletionRetention, "DeletionRetention", &err),
+		DeduplicationWindow: duration(s.DeduplicationWindow, "DeduplicationWindow", &err),
+		MaxDelay: duration(s.MaxDelay, "MaxDelay", &err),
+		StampWriter: s.StampWriter,
+	}
+	if s.Partitioning != 0 {
+		encoded.Partitioning = new(pb.Partitioning(s.Partitioning))
+	}
+	return encoded, err
+}
+
+func decodeTopicSettings(s *pb.TopicSettings) TopicSettings {
+	if s == nil {
+		return TopicSettings{}
+	}
+	return TopicSettings{
+		Partitions: signed[int](s.Partitions),
+		ReplicationFactor: signed[int](s.ReplicationFactor),
+		RetentionAge: durationOf(s.RetentionAge),
+		RetentionBytes: signed[int64](s.RetentionBytes),
+		MaxRecordBytes: signed[int](s.MaxRecordBytes),
+		MaxSegmentBytes: signed[int](s.MaxSegmentBytes),
+		MaxSegmentRecords: signed[int](s.MaxSegmentRecords),
+		ConflictWindowRecords: signed[int](s.ConflictWindowRecords),
+		Compaction: s.Compaction,
+		CompactionMinLag: durationOf(s.CompactionMinLag),
+		CompactionMaxLag: durationOf(s.CompactionMaxLag),
+		DeletionRetention: durationOf(s.DeletionRetention),
+		DeduplicationWindow: durationOf(s.DeduplicationWindow),
+		MaxDelay: durationOf(s.MaxDelay),
+		StampWriter: s.StampWriter,
+		Partitioning: Partitioning(s.GetPartitioning()),
+	}
+}
+
+// GroupSettings holds the settings of a consumer group. A nil field selects the default, or in an update leaves the setting
+// unchanged. Set a field with new, as in Lease: new(time.Minute).
+type GroupSettings struct {
+	// Lease is how long a member that has died keeps its records.
+	Lease *time.Duration
+	// MaxAttempts is the number of failed attempts after which a record is dead-lettered.
+	MaxAttempts *int
+	// RetryDelay follows the first failed attempt, and doubles with each further one.
+	RetryDelay *time.Duration
+	// MaxOpenRecords limits the records that are in flight or await redelivery.
+	MaxOpenRecords *int
+	// MaxDeadLetters is the number of dead letters at which the group stops ("max_aside_records").
+	MaxDeadLetters *int
+	// MaxBlockedKeys limits the keys that wait for an earlier record ("max_keys_behind").
+	MaxBlockedKeys *int
+	// ContinuePastDeadLetters delivers the later records of a key with a dead letter ("continue_past_aside").
+	ContinuePastDeadLetters *bool
+	// HoldsRetention keeps retention from removing records that the group has not processed.
+	HoldsRetention *bool
+	// Order is OrderPerKey by default. It cannot be changed later.
+	Order Order
+}
+
+func (s GroupSettings) encode() (*pb.GroupSettings, *Error) {
+	var err *Error
+	encoded := &pb.GroupSettings{
+		Lease: duration(s.Lease, "Lease", &err),
+		MaxAttempts: unsigned[uint32](s.MaxAttempts, "MaxAttempts", &err),
+		RetryDelay: duration(s.RetryDelay, "RetryDelay", &err),
+		MaxOpenRecords: unsigned[uint32](s.MaxOpenRecords, "MaxOpenRecords", &err),
+		MaxAsideRecords: unsigned[uint32](s.MaxDeadLetters, "MaxDeadLetters", &err),
+		MaxKeysBehind: unsigned[uint32](s.MaxBlockedKeys, "MaxBlockedKeys", &err),
+		ContinuePastAside: s.ContinuePastDeadLetters,
+		HoldsRetention: s.HoldsRetention,
+	}
+	encoded.Order = pb.GroupOrder(s.Order)
+	return encoded, err
+}
+
+func decodeGroupSettings(s *pb.GroupSettings) GroupSettings {
+	if s == nil {
+		return GroupSettings{}
+	}
+	return GroupSettings{
+		Lease: durationOf(s.Lease),
+		MaxAttempts: signed[int](s.MaxAttempts),
+		RetryDelay: durationOf(s.RetryDelay),
+		MaxOpenRecords: signed[int](s.MaxOpenRecords),
+		MaxDeadLetters: signed[int](s.MaxAsideRecords),
+		MaxBlockedKeys: signed[int](s.MaxKeysBehind),
+		ContinuePastDeadLetters: s.ContinuePastAside,
+		HoldsRetention: s.HoldsRetention,
+		Order: Order(s.Order),
+	}
+}
+
+// unsigned sets *err if the value does not fit.
+func unsigned[U uint32 | uint64, S int | int64](value *S, name string, err **Error) *U {
+	if value == nil {
+		return nil
+	}
+	if *value < 0 || int64(U(*value)) != int64(*value) {
+		*err = invalid("cannot use %d as %s", *value, name)
+	}
+	return new(U(*value))
+}
+
+func signed[S int | int64, U uint32 | uint64](value *U) *S {
+	if value == nil {
+		return nil
+	}
+	return new(S(*value))
+}
+
+// duration sets *err if the value is negative.
+func duration(value *time.Duration, name string, err **Error) *durationpb.Duration {
+	if value == nil {
+		return nil
+	}
+	if *value < 0 {
+		*err = invalid("cannot use %v as %s", *value, name)
+	}
+	return durationpb.New(*value)
+}
+
+func durationOf(value *durationpb.Duration) *time.Duration {
+	if value == nil {
+		return nil
+	}
+	return new(value.AsDuration())
+}

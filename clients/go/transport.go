@@ -1,0 +1,395 @@
+package proglog
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+)
+
+const (
+	// answerTime is the longest wait for a response, besides a long poll and the transfer on a slow connection.
+	answerTime       = 10 * time.Second
+	slowBytesPerMs   = 32
+	dialTime         = 5 * time.Second
+	pingTime         = 5 * time.Second
+	responseBytesMax = 128 << 20
+
+	badToken = "cannot use the token: it must be one line of ASCII characters without spaces"
+)
+
+// call describes a unary RPC.
+type call struct {
+	// method is a name such as "LogService/Produce".
+	method string
+	// leaderOf names the partition whose leader serves the call. It is empty if any server does.
+	leaderOf          string
+	request, response proto.Message
+	// wait is how long the server may wait for records.
+	wait time.Duration
+	// end, if set, is the time at which the caller gives up.
+	end time.Time
+	// isUnsafe is true if the call must not be repeated after an unknown outcome.
+	isUnsafe bool
+	// sent is set to the start of the last attempt.
+	sent time.Time
+}
+
+// transport calls servers by the Connect protocol, and moves on to the next one when a server is unavailable.
+type transport struct {
+	client        *Client
+	urls          []string
+	current       atomic.Uint32
+	plain, secure *http.Transport
+	leaders       *leaders
+	// isHTTP1 is set once a proxy has responded without HTTP/2, which bidirectional streams need.
+	isHTTP1 atomic.Bool
+	stubs   sync.Map
+
+	mu sync.Mutex
+	// connections is nil once the transport is closed.
+	connections map[*connection]struct{}
+}
+
+func parseServers(servers string, needsTLS bool) ([]string, *Error) {
+	var urls []string
+	for text := range strings.SplitSeq(servers, ",") {
+		u, err := url.Parse(strings.TrimSpace(text))
+		// The text is not quoted, because it may contain a password.
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" ||
+			u.User != nil || u.RawQuery != "" || u.ForceQuery || u.Fragment != "" {
+			return nil, invalid("cannot use server %d of the list: expected a URL such as http://127.0.0.1:8400", len(urls)+1)
+		}
+		if needsTLS && u.Scheme != "https" {
+			return nil, invalid("cannot use %s with a TLS configuration: expected https://", u)
+		}
+		urls = append(urls, strings.TrimRight(u.String(), "/"))
+	}
+	return urls, nil
+}
+
+func cleanToken(token string) (string, bool) {
+	token = strings.TrimSpace(token)
+	return token, token != "" && !strings.ContainsFunc(token, func(r rune) bool { return r < '!' || r > '~' })
+}
+
+func newTransport(c *Client, urls []string) *transport {
+	t := &transport{client: c, urls: urls, connections: map[*connection]struct{}{}}
+	newHTTP := func() *http.Transport {
+		return &http.Transport{
+			DialContext:         t.dial,
+			TLSHandshakeTimeout: answerTime,
+			IdleConnTimeout:     90 * time.Second,
+			DisableCompression:  true,
+			Protocols:           new(http.Protocols),
+			HTTP2:               &http.HTTP2Config{SendPingTimeout: pingTime, PingTimeout: answerTime},
+		}
+	}
+	t.plain, t.secure = newHTTP(), newHTTP()
+	t.plain.Protocols.SetUnencryptedHTTP2(true)
+	t.secure.Protocols.SetHTTP2(true)
+	t.secure.Protocols.SetHTTP1(true)
+	t.secure.TLSClientConfig, t.secure.Proxy = c.tls, http.ProxyFromEnvironment
+	t.leaders = newLeaders(t)
+	return t
+}
+
+// connection is tracked because net/http can close only the connections that it considers idle.
+type connection struct {
+	net.Conn
+	owner *transport
+}
+
+func (c *connection) Close() error {
+	c.owner.mu.Lock()
+	delete(c.owner.connections, c)
+	c.owner.mu.Unlock()
+	return c.Conn.Close()
+}
+
+func (t *transport) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, done := until(ctx, t.client.life)
+	defer done()
+	conn, err := (&net.Dialer{Timeout: dialTime}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.connections == nil {
+		return nil, errors.Join(ErrClosed, conn.Close())
+	}
+	tracked := &connection{conn, t}
+	t.connections[tracked] = struct{}{}
+	return tracked, nil
+}
+
+func (t *transport) close() {
+	t.plain.CloseIdleConnections()
+	t.secure.CloseIdleConnections()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for tracked := range t.connections {
+		tracked.Conn.Close()
+	}
+	t.connections = nil
+}
+
+// Do implements [connect.HTTPClient]. It follows no redirects, so credentials go only where the client sends them.
+func (t *transport) Do(request *http.Request) (*http.Response, error) {
+	via := t.plain
+	if request.URL.Scheme == "https" {
+		via = t.secure
+	}
+	response, err := via.RoundTrip(request)
+	if err != nil {
+		return nil, err
+	}
+	if response.ProtoMajor < 2 {
+		t.isHTTP1.Store(true)
+	}
+	status, kind := response.StatusCode, response.Header.Get("Content-Type")
+	if status == http.StatusOK && strings.HasSuffix(kind, "proto") || status >= 400 && strings.HasPrefix(kind, "application/json") {
+		return response, nil
+	}
+	response.Body.Close()
+	mayPass := status >= 500 || status == http.StatusTooManyRequests
+	return nil, &Error{
+		Code: "unavailable", Retryable: mayPass, MayBeDone: mayPass,
+		Message:  fmt.Sprintf("cannot call %s: the response (HTTP %d) is not from a proglog server", request.URL.Host, status),
+		Metadata: map[string]string{"httpStatus": strconv.Itoa(status)},
+	}
+}
+
+// frame is an encoded message. With it, a request is encoded once for all attempts, and one stub type serves all methods.
+type frame []byte
+
+type frameCodec struct{}
+
+func (frameCodec) Name() string { return "proto" }
+
+func (frameCodec) Marshal(message any) ([]byte, error) {
+	// Connect reuses the slice that it gets.
+	return bytes.Clone(*message.(*frame)), nil
+}
+
+func (frameCodec) MarshalAppend(buffer []byte, message any) ([]byte, error) {
+	return append(buffer, *message.(*frame)...), nil
+}
+
+func (frameCodec) Unmarshal(data []byte, message any) error {
+	*message.(*frame) = bytes.Clone(data)
+	return nil
+}
+
+type stub = connect.Client[frame, frame]
+
+func (t *transport) stub(server, method string) *stub {
+	address := server + "/proglog.v1." + method
+	known, ok := t.stubs.Load(address)
+	if !ok {
+		known = connect.NewClient[frame, frame](t, address, connect.WithCodec(frameCodec{}),
+			connect.WithAcceptCompression("gzip", nil, nil), connect.WithReadMaxBytes(responseBytesMax))
+		t.stubs.Store(address, known)
+	}
+	return known.(*stub)
+}
+
+// exchange sends requests with the given header, and returns the header of the response.
+type exchange func(ctx context.Context, stub *stub, header http.Header) (http.Header, error)
+
+// attempt makes one call or stream: at the leader if it is known, and otherwise at the current server.
+func (t *transport) attempt(ctx context.Context, c *call, size int, send exchange) *Error {
+	if leader := t.leaders.find(ctx, c.leaderOf); leader != nil {
+		watched, stop := t.leaders.watch(ctx, leader, c.wait)
+		header, err := t.attemptAt(ctx, watched, leader.url, leader.id, c, size, send)
+		stop()
+		if err == nil {
+			t.leaders.answered(c.leaderOf, leader, leader.url, header)
+			return nil
+		}
+		if ctx.Err() != nil || !t.leaders.failed(leader, err) {
+			return err
+		}
+	}
+	current := t.current.Load()
+	server := t.urls[current]
+	header, err := t.attemptAt(ctx, ctx, server, "", c, size, send)
+	if err == nil {
+		t.leaders.answered(c.leaderOf, nil, server, header)
+	} else if err.isUnavailable() && ctx.Err() != context.Canceled {
+		t.current.CompareAndSwap(current, (current+1)%uint32(len(t.urls)))
+	}
+	return err
+}
+
+// attemptAt calls one server. watched is ctx, or a child that also ends when the server falls silent.
+func (t *transport) attemptAt(ctx, watched context.Context, server, id string, c *call, size int, send exchange) (http.Header, *Error) {
+	if ctx.Err() != nil {
+		return nil, contextError(ctx, false)
+	}
+	end := time.Now().Add(answerTime + c.wait + time.Duration(size/slowBytesPerMs)*time.Millisecond)
+	if !c.end.IsZero() && c.end.Before(end) {
+		end = c.end
+	}
+	limited, cancel := context.WithDeadline(watched, end)
+	defer cancel()
+	header := http.Header{}
+	if id != "" {
+		header.Set(serverIDHeader, id)
+	}
+	if t.client.token != nil {
+		token, err := t.client.token(limited)
+		if err != nil {
+			return nil, &Error{Code: "unauthenticated", Message: "cannot get a token: " + err.Error(), cause: err}
+		}
+		token, isValid := cleanToken(token)
+		if !isValid {
+			return nil, &Error{Code: "unauthenticated", Message: badToken}
+		}
+		header.Set("Authorization", "Bearer "+token)
+	}
+	// Nothing was sent if the call got no connection.
+	var isConnected atomic.Bool
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { isConnected.Store(true) }}
+	c.sent = time.Now()
+	header, err := send(httptrace.WithClientTrace(limited, trace), t.stub(server, c.method), header)
+	if err == nil {
+		return header, nil
+	}
+	if own, ok := errors.AsType[*Error](err); ok {
+		return nil, own
+	}
+	wire, isConnectError := errors.AsType[*connect.Error](err)
+	if isConnectError && connect.IsWireError(err) {
+		failure := serverError(wire)
+		// The server learns the caller's deadline, and may notice it first.
+		if deadline, ok := ctx.Deadline(); ok && failure.Code == "deadline_exceeded" && time.Until(deadline) < 10*time.Millisecond {
+			failure.cause = context.DeadlineExceeded
+		}
+		return nil, failure
+	}
+	if ctx.Err() != nil {
+		return nil, contextError(ctx, isConnected.Load())
+	}
+	failure := &Error{Code: "unavailable", Retryable: true, MayBeDone: isConnected.Load()}
+	switch {
+	case watched.Err() != nil:
+		err = errors.New("the server stopped responding")
+	case limited.Err() != nil:
+		failure.Code, err = "deadline_exceeded", errors.New("the request timed out")
+	case isConnectError && wire.Unwrap() != nil:
+		err = wire.Unwrap()
+	}
+	failure.Message, failure.cause = fmt.Sprintf("cannot call %s: %v", server, err), err
+	return nil, failure
+}
+
+// inTurn makes a unary call at up to count servers, for as long as another server may help.
+func (t *transport) inTurn(ctx context.Context, c *call, count int) *Error {
+	body, err := proto.Marshal(c.request)
+	if err != nil {
+		return invalid("cannot encode the request: %v", err)
+	}
+	send := func(ctx context.Context, stub *stub, header http.Header) (http.Header, error) {
+		request := connect.NewRequest((*frame)(&body))
+		maps.Copy(request.Header(), header)
+		response, err := stub.CallUnary(ctx, request)
+		if err != nil {
+			return nil, err
+		}
+		return response.Header(), proto.Unmarshal(*response.Msg, c.response)
+	}
+	// An error that a server has sent explains more than a failed connection.
+	var told *Error
+	mayBeDone := false
+	for left := count; ; left-- {
+		err := t.attempt(ctx, c, len(body), send)
+		if err == nil {
+			return nil
+		}
+		mayBeDone = mayBeDone || err.MayBeDone
+		if told == nil || err.Reason != "" || !err.isUnavailable() || ctx.Err() != nil {
+			told = err
+		}
+		isLate := ctx.Err() != nil || !c.end.IsZero() && time.Until(c.end) <= 0
+		if left == 1 || isLate || !err.isUnavailable() || c.isUnsafe && mayBeDone {
+			return told.withOutcome(mayBeDone)
+		}
+	}
+}
+
+// once makes a call at one server. If that is unavailable, the next call goes to another one.
+func (t *transport) once(ctx context.Context, c *call) *Error { return t.inTurn(ctx, c, 1) }
+
+// retrier repeats the calls of one operation with backoff.
+type retrier struct {
+	client *Client
+	// isPatient retries without limit. Otherwise each call is retried for the client's timeout.
+	isPatient bool
+	// isReached is false while it is a final error that no server responds.
+	isReached bool
+}
+
+func (c *Client) retrier(isPatient bool) *retrier {
+	return &retrier{client: c, isPatient: isPatient, isReached: c.waitForServer}
+}
+
+func (r *retrier) do(ctx context.Context, c *call) *Error {
+	t := r.client.transport
+	if !r.isPatient {
+		c.end = time.Now().Add(r.client.timeout)
+	}
+	var delays backoff
+	mayBeDone := false
+	for isFirst := true; ; isFirst = false {
+		err := t.inTurn(ctx, c, len(t.urls))
+		r.isReached = r.isReached || err == nil || err.Reason != ""
+		if err == nil {
+			return nil
+		}
+		mayBeDone = mayBeDone || err.MayBeDone
+		// An idle connection may be closed just when a call begins.
+		mayRetry := err.Retryable && (r.isReached || isFirst && err.MayBeDone) && !(c.isUnsafe && mayBeDone)
+		delay := delays.next()
+		if !mayRetry || !r.isPatient && time.Until(c.end) < delay {
+			return err.withOutcome(mayBeDone)
+		}
+		if !sleep(ctx, delay) {
+			return contextError(ctx, mayBeDone)
+		}
+	}
+}
+
+// backoff yields delays that double from 100 ms to 2 s, with 25 % jitter.
+type backoff struct{ nominal time.Duration }
+
+func (b *backoff) next() time.Duration { return b.within(100*time.Millisecond, 2*time.Second) }
+
+func (b *backoff) within(shortest, longest time.Duration) time.Duration {
+	b.nominal = min(max(2*b.nominal, shortest), longest)
+	return b.nominal*3/4 + rand.N(b.nominal/2)
+}
+
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, delay time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(delay):
+	}
+	return ctx.Err() == nil
+}
