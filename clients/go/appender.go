@@ -338,7 +338,7 @@ func (a *appender) findLayout() {
 				if err := a.route(e); err != nil {
 					a.finish(e, nil, err)
 				}
-			} else if err.Retryable && e.deadline.Sub(deadline) > a.client.timeout/deadlineSpread {
+			} else if err.Retryable && e.owner.wants(e) && e.deadline.Sub(deadline) > a.client.timeout/deadlineSpread {
 				a.held = append(a.held, e)
 			} else {
 				a.finish(e, nil, err.withOutcome(false))

@@ -109,8 +109,8 @@ func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
 		}
 		f.request.Start, f.request.CleanOffset = &pb.ConsumeRequest_Offset{Offset: p.resumeOffset}, p.cleanOffset
 		f.request.Consistency, f.request.Wait = pb.ReadConsistency_READ_CONSISTENCY_UNSPECIFIED, durationpb.New(pollTime)
-		if p.isBehind && len(f.request.Key) > 0 {
-			// A scan for a key must not wait at the end of the topic for a record that need not come.
+		if response.ResumeOffset < response.HighWatermark {
+			// The rest may have no record for this read, which must then not wait for a new one.
 			f.request.Wait = nil
 		}
 	}

@@ -7,8 +7,10 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"strconv"
 	"time"
 
+	"connectrpc.com/connect"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -174,7 +176,14 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 		size += b.size
 	}
 	c := &call{method: "LogService/ProduceStream", leaderOf: p.topic, end: deadline}
-	err := t.attempt(p.client.life, c, size, func(ctx context.Context, stub *stub, header http.Header) (http.Header, error) {
+	isInDoubt := false
+	err := t.attempt(p.client.life, c, size, func(ctx context.Context, stub *stub, header http.Header) (_ http.Header, err error) {
+		count := len(round)
+		defer func() {
+			if wire, ok := errors.AsType[*connect.Error](err); ok && connect.IsWireError(err) {
+				isInDoubt = isInDoubt || !rejectsBatch(serverError(wire), count-len(round))
+			}
+		}()
 		ctx, cancel := context.WithCancel(ctx)
 		stream := stub.CallBidiStream(ctx)
 		maps.Copy(stream.RequestHeader(), header)
@@ -216,7 +225,7 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 			}
 		}
 	})
-	if err != nil && !err.MayBeDone && (err.Reason == "" || !err.Retryable) {
+	if err != nil && !err.MayBeDone && !isInDoubt {
 		// The first of the rest was rejected, so none was appended. The next epoch fences those still in flight.
 		p.isOpen = false
 		return round
@@ -225,4 +234,13 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 		b.mayBeAppended = true
 	}
 	return round
+}
+
+// rejectsBatch reports whether the error that ended a stream proves that the batch with this number was not appended.
+// An error about the stream itself, such as an expired token, leaves the batches in flight undecided.
+func rejectsBatch(err *Error, number int) bool {
+	if text, ok := err.Metadata["batchNumber"]; ok {
+		return !err.MayBeDone && text == strconv.Itoa(number)
+	}
+	return !err.MayBeDone && number == 0 && err.Reason.outdatesLayout()
 }
