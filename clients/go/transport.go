@@ -252,8 +252,10 @@ func (t *transport) attemptAt(ctx, watched context.Context, server, id string, c
 	if id != "" {
 		header.Set(serverIDHeader, id)
 	}
+	var usedToken string
 	if t.client.token != nil {
 		token, err := t.client.token(limited)
+		usedToken = token
 		if err != nil {
 			return nil, &Error{Code: "unauthenticated", Message: "cannot get a token: " + err.Error(), cause: err}
 		}
@@ -277,6 +279,11 @@ func (t *transport) attemptAt(ctx, watched context.Context, server, id string, c
 	wire, isConnectError := errors.AsType[*connect.Error](err)
 	if isConnectError && connect.IsWireError(err) {
 		failure := serverError(wire)
+		// A token may expire during a long poll, when the token function already has its successor.
+		if failure.Code == "unauthenticated" && t.client.token != nil {
+			token, err := t.client.token(limited)
+			failure.Retryable = failure.Retryable || err == nil && token != usedToken
+		}
 		// The server learns the caller's deadline, and may notice it first.
 		if deadline, ok := ctx.Deadline(); ok && failure.Code == "deadline_exceeded" && time.Until(deadline) < 10*time.Millisecond {
 			failure.cause = context.DeadlineExceeded
