@@ -6,7 +6,6 @@ import (
 	"iter"
 	"sync"
 	"time"
-
 )
 
 // Appended describes an acknowledged record.
@@ -87,13 +86,13 @@ func (t *Topic) enqueue(ctx context.Context, e *entry, isAsync bool) (*Pending, 
 
 // Pending is an append in progress.
 type Pending struct {
-	client  *Client
-	entry   *entry
+	client   *Client
+	entry    *entry
 	appender *appender
-	isAsync bool
-	done    chan struct{}
-	results []Appended
-	err     *Error
+	isAsync  bool
+	done     chan struct{}
+	results  []Appended
+	err      *Error
 	// isAbandoned is guarded by the appender's lock, and counted by the client's.
 	isAbandoned bool
 	counted     *failures

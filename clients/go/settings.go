@@ -70,21 +70,21 @@ type TopicSettings struct {
 func (s TopicSettings) encode() (*pb.TopicSettings, *Error) {
 	var err *Error
 	encoded := &pb.TopicSettings{
-		Partitions: unsigned[uint32](s.Partitions, "Partitions", &err),
-		ReplicationFactor: unsigned[uint32](s.ReplicationFactor, "ReplicationFactor", &err),
-		RetentionAge: duration(s.RetentionAge, "RetentionAge", &err),
-		RetentionBytes: unsigned[uint64](s.RetentionBytes, "RetentionBytes", &err),
-		MaxRecordBytes: unsigned[uint32](s.MaxRecordBytes, "MaxRecordBytes", &err),
-		MaxSegmentBytes: unsigned[uint32](s.MaxSegmentBytes, "MaxSegmentBytes", &err),
-		MaxSegmentRecords: unsigned[uint32](s.MaxSegmentRecords, "MaxSegmentRecords", &err),
+		Partitions:            unsigned[uint32](s.Partitions, "Partitions", &err),
+		ReplicationFactor:     unsigned[uint32](s.ReplicationFactor, "ReplicationFactor", &err),
+		RetentionAge:          duration(s.RetentionAge, "RetentionAge", &err),
+		RetentionBytes:        unsigned[uint64](s.RetentionBytes, "RetentionBytes", &err),
+		MaxRecordBytes:        unsigned[uint32](s.MaxRecordBytes, "MaxRecordBytes", &err),
+		MaxSegmentBytes:       unsigned[uint32](s.MaxSegmentBytes, "MaxSegmentBytes", &err),
+		MaxSegmentRecords:     unsigned[uint32](s.MaxSegmentRecords, "MaxSegmentRecords", &err),
 		ConflictWindowRecords: unsigned[uint32](s.ConflictWindowRecords, "ConflictWindowRecords", &err),
-		Compaction: s.Compaction,
-		CompactionMinLag: duration(s.CompactionMinLag, "CompactionMinLag", &err),
-		CompactionMaxLag: duration(s.CompactionMaxLag, "CompactionMaxLag", &err),
-		DeletionRetention: duration(s.DeletionRetention, "DeletionRetention", &err),
-		DeduplicationWindow: duration(s.DeduplicationWindow, "DeduplicationWindow", &err),
-		MaxDelay: duration(s.MaxDelay, "MaxDelay", &err),
-		StampWriter: s.StampWriter,
+		Compaction:            s.Compaction,
+		CompactionMinLag:      duration(s.CompactionMinLag, "CompactionMinLag", &err),
+		CompactionMaxLag:      duration(s.CompactionMaxLag, "CompactionMaxLag", &err),
+		DeletionRetention:     duration(s.DeletionRetention, "DeletionRetention", &err),
+		DeduplicationWindow:   duration(s.DeduplicationWindow, "DeduplicationWindow", &err),
+		MaxDelay:              duration(s.MaxDelay, "MaxDelay", &err),
+		StampWriter:           s.StampWriter,
 	}
 	if s.Partitioning != 0 {
 		encoded.Partitioning = new(pb.Partitioning(s.Partitioning))
@@ -97,22 +97,22 @@ func decodeTopicSettings(s *pb.TopicSettings) TopicSettings {
 		return TopicSettings{}
 	}
 	return TopicSettings{
-		Partitions: signed[int](s.Partitions),
-		ReplicationFactor: signed[int](s.ReplicationFactor),
-		RetentionAge: durationOf(s.RetentionAge),
-		RetentionBytes: signed[int64](s.RetentionBytes),
-		MaxRecordBytes: signed[int](s.MaxRecordBytes),
-		MaxSegmentBytes: signed[int](s.MaxSegmentBytes),
-		MaxSegmentRecords: signed[int](s.MaxSegmentRecords),
+		Partitions:            signed[int](s.Partitions),
+		ReplicationFactor:     signed[int](s.ReplicationFactor),
+		RetentionAge:          durationOf(s.RetentionAge),
+		RetentionBytes:        signed[int64](s.RetentionBytes),
+		MaxRecordBytes:        signed[int](s.MaxRecordBytes),
+		MaxSegmentBytes:       signed[int](s.MaxSegmentBytes),
+		MaxSegmentRecords:     signed[int](s.MaxSegmentRecords),
 		ConflictWindowRecords: signed[int](s.ConflictWindowRecords),
-		Compaction: s.Compaction,
-		CompactionMinLag: durationOf(s.CompactionMinLag),
-		CompactionMaxLag: durationOf(s.CompactionMaxLag),
-		DeletionRetention: durationOf(s.DeletionRetention),
-		DeduplicationWindow: durationOf(s.DeduplicationWindow),
-		MaxDelay: durationOf(s.MaxDelay),
-		StampWriter: s.StampWriter,
-		Partitioning: Partitioning(s.GetPartitioning()),
+		Compaction:            s.Compaction,
+		CompactionMinLag:      durationOf(s.CompactionMinLag),
+		CompactionMaxLag:      durationOf(s.CompactionMaxLag),
+		DeletionRetention:     durationOf(s.DeletionRetention),
+		DeduplicationWindow:   durationOf(s.DeduplicationWindow),
+		MaxDelay:              durationOf(s.MaxDelay),
+		StampWriter:           s.StampWriter,
+		Partitioning:          Partitioning(s.GetPartitioning()),
 	}
 }
 
@@ -142,14 +142,14 @@ type GroupSettings struct {
 func (s GroupSettings) encode() (*pb.GroupSettings, *Error) {
 	var err *Error
 	encoded := &pb.GroupSettings{
-		Lease: duration(s.Lease, "Lease", &err),
-		MaxAttempts: unsigned[uint32](s.MaxAttempts, "MaxAttempts", &err),
-		RetryDelay: duration(s.RetryDelay, "RetryDelay", &err),
-		MaxOpenRecords: unsigned[uint32](s.MaxOpenRecords, "MaxOpenRecords", &err),
-		MaxAsideRecords: unsigned[uint32](s.MaxDeadLetters, "MaxDeadLetters", &err),
-		MaxKeysBehind: unsigned[uint32](s.MaxBlockedKeys, "MaxBlockedKeys", &err),
+		Lease:             duration(s.Lease, "Lease", &err),
+		MaxAttempts:       unsigned[uint32](s.MaxAttempts, "MaxAttempts", &err),
+		RetryDelay:        duration(s.RetryDelay, "RetryDelay", &err),
+		MaxOpenRecords:    unsigned[uint32](s.MaxOpenRecords, "MaxOpenRecords", &err),
+		MaxAsideRecords:   unsigned[uint32](s.MaxDeadLetters, "MaxDeadLetters", &err),
+		MaxKeysBehind:     unsigned[uint32](s.MaxBlockedKeys, "MaxBlockedKeys", &err),
 		ContinuePastAside: s.ContinuePastDeadLetters,
-		HoldsRetention: s.HoldsRetention,
+		HoldsRetention:    s.HoldsRetention,
 	}
 	encoded.Order = pb.GroupOrder(s.Order)
 	return encoded, err
@@ -160,15 +160,15 @@ func decodeGroupSettings(s *pb.GroupSettings) GroupSettings {
 		return GroupSettings{}
 	}
 	return GroupSettings{
-		Lease: durationOf(s.Lease),
-		MaxAttempts: signed[int](s.MaxAttempts),
-		RetryDelay: durationOf(s.RetryDelay),
-		MaxOpenRecords: signed[int](s.MaxOpenRecords),
-		MaxDeadLetters: signed[int](s.MaxAsideRecords),
-		MaxBlockedKeys: signed[int](s.MaxKeysBehind),
+		Lease:                   durationOf(s.Lease),
+		MaxAttempts:             signed[int](s.MaxAttempts),
+		RetryDelay:              durationOf(s.RetryDelay),
+		MaxOpenRecords:          signed[int](s.MaxOpenRecords),
+		MaxDeadLetters:          signed[int](s.MaxAsideRecords),
+		MaxBlockedKeys:          signed[int](s.MaxKeysBehind),
 		ContinuePastDeadLetters: s.ContinuePastAside,
-		HoldsRetention: s.HoldsRetention,
-		Order: Order(s.Order),
+		HoldsRetention:          s.HoldsRetention,
+		Order:                   Order(s.Order),
 	}
 }
 
