@@ -29,7 +29,10 @@ function renamed(source: string): string {
   return readFileSync(source, "utf8")
     .replace(/^ *\/\/.*\n/gm, "")
     .replace(/^option .*\n/gm, "")
-    .replace(/^package .*/m, `package ${PACKAGE};\noption go_package = "example.com/proglog/internal/pb";`)
+    .replace(
+      /^package .*/m,
+      `package ${PACKAGE};\noption go_package = "example.com/proglog/internal/pb";`,
+    )
     .replaceAll('import "proglog/v1/', `import "${PACKAGE}/`);
 }
 
@@ -41,7 +44,9 @@ function generate(scratch: string): string {
   }
   const template = {
     version: "v2",
-    inputs: [{ directory: input, types: [...SERVICES, ...DETAILS].map((name) => `${PACKAGE}.${name}`) }],
+    inputs: [
+      { directory: input, types: [...SERVICES, ...DETAILS].map((name) => `${PACKAGE}.${name}`) },
+    ],
     plugins: [
       {
         local: ["go", "run", "google.golang.org/protobuf/cmd/protoc-gen-go"],
@@ -50,10 +55,14 @@ function generate(scratch: string): string {
       },
     ],
   };
-  execFileSync(resolve("node_modules/.bin/buf"), ["generate", "--template", JSON.stringify(template)], {
-    cwd: MODULE_DIR,
-    stdio: "inherit",
-  });
+  execFileSync(
+    resolve("node_modules/.bin/buf"),
+    ["generate", "--template", JSON.stringify(template)],
+    {
+      cwd: MODULE_DIR,
+      stdio: "inherit",
+    },
+  );
   return join(scratch, "out", PACKAGE);
 }
 

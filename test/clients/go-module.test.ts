@@ -40,33 +40,37 @@ function guideProgram(guide: string, address: string): string {
     .replace("\tbill :=", (next) => examples.map((body) => `{\n${body}}\n`).join("") + next);
 }
 
-test("a module outside the checkout runs the examples of the Go guide", OPTIONS, async (context) => {
-  const cwd = mkdtempSync(join(tmpdir(), "proglog-go-"));
-  context.after(() => removeFolder(cwd));
-  const guide = readFileSync("docs/guides/go.md", "utf8");
-  writeFileSync(join(cwd, "main.go"), guideProgram(guide, await startServer(context)));
-  const [, install = ""] = /^```sh\n(.*?)^```$/ms.exec(guide) ?? [];
-  const script = [
-    "go mod init example.com/shop",
-    install.replace("/path/to/proglog/clients/go", '"$MODULE_DIR"'),
-    'go build -ldflags="-s -w" -o shop',
-  ];
-  // With the checksums at hand, Go need not reach the checksum database.
-  cpSync(join(MODULE_DIR, "go.sum"), join(cwd, "go.sum"));
-  await runBuildStep(["sh", "-ec", script.join("\n")], { cwd, env: { MODULE_DIR } });
+test(
+  "a module outside the checkout runs the examples of the Go guide",
+  OPTIONS,
+  async (context) => {
+    const cwd = mkdtempSync(join(tmpdir(), "proglog-go-"));
+    context.after(() => removeFolder(cwd));
+    const guide = readFileSync("docs/guides/go.md", "utf8");
+    writeFileSync(join(cwd, "main.go"), guideProgram(guide, await startServer(context)));
+    const [, install = ""] = /^```sh\n(.*?)^```$/ms.exec(guide) ?? [];
+    const script = [
+      "go mod init example.com/shop",
+      install.replace("/path/to/proglog/clients/go", '"$MODULE_DIR"'),
+      'go build -ldflags="-s -w" -o shop',
+    ];
+    // With the checksums at hand, Go need not reach the checksum database.
+    cpSync(join(MODULE_DIR, "go.sum"), join(cwd, "go.sum"));
+    await runBuildStep(["sh", "-ec", script.join("\n")], { cwd, env: { MODULE_DIR } });
 
-  const child = spawn(join(cwd, "shop"), { stdio: ["ignore", "pipe", "inherit"] });
-  context.after(() => child.kill("SIGKILL"));
-  const closed = once(child, "close");
-  let output = "";
-  child.stdout.on("data", (chunk) => {
-    output += String(chunk);
-    if (output.includes("billed order-17\n") && !child.killed) child.kill("SIGINT");
-  });
-  assert.deepEqual(await closed, [0, null]);
-  const lines = output.split("\n").filter((line) => !/^(billed (?!order-17)|$)/.test(line));
-  assert.deepEqual(lines, PRINTED);
-});
+    const child = spawn(join(cwd, "shop"), { stdio: ["ignore", "pipe", "inherit"] });
+    context.after(() => child.kill("SIGKILL"));
+    const closed = once(child, "close");
+    let output = "";
+    child.stdout.on("data", (chunk) => {
+      output += String(chunk);
+      if (output.includes("billed order-17\n") && !child.killed) child.kill("SIGINT");
+    });
+    assert.deepEqual(await closed, [0, null]);
+    const lines = output.split("\n").filter((line) => !/^(billed (?!order-17)|$)/.test(line));
+    assert.deepEqual(lines, PRINTED);
+  },
+);
 
 test("the Go library passes gofmt, go vet and its own tests", OPTIONS, async (context) => {
   const { code, stdout } = await runCommand(["-l", "."], { command: "gofmt", cwd: MODULE_DIR });

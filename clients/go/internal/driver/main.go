@@ -31,6 +31,7 @@ type request struct {
 	TimeoutMs, RetryAfterMs, IfNextOffset                *int64
 	BlockMs                                              int64
 	WaitForServer, IsTokenFunction, ReportsTaken, Follow bool
+	Counts, AwaitsLeaseLoss                              bool
 	Direct, From                                         json.RawMessage
 	TLS                                                  *struct{ CAFile, CertFile, KeyFile string }
 	Record                                               newRecord
@@ -87,12 +88,18 @@ func main() {
 }
 
 // ask emits the event of a callback, and waits for the runner's reply.
-func (r *request) ask(event object) (*request, error) {
+func (r *request) ask(ctx context.Context, event object) (*request, error) {
 	call, replied := callCount.Add(1), make(chan *request, 1)
 	replies.Store(call, replied)
 	event["call"] = call
 	emit(r.ID, "event", event)
 	reply := <-replied
+	if reply.AwaitsLeaseLoss {
+		<-ctx.Done()
+		if cause := context.Cause(ctx); cause != proglog.ErrLeaseLost {
+			log.Fatalf("the handler's context ended with %v", cause)
+		}
+	}
 	time.Sleep(time.Duration(reply.BlockMs) * time.Millisecond)
 	if reply.Fail != nil {
 		return nil, errors.New(*reply.Fail)

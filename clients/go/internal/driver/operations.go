@@ -132,8 +132,12 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 		appended, err := topic.Append(ctx, r.Record.record(), options...)
 		return describeAppended(appended), err
 	case "appendEach":
+		taken := 0
 		waits := mapped(r.Records, func(n newRecord) func() (proglog.Appended, error) {
 			pending, err := topic.AppendAsync(ctx, n.record())
+			if taken++; err == nil && r.ReportsTaken {
+				emit(r.ID, "event", object{"taken": taken})
+			}
 			if err != nil {
 				return func() (proglog.Appended, error) { return proglog.Appended{}, err }
 			}
@@ -162,13 +166,14 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 		}
 		return object{"count": all.Count, "duplicateCount": all.Duplicates}, nil
 	case "read":
-		return object{}, r.read(ctx, topic)
+		count, err := r.read(ctx, topic)
+		return object{"count": count}, err
 	case "latest":
 		records, err := topic.Latest(ctx, keys...)
 		return object{"records": mapped(records, describeRecord)}, err
 	case "transact":
 		appended, err := topic.Transact(ctx, keys, func(latest []*proglog.StoredRecord) ([]proglog.Record, error) {
-			reply, err := r.ask(object{"records": mapped(latest, describeRecord)})
+			reply, err := r.ask(ctx, object{"records": mapped(latest, describeRecord)})
 			if err != nil {
 				return nil, err
 			}
@@ -180,8 +185,8 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 		if r.From != nil {
 			options.CreateAt = new(r.position())
 		}
-		return object{}, topic.Group(r.Group).Run(ctx, func(_ context.Context, d proglog.Delivery) error {
-			reply, err := r.ask(object{"record": describeRecord(d.StoredRecord), "attempt": d.Attempt})
+		return object{}, topic.Group(r.Group).Run(ctx, func(ctx context.Context, d proglog.Delivery) error {
+			reply, err := r.ask(ctx, object{"record": describeRecord(d.StoredRecord), "attempt": d.Attempt})
 			if err == nil && reply.RetryAfterMs != nil {
 				return proglog.RetryAfter(*duration(reply.RetryAfterMs))
 			}
@@ -191,7 +196,7 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 	return nil, errors.New("unknown operation: " + r.Op)
 }
 
-func (r *request) read(ctx context.Context, topic *proglog.Topic) error {
+func (r *request) read(ctx context.Context, topic *proglog.Topic) (count int, _ error) {
 	options := []proglog.ReadOption{r.position()}
 	if r.Key != nil {
 		options = append(options, proglog.WithKey([]byte(*r.Key)))
@@ -199,17 +204,18 @@ func (r *request) read(ctx context.Context, topic *proglog.Topic) error {
 	if r.Follow {
 		options = append(options, proglog.Follow())
 	}
-	count := 0
 	for record, err := range topic.Read(ctx, options...) {
 		if err != nil {
-			return err
+			return count, err
 		}
-		emit(r.ID, "event", object{"record": describeRecord(record)})
+		if !r.Counts {
+			emit(r.ID, "event", object{"record": describeRecord(record)})
+		}
 		if count++; count == r.Limit {
 			break
 		}
 	}
-	return nil
+	return count, nil
 }
 
 func (r *request) administer(ctx context.Context, topic *proglog.Topic) (_ object, err error) {
