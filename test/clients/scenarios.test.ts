@@ -13,12 +13,12 @@ import { READS } from "./scenarios/cases/reads.ts";
 import { WORKERS } from "./scenarios/cases/workers.ts";
 import type { DriverProcess } from "./scenarios/driver-process.ts";
 import { skipLanguage, startDriver } from "./scenarios/drivers.ts";
-import { killsLeader, runScenario } from "./scenarios/runner.ts";
+import { killsLeader, runScenario, sharedActions } from "./scenarios/runner.ts";
 import { LANGUAGES, type Language, type Scenario } from "./scenarios/scenario.ts";
 import { Party, Servers } from "./scenarios/servers.ts";
 
-/** Most of a scenario's time is spent waiting. */
-const SCENARIOS_AT_ONCE = 5;
+/** In each language. Most of a scenario's time is spent waiting. */
+const SCENARIOS_AT_ONCE = 4;
 
 const selected = (process.env["LANGUAGES"]?.split(",") ?? LANGUAGES) as readonly Language[];
 const pattern = new RegExp(process.env["SCENARIOS"] ?? "");
@@ -43,11 +43,11 @@ test("the client libraries", { concurrency: true }, async (t) => {
   const servers = await Servers.start();
   t.after(() => servers.close());
 
-  /** Runs scenarios in all languages at the same time, with their faults in common. */
-  async function runTogether(some: readonly Scenario[]): Promise<void> {
+  /** Runs scenarios in these languages at the same time, with their faults in common. */
+  async function runTogether(some: readonly Scenario[], among = languages): Promise<void> {
     const runs = some.flatMap((scenario) => {
       const mixed = drivers.size === LANGUAGES.length ? (["typescript"] as const) : [];
-      return (scenario.isMixed ? mixed : languages).map((language) => ({ scenario, language }));
+      return (scenario.isMixed ? mixed : among).map((language) => ({ scenario, language }));
     });
     const party = new Party(servers, runs.length);
     await Promise.all(
@@ -59,12 +59,18 @@ test("the client libraries", { concurrency: true }, async (t) => {
     );
   }
 
-  const queue = scenarios.filter((scenario) => !killsLeader(scenario)).values();
-  await Promise.all(
-    Array.from({ length: SCENARIOS_AT_ONCE }, async () => {
-      for (const scenario of queue) await runTogether([scenario]);
-    }),
-  );
+  async function runAlone(language: Language): Promise<void> {
+    const queue = scenarios.filter((scenario) => sharedActions(scenario).length === 0).values();
+    const takeTurns = async () => {
+      for (const scenario of queue) await runTogether([scenario], [language]);
+    };
+    await Promise.all(Array.from({ length: SCENARIOS_AT_ONCE }, takeTurns));
+  }
+
+  await Promise.all([
+    ...languages.map(runAlone),
+    runTogether(scenarios.filter((scenario) => sharedActions(scenario).includes("restore"))),
+  ]);
   await runTogether(scenarios.filter(killsLeader));
   for (const [language, { errors }] of drivers) {
     assert.doesNotMatch(

@@ -65,6 +65,10 @@ export class Operation {
     this.#result = result;
   }
 
+  get events(): readonly Fields[] {
+    return this.#events;
+  }
+
   async next(): Promise<Fields> {
     if (this.#takenCount === this.#events.length) {
       const arrived = new Promise<void>((resolve) => {
@@ -95,6 +99,11 @@ export class Operation {
 
   async cancel(): Promise<void> {
     await this.#driver.send({ op: "cancel", target: this.#id }).result;
+  }
+
+  async checkPending(): Promise<void> {
+    const result = await Promise.race([this.#result, undefined]);
+    if (result) throw new Error(`It has ended with ${show(result)}`);
   }
 
   async whenCanceled(): Promise<void> {

@@ -20,15 +20,18 @@ const SEEN_BYTES_MAX = 2 ** 16;
 export class Proxies {
   readonly #listeners = new Map<number, Server>();
   readonly #sockets = new Set<Socket>();
-  #dropsResponses = false;
-  /** The latest bytes that clients have sent. */
-  #seen = "";
+  /** For each server, how many more bytes of its responses are relayed. */
+  readonly #allowedBytes: number[] = [];
+  /** For each server, the latest bytes that clients have sent to it. */
+  readonly #seen: string[] = [];
 
   static async start(addresses: readonly string[]): Promise<Proxies> {
     const proxies = new Proxies();
-    for (const address of addresses) {
-      const listener = createServer({ noDelay: true }, (client) => proxies.#relay(client, address));
-      proxies.#listeners.set(await unusedPort(), listener);
+    for (const [at, address] of addresses.entries()) {
+      const relay = (client: Socket) => proxies.#relay(client, address, at);
+      proxies.#listeners.set(await unusedPort(), createServer({ noDelay: true }, relay));
+      proxies.#allowedBytes.push(0);
+      proxies.#seen.push("");
     }
     await proxies.set("pass");
     return proxies;
@@ -39,13 +42,20 @@ export class Proxies {
     return [...this.#listeners.keys()].map((port) => `http://127.0.0.1:${port}`);
   }
 
-  hasSeen(text: string): boolean {
-    return this.#seen.includes(text);
+  /** @returns the index of the server to which a client has sent this text, or -1 */
+  receiverOf(text: string): number {
+    return this.#seen.findIndex((seen) => seen.includes(text));
   }
 
-  async set(mode: "pass" | "drop-responses" | "refuse"): Promise<void> {
-    this.#dropsResponses = mode === "drop-responses";
-    if (this.#dropsResponses) return;
+  /** @param server the index of the only one whose responses are dropped */
+  dropResponses(afterBytes = 0, server?: number): void {
+    if (server === undefined) this.#allowedBytes.fill(afterBytes);
+    else this.#allowedBytes[server] = afterBytes;
+  }
+
+  /** Also cuts all connections. */
+  async set(mode: "pass" | "refuse"): Promise<void> {
+    this.#allowedBytes.fill(Number.POSITIVE_INFINITY);
     for (const socket of this.#sockets) socket.destroy();
     for (const [port, listener] of this.#listeners) {
       if (mode === "refuse") listener.close();
@@ -53,7 +63,7 @@ export class Proxies {
     }
   }
 
-  #relay(client: Socket, address: string): void {
+  #relay(client: Socket, address: string, at: number): void {
     const server = connect({
       host: "127.0.0.1",
       port: Number(address.split(":")[1]),
@@ -72,8 +82,12 @@ export class Proxies {
     }
     client.pipe(server);
     client.on("data", (chunk: Buffer) => {
-      this.#seen = (this.#seen + chunk.toString("latin1")).slice(-SEEN_BYTES_MAX);
+      this.#seen[at] = (this.#seen[at] + chunk.toString("latin1")).slice(-SEEN_BYTES_MAX);
     });
-    server.on("data", (chunk) => this.#dropsResponses || client.write(chunk));
+    server.on("data", (chunk: Buffer) => {
+      const allowed = this.#allowedBytes[at] ?? 0;
+      this.#allowedBytes[at] = Math.max(0, allowed - chunk.length);
+      if (allowed > 0) client.write(chunk.subarray(0, allowed));
+    });
   }
 }

@@ -6,7 +6,16 @@ import type { DriverProcess } from "./driver-process.ts";
 import { byKey, checkRecords, Handlings, Operation } from "./operation.ts";
 import { assertMatch, show, substitute } from "./patterns.ts";
 import { Proxies, unusedPort } from "./proxy.ts";
-import type { Fields, Language, NewRecord, Outcome, Request, Scenario, Step } from "./scenario.ts";
+import type {
+  Fields,
+  Language,
+  NewRecord,
+  Outcome,
+  Request,
+  Scenario,
+  Shared,
+  Step,
+} from "./scenario.ts";
 import { valuesOf } from "./scenario.ts";
 import { type Party, PUBLIC_PREFIX, type Servers } from "./servers.ts";
 
@@ -24,8 +33,12 @@ export interface Setting {
   readonly language: Language;
 }
 
-export function killsLeader({ steps }: Scenario): boolean {
-  return steps.some((step) => "together" in step && step.together === "kill");
+export function sharedActions({ steps }: Scenario): Shared[] {
+  return steps.flatMap((step) => ("together" in step ? [step.together as Shared] : []));
+}
+
+export function killsLeader(scenario: Scenario): boolean {
+  return sharedActions(scenario).includes("kill");
 }
 
 let runCount = 0;
@@ -55,6 +68,7 @@ class Run {
   readonly #clients = new Map<string, DriverProcess>();
   readonly #started = new Map<string, Operation>();
   readonly #handlings = new Handlings();
+  #routedCount = 0;
   #isOver = false;
   /** Why the step that is being repeated has not succeeded yet. */
   #obstacle = "";
@@ -113,6 +127,7 @@ class Run {
       return await (step.repeats ? this.#repeat(() => this.#request(step)) : this.#request(step));
     }
     if ("finish" in step) return this.#save(step, await this.#named(step.finish).finish(step));
+    if ("pending" in step) return await this.#named(step.pending).checkPending();
     if ("cancel" in step) {
       await this.#named(step.cancel).cancel();
       return step.waits ?? (await this.#named(step.cancel).whenCanceled());
@@ -122,6 +137,7 @@ class Run {
       assertMatch(event, step.event ?? {});
       return this.#save(step, event);
     }
+    if ("seen" in step) return assertMatch(this.#named(step.seen).events, step.events);
     if ("receive" in step) {
       const events: Fields[] = [];
       const { length } = "values" in step ? step.values : step.byKey;
@@ -149,7 +165,17 @@ class Run {
       if (step.until === undefined) return this.#save(step, await call());
       return await this.#repeat(async () => assertMatch(await call(), step.until));
     }
-    if ("proxy" in step) return await this.#proxies.set(step.proxy);
+    if ("createToken" in step) {
+      const name = `${this.#topic}-${step.as}`;
+      const { secret } = await this.#servers.admin.createToken(name, step.createToken);
+      await this.#servers.whenAccepted(secret);
+      return this.#save(step, { name, secret });
+    }
+    if ("proxy" in step) {
+      if (step.proxy !== "drop-responses") return await this.#proxies.set(step.proxy);
+      const server = step.of && (await this.#servers.leaderOf(this.#topic));
+      return this.#proxies.dropResponses(step.afterBytes, server);
+    }
     if ("route" in step) return await this.#checkRoute(step.route);
     if ("together" in step) return await this.#setting.party.arrive(step.together, this.#topic);
     return await pause(step.pauseMs);
@@ -176,7 +202,10 @@ class Run {
   async #urls(via: unknown): Promise<readonly unknown[]> {
     const { urls } = this.#proxies;
     if (via === "tls") return [await this.#servers.tlsUrl()];
-    if (via === "follower") return [urls[await this.#servers.followerOf(this.#topic)]];
+    if (via === "follower" || via === "follower-first") {
+      const follower = urls[await this.#servers.followerOf(this.#topic)];
+      return via === "follower" ? [follower] : [...new Set([follower, ...urls])];
+    }
     return via === "dead-first" ? [`http://127.0.0.1:${await unusedPort()}`, ...urls] : urls;
   }
 
@@ -219,11 +248,14 @@ class Run {
     else assert.deepEqual(byKey(records), byKey(expected));
   }
 
-  async #checkRoute(route: "direct" | "proxy"): Promise<void> {
-    for (let count = 0; route === "direct" || count < FORWARDED_CALLS; count += 1) {
-      const value = `which way does record ${count} go?`;
+  async #checkRoute(expected: "advertised" | "listed" | "forwarded"): Promise<void> {
+    const leader = await this.#servers.leaderOf(this.#topic);
+    for (let count = 0; expected !== "forwarded" || count < FORWARDED_CALLS; count += 1) {
+      const value = `which way does record ${this.#routedCount++} go?`;
       await this.#request({ op: "append", record: { value } });
-      if (!this.#proxies.hasSeen(value)) return assert.equal("direct", route);
+      const receiver = this.#proxies.receiverOf(value);
+      if (receiver === -1) return assert.equal("advertised", expected);
+      if (receiver === leader) return assert.equal("listed", expected);
       // The client looks for the leader in the background.
       await pause(POLL_MS / 2);
     }

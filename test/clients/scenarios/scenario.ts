@@ -46,7 +46,8 @@ export interface Outcome {
 
 /**
  * A request to a driver. `client` defaults to `main`, `topic` to `$topic`, and `group` to `workers`. `connect` gets the
- * administrator's token unless it has `token`, and takes `language` and `via`: `"dead-first"`, `"follower"` or `"tls"`.
+ * administrator's token unless it has `token`, and takes `language` and `via`: `"dead-first"`, `"follower"`,
+ * `"follower-first"` or `"tls"`.
  */
 export interface Request extends Outcome, Fields {
   readonly op: string;
@@ -60,10 +61,14 @@ export type Step =
   | Request
   /** Waits for the end of a request. */
   | ({ readonly finish: string } & Outcome)
+  /** Checks that a request has not ended. */
+  | { readonly pending: string }
   /** Stops a read or a worker, and waits for its end. With `waits: false`, only asks it to stop. */
   | { readonly cancel: string; readonly waits?: false }
   /** Waits for the next event of a request. */
   | { readonly next: string; readonly event?: unknown; readonly as?: string }
+  /** Checks all events that a request has had so far. */
+  | { readonly seen: string; readonly events: unknown }
   /** Waits for the next records of a read. */
   | { readonly receive: string; readonly values: readonly (string | undefined)[] }
   | { readonly receive: string; readonly byKey: readonly NewRecord[] }
@@ -86,10 +91,17 @@ export type Step =
       readonly until?: unknown;
       readonly as?: string;
     }
-  /** Sets the mode of the proxy. Except for `drop-responses`, this also cuts all its connections. */
-  | { readonly proxy: "pass" | "drop-responses" | "refuse" }
-  /** Appends until a record bypasses the proxy, or checks that none of many does. */
-  | { readonly route: "direct" | "proxy" }
+  /** Creates a token, and waits until every server knows it. Saves its `name` and `secret`. */
+  | { readonly createToken: Parameters<Admin["createToken"]>[1]; readonly as: string }
+  /** Cuts all connections of the proxy, which then relays or refuses new ones. */
+  | { readonly proxy: "pass" | "refuse" }
+  /** The proxy relays only requests, and keeps its connections open. `of` limits this to the topic's leader. */
+  | { readonly proxy: "drop-responses"; readonly of?: "leader"; readonly afterBytes?: number }
+  /**
+   * Appends until a record bypasses the proxy (`advertised`) or goes through it to the leader (`listed`), or checks that
+   * each of many goes through it to a follower (`forwarded`).
+   */
+  | { readonly route: "advertised" | "listed" | "forwarded" }
   /** Waits for the other languages, and then does this once for all their topics. */
   | { readonly together: Shared }
   | { readonly pauseMs: number };

@@ -43,7 +43,11 @@ export class Servers {
       await ClusterProcesses.start({ dir, flags, hasPings: false, isClosed: true }),
     );
     try {
-      await servers.#requireTokens();
+      // The first grant turns on access control. Only then do the servers exchange their administrator tokens.
+      await servers.admin.grantAccess("anonymous", [
+        { actions: ["produce", "consume"], topic: `${PUBLIC_PREFIX}*` },
+      ]);
+      await servers.whenAccepted(servers.token);
     } catch (error) {
       await servers.close();
       throw error;
@@ -68,6 +72,32 @@ export class Servers {
   /** @returns the index of a server that does not lead the topic */
   async followerOf(topic: string): Promise<number> {
     return this.#cluster.nodes.indexOf(await this.#cluster.followerOf(topic));
+  }
+
+  /** @returns the index of the server that leads the topic */
+  async leaderOf(topic: string): Promise<number> {
+    return this.#cluster.nodes.indexOf(await this.#cluster.leaderOf(topic));
+  }
+
+  /** Waits until every server requires a token, and accepts this one. */
+  async whenAccepted(token: string): Promise<void> {
+    for (const url of this.urls) {
+      const call = async (service: string, headers: Record<string, string> = {}) => {
+        const response = await fetch(`${url}/proglog.v1.${service}`, {
+          method: "POST",
+          headers: { "content-type": "application/json", ...headers },
+          body: "{}",
+        });
+        await response.arrayBuffer();
+        return response.ok;
+      };
+      await until(`${url} to require and accept a token`, 60_000, async () => {
+        if (await call("ClusterService/GetStatus")) return undefined;
+        return (
+          (await call("AccessService/WhoAmI", { authorization: `Bearer ${token}` })) || undefined
+        );
+      });
+    }
   }
 
   /** Makes the first server the leader of a topic, or of its first partition. */
@@ -100,28 +130,6 @@ export class Servers {
     await this.log.close();
     await Promise.all([this.#cluster.close(), this.#tls?.then((server) => server.kill())]);
     removeFolder(this.#cluster.dir);
-  }
-
-  /** The first grant turns on access control. Only then do the servers tell each other their administrator tokens. */
-  async #requireTokens(): Promise<void> {
-    await this.admin.grantAccess("anonymous", [
-      { actions: ["produce", "consume"], topic: `${PUBLIC_PREFIX}*` },
-    ]);
-    for (const url of this.urls) {
-      const statusWith = async (headers: Record<string, string>) => {
-        const response = await fetch(`${url}/proglog.v1.TopicService/GetTopic`, {
-          method: "POST",
-          headers: { "content-type": "application/json", ...headers },
-          body: JSON.stringify({ topic: "default" }),
-        });
-        await response.arrayBuffer();
-        return response.status;
-      };
-      await until(`${url} to require and accept the token`, 60_000, async () => {
-        if ((await statusWith({})) === 200) return undefined;
-        return (await statusWith({ authorization: `Bearer ${this.token}` })) === 200 || undefined;
-      });
-    }
   }
 
   async #startTls(): Promise<ServerProcess> {

@@ -1,7 +1,9 @@
 /** The driver of the TypeScript client. README.md describes the protocol. */
+
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { setTimeout as pause } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as pause } from "node:timers/promises";
 import { createAdmin } from "../../../src/sdk/admin.ts";
 import type { Fetch } from "../../../src/sdk/fetch-calls.ts";
 import { connect, LogError } from "../../../src/sdk/node.ts";
@@ -66,6 +68,12 @@ function settle(result: Promise<unknown>): Promise<object> {
   );
 }
 
+/** The client refuses an append within the same turn of the event loop. */
+async function reportTaken(result: Promise<object>, report: () => void): Promise<void> {
+  const early = await Promise.race([result, nextTurn({})]);
+  if (!("error" in early)) report();
+}
+
 /** Lets the runner decide what a callback does. */
 async function ask(emit: Emit, event: object): Promise<Json> {
   callCount += 1;
@@ -114,7 +122,11 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
     case "append":
       return await topic.append(toRecord(request.record), defined({ ifNextOffset, partition }));
     case "appendEach": {
-      const results = request.records.map((one: Json) => settle(topic.append(toRecord(one))));
+      const results = request.records.map((one: Json, at: number) => {
+        const result = settle(topic.append(toRecord(one)));
+        if (request.reportsTaken) void reportTaken(result, () => emit({ taken: at + 1 }));
+        return result;
+      });
       return { results: await Promise.all(results) };
     }
     case "appendAll": {
@@ -128,11 +140,11 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
       const { key, follow, limit } = request;
       let count = 0;
       for await (const record of topic.read(defined({ from, key, partition, follow, signal }))) {
-        emit({ record: fromRecord(record) });
+        if (!request.counts) emit({ record: fromRecord(record) });
         count += 1;
         if (count === limit) break;
       }
-      return {};
+      return { count };
     }
     case "latest":
       return { records: fromLatest(await topic.latest(keys)) };
@@ -142,9 +154,10 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
       );
     case "work":
       return await topic.group(group).run(
-        async (record, { attempt, retryAfter }) => {
-          const { retryAfterMs } = await ask(emit, { record: fromRecord(record), attempt });
-          if (retryAfterMs !== undefined) retryAfter(retryAfterMs);
+        async (record, { attempt, retryAfter, signal: lease }) => {
+          const reply = await ask(emit, { record: fromRecord(record), attempt });
+          if (reply.awaitsLeaseLoss && !lease.aborted) await once(lease, "abort");
+          if (reply.retryAfterMs !== undefined) retryAfter(reply.retryAfterMs);
         },
         defined({ concurrency: request.concurrency, from, signal }),
       );

@@ -8,6 +8,7 @@ const UNREACHED = { kind: "log", mayBeDone: false };
 export const APPENDS: readonly Scenario[] = [
   {
     name: "a record keeps its key, value and headers",
+    topic: { stampWriter: true },
     steps: [
       {
         op: "append",
@@ -35,7 +36,15 @@ export const APPENDS: readonly Scenario[] = [
               notBeforeMs: null,
             },
           },
-          { record: { offset: 1, key: "", value: "", isDeletion: false } },
+          {
+            record: {
+              offset: 1,
+              key: "",
+              value: "",
+              isDeletion: false,
+              writer: { contains: "admin" },
+            },
+          },
         ],
       },
     ],
@@ -269,6 +278,90 @@ export const APPENDS: readonly Scenario[] = [
       { together: "restore" },
       { op: "append", record: { value: "same" }, ok: { offset: 3 } },
       { stored: plain("same", "same", "same", "same") },
+    ],
+  },
+  {
+    name: "an append whose outcome is unknown is not repeated in a topic that was created again",
+    connect: { direct: false },
+    steps: [
+      warmUp("first"),
+      { proxy: "drop-responses" },
+      { op: "append", record: { value: "unknown" }, start: "lost" },
+      { storedAtLeast: 2 },
+      { proxy: "refuse" },
+      { admin: "deleteTopic", args: ["$topic"] },
+      { admin: "createTopic", args: ["$topic"] },
+      { proxy: "pass" },
+      { finish: "lost", error: { kind: "log", mayBeDone: true } },
+      { op: "append", record: { value: "next" }, ok: { offset: 0 } },
+    ],
+  },
+  {
+    name: "transact does not append to a topic that was created again after it has read",
+    steps: [
+      { given: [{ key: "anna", value: "100" }] },
+      { op: "transact", keys: ["anna"], start: "update" },
+      { next: "update" },
+      { admin: "deleteTopic", args: ["$topic"] },
+      { admin: "createTopic", args: ["$topic"] },
+      { given: plain("new") },
+      { reply: "update", with: { records: [{ key: "anna", value: "70" }] } },
+      { finish: "update", error: { reason: "TOPIC_REPLACED", mayBeDone: false } },
+      { stored: plain("new") },
+    ],
+  },
+  {
+    name: "appends that are not awaited fill only a bounded buffer",
+    topic: false,
+    steps: [
+      { proxy: "refuse" },
+      {
+        op: "appendEach",
+        records: Array(200).fill({ value: "large", size: HALF_MIB }),
+        reportsTaken: true,
+        start: "each",
+      },
+      // The buffer holds 64 MiB. When it is full, a library may wait or refuse.
+      ...Array(100).fill({ next: "each" }),
+      { pauseMs: 1_000 },
+      { seen: "each", events: { atMost: 150 } },
+      { proxy: "pass" },
+      { finish: "each", ok: { results: { each: { error: UNREACHED } } } },
+    ],
+  },
+  {
+    name: "close waits for a pending append",
+    connect: { direct: false },
+    steps: [
+      warmUp("first"),
+      { proxy: "drop-responses" },
+      { op: "append", record: { value: "pending" }, start: "pending" },
+      { storedAtLeast: 2 },
+      { op: "close", start: "close" },
+      { pauseMs: 300 },
+      { pending: "close" },
+      { proxy: "pass" },
+      { finish: "pending", ok: { offset: 1 } },
+      { finish: "close" },
+    ],
+  },
+  {
+    name: "an invalid record stops a bulk append",
+    steps: [
+      {
+        op: "appendAll",
+        records: [{ value: "a" }, { isDeletion: true }, { value: "b" }],
+        error: { kind: "argument" },
+      },
+      { op: "append", record: { value: "next" } },
+      {
+        op: "read",
+        events: {
+          oneOf: [["next"], ["a", "next"]].map((values) =>
+            values.map((value) => ({ record: { value } })),
+          ),
+        },
+      },
     ],
   },
 ];

@@ -1,8 +1,9 @@
-import { plain, type Scenario } from "../scenario.ts";
+import { numbered, plain, type Scenario } from "../scenario.ts";
 
 /** With one replica, the leader stays where it is. */
 const PINNED = { replicationFactor: 1 };
-const MAY_USE = { grants: [{ actions: ["produce", "consume"], topic: "$topic" }] };
+const MAY_USE = { grants: [{ actions: ["produce", "consume"], topic: "$topic" }] } as const;
+const MANY = numbered("r", 2_000);
 const REFUSED = { kind: "log", mayBeDone: false, isRetryable: false };
 
 export const CONNECTIONS: readonly Scenario[] = [
@@ -44,10 +45,10 @@ export const CONNECTIONS: readonly Scenario[] = [
     isPublic: true,
     connect: { via: "follower", token: null },
     steps: [
-      { route: "direct" },
+      { route: "advertised" },
       { op: "close" },
       { op: "connect", via: "follower", token: null, direct: false },
-      { route: "proxy" },
+      { route: "forwarded" },
     ],
   },
   {
@@ -55,13 +56,42 @@ export const CONNECTIONS: readonly Scenario[] = [
     topic: PINNED,
     connect: { via: "follower" },
     steps: [
-      { route: "proxy" },
+      { route: "forwarded" },
       { op: "close" },
       { op: "connect", via: "follower", direct: [] },
-      { route: "proxy" },
+      { route: "forwarded" },
       { op: "close" },
       { op: "connect", via: "follower", direct: "$advertised" },
-      { route: "direct" },
+      { route: "advertised" },
+    ],
+  },
+  {
+    name: "calls go straight to a listed leader, and through a follower again when it falls silent",
+    topic: PINNED,
+    connect: { via: "follower-first" },
+    steps: [
+      { route: "listed" },
+      { proxy: "drop-responses", of: "leader" },
+      { op: "append", record: { key: "silent", value: "once" } },
+      { proxy: "pass" },
+      { op: "read", key: "silent", values: ["once"] },
+    ],
+  },
+  {
+    name: "appends are batched, and wait when the caller exceeds its rate limit",
+    connect: { token: null },
+    steps: [
+      { createToken: { ...MAY_USE, limits: { callsPerSecond: 5 } }, as: "token" },
+      { op: "connect", client: "limited", token: "$token.secret", direct: false },
+      // With a call for each record, this would take longer than the timeout.
+      {
+        op: "appendEach",
+        client: "limited",
+        records: MANY,
+        ok: { results: { each: { error: null } } },
+      },
+      ...numbered("single", 10).map((record) => ({ op: "append", client: "limited", record })),
+      { stored: [...MANY, ...numbered("single", 10)] },
     ],
   },
   {
@@ -79,13 +109,9 @@ export const CONNECTIONS: readonly Scenario[] = [
         client: "forger",
         error: { reason: "CREDENTIALS_INVALID", isRetryable: false },
       },
-      {
-        admin: "createToken",
-        args: ["$topic", { grants: [{ actions: ["read"], topic: "$topic" }] }],
-        as: "token",
-      },
+      { createToken: { grants: [{ actions: ["read"], topic: "$topic" }] }, as: "token" },
       { op: "connect", client: "reader", token: "$token.secret" },
-      { op: "read", client: "reader", values: [], repeats: true },
+      { op: "read", client: "reader", values: [] },
       {
         op: "append",
         client: "reader",
@@ -96,17 +122,22 @@ export const CONNECTIONS: readonly Scenario[] = [
   },
   {
     name: "when a token expires, a client continues only if its token function has a new one",
+    group: {},
     steps: [
-      { admin: "createToken", args: ["$topic", MAY_USE], as: "old" },
+      { createToken: MAY_USE, as: "old" },
+      { createToken: MAY_USE, as: "new" },
       { op: "connect", client: "fixed", token: "$old.secret" },
       { op: "connect", client: "renewing", token: "$old.secret", isTokenFunction: true },
-      { op: "append", client: "renewing", record: { value: "before" }, repeats: true },
+      { op: "append", client: "renewing", record: { value: "before" } },
       { op: "read", client: "fixed", follow: true, start: "fixed" },
       { op: "read", client: "renewing", follow: true, start: "renewing" },
+      { op: "work", client: "renewing", start: "worker" },
       { receive: "fixed", values: ["before"] },
       { receive: "renewing", values: ["before"] },
-      { admin: "replaceToken", args: ["$topic", { oldTtl: "3s" }], as: "new" },
+      { serve: ["worker"] },
+      { handled: plain("before") },
       { op: "setToken", client: "renewing", token: "$new.secret" },
+      { admin: "replaceToken", args: ["$old.name", { oldTtl: "1s" }] },
       { finish: "fixed", error: { code: "unauthenticated" } },
       {
         op: "append",
@@ -116,6 +147,7 @@ export const CONNECTIONS: readonly Scenario[] = [
       },
       { op: "append", client: "renewing", record: { value: "after" } },
       { receive: "renewing", values: ["after"] },
+      { handled: plain("before", "after") },
     ],
   },
   {

@@ -1,9 +1,22 @@
 /** These scenarios run last and at the same time, so that one kill serves all of them. */
-import { LANGUAGES, numbered, plain, type Scenario, valuesOf, warmUp } from "../scenario.ts";
+import type { TopicSettings } from "proglog/admin";
+import {
+  LANGUAGES,
+  type Language,
+  type NewRecord,
+  numbered,
+  plain,
+  type Scenario,
+  valuesOf,
+  warmUp,
+} from "../scenario.ts";
 
 const BEFORE = numbered("before", 200, 40);
 const DURING = numbered("during", 400, 40);
 const AFTER = numbered("after", 200, 40);
+
+/** No lease ends during a scenario, so each record is handled exactly once. */
+const UNTIMED = { lease: "1h" };
 
 export const FAILOVERS: readonly Scenario[] = [
   {
@@ -35,7 +48,7 @@ export const FAILOVERS: readonly Scenario[] = [
   {
     name: "partitions keep the order of each key when a leader is killed",
     topic: { partitions: 2 },
-    group: {},
+    group: UNTIMED,
     steps: [
       { op: "appendAll", records: BEFORE },
       { op: "read", follow: true, start: "tail" },
@@ -46,31 +59,43 @@ export const FAILOVERS: readonly Scenario[] = [
       { serve: ["worker"] },
       { op: "appendAll", records: AFTER },
       { receive: "tail", byKey: AFTER },
-      { handled: [...BEFORE, ...AFTER], mayRepeat: true },
+      { handled: [...BEFORE, ...AFTER] },
     ],
   },
-  {
-    name: "workers in all languages share a group through a failover, in order per key",
+  sharedGroup("a topic", {}, ["python", "go"]),
+  sharedGroup("a partitioned topic", { partitions: 2 }, ["typescript", "asyncio"]),
+];
+
+function sharedGroup(what: string, topic: TopicSettings, finishing: readonly Language[]): Scenario {
+  /** Each language appends a part. */
+  const appendInTurns = (records: readonly NewRecord[]) =>
+    LANGUAGES.map((client, at) => {
+      const size = records.length / LANGUAGES.length;
+      return { op: "appendAll", client, records: records.slice(at * size, (at + 1) * size) };
+    });
+  return {
+    name: `workers share a group of ${what} through a failover, in order per key`,
     isMixed: true,
-    group: {},
+    topic,
+    group: UNTIMED,
     steps: [
-      { given: BEFORE },
-      ...LANGUAGES.flatMap((language) => [
-        { op: "connect", client: language, language },
-        { op: "work", client: language, start: language },
-        { next: language },
-      ]),
-      // Each worker has a record in progress.
+      ...LANGUAGES.map((language) => ({ op: "connect", client: language, language })),
+      ...appendInTurns(BEFORE),
+      ...LANGUAGES.flatMap((client) => [{ op: "work", client, start: client }, { next: client }]),
+      // When the leader is killed, some workers have a record in progress, and the others wait for a response.
+      { proxy: "drop-responses" },
+      { serve: finishing },
       { together: "kill" },
+      { proxy: "pass" },
       { serve: LANGUAGES },
-      { given: DURING },
-      { handled: [...BEFORE, ...DURING], mayRepeat: true },
+      ...appendInTurns(DURING),
+      { handled: [...BEFORE, ...DURING] },
       // Each worker also gets records from the new leader.
       { hold: LANGUAGES },
-      { given: AFTER },
+      ...appendInTurns(AFTER),
       ...LANGUAGES.map((language) => ({ next: language })),
       { serve: LANGUAGES },
-      { handled: [...BEFORE, ...DURING, ...AFTER], mayRepeat: true },
+      { handled: [...BEFORE, ...DURING, ...AFTER] },
     ],
-  },
-];
+  };
+}

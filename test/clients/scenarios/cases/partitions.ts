@@ -128,4 +128,23 @@ export const PARTITIONS: readonly Scenario[] = [
       { stored: plain("single") },
     ],
   },
+  {
+    name: "a worker of a partitioned topic renews its lease, and stops gracefully",
+    topic: { partitions: 2 },
+    group: { lease: "6s" },
+    steps: [
+      { given: EACH },
+      { op: "work", start: "first" },
+      { next: "first" },
+      { op: "connect", client: "peer", language: "typescript" },
+      { op: "work", client: "peer", start: "rival" },
+      { serve: ["rival"] },
+      { cancel: "first", waits: false },
+      { pauseMs: 8_000 },
+      { pending: "first" },
+      { serve: ["first"] },
+      { cancel: "first" },
+      { handled: EACH },
+    ],
+  },
 ];

@@ -2,6 +2,8 @@ import { numbered, plain, type Scenario, valuesOf } from "../scenario.ts";
 
 const SIX = numbered("r", 6, 2);
 const LOST = numbered("lost", 500, 2);
+const LARGE = numbered("large", 50).map((record) => ({ ...record, size: 100_000 }));
+const BACKLOG = numbered("r", 80_000);
 const GONE = { reason: { oneOf: ["TOPIC_REPLACED", "TOPIC_NOT_FOUND"] }, isRetryable: false };
 
 export const READS: readonly Scenario[] = [
@@ -65,6 +67,8 @@ export const READS: readonly Scenario[] = [
       { given: SIX },
       { op: "read", follow: true, start: "all" },
       { op: "read", follow: true, key: "k1", from: { last: 1 }, start: "key" },
+      { op: "read", follow: true, from: { timeMs: 1_000 }, start: "time" },
+      { receive: "time", values: valuesOf(SIX) },
       { receive: "all", values: valuesOf(SIX) },
       { receive: "key", values: ["r5"] },
       { proxy: "drop-responses" },
@@ -73,6 +77,7 @@ export const READS: readonly Scenario[] = [
       { given: [{ key: "k1", value: "last" }] },
       { receive: "all", values: [...valuesOf(LOST), "last"] },
       { receive: "key", values: [...valuesOf(LOST.filter(({ key }) => key === "k1")), "last"] },
+      { receive: "time", values: [...valuesOf(LOST), "last"] },
       { cancel: "all" },
       { op: "close" },
       { cancel: "key" },
@@ -98,5 +103,38 @@ export const READS: readonly Scenario[] = [
         values: [],
       },
     ],
+  },
+  {
+    name: "a read that is cut off halfway resumes, and ends where the topic ended when it began",
+    steps: [
+      { op: "appendAll", records: LARGE },
+      { proxy: "drop-responses", afterBytes: 4_500_000 },
+      { op: "read", start: "read" },
+      { next: "read" },
+      { given: plain("later") },
+      { pending: "read" },
+      { proxy: "pass" },
+      { finish: "read", events: LARGE.map((_, offset) => ({ record: { offset } })) },
+    ],
+  },
+  {
+    name: "a tail fails instead of skipping the records that were trimmed",
+    topic: { replicationFactor: 1 },
+    steps: [
+      { given: plain("read") },
+      { op: "read", follow: true, start: "tail" },
+      { next: "tail" },
+      { proxy: "refuse" },
+      { given: plain("trimmed", "kept") },
+      { admin: "trimTopic", args: ["$topic", 2] },
+      { proxy: "pass" },
+      { finish: "tail", error: { reason: "OFFSET_OUT_OF_RANGE" }, values: ["read"] },
+    ],
+  },
+  {
+    // Runtimes of gRPC raise their flow-control windows during such a read.
+    name: "a new connection catches up on many small records",
+    topic: { replicationFactor: 1 },
+    steps: [{ given: BACKLOG }, { op: "read", counts: true, ok: { count: BACKLOG.length } }],
   },
 ];
