@@ -188,6 +188,8 @@ async def append_each(topic: Any, request: Json) -> Json:
         try:
             submitted = topic.submit(to_new_record(fields))
             started.append(submitted if IS_SYNC else await submitted)
+            if request.get("reportsTaken"):
+                write({"id": request["id"], "event": {"taken": len(started)}})
         except Exception as error:
             started.append(error)
     results = []
@@ -212,17 +214,18 @@ async def append_all(topic: Any, request: Json) -> Json:
     return {"count": result.appended_count, "duplicateCount": result.duplicate_count or None}
 
 
-async def read(topic: Any, request: Json) -> None:
+async def read(topic: Any, request: Json) -> Json:
     options = {name: request[name] for name in ("key", "partition", "follow") if name in request}
     reader = topic.read(to_start(request.get("from", "start")), **options)
     on_cancel(request["id"], lambda: reader.close())
     for count in itertools.count(1):
         record = next(reader, None) if IS_SYNC else await anext(reader, None)
-        if record is not None:
+        if record is not None and not request.get("counts"):
             write({"id": request["id"], "event": {"record": from_record(record)}})
         if record is None or count == request.get("limit"):
             break
     await resolve(reader.close() if IS_SYNC else reader.aclose())
+    return {"count": count - (record is None)}
 
 
 async def transact(topic: Any, request: Json) -> Json:
@@ -237,6 +240,9 @@ async def transact(topic: Any, request: Json) -> Json:
 async def work(topic: Any, request: Json) -> None:
     async def handle(record: Delivery) -> None:
         reply = await ask(request["id"], {"record": from_record(record), "attempt": record.attempt})
+        if reply.get("awaitsLeaseLoss"):
+            wait = record.lease_lost.wait
+            await resolve(wait() if IS_SYNC else asyncio.to_thread(wait))
         if "retryAfterMs" in reply:
             record.retry_after(reply["retryAfterMs"] / 1_000)
 
@@ -266,7 +272,7 @@ async def perform_on_topic(log: Any, request: Json) -> Any:
         case "appendAll":
             return await append_all(topic, request)
         case "read":
-            await read(topic, request)
+            return await read(topic, request)
         case "latest":
             records = await resolve(topic.latest(request["keys"]))
             return {"records": [from_record(record) for record in records]}
