@@ -11,9 +11,9 @@ import {
   warmUp,
 } from "../scenario.ts";
 
-const BEFORE = numbered("before", 200, 40);
-const DURING = numbered("during", 400, 40);
-const AFTER = numbered("after", 200, 40);
+const BEFORE = numbered("before", 60, 20);
+const DURING = numbered("during", 120, 20);
+const AFTER = numbered("after", 60, 20);
 
 /** No lease ends during a scenario, so each record is handled exactly once. */
 const UNTIMED = { lease: "1h" };

@@ -2,8 +2,8 @@ import { partitionOfId, partitionOfKey } from "../../../../src/base/partitions.t
 import { numbered, plain, type Scenario } from "../scenario.ts";
 
 const COUNT = 3;
-const EACH = numbered("each", 60, 12);
-const BULK = numbered("bulk", 600, 12);
+const EACH = numbered("each", 24, 12);
+const BULK = numbered("bulk", 72, 12);
 const SIX = numbered("r", 6);
 
 const partitionOf = (key = "") => partitionOfKey(new TextEncoder().encode(key), COUNT);

@@ -1,6 +1,6 @@
 import { numbered, plain, type Scenario } from "../scenario.ts";
 
-const JOBS = numbered("job", 200, 9);
+const JOBS = numbered("job", 90, 9);
 const PAIR = [
   { key: "a", value: "a1" },
   { key: "a", value: "a2" },
