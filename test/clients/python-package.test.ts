@@ -31,10 +31,7 @@ async function environment(dir: string): Promise<Record<string, string>> {
     installPython(CHECKERS, join(SOURCE, "tests/requirements-checks.txt")),
   ]);
   await installed;
-  return {
-    PYTHONPATH: [dir, PACKAGES].join(delimiter),
-    PYTHONPYCACHEPREFIX: join(BUILT, "cache"),
-  };
+  return { PYTHONPATH: [dir, PACKAGES].join(delimiter) };
 }
 
 async function startServer(t: TestContext): Promise<ServerProcess> {
@@ -110,7 +107,7 @@ test("ruff, mypy and pytest pass", { skip }, async (t) => {
   for (const command of [
     [join(CHECKERS, "bin/ruff"), "check", "--no-cache"],
     [join(CHECKERS, "bin/ruff"), "format", "--check", "--no-cache"],
-    ["python3", "-m", "mypy", "--cache-dir", join(BUILT, "mypy")],
+    ["python3", "-m", "mypy", "--cache-dir", "/dev/null"],
     ["python3", "-m", "pytest", "--quiet", "-p", "no:cacheprovider"],
   ]) {
     await runBuildStep(command, { cwd: SOURCE, env });

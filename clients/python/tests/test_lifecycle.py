@@ -33,6 +33,8 @@ def topic(log: Log) -> Topic:
 
 def start(program: str, topic: Topic) -> "subprocess.Popen[str]":
     head = f"import sys; sys.path = {sys.path}; URL, TOPIC = {URL!r}, {topic.name!r}\n"
+    # A program that hangs must not outlive the test.
+    head += "import signal; signal.alarm(50)\n"
     pipe = subprocess.PIPE
     command = [sys.executable, "-u", "-c", head + program]
     return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True)
@@ -56,6 +58,7 @@ def test_a_full_buffer_makes_submit_wait(topic: Topic, monkeypatch: pytest.Monke
     assert [one.result().offset for one in pending] == list(range(6))
 
 
+@pytest.mark.skipif((3, 12) <= sys.version_info < (3, 12, 3), reason="starts no threads at exit")
 def test_pending_appends_are_sent_at_exit(topic: Topic) -> None:
     child = start("import proglog; proglog.connect(URL).topic(TOPIC).submit('last')", topic)
     assert child.communicate(timeout=60) == ("", "")
@@ -95,6 +98,16 @@ def test_ctrl_c_stops_a_worker_gracefully(topic: Topic, program: str) -> None:
     assert (output, info.lag, info.in_flight) == (
         ("", 1, 0) if is_canceled else ("finished\n", 0, 0)
     )
+
+
+@pytest.mark.parametrize("program", [SYNC_WORKER, ASYNC_WORKER], ids=["sync", "asyncio"])
+def test_an_exit_in_a_handler_releases_its_record(topic: Topic, program: str) -> None:
+    topic.append("work")
+    group = topic.create_group("g")
+    child = start(program.replace('print("begun")', "sys.exit(7)"), topic)
+    child.communicate(timeout=60)
+    info = group.info()
+    assert (child.returncode, info.lag, info.in_flight) == (7, 1, 0)
 
 
 def test_a_handler_sees_that_its_lease_is_lost(log: Log, topic: Topic) -> None:

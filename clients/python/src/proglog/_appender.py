@@ -62,12 +62,13 @@ class Appender:
         self._producers: dict[str, Producer] = {}
         self._turn = random.randrange(2**30)
         self._returned: list[Append] = []
+        self._pending: dict[int, Append] = {}
+        self._router: asyncio.Task[None] | None = None
         # OUTCOMES guards the rest.
         self._inbox: list[Append] = []
         self._is_routing = False
         self.is_closed = False
         self._count = 0
-        self._pending: dict[int, Append] = {}
         self._pending_bytes = 0
         self._room: Future[None] | None = None
         self._unseen: list[Append] = []
@@ -83,13 +84,14 @@ class Appender:
             append.number = number = self._count
             append.deadline = monotonic() + self.transport.timeout
             self._count = number + 1
-            self._pending[number] = append
             self._pending_bytes += append.size
-            self._inbox.append(append)
             if append.bulk is not None:
                 append.bulk.take(number)
+            # KeyboardInterrupt can come between any two lines. Only this one queues the record.
+            self._inbox.append(append)
             if not self._is_routing:
-                self._start_routing()
+                self._loop.call_soon_threadsafe(self._ensure_router)
+                self._is_routing = True
         return True
 
     def when_room(self, append: Append, since: float) -> Future[None]:
@@ -122,7 +124,8 @@ class Appender:
     async def flush(self) -> None:
         """Wait for the records that are pending now."""
         with OUTCOMES:
-            pending = list(self._pending.values())
+            pending = [*self._pending.values(), *self._inbox]
+        self._ensure_router()
         for append in reversed(pending):
             if not append.is_done:
                 await asyncio.wrap_future(append.when_done())
@@ -164,9 +167,7 @@ class Appender:
 
     def take_back(self, appends: Iterable[Append]) -> None:
         self._returned += appends
-        with OUTCOMES:
-            if not self._is_routing:
-                self._start_routing()
+        self._ensure_router()
 
     def has_other(self, layout: Layout, partition: int) -> bool:
         """Whether a partition besides this one can probably take records."""
@@ -194,9 +195,9 @@ class Appender:
             self._room.set_result(None)
             self._room = None
 
-    def _start_routing(self) -> None:
-        self._is_routing = True
-        self._loop.call_soon_threadsafe(lambda: self.tasks.start(self._route()))
+    def _ensure_router(self) -> None:
+        if self._router is None or self._router.done():
+            self._router = asyncio.create_task(self._route())
 
     async def _route(self) -> None:
         waiting: list[Append] = []
@@ -210,6 +211,7 @@ class Appender:
                 await asyncio.sleep(0.05)
             with OUTCOMES:
                 waiting += self._inbox
+                self._pending.update({append.number: append for append in self._inbox})
                 self._inbox = []
                 if not waiting and not self._returned:
                     self._is_routing = False

@@ -130,14 +130,14 @@ class Transport:
         body = request.SerializeToString()
         allowed = ANSWER_SECONDS + wait + len(body) / _SLOW_LINE_BYTES_PER_SECOND
         deadline = min(deadline, monotonic() + allowed)
-        headers = await self._authorization(method, deadline)
+        headers = await self._authorization(deadline, method == "GroupService/Settle")
         partition: str = getattr(request, "topic", "")
         try:
             return await self._route(method, partition, body, response, deadline, headers)
         except LogError as error:
             # The token may have expired on the way, or during a long poll.
             if error.reason == "CREDENTIALS_EXPIRED":
-                error.is_retryable = await self._authorization(method, deadline) != headers
+                error.is_retryable = await self._authorization(deadline) != headers
             raise
 
     async def _route(
@@ -202,10 +202,12 @@ class Transport:
         leader.backoff.reset()
         return result
 
-    async def _authorization(self, method: str, deadline: float) -> list[tuple[str, str]]:
+    async def _authorization(
+        self, deadline: float, is_urgent: bool = False
+    ) -> list[tuple[str, str]]:
         if self._get_token is not None:
             # The function may need the program's event loop, which a handler can block.
-            is_urgent = method == "GroupService/Settle" and self._token is not None
+            is_urgent &= self._token is not None
             timeout = _RENEWAL_TOKEN_SECONDS if is_urgent else deadline - monotonic()
             try:
                 self._token = _check_token(await asyncio.wait_for(self._get_token(), timeout))

@@ -399,7 +399,8 @@ class Group:
         async def dispatch(delivery: Delivery) -> None:
             handling = asyncio.run_coroutine_threadsafe(handle(delivery), loop)
             await _event_of(handling).wait()
-            if handling.cancelled():
+            # KeyboardInterrupt and SystemExit end the program's loop, and must not end this one.
+            if handling.cancelled() or not isinstance(handling.exception(), Exception | None):
                 raise Interrupted
             handling.result()
 
