@@ -86,6 +86,12 @@ export interface GroupRecord {
 
 /** The calls of a member with `fetch`. */
 export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord> {
+  /** The server ends a long poll when its token expires. The token function may have a newer one by then. */
+  const poll: FetchCalls["call"] = (...args) =>
+    calls.call(...args).catch((thrown) => {
+      if (calls.failureOf(thrown).reason !== "CREDENTIALS_EXPIRED") throw thrown;
+      return calls.call(...args);
+    });
   return {
     async receive(request, { signal, onSend }) {
       const body = encodeSettleCall(request)
@@ -94,7 +100,7 @@ export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord
       const waitMs = lengthOf(request.wait);
       body.u8(RECEIVE_REQUEST_WAIT_TAG).sized(encodeDuration(waitMs));
       const method = "GroupService/Receive";
-      const answer = await calls.call(method, body.finish(), signal, waitMs, onSend);
+      const answer = await poll(method, body.finish(), signal, waitMs, onSend);
       return decodeAnswer(answer, RECEIVED, parsePartitionName(request.topic)?.partition);
     },
     async settle(request) {
@@ -107,7 +113,7 @@ export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord
       body.u8(FIND_READY_PARTITIONS_REQUEST_GROUP_TAG).text(group);
       body.u8(FIND_READY_PARTITIONS_REQUEST_WAIT_TAG).sized(encodeDuration(waitMs));
       const method = "GroupService/FindReadyPartitions";
-      return decodeReady(await calls.call(method, body.finish(), signal, waitMs));
+      return decodeReady(await poll(method, body.finish(), signal, waitMs));
     },
   };
 }
