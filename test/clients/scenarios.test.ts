@@ -40,8 +40,17 @@ test("the client libraries", { concurrency: true }, async (t) => {
   for (const language of new Set(["typescript", ...languages] as const)) {
     drivers.set(language, await startDriver(language));
   }
-  const servers = await Servers.start();
-  t.after(() => servers.close());
+  const started = new Map<number, Promise<Servers>>();
+
+  function serversFor(scenario: Scenario): Promise<Servers> {
+    const size = scenario.isClustered || killsLeader(scenario) ? 3 : 1;
+    if (!started.has(size)) {
+      const starting = Servers.start(size);
+      started.set(size, starting);
+      t.after(async () => await (await starting).close());
+    }
+    return started.get(size) as Promise<Servers>;
+  }
 
   /** Runs scenarios in these languages at the same time, with their faults in common. */
   async function runTogether(some: readonly Scenario[], among = languages): Promise<void> {
@@ -49,6 +58,8 @@ test("the client libraries", { concurrency: true }, async (t) => {
       const mixed = drivers.size === LANGUAGES.length ? (["typescript"] as const) : [];
       return (scenario.isMixed ? mixed : among).map((language) => ({ scenario, language }));
     });
+    if (some[0] === undefined) return;
+    const servers = await serversFor(some[0]);
     const party = new Party(servers, runs.length);
     await Promise.all(
       runs.map(({ scenario, language }) =>

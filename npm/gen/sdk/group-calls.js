@@ -17,6 +17,12 @@ const SETTLED = {
 };
 /** The calls of a member with `fetch`. */
 export function groupCalls(calls) {
+    /** The server ends a long poll when its token expires. The token function may have a newer one by then. */
+    const poll = (...args) => calls.call(...args).catch((thrown) => {
+        if (calls.failureOf(thrown).reason !== "CREDENTIALS_EXPIRED")
+            throw thrown;
+        return calls.call(...args);
+    });
     return {
         async receive(request, { signal, onSend }) {
             const body = encodeSettleCall(request)
@@ -25,7 +31,7 @@ export function groupCalls(calls) {
             const waitMs = lengthOf(request.wait);
             body.u8(/* RECEIVE_REQUEST_WAIT_TAG */ 0x4a).sized(encodeDuration(waitMs));
             const method = "GroupService/Receive";
-            const answer = await calls.call(method, body.finish(), signal, waitMs, onSend);
+            const answer = await poll(method, body.finish(), signal, waitMs, onSend);
             return decodeAnswer(answer, RECEIVED, parsePartitionName(request.topic)?.partition);
         },
         async settle(request) {
@@ -38,7 +44,7 @@ export function groupCalls(calls) {
             body.u8(/* FIND_READY_PARTITIONS_REQUEST_GROUP_TAG */ 0x12).text(group);
             body.u8(/* FIND_READY_PARTITIONS_REQUEST_WAIT_TAG */ 0x4a).sized(encodeDuration(waitMs));
             const method = "GroupService/FindReadyPartitions";
-            return decodeReady(await calls.call(method, body.finish(), signal, waitMs));
+            return decodeReady(await poll(method, body.finish(), signal, waitMs));
         },
     };
 }

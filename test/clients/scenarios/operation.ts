@@ -47,6 +47,8 @@ export function checkRecords(events: readonly Fields[], outcome: Outcome): void 
 
 /** A request that a driver is performing. */
 export class Operation {
+  /** The result, once there is one. */
+  ended: Result | undefined;
   readonly #driver: DriverProcess;
   readonly #handlings: Handlings;
   readonly #id: number;
@@ -62,7 +64,10 @@ export class Operation {
     this.#handlings = handlings;
     const { id, result } = driver.send(request, (event) => this.#receive(event));
     this.#id = id;
-    this.#result = result;
+    this.#result = result.then((ended) => {
+      this.ended = ended;
+      return ended;
+    });
   }
 
   get events(): readonly Fields[] {
@@ -99,11 +104,6 @@ export class Operation {
 
   async cancel(): Promise<void> {
     await this.#driver.send({ op: "cancel", target: this.#id }).result;
-  }
-
-  async checkPending(): Promise<void> {
-    const result = await Promise.race([this.#result, undefined]);
-    if (result) throw new Error(`It has ended with ${show(result)}`);
   }
 
   async whenCanceled(): Promise<void> {

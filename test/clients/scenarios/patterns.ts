@@ -53,6 +53,7 @@ export function show(value: unknown): string {
   return inspect(value, {
     depth: 5,
     breakLength: Infinity,
+    compact: true,
     maxArrayLength: 12,
     maxStringLength: 300,
   });

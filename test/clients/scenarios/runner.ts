@@ -20,11 +20,13 @@ import { valuesOf } from "./scenario.ts";
 import { type Party, PUBLIC_PREFIX, type Servers } from "./servers.ts";
 
 const GROUP = "workers";
-const POLL_MS = 100;
+/** The interval doubles, so that polling does not slow down a busy machine further. */
+const POLL_MS_MIN = 50;
+const POLL_MS_MAX = 800;
 /** Only ends a step that hangs. */
 const STEP_MS_MAX = Number(process.env["STEP_MS_MAX"] ?? 60_000);
-/** Far more forwarded calls than a client needs to look for the leader. */
-const FORWARDED_CALLS = 20;
+/** Three times as many forwarded calls as a client needs to look for the leader. */
+const FORWARDED_CALLS = 12;
 
 export interface Setting {
   readonly servers: Servers;
@@ -98,7 +100,12 @@ class Run {
     try {
       await Promise.race([late.promise, this.#dispatch(substitute(step, this.#saved))]);
     } catch (error) {
-      const message = `Step ${show(step).slice(0, 400)}\n${(error as Error).message}`;
+      const ends = [...this.#started].flatMap(([name, { ended }]) =>
+        ended ? [`${name} has ended with ${show(ended)}`] : [],
+      );
+      const message = [`Step ${show(step).slice(0, 400)}`, ...ends, (error as Error).message].join(
+        "\n",
+      );
       throw Object.assign(new Error(message), { stack: message });
     } finally {
       clearTimeout(timer);
@@ -119,6 +126,7 @@ class Run {
     }
     await this.#proxies.set("refuse");
     // Fewer topics make the failover cheaper. Not every scenario leaves one.
+    if (this.#servers.urls.length === 1) return;
     await this.#servers.admin.deleteTopic(this.#topic).catch(() => {});
   }
 
@@ -127,7 +135,7 @@ class Run {
       return await (step.repeats ? this.#repeat(() => this.#request(step)) : this.#request(step));
     }
     if ("finish" in step) return this.#save(step, await this.#named(step.finish).finish(step));
-    if ("pending" in step) return await this.#named(step.pending).checkPending();
+    if ("pending" in step) return assert.equal(this.#named(step.pending).ended, undefined);
     if ("cancel" in step) {
       await this.#named(step.cancel).cancel();
       return step.waits ?? (await this.#named(step.cancel).whenCanceled());
@@ -218,13 +226,13 @@ class Run {
   }
 
   async #repeat<T>(attempt: () => Promise<T>): Promise<T> {
-    for (;;) {
+    for (let pollMs = POLL_MS_MIN; ; pollMs = Math.min(2 * pollMs, POLL_MS_MAX)) {
       try {
         return await attempt();
       } catch (error) {
         if (this.#isOver) throw error;
         this.#obstacle = (error as Error).message;
-        await pause(POLL_MS);
+        await pause(pollMs);
       }
     }
   }
@@ -257,7 +265,7 @@ class Run {
       if (receiver === -1) return assert.equal("advertised", expected);
       if (receiver === leader) return assert.equal("listed", expected);
       // The client looks for the leader in the background.
-      await pause(POLL_MS / 2);
+      await pause(POLL_MS_MIN);
     }
   }
 }

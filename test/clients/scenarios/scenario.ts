@@ -23,6 +23,8 @@ export interface Scenario {
   readonly group?: GroupSettings;
   /** More fields for the `connect` of the client `main`, which precedes the steps. */
   readonly connect?: Fields;
+  /** Runs on three servers instead of one, which takes several times as much CPU time. A scenario with `kill` always does. */
+  readonly isClustered?: true;
   /** A token may be left out for this topic. */
   readonly isPublic?: true;
   /** Runs once, with clients in all languages, instead of once for each language. */

@@ -14,7 +14,7 @@ import type { Shared } from "./scenario.ts";
 /** Anonymous callers may use the topics whose names begin with this. */
 export const PUBLIC_PREFIX = "public-";
 
-/** Three servers that require a token, and on demand a fourth one that requires a client certificate. */
+/** A server or a cluster that requires a token, and on demand another server that requires a client certificate. */
 export class Servers {
   readonly log: Log;
   readonly admin: Admin;
@@ -34,13 +34,13 @@ export class Servers {
     this.admin = createAdmin(this.log);
   }
 
-  static async start(): Promise<Servers> {
+  static async start(size: 1 | 3): Promise<Servers> {
     const dir = makeFolder("scenarios");
     const secret = join(dir, "cluster-secret");
     writeFileSync(secret, randomBytes(32).toString("hex"), { mode: 0o600 });
     const flags = ["--cluster-secret-file", secret];
     const servers = new Servers(
-      await ClusterProcesses.start({ dir, flags, hasPings: false, isClosed: true }),
+      await ClusterProcesses.start({ dir, size, flags, hasPings: false, isClosed: true }),
     );
     try {
       // The first grant turns on access control. Only then do the servers exchange their administrator tokens.

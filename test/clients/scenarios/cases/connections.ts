@@ -41,6 +41,7 @@ export const CONNECTIONS: readonly Scenario[] = [
   },
   {
     name: "without a token, calls go straight to the leader's advertised address, unless that is turned off",
+    isClustered: true,
     topic: PINNED,
     isPublic: true,
     connect: { via: "follower", token: null },
@@ -53,6 +54,7 @@ export const CONNECTIONS: readonly Scenario[] = [
   },
   {
     name: "calls with a token go to an advertised address only if it is trusted",
+    isClustered: true,
     topic: PINNED,
     connect: { via: "follower" },
     steps: [
@@ -67,6 +69,7 @@ export const CONNECTIONS: readonly Scenario[] = [
   },
   {
     name: "calls go straight to a listed leader, and through a follower again when it falls silent",
+    isClustered: true,
     topic: PINNED,
     connect: { via: "follower-first" },
     steps: [
@@ -145,6 +148,8 @@ export const CONNECTIONS: readonly Scenario[] = [
         record: { value: "expired" },
         error: { ...REFUSED, code: "unauthenticated" },
       },
+      // The server also ends the worker's long poll, within a second.
+      { pauseMs: 1_500 },
       { op: "append", client: "renewing", record: { value: "after" } },
       { receive: "renewing", values: ["after"] },
       { handled: plain("before", "after") },

@@ -9,7 +9,7 @@ const GONE = { reason: { oneOf: ["TOPIC_REPLACED", "TOPIC_NOT_FOUND"] }, isRetry
 export const READS: readonly Scenario[] = [
   {
     name: "a record above the usual receive limit of gRPC is appended and read",
-    topic: { maxRecordBytes: "6MiB", replicationFactor: 1 },
+    topic: { maxRecordBytes: "6MiB" },
     steps: [
       { op: "append", record: { key: "large", value: "a", size: 5_000_000 } },
       { op: "read", events: [{ record: { key: "large", value: { contains: "a..." } } }] },
@@ -63,6 +63,7 @@ export const READS: readonly Scenario[] = [
   },
   {
     name: "a tail resumes without a gap or a repeat when responses are lost",
+    isClustered: true,
     steps: [
       { given: SIX },
       { op: "read", follow: true, start: "all" },
@@ -119,7 +120,6 @@ export const READS: readonly Scenario[] = [
   },
   {
     name: "a tail fails instead of skipping the records that were trimmed",
-    topic: { replicationFactor: 1 },
     steps: [
       { given: plain("read") },
       { op: "read", follow: true, start: "tail" },
@@ -134,7 +134,6 @@ export const READS: readonly Scenario[] = [
   {
     // Runtimes of gRPC raise their flow-control windows during such a read.
     name: "a new connection catches up on many small records",
-    topic: { replicationFactor: 1 },
     steps: [{ given: BACKLOG }, { op: "read", counts: true, ok: { count: BACKLOG.length } }],
   },
 ];
