@@ -19,9 +19,9 @@ function setUp() {
     const result = await cluster.coordinator.consumerHeartbeat("g", request, requester, NEVER);
     return { ...result, partitions: result.assignment?.flatMap(({ partitions }) => partitions) };
   };
-  const commit = (memberId: string, epoch: number) => {
+  const commit = (memberId: string, epoch: number, keys?: string[]) => {
     const name = { memberId, instanceId: undefined };
-    return codeOf(() => cluster.coordinator.group("g")?.checkCommit(name, epoch, ANYONE));
+    return codeOf(() => cluster.coordinator.group("g")?.checkCommit(name, epoch, ANYONE, keys));
   };
   return { cluster, beat, commit };
 }
@@ -52,6 +52,24 @@ test("a partition moves only after its owner has released it, also across a fail
   const stale = () => beat("a", { epoch, owned: owning(0, 2) });
   assert.equal(await codeOf(stale), "FENCED_MEMBER_EPOCH");
   assert.equal(cluster.writes.length, writeCount);
+});
+
+test("a commit with an earlier epoch is accepted only for partitions that were kept since", async () => {
+  const { beat, cluster, commit } = setUp();
+  const { epoch } = await beat("a");
+  const b = await beat("b");
+  await beat("a", { epoch, owned: owning(0, 1, 2, 3) });
+  const released = await beat("a", { epoch, owned: owning(2, 3) });
+  assert.equal(await commit("a", epoch, ["1/2", "1/3"]), "NONE");
+  assert.equal(await commit("a", epoch, ["1/1", "1/2"]), "STALE_MEMBER_EPOCH");
+
+  await beat("b", { epoch: b.epoch });
+  await beat("b", { epoch: LEAVE_EPOCH });
+  assert.deepEqual((await beat("a", { epoch: released.epoch })).partitions, [0, 1, 2, 3]);
+  assert.equal(await commit("a", epoch, ["1/1"]), "STALE_MEMBER_EPOCH", "b has held it meanwhile");
+  assert.equal(await commit("a", epoch, ["1/2"]), "NONE");
+  cluster.failOver();
+  assert.equal(await commit("a", epoch, ["1/1"]), "STALE_MEMBER_EPOCH");
 });
 
 test("a member that is silent, or does not release in time, is removed", async () => {

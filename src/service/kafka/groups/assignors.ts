@@ -51,7 +51,7 @@ export function byTopic(keys: Iterable<PartitionKey>): TopicPartitions[] {
   })).sort((left, right) => left.topicId - right.topicId);
 }
 
-function keyOf(topicId: number, index: number): PartitionKey {
+export function keyOf(topicId: number, index: number): PartitionKey {
   return `${topicId}/${index}`;
 }
 

@@ -92,7 +92,8 @@ interface Member extends MemberName, Profile {
 export class ConsumerGroup extends Group<Member> {
   readonly type = "consumer";
   readonly #findTopic: (name: string) => AssignedTopic | undefined;
-  readonly #held = new Set<PartitionKey>();
+  /** For each partition, the lowest epoch with which its holder cannot overwrite a commit of another member. */
+  readonly #held = new Map<PartitionKey, number>();
   #epoch = 0;
   /** The topics from which the targets were computed; undefined if the targets are outdated. */
   #topics: Map<string, AssignedTopic | undefined> | undefined;
@@ -122,7 +123,7 @@ export class ConsumerGroup extends Group<Member> {
       };
       this.add(member);
       host.account.charge(memberId, member.owner, MEMBER_BYTES + value.length);
-      for (const key of [...member.assigned, ...member.revoking]) this.#held.add(key);
+      this.#hold([...member.assigned, ...member.revoking], member.commitEpochMin);
       this.#chargePartitions(this.#held.size, member.owner);
     }
   }
@@ -175,9 +176,14 @@ export class ConsumerGroup extends Group<Member> {
     };
   }
 
-  checkCommit(name: MemberName, epoch: number, requester: Requester): void {
+  /** As in KIP-1251, a commit that crosses a heartbeat is accepted for the partitions that the member has kept. */
+  checkCommit(name: MemberName, epoch: number, requester: Requester, keys?: PartitionKey[]): void {
     const member = this.findOwn(name, requester);
-    if (member.isAway || epoch < member.commitEpochMin || epoch > member.epoch)
+    const isKept = (key: PartitionKey) =>
+      (member.assigned.has(key) || member.revoking.has(key)) &&
+      epoch >= (this.#held.get(key) ?? member.epoch);
+    const isRecent = epoch >= member.commitEpochMin || keys?.every(isKept) === true;
+    if (member.isAway || !isRecent || epoch > member.epoch)
       throw fenced("STALE_MEMBER_EPOCH", `The member's epoch is ${member.epoch}, not ${epoch}`);
   }
 
@@ -257,6 +263,7 @@ export class ConsumerGroup extends Group<Member> {
       this.forget(before);
     }
     this.add(member);
+    this.#hold(member.assigned, epoch);
     this.#changed();
     this.#store(member);
     return member;
@@ -309,15 +316,17 @@ export class ConsumerGroup extends Group<Member> {
     this.#release(member);
     const gained = [...member.target].filter((key) => !this.#held.has(key));
     if (!isRevoking && gained.length === 0) return false;
-    for (const key of gained) {
-      member.assigned.add(key);
-      this.#held.add(key);
-    }
+    for (const key of gained) member.assigned.add(key);
     this.#epoch = Math.max(this.#epoch, member.epoch + 1);
     member.previousEpoch = member.epoch;
     member.epoch = this.#epoch;
     if (isRevoking) member.commitEpochMin = member.epoch;
+    this.#hold(gained, member.epoch);
     return true;
+  }
+
+  #hold(keys: Iterable<PartitionKey>, epoch: number): void {
+    for (const key of keys) this.#held.set(key, epoch);
   }
 
   #release(member: Member): void {

@@ -1,4 +1,5 @@
 import type { Clock, Random } from "../../../base/environment.ts";
+import type { PartitionKey } from "./assignors.ts";
 import { fencedInstance, unknownMember } from "./errors.ts";
 import type { GroupRecord } from "./group-record.ts";
 import type { Requester } from "./requester.ts";
@@ -55,8 +56,13 @@ export abstract class Group<Member extends BaseMember = BaseMember> {
   /** Removes the members whose time is over. The coordinator calls it periodically. */
   abstract expire(): void;
 
-  /** @throws unless the member may commit offsets with this generation or epoch */
-  abstract checkCommit(name: MemberName, generation: number, requester: Requester): void;
+  /** @throws unless the member may commit offsets with this generation or epoch: those of `keys`, or else any */
+  abstract checkCommit(
+    name: MemberName,
+    generation: number,
+    requester: Requester,
+    keys?: PartitionKey[],
+  ): void;
 
   /** Removes a member, and has its partitions assigned to the others. */
   protected abstract remove(member: Member): void;

@@ -7,6 +7,7 @@ import type {
 } from "../../../cluster/kafka/committed-offsets.ts";
 import { topicNotFound } from "../../../topics/errors.ts";
 import type { Connection } from "../../origin.ts";
+import { keyOf } from "./assignors.ts";
 import { groupNotEmpty, groupNotFound, invalid, unknownMember } from "./errors.ts";
 import type { MemberName } from "./group.ts";
 import { audit, type GroupCall, type GroupRequest, groupOperation } from "./group-operation.ts";
@@ -128,10 +129,13 @@ async function commit(request: CommitRequest, call: GroupCall): Promise<unknown[
   if (isOutside) await coordinator.stored(id);
   const group = coordinator.group(id);
   if (group === undefined ? generation >= 0 : isOutside) throw unknownMember();
-  group?.checkCommit(request, generation, requester);
   const changes = locateAll(commits, call).map((located, at) =>
     located instanceof ProglogError ? located : changeOf(located, commits[at] as Commit),
   );
+  const keys = changes.flatMap((one) =>
+    one instanceof ProglogError ? [] : keyOf(one.topicId, one.partition),
+  );
+  group?.checkCommit(request, generation, requester, keys);
   return await forValid(changes, (valid) => {
     if (group === undefined) auditReset(id, valid, call);
     return coordinator.keeper.change(id, valid);
