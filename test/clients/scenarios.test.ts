@@ -13,8 +13,8 @@ import { READS } from "./scenarios/cases/reads.ts";
 import { WORKERS } from "./scenarios/cases/workers.ts";
 import type { DriverProcess } from "./scenarios/driver-process.ts";
 import { skipLanguage, startDriver } from "./scenarios/drivers.ts";
-import { killsLeader, runScenario, sharedActions } from "./scenarios/runner.ts";
-import { LANGUAGES, type Language, type Scenario } from "./scenarios/scenario.ts";
+import { runScenario } from "./scenarios/runner.ts";
+import { LANGUAGES, type Language, type Scenario, sharesFault } from "./scenarios/scenario.ts";
 import { Party, Servers } from "./scenarios/servers.ts";
 
 /** In each language. Most of a scenario's time is spent waiting. */
@@ -25,6 +25,10 @@ const pattern = new RegExp(process.env["SCENARIOS"] ?? "");
 const scenarios = [WORKERS, APPENDS, CONNECTIONS, READS, PARTITIONS, ADMINISTRATION, FAILOVERS]
   .flat()
   .filter(({ name }) => pattern.test(name));
+
+type Run = readonly [Scenario, Language];
+
+const isOnCluster = (scenario: Scenario) => scenario.isClustered || sharesFault(scenario, "kill");
 
 test("the client libraries", { concurrency: true }, async (t) => {
   for (const language of selected) assert.ok(LANGUAGES.includes(language), `No ${language}`);
@@ -40,29 +44,17 @@ test("the client libraries", { concurrency: true }, async (t) => {
   for (const language of new Set(["typescript", ...languages] as const)) {
     drivers.set(language, await startDriver(language));
   }
-  const started = new Map<number, Promise<Servers>>();
 
-  function serversFor(scenario: Scenario): Promise<Servers> {
-    const size = scenario.isClustered || killsLeader(scenario) ? 3 : 1;
-    if (!started.has(size)) {
-      const starting = Servers.start(size);
-      started.set(size, starting);
-      t.after(async () => await (await starting).close());
-    }
-    return started.get(size) as Promise<Servers>;
+  function runsOf(scenario: Scenario): Run[] {
+    if (!scenario.isMixed) return languages.map((language) => [scenario, language]);
+    return drivers.size === LANGUAGES.length ? [[scenario, "typescript"]] : [];
   }
 
-  /** Runs scenarios in these languages at the same time, with their faults in common. */
-  async function runTogether(some: readonly Scenario[], among = languages): Promise<void> {
-    const runs = some.flatMap((scenario) => {
-      const mixed = drivers.size === LANGUAGES.length ? (["typescript"] as const) : [];
-      return (scenario.isMixed ? mixed : among).map((language) => ({ scenario, language }));
-    });
-    if (some[0] === undefined) return;
-    const servers = await serversFor(some[0]);
+  /** Performs the runs at the same time, with their faults in common. */
+  async function runTogether(servers: Servers, runs: readonly Run[]): Promise<void> {
     const party = new Party(servers, runs.length);
     await Promise.all(
-      runs.map(({ scenario, language }) =>
+      runs.map(([scenario, language]) =>
         t.test(`${scenario.isMixed ? "all" : language}: ${scenario.name}`, () =>
           runScenario(scenario, { servers, party, drivers, language }),
         ),
@@ -70,19 +62,40 @@ test("the client libraries", { concurrency: true }, async (t) => {
     );
   }
 
-  async function runAlone(language: Language): Promise<void> {
-    const queue = scenarios.filter((scenario) => sharedActions(scenario).length === 0).values();
-    const takeTurns = async () => {
-      for (const scenario of queue) await runTogether([scenario], [language]);
+  /** Each language has its own queue, so that a blocked event loop does not hold up the others. */
+  async function runOnServer(servers: Servers, all: readonly Scenario[]): Promise<void> {
+    const restoring = all.filter((scenario) => sharesFault(scenario, "restore"));
+    const runQueue = (language: Language) => {
+      const queue = all.filter((scenario) => !restoring.includes(scenario)).values();
+      return Array.from({ length: SCENARIOS_AT_ONCE }, async () => {
+        for (const scenario of queue) await runTogether(servers, [[scenario, language]]);
+      });
     };
-    await Promise.all(Array.from({ length: SCENARIOS_AT_ONCE }, takeTurns));
+    await Promise.all([
+      ...languages.flatMap(runQueue),
+      runTogether(servers, restoring.flatMap(runsOf)),
+    ]);
   }
 
-  await Promise.all([
-    ...languages.map(runAlone),
-    runTogether(scenarios.filter((scenario) => sharedActions(scenario).includes("restore"))),
-  ]);
-  await runTogether(scenarios.filter(killsLeader));
+  /** The failovers come last, so that one kill serves all of them. */
+  async function runOnCluster(servers: Servers, all: readonly Scenario[]): Promise<void> {
+    for (const kills of [false, true]) {
+      const some = all.filter((scenario) => sharesFault(scenario, "kill") === kills);
+      await runTogether(servers, some.flatMap(runsOf));
+    }
+  }
+
+  // One after the other, so that elections do not compete with the other scenarios for the processor.
+  for (const size of [3, 1] as const) {
+    const some = scenarios.filter((scenario) => (isOnCluster(scenario) ? 3 : 1) === size);
+    if (some.length === 0) continue;
+    const servers = await Servers.start(size);
+    try {
+      await (size === 1 ? runOnServer : runOnCluster)(servers, some);
+    } finally {
+      await servers.close();
+    }
+  }
   for (const [language, { errors }] of drivers) {
     assert.doesNotMatch(
       errors,

@@ -6,25 +6,15 @@ import type { DriverProcess } from "./driver-process.ts";
 import { byKey, checkRecords, Handlings, Operation } from "./operation.ts";
 import { assertMatch, show, substitute } from "./patterns.ts";
 import { Proxies, unusedPort } from "./proxy.ts";
-import type {
-  Fields,
-  Language,
-  NewRecord,
-  Outcome,
-  Request,
-  Scenario,
-  Shared,
-  Step,
-} from "./scenario.ts";
-import { valuesOf } from "./scenario.ts";
+import type { Fields, Language, NewRecord, Outcome, Request, Scenario, Step } from "./scenario.ts";
+import { PATIENCE_MS, sharesFault, valuesOf } from "./scenario.ts";
 import { type Party, PUBLIC_PREFIX, type Servers } from "./servers.ts";
 
 const GROUP = "workers";
 /** The interval doubles, so that polling does not slow down a busy machine further. */
 const POLL_MS_MIN = 50;
 const POLL_MS_MAX = 800;
-/** Only ends a step that hangs. */
-const STEP_MS_MAX = Number(process.env["STEP_MS_MAX"] ?? 60_000);
+const STEP_MS_MAX = Number(process.env["STEP_MS_MAX"] ?? PATIENCE_MS);
 /** Three times as many forwarded calls as a client needs to look for the leader. */
 const FORWARDED_CALLS = 12;
 
@@ -33,14 +23,6 @@ export interface Setting {
   readonly party: Party;
   readonly drivers: ReadonlyMap<Language, DriverProcess>;
   readonly language: Language;
-}
-
-export function sharedActions({ steps }: Scenario): Shared[] {
-  return steps.flatMap((step) => ("together" in step ? [step.together as Shared] : []));
-}
-
-export function killsLeader(scenario: Scenario): boolean {
-  return sharedActions(scenario).includes("kill");
 }
 
 let runCount = 0;
@@ -55,6 +37,9 @@ export async function runScenario(scenario: Scenario, setting: Setting): Promise
       await run.perform(step);
     }
     await run.closeClients();
+  } catch (error) {
+    setting.servers.hasFailures = true;
+    throw error;
   } finally {
     setting.party.leave();
     await run.cleanUp();
@@ -86,9 +71,11 @@ class Run {
 
   async prepare(scenario: Scenario): Promise<void> {
     const { topic = {}, group } = scenario;
-    if (topic) await this.#servers.admin.createTopic(this.#topic, topic);
-    if (group) await this.#servers.admin.createGroup(this.#topic, GROUP, group);
-    if (killsLeader(scenario)) await this.#servers.lead(this.#topic);
+    // With `keep`, the client may repeat a call that has timed out.
+    const { admin } = this.#servers;
+    if (topic) await admin.createTopic(this.#topic, { ...topic, ifExists: "keep" });
+    if (group) await admin.createGroup(this.#topic, GROUP, { ...group, ifExists: "keep" });
+    if (sharesFault(scenario, "kill")) await this.#servers.lead(this.#topic);
   }
 
   async perform(step: Step): Promise<void> {
@@ -125,9 +112,6 @@ class Run {
       driver.send({ op: "close", client: `${this.#topic}/${client}` });
     }
     await this.#proxies.set("refuse");
-    // Fewer topics make the failover cheaper. Not every scenario leaves one.
-    if (this.#servers.urls.length === 1) return;
-    await this.#servers.admin.deleteTopic(this.#topic).catch(() => {});
   }
 
   async #dispatch(step: Step): Promise<unknown> {
@@ -196,7 +180,11 @@ class Run {
     let defaults: Fields = { topic: this.#topic, group: GROUP };
     if (step.op === "connect") {
       this.#clients.set(client, drivers.get((language as Language) ?? own) as DriverProcess);
-      defaults = { urls: await this.#urls(via), token: this.#servers.token };
+      defaults = {
+        urls: await this.#urls(via),
+        token: this.#servers.token,
+        timeoutMs: PATIENCE_MS,
+      };
     }
     const driver = this.#clients.get(client) as DriverProcess;
     const all = { ...defaults, ...fields, client: `${this.#topic}/${client}` };

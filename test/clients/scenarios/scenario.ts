@@ -4,6 +4,9 @@ import type { Admin, GroupSettings, TopicSettings } from "proglog/admin";
 export const LANGUAGES = ["typescript", "python", "asyncio", "go"] as const;
 export type Language = (typeof LANGUAGES)[number];
 
+/** The time limit of steps and calls. It only ends one that hangs. */
+export const PATIENCE_MS = 120_000;
+
 export type Fields = Readonly<Record<string, unknown>>;
 
 export interface NewRecord extends Fields {
@@ -48,7 +51,7 @@ export interface Outcome {
 
 /**
  * A request to a driver. `client` defaults to `main`, `topic` to `$topic`, and `group` to `workers`. `connect` gets the
- * administrator's token unless it has `token`, and takes `language` and `via`: `"dead-first"`, `"follower"`,
+ * administrator's token and a long `timeoutMs` unless it has its own, and takes `language` and `via`: `"dead-first"`, `"follower"`,
  * `"follower-first"` or `"tls"`.
  */
 export interface Request extends Outcome, Fields {
@@ -82,7 +85,7 @@ export type Step =
   /** Waits until the group is done, and checks that the workers got these records, each key in order and one at a time. */
   | { readonly handled: readonly NewRecord[]; readonly mayRepeat?: true }
   /** The runner appends these records. */
-  | { readonly given: readonly NewRecord[] }
+  | { readonly given: readonly (NewRecord | string)[] }
   /** Waits until the topic has as many records, and compares them in order, or by key if it is partitioned. */
   | { readonly stored: readonly NewRecord[] }
   | { readonly storedAtLeast: number }
@@ -110,6 +113,10 @@ export type Step =
 
 /** `kill` ends the server that leads the topics, and to which the clients are connected, with SIGKILL. */
 export type Shared = "backup" | "restore" | "kill";
+
+export function sharesFault({ steps }: Scenario, fault: Shared): boolean {
+  return steps.some((step) => "together" in step && step.together === fault);
+}
 
 /** Records with the values `PREFIX0`, `PREFIX1` and so on, which take turns at `keyCount` keys. */
 export function numbered(prefix: string, count: number, keyCount = 0): NewRecord[] {

@@ -9,7 +9,7 @@ import type { ClusterNode } from "../../e2e/cluster-node.ts";
 import { ClusterProcesses, until } from "../../e2e/cluster-processes.ts";
 import { EXECUTABLE, makeFolder, removeFolder, ServerProcess } from "../../e2e/server-process.ts";
 import { runBuildStep } from "../support/test-client.ts";
-import type { Shared } from "./scenario.ts";
+import { PATIENCE_MS, type Shared } from "./scenario.ts";
 
 /** Anonymous callers may use the topics whose names begin with this. */
 export const PUBLIC_PREFIX = "public-";
@@ -20,6 +20,8 @@ export class Servers {
   readonly admin: Admin;
   readonly token: string;
   readonly addresses: readonly string[];
+  /** If a scenario has failed, the logs are kept. */
+  hasFailures = false;
   readonly #cluster: ClusterProcesses;
   /** The server that `kill` ends. Clients list it first. */
   readonly #first: ClusterNode;
@@ -30,7 +32,11 @@ export class Servers {
     this.#first = cluster.nodes[0] as ClusterNode;
     this.addresses = cluster.nodes.map(({ address }) => address);
     this.token = this.#first.adminToken;
-    this.log = connect(this.urls.toReversed(), { token: this.token, direct: false });
+    this.log = connect(this.urls.toReversed(), {
+      token: this.token,
+      direct: false,
+      timeoutMs: PATIENCE_MS,
+    });
     this.admin = createAdmin(this.log);
   }
 
@@ -38,7 +44,8 @@ export class Servers {
     const dir = makeFolder("scenarios");
     const secret = join(dir, "cluster-secret");
     writeFileSync(secret, randomBytes(32).toString("hex"), { mode: 0o600 });
-    const flags = ["--cluster-secret-file", secret];
+    // A killed process loses nothing without fsync, and a busy disk then delays no response.
+    const flags = ["--cluster-secret-file", secret, "--sync", "none"];
     const servers = new Servers(
       await ClusterProcesses.start({ dir, size, flags, hasPings: false, isClosed: true }),
     );
@@ -91,7 +98,7 @@ export class Servers {
         await response.arrayBuffer();
         return response.ok;
       };
-      await until(`${url} to require and accept a token`, 60_000, async () => {
+      await until(`${url} to require and accept a token`, PATIENCE_MS, async () => {
         if (await call("ClusterService/GetStatus")) return undefined;
         return (
           (await call("AccessService/WhoAmI", { authorization: `Bearer ${token}` })) || undefined
@@ -104,7 +111,7 @@ export class Servers {
   async lead(topic: string): Promise<void> {
     const name = (await this.admin.getTopic(topic)).partitions ? `${topic}~0` : topic;
     const first = this.#first;
-    await until(`the first server to lead ${name}`, 60_000, async () => {
+    await until(`the first server to lead ${name}`, PATIENCE_MS, async () => {
       if ((await this.#cluster.leaderOf(name)) === first) return true;
       // It is refused until the server has caught up.
       await first.calls.cluster
@@ -129,7 +136,8 @@ export class Servers {
   async close(): Promise<void> {
     await this.log.close();
     await Promise.all([this.#cluster.close(), this.#tls?.then((server) => server.kill())]);
-    removeFolder(this.#cluster.dir);
+    if (this.hasFailures) console.log(`The logs of the servers are in ${this.#cluster.dir}/logs`);
+    else removeFolder(this.#cluster.dir);
   }
 
   async #startTls(): Promise<ServerProcess> {

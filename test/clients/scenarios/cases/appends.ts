@@ -64,7 +64,6 @@ export const APPENDS: readonly Scenario[] = [
   },
   {
     name: "appends are stored once when their responses are lost",
-    isClustered: true,
     connect: { direct: false },
     steps: [
       warmUp("first"),

@@ -1,4 +1,3 @@
-/** These scenarios run last and at the same time, so that one kill serves all of them. */
 import type { TopicSettings } from "proglog/admin";
 import {
   LANGUAGES,
@@ -21,7 +20,7 @@ const UNTIMED = { lease: "1h" };
 export const FAILOVERS: readonly Scenario[] = [
   {
     name: "appends whose leader is killed before it responds are stored once",
-    connect: { direct: false, timeoutMs: 120_000 },
+    connect: { direct: false },
     steps: [
       warmUp("first"),
       { proxy: "drop-responses" },

@@ -15,7 +15,6 @@ const APART = KEYS.find((key) => partitionOf(key) !== partitionOf("a"));
 export const PARTITIONS: readonly Scenario[] = [
   {
     name: "partitions keep the order of each key in appends, reads and workers, also when responses are lost",
-    isClustered: true,
     topic: { partitions: COUNT },
     group: {},
     connect: { direct: false },

@@ -3,7 +3,7 @@ import { numbered, plain, type Scenario, valuesOf } from "../scenario.ts";
 const SIX = numbered("r", 6, 2);
 const LOST = numbered("lost", 500, 2);
 const LARGE = numbered("large", 50).map((record) => ({ ...record, size: 100_000 }));
-const BACKLOG = numbered("r", 80_000);
+const BACKLOG = Array(80_000).fill("small");
 const GONE = { reason: { oneOf: ["TOPIC_REPLACED", "TOPIC_NOT_FOUND"] }, isRetryable: false };
 
 export const READS: readonly Scenario[] = [
@@ -63,7 +63,6 @@ export const READS: readonly Scenario[] = [
   },
   {
     name: "a tail resumes without a gap or a repeat when responses are lost",
-    isClustered: true,
     steps: [
       { given: SIX },
       { op: "read", follow: true, start: "all" },

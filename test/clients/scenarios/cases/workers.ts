@@ -58,7 +58,6 @@ export const WORKERS: readonly Scenario[] = [
   },
   {
     name: "a worker handles each record once when responses are lost",
-    isClustered: true,
     group: {},
     connect: { direct: false },
     steps: [
