@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"math"
 	"sync"
 	"time"
 )
@@ -201,7 +202,7 @@ func (t *Topic) AppendAll(ctx context.Context, records iter.Seq[Record]) (Append
 	if t.err != nil {
 		return AppendedAll{}, t.err
 	}
-	b := &bulk{ctx: ctx, failedAt: noFailure, idle: make(chan struct{}, 1), ahead: map[int]bool{}}
+	b := &bulk{ctx: ctx, failedAt: noFailure, changed: make(chan struct{}, 1), ahead: map[int]bool{}}
 	var a *appender
 	index := 0
 	for record := range records {
@@ -218,12 +219,17 @@ func (t *Topic) AppendAll(ctx context.Context, records iter.Seq[Record]) (Append
 	return b.finish()
 }
 
-const noFailure = int(^uint(0) >> 1)
+const (
+	noFailure = math.MaxInt
+	// AppendAll waits for a slow partition once the others have acknowledged this many later records.
+	aheadMax = 1 << 19
+)
 
 // bulk collects the results of one AppendAll.
 type bulk struct {
-	ctx  context.Context
-	idle chan struct{}
+	ctx context.Context
+	// changed is signaled when an entry finishes.
+	changed chan struct{}
 
 	mu sync.Mutex
 	// result covers the records before the first one that is not acknowledged. ahead holds the later ones that are,
@@ -243,7 +249,24 @@ func (b *bulk) mayContinue(index int, err *Error) bool {
 	if err != nil {
 		b.fail(index, err)
 	}
+	for len(b.ahead) >= aheadMax && b.err == nil && b.awaitChange() {
+	}
 	return b.err == nil
+}
+
+// awaitChange releases the lock while it waits. If the context has ended, it fails the call and returns false.
+func (b *bulk) awaitChange() bool {
+	if b.ctx.Err() != nil {
+		b.fail(-1, contextError(b.ctx, true))
+		return false
+	}
+	b.mu.Unlock()
+	defer b.mu.Lock()
+	select {
+	case <-b.changed:
+	case <-b.ctx.Done():
+	}
+	return true
 }
 
 func (b *bulk) fail(index int, err *Error) {
@@ -285,25 +308,14 @@ func (b *bulk) finished(e *entry, results []Appended, err *Error) {
 			delete(b.ahead, next)
 		}
 	}
-	if b.open--; b.open == 0 {
-		notify(b.idle)
-	}
+	b.open--
+	notify(b.changed)
 }
 
 func (b *bulk) finish() (AppendedAll, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for b.open > 0 {
-		if b.ctx.Err() != nil {
-			b.fail(-1, contextError(b.ctx, true))
-			break
-		}
-		b.mu.Unlock()
-		select {
-		case <-b.idle:
-		case <-b.ctx.Done():
-		}
-		b.mu.Lock()
+	for b.open > 0 && b.awaitChange() {
 	}
 	if b.err == nil {
 		return b.result, nil

@@ -77,6 +77,8 @@ func (e *entry) records(yield func(encodedRecord) bool) {
 	}
 }
 
+func (e *entry) isWanted() bool { return e.owner.wants(e) }
+
 func (e *entry) memoryBytes() int {
 	size := 0
 	for record := range e.records {
@@ -108,7 +110,7 @@ type appender struct {
 	turn int
 	// memoryBytes covers all entries that have not finished.
 	memoryBytes int
-	// freed, if not nil, is closed when memoryBytes decreases.
+	// freed, if not nil, is closed when memoryBytes decreases or the appender is closed.
 	freed    chan struct{}
 	isClosed bool
 }
@@ -116,7 +118,10 @@ type appender struct {
 func (c *Client) appender(topic string) *appender {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if a := c.appenders[topic]; a != nil || c.appenders == nil {
+	if c.isSealed {
+		return nil
+	}
+	if a := c.appenders[topic]; a != nil {
 		return a
 	}
 	if len(c.appenders) >= appendersMax {
@@ -217,6 +222,7 @@ func (a *appender) close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.isClosed = true
+	a.wake()
 }
 
 // The methods below require the lock.
@@ -224,6 +230,10 @@ func (a *appender) close() {
 func (a *appender) finish(e *entry, results []Appended, err *Error) {
 	a.memoryBytes -= e.memoryBytes()
 	e.owner.finished(e, results, err)
+	a.wake()
+}
+
+func (a *appender) wake() {
 	if a.freed != nil {
 		close(a.freed)
 		a.freed = nil
@@ -324,7 +334,11 @@ func (a *appender) findLayout() {
 			sleep(a.client.life, outdatedDelay)
 		}
 		p := newProducer(a.client, a.topic, 0)
-		err := p.retry(deadline, func() *Error { return p.open(deadline) })
+		isGivenUp, err := p.retry(deadline, func() *Error { return p.open(deadline) }, func(*Error) bool {
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			return !slices.ContainsFunc(a.held, (*entry).isWanted)
+		})
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		entries := a.held
@@ -338,7 +352,7 @@ func (a *appender) findLayout() {
 				if err := a.route(e); err != nil {
 					a.finish(e, nil, err)
 				}
-			} else if err.Retryable && e.owner.wants(e) && e.deadline.Sub(deadline) > a.client.timeout/deadlineSpread {
+			} else if err.Retryable && e.isWanted() && (isGivenUp || e.deadline.Sub(deadline) > a.client.timeout/deadlineSpread) {
 				a.held = append(a.held, e)
 			} else {
 				a.finish(e, nil, err.withOutcome(false))

@@ -67,7 +67,7 @@ func WithTLS(settings *tls.Config) Option {
 // WithTimeout limits how long a call is retried, and how long an append may wait. The default is 30 seconds.
 // Workers and reads with [Follow] retry without limit.
 func WithTimeout(timeout time.Duration) Option {
-	return option(timeout > 0, "the timeout must be positive", func(c *config) { c.timeout = timeout })
+	return option(timeout > 0, "the timeout must be positive", func(c *config) { c.timeout = min(timeout, timeoutMax) })
 }
 
 // WithBufferBytes limits the memory of the pending appends to each topic. The default is 64 MiB.
@@ -98,8 +98,12 @@ func WithLogger(logger *slog.Logger) Option {
 	return option(logger != nil, "the logger is nil", func(c *config) { c.logger = logger })
 }
 
-// Idle appenders are forgotten once a client has this many.
-const appendersMax = 1000
+const (
+	// Idle appenders are forgotten once a client has this many.
+	appendersMax = 1000
+	// Sums of timeouts must not overflow.
+	timeoutMax = 100 * 365 * 24 * time.Hour
+)
 
 // Client is a client of a proglog server or cluster.
 type Client struct {
@@ -114,6 +118,10 @@ type Client struct {
 
 	mu        sync.Mutex
 	appenders map[string]*appender
+	// isSealed is true once the client accepts no more appends.
+	isSealed bool
+	// warnedAt is when an outage was last logged.
+	warnedAt time.Time
 	// unseen counts the failed appends that no caller has been told of. It is replaced when Flush reports them.
 	unseen *failures
 }
@@ -148,27 +156,24 @@ func Connect(servers string, options ...Option) (*Client, error) {
 // Flush waits until no append is pending. It returns an error if any [Topic.AppendAsync] since the last Flush has
 // failed, unless [Pending.Wait] has returned that failure.
 func (c *Client) Flush(ctx context.Context) error {
-	return errors.Join(c.eachAppender(func(a *appender) *Error { return a.whenIdle(ctx) }), c.takeUnseen())
-}
-
-func (c *Client) eachAppender(visit func(*appender) *Error) error {
 	c.mu.Lock()
 	appenders := slices.Collect(maps.Values(c.appenders))
 	c.mu.Unlock()
 	for _, a := range appenders {
-		if err := visit(a); err != nil {
-			return err
+		if err := a.whenIdle(ctx); err != nil {
+			return errors.Join(err, c.takeUnseen())
 		}
 	}
-	return nil
+	return c.takeUnseen()
 }
 
 // Close is [Client.Shutdown] without a deadline.
 func (c *Client) Close() error { return c.Shutdown(context.Background()) }
 
-// Shutdown stops workers and reads, waits for the handlers in progress and for pending appends, and closes the
-// connections. It returns the error of [Client.Flush]. If ctx ends first, it cancels the contexts of the handlers and
-// fails the appends. Do not call it from a handler, because it waits for that handler.
+// Shutdown stops workers and reads with [Follow], waits for the handlers in progress and for pending appends, and closes
+// the connections, which fails all other calls. It returns the error of [Client.Flush], and also logs it. If ctx ends
+// first, it cancels the contexts of the handlers and fails the appends. Do not call it from a handler, because it waits
+// for that handler.
 func (c *Client) Shutdown(ctx context.Context) error {
 	c.mu.Lock()
 	isFirst := c.stopping.Err() == nil
@@ -181,7 +186,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	}
 	defer close(c.closed)
 
-	// Handlers may still append, so they finish first.
+	// Handlers may still read and append, so they finish first.
 	finished := make(chan struct{})
 	go func() {
 		c.workers.Wait()
@@ -192,14 +197,16 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	case <-c.life.Done():
 	}
 	c.mu.Lock()
-	appenders := c.appenders
-	c.appenders = nil
+	c.isSealed = true
 	c.mu.Unlock()
-	for _, a := range appenders {
+	// The map no longer changes.
+	for _, a := range c.appenders {
 		a.close()
 	}
-	for _, a := range appenders {
-		a.whenIdle(context.Background())
+	err := c.Flush(context.Background())
+	if err != nil {
+		// A deferred Close discards its error.
+		c.logger.Warn("proglog: the client was closed after appends had failed", "error", err)
 	}
 	var forced *Error
 	if c.life.Err() != nil && ctx.Err() != nil {
@@ -208,7 +215,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	c.end(ErrClosed)
 	c.transport.close()
 	c.tasks.close()
-	return errors.Join(forced.orNil(), c.takeUnseen())
+	return errors.Join(forced.orNil(), err)
 }
 
 // tasks tracks background goroutines that end with the client's life.

@@ -68,7 +68,7 @@ func (l *lane) run() {
 			round = l.producer.stream(round, l.acknowledge)
 		}
 		for at, b := range round {
-			response, err := l.producer.deliver(b, func(err *Error) bool { return l.mayGiveUp(b, err) })
+			response, err := l.producer.deliver(b, func(err *Error) bool { return l.mayGiveUp(round[at:], err) })
 			if err != nil {
 				l.refuse(b, round[at+1:], err)
 				break
@@ -92,7 +92,7 @@ func (l *lane) take() (round []*batch) {
 	now, count := time.Now(), 0
 	var last *batch
 	for _, e := range l.queue {
-		if !e.owner.wants(e) || now.After(e.deadline) {
+		if !e.isWanted() || now.After(e.deadline) {
 			a.finish(e, nil, l.expired())
 			count++
 			continue
@@ -156,8 +156,9 @@ func (l *lane) acknowledge(b *batch, response *pb.ProduceResponse) {
 }
 
 // mayGiveUp is told of each attempt that is about to be retried. It moves the waiting entries that another partition
-// can take, and reports whether the batch is to be formed anew: it has such entries, or some are no longer wanted.
-func (l *lane) mayGiveUp(b *batch, err *Error) bool {
+// can take. It reports whether the first batch is to be formed anew, because it has such entries or some that are no
+// longer wanted. A batch that may have been appended is given up only if no caller waits for the rest of the round.
+func (l *lane) mayGiveUp(round []*batch, err *Error) bool {
 	a := l.appender
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -166,9 +167,10 @@ func (l *lane) mayGiveUp(b *batch, err *Error) bool {
 	if isMoving {
 		l.moveWaiting()
 	}
-	return !b.mayBeAppended && slices.ContainsFunc(b.entries, func(e *entry) bool {
-		return isMoving && e.isMovable() || !e.owner.wants(e)
-	})
+	if round[0].mayBeAppended {
+		return !slices.ContainsFunc(round, func(b *batch) bool { return slices.ContainsFunc(b.entries, (*entry).isWanted) })
+	}
+	return slices.ContainsFunc(round[0].entries, func(e *entry) bool { return isMoving && e.isMovable() || !e.isWanted() })
 }
 
 func (l *lane) mayMove(err *Error) bool {

@@ -24,7 +24,7 @@ type batch struct {
 	deadline time.Time
 	// mayBeAppended is true if any attempt had an unknown outcome. A later rejection does not change that.
 	mayBeAppended bool
-	// isGivenUp is true if its retries were stopped so that its entries can form other batches.
+	// isGivenUp is true if its retries were stopped early.
 	isGivenUp bool
 }
 
@@ -106,17 +106,20 @@ func (p *producer) appended(response *pb.ProduceResponse) *Error {
 	return nil
 }
 
-// retry calls try until it succeeds, its error is final, or the deadline is near.
-func (p *producer) retry(deadline time.Time, try func() *Error) *Error {
+// retry calls try until it succeeds, its error is final, the deadline is near, or givesUp returns true before a retry.
+func (p *producer) retry(deadline time.Time, try func() *Error, givesUp func(*Error) bool) (isGivenUp bool, _ *Error) {
 	var delays backoff
 	for {
 		err := try()
 		delay := delays.next()
 		if err == nil || !err.Retryable || time.Until(deadline) < delay {
-			return err
+			return false, err
 		}
 		if !sleep(p.client.life, delay) {
-			return closedError()
+			return false, closedError()
+		}
+		if givesUp(err) {
+			return true, err
 		}
 	}
 }
@@ -124,7 +127,6 @@ func (p *producer) retry(deadline time.Time, try func() *Error) *Error {
 // deliver sends the oldest unacknowledged batch until it is appended or rejected, or its deadline has passed.
 func (p *producer) deliver(b *batch, givesUp func(*Error) bool) (*pb.ProduceResponse, *Error) {
 	response := &pb.ProduceResponse{}
-	var last *Error
 	isReopened := false
 	send := func() *Error {
 		if err := p.open(b.deadline); err != nil {
@@ -137,25 +139,19 @@ func (p *producer) deliver(b *batch, givesUp func(*Error) bool) (*pb.ProduceResp
 		}
 		return p.appended(response)
 	}
-	err := p.retry(b.deadline, func() *Error {
-		if last != nil && givesUp(last) {
-			b.isGivenUp = true
-			return &Error{}
-		}
-		last = send()
+	var err *Error
+	b.isGivenUp, err = p.retry(b.deadline, func() *Error {
+		err := send()
 		// No other client has this ID, so only a restored topic can have fenced it.
-		isForgotten := last != nil && (last.Reason == ReasonProducerFenced || last.Reason.isProducerOutOfStep())
+		isForgotten := err != nil && (err.Reason == ReasonProducerFenced || err.Reason.isProducerOutOfStep())
 		if isForgotten && !b.mayBeAppended && !isReopened {
 			p.isOpen, isReopened = false, true
-			last = send()
+			return send()
 		}
-		return last
-	})
+		return err
+	}, givesUp)
 	if err == nil {
 		return response, nil
-	}
-	if b.isGivenUp {
-		err = last
 	}
 	if b.mayBeAppended {
 		p.isOpen = false

@@ -5,10 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -79,12 +85,16 @@ func TestEverySettingIsConverted(t *testing.T) {
 }
 
 // The tests below cover what the shared scenarios cannot express. They need the URL of a server in PROGLOG_TEST_URL.
-func newTopic(t *testing.T, options ...Option) (*Client, *Topic) {
-	url := os.Getenv("PROGLOG_TEST_URL")
-	if url == "" {
+func serverURL(t *testing.T) string {
+	server := os.Getenv("PROGLOG_TEST_URL")
+	if server == "" {
 		t.Skip("PROGLOG_TEST_URL is not set")
 	}
-	client, err := Connect(url, append(options, WithLogger(slog.New(slog.DiscardHandler)))...)
+	return server
+}
+
+func newTopic(t *testing.T, options ...Option) (*Client, *Topic) {
+	client, err := Connect(serverURL(t), append(options, WithLogger(slog.New(slog.DiscardHandler)))...)
 	must(t, err)
 	t.Cleanup(func() { client.Close() })
 	topic := client.Topic(fmt.Sprint(t.Name(), time.Now().UnixNano()))
@@ -215,4 +225,153 @@ func TestALostLeaseEndsTheHandlersContext(t *testing.T) {
 	if cause != ErrLeaseLost || !errors.Is(err, ReasonGroupNotFound) {
 		t.Errorf("the cause is %v, and Run returned %v", cause, err)
 	}
+}
+
+func TestCloseDoesNotWaitForCanceledAppends(t *testing.T) {
+	for _, isOpen := range []bool{false, true} {
+		proxy := newProxy(t)
+		client, err := Connect(proxy.url, WithTimeout(time.Hour))
+		must(t, err)
+		_, direct := newTopic(t)
+		topic := client.Topic(direct.Name())
+		if isOpen {
+			_, err = topic.Append(t.Context(), Record{})
+			must(t, err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		proxy.cut.Store(&cancel)
+		if _, err = topic.Append(ctx, Record{}); !errors.Is(err, context.Canceled) {
+			t.Errorf("Append returned %v", err)
+		}
+		ctx, stop := context.WithTimeout(t.Context(), 20*time.Second)
+		defer stop()
+		must(t, client.Shutdown(ctx))
+	}
+}
+
+func TestShutdownFailsPendingAppendsAndSaysSo(t *testing.T) {
+	proxy := newProxy(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	proxy.cut.Store(&cancel)
+	var logged strings.Builder
+	client, err := Connect(proxy.url, WithTimeout(time.Hour), WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
+	must(t, err)
+	pending, err := client.Topic("any").AppendAsync(t.Context(), Record{})
+	must(t, err)
+	if err := client.Shutdown(ctx); !errors.Is(err, context.Canceled) || !errors.Is(err, ErrClosed) {
+		t.Errorf("Shutdown returned %v", err)
+	}
+	if !strings.Contains(logged.String(), "1 of the asynchronous appends failed") {
+		t.Errorf("the log has %q", logged.String())
+	}
+	if _, err := pending.Wait(t.Context()); !errors.Is(err, ErrClosed) {
+		t.Errorf("Wait returned %v", err)
+	}
+}
+
+func TestFlushDuringCloseWaitsForAppends(t *testing.T) {
+	proxy := newProxy(t)
+	proxy.cut.Store(new(context.CancelFunc(func() {})))
+	client, err := Connect(proxy.url, WithTimeout(time.Hour), WithLogger(slog.New(slog.DiscardHandler)))
+	must(t, err)
+	go func() {
+		time.Sleep(10 * time.Millisecond)
+		client.Shutdown(t.Context())
+	}()
+	for !errors.Is(err, ErrClosed) {
+		_, err = client.Topic("any").AppendAsync(t.Context(), Record{})
+		time.Sleep(time.Millisecond)
+	}
+	ctx, stop := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer stop()
+	if err := client.Flush(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("Flush returned %v", err)
+	}
+}
+
+func TestAHandlerCanReadAndAppendDuringClose(t *testing.T) {
+	client, topic := newTopic(t)
+	_, err := topic.Append(t.Context(), Record{})
+	must(t, err)
+	closed := make(chan error, 1)
+	must(t, topic.Group("workers").Run(t.Context(), func(ctx context.Context, _ Delivery) error {
+		go func() { closed <- client.Close() }()
+		<-client.stopping.Done()
+		for _, err := range topic.Read(ctx) {
+			if err != nil {
+				t.Error(err)
+			}
+		}
+		if _, err := topic.Append(ctx, Record{}); err != nil {
+			t.Error(err)
+		}
+		return nil
+	}, RunOptions{CreateAt: new(FromStart())}))
+	must(t, <-closed)
+}
+
+func TestTransactAndLatestFollowATopicThatIsCreatedAgain(t *testing.T) {
+	_, topic := newTopic(t)
+	key := []byte("key")
+	for _, count := range []int{1, 2, 1, 3, 2} {
+		must(t, topic.Delete(t.Context()))
+		must(t, topic.Ensure(t.Context(), TopicSettings{Partitions: &count, Partitioning: PartitionByClient}))
+		_, err := topic.Partition(0).Transact(t.Context(), [][]byte{key}, func([]*StoredRecord) ([]Record, error) {
+			return []Record{{Key: key}}, nil
+		})
+		must(t, err)
+		if latest, err := topic.Latest(t.Context(), key); err != nil || latest[0] == nil {
+			t.Fatalf("with %d partitions, Latest returned %v, %v", count, latest, err)
+		}
+	}
+}
+
+func TestListsAndResets(t *testing.T) {
+	client, topic := newTopic(t)
+	info, err := topic.Update(t.Context(), TopicSettings{RetentionAge: new(time.Hour)}, "max_record_bytes")
+	must(t, err)
+	if !reflect.DeepEqual(info.Settings.RetentionAge, new(time.Hour)) || *info.Effective.MaxRecordBytes == 1024 {
+		t.Errorf("Update returned %+v", info)
+	}
+	must(t, topic.Group("workers").Ensure(t.Context(), FromEnd(), GroupSettings{}))
+	var names []string
+	for info, err := range client.Topics(t.Context()) {
+		must(t, err)
+		names = append(names, info.Name)
+	}
+	for info, err := range topic.Groups(t.Context()) {
+		must(t, err)
+		names = append(names, info.Name)
+	}
+	if !slices.Contains(names, topic.Name()) || names[len(names)-1] != "workers" {
+		t.Errorf("the lists have %v", names)
+	}
+}
+
+// proxy forwards requests to the server. While cut is set, it calls that function and aborts the request instead.
+type proxy struct {
+	url string
+	cut atomic.Pointer[context.CancelFunc]
+}
+
+func newProxy(t *testing.T) *proxy {
+	target, err := url.Parse(serverURL(t))
+	must(t, err)
+	protocols := new(http.Protocols)
+	protocols.SetUnencryptedHTTP2(true)
+	forward := httputil.NewSingleHostReverseProxy(target)
+	forward.Transport = &http.Transport{Protocols: protocols}
+	p := &proxy{}
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if cut := p.cut.Load(); cut != nil {
+			(*cut)()
+			panic(http.ErrAbortHandler)
+		}
+		forward.ServeHTTP(w, r)
+	}))
+	server.Config.Protocols = protocols
+	server.Start()
+	t.Cleanup(server.Close)
+	p.url = server.URL
+	return p
 }

@@ -107,14 +107,19 @@ func (t *Topic) Read(ctx context.Context, options ...ReadOption) iter.Seq2[*Stor
 				err = cmp.Or(err, option.configureRead(r))
 			}
 		}
-		if err == nil && t.client.stopping.Err() != nil {
+		// A handler may still read while the client waits for it to return.
+		lifetime := t.client.life
+		if r.follows {
+			lifetime = t.client.stopping
+		}
+		if err == nil && lifetime.Err() != nil {
 			err = closedError()
 		}
 		if err != nil {
 			yield(nil, err)
 			return
 		}
-		ctx, done := until(ctx, t.client.stopping)
+		ctx, done := until(ctx, lifetime)
 		defer done()
 		if err = r.start(ctx); err == nil {
 			err = r.merge(ctx, func(record *StoredRecord) bool { return yield(record, nil) })

@@ -256,6 +256,9 @@ func (t *transport) attemptAt(ctx, watched context.Context, server, id string, c
 	if t.client.token != nil {
 		token, err := t.client.token(limited)
 		usedToken = token
+		if err != nil && ctx.Err() != nil {
+			return nil, contextError(ctx, false)
+		}
 		if err != nil {
 			return nil, &Error{Code: "unauthenticated", Message: "cannot get a token: " + err.Error(), cause: err}
 		}
@@ -358,8 +361,9 @@ func (c *Client) retrier(isPatient bool) *retrier {
 
 func (r *retrier) do(ctx context.Context, c *call) *Error {
 	t := r.client.transport
+	start := time.Now()
 	if !r.isPatient {
-		c.end = time.Now().Add(r.client.timeout)
+		c.end = start.Add(r.client.timeout)
 	}
 	var delays backoff
 	mayBeDone := false
@@ -376,9 +380,25 @@ func (r *retrier) do(ctx context.Context, c *call) *Error {
 		if !mayRetry || !r.isPatient && time.Until(c.end) < delay {
 			return err.withOutcome(mayBeDone)
 		}
+		if r.isPatient && ctx.Err() == nil && time.Since(start) > c.wait+r.client.timeout {
+			r.client.warnOfOutage(c.method, err)
+		}
 		if !sleep(ctx, delay) {
 			return contextError(ctx, mayBeDone)
 		}
+	}
+}
+
+// warnOfOutage logs the error of a call that is retried without limit, at most once a minute for the whole client.
+func (c *Client) warnOfOutage(method string, err *Error) {
+	c.mu.Lock()
+	isDue := time.Since(c.warnedAt) > time.Minute
+	if isDue {
+		c.warnedAt = time.Now()
+	}
+	c.mu.Unlock()
+	if isDue {
+		c.logger.Warn("proglog: a call keeps failing, and is being retried", "method", method, "error", err)
 	}
 }
 
