@@ -93,7 +93,9 @@ type Pending struct {
 	isAsync  bool
 	done     chan struct{}
 	results  []Appended
-	err      *Error
+	// one is the memory of results, except in a transaction.
+	one [1]Appended
+	err *Error
 	// isAbandoned is guarded by the appender's lock, and counted by the client's.
 	isAbandoned bool
 	counted     *failures
@@ -153,7 +155,7 @@ func (p *Pending) admitted(a *appender, _ *entry) { p.appender = a }
 func (p *Pending) wants(*entry) bool { return !p.isAbandoned }
 
 func (p *Pending) finished(_ *entry, results []Appended, err *Error) {
-	p.entry, p.results, p.err = nil, append(p.results, results...), err
+	p.entry, p.results, p.err = nil, append(p.one[:0], results...), err
 	if err != nil && p.isAsync {
 		p.client.mu.Lock()
 		p.counted = p.client.unseen

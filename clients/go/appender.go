@@ -30,7 +30,7 @@ type encodedRecord struct {
 // key returns the key, which is the first field of the encoding.
 func (r encodedRecord) key() []byte {
 	number, _, size := protowire.ConsumeTag(r.bytes)
-	if size < 0 || number != 1 {
+	if size < 0 || number != keyField {
 		return nil
 	}
 	key, _ := protowire.ConsumeBytes(r.bytes[size:])
@@ -82,7 +82,7 @@ func (e *entry) isWanted() bool { return e.owner.wants(e) }
 func (e *entry) memoryBytes() int {
 	size := 0
 	for record := range e.records {
-		size += len(record.bytes) + len(record.options.GetId()) + entryOverheadBytes
+		size += cap(record.bytes) + len(record.options.GetId()) + entryOverheadBytes
 	}
 	return size
 }

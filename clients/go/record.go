@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -20,6 +21,8 @@ const (
 	reservedPrefix = "proglog-"
 	// Offsets and times in microseconds stay below this value.
 	numberLimit = 1 << 53
+	// The numbers of two fields of the message Record.
+	keyField, valueField = 1, 2
 )
 
 // Record is the content of a record. An append copies it, so the caller may reuse its slices.
@@ -73,22 +76,14 @@ func (r *StoredRecord) Cursor() string { return r.mark.String() }
 
 // encode validates a record and encodes it as a Record message. options is nil if the record needs none.
 func (r *Record) encode() (encoded []byte, options *pb.RecordOptions, _ *Error) {
-	message := pb.Record{Key: r.Key, Value: r.Value, Deletion: r.Tombstone}
-	if r.Tombstone && len(r.Key) == 0 {
-		return nil, nil, invalid("a tombstone needs a key")
-	}
-	for _, header := range r.Headers {
-		if strings.HasPrefix(header.Name, reservedPrefix) {
-			return nil, nil, invalid("cannot use the header %q: names that start with %q are reserved", header.Name, reservedPrefix)
+	// Most records have only these two fields, which are much cheaper to encode without a message.
+	encoded = make([]byte, 0, len(r.Key)+len(r.Value)+8)
+	encoded = appendField(appendField(encoded, keyField, r.Key), valueField, r.Value)
+	if len(r.Headers) > 0 || r.Tombstone || !r.EventTime.IsZero() {
+		var err *Error
+		if encoded, err = r.appendOtherFields(encoded); err != nil {
+			return nil, nil, err
 		}
-		message.Headers = append(message.Headers, &pb.Header{Name: header.Name, Value: header.Value})
-	}
-	if !r.EventTime.IsZero() {
-		message.ClientTimeUnixUs = new(r.EventTime.UnixMicro())
-	}
-	encoded, err := proto.Marshal(&message)
-	if err != nil {
-		return nil, nil, invalid("cannot encode the record: %v", err)
 	}
 	if r.ID == "" && r.Delay == 0 && r.NotBefore.IsZero() {
 		return encoded, nil, nil
@@ -110,6 +105,34 @@ func (r *Record) encode() (encoded []byte, options *pb.RecordOptions, _ *Error) 
 		options.Due = &pb.RecordOptions_NotBeforeUnixUs{NotBeforeUnixUs: r.NotBefore.UnixMicro()}
 	}
 	return encoded, options, nil
+}
+
+func appendField(encoded []byte, number protowire.Number, content []byte) []byte {
+	if len(content) == 0 {
+		return encoded
+	}
+	return protowire.AppendBytes(protowire.AppendTag(encoded, number, protowire.BytesType), content)
+}
+
+func (r *Record) appendOtherFields(encoded []byte) ([]byte, *Error) {
+	message := pb.Record{Deletion: r.Tombstone}
+	if r.Tombstone && len(r.Key) == 0 {
+		return nil, invalid("a tombstone needs a key")
+	}
+	for _, header := range r.Headers {
+		if strings.HasPrefix(header.Name, reservedPrefix) {
+			return nil, invalid("cannot use the header %q: names that start with %q are reserved", header.Name, reservedPrefix)
+		}
+		message.Headers = append(message.Headers, &pb.Header{Name: header.Name, Value: header.Value})
+	}
+	if !r.EventTime.IsZero() {
+		message.ClientTimeUnixUs = new(r.EventTime.UnixMicro())
+	}
+	encoded, err := proto.MarshalOptions{}.MarshalAppend(encoded, &message)
+	if err != nil {
+		return nil, invalid("cannot encode the record: %v", err)
+	}
+	return encoded, nil
 }
 
 func isValidTime(t time.Time) bool { return t.Unix() >= 0 && t.Unix() < numberLimit/1_000_000 }
