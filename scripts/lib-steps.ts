@@ -59,6 +59,7 @@ export const RELEASE_STEPS: readonly Step[] = testSteps(
   "e2e:upgrade-first",
   "e2e:workloads",
   "kubernetes",
+  "clients:go-race",
   "clients:grpc-go",
   "clients:rust",
   "bundlers",
@@ -93,7 +94,7 @@ export const BUILT_STEPS: readonly Step[] = [
     count: countOptional("streams"),
     minutesMax: 10,
   },
-  ...testSteps("clients:rest"),
+  ...testSteps("clients:go", "clients:rest"),
   {
     name: "h2spec",
     command: ["node", "scripts/h2spec.ts", "--optional"],

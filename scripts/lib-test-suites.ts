@@ -33,6 +33,8 @@ const SUITES = {
   "e2e:workloads": system("test/e2e/partitions.test.ts", "test/e2e/transfers.test.ts"),
   "e2e:rest": system("test/e2e/"),
   "clients:browser": system("test/clients/browser.test.ts"),
+  "clients:go": system("test/clients/go-module.test.ts"),
+  "clients:go-race": system("test/clients/go-race.test.ts"),
   "clients:grpc-go": system("test/clients/grpc-go.test.ts"),
   "clients:java": system("test/clients/java.test.ts"),
   "clients:proxies": system("test/clients/proxies.test.ts"),

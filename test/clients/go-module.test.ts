@@ -5,12 +5,12 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { cpSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
-import { type TestContext, test } from "node:test";
-import { makeFolder, removeFolder, runCommand, ServerProcess } from "../e2e/server-process.ts";
+import { join } from "node:path";
+import { test } from "node:test";
+import { removeFolder, runCommand } from "../e2e/server-process.ts";
+import { goTest, MODULE_DIR, startServer } from "./support/go-module.ts";
 import { runBuildStep, skipWithout } from "./support/test-client.ts";
 
-const MODULE_DIR = resolve("clients/go");
 const OPTIONS = { skip: skipWithout(["go"]), timeout: 600_000 };
 
 /** What the guide's program prints, after the lines of its other examples. */
@@ -18,16 +18,6 @@ const PRINTED = [
   ...["read 0 paid", "appended 3", "resumed at shipped", "lag 0", "the topic is not empty"],
   "billed order-17",
 ];
-
-async function startServer(context: TestContext): Promise<string> {
-  const dir = makeFolder("go-module");
-  const server = await ServerProcess.start(dir);
-  context.after(async () => {
-    await server.kill();
-    removeFolder(dir);
-  });
-  return server.address;
-}
 
 /** The guide's program, which performs all other examples before it starts its worker. */
 function guideProgram(guide: string, address: string): string {
@@ -76,8 +66,7 @@ test("the Go library passes gofmt, go vet and its own tests", OPTIONS, async (co
   const { code, stdout } = await runCommand(["-l", "."], { command: "gofmt", cwd: MODULE_DIR });
   assert.deepEqual([code, String(stdout)], [0, ""]);
   await runBuildStep(["go", "vet", "./..."], { cwd: MODULE_DIR });
-  const env = { PROGLOG_TEST_URL: `http://${await startServer(context)}` };
-  await runBuildStep(["go", "test", "-vet=off", "-count=1", "."], { cwd: MODULE_DIR, env });
+  await goTest(context);
 });
 
 test("the Go module has current messages and the license", OPTIONS, async () => {

@@ -21,8 +21,9 @@ export async function startDriver(language: Language): Promise<DriverProcess> {
 }
 
 async function startGo(): Promise<DriverProcess> {
-  const program = join(BUILT, "go-driver");
-  const build = ["go", "build", "-ldflags=-s -w", "-o", program, "./internal/driver"];
+  const race = process.env["GO_RACE"] === "1" ? ["-race"] : [];
+  const program = join(BUILT, `go-driver${race.join("")}`);
+  const build = ["go", "build", ...race, "-ldflags=-s -w", "-o", program, "./internal/driver"];
   await runBuildStep(build, { cwd: "clients/go" });
   return new DriverProcess("go", [program]);
 }

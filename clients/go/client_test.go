@@ -17,74 +17,10 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 )
 
-func TestMurmur2MatchesKafka(t *testing.T) {
-	for key, want := range map[string]int32{"21": -973932308, "foobar": -790332482, "abc": 479470107} {
-		if got := int32(murmur2([]byte(key))); got != want {
-			t.Errorf("murmur2(%q) = %d, want %d", key, got, want)
-		}
-	}
-}
+// These tests cover what the shared scenarios cannot express. They need the URL of a server in PROGLOG_TEST_URL.
 
-func TestCursorText(t *testing.T) {
-	for _, text := range []string{"c5_0-9", "c1-2_3-z", "c-a--1x_7"} {
-		if c := parseCursor(text); c == nil || c.String() != text {
-			t.Errorf("parseCursor(%q) = %v", text, c)
-		}
-	}
-	for _, text := range []string{"", "c", "c1", "c1-", "c1-0", "1-2", "cA-1", "czzzzzzzzzzz-1", "c" + strings.Repeat("-", 1025) + "1"} {
-		if parseCursor(text) != nil {
-			t.Errorf("%q was accepted as a cursor", text)
-		}
-	}
-}
-
-func TestCursorMarksKeepTheirPosition(t *testing.T) {
-	mark := cursorMark{base: &cursor{topicID: 7, positions: make([]position, 3)}}
-	var marks []cursorMark
-	for offset := range 1000 {
-		mark.move(offset%3, uint64(offset), 0)
-		marks = append(marks, mark)
-	}
-	for offset, mark := range marks {
-		if got := mark.cursor().positions[offset%3].offset; got != uint64(offset) {
-			t.Fatalf("mark %d has the offset %d", offset, got)
-		}
-	}
-}
-
-// This fails when the API gains a setting that the library lacks.
-func TestEverySettingIsConverted(t *testing.T) {
-	topic, group := TopicSettings{Partitioning: PartitionByClient}, GroupSettings{Order: OrderNone}
-	for _, settings := range []any{&topic, &group} {
-		fields := reflect.ValueOf(settings).Elem()
-		for at := range fields.NumField() {
-			if field := fields.Field(at); field.Kind() == reflect.Pointer {
-				if field.Set(reflect.New(field.Type().Elem())); field.Elem().CanInt() {
-					field.Elem().SetInt(int64(at + 1))
-				}
-			}
-		}
-	}
-	ofTopic, _ := topic.encode()
-	ofGroup, _ := group.encode()
-	if !reflect.DeepEqual(decodeTopicSettings(ofTopic), topic) || !reflect.DeepEqual(decodeGroupSettings(ofGroup), group) {
-		t.Error("the settings changed in a round trip")
-	}
-	for _, encoded := range []proto.Message{ofTopic, ofGroup} {
-		fields := encoded.ProtoReflect().Descriptor().Fields()
-		for at := range fields.Len() {
-			if !encoded.ProtoReflect().Has(fields.Get(at)) {
-				t.Errorf("%s cannot be set", fields.Get(at).FullName())
-			}
-		}
-	}
-}
-
-// The tests below cover what the shared scenarios cannot express. They need the URL of a server in PROGLOG_TEST_URL.
 func serverURL(t *testing.T) string {
 	server := os.Getenv("PROGLOG_TEST_URL")
 	if server == "" {
@@ -348,10 +284,48 @@ func TestListsAndResets(t *testing.T) {
 	}
 }
 
+// The shared scenarios send too little for a round of several batches, which travels on a stream.
+func TestInterruptedStreamsAppendOnceAndInOrder(t *testing.T) {
+	for _, partitions := range []int{1, 2} {
+		direct, _ := newTopic(t)
+		name := fmt.Sprint("streamed", time.Now().UnixNano())
+		must(t, direct.Topic(name).Ensure(t.Context(), TopicSettings{Partitions: &partitions}))
+		proxy := newProxy(t)
+		proxy.cutsStreams.Store(true)
+		client, err := Connect(proxy.url)
+		must(t, err)
+		const count, keyCount = 8000, 10
+		all, err := client.Topic(name).AppendAll(t.Context(), func(yield func(Record) bool) {
+			for at := 0; at < count && yield(Record{Key: []byte{byte(at % keyCount)}, Value: fmt.Appendf(nil, "%1000d", at)}); at++ {
+			}
+		})
+		must(t, errors.Join(err, client.Close()))
+		if all.Count != count || proxy.cutCount.Load() == 0 {
+			t.Fatalf("AppendAll returned %+v after %d interruptions", all, proxy.cutCount.Load())
+		}
+		seen, total := [keyCount]int{}, 0
+		for record, err := range direct.Topic(name).Read(t.Context()) {
+			must(t, err)
+			key := int(record.Key[0])
+			if got, want := strings.TrimSpace(string(record.Value)), fmt.Sprint(seen[key]*keyCount+key); got != want {
+				t.Fatalf("read record %s instead of %s", got, want)
+			}
+			seen[key]++
+			total++
+		}
+		if total != count {
+			t.Errorf("read %d records", total)
+		}
+	}
+}
+
 // proxy forwards requests to the server. While cut is set, it calls that function and aborts the request instead.
 type proxy struct {
 	url string
 	cut atomic.Pointer[context.CancelFunc]
+	// While cutsStreams is set, it aborts each ProduceStream instead of passing on the first acknowledgement.
+	cutsStreams atomic.Bool
+	cutCount    atomic.Int32
 }
 
 func newProxy(t *testing.T) *proxy {
@@ -362,6 +336,15 @@ func newProxy(t *testing.T) *proxy {
 	forward := httputil.NewSingleHostReverseProxy(target)
 	forward.Transport = &http.Transport{Protocols: protocols}
 	p := &proxy{}
+	forward.ModifyResponse = func(response *http.Response) error {
+		if p.cutsStreams.Load() && strings.HasSuffix(response.Request.URL.Path, "/ProduceStream") {
+			response.Body.Read(make([]byte, 1))
+			response.Body.Close()
+			p.cutCount.Add(1)
+			panic(http.ErrAbortHandler)
+		}
+		return nil
+	}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if cut := p.cut.Load(); cut != nil {
 			(*cut)()

@@ -1,0 +1,20 @@
+// @runtimes node own-process
+
+// Goal: the Go library has no data race. Method: its own tests and the scenarios run with the race detector.
+
+import { test } from "node:test";
+import { goTest } from "./support/go-module.ts";
+import { runBuildStep, skipWithout } from "./support/test-client.ts";
+
+// The race detector needs a C compiler.
+const OPTIONS = { skip: skipWithout(["go", "cc"]), timeout: 900_000 };
+
+test("the tests of the Go library pass with the race detector", OPTIONS, async (context) => {
+  await goTest(context, "-race");
+});
+
+test("the scenarios pass in Go with the race detector", OPTIONS, async () => {
+  await runBuildStep(["node", "test/clients/scenarios.test.ts"], {
+    env: { LANGUAGES: "go", GO_RACE: "1", NODE_TEST_CONTEXT: "" },
+  });
+});
