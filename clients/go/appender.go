@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// entryOverheadBytes is the memory of a pending append besides its encoded record.
-	entryOverheadBytes = 256
+	// entryOverheadBytes is the memory of a pending append besides its encoded record: its entry, Pending and channel.
+	entryOverheadBytes = 384
 	// outdatedDelay is the wait for a server that still reports the layout that another one has rejected.
 	outdatedDelay = 100 * time.Millisecond
 	// A partition that has failed gets no records without a key for this time.
