@@ -2,6 +2,7 @@ package proglog
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -17,6 +18,10 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"example.com/proglog/internal/pb"
 )
 
 // These tests cover what the shared scenarios cannot express. They need the URL of a server in PROGLOG_TEST_URL.
@@ -259,6 +264,27 @@ func TestTransactAndLatestFollowATopicThatIsCreatedAgain(t *testing.T) {
 		if latest, err := topic.Latest(t.Context(), key); err != nil || latest[0] == nil {
 			t.Fatalf("with %d partitions, Latest returned %v, %v", count, latest, err)
 		}
+	}
+}
+
+func TestAWorkerFailsIfEachNewTokenIsInvalid(t *testing.T) {
+	info, _ := proto.Marshal(&pb.ErrorInfo{Reason: string(ReasonCredentialsInvalid)})
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusUnauthorized)
+		fmt.Fprintf(w, `{"code":"unauthenticated","details":[{"type":"google.rpc.ErrorInfo","value":%q}]}`, base64.RawStdEncoding.EncodeToString(info))
+	}))
+	defer server.Close()
+	var count atomic.Int32
+	client, err := Connect(server.URL, WithTLS(server.Client().Transport.(*http.Transport).TLSClientConfig),
+		WithTokenFunc(func(context.Context) (string, error) { return fmt.Sprint(count.Add(1)), nil }))
+	must(t, err)
+	defer client.Close()
+	ctx, stop := context.WithTimeout(t.Context(), 20*time.Second)
+	defer stop()
+	err = client.Topic("any").Group("workers").Run(ctx, func(context.Context, Delivery) error { return nil }, RunOptions{})
+	if !errors.Is(err, ReasonCredentialsInvalid) {
+		t.Errorf("Run returned %v", err)
 	}
 }
 

@@ -283,7 +283,7 @@ func (t *transport) attemptAt(ctx, watched context.Context, server, id string, c
 	if isConnectError && connect.IsWireError(err) {
 		failure := serverError(wire)
 		// A token may expire during a long poll, when the token function already has its successor.
-		if failure.Code == "unauthenticated" && t.client.token != nil {
+		if failure.Reason == ReasonCredentialsExpired && t.client.token != nil {
 			token, err := t.client.token(limited)
 			failure.Retryable = failure.Retryable || err == nil && token != usedToken
 		}
