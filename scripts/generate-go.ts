@@ -76,7 +76,7 @@ try {
     );
     if (stale.length > 0) {
       process.stderr.write(`${TARGET} is outdated: ${stale.join(", ")}\n`);
-      process.stderr.write('Run "node scripts/generate-go.ts" and commit the result.\n');
+      process.stderr.write('Run "npm run generate:go" and commit the result.\n');
       process.exitCode = 1;
     }
   } else {

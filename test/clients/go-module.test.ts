@@ -62,10 +62,9 @@ test(
   },
 );
 
-test("the Go library passes gofmt, go vet and its own tests", OPTIONS, async (context) => {
+test("the Go library passes gofmt and its own tests", OPTIONS, async (context) => {
   const { code, stdout } = await runCommand(["-l", "."], { command: "gofmt", cwd: MODULE_DIR });
   assert.deepEqual([code, String(stdout)], [0, ""]);
-  await runBuildStep(["go", "vet", "./..."], { cwd: MODULE_DIR });
   await goTest(context);
 });
 

@@ -1,13 +1,18 @@
 // @runtimes node own-process
 
 // Goal: the Go library has no data race. Method: its own tests and the scenarios run with the race detector.
+// `go vet` runs here too, because it is as slow with an empty build cache.
 
 import { test } from "node:test";
-import { goTest } from "./support/go-module.ts";
+import { goTest, MODULE_DIR } from "./support/go-module.ts";
 import { runBuildStep, skipWithout } from "./support/test-client.ts";
 
 // The race detector needs a C compiler.
 const OPTIONS = { skip: skipWithout(["go", "cc"]), timeout: 900_000 };
+
+test("the Go library passes go vet", OPTIONS, async () => {
+  await runBuildStep(["go", "vet", "./..."], { cwd: MODULE_DIR });
+});
 
 test("the tests of the Go library pass with the race detector", OPTIONS, async (context) => {
   await goTest(context, "-race");
