@@ -58,7 +58,7 @@ export const WORKERS: readonly Scenario[] = [
   },
   {
     name: "a worker handles each record once when responses are lost",
-    group: {},
+    group: { lease: "1h" },
     connect: { direct: false },
     steps: [
       { given: PAIR },
@@ -71,6 +71,9 @@ export const WORKERS: readonly Scenario[] = [
         args: ["$topic", "workers"],
         until: { oldestOpenOffset: { oneOf: [1, 2] } },
       },
+      // An immediate retry fails too.
+      { proxy: "refuse" },
+      { pauseMs: 300 },
       { proxy: "pass" },
       { handled: PAIR },
     ],
