@@ -28,7 +28,11 @@ pub async fn produce(client: &Client) -> Checked {
 
 pub async fn produce_batch(client: &Client) -> Checked {
     let topic = client.create_topic().await?;
-    let header = |name: &str, value: String| Header { name: name.into(), value: value.into() };
+    let header = |name: &str, value: String| Header {
+        name: name.into(),
+        value: value.into(),
+        ..Default::default()
+    };
     let batch: Vec<Record> = (0..1_000)
         .map(|i| Record {
             key: format!("key-{}", i % 10).into(),
