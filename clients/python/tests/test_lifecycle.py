@@ -1,34 +1,23 @@
-"""What only Python has: interrupts, exits, threads, and results that nobody takes.
-
-PROGLOG_URL names the server. test/clients/python-package.test.ts starts one.
-"""
+"""What only Python has: interrupts, exits, threads, logging, and results that nobody takes."""
 
 import asyncio
+import enum
+import logging
 import os
+import queue
 import signal
 import subprocess
 import sys
 import threading
-import uuid
-from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import pytest
 
-from proglog import Delivery, Log, LogError, Topic, _appender, aio, connect
+from proglog import Delivery, Log, LogError, Topic, _appender, _transport, _warnings, aio, connect
+from proglog._connections import HEALTH_CHECK, Connections
 
 URL = os.environ.get("PROGLOG_URL", "")
-pytestmark = pytest.mark.skipif(not URL, reason="needs a server at PROGLOG_URL")
-
-
-@pytest.fixture
-def log() -> Iterator[Log]:
-    with connect(URL) as log:
-        yield log
-
-
-@pytest.fixture
-def topic(log: Log) -> Topic:
-    return log.create_topic(uuid.uuid4().hex)
 
 
 def start(program: str, topic: Topic) -> "subprocess.Popen[str]":
@@ -146,3 +135,76 @@ def test_a_canceled_wait_loses_no_record_and_closing_ends_a_tail(topic: Topic) -
                 await log.list_topics()
 
     asyncio.run(main())
+
+
+def test_threads_and_tasks_can_share_a_reader(topic: Topic) -> None:
+    async def main() -> list[int]:
+        async def take() -> list[int]:
+            return [record.offset async for record in reader]
+
+        async with aio.connect(URL) as log:
+            reader = log.topic(topic.name).read()
+            one, other = await asyncio.gather(take(), take())
+        return one + other
+
+    topic.append_all(["a", "b", "c"])
+    with ThreadPoolExecutor(4) as pool:
+        parts = pool.map(lambda reader: [*reader], [topic.read()] * 4)
+        assert sorted(record.offset for part in parts for record in part) == [0, 1, 2]
+    assert sorted(asyncio.run(main())) == [0, 1, 2]
+
+
+def test_a_logging_handler_can_append(topic: Topic) -> None:
+    program = """
+import logging, proglog, threading
+log, logged = proglog.connect(URL), threading.Event()
+class Handler(logging.Handler):
+    def emit(self, record):
+        log.topic(TOPIC).append(record.getMessage()); logged.set()
+logging.getLogger().addHandler(Handler())
+log.topic("missing").submit("lost")
+logged.wait()
+"""
+    start(program, topic).communicate(timeout=60)
+    assert ['appends to "missing" have failed' in one.text() for one in topic.read()] == [True]
+
+
+def test_a_name_can_be_an_enum(log: Log, partitioned: Topic) -> None:
+    class Names(str, enum.Enum):
+        ORDERS = partitioned.name
+
+    assert list(log.topic(Names.ORDERS).read()) == []
+
+
+def test_calls_to_this_machine_take_no_proxy(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("grpc_proxy", "http://127.0.0.1:1")
+    for name in ("no_proxy", "no_grpc_proxy"):
+        monkeypatch.delenv(name, raising=False)
+    with connect(URL) as log:
+        assert topic.name in log.list_topics()
+
+
+def test_an_outage_is_logged_and_one_search_replaces_the_retries(
+    partitioned: Topic, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    failed: queue.SimpleQueue[str] = queue.SimpleQueue()
+    is_back = threading.Event()
+    call = Connections.call
+
+    async def fail(self: Connections, url: str, path: str, body: bytes, *rest: Any) -> object:
+        if is_back.is_set() or not (path == HEALTH_CHECK or b"~" in body):
+            return await call(self, url, path, body, *rest)
+        failed.put(path)
+        raise LogError("refused", "unavailable", is_retryable=True)
+
+    partitioned.append("kept")
+    monkeypatch.setattr(Connections, "call", fail)
+    monkeypatch.setattr(_transport, "_LASTING_SECONDS", 0)
+    with ThreadPoolExecutor() as pool, partitioned.read(follow=True) as tail:
+        first = pool.submit(next, tail)
+        paths = [failed.get(timeout=30) for _ in range(7)]
+        is_back.set()
+        assert first.result().text() == "kept"
+    _warnings.warn("Earlier warnings are logged before this one").result()
+    assert paths[4:] == [HEALTH_CHECK] * 3
+    assert [one.levelno for one in caplog.records if "refused" in one.message] == [logging.WARNING]

@@ -1,19 +1,23 @@
 """The parts that need no server."""
 
+import asyncio
 import subprocess
 import sys
 from collections.abc import Callable
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
+from fractions import Fraction
+from pathlib import Path
 from typing import Any
 
 import pytest
 
-from proglog import TLS, GroupSettings, NewRecord, TopicSettings, connect
+from proglog import TLS, GroupSettings, LogError, NewRecord, TopicSettings, connect
 from proglog._admin import _fields_of, decode_settings, encode_settings
-from proglog._cursor import Cursor, format_cursor, parse_cursor
+from proglog._connections import _read_pem
+from proglog._cursor import Cursor, PageCursors, Position, format_cursor, parse_cursor
 from proglog._gen import group_service_pb2, topic_service_pb2
 from proglog._gen.log_service_pb2 import ProduceResponse
-from proglog._partitions import murmur2
+from proglog._partitions import call_partition, murmur2
 from proglog._records import offsets_of
 from proglog._worker import failure_reason
 
@@ -44,6 +48,48 @@ def test_damaged_cursor_is_refused(text: str) -> None:
         parse_cursor(text)
 
 
+def test_the_cursors_of_a_page_build_on_each_other() -> None:
+    applied: list[object] = []
+
+    class Changes(list[tuple[int, Position]]):
+        def __getitem__(self, part: Any) -> Any:
+            applied.extend(super().__getitem__(part))
+            return super().__getitem__(part)
+
+    page = PageCursors(Cursor(7, [(0, 0), None]))
+    page.changes = Changes([(0, (1, 0)), (1, (5, 0)), (0, (2, 0))])
+    assert [page.at(index) for index in range(3)] == ["c1--7", "c1-5-7", "c2-5-7"]
+    assert applied == page.changes
+    assert page.at(0) == "c1--7"
+
+
+@pytest.mark.parametrize("reason", ["TOPIC_NOT_FOUND", "TOPIC_NAME_INVALID"])
+def test_partition_0_can_be_the_topic_itself(reason: str) -> None:
+    async def call(name: str) -> str:
+        if name != "t":
+            raise LogError("", reason=reason)
+        return name
+
+    assert asyncio.run(call_partition("t", 0, call)) == "t"
+    with pytest.raises(LogError):
+        asyncio.run(call_partition("t", 1, call))
+
+
+def test_a_pem_file_can_have_a_byte_order_mark(tmp_path: Path) -> None:
+    (tmp_path / "ca.pem").write_text("-----BEGIN", encoding="utf-8-sig")
+    assert _read_pem(tmp_path / "ca.pem") == b"-----BEGIN"
+
+
+def test_a_record_keeps_what_it_was_made_of() -> None:
+    value = bytearray(b"before")
+    delay: Any = Fraction(3, 2)
+    record: Any = NewRecord(value, delay=delay)
+    value[:] = b"after"
+    with pytest.raises(AttributeError):
+        record.value = b"after"
+    assert record.value == b"before"
+
+
 def test_duplicates_take_no_offset() -> None:
     response = ProduceResponse(first_offset=10, duplicate_records=[{"index": 1, "offset": 3}])
     assert offsets_of(response, 3) == ([10, 3, 11], {1: 3})
@@ -67,6 +113,14 @@ def test_failure_reason_keeps_the_cause_and_is_valid_text() -> None:
     assert failure_reason(error).encode()[:200].endswith(b": OSError: refused")
 
 
+async def get_token() -> str:
+    return "token"
+
+
+def untyped(value: object) -> Any:
+    return value
+
+
 @pytest.mark.parametrize(
     "call",
     [
@@ -75,6 +129,18 @@ def test_failure_reason_keeps_the_cause_and_is_valid_text() -> None:
         lambda _: connect(URL, tls=TLS()),
         lambda _: NewRecord("v", headers={"proglog-writer": "me"}),
         lambda _: NewRecord("v", delay=float("nan")),
+        lambda _: NewRecord("v", id="\U0001f600" * 129),
+        lambda _: NewRecord("v", not_before=datetime.max.replace(tzinfo=timezone.utc)),
+        lambda _: connect("http://127.0.0.1:0"),
+        lambda _: connect("https://127.0.0.1:1", tls=TLS(ca_file="")),
+        lambda _: connect(URL, token=untyped(get_token)),
+        lambda topic: topic.append("v", headers=("k1", "v1")),
+        lambda topic: topic.read(follow="false"),
+        lambda topic: topic.transact(["k"], asyncio.sleep),
+        lambda topic: topic.group("g").run(lambda record, delivery: None),
+        lambda topic: topic.group("g").run(lambda record: (yield)),
+        lambda topic: topic.group("g").run(print, stop=True),
+        lambda topic: topic.group("g").skip_dead_letters("every"),
         lambda topic: topic.append({"total": 3}),
         lambda topic: topic.append(NewRecord("v"), key="k"),
         lambda topic: topic.append_all("text"),

@@ -2,6 +2,7 @@
 
 from ._admin import GroupInfo, GroupSettings, PartitionInfo, TopicInfo, TopicSettings
 from ._connections import TLS
+from ._dead_letters import DeadLetter
 from ._errors import LogError
 from ._records import Appended, AppendedAll, Delivery, NewRecord, Record
 from ._sync import Group, Log, PendingAppend, Reader, Topic, connect
@@ -10,6 +11,7 @@ __all__ = [
     "TLS",
     "Appended",
     "AppendedAll",
+    "DeadLetter",
     "Delivery",
     "Group",
     "GroupInfo",

@@ -17,12 +17,15 @@ from ._arguments import (
     duration_fields,
     start_fields,
     to_count,
+    to_flag,
     to_name,
+    to_partition,
     to_seconds,
 )
 from ._errors import LogError
 from ._gen import group_service_pb2 as groups
 from ._gen import topic_service_pb2 as topics
+from ._partitions import call_partition
 from ._transport import Transport
 
 M = TypeVar("M", bound=Message)
@@ -140,9 +143,9 @@ def encode_settings(kind: type[M], settings: Mapping[str, object]) -> M:
             value = choices[value]
         elif field.type != FieldDescriptor.TYPE_BOOL:
             is_long = field.type == FieldDescriptor.TYPE_UINT64
-            to_count(value, name, 0, COUNT_MAX if is_long else 2**32 - 1)
-        elif not isinstance(value, bool):
-            raise TypeError(f"{name} must be a bool, not {type(value).__name__}")
+            value = to_count(value, name, 0, COUNT_MAX if is_long else 2**32 - 1)
+        else:
+            value = to_flag(value, name)
         encoded[field.name] = value
     return kind(**encoded)
 
@@ -299,6 +302,16 @@ class GroupAdmin:
             )
             await self._change("UpdateGroup", request, True, None)
 
+    async def seek(self, start: Start, partition: int | None) -> None:
+        fields = start_fields(start)
+
+        async def move(name: str) -> None:
+            request = groups.MoveGroupRequest(topic=name, group=self.name, **fields)
+            # A retry would skip the records that were appended in the meantime.
+            await self._change("MoveGroup", request, "last_records" not in fields, None)
+
+        await call_partition(self.topic, to_partition(partition), move)
+
     async def delete(self) -> None:
         await self._transport.call(
             "GroupService/DeleteGroup",
@@ -310,7 +323,7 @@ class GroupAdmin:
     async def _change(
         self,
         method: str,
-        request: groups.CreateGroupRequest | groups.UpdateGroupRequest,
+        request: groups.CreateGroupRequest | groups.UpdateGroupRequest | groups.MoveGroupRequest,
         is_repeatable: bool,
         deadline: float | None,
     ) -> None:

@@ -20,7 +20,7 @@ from operator import attrgetter
 from time import monotonic
 
 from ._arguments import from_micros
-from ._errors import LogError, closed, in_partition, logger, timed_out, with_outcome
+from ._errors import LogError, closed, in_partition, timed_out, with_outcome
 from ._keys import Keys
 from ._partitions import Layout
 from ._pending import OUTCOMES, OVERHEAD_BYTES, Append
@@ -29,6 +29,7 @@ from ._reasons import NEEDS_SMALLER_BATCH, OUTDATES_LAYOUT
 from ._records import encode_batch, offsets_of
 from ._tasks import Tasks
 from ._transport import Transport
+from ._warnings import warn
 
 PENDING_BYTES_MAX = 64 * 2**20
 _BATCH_RECORDS_MAX = 10_000
@@ -163,7 +164,7 @@ class Appender:
         if singles:
             self._on_failure(self)
         if unwatched:
-            logger.warning('%d appends to "%s" have failed: %s', unwatched, self.topic, error)
+            warn('%d appends to "%s" have failed: %s', unwatched, self.topic, error)
 
     def take_back(self, appends: Iterable[Append]) -> None:
         self._returned += appends
@@ -277,7 +278,7 @@ class Appender:
 
 def _partition_of(layout: Layout, append: Append) -> int | None:
     record, partition = append.record, append.partition
-    own = layout.partition_of(record.key, record.id)
+    own = layout.partition_of(record._key, record._id)
     if partition is None:
         if append.if_next_offset is not None and layout.count > 1:
             raise layout.required("append with if_next_offset")
@@ -367,8 +368,8 @@ class _Lane:
             if deadline <= now and not batch:
                 dropped.append(waiting.popleft())
                 continue
-            # What follows a failed record of a bulk append must not be sent.
-            if dropped and dropped[0].bulk is not None and dropped[0].bulk.error is None:
+            # The dropped records fail first, so that their bulk append sends no later one.
+            if dropped and not batch:
                 break
             size += append.size - OVERHEAD_BYTES
             if not batch:

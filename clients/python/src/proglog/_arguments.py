@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import inspect
+import numbers
 import re
 from collections.abc import Iterable
 from datetime import datetime, timedelta, timezone
@@ -30,10 +32,16 @@ def to_bytes(data: object, what: str) -> bytes:
 
 
 def to_count(value: object, what: str, low: int = 0, high: int = COUNT_MAX) -> int:
-    if not isinstance(value, int) or isinstance(value, bool):
+    if not isinstance(value, numbers.Integral) or isinstance(value, bool):
         raise TypeError(f"{what} must be an int, not {type(value).__name__}")
-    if not low <= value <= high:
+    if not low <= int(value) <= high:
         raise ValueError(f"{what} must be from {low} to {high}, not {value}")
+    return int(value)
+
+
+def to_flag(value: object, what: str) -> bool:
+    if not isinstance(value, bool):
+        raise TypeError(f"{what} must be a bool, not {type(value).__name__}")
     return value
 
 
@@ -44,11 +52,11 @@ def to_partition(value: object) -> int | None:
 def to_seconds(value: object, what: str, high: float = _SECONDS_MAX) -> float:
     if isinstance(value, timedelta):
         value = value.total_seconds()
-    if not isinstance(value, int | float) or isinstance(value, bool):
+    if not isinstance(value, numbers.Real) or isinstance(value, bool):
         raise TypeError(f"{what} must be seconds or a timedelta, not {type(value).__name__}")
-    if not 0 <= value <= high:
+    if value < 0 or not value <= high:
         raise ValueError(f"{what} must be from 0 to {high} seconds, not {value}")
-    return value
+    return float(value)
 
 
 def duration_fields(seconds: float) -> dict[str, int]:
@@ -62,7 +70,10 @@ def to_micros(value: object, what: str) -> int:
         raise TypeError(f"{what} must be a datetime, not {type(value).__name__}")
     if value.utcoffset() is None:
         raise ValueError(f"{what} must have a time zone, as in datetime.now(timezone.utc)")
-    return max(0, (value - EPOCH) // timedelta(microseconds=1))
+    micros = max(0, (value - EPOCH) // timedelta(microseconds=1))
+    if micros > COUNT_MAX:
+        raise ValueError(f"{what} must be before the year 2255, not {value}")
+    return micros
 
 
 def from_micros(micros: int) -> datetime:
@@ -77,7 +88,8 @@ def to_name(name: object, what: str, length_max: int) -> str:
             f"the name of a {what} must have 1 to {length_max} characters from A-Z, a-z, 0-9, "
             f'".", "_" and "-", not {name[:300]!r}'
         )
-    return name
+    # A member of an Enum would be formatted as its name rather than its value.
+    return str.__str__(name)
 
 
 def to_key(key: object) -> bytes:
@@ -98,6 +110,8 @@ def to_keys(keys: Iterable[Data], count_min: int) -> list[bytes]:
 
 def start_fields(start: object) -> dict[str, Any]:
     """Return the field `start` of a request."""
+    if not isinstance(start, str | numbers.Integral | datetime):
+        raise TypeError(f"start must be a str, an int or a datetime, not {type(start).__name__}")
     if start == "start":
         return {}
     if start == "end":
@@ -110,6 +124,30 @@ def start_fields(start: object) -> dict[str, Any]:
     return {"offset": number} if number >= 0 else {"last_records": -number}
 
 
-def check_callable(value: object, what: str) -> None:
+def check_function(value: object, what: str, argument_count: int) -> None:
     if not callable(value):
         raise TypeError(f"{what} must be callable, not {type(value).__name__}")
+    try:
+        signature = inspect.signature(value, follow_wrapped=False)
+    except (TypeError, ValueError):
+        # Some built-in functions have no signature.
+        return
+    try:
+        signature.bind(*range(argument_count))
+    except TypeError as error:
+        takes = "one argument" if argument_count else "no argument"
+        raise TypeError(f"{what} must take {takes}: {error}") from None
+
+
+def check_synchronous(value: object, what: str) -> None:
+    if inspect.iscoroutinefunction(value):
+        raise TypeError(f"{what} is a coroutine function; use proglog.aio")
+
+
+def check_run(handler: object, stop: object) -> None:
+    """A handler that cannot work would otherwise dead-letter or acknowledge every record."""
+    check_function(handler, "handler", 1)
+    if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+        raise TypeError("handler is a generator function, so a call would not run it")
+    if stop is not None and not hasattr(stop, "is_set"):
+        raise TypeError(f"stop must be an Event, not {type(stop).__name__}")

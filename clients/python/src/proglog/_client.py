@@ -62,7 +62,8 @@ class Client:
         self._is_closed = False
         self._loop = asyncio.new_event_loop()
         self._ended: asyncio.Future[None] = self._loop.create_future()
-        threading.Thread(target=self._run_loop, name="proglog", daemon=True).start()
+        self._thread = threading.Thread(target=self._run_loop, name="proglog", daemon=True)
+        self._thread.start()
         atexit.register(self._at_exit)
 
     def appender(self, topic: str) -> Appender:
@@ -77,14 +78,16 @@ class Client:
                     del self._recent[next(iter(self._recent))]
             return appender
 
-    def check_process(self) -> None:
+    def check_caller(self) -> None:
         if os.getpid() != self._pid:
             raise RuntimeError("A client cannot be used after fork(); connect in the child process")
+        if threading.current_thread() is self._thread:
+            raise RuntimeError("A client cannot be used on its own event loop")
 
     def call(self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Run `work` on the loop. Closing waits for it, and canceling the future cancels it."""
         try:
-            self.check_process()
+            self.check_caller()
             with self._lock:
                 if self._is_closed:
                     raise closed()
@@ -129,7 +132,7 @@ class Client:
 
     def close(self) -> Future[None]:
         """Only the first caller gets the failures of appends."""
-        self.check_process()
+        self.check_caller()
         if HANDLING.get() is self:
             raise RuntimeError("close() would wait for the handler that calls it; use stop instead")
         done: Future[None] = Future()

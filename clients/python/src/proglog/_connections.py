@@ -7,7 +7,9 @@ loops of a process, so it would disturb a program that uses it on a loop of its 
 from __future__ import annotations
 
 import asyncio
+import codecs
 import contextlib
+import ipaddress
 import os
 import ssl
 from collections.abc import Sequence
@@ -18,6 +20,8 @@ from urllib.parse import urlsplit
 import grpc
 
 from ._errors import LogError, from_rpc, metadata_of
+
+HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 
 # Long polls occupy streams, of which servers and proxies allow a limited number per connection.
 _CALLS_PER_CHANNEL = 100
@@ -50,14 +54,36 @@ def to_origin(url: object) -> str:
     """Check the URL of a server, and return it as SCHEME://HOST:PORT."""
     if not isinstance(url, str):
         raise TypeError(f"the URL of a server must be a str, not {type(url).__name__}")
-    parts = urlsplit(url)
+    parts = urlsplit(url.strip())
     if "@" in url:
         raise ValueError("the URL of a server must not contain credentials; pass token instead")
-    has_more = parts.path.strip("/") or parts.query or parts.fragment
-    if parts.scheme not in ("http", "https") or not parts.hostname or has_more:
+    if parts.scheme not in ("http", "https") or not parts.hostname:
         raise ValueError(f"expected a URL such as http://127.0.0.1:8400, not {url!r}")
+    if parts.path.strip("/") or parts.query or parts.fragment:
+        raise ValueError(f"expected one URL without a path, or a list of them, not {url!r}")
+    if parts.port == 0:
+        raise ValueError(f"the port of a server cannot be 0, as in {url!r}")
     host = f"[{parts.hostname}]" if ":" in parts.hostname else parts.hostname
     return f"{parts.scheme}://{host}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
+
+
+def _is_loopback(url: str) -> bool:
+    host = urlsplit(url).hostname or ""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+def _read_pem(file: str | os.PathLike[str] | None) -> bytes | None:
+    if file is None:
+        return None
+    # This is usually an unset variable, which must not select the public authorities.
+    if file == "":
+        raise ValueError("the name of a TLS file must not be empty")
+    if isinstance(file, str) and "-----BEGIN" in file:
+        raise ValueError("TLS takes the names of files, not their contents")
+    return Path(file).read_bytes().removeprefix(codecs.BOM_UTF8)
 
 
 @dataclass(eq=False)
@@ -72,7 +98,7 @@ class Connections:
         if (tls.cert_file is None) != (tls.key_file is None):
             raise ValueError("a client certificate needs both cert_file and key_file")
         files = (tls.ca_file, tls.key_file, tls.cert_file)
-        self._ca, self._key, self._cert = (Path(f).read_bytes() if f else None for f in files)
+        self._ca, self._key, self._cert = map(_read_pem, files)
         # gRPC would report an invalid file only as a failed connection.
         try:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -124,11 +150,13 @@ class Connections:
         scheme, address = url.split("://")
         # Without "dns:///", gRPC would take a host named "unix" for a scheme.
         target = f"dns:///{address}"
+        # gRPC would send even a call to this machine through the proxy in https_proxy.
+        options = (*_OPTIONS, ("grpc.enable_http_proxy", int(not _is_loopback(url))))
         if scheme == "http":
-            return grpc.insecure_channel(target, _OPTIONS)
+            return grpc.insecure_channel(target, options)
         key, cert = (None, None) if is_anonymous else (self._key, self._cert)
         credentials = grpc.ssl_channel_credentials(self._ca, key, cert)
-        return grpc.secure_channel(target, credentials, _OPTIONS)
+        return grpc.secure_channel(target, credentials, options)
 
 
 async def _call(

@@ -5,6 +5,7 @@ c POSITION - POSITION - ... - [TIME _] TOPIC_ID        POSITION = [OFFSET [_ CLE
 
 from __future__ import annotations
 
+import functools
 import re
 from collections.abc import Sequence
 from typing import NamedTuple, TypeAlias
@@ -27,16 +28,35 @@ class Cursor(NamedTuple):
 
 
 def format_cursor(cursor: Cursor) -> str:
-    parts = []
-    for position in cursor.positions:
-        if position is None:
-            parts.append("")
-        elif position[1] == 0 and len(cursor.positions) > 1:
-            parts.append(_digits(position[0]))
-        else:
-            parts.append(f"{_digits(position[0])}_{_digits(position[1])}")
+    parts = list(map(_format_position, cursor.positions))
+    # The position of a single partition always has its clean offset.
+    if len(parts) == 1 and parts[0] and "_" not in parts[0]:
+        parts[0] += "_0"
     time = f"{_digits(cursor.time_us)}_" if cursor.time_us > 0 and "" in parts else ""
     return f"c{'-'.join(parts)}-{time}{_digits(cursor.topic_id)}"
+
+
+class PageCursors:
+    """The cursors of a page of records. A cursor costs nothing until it is asked for."""
+
+    def __init__(self, before: Cursor) -> None:
+        self.changes: list[tuple[int, Position]] = []
+        """For each record, the index of the position that it changes, and the new position."""
+        self._before = before
+        # How many changes the last cursor had, and its positions. The next one usually follows it.
+        self._last = (0, before.positions)
+
+    def at(self, index: int) -> str:
+        count, known = self._last
+        if len(known) == 1:
+            count = index
+        elif count > index + 1:
+            count, known = 0, self._before.positions
+        positions = list(known)
+        for slot, position in self.changes[count : index + 1]:
+            positions[slot] = position
+        self._last = (index + 1, positions)
+        return format_cursor(Cursor(self._before.topic_id, positions, self._before.time_us))
 
 
 def parse_cursor(text: str) -> Cursor:
@@ -47,6 +67,15 @@ def parse_cursor(text: str) -> Cursor:
             positions = [(part[0], sum(part[1:])) if part else None for part in parts]
             return Cursor(last[-1], positions, sum(last[:-1]))
     raise ValueError(f'start must be "start", "end" or a whole cursor, not {text[:40]!r}')
+
+
+# Successive cursors differ in one of up to 1,024 positions.
+@functools.lru_cache(4_096)
+def _format_position(position: Position) -> str:
+    if position is None:
+        return ""
+    offset, clean_offset = position
+    return f"{_digits(offset)}_{_digits(clean_offset)}" if clean_offset else _digits(offset)
 
 
 def _digits(number: int) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import logging
 from collections.abc import Mapping
 
 import grpc
@@ -12,8 +11,6 @@ from google.protobuf.message import DecodeError
 from ._gen.error_details_pb2 import ErrorInfo
 from ._gen.status_pb2 import Status
 from ._reasons import IS_RETRYABLE, LEAVES_OUTCOME_OPEN, RETRYABLE_CODES, TRIES_NEXT_SERVER
-
-logger = logging.getLogger("proglog")
 
 # The codes with which gRPC reports a connection that was lost in the middle of a call.
 _LOST_CODES = (*RETRYABLE_CODES, "aborted", "internal", "unknown")

@@ -8,7 +8,7 @@ from time import monotonic
 
 from ._errors import LogError, in_partition
 from ._gen.log_service_pb2 import GetLatestRequest, GetLatestResponse
-from ._partitions import Layout, partition_name
+from ._partitions import Layout, call_partition, partition_name
 from ._producer import Producer
 from ._reasons import IS_FAILED_CONDITION
 from ._records import AppendedAll, NewRecord, Record, encode_batch
@@ -93,15 +93,11 @@ class Keys:
         return LogError(message, "invalid_argument", "KEYS_SPAN_PARTITIONS", {"topic": self._topic})
 
     async def _snapshot(self, keys: Sequence[bytes], partition: int | None) -> Snapshot:
-        if partition is not None:
-            try:
-                name = partition_name(self._topic, partition)
-                return await self._read(name, Snapshot(keys, is_named=True))
-            except LogError as error:
-                # The only partition of a topic has the topic's own name.
-                if partition > 0 or error.reason != "TOPIC_NOT_FOUND":
-                    raise
-        return await self._read(self._topic, Snapshot(keys))
+        return await call_partition(
+            self._topic,
+            partition,
+            lambda name: self._read(name, Snapshot(keys, is_named=name != self._topic)),
+        )
 
     async def _read(self, name: str, read: Snapshot) -> Snapshot:
         """Fill the snapshot, with several calls if the records do not fit in one response."""

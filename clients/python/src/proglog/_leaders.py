@@ -14,9 +14,10 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import TypeVar
 
-from ._connections import Connections, to_origin
-from ._errors import LogError, logger
+from ._connections import HEALTH_CHECK, Connections, to_origin
+from ._errors import LogError
 from ._tasks import Backoff, Tasks
+from ._warnings import warn
 
 V = TypeVar("V")
 
@@ -108,8 +109,8 @@ class Leaders:
             advertised = to_origin(f"{scheme}://{address}")
             if self._trusts(advertised):
                 candidates.add(advertised)
-        except Exception:
-            logger.exception("Cannot decide whether to call the leader at %s", address)
+        except Exception as error:
+            warn("Cannot decide whether to call the leader at %s", address, error=error)
         probes = {self._tasks.start(self._is_at(leader, u)): u for u in candidates - {forwarder}}
         waiting = set(probes)
         while waiting and leader.url is None:
@@ -122,11 +123,7 @@ class Leaders:
     async def _is_at(self, leader: Leader, url: str) -> bool:
         try:
             response, headers = await self._connections.call(
-                url,
-                "/grpc.health.v1.Health/Check",
-                b"",
-                _PROBE_SECONDS,
-                is_anonymous=url not in self._urls,
+                url, HEALTH_CHECK, b"", _PROBE_SECONDS, is_anonymous=url not in self._urls
             )
         except LogError:
             return False

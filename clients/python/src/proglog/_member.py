@@ -13,10 +13,10 @@ from typing import TypeVar
 from google.protobuf.message import Message
 
 from ._arguments import duration_fields
-from ._errors import LogError, logger
+from ._errors import LogError
 from ._gen import group_service_pb2 as pb
-from ._tasks import Backoff
-from ._transport import Transport
+from ._transport import Outage, Transport
+from ._warnings import warn
 
 M = TypeVar("M", bound=Message)
 
@@ -39,10 +39,14 @@ class Lease:
 
 
 async def persist(
-    transport: Transport, method: str, request: Message, response: type[M], wait: float = 0
+    transport: Transport,
+    method: str,
+    request: pb.ReceiveRequest | pb.SettleRequest | pb.FindReadyPartitionsRequest,
+    response: type[M],
+    wait: float = 0,
 ) -> tuple[M, float]:
     """Retry a call without limit. Return the response, and when its request was sent."""
-    backoff = Backoff()
+    outage: Outage | None = None
     while True:
         sent_at = monotonic()
         try:
@@ -50,8 +54,9 @@ async def persist(
         except LogError as error:
             if not error.is_retryable:
                 raise
-            logger.debug("Retrying %s: %s", method, error)
-        await asyncio.sleep(backoff.next())
+            outage = outage or Outage(f'work on "{request.topic}" in "{request.group}"', error)
+            outage.error = error
+        await transport.pause(outage)
 
 
 class Member:
@@ -59,7 +64,7 @@ class Member:
 
     def __init__(self, transport: Transport, topic: str, group: str, name: str) -> None:
         self._transport = transport
-        self._topic, self._group, self._name = topic, group, name
+        self.topic, self._group, self._name = topic, group, name
         self._receive_count = 0
         self._settle_count = 0
         # They go with the next call.
@@ -69,7 +74,7 @@ class Member:
     async def receive(self, count: int, wait: int) -> Lease | None:
         self._receive_count += 1
         request = self._unanswered = pb.ReceiveRequest(
-            topic=self._topic,
+            topic=self.topic,
             group=self._group,
             member=self._name,
             sequence=self._receive_count,
@@ -143,7 +148,7 @@ class Member:
                 await self._transport.call(_SETTLE, settling, pb.SettleResponse, deadline=deadline)
         except LogError as error:
             if self._settlements or (request is not None and request.settlements):
-                logger.warning('Group "%s" may deliver records again: %s', self._group, error)
+                warn('Group "%s" may deliver records again: %s', self._group, error)
 
     @contextlib.contextmanager
     def renewing(self, lease: Lease) -> Iterator[None]:
@@ -173,12 +178,12 @@ class Member:
             lease.ends_at = sent_at + response.lease_ends_after.ToNanoseconds() / 1e9
         lease.lost.set()
         message = 'Lost the lease on offset %d of "%s" in group "%s"'
-        logger.warning(message, lease.open_offset, self._topic, self._group)
+        warn(message, lease.open_offset, self.topic, self._group)
 
     def _settling(self, settlements: Sequence[pb.Settlement]) -> pb.SettleRequest:
         self._settle_count += 1
         return pb.SettleRequest(
-            topic=self._topic,
+            topic=self.topic,
             group=self._group,
             member=self._name,
             sequence=self._settle_count,
@@ -188,4 +193,4 @@ class Member:
     def _report_late(self, count: int) -> None:
         if count:
             message = '%d records of "%s" in group "%s" were settled too late and redelivered'
-            logger.warning(message, count, self._topic, self._group)
+            warn(message, count, self.topic, self._group)

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import struct
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from typing import TypeVar
 
 from ._errors import LogError
+
+T = TypeVar("T")
 
 _STREAM_STATE_PREFIX = b"$stream/"
 _KAFKA_SEED = 0x9747B28C
@@ -75,6 +79,21 @@ class Layout:
 
 def partition_name(topic: str, partition: int) -> str:
     return f"{topic}~{partition}"
+
+
+async def call_partition(
+    topic: str, partition: int | None, call: Callable[[str], Awaitable[T]]
+) -> T:
+    """Call with the name of a partition, or else with that of the topic."""
+    if partition is not None:
+        try:
+            return await call(partition_name(topic, partition))
+        except LogError as error:
+            # The only partition of a topic has the topic's own name. Servers before 0.5.0 know no
+            # names of partitions.
+            if partition > 0 or error.reason not in ("TOPIC_NOT_FOUND", "TOPIC_NAME_INVALID"):
+                raise
+    return await call(topic)
 
 
 def murmur2(data: bytes) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from concurrent.futures import Future
 from datetime import datetime
@@ -14,6 +15,11 @@ OVERHEAD_BYTES = 400
 
 # Guards the outcomes of all appends. A lock for each would double the cost of an append.
 OUTCOMES = threading.Lock()
+if hasattr(os, "register_at_fork"):
+    # A child process must not inherit the lock while another thread holds it.
+    os.register_at_fork(
+        before=OUTCOMES.acquire, after_in_parent=OUTCOMES.release, after_in_child=OUTCOMES.release
+    )
 
 
 class Append:

@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any
 
-from ._arguments import Data, Start, start_fields, to_key, to_partition
-from ._cursor import Cursor, Position, format_cursor, parse_cursor
+from ._arguments import Data, Start, start_fields, to_flag, to_key, to_partition
+from ._cursor import Cursor, PageCursors, Position, parse_cursor
 from ._errors import LogError, in_partition
 from ._gen.log_service_pb2 import ConsumeRequest, ConsumeResponse
 from ._gen.record_pb2 import (
@@ -25,13 +25,15 @@ from ._gen.record_pb2 import (
     READ_DIRECTION_NEWEST_FIRST,
     ConsumedRecord,
 )
-from ._partitions import Layout, partition_name
+from ._partitions import Layout, call_partition, partition_name
 from ._records import Record
-from ._tasks import Backoff, Tasks, gather
-from ._transport import Transport
+from ._tasks import Tasks, gather
+from ._transport import Outage, Transport
 
 _CONSUME = "LogService/Consume"
 _WAIT_SECONDS = 5
+# With many partitions, polls last longer, so that an idle read makes about this many per second.
+_IDLE_POLLS_PER_SECOND = 32
 # If no awaited page arrives for this time, the other partitions continue without it.
 _PATIENCE_SECONDS = 1.0
 # One page of every partition has about this size.
@@ -54,8 +56,7 @@ class _Feed:
     is_behind: bool = True
     is_done: bool = False
     is_fetching: bool = False
-    lost_at: float | None = None
-    backoff: Backoff = field(default_factory=Backoff)
+    outage: Outage | None = None
 
 
 class Read:
@@ -75,7 +76,7 @@ class Read:
         self._start = {} if is_cursor else start_fields(start)
         self._key = b"" if key is None else to_key(key)
         self._partition = to_partition(partition)
-        self.follows = follows
+        self.follows = to_flag(follows, "follow")
         self._transport = transport
         self._topic = topic
         self._feeds: list[_Feed] = []
@@ -159,16 +160,12 @@ class Read:
         if cursor is not None:
             self._time_us, self._positions = cursor.time_us, list(cursor.positions)
             feed = self._feed(Layout(self._topic, cursor.topic_id), 0)
-        if self._partition is not None:
-            feed.name = partition_name(self._topic, self._partition)
-        try:
-            response = await self._first_call(self._request(feed))
-        except LogError as error:
-            # The only partition of a topic has the topic's own name.
-            if self._partition != 0 or error.reason != "TOPIC_NOT_FOUND":
-                raise
-            feed.name = self._topic
-            response = await self._first_call(self._request(feed))
+
+        async def call(name: str) -> ConsumeResponse:
+            feed.name = name
+            return await self._first_call(self._request(feed))
+
+        response = await call_partition(self._topic, self._partition, call)
         if response.HasField("partition"):
             feed.partition = response.partition
             feed.name = partition_name(self._topic, response.partition)
@@ -266,29 +263,30 @@ class Read:
         if not self.follows:
             request.consistency = READ_CONSISTENCY_LINEARIZABLE
         elif not feed.is_behind:
-            request.wait.seconds = _WAIT_SECONDS
+            request.wait.seconds = max(_WAIT_SECONDS, len(self._feeds) // _IDLE_POLLS_PER_SECOND)
         return request
 
     def _fetch_all(self) -> None:
         for feed in self._feeds:
             if not (feed.records or feed.is_done or feed.is_fetching):
                 feed.is_fetching = True
-                if feed.is_behind and feed.lost_at is None:
+                if feed.is_behind and feed.outage is None:
                     self._awaited.add(feed)
                 self._fetches.start(self._fetch(feed))
 
     async def _fetch(self, feed: _Feed) -> None:
         try:
-            if feed.lost_at is not None:
-                await asyncio.sleep(feed.backoff.next())
+            if feed.outage is not None:
+                await self._transport.pause(feed.outage)
             request = self._request(feed)
             response = await self._transport.attempt(
                 _CONSUME, request, ConsumeResponse, wait=request.wait.seconds
             )
             self._receive(feed, response)
         except LogError as error:
-            feed.lost_at = feed.lost_at or monotonic()
-            is_late = not self.follows and monotonic() - feed.lost_at > self._transport.timeout
+            feed.outage = feed.outage or Outage(f'read "{feed.name}"', error)
+            feed.outage.error = error
+            is_late = not self.follows and feed.outage.seconds > self._transport.timeout
             if is_late or not error.is_retryable:
                 is_merged = len(self._positions) > 1
                 named = in_partition(error, self._topic, feed.partition) if is_merged else error
@@ -317,8 +315,7 @@ class Read:
         feed.start = {"offset": resume}
         feed.clean_offset = response.clean_offset or feed.clean_offset
         feed.is_behind = not feed.is_done and (not self.follows or resume < response.high_watermark)
-        feed.lost_at = None
-        feed.backoff.reset()
+        feed.outage = None
         self._move(feed, feed.records[0].offset if feed.records else resume, feed.clean_offset)
 
     def _move(self, feed: _Feed, offset: int, clean_offset: int) -> None:
@@ -326,17 +323,9 @@ class Read:
 
     def _merge(self) -> list[Record]:
         """Take records until a partition that has more of them needs its next page."""
-        topic_id, time_us, base = self._topic_id, self._time_us, tuple(self._positions)
-        is_merged = len(base) > 1
-        # The records share these changes, so that a cursor costs nothing until it is asked for.
-        changes: list[tuple[int, Position]] = []
-
-        def cursor_at(index: int) -> str:
-            positions = list(base)
-            for slot, position in changes[: index + 1] if is_merged else [changes[index]]:
-                positions[slot] = position
-            return format_cursor(Cursor(topic_id, positions, time_us))
-
+        is_merged = len(self._positions) > 1
+        cursors = PageCursors(Cursor(self._topic_id, tuple(self._positions), self._time_us))
+        changes, cursor_at = cursors.changes, cursors.at
         page: list[Record] = []
         ready = [
             (f.records[0].append_time_unix_us, f.partition, f) for f in self._feeds if f.records

@@ -31,7 +31,7 @@ _OPTIONS_BYTES = 512
 
 
 class NewRecord:
-    """A record to append. Strings are stored as UTF-8.
+    """A record to append, which cannot be changed. Strings are stored as UTF-8.
 
     Args:
         key: Identifies the entity that the record belongs to. The records of a key stay in order.
@@ -42,7 +42,7 @@ class NewRecord:
         not_before: Like `delay`, but a point in time on the server's clock.
     """
 
-    __slots__ = ("_fields", "_options", "_size", "id", "key", "value")
+    __slots__ = ("_fields", "_id", "_key", "_options", "_size", "_value")
 
     def __init__(
         self,
@@ -54,10 +54,10 @@ class NewRecord:
         delay: Duration | None = None,
         not_before: datetime | None = None,
     ) -> None:
-        self.value = value if type(value) is bytes else to_bytes(value, "value")
-        self.key = b"" if key is None else to_bytes(key, "key")
-        self.id = id
-        self._size = len(self.value) + len(self.key)
+        self._value = value if type(value) is bytes else to_bytes(value, "value")
+        self._key = b"" if key is None else to_bytes(key, "key")
+        self._id = id
+        self._size = len(self._value) + len(self._key)
         # The other fields of the messages Record and RecordOptions.
         self._fields: dict[str, Any] | None = None
         self._options: dict[str, Any] | None = None
@@ -68,6 +68,18 @@ class NewRecord:
         if id is not None or delay is not None or not_before is not None:
             self._options = _encode_options(id, delay, not_before)
             self._size += _OPTIONS_BYTES
+
+    @property
+    def value(self) -> bytes:
+        return self._value
+
+    @property
+    def key(self) -> bytes:
+        return self._key
+
+    @property
+    def id(self) -> str | None:
+        return self._id
 
     @classmethod
     def tombstone(
@@ -91,10 +103,9 @@ class NewRecord:
 
 
 def _encode_headers(headers: Headers) -> list[dict[str, Any]]:
-    if isinstance(headers, str | bytes):
-        raise TypeError("headers must be a mapping, or pairs of name and value")
     encoded = []
-    for name, value in headers.items() if isinstance(headers, Mapping) else headers:
+    for pair in headers.items() if isinstance(headers, Mapping) else _pairs(headers):
+        name, value = pair
         if not isinstance(name, str):
             raise TypeError(f"the name of a header must be a str, not {type(name).__name__}")
         if name.startswith(_RESERVED_PREFIX):
@@ -103,13 +114,24 @@ def _encode_headers(headers: Headers) -> list[dict[str, Any]]:
     return encoded
 
 
+def _pairs(headers: object) -> list[tuple[str, Data]]:
+    if isinstance(headers, Iterable) and not isinstance(headers, str | bytes):
+        pairs = list(headers)
+        # A string of two characters would be unpacked like a pair.
+        if all(isinstance(pair, tuple | list) and len(pair) == 2 for pair in pairs):
+            return pairs
+    raise TypeError("headers must be a mapping, or a list of pairs of name and value")
+
+
 def _encode_options(id: object, delay: object, not_before: object) -> dict[str, Any]:
     options: dict[str, Any] = {}
     if id is not None:
         if not isinstance(id, str):
             raise TypeError(f"id must be a str, not {type(id).__name__}")
-        if not 1 <= len(id) <= _ID_LENGTH_MAX:
-            raise ValueError(f"id must have 1 to {_ID_LENGTH_MAX} characters, not {len(id)}")
+        # The server counts UTF-16 code units, and would refuse the other records of the batch too.
+        length = len(id.encode("utf-16-le")) // 2
+        if not 1 <= length <= _ID_LENGTH_MAX:
+            raise ValueError(f"id must have 1 to {_ID_LENGTH_MAX} characters, not {length}")
         options["id"] = id.encode()
     if delay is not None and not_before is not None:
         raise ValueError("a record can have either delay or not_before")
@@ -229,7 +251,7 @@ class Delivery(Record):
             processing the record then, because another member may receive it.
     """
 
-    __slots__ = ("_retry_seconds", "attempt", "lease_lost")
+    __slots__ = ("_dead_reason", "_retry_seconds", "attempt", "lease_lost")
 
     def __init__(
         self, message: ConsumedRecord, partition: int, attempt: int, lease_lost: threading.Event
@@ -238,6 +260,7 @@ class Delivery(Record):
         self.attempt = attempt
         self.lease_lost = lease_lost
         self._retry_seconds: float | None = None
+        self._dead_reason: str | None = None
 
     def retry_after(self, delay: Duration) -> None:
         """Have the record delivered again after up to 7 days, without using an attempt.
@@ -245,6 +268,13 @@ class Delivery(Record):
         It takes effect when the handler returns. Later records of the key wait for this one.
         """
         self._retry_seconds = to_seconds(delay, "delay", _RETRY_AFTER_SECONDS_MAX)
+        self._dead_reason = None
+
+    def dead_letter(self, reason: str) -> None:
+        """Have the record dead-lettered without further attempts, when the handler returns."""
+        if not isinstance(reason, str):
+            raise TypeError(f"reason must be a str, not {type(reason).__name__}")
+        self._dead_reason = reason
 
 
 AnyRecord: TypeAlias = Data | NewRecord | Record
@@ -309,9 +339,9 @@ def encode_batch(records: Iterable[NewRecord]) -> ProduceRequest:
     add = request.records.add
     for index, record in enumerate(records):
         if record._fields is None:
-            add(key=record.key, value=record.value)
+            add(key=record._key, value=record._value)
         else:
-            add(key=record.key, value=record.value, **record._fields)
+            add(key=record._key, value=record._value, **record._fields)
         if record._options is not None:
             request.record_options.add(index=index, **record._options)
     return request
@@ -328,7 +358,7 @@ def offsets_of(response: ProduceResponse, count: int) -> tuple[Sequence[int], Ma
 
 
 def check_iterable(records: object) -> None:
-    if isinstance(records, (str, bytes, bytearray, Mapping)):
+    if isinstance(records, (str, bytes, bytearray, Mapping, NewRecord, Record)):
         raise TypeError(f"expected an iterable of records, not {type(records).__name__}")
 
 

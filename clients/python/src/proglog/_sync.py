@@ -1,14 +1,13 @@
-"""The synchronous API. Its objects can be shared between threads, except for a Reader."""
+"""The synchronous API. Its objects can be shared between threads."""
 
 from __future__ import annotations
 
-import inspect
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, wait
 from datetime import datetime
 from time import monotonic
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from ._admin import (
     GroupAdmin,
@@ -20,9 +19,20 @@ from ._admin import (
     TopicSettings,
     list_topics,
 )
-from ._arguments import Data, Duration, Start, check_callable, to_count, to_keys, to_partition
+from ._arguments import (
+    Data,
+    Duration,
+    Start,
+    check_function,
+    check_run,
+    check_synchronous,
+    to_count,
+    to_keys,
+    to_partition,
+)
 from ._client import HANDLING, Client
 from ._connections import TLS
+from ._dead_letters import DeadLetter, DeadLetters, Letters, to_selection
 from ._errors import LogError
 from ._pending import Append, Bulk
 from ._reader import Read
@@ -70,6 +80,9 @@ def connect(
         assert callable(token)
         return client.threads.run(token)
 
+    if callable(token):
+        check_function(token, "token", 0)
+        check_synchronous(token, "token")
     source = get_token if callable(token) else token
     client: Client = Client(urls, source, timeout, wait_for_server, direct, tls)
     return Log(client)
@@ -137,6 +150,7 @@ class Reader:
         self._read = read
         self._page: Iterator[Record] = iter(())
         self._fetch: Future[list[Record]] | None = None
+        self._lock = threading.Lock()
 
     def __iter__(self) -> Reader:
         return self
@@ -144,13 +158,14 @@ class Reader:
     def __next__(self) -> Record:
         if self._read.is_closed:
             raise StopIteration
-        record = next(self._page, None)
-        if record is not None:
-            return record
-        # A wait that Ctrl-C has interrupted is taken up again, so that no page is lost.
-        self._fetch = self._fetch or self._client.next_page(self._read)
-        self._page, self._fetch = iter(self._fetch.result()), None
-        return next(self._page)
+        with self._lock:
+            record = next(self._page, None)
+            if record is not None:
+                return record
+            # A wait that Ctrl-C has interrupted is taken up again, so that no page is lost.
+            self._fetch = self._fetch or self._client.next_page(self._read)
+            self._page, self._fetch = iter(self._fetch.result()), None
+            return next(self._page)
 
     def close(self) -> None:
         self._client.close_read(self._read)
@@ -169,10 +184,10 @@ class Topic:
     """A handle to a topic. Failed requests raise LogError."""
 
     def __init__(self, client: Client, name: str) -> None:
-        self.name = name
         self._client = client
         self._admin = TopicAdmin(client.transport, name)
-        self._appender = client.appender(name)
+        self.name = self._admin.name
+        self._appender = client.appender(self.name)
 
     def append(
         self,
@@ -214,9 +229,9 @@ class Topic:
 
         If the append fails and you do not take its result, `flush` or `close` raises the error.
         """
-        self._client.check_process()
+        self._client.check_caller()
         if if_next_offset is not None:
-            to_count(if_next_offset, "if_next_offset")
+            if_next_offset = to_count(if_next_offset, "if_next_offset")
         record = build_record(value, key, headers, id, delay, not_before)
         append = Append(record, to_partition(partition), if_next_offset)
         if not self._appender.offer(append):
@@ -231,7 +246,7 @@ class Topic:
         The call is not atomic: if it fails, the error has `appended_count`. If the iteration
         raises an exception, the records before it are appended first.
         """
-        self._client.check_process()
+        self._client.check_caller()
         check_iterable(records)
         partition, bulk, offer = to_partition(partition), Bulk(), self._appender.offer
         try:
@@ -289,7 +304,8 @@ class Topic:
         If one of the keys has changed in the meantime, they are read and `decide` is called again,
         so it should have no side effects. If it raises an exception, nothing is appended.
         """
-        check_callable(decide, "decide")
+        check_function(decide, "decide", 1)
+        check_synchronous(decide, "decide")
         checked, partition = to_keys(keys, 1), to_partition(partition)
         while True:
             read = self._client.call(self._appender.keys.begin(checked, partition)).result()
@@ -339,9 +355,10 @@ class Group:
     """A handle to a consumer group: workers that share the records of a topic."""
 
     def __init__(self, client: Client, topic: str, name: str) -> None:
-        self.name = name
         self._client = client
         self._admin = GroupAdmin(client.transport, topic, name)
+        self.name = self._admin.name
+        self._dead_letters = DeadLetters(client.transport, topic, self.name)
 
     def run(
         self,
@@ -363,23 +380,20 @@ class Group:
             concurrency: How many records are handled at the same time, from 1 to 1,000.
             start: Creates the group at this position if it does not exist.
         """
-        check_callable(handler, "handler")
-        if inspect.iscoroutinefunction(handler):
-            raise TypeError("the handler is a coroutine function; use proglog.aio")
+        check_run(handler, stop)
+        check_synchronous(handler, "handler")
         client = self._client
         exits: list[BaseException] = []
 
-        def handle(delivery: Delivery) -> None:
+        def handle(delivery: Delivery) -> object:
             HANDLING.set(client)
             try:
-                result: Any = handler(delivery)
+                return handler(delivery)
             except Exception:
                 raise
             except BaseException as exit:
                 exits.append(exit)
                 raise Interrupted from None
-            if inspect.isawaitable(result):
-                raise TypeError("the handler has returned an awaitable; use proglog.aio")
 
         worker = Worker(
             client.transport,
@@ -414,3 +428,24 @@ class Group:
     def delete(self) -> None:
         """Delete the group and its progress."""
         self._client.call(self._admin.delete()).result()
+
+    def seek(self, start: Start, *, partition: int | None = None) -> None:
+        """Move the group, to replay or skip records, once its records in flight are settled.
+
+        In a partitioned topic, an offset or a number of last records needs `partition`.
+        """
+        self._client.call(self._admin.seek(start, partition)).result()
+
+    def list_dead_letters(
+        self, *, limit: int | None = None, partition: int | None = None
+    ) -> list[DeadLetter]:
+        """Return the dead letters with their records, by partition and offset."""
+        return self._client.call(self._dead_letters.find(limit, partition)).result()
+
+    def retry_dead_letters(self, letters: Letters) -> int:
+        """Deliver these dead letters or "all" again, from attempt 1. Return their number."""
+        return self._client.call(self._dead_letters.retry(to_selection(letters))).result()
+
+    def skip_dead_letters(self, letters: Letters) -> int:
+        """Mark these dead letters or "all" as done, and unblock their keys. Return their number."""
+        return self._client.call(self._dead_letters.skip(to_selection(letters))).result()

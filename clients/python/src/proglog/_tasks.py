@@ -75,6 +75,15 @@ async def gather(works: Iterable[Awaitable[T]]) -> list[T]:
             task.cancel()
 
 
+def _for_asyncio(error: Exception) -> Exception:
+    """A future cannot hold StopIteration, and CancelledError would cancel the task that waits."""
+    if not isinstance(error, StopIteration | concurrent.futures.CancelledError):
+        return error
+    wrapper = RuntimeError(f"the function has raised {type(error).__name__}")
+    wrapper.__cause__ = error
+    return wrapper
+
+
 class Threads:
     """Runs a program's blocking functions, each on an idle thread or a new one.
 
@@ -95,7 +104,7 @@ class Threads:
                 result = function()
             except Exception as error:
                 self._idle.release()
-                future.set_exception(error)
+                future.set_exception(_for_asyncio(error))
             else:
                 self._idle.release()
                 future.set_result(result)

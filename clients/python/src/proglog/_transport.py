@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import math
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import dataclass, field
 from time import monotonic
 from typing import TypeAlias, TypeVar
 
 from google.protobuf.message import Message
 
-from ._connections import TLS, Connections, to_origin
+from ._arguments import check_function, to_flag
+from ._connections import HEALTH_CHECK, TLS, Connections, to_origin
 from ._errors import LogError, is_unavailable, timed_out, with_outcome
 from ._leaders import SERVER_ID_HEADER, Leader, Leaders
 from ._reasons import ENDS_DIRECT_CALLS, ENDS_DIRECT_CALLS_LATE
 from ._tasks import Backoff, Stopped, until
+from ._warnings import warn
 
 M = TypeVar("M", bound=Message)
 TokenSource: TypeAlias = str | Callable[[], Awaitable[object]] | None
@@ -25,6 +29,11 @@ ANSWER_SECONDS = 10.0
 _SLOW_LINE_BYTES_PER_SECOND = 32_000
 # A lease renewal waits this long for the token function, and then uses the previous token.
 _RENEWAL_TOKEN_SECONDS = 0.1
+# An outage that lasts for the first time is logged, and again after the second.
+_LASTING_SECONDS = 3.0
+_WARNING_SECONDS = 60.0
+_HEALTH_CHECK_SECONDS = 2.0
+_SEARCH_SECONDS_MAX = 30.0
 
 # The methods that only a leader serves, with the silence after which the leader is probed.
 _QUIET_SECONDS = {
@@ -44,6 +53,25 @@ def _check_token(token: object) -> str:
     return token.strip()
 
 
+def _is_unanswered(error: LogError) -> bool:
+    return error.reason is None and error.code == "unavailable"
+
+
+@dataclass
+class Outage:
+    """The failed attempts of a call that is retried without a limit."""
+
+    what: str
+    error: LogError
+    """That of the last attempt."""
+    began_at: float = field(default_factory=monotonic)
+    backoff: Backoff = field(default_factory=Backoff)
+
+    @property
+    def seconds(self) -> float:
+        return monotonic() - self.began_at
+
+
 class Transport:
     def __init__(
         self,
@@ -54,7 +82,8 @@ class Transport:
         direct: bool | Callable[[str], bool],
         tls: TLS | None,
     ) -> None:
-        self._urls = [to_origin(url) for url in ([urls] if isinstance(urls, str) else urls)]
+        is_single = isinstance(urls, str | bytes) or not isinstance(urls, Iterable)
+        self._urls = [to_origin(url) for url in ([urls] if is_single else urls)]
         if not self._urls:
             raise ValueError("expected the URL of at least one server")
         is_plain = [url.startswith("http:") for url in self._urls]
@@ -64,11 +93,17 @@ class Transport:
             raise ValueError("with tls, every URL must start with https://")
         if not (isinstance(direct, bool) or callable(direct)):
             raise TypeError(f"direct must be a bool or a function, not {type(direct).__name__}")
+        if callable(direct):
+            check_function(direct, "direct", 1)
+            if inspect.iscoroutinefunction(direct):
+                raise TypeError("direct must not be a coroutine function")
         self.timeout = timeout
-        self.waits_for_server = waits_for_server
+        self.waits_for_server = to_flag(waits_for_server, "wait_for_server")
         self._get_token = token if callable(token) else None
         self._token = None if token is None or callable(token) else _check_token(token)
         self._at = 0
+        self._warned_at = -math.inf
+        self._search: asyncio.Task[None] | None = None
         self._connections = Connections(tls or TLS())
         has_no_secret = token is None and all(is_plain)
         trusts = direct if callable(direct) else lambda _: has_no_secret
@@ -139,6 +174,35 @@ class Transport:
             if error.reason == "CREDENTIALS_EXPIRED":
                 error.is_retryable = await self._authorization(deadline) != headers
             raise
+
+    async def pause(self, outage: Outage) -> None:
+        """Wait before the next attempt. While no server responds, one search replaces them all."""
+        await asyncio.sleep(outage.backoff.next())
+        if outage.seconds < _LASTING_SECONDS:
+            return
+        if monotonic() - self._warned_at >= _WARNING_SECONDS:
+            self._warned_at = monotonic()
+            warn("Still trying to %s after %d s: %s", outage.what, outage.seconds, outage.error)
+        if _is_unanswered(outage.error):
+            if self._search is None or self._search.done():
+                self._search = asyncio.create_task(self._find_server())
+            await asyncio.shield(self._search)
+
+    async def _find_server(self) -> None:
+        """It also ends after a while, because a proxy may not pass health checks on."""
+        backoff = Backoff()
+        deadline = monotonic() + min(self.timeout, _SEARCH_SECONDS_MAX)
+        while monotonic() < deadline:
+            for _ in self._urls:
+                try:
+                    url = self._urls[self._at]
+                    await self._connections.call(url, HEALTH_CHECK, b"", _HEALTH_CHECK_SECONDS)
+                    return
+                except LogError as error:
+                    if not (_is_unanswered(error) or error.code == "deadline_exceeded"):
+                        return
+                self._at = (self._at + 1) % len(self._urls)
+            await asyncio.sleep(backoff.next())
 
     async def _route(
         self,

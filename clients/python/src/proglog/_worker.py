@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 import math
 import uuid
 from collections import Counter, defaultdict
@@ -18,13 +19,14 @@ from typing import Any
 
 from ._admin import GroupAdmin
 from ._arguments import Start, start_fields, to_count
-from ._errors import LogError, logger
+from ._errors import LogError
 from ._gen import group_service_pb2 as pb
 from ._member import Lease, Member, persist
 from ._partitions import partition_name
 from ._records import Delivery
 from ._tasks import Stopped, Tasks, until
 from ._transport import ANSWER_SECONDS, Transport
+from ._warnings import warn
 
 _CONCURRENCY_MAX = 1_000
 _WAIT_SECONDS = 10
@@ -53,7 +55,11 @@ def failure_reason(error: BaseException) -> str:
         parts.append(type(one).__name__)
         with contextlib.suppress(Exception):
             parts.append(str(one)[: _REASON_LENGTH_MAX // (2 if error.__cause__ else 1)])
-    return ": ".join(filter(None, parts)).encode(errors="replace").decode()
+    return _valid(": ".join(filter(None, parts)))
+
+
+def _valid(text: str) -> str:
+    return text.encode(errors="replace").decode()
 
 
 class Interrupted(Exception):
@@ -125,10 +131,13 @@ class Worker:
             except Stopped:
                 pass
             except Exception as error:
-                self._failure = self._failure or error
-                self.stop()
+                self._fail(error)
 
         self._tasks.start(guarded())
+
+    def _fail(self, error: Exception) -> None:
+        self._failure = self._failure or error
+        self.stop()
 
     async def _begin(self) -> None:
         # The first call fails if no server responds, so that a wrong address is noticed.
@@ -185,7 +194,7 @@ class Worker:
                 one = rest.pop(0)
                 lease.open_offset = one.record.offset
                 delivery = Delivery(one.record, partition, one.attempt, lease.lost)
-                outcome, reason, delay = await self._attempt(delivery)
+                outcome, reason, delay = await self._attempt(delivery, member.topic)
                 # Another member may have the records already.
                 if lease.lost.is_set():
                     return
@@ -203,17 +212,24 @@ class Worker:
             elif elapsed > _SLOW_SECONDS:
                 self._at_once = (self._at_once + 1) // 2
 
-    async def _attempt(self, delivery: Delivery) -> tuple[pb.Outcome, str, float | None]:
+    async def _attempt(self, delivery: Delivery, name: str) -> tuple[pb.Outcome, str, float | None]:
         try:
-            await self._handle(delivery)
+            result = await self._handle(delivery)
         except Interrupted:
             self.stop()
             return pb.OUTCOME_RELEASED, "", None
         except Exception as error:
             message = 'Attempt %d at offset %d of "%s" has failed in group "%s"'
-            details = (delivery.attempt, delivery.offset, self._topic, self._group)
-            logger.warning(message, *details, exc_info=error)
+            details = (delivery.attempt, delivery.offset, name, self._group)
+            await asyncio.wrap_future(warn(message, *details, error=error))
             return pb.OUTCOME_FAILED, failure_reason(error), None
+        if inspect.iscoroutine(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+            # The work has not been done, and no other record would fare better.
+            kind = type(result).__name__
+            self._fail(TypeError(f"the handler has returned an unfinished {kind}"))
+            return pb.OUTCOME_RELEASED, "", None
+        if delivery._dead_reason is not None:
+            return pb.OUTCOME_SET_ASIDE, _valid(delivery._dead_reason[:_REASON_LENGTH_MAX]), None
         delay = delivery._retry_seconds
         return pb.OUTCOME_DONE if delay is None else pb.OUTCOME_RELEASED, "", delay
 
@@ -241,13 +257,15 @@ class Worker:
         self, partitions: Sequence[pb.UnavailablePartition], before: dict[int, float]
     ) -> dict[int, float]:
         since = {}
-        # DEADLINE_EXCEEDED may only mean that the leader is busy.
-        for one in (one for one in partitions if one.reason != "DEADLINE_EXCEEDED"):
+        for one in partitions:
+            # This may only mean that the leader is busy, but it does not end an outage.
+            if one.reason == "DEADLINE_EXCEEDED" and one.partition not in before:
+                continue
             since[one.partition] = before.get(one.partition, monotonic())
             elapsed = monotonic() - since[one.partition]
             if one.partition not in before:
                 message = 'Partition %d of "%s" is unavailable to group "%s": %s'
-                logger.warning(message, one.partition, self._topic, self._group, one.error)
+                warn(message, one.partition, self._topic, self._group, one.error)
             elif one.reason == "GROUP_NOT_FOUND" and elapsed >= _MISSING_SECONDS_MAX:
                 # Its own error then ends the work.
                 self._enqueue(one.partition)

@@ -33,9 +33,19 @@ from ._admin import (
     TopicSettings,
     list_topics,
 )
-from ._arguments import Data, Duration, Start, check_callable, to_count, to_keys, to_partition
+from ._arguments import (
+    Data,
+    Duration,
+    Start,
+    check_function,
+    check_run,
+    to_count,
+    to_keys,
+    to_partition,
+)
 from ._client import HANDLING, Client
 from ._connections import TLS
+from ._dead_letters import DeadLetter, DeadLetters, Letters, to_selection
 from ._errors import LogError
 from ._pending import Append, Bulk
 from ._reader import Read
@@ -88,6 +98,8 @@ def connect(
             return result
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(_resolve(result), loop))
 
+    if callable(token):
+        check_function(token, "token", 0)
     source = get_token if callable(token) else token
     client: Client = Client(urls, source, timeout, wait_for_server, direct, tls)
     return Log(client)
@@ -163,6 +175,7 @@ class Reader:
         self._page: Iterator[Record] = iter(())
         self._fetch: Future[list[Record]] | None = None
         self._fetched = asyncio.Event()
+        self._lock = asyncio.Lock()
 
     def __aiter__(self) -> Reader:
         return self
@@ -172,15 +185,20 @@ class Reader:
             raise StopAsyncIteration
         record = next(self._page, None)
         if record is None:
-            if self._fetch is None:
-                self._fetch = self._client.next_page(self._read)
-                self._fetched = _event_of(self._fetch)
-            await self._fetched.wait()
-            self._page, self._fetch = iter(self._fetch.result()), None
-            record = next(self._page, None)
+            async with self._lock:
+                # Another task may have fetched a page in the meantime.
+                record = next(self._page, None) or await self._next_page()
         if record is None:
             raise StopAsyncIteration
         return record
+
+    async def _next_page(self) -> Record | None:
+        if self._fetch is None:
+            self._fetch = self._client.next_page(self._read)
+            self._fetched = _event_of(self._fetch)
+        await self._fetched.wait()
+        self._page, self._fetch = iter(self._fetch.result()), None
+        return next(self._page, None)
 
     async def aclose(self) -> None:
         self._client.close_read(self._read)
@@ -206,10 +224,10 @@ class Topic:
     """A handle to a topic. See `proglog.Topic`."""
 
     def __init__(self, client: Client, name: str) -> None:
-        self.name = name
         self._client = client
         self._admin = TopicAdmin(client.transport, name)
-        self._appender = client.appender(name)
+        self.name = self._admin.name
+        self._appender = client.appender(self.name)
 
     async def append(
         self,
@@ -240,9 +258,9 @@ class Topic:
         partition: int | None = None,
     ) -> PendingAppend:
         """Start an append without waiting for it. This waits only while the buffer is full."""
-        self._client.check_process()
+        self._client.check_caller()
         if if_next_offset is not None:
-            to_count(if_next_offset, "if_next_offset")
+            if_next_offset = to_count(if_next_offset, "if_next_offset")
         record = build_record(value, key, headers, id, delay, not_before)
         append = Append(record, to_partition(partition), if_next_offset)
         if not self._appender.offer(append):
@@ -256,7 +274,7 @@ class Topic:
         partition: int | None = None,
     ) -> AppendedAll:
         """Append records in order, taking them as fast as the server can store them."""
-        self._client.check_process()
+        self._client.check_caller()
         check_iterable(records)
         partition, bulk, offer = to_partition(partition), Bulk(), self._appender.offer
         try:
@@ -307,7 +325,7 @@ class Topic:
         partition: int | None = None,
     ) -> AppendedAll:
         """Pass the latest records of the keys to `decide`, and append its result atomically."""
-        check_callable(decide, "decide")
+        check_function(decide, "decide", 1)
         checked, partition = to_keys(keys, 1), to_partition(partition)
         while True:
             read = await _call(self._client, self._appender.keys.begin(checked, partition))
@@ -365,9 +383,10 @@ class Group:
     """A handle to a consumer group. See `proglog.Group`."""
 
     def __init__(self, client: Client, topic: str, name: str) -> None:
-        self.name = name
         self._client = client
         self._admin = GroupAdmin(client.transport, topic, name)
+        self.name = self._admin.name
+        self._dead_letters = DeadLetters(client.transport, topic, self.name)
 
     async def run(
         self,
@@ -382,13 +401,13 @@ class Group:
         The worker stops when `stop` is set, when the client is closed, and when its task is
         canceled, as by Ctrl-C. It first waits for the handlers in progress.
         """
-        check_callable(handler, "handler")
+        check_run(handler, stop)
         client, loop = self._client, asyncio.get_running_loop()
 
-        async def handle(delivery: Delivery) -> None:
+        async def handle(delivery: Delivery) -> object:
             HANDLING.set(client)
             try:
-                await _resolve(handler(delivery))
+                return await _resolve(handler(delivery))
             except asyncio.CancelledError as error:
                 # When asyncio.run ends, it cancels this task together with that of `run`.
                 await asyncio.sleep(0)
@@ -396,13 +415,16 @@ class Group:
                     raise Interrupted from None
                 raise RuntimeError("the handler was canceled") from error
 
-        async def dispatch(delivery: Delivery) -> None:
+        async def dispatch(delivery: Delivery) -> object:
+            # The program has closed its loop without canceling `run`.
+            if loop.is_closed():
+                raise Interrupted
             handling = asyncio.run_coroutine_threadsafe(handle(delivery), loop)
             await _event_of(handling).wait()
             # KeyboardInterrupt and SystemExit end the program's loop, and must not end this one.
             if handling.cancelled() or not isinstance(handling.exception(), Exception | None):
                 raise Interrupted
-            handling.result()
+            return handling.result()
 
         is_stop_set = None if stop is None else stop.is_set
         worker: Worker = Worker(
@@ -431,3 +453,21 @@ class Group:
     async def delete(self) -> None:
         """Delete the group and its progress."""
         await _call(self._client, self._admin.delete())
+
+    async def seek(self, start: Start, *, partition: int | None = None) -> None:
+        """Move the group, to replay or skip records, once its records in flight are settled."""
+        await _call(self._client, self._admin.seek(start, partition))
+
+    async def list_dead_letters(
+        self, *, limit: int | None = None, partition: int | None = None
+    ) -> list[DeadLetter]:
+        """Return the dead letters with their records, by partition and offset."""
+        return await _call(self._client, self._dead_letters.find(limit, partition))
+
+    async def retry_dead_letters(self, letters: Letters) -> int:
+        """Deliver these dead letters or "all" again, from attempt 1. Return their number."""
+        return await _call(self._client, self._dead_letters.retry(to_selection(letters)))
+
+    async def skip_dead_letters(self, letters: Letters) -> int:
+        """Mark these dead letters or "all" as done, and unblock their keys. Return their number."""
+        return await _call(self._client, self._dead_letters.skip(to_selection(letters)))
