@@ -61,6 +61,7 @@ export const RELEASE_STEPS: readonly Step[] = testSteps(
   "kubernetes",
   "clients:go-race",
   "clients:grpc-go",
+  "clients:python-git",
   "clients:rust",
   "bundlers",
   "setup",

@@ -38,6 +38,7 @@ const SUITES = {
   "clients:grpc-go": system("test/clients/grpc-go.test.ts"),
   "clients:java": system("test/clients/java.test.ts"),
   "clients:proxies": system("test/clients/proxies.test.ts"),
+  "clients:python-git": system("test/clients/python-git.test.ts"),
   "clients:rust": system("test/clients/rust.test.ts"),
   "clients:scenarios": system("test/clients/scenarios.test.ts"),
   "clients:pages": system(

@@ -1,6 +1,6 @@
 /** Builds and starts the driver of each library. */
 import { join, resolve } from "node:path";
-import { installPython } from "../support/python-packages.ts";
+import { libraryEnvironment } from "../support/python-packages.ts";
 import { runBuildStep, skipWithout } from "../support/test-client.ts";
 import { DriverProcess } from "./driver-process.ts";
 import type { Language } from "./scenario.ts";
@@ -28,15 +28,8 @@ async function startGo(): Promise<DriverProcess> {
   return new DriverProcess("go", [program]);
 }
 
-let installed: Promise<void> | undefined;
-
 async function startPython(language: "python" | "asyncio"): Promise<DriverProcess> {
-  const packages = join(BUILT, "python-packages");
-  installed ??= installPython(packages, "clients/python/tests/requirements.txt");
-  await installed;
+  const env = await libraryEnvironment("clients/python/src");
   const command = ["python3", "clients/python/tests/driver.py"];
-  return new DriverProcess(language, [...command, language === "python" ? "sync" : "asyncio"], {
-    PYTHONPATH: `${packages}:${resolve("clients/python/src")}`,
-    PYTHONPYCACHEPREFIX: join(BUILT, "python-cache"),
-  });
+  return new DriverProcess(language, [...command, language === "python" ? "sync" : "asyncio"], env);
 }

@@ -1,5 +1,5 @@
-import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { delimiter, dirname, join, resolve } from "node:path";
 import { runBuildStep } from "./test-client.ts";
 
 /**
@@ -9,10 +9,28 @@ import { runBuildStep } from "./test-client.ts";
 export async function installPython(dir: string, requirements: string): Promise<void> {
   const stamp = join(dir, "requirements.txt");
   const wanted = readFileSync(requirements, "utf8");
-  if (existsSync(stamp) && readFileSync(stamp, "utf8") === wanted) return;
+  const isCurrent = () => existsSync(stamp) && readFileSync(stamp, "utf8") === wanted;
+  if (isCurrent()) return;
   rmSync(dir, { recursive: true, force: true });
+  mkdirSync(dirname(dir), { recursive: true });
+  // Another test process may install the same packages at the same time.
+  const own = mkdtempSync(`${dir}-`);
   const flags = ["--quiet", "--disable-pip-version-check", "--no-deps", "--no-compile"];
-  const install = ["python3", "-m", "pip", "install", ...flags, "--target", dir];
-  await runBuildStep([...install, "-r", requirements]);
-  writeFileSync(stamp, wanted);
+  const install = ["python3", "-m", "pip", "install", ...flags, "--target", own];
+  try {
+    await runBuildStep([...install, "-r", requirements]);
+    writeFileSync(join(own, "requirements.txt"), wanted);
+    renameSync(own, dir);
+  } catch (error) {
+    rmSync(own, { recursive: true, force: true });
+    if (!isCurrent()) throw error;
+  }
+}
+
+/** Installs what the Python library needs. @returns the environment in which Python finds that, and `dir` */
+export async function libraryEnvironment(dir: string): Promise<Record<string, string>> {
+  const packages = resolve("dist/clients/python-packages");
+  await installPython(packages, "clients/python/tests/requirements.txt");
+  // Each of the many short programs would otherwise compile grpcio again.
+  return { PYTHONPATH: [resolve(dir), packages].join(delimiter), PYTHONDONTWRITEBYTECODE: "" };
 }
