@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from proglog import Delivery, Group, NewRecord, Topic, aio
+from proglog._connections import Connections
 
 
 def work(group: Group, count: int, handler: Callable[[Delivery], object]) -> list[bytes]:
@@ -72,6 +73,26 @@ def test_a_closed_event_loop_fails_no_record(url: str, topic: Topic) -> None:
     concurrent.futures.wait([running], 10)
     asyncio.run(log.close())
     assert (task.done(), group.info().lag, group.info().dead_letters) == (False, 1, 0)
+
+
+def test_a_stop_releases_the_records_of_an_interrupted_call(
+    topic: Topic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stop = threading.Event()
+    call = Connections.call
+
+    async def lose_response(self: Connections, url: str, path: str, *rest: Any) -> object:
+        response = await call(self, url, path, *rest)
+        if path.endswith("/Receive") and not stop.is_set():
+            stop.set()
+            await asyncio.Event().wait()
+        return response
+
+    topic.append("work")
+    group = topic.create_group("g")
+    monkeypatch.setattr(Connections, "call", lose_response)
+    group.run(lambda _: None, stop=stop)
+    assert (group.info().lag, group.info().in_flight) == (1, 0)
 
 
 @pytest.mark.parametrize("kind", ["topic", "partitioned"])

@@ -168,6 +168,18 @@ export const APPENDS: readonly Scenario[] = [
     ],
   },
   {
+    name: "transact notices a change of its last key",
+    steps: [
+      { op: "transact", keys: ["anna", "ben"], start: "one" },
+      { next: "one" },
+      { given: [{ key: "ben", value: "5" }] },
+      { reply: "one", with: { records: [{ key: "anna", value: "stale" }] } },
+      { next: "one", event: { records: [null, { value: "5" }] } },
+      { reply: "one", with: { records: [] } },
+      { finish: "one", ok: { count: 0 } },
+    ],
+  },
+  {
     name: "transact decides again after a conflict, and only then",
     steps: [
       { given: [{ key: "anna", value: "100" }] },

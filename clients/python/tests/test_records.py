@@ -1,0 +1,50 @@
+"""Rules for appends and reads that the scenarios cannot observe."""
+
+from typing import Any
+
+import pytest
+
+from proglog import Log, LogError, Topic
+from proglog._connections import Connections
+from proglog._gen.log_service_pb2 import ConsumeRequest, ConsumeResponse
+from proglog._partitions import Layout
+
+
+def test_a_condition_applies_to_its_record_alone(topic: Topic) -> None:
+    before = [topic.submit("a"), topic.submit("b")]
+    late = topic.submit("late", if_next_offset=1)
+    after = topic.submit("c")
+    with pytest.raises(LogError) as caught:
+        late.result()
+    assert caught.value.reason == "OFFSET_MISMATCH"
+    assert [one.result().offset for one in (*before, after)] == [0, 1, 2]
+
+
+def test_a_key_follows_the_partitions_of_a_new_topic(log: Log, topic: Topic) -> None:
+    # With this partitioning, the server accepts a key in any partition.
+    for count, partition in ((2, 0), (4, 2)):
+        topic.delete()
+        log.create_topic(topic.name, partitions=count, partitioning="client")
+        assert Layout(topic.name, count=count).partition_of(b"c", None) == partition
+        assert topic.append("value", key="c").partition == partition
+
+
+def test_a_read_passes_the_clean_offset_on(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
+    sent = []
+
+    async def serve(_: Connections, url: str, path: str, body: bytes, *rest: Any) -> object:
+        request = ConsumeRequest.FromString(body)
+        sent.append(request.clean_offset)
+        response = ConsumeResponse(
+            records=[{"offset": request.offset}],
+            resume_offset=request.offset + 1,
+            high_watermark=2,
+            topic_id=1,
+            clean_offset=7,
+        )
+        return response.SerializeToString(), {}
+
+    monkeypatch.setattr(Connections, "call", serve)
+    first, _ = topic.read()
+    assert [record.offset for record in topic.read(first.cursor)] == [1]
+    assert sent == [0, 7, 7]
