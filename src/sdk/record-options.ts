@@ -43,7 +43,7 @@ export function encodeOptions(own?: RecordOptions, given?: RecordOptions): Uint8
   const { delay, notBefore } = (hasDue ? given : own) ?? {};
   const writer = new ByteWriter(32);
   if (id !== undefined) {
-    if (toName(id, "id").length > ID_LENGTH_MAX && [...id].length > ID_LENGTH_MAX) {
+    if (toName(id, "id").length > ID_LENGTH_MAX) {
       throw new TypeError(`Cannot use an id of more than ${ID_LENGTH_MAX} characters`);
     }
     writer.u8(RECORD_OPTIONS_ID_TAG).text(id);

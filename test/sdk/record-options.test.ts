@@ -52,7 +52,8 @@ test("appendAll and transact count duplicates", async () => {
 test("an invalid option fails only its own record", async () => {
   const topic = await log.createTopic("invalid");
   const wrong = [
-    ...[{ id: "" }, { id: 17 }, { id: "x".repeat(257) }, { delay: -1 }, { delay: "10" }],
+    ...[{ id: "" }, { id: 17 }, { id: "x".repeat(257) }, { id: "😀".repeat(129) }],
+    ...[{ delay: -1 }, { delay: "10" }],
     ...[{ delay: "31d" }, { notBefore: 5 }, { notBefore: new Date(Number.NaN) }],
     { delay: 1, notBefore: new Date() },
   ];

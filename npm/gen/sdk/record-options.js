@@ -30,7 +30,7 @@ export function encodeOptions(own, given) {
     const { delay, notBefore } = (hasDue ? given : own) ?? {};
     const writer = new ByteWriter(32);
     if (id !== undefined) {
-        if (toName(id, "id").length > ID_LENGTH_MAX && [...id].length > ID_LENGTH_MAX) {
+        if (toName(id, "id").length > ID_LENGTH_MAX) {
             throw new TypeError(`Cannot use an id of more than ${ID_LENGTH_MAX} characters`);
         }
         writer.u8(/* RECORD_OPTIONS_ID_TAG */ 0x12).text(id);
