@@ -2,12 +2,17 @@ import { createServer } from "node:net";
 
 /** Above are those that the system gives to outgoing connections, and to servers that take any port. */
 const PORT_MIN = 20_000;
-const PORT_MAX = 30_000;
+const PORT_COUNT = 10_000;
+
+/** A port that was handed out may look free, because its server has not started yet or is down. */
+const handedOut = new Set<number>();
 
 /** A port of 127.0.0.1 that nobody else takes, also while the server on it is down. */
-export async function freePort(): Promise<number> {
+export async function freePort(portMin = PORT_MIN): Promise<number> {
   for (;;) {
-    const port = PORT_MIN + Math.floor(Math.random() * (PORT_MAX - PORT_MIN));
+    const port = portMin + Math.floor(Math.random() * PORT_COUNT);
+    if (handedOut.has(port)) continue;
+    handedOut.add(port);
     const isFree = await new Promise<boolean>((done) => {
       const probe = createServer();
       probe.once("error", () => done(false));

@@ -2,17 +2,10 @@ import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { freePort } from "../../support/free-port.ts";
 
-/** A port stays reserved while its proxy refuses connections. */
-const usedPorts = new Set<number>();
+/** The scenarios need hundreds of ports. In the usual range, one could be that of another test's server while it is down. */
+const PORT_MIN = 10_000;
 
-export async function unusedPort(): Promise<number> {
-  for (;;) {
-    const port = await freePort();
-    if (usedPorts.has(port)) continue;
-    usedPorts.add(port);
-    return port;
-  }
-}
+export const unusedPort = () => freePort(PORT_MIN);
 
 const SEEN_BYTES_MAX = 2 ** 16;
 
