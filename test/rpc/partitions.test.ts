@@ -78,6 +78,14 @@ async function sizesOf(topic: string): Promise<number[]> {
   return partitions.map(({ status }: Json) => Number(status.nextOffset));
 }
 
+/** Batches without keys skip a partition until its leader is known, whereas a read waits for it. */
+async function awaitLeaders(topic: string): Promise<void> {
+  for (let partition = 0; partition < COUNT; partition += 1) {
+    const { records } = await call("LogService/Consume", { topic: `${topic}~${partition}` });
+    assert.deepEqual(records, []);
+  }
+}
+
 test("everything on one key is routed to its partition by every server", async () => {
   const topic = "_Keys.v1";
   const id = await createTopic(topic);
@@ -148,6 +156,7 @@ test("requests that select no partition, or several, are refused and append noth
 test("batches without keys take turns, unless they have an ID", async () => {
   const topic = "keyless";
   await createTopic(topic);
+  await awaitLeaders(topic);
   for (let batch = 0; batch < COUNT; batch += 1) await produce(topic, ["", ""]);
   assert.deepEqual(await sizesOf(topic), Array(COUNT).fill(2));
   for (const id of ["a", "b", "c", "d"]) {
@@ -174,6 +183,7 @@ test("Idempotency-Key selects a partition only if the keys and IDs of the record
 test("plain HTTP appends without a key take turns too, unless they have an ID", async () => {
   const topic = "lines";
   await createTopic(topic);
+  await awaitLeaders(topic);
   const post = (server: number, headers = {}) =>
     fetch(`http://${addresses[server]}/streams/${topic}`, {
       ...{ method: "POST", body: "[1, 2]" },

@@ -2,8 +2,9 @@ import assert from "node:assert/strict";
 import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { after, before, type TestContext, test } from "node:test";
-import { connect } from "proglog";
+import { connect, LogError } from "proglog";
 import { FetchCalls } from "../../src/sdk/fetch-calls.ts";
+import { until } from "../e2e/cluster-processes.ts";
 import { ServerForTests, textsOf, withFetch } from "./support.ts";
 
 // Goal: large bodies go out on Node.js without the copies of `fetch`, and nobody sees a difference. Method: what a program
@@ -18,16 +19,14 @@ before(async () => {
 });
 after(() => server.stop());
 
-/** Opens producers, and answers an append by `answer`. @returns its URL */
+/** Starts a server that ignores the bodies of its requests. @returns its URL */
 async function otherServer(
   t: TestContext,
-  answer: (response: ServerResponse) => void,
+  respond: (path: string, response: ServerResponse) => void,
 ): Promise<string> {
   const other = createServer((request, response) => {
     request.resume();
-    if (!request.url?.endsWith("/OpenProducer")) return answer(response);
-    response.setHeader("content-type", "application/proto");
-    response.end(Uint8Array.of(0x08, 1));
+    respond(request.url ?? "", response);
   });
   await new Promise<void>((resolve) => other.listen(0, "127.0.0.1", resolve));
   t.after(() => {
@@ -83,20 +82,29 @@ test("a fetch that was there before the client gets large bodies, too", async ()
 
 test("a redirect of a large body is followed", async (t) => {
   const log = connect(server.address);
-  await log.createTopic("moved");
-  const url = await otherServer(t, (response) => {
-    const location = `${server.address}/proglog.v1.LogService/Produce`;
-    response.writeHead(307, { location }).end();
+  const topic = await log.createTopic("moved");
+  const url = await otherServer(t, (path, response) => {
+    response.writeHead(307, { location: `${server.address}${path}` }).end();
   });
-  const moved = connect(url, { timeoutMs: 1_000 });
-  // The server that it was sent to does not know the producer of the first one.
-  await assert.rejects(moved.topic("moved").append(LARGE), { reason: "PRODUCER_UNKNOWN" });
+  const moved = connect(url);
+  await moved.topic("moved").append(LARGE);
+  assert.deepEqual(await textsOf(topic.read()), [LARGE]);
   await Promise.all([log.close(), moved.close()]);
 });
 
 test("a large body whose answer does not come ends in its time", async (t) => {
-  const log = connect(await otherServer(t, () => {}), { timeoutMs: 300 });
-  const failed = log.topic("default").append(LARGE);
-  await assert.rejects(failed, { code: "deadline_exceeded", mayBeDone: true });
+  const url = await otherServer(t, (path, response) => {
+    if (path.endsWith("/OpenProducer"))
+      response.setHeader("content-type", "application/proto").end(Uint8Array.of(0x08, 1));
+  });
+  const log = connect(url, { timeoutMs: 300 });
+  const topic = log.topic("default");
+  // On a busy machine, the time can run out before the producer is open.
+  await until("an append whose outcome is unknown", 30_000, async () => {
+    const error: unknown = await topic.append(LARGE).catch((thrown) => thrown);
+    assert.ok(error instanceof LogError);
+    assert.equal(error.code, "deadline_exceeded");
+    return error.mayBeDone || undefined;
+  });
   await log.close();
 });

@@ -126,7 +126,9 @@ async function withLibrary(
   const seed = await mock(t, { speaks: "http1", names: leader.address, id: "seed" });
   const log = connect(...settings(`http://${seed.address}`, `http://${leader.address}`));
   const isDone = () => !isFollowed || leader.requests.size > 1;
-  await sendTo([seed, leader], () => log.topic("t").append("x"), isDone);
+  // An idle topic without a reference can be garbage collected, and its next append opens a new producer.
+  const topic = log.topic("t");
+  await sendTo([seed, leader], () => topic.append("x"), isDone);
   await log.close();
   return leader;
 }

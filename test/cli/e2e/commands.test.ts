@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { until } from "../../e2e/cluster-processes.ts";
 import { lastingAddress } from "../../support/free-port.ts";
 import { appendRaw, newLog } from "../../support/raw-log.ts";
 import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/real-server.ts";
@@ -171,9 +172,12 @@ test("after kill -9 verify finds no damage; a flipped bit is found, and reading 
   const data = join(dir, "damage");
   const killed = await RealServer.start(data);
   await killed.run(["produce", "default"], "one\ntwo\nthree\n");
-  const busy = await runCli(["log", "verify", data]);
-  assert.equal(busy.code, 0, busy.stdout.toString());
-  assert.match(busy.stderr, /Checked 3 records/);
+  // An acknowledged record is in the journal, and reaches its segment a little later.
+  await until("verify to count three records", 60_000, async () => {
+    const busy = await runCli(["log", "verify", data]);
+    assert.equal(busy.code, 0, busy.stdout.toString());
+    return /Checked 3 records/.test(busy.stderr) || undefined;
+  });
   await killed.kill();
   const clean = await runCli(["log", "verify", data]);
   assert.equal(clean.code, 0, clean.stdout.toString());
