@@ -152,6 +152,11 @@ export class KafkaCall extends RequestContext {
     return undefined;
   }
 
+  /** The next request waits until a quota has covered this response, and its client must not time out meanwhile. */
+  override responseBytesMax(bytesMax: number): number {
+    return super.responseBytesMax(this.meter?.portionOf("bytes", bytesMax) ?? bytesMax);
+  }
+
   /** Aborts the call after the timeout that its request states. */
   limitTime(timeoutMs = 0): void {
     const { clock, deadlines } = this.server;

@@ -19,6 +19,7 @@ import {
 import { Provider } from "../access/issuers.ts";
 import { runCli } from "../cli/support/run-cli.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
+import { commit, heartbeat, joinAlone } from "./support/groups.ts";
 import { secretOf, startKafka } from "./support/server.ts";
 import { ConnectionClosed, encodeRequest, WireClient } from "./support/wire-client.ts";
 
@@ -181,6 +182,25 @@ test("SASL", async (t) => {
     const request = { acks: -1, topicData: [{ name: "default", partitionData }] };
     assert.ok((await first.call(PRODUCE, request, 12)).throttleTimeMs > 0);
     assert.deepEqual(await Promise.all([first, second].map(mayProduce)), [true, true]);
+  });
+
+  await t.test("a Fetch takes only a second's worth of a quota", async () => {
+    const records = batchOf(Array(100).fill("x".repeat(100)));
+    const { baseOffset } = await produce(await connect(app), "default", records);
+    for (const [name, limit] of Object.entries({ recordsPerSecond: 10, bytesPerSecond: 1_000 })) {
+      const client = await connect(await tokenOf(name, { limits: { [name]: limit } }));
+      const { length } = (await fetchFrom(client, "default", baseOffset)).records;
+      assert.ok(length > 0 && length <= 10, `${length} records with ${name}`);
+    }
+  });
+
+  await t.test("a caller whose records are delayed connects, joins and commits", async () => {
+    const limited = await tokenOf("member", { limits: { recordsPerSecond: 1 } });
+    await produce(await connect(limited), "default", batchOf(Array(3_600).fill("x")));
+    const client = await connect(limited);
+    const member = await joinAlone(client, "g", ["default"]);
+    assert.equal(await heartbeat(client, member), 0);
+    assert.equal(await commit(client, member, "default", 1), 0);
   });
 });
 

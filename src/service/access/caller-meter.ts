@@ -120,6 +120,16 @@ export class CallerMeter {
     this.#freeMs[measure] = startMs + (count * 1_000) / perSecond;
   }
 
+  /** Lowers `wanted` to what the caller may use at once. */
+  portionOf(measure: Measure, wanted: number): number {
+    const perSecond = this.#limits[measure];
+    return perSecond === 0 ? wanted : Math.min(wanted, BURST_SECONDS * perSecond);
+  }
+
+  exceeds(measure: Measure): boolean {
+    return this.#freeMs[measure] - this.#clock.monotonicMs() > BURST_SECONDS * 1_000;
+  }
+
   /** Resolves when a stream may go on, or its call is over; undefined: at once. */
   whenFree(context: Abortable): Promise<void> | undefined {
     const { waitMs } = this;

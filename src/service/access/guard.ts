@@ -31,6 +31,7 @@ import {
   type AccessRule,
   isAboutTopic,
   isAudited,
+  KAFKA_SESSION_METHODS,
   PEER,
   type Resource,
   type TopicResource,
@@ -82,6 +83,8 @@ export class AccessGuard implements Guard {
   readonly #meters: CallerMeters;
   /** Anonymous readers that exhaust their limits must not make the health checks of a load balancer fail. */
   readonly #publicMeters: CallerMeters;
+  /** A Kafka consumer whose heartbeats and commits waited for its records' quota would expire, and read them again. */
+  readonly #sessionMeters: CallerMeters;
   readonly turns: FairTurns;
   /** Connections that have carried a call with valid credentials. */
   readonly #authenticated = new WeakSet<Connection>();
@@ -94,6 +97,7 @@ export class AccessGuard implements Guard {
     this.#open = new OpenRequests(control, clock, (context) => void this.#checkAgain(context));
     this.#meters = new CallerMeters(clock);
     this.#publicMeters = new CallerMeters(clock);
+    this.#sessionMeters = new CallerMeters(clock);
     this.turns = new FairTurns(clock);
   }
 
@@ -229,7 +233,11 @@ export class AccessGuard implements Guard {
       this.#open.add(context);
     }
     if (caller.limits === NO_LIMITS) return;
-    (context.isAnonymous ? this.#publicMeters : this.#meters).begin(context, caller);
+    (context.isAnonymous ? this.#publicMeters : this.#metersOf(context)).begin(context, caller);
+  }
+
+  #metersOf({ method }: RequestContext): CallerMeters {
+    return KAFKA_SESSION_METHODS.has(method) ? this.#sessionMeters : this.#meters;
   }
 
   /** The caller, if its credentials are valid and that is known without waiting. */
@@ -257,7 +265,7 @@ export class AccessGuard implements Guard {
     context.needs = needs;
     context.isAnonymous = this.#noteCaller(context.origin.connection, caller);
     if (caller.isEndUser === true) context.endUser = writerOf(caller);
-    if (caller.limits !== NO_LIMITS) this.#meters.begin(context, caller);
+    if (caller.limits !== NO_LIMITS) this.#metersOf(context).begin(context, caller);
     this.#open.add(context);
     const isAppend = needs.needs === "topic" && needs.action === "produce";
     return isAppend && !context.entrance.isStreaming

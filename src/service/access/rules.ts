@@ -75,6 +75,23 @@ export function isAudited(needs: AccessRule): boolean {
   return needs.needs === "server";
 }
 
+/** The requests by which a Kafka client connects and stays in its group. They carry no records. */
+export const KAFKA_SESSION_METHODS: ReadonlySet<string> = new Set([
+  "kafka/ApiVersions",
+  "kafka/SaslHandshake",
+  "kafka/SaslAuthenticate",
+  "kafka/Authenticate",
+  "kafka/Metadata",
+  "kafka/FindCoordinator",
+  "kafka/JoinGroup",
+  "kafka/SyncGroup",
+  "kafka/Heartbeat",
+  "kafka/ConsumerGroupHeartbeat",
+  "kafka/LeaveGroup",
+  "kafka/OffsetCommit",
+  "kafka/OffsetFetch",
+]);
+
 const NOTHING = { needs: "nothing" } as const;
 const IDENTITY = { needs: "identity" } as const;
 const SIGHT = { needs: "sight" } as const;

@@ -17,7 +17,7 @@ import { traceDelivery } from "../tracing.ts";
 
 interface FetchRequest extends TopicRequest, Pick<SliceLimits, "measure"> {
   readonly offset: number;
-  /** 0 reads no records. Otherwise one record is returned whatever its size. */
+  /** 0 reads no records. Otherwise one record is returned whatever its size, if the caller's quota allows it. */
   readonly bytesMax: number;
 }
 
@@ -41,8 +41,11 @@ export const FETCH_PARTITION: Operation<FetchRequest, Fetched> = {
     if (!isInRange(offset, status)) status = await confirmedStatus(topic, context);
     if (!isInRange(offset, status)) throw outOfRange(request.topic, offset, status);
     let slice = emptySlice(offset, status.nextOffset);
-    if (bytesMax > 0) {
-      const limits = { bytesMax, measure, recordsMax: CONSUME_RECORDS_MAX, givesBack: true };
+    // Some clients send heartbeats only between Fetches, so one Fetch must not use up minutes of a quota.
+    const { meter } = context;
+    if (bytesMax > 0 && meter?.exceeds("records") !== true) {
+      const recordsMax = meter?.portionOf("records", CONSUME_RECORDS_MAX) ?? CONSUME_RECORDS_MAX;
+      const limits = { bytesMax, measure, recordsMax, givesBack: true };
       slice = await longPoll(topic, offset, { limits, context, waitMs: 0, isSearch: false });
       traceDelivery(context, slice);
     }
