@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { MIB } from "../../src/base/units.ts";
+import { KnownAccess } from "../../src/cluster/known-access.ts";
 import * as MESSAGES from "../../src/kafka/gen/messages.ts";
 import {
   API_VERSIONS,
@@ -138,6 +139,17 @@ test("SASL", async (t) => {
       assert.equal((await attempt(client)).errorCode, code);
       await client.closed;
     }
+  });
+
+  await t.test("credentials that cannot be checked now get a response, but no access", async () => {
+    const client = await connect();
+    await client.call(SASL_HANDSHAKE, { mechanism: "PLAIN" });
+    const isCurrent = t.mock.getter(KnownAccess.prototype, "isCurrent", () => false);
+    const authBytes = Buffer.from(`\0\0${secretOf(app)}`);
+    const response = client.call(SASL_AUTHENTICATE, { authBytes });
+    const closed = assert.rejects(mayProduce(client), ConnectionClosed);
+    assert.equal((await response.finally(() => isCurrent.mock.restore())).errorCode, 0);
+    await closed;
   });
 
   await t.test("a JWT's expiry is the session's lifetime, and it can be renewed", async () => {

@@ -54,10 +54,11 @@ export function saslApis(): Api[] {
         try {
           return { sessionLifetimeMs: await authenticate(authBytes, call) };
         } catch (thrown) {
-          // Clients give up after a failed authentication, so a transient error only closes the connection.
-          if (!isUnauthenticated(call.toError(thrown))) throw thrown;
           call.session.finish(CLOSING_DELAY_MS);
-          return call.report(thrown, FAILURE_CODES);
+          const fields = call.report(thrown, FAILURE_CODES);
+          // Clients give up after an error code, and kafkajs also if there is no response. So a transient error gets a
+          // response without a code. That grants nothing: the connection reads no further request.
+          return isUnauthenticated(call.toError(thrown)) ? fields : {};
         }
       },
       options,
