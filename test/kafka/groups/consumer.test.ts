@@ -210,3 +210,17 @@ test("the partitions of a group count against its caller's share, also those of 
   await beat("other", { epoch: other.epoch });
   assert.equal((await beat("early", { epoch: early.epoch })).assignment?.length, 1);
 });
+
+test("members that join a large group together share one computation of the targets", async () => {
+  const { beat, cluster } = setUp();
+  cluster.createTopic("large", 300);
+  const topicNames = ["large"];
+  const { epoch } = await beat("a", { topicNames: ["large", "orders"] });
+  for (const id of "bc") assert.equal((await beat(id, { topicNames })).heartbeatIntervalMs, 500);
+  assert.equal(cluster.coordinator.group("g")?.state, "Assigning");
+  const narrowed = await beat("a", { epoch, topicNames });
+  assert.equal(narrowed.partitions?.length, 300, "it loses only the topic that it has left");
+  const released = await beat("a", { epoch, owned: narrowed.assignment });
+  await cluster.clock.advance(500);
+  assert.equal((await beat("a", { epoch: released.epoch })).partitions?.length, 100);
+});

@@ -21,6 +21,13 @@ const HEARTBEAT_MS = 3_000;
 /** For a member that waits for partitions. */
 const WAITING_HEARTBEAT_MS = 500;
 
+/**
+ * A group with this many partitions and members together computes its targets at most once in the interval. Otherwise
+ * hundreds of members that join together would each cause a computation, and block the event loop for seconds.
+ */
+const LARGE_GROUP_SIZE = 256;
+const ASSIGNMENT_INTERVAL_MS = 500;
+
 export const JOIN_EPOCH = 0;
 export const LEAVE_EPOCH = -1;
 /** A static member leaves for a restart, and keeps its partitions until its session ends. */
@@ -97,6 +104,8 @@ export class ConsumerGroup extends Group<Member> {
   #epoch = 0;
   /** The topics from which the targets were computed; undefined if the targets are outdated. */
   #topics: Map<string, AssignedTopic | undefined> | undefined;
+  /** The targets are not computed again before this time. */
+  #nextAssignmentMs = Number.NEGATIVE_INFINITY;
   /** The partitions for which the group has room, and the caller that it counts against. */
   #reserved = { count: 0, owner: "" };
 
@@ -131,6 +140,7 @@ export class ConsumerGroup extends Group<Member> {
   get state(): string {
     if (!this.hasMembers) return "Empty";
     this.#computeTargets();
+    if (this.#topics === undefined) return "Assigning";
     return [...this.members.values()].every(isReconciled) ? "Stable" : "Reconciling";
   }
 
@@ -158,6 +168,8 @@ export class ConsumerGroup extends Group<Member> {
     }
     member.expireMs = this.nowMs + CONSUMER_SESSION_MS;
     this.#computeTargets();
+    const isOutdated = this.#topics === undefined;
+    if (isOutdated) this.#dropUnsubscribed(member);
 
     // A member that has missed an epoch gets it again before it gets another, which would fence it if that is lost too.
     const hasMissed = epoch !== JOIN_EPOCH && epoch !== member.epoch;
@@ -171,7 +183,8 @@ export class ConsumerGroup extends Group<Member> {
     return {
       memberId: member.memberId,
       epoch: member.epoch,
-      heartbeatIntervalMs: isReconciled(member) ? HEARTBEAT_MS : WAITING_HEARTBEAT_MS,
+      heartbeatIntervalMs:
+        !isOutdated && isReconciled(member) ? HEARTBEAT_MS : WAITING_HEARTBEAT_MS,
       assignment: isSent ? byTopic(member.assigned) : undefined,
     };
   }
@@ -342,7 +355,7 @@ export class ConsumerGroup extends Group<Member> {
   }
 
   #computeTargets(): void {
-    if (this.#topics !== undefined) return;
+    if (this.#topics !== undefined || this.nowMs < this.#nextAssignmentMs) return;
     const count = this.#partitionCountOf(this.topics());
     // A topic has been created. The next heartbeat reserves room for it.
     if (count > this.#reserved.count) return;
@@ -357,6 +370,14 @@ export class ConsumerGroup extends Group<Member> {
     const targets = ASSIGNORS.get(this.#assignor())?.(subscribers) ?? [];
     for (const [at, member] of members.entries()) member.target = targets[at] ?? new Set();
     this.#topics = topics;
+    if (count + members.length >= LARGE_GROUP_SIZE)
+      this.#nextAssignmentMs = this.nowMs + ASSIGNMENT_INTERVAL_MS;
+  }
+
+  /** An outdated target may have topics that the member no longer subscribes to. */
+  #dropUnsubscribed(member: Member): void {
+    const ids = new Set(member.topics.map((name) => this.#findTopic(name)?.id));
+    member.target = keysOf(byTopic(member.target).filter(({ topicId }) => ids.has(topicId)));
   }
 
   /** The one that most members ask for. */
