@@ -20,6 +20,7 @@ import {
 } from "../../../src/kafka/gen/messages.ts";
 import { LocalServer, makeFolder, removeFolder } from "../../cli/support/real-server.ts";
 import { createTopic } from "../support/admin.ts";
+import { batchOf, produce } from "../support/batches.ts";
 import { commit, committed, heartbeat, join, joinAlone } from "../support/groups.ts";
 import { startKafka, until } from "../support/server.ts";
 import { WireClient } from "../support/wire-client.ts";
@@ -197,6 +198,27 @@ test("heartbeats fail when the member's grant is revoked", async (t) => {
   assert.deepEqual(await beat(), [0, 0]);
   await call("AccessService/RevokeAccess", { name: "anonymous", grants: grants.slice(0, 1) });
   assert.deepEqual(await beat(), Array(2).fill(CODES.GROUP_AUTHORIZATION_FAILED));
+});
+
+test("a reset is stored although a restore has come between it and an equal one", async (t) => {
+  const dir = makeFolder();
+  const server = await LocalServer.start(joinPath(dir, "data"));
+  const client = await WireClient.connect(server.address);
+  t.after(async () => {
+    client.close();
+    await server.stop();
+    removeFolder(dir);
+  });
+  const [archive, outside] = [joinPath(dir, "archive"), { groupId: "g" }];
+  await createTopic(client, "orders");
+  await produce(client, "default", batchOf(["x"]));
+  await commit(client, outside, "default", 1);
+  await commit(client, outside, "orders", 0);
+  await server.run(["backup", archive, "default"]);
+  await server.run(["restore", archive, "default", "--as", "orders"]);
+  assert.deepEqual(await committed(client, "g", "orders"), [0, 1]);
+  await commit(client, outside, "orders", 0);
+  assert.deepEqual(await committed(client, "g", "orders"), [0, 0]);
 });
 
 test("the next coordinator keeps the generation and the offsets", async (t) => {

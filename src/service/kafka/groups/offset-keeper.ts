@@ -54,6 +54,11 @@ export class OffsetKeeper {
     return sent.offset === change.committed?.offset && sent.metadata === change.committed.metadata;
   }
 
+  /** The next change of this offset is sent even if it repeats the last one. */
+  forget(group: string, partition: TopicPartition): void {
+    this.#sent.delete(keyOf(group, partition));
+  }
+
   /**
    * A later call wins over an earlier one, whichever arrives first. Of several changes of one partition, the last counts.
    * @returns the error of each change, or undefined

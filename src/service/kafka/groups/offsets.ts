@@ -121,7 +121,7 @@ export const DELETE_OFFSETS = groupOperation(
 
 /** A commit is checked and stamped in one step, so a member that loses a partition cannot overwrite its next owner. */
 async function commit(request: CommitRequest, call: GroupCall): Promise<unknown[]> {
-  const { coordinator, requester } = call;
+  const { coordinator, requester, view } = call;
   const { commits, generation, group: id } = request;
   await coordinator.confirm();
   const isOutside = generation < 0 && request.memberId === "";
@@ -137,7 +137,12 @@ async function commit(request: CommitRequest, call: GroupCall): Promise<unknown[
   );
   group?.checkCommit(request, generation, requester, keys);
   return await forValid(changes, (valid) => {
-    if (group === undefined) auditReset(id, valid, call);
+    if (group === undefined) {
+      auditReset(id, valid, call);
+      // A restore can replace the offsets of an existing topic without partitions, and the keeper does not learn that.
+      for (const one of valid)
+        if (view.kafka.topic(one.topic)?.partitionCount === 1) coordinator.keeper.forget(id, one);
+    }
     return coordinator.keeper.change(id, valid);
   });
 }
