@@ -30,6 +30,8 @@ const CALL_METADATA_LENGTH_MAX = 16 * KIB;
 
 /** A scan of this server does no I/O, so scans let other work run after this many partitions. */
 const TURN_PARTITIONS = 1_024;
+/** Each scan counts as at least this many, for the fixed work of its caller. */
+const SCAN_PARTITIONS_MIN = 8;
 
 /** A partition of a request, and its result so far. */
 interface Task<Item> {
@@ -125,7 +127,7 @@ export class PartitionOffsets implements CommittedOffsets {
       this.#partitionsInTurn = 0;
       this.#turn = this.#turn.then(() => pause(clock, 0));
     }
-    this.#partitionsInTurn += entries.length;
+    this.#partitionsInTurn += Math.max(entries.length, SCAN_PARTITIONS_MIN);
     await this.#turn;
     const { covered, missed } = await scanOffsets(this.#node, entries, group, RETRY_MS_MAX);
     const topic = missed[0]?.name;

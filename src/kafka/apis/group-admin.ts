@@ -6,6 +6,7 @@ import {
   type GroupDescription,
   LIST_KAFKA_GROUPS,
 } from "../../service/kafka/groups/administration.ts";
+import { OffsetSearch } from "../../service/kafka/groups/offset-search.ts";
 import { uuidOf } from "../addressing.ts";
 import { type Api, api } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
@@ -150,9 +151,10 @@ async function describe<Type extends GroupDescription["type"]>(
 
 async function deleteGroups({ groupsNames }: DeleteGroupsRequest, call: KafkaCall) {
   call.limitTime();
+  const search = new OffsetSearch();
   const results = [];
   for (const group of new Set(groupsNames)) {
-    const remove = (one: KafkaCall) => one.run(DELETE_KAFKA_GROUP, { group });
+    const remove = (one: KafkaCall) => one.run(DELETE_KAFKA_GROUP, { group, search });
     // The audit log has the outcome of a call, so each of several groups needs its own.
     const isOwnCall = groupsNames.length > 1 && (call.refusal ?? call.reason) === undefined;
     const fields = await (isOwnCall ? call.nested(DELETE_GROUPS.name, remove) : remove(call)).then(

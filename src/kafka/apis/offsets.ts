@@ -1,4 +1,5 @@
 import { forEachOf } from "../../base/for-each.ts";
+import { OffsetSearch } from "../../service/kafka/groups/offset-search.ts";
 import {
   COMMIT_OFFSETS,
   DELETE_OFFSETS,
@@ -99,22 +100,24 @@ async function changeOffsets<Fields extends { readonly partitionIndex: number }>
 
 async function fetchOffsets(request: OffsetFetchRequest, call: KafkaCall) {
   call.limitTime();
+  const search = new OffsetSearch();
   if (call.version < FETCH_VERSION_WITH_GROUPS) {
     const topics = request.topics?.map((topic) => ({ ...topic, topicId: NO_UUID })) ?? null;
     const { groupId } = request;
-    return await fetchOfGroup({ groupId, memberId: null, memberEpoch: -1, topics }, call);
+    return await fetchOfGroup({ groupId, memberId: null, memberEpoch: -1, topics }, search, call);
   }
   // What a request repeats is answered once, so that a small request cannot cause a huge response.
   const requested = [...new Map(request.groups.map((one) => [one.groupId, one])).values()];
   const groups = requested.map(({ groupId }) => ({ groupId }));
   await forEachOf([...requested.entries()], FETCHES_MAX, async ([at, group]) => {
-    groups[at] = await fetchOfGroup(group, call);
+    groups[at] = await fetchOfGroup(group, search, call);
   });
   return { groups };
 }
 
 async function fetchOfGroup(
   { groupId, memberEpoch, memberId, topics }: GroupFetch,
+  search: OffsetSearch,
   call: KafkaCall,
 ) {
   const wanted = topics === null ? undefined : distinctTopics(topics, call);
@@ -125,7 +128,7 @@ async function fetchOfGroup(
   let fetched: FetchedOffset[] = [];
   let errorCode = 0;
   try {
-    fetched = await call.run(FETCH_OFFSETS, { ...member, group: groupId, partitions });
+    fetched = await call.run(FETCH_OFFSETS, { ...member, group: groupId, partitions, search });
   } catch (thrown) {
     errorCode = reportOfGroup(call, thrown).errorCode;
   }

@@ -10,6 +10,7 @@ import {
   groupOperation,
 } from "./group-operation.ts";
 import { deletionOf } from "./offset-keeper.ts";
+import { type OffsetSearch, SINGLE_LOOKUPS_MAX } from "./offset-search.ts";
 import { notLoaded } from "./offsets.ts";
 import { CONSUMER_PROTOCOL_TYPE } from "./subscription.ts";
 
@@ -27,8 +28,9 @@ interface DescribeRequest {
   readonly type: AnyGroup["type"];
 }
 
-/** Up to so many groups are looked up one by one, which does not depend on the partitions of other groups. */
-const SINGLE_LOOKUPS_MAX = 8;
+interface DeleteRequest extends GroupRequest {
+  readonly search: OffsetSearch;
+}
 
 const EMPTY_GROUP = {
   type: "classic",
@@ -96,7 +98,7 @@ export const DESCRIBE_KAFKA_GROUPS = operation(
 
 /** Deletes all offsets of a group that has no members. If it fails, some may have been deleted. */
 export const DELETE_KAFKA_GROUP = groupOperation(
-  async ({ group: id }: GroupRequest, { context, coordinator, requester, view }) => {
+  async ({ group: id, search }: DeleteRequest, { context, coordinator, requester, view }) => {
     const checkEmpty = () => {
       const group = coordinator.group(id);
       if (group === undefined) return;
@@ -107,7 +109,7 @@ export const DELETE_KAFKA_GROUP = groupOperation(
     await coordinator.confirm();
     checkEmpty();
     await coordinator.keeper.settled(id);
-    const found = await view.kafka.offsets.find(id).catch(notLoaded);
+    const found = await search.find(view.kafka.offsets, id).catch(notLoaded);
     await coordinator.stored(id);
     checkEmpty();
     if (found.length === 0) throw groupNotFound();

@@ -12,6 +12,7 @@ import { groupNotEmpty, groupNotFound, invalid, unknownMember } from "./errors.t
 import type { MemberName } from "./group.ts";
 import { audit, type GroupCall, type GroupRequest, groupOperation } from "./group-operation.ts";
 import { deletionOf } from "./offset-keeper.ts";
+import type { OffsetSearch } from "./offset-search.ts";
 import { CONSUMER_PROTOCOL_TYPE } from "./subscription.ts";
 
 /* The operations on committed offsets. Each first confirms that this server is still the coordinator. */
@@ -46,6 +47,7 @@ interface CommitRequest extends MemberRequest {
 interface FetchRequest extends MemberRequest {
   /** Undefined selects all that have an offset, in the topics that the caller may consume. */
   readonly partitions: readonly NamedPartition[] | undefined;
+  readonly search: OffsetSearch;
 }
 
 interface DeleteRequest extends GroupRequest {
@@ -78,7 +80,7 @@ export const FETCH_OFFSETS = groupOperation(
     if (group?.type === "consumer" && request.generation >= 0)
       group.checkCommit(request, request.generation, requester);
     if (partitions === undefined) {
-      const found = await view.kafka.offsets.find(id).catch(notLoaded);
+      const found = await request.search.find(view.kafka.offsets, id).catch(notLoaded);
       const shown = found.filter(({ topic }) => requester.mayConsume(topic));
       return shown.map((committed) => ({ ...committed, committed }));
     }
