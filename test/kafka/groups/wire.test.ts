@@ -8,6 +8,7 @@ import {
   CONSUMER_GROUP_DESCRIBE,
   CONSUMER_GROUP_HEARTBEAT,
   DELETE_GROUPS,
+  DELETE_TOPICS,
   DESCRIBE_GROUPS,
   FIND_COORDINATOR,
   JOIN_GROUP,
@@ -137,6 +138,26 @@ test("a member of the consumer protocol gets its partitions, commits and is desc
   const { groups } = await client.call(CONSUMER_GROUP_DESCRIBE, { groupIds: ["g", "none"] });
   assert.equal(groups[0]?.members[0]?.assignment.topicPartitions[0]?.topicName, "orders");
   assert.equal(groups[1]?.errorCode, CODES.GROUP_ID_NOT_FOUND);
+});
+
+test("a member's offset in a deleted topic is not stored in its successor", async (t) => {
+  const { client } = await start(t);
+  const name = { groupId: "g", memberId: "a" };
+  const beat = async (fields: object) =>
+    (await client.call(CONSUMER_GROUP_HEARTBEAT, { ...name, ...fields })).memberEpoch;
+  const subscribedTopicNames = ["orders", "refunds"];
+  const memberEpoch = await beat({ rebalanceTimeoutMs: 60_000, subscribedTopicNames });
+  const member = { ...name, generationId: memberEpoch };
+  await client.call(DELETE_TOPICS, { topicNames: ["orders"] }, 5);
+  await createTopic(client, "orders");
+  for (const when of ["before the member is told", "while it releases the partitions"]) {
+    assert.equal(await commit(client, member, "orders", 9), CODES.UNKNOWN_TOPIC_OR_PARTITION, when);
+    assert.equal(await commit(client, member, "refunds", 9), 0);
+    await beat({ memberEpoch });
+  }
+  const generationId = await beat({ memberEpoch, topicPartitions: [] });
+  assert.deepEqual(await committed(client, "g", "orders"), [0, -1]);
+  assert.equal(await commit(client, { ...name, generationId }, "orders", 1), 0);
 });
 
 test("a caller can neither disturb nor inspect a group of other topics", async (t) => {

@@ -200,6 +200,21 @@ export class ConsumerGroup extends Group<Member> {
       throw fenced("STALE_MEMBER_EPOCH", `The member's epoch is ${member.epoch}, not ${epoch}`);
   }
 
+  /**
+   * The partitions among `keys` whose offsets the member may have from a deleted topic of the same name. Most clients
+   * commit by name, and do so when they release the old partitions. The group would then skip records of the new topic.
+   */
+  replacedAmong(name: MemberName, keys: readonly PartitionKey[]): Set<PartitionKey> {
+    const { assigned, revoking, topics } = this.find(name);
+    const others = new Set(keys.filter((key) => !assigned.has(key) && !revoking.has(key)));
+    if (others.size === 0) return others;
+    const ids = this.#idsOf(topics);
+    const holdsFormer = byTopic([...assigned, ...revoking]).some(
+      ({ topicId }) => !ids.has(topicId),
+    );
+    return holdsFormer ? others : new Set();
+  }
+
   expire(): void {
     const { nowMs } = this;
     for (const member of this.members.values()) {
@@ -376,8 +391,12 @@ export class ConsumerGroup extends Group<Member> {
 
   /** An outdated target may have topics that the member no longer subscribes to. */
   #dropUnsubscribed(member: Member): void {
-    const ids = new Set(member.topics.map((name) => this.#findTopic(name)?.id));
+    const ids = this.#idsOf(member.topics);
     member.target = keysOf(byTopic(member.target).filter(({ topicId }) => ids.has(topicId)));
+  }
+
+  #idsOf(names: readonly string[]): Set<number> {
+    return new Set(names.flatMap((name) => this.#findTopic(name)?.id ?? []));
   }
 
   /** The one that most members ask for. */

@@ -138,7 +138,13 @@ async function commit(request: CommitRequest, call: GroupCall): Promise<unknown[
     one instanceof ProglogError ? [] : keyOf(one.topicId, one.partition),
   );
   group?.checkCommit(request, generation, requester, keys);
-  return await forValid(changes, (valid) => {
+  const replaced = group?.type === "consumer" ? group.replacedAmong(request, keys) : undefined;
+  const current = changes.map((one) =>
+    one instanceof ProglogError || !replaced?.has(keyOf(one.topicId, one.partition))
+      ? one
+      : topicNotFound(one.topic),
+  );
+  return await forValid(current, (valid) => {
     if (group === undefined) {
       auditReset(id, valid, call);
       // A restore can replace the offsets of an existing topic without partitions, and the keeper does not learn that.
