@@ -73,6 +73,8 @@ export interface PortOptions extends Omit<PortContext, "limits"> {
   readonly limits?: Partial<HttpLimits>;
   /** Takes over a paused connection that speaks Kafka's protocol. Without it, the port speaks only HTTP. */
   readonly onKafka?: ((socket: Socket) => void) | undefined;
+  /** Once it is aborted, new Kafka connections are reset. */
+  readonly draining?: AbortSignal;
 }
 
 /** Closes connections of HTTP/1.1 whose peers are gone. HTTP/2 has PING. */
@@ -295,8 +297,14 @@ export class Port {
     if (protocol === "http2") {
       this.#http2.accept(socket, isCandidate ? () => this.#candidates.delete(bare) : undefined);
     } else if (isCandidate) bare.destroy();
-    else if (protocol === "kafka") this.#options.onKafka?.(socket);
+    else if (protocol === "kafka") this.#acceptKafka(socket, bare);
     else this.#http1.accept(socket);
+  }
+
+  /** franz-go retries after a reset. It takes an orderly close for wrong TLS settings, and gives up its partitions. */
+  #acceptKafka(socket: Socket, bare: Socket | undefined): void {
+    if (this.#options.draining?.aborted && bare?.destroyed === false) bare.resetAndDestroy();
+    else this.#options.onKafka?.(socket);
   }
 
   /** @returns false when there are too many connections; then it is closed already. */

@@ -215,6 +215,7 @@ export class Server {
       isFromServer,
       isAnonymous: this.#api.isAnonymous,
       onKafka: this.#api.onKafka,
+      draining: this.#state.draining,
       ...(tls && { tls }),
       limits: { ...this.#memory.http, connectionsMax, serverConnectionsMax },
     });

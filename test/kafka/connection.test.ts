@@ -1,11 +1,13 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { get } from "node:https";
+import type { Socket } from "node:net";
 import { join } from "node:path";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { MIB } from "../../src/base/units.ts";
 import { KnownAccess } from "../../src/cluster/known-access.ts";
+import { Node } from "../../src/cluster/node.ts";
 import * as MESSAGES from "../../src/kafka/gen/messages.ts";
 import {
   API_VERSIONS,
@@ -89,14 +91,35 @@ test("with --kafka off the port speaks only HTTP", async (t) => {
   await assert.rejects(client.call(API_VERSIONS, {}, 0), ConnectionClosed);
 });
 
-test("a server that stops answers a waiting Fetch, and closes its connections", async (t) => {
+/** Stops a server, and connects while it transfers its leadership. @returns the code of the connection's error */
+async function errorWhileStopping(
+  t: TestContext,
+  server: { stop(): Promise<void> },
+  connect: () => Promise<WireClient>,
+) {
+  let code: string | undefined;
+  const handOver = t.mock.method(Node.prototype, "handOver", async () => {
+    handOver.mock.restore();
+    const client = await connect();
+    (client.socket as Socket).on("error", (error: NodeJS.ErrnoException) => {
+      code = error.code;
+    });
+    client.send(API_VERSIONS, {});
+    await client.closed;
+  });
+  await server.stop();
+  return code;
+}
+
+test("a server that stops answers a waiting Fetch, closes its connections and resets new ones", async (t) => {
   const { connect, server } = await startKafka(t);
   const [idle, client] = [await connect(), await connect()];
   await client.call(METADATA, ALL_TOPICS);
   const waiting = fetchFrom(client, "default", 0, { maxWaitMs: 60_000 });
   await idle.call(METADATA, ALL_TOPICS);
   await produce(idle, "missing", batchOf(["gives the Fetch time to arrive"]));
-  await Promise.all([server.stop(), idle.closed, client.closed]);
+  assert.equal(await errorWhileStopping(t, server, connect), "ECONNRESET");
+  await Promise.all([idle.closed, client.closed]);
   assert.deepEqual((await waiting).records, []);
 });
 
@@ -218,7 +241,7 @@ test("SASL", async (t) => {
 
 test("with TLS, a connection without ALPN is Kafka's or HTTP by its first byte", async (t) => {
   let certs = "";
-  const { port } = await startKafka(t, async (dir) => {
+  const { port, server } = await startKafka(t, async (dir) => {
     certs = join(dir, "certs");
     assert.equal((await runCli(["cert", certs])).code, 0);
     return { "tls-cert": join(certs, "server.pem"), "tls-key": join(certs, "server.key") };
@@ -234,4 +257,6 @@ test("with TLS, a connection without ALPN is Kafka's or HTTP by its first byte",
     get(options, (one) => resolve(one.resume().statusCode)),
   );
   assert.equal(status, 200);
+  const connect = () => WireClient.connect(`127.0.0.1:${port}`, { ca });
+  assert.equal(await errorWhileStopping(t, server, connect), "ECONNRESET");
 });
