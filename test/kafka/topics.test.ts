@@ -105,6 +105,11 @@ test("topics are administered on one server", async (t) => {
     ]);
   });
 
+  await t.test("deleting the default topic gets an error that is not retriable", async () => {
+    const { responses } = await client.call(DELETE_TOPICS, { topicNames: ["default"] }, 4);
+    assert.equal(responses[0]?.errorCode, CODES.POLICY_VIOLATION);
+  });
+
   await t.test("an ID never deletes a later topic of the same name", async () => {
     const { topicId } = await createTopic(client, "again", { numPartitions: 2 });
     const remove = async (name: string | null) => {
