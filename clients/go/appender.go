@@ -247,8 +247,8 @@ func (a *appender) route(e *entry) *Error {
 		return err
 	}
 	l := a.lane(partition)
-	// A partition that fails must not fill the buffer that the others need.
-	if l.failure != nil && a.layout.count > 1 && len(l.queue) > 0 && a.memoryBytes > a.client.bufferBytes/2 && e.index == 0 {
+	// A partition that stays down must not fill the buffer that the others need.
+	if l.isDown && a.layout.count > 1 && len(l.queue) > 0 && a.memoryBytes > a.client.bufferBytes/2 && e.index == 0 {
 		a.finish(e, nil, l.named(l.failure.withOutcome(false)))
 		return nil
 	}

@@ -1,16 +1,19 @@
 package proglog
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"os"
+	"path"
 	"reflect"
 	"runtime"
 	"slices"
@@ -345,6 +348,27 @@ func TestInterruptedStreamsAppendOnceAndInOrder(t *testing.T) {
 	}
 }
 
+func TestARetryFailsNoAppendWhenTheBufferIsNearlyFull(t *testing.T) {
+	proxy, topic := newProxiedTopic(t, 2, WithBufferBytes(10*(entryOverheadBytes+16)))
+	record := Record{Key: []byte("key")}
+	var attempts atomic.Int32
+	proxy.before.Store(new(func(method string, _ []byte) {
+		if method != "Produce" {
+			return
+		}
+		switch attempts.Add(1) {
+		case 1:
+			panic(http.ErrAbortHandler)
+		case 2:
+			for range 9 {
+				topic.AppendAsync(t.Context(), record)
+			}
+		}
+	}))
+	_, err := topic.Append(t.Context(), record)
+	must(t, errors.Join(err, topic.client.Flush(t.Context())))
+}
+
 // proxy forwards requests to the server. While cut is set, it calls that function and aborts the request instead.
 type proxy struct {
 	url string
@@ -352,6 +376,19 @@ type proxy struct {
 	// While cutsStreams is set, it aborts each ProduceStream instead of passing on the first acknowledgement.
 	cutsStreams atomic.Bool
 	cutCount    atomic.Int32
+	// before, if set, is called with the name of the method and the body of each unary request.
+	before atomic.Pointer[func(method string, body []byte)]
+}
+
+// newProxiedTopic returns a new topic, with a client that calls it through a proxy.
+func newProxiedTopic(t *testing.T, partitions int, options ...Option) (*proxy, *Topic) {
+	p := newProxy(t)
+	client, err := Connect(p.url, append(options, WithLogger(slog.New(slog.DiscardHandler)))...)
+	must(t, err)
+	t.Cleanup(func() { client.Shutdown(t.Context()) })
+	topic := client.Topic(fmt.Sprint(t.Name(), time.Now().UnixNano()))
+	must(t, topic.Ensure(t.Context(), TopicSettings{Partitions: &partitions}))
+	return p, topic
 }
 
 func newProxy(t *testing.T) *proxy {
@@ -375,6 +412,11 @@ func newProxy(t *testing.T) *proxy {
 		if cut := p.cut.Load(); cut != nil {
 			(*cut)()
 			panic(http.ErrAbortHandler)
+		}
+		if before := p.before.Load(); before != nil && !strings.HasSuffix(r.URL.Path, "Stream") {
+			body, _ := io.ReadAll(r.Body)
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			(*before)(path.Base(r.URL.Path), body)
 		}
 		forward.ServeHTTP(w, r)
 	}))

@@ -33,6 +33,8 @@ type lane struct {
 	// failure is set from a failed attempt until the next success.
 	failure  *Error
 	failedAt time.Time
+	// isDown is true from a batch whose retries have timed out until the next success.
+	isDown bool
 }
 
 func newLane(a *appender, partition int) *lane {
@@ -135,7 +137,8 @@ func (l *lane) acknowledge(b *batch, response *pb.ProduceResponse) {
 	a := l.appender
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	l.failure, l.recordsMax = nil, min(l.recordsMax+l.recordsMax/10+1, batchRecordsMax)
+	l.failure, l.isDown = nil, false
+	l.recordsMax = min(l.recordsMax+l.recordsMax/10+1, batchRecordsMax)
 	next := Appended{Partition: l.partition, Offset: int64(response.FirstOffset), Time: time.UnixMicro(response.AppendTimeUnixUs)}
 	duplicates, index := response.DuplicateRecords, uint32(0)
 	var results []Appended
@@ -225,6 +228,7 @@ func (l *lane) refuse(b *batch, later []*batch, err *Error) {
 	}
 	if err.Retryable {
 		l.failure, l.failedAt = err, time.Now()
+		l.isDown = l.isDown || !b.isGivenUp
 	}
 	for _, next := range later {
 		// A batch can have been appended only if the one before it was.

@@ -1,10 +1,12 @@
 """Rules for appends and reads that the scenarios cannot observe."""
 
+import asyncio
+import itertools
 from typing import Any
 
 import pytest
 
-from proglog import Log, LogError, Topic
+from proglog import Log, LogError, Topic, _appender
 from proglog._connections import Connections
 from proglog._gen.log_service_pb2 import ConsumeRequest, ConsumeResponse
 from proglog._partitions import Layout
@@ -48,3 +50,23 @@ def test_a_read_passes_the_clean_offset_on(topic: Topic, monkeypatch: pytest.Mon
     first, _ = topic.read()
     assert [record.offset for record in topic.read(first.cursor)] == [1]
     assert sent == [0, 7, 7]
+
+
+def test_a_retry_fails_no_append_when_the_buffer_is_nearly_full(
+    log: Log, partitioned: Topic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    attempts = itertools.count(1)
+    call = Connections.call
+
+    async def fail_once(self: Connections, url: str, path: str, *rest: Any) -> object:
+        attempt = next(attempts) if path.endswith("/Produce") else 0
+        if attempt == 1:
+            raise LogError("refused", "unavailable", is_retryable=True)
+        if attempt == 2:
+            await asyncio.to_thread(partitioned.submit, bytes(8_000), key="key")
+        return await call(self, url, path, *rest)
+
+    monkeypatch.setattr(_appender, "PENDING_BYTES_MAX", 10_000)
+    monkeypatch.setattr(Connections, "call", fail_once)
+    partitioned.append("first", key="key")
+    log.flush()

@@ -260,7 +260,7 @@ class Appender:
                 producer = self._producer_of(layout.name(partition))
                 lane = self._lanes[partition] = _Lane(self, layout, partition, producer)
             is_tight = layout.count > 1 and self._pending_bytes > PENDING_BYTES_MAX * 3 // 4
-            if is_tight and lane.producer.failure is not None and lane.task is not None:
+            if is_tight and lane.is_down and lane.producer.failure and lane.task is not None:
                 # The other partitions need the rest of the buffer.
                 lane.fail(records, with_outcome(lane.producer.failure, False))
             else:
@@ -305,6 +305,8 @@ class _Lane:
     def __init__(self, owner: Appender, layout: Layout, partition: int, producer: Producer) -> None:
         self.producer = producer
         self.task: asyncio.Task[None] | None = None
+        self.is_down = False
+        """The retries of a batch have timed out, and no later batch has succeeded."""
         self._owner = owner
         self._layout = layout
         self._partition = partition
@@ -401,7 +403,7 @@ class _Lane:
 
         self._sent_at = monotonic()
         response = await self.producer.send(request, deadline, may_move)
-        self._progress_at = monotonic()
+        self._progress_at, self.is_down = monotonic(), False
         self._records_max = min(self._records_max * 9 // 8 + 1, _BATCH_RECORDS_MAX)
         offsets, duplicates = offsets_of(response, len(batch))
         time_us = response.append_time_unix_us
@@ -409,6 +411,7 @@ class _Lane:
 
     def _refuse(self, batch: list[Append], error: LogError) -> None:
         """Fail the records that an error is about. The others are sent again."""
+        self.is_down |= error.is_retryable
         number = error.metadata.get("recordNumber", "")
         if error.may_be_done:
             self.fail(batch, error)
