@@ -369,6 +369,27 @@ func TestARetryFailsNoAppendWhenTheBufferIsNearlyFull(t *testing.T) {
 	must(t, errors.Join(err, topic.client.Flush(t.Context())))
 }
 
+func TestARecordBeyondALimitOfRequestsFailsAlone(t *testing.T) {
+	for _, record := range []Record{{ID: strings.Repeat("😀", 129)}, {Value: make([]byte, 9<<20)}} {
+		proxy, topic := newProxiedTopic(t, 1)
+		queued := make(chan struct{})
+		proxy.before.Store(new(func(string, []byte) { <-queued }))
+		topic.AppendAsync(t.Context(), Record{})
+		refused, err := topic.AppendAsync(t.Context(), record)
+		last, _ := topic.AppendAsync(t.Context(), Record{})
+		close(queued)
+		if err == nil {
+			_, err = refused.Wait(t.Context())
+		}
+		if failure, ok := errors.AsType[*Error](err); !ok || failure.MayBeDone {
+			t.Errorf("the append returned %#v", err)
+		}
+		if appended, err := last.Wait(t.Context()); err != nil || appended.Offset != 1 {
+			t.Errorf("the next append returned %+v, %v", appended, err)
+		}
+	}
+}
+
 // proxy forwards requests to the server. While cut is set, it calls that function and aborts the request instead.
 type proxy struct {
 	url string

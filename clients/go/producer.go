@@ -172,12 +172,13 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 		size += b.size
 	}
 	c := &call{method: "LogService/ProduceStream", leaderOf: p.topic, end: deadline}
-	isInDoubt := false
+	// No attempt has appended this many batches at the end of the round.
+	rejected := len(round)
 	err := t.attempt(p.client.life, c, size, func(ctx context.Context, stub *stub, header http.Header) (_ http.Header, err error) {
 		count := len(round)
 		defer func() {
 			if wire, ok := errors.AsType[*connect.Error](err); ok && connect.IsWireError(err) {
-				isInDoubt = isInDoubt || !rejectsBatch(serverError(wire), count-len(round))
+				rejected = min(rejected, p.countRejected(serverError(wire), count-len(round), round))
 			}
 		}()
 		ctx, cancel := context.WithCancel(ctx)
@@ -188,7 +189,7 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 			defer close(sent)
 			defer stream.CloseRequest()
 			for ahead, b := range round {
-				body, err := proto.Marshal(&pb.ProduceStreamRequest{Batches: []*pb.ProduceRequest{sender.request(b, ahead)}})
+				body, err := proto.Marshal(sender.streamRequest(b, ahead))
 				// Receive reports why the stream has ended.
 				if err != nil || stream.Send((*frame)(&body)) != nil {
 					return
@@ -221,15 +222,37 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 			}
 		}
 	})
-	if err != nil && !err.MayBeDone && !isInDoubt {
+	if err == nil || err.MayBeDone {
+		rejected = 0
+	} else if rejected >= len(round) {
 		// The first of the rest was rejected, so none was appended. The next epoch fences those still in flight.
 		p.isOpen = false
 		return round
 	}
-	for _, b := range round {
+	for _, b := range round[:len(round)-rejected] {
 		b.mayBeAppended = true
 	}
 	return round
+}
+
+func (p *producer) streamRequest(b *batch, ahead int) *pb.ProduceStreamRequest {
+	return &pb.ProduceStreamRequest{Batches: []*pb.ProduceRequest{p.request(b, ahead)}}
+}
+
+// countRejected returns how many batches at the end of rest were certainly not appended by a stream that ended with err.
+func (p *producer) countRejected(err *Error, acknowledged int, rest []*batch) int {
+	if rejectsBatch(err, acknowledged) {
+		return len(rest)
+	}
+	// The server stops reading at the first message that exceeds its limit.
+	if limit, _ := strconv.Atoi(err.Metadata["requestBytesMax"]); err.Reason == ReasonRequestTooLarge && limit > 0 {
+		for ahead, b := range rest {
+			if proto.Size(p.streamRequest(b, ahead)) > limit {
+				return len(rest) - ahead
+			}
+		}
+	}
+	return 0
 }
 
 // rejectsBatch reports whether the error that ended a stream proves that the batch with this number was not appended.

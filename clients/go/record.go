@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf16"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -90,8 +91,9 @@ func (r *Record) encode() (encoded []byte, options *pb.RecordOptions, _ *Error) 
 	}
 	options = &pb.RecordOptions{Id: r.ID}
 	switch {
-	case !utf8.ValidString(r.ID) || utf8.RuneCountInString(r.ID) > idCharactersMax:
-		return nil, nil, invalid("an ID must be valid UTF-8 of at most %d characters", idCharactersMax)
+	// The server counts UTF-16 code units, and would reject the other records of the batch too.
+	case !utf8.ValidString(r.ID) || len(r.ID) > idCharactersMax && len(utf16.Encode([]rune(r.ID))) > idCharactersMax:
+		return nil, nil, invalid("an ID must be valid UTF-8 of at most %d characters, counted in UTF-16 code units", idCharactersMax)
 	case r.Delay < 0:
 		return nil, nil, invalid("cannot use the negative delay %v", r.Delay)
 	case r.Delay > 0 && !r.NotBefore.IsZero():
