@@ -158,30 +158,48 @@ func (p *Pending) finished(_ *entry, results []Appended, err *Error) {
 	p.entry, p.results, p.err = nil, append(p.one[:0], results...), err
 	if err != nil && p.isAsync {
 		p.client.mu.Lock()
-		p.counted = p.client.unseen
-		p.counted.count++
-		p.counted.last, p.counted.mayBeDone = err, p.counted.mayBeDone || err.MayBeDone
+		p.counted = p.client.countUnseen(err)
 		p.client.mu.Unlock()
 	}
 	close(p.done)
 }
 
+// failures counts the failed appends that have the same code, reason and outcome.
 type failures struct {
-	count     int
-	last      *Error
-	mayBeDone bool
+	count   int
+	example *Error
+}
+
+// countUnseen requires the lock.
+func (c *Client) countUnseen(err *Error) *failures {
+	for _, f := range c.unseen {
+		if f.example.Code == err.Code && f.example.Reason == err.Reason && f.example.MayBeDone == err.MayBeDone {
+			if f.count++; f.count == 1 {
+				f.example = err
+			}
+			return f
+		}
+	}
+	f := &failures{1, err}
+	c.unseen = append(c.unseen, f)
+	return f
 }
 
 func (c *Client) takeUnseen() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	unseen := c.unseen
-	c.unseen = &failures{}
-	if unseen.count == 0 {
+	var err *Error
+	count := 0
+	for _, f := range c.unseen {
+		if count += f.count; f.count > 0 {
+			err = f.example.withOutcome(f.example.MayBeDone || err != nil && err.MayBeDone)
+		}
+	}
+	c.unseen = nil
+	if err == nil {
 		return nil
 	}
-	err := unseen.last.withOutcome(unseen.mayBeDone)
-	err.Message = fmt.Sprintf("%d of the asynchronous appends failed; the last error: %s", unseen.count, err.Message)
+	err.Message = fmt.Sprintf("%d of the asynchronous appends failed, for example: %s", count, err.Message)
 	return err
 }
 

@@ -47,6 +47,8 @@ type entry struct {
 	index     int
 	partition int
 	deadline  time.Time
+	// number is the position among all entries of the appender.
+	number uint64
 	// isTaken is true while a producer may be sending it.
 	isTaken bool
 }
@@ -113,7 +115,13 @@ type appender struct {
 	// freed, if not nil, is closed when memoryBytes decreases or the appender is closed.
 	freed    chan struct{}
 	isClosed bool
+	// added and finished count entries.
+	added, finished uint64
+	flushes         []*flush
 }
+
+// flush waits for the entries with a number below end, of which left have not finished.
+type flush struct{ end, left uint64 }
 
 func (c *Client) appender(topic string) *appender {
 	c.mu.Lock()
@@ -178,6 +186,8 @@ func (a *appender) add(ctx context.Context, e *entry) (isOpen bool, _ *Error) {
 		return false, nil
 	}
 	a.memoryBytes += size
+	e.number = a.added
+	a.added++
 	e.deadline = time.Now().Add(a.client.timeout)
 	e.owner.admitted(a, e)
 	if a.layout != nil && a.route(e) != nil {
@@ -207,10 +217,14 @@ func (a *appender) awaitFreed(ctx context.Context) bool {
 	}
 }
 
-func (a *appender) whenIdle(ctx context.Context) *Error {
+// flush waits for the entries that are pending now.
+func (a *appender) flush(ctx context.Context) *Error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for a.memoryBytes > 0 {
+	f := &flush{a.added, a.added - a.finished}
+	a.flushes = append(a.flushes, f)
+	defer func() { a.flushes = slices.DeleteFunc(a.flushes, func(other *flush) bool { return other == f }) }()
+	for f.left > 0 {
 		if !a.awaitFreed(ctx) {
 			return contextError(ctx, true)
 		}
@@ -229,6 +243,12 @@ func (a *appender) close() {
 
 func (a *appender) finish(e *entry, results []Appended, err *Error) {
 	a.memoryBytes -= e.memoryBytes()
+	a.finished++
+	for _, f := range a.flushes {
+		if e.number < f.end {
+			f.left--
+		}
+	}
 	e.owner.finished(e, results, err)
 	a.wake()
 }

@@ -122,8 +122,8 @@ type Client struct {
 	isSealed bool
 	// warnedAt is when an outage was last logged.
 	warnedAt time.Time
-	// unseen counts the failed appends that no caller has been told of. It is replaced when Flush reports them.
-	unseen *failures
+	// unseen counts the failed appends that no caller has been told of. It is emptied when Flush reports them.
+	unseen []*failures
 }
 
 // Connect returns a client without sending a request. servers is a URL such as "http://127.0.0.1:8400", or a
@@ -133,7 +133,6 @@ func Connect(servers string, options ...Option) (*Client, error) {
 		config:    config{timeout: 30 * time.Second, bufferBytes: 64 << 20, logger: slog.Default()},
 		closed:    make(chan struct{}),
 		appenders: map[string]*appender{},
-		unseen:    &failures{},
 	}
 	for _, option := range options {
 		if option == nil {
@@ -153,14 +152,14 @@ func Connect(servers string, options ...Option) (*Client, error) {
 	return c, nil
 }
 
-// Flush waits until no append is pending. It returns an error if any [Topic.AppendAsync] since the last Flush has
-// failed, unless [Pending.Wait] has returned that failure.
+// Flush waits for the appends that are pending now. It returns an error if any [Topic.AppendAsync] has failed since the
+// last Flush, unless [Pending.Wait] has returned that failure.
 func (c *Client) Flush(ctx context.Context) error {
 	c.mu.Lock()
 	appenders := slices.Collect(maps.Values(c.appenders))
 	c.mu.Unlock()
 	for _, a := range appenders {
-		if err := a.whenIdle(ctx); err != nil {
+		if err := a.flush(ctx); err != nil {
 			return errors.Join(err, c.takeUnseen())
 		}
 	}

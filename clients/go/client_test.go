@@ -105,6 +105,9 @@ func TestFlushReportsFailuresThatNobodyWaitedFor(t *testing.T) {
 	must(t, client.Flush(t.Context()))
 	_, err = topic.AppendAsync(t.Context(), large)
 	must(t, err)
+	pending, err = topic.AppendAsync(t.Context(), Record{}, IfNextOffset(7))
+	must(t, err)
+	pending.Wait(t.Context())
 	if err := client.Flush(t.Context()); !errors.Is(err, ReasonRecordTooLarge) {
 		t.Errorf("Flush returned %v", err)
 	}
@@ -387,6 +390,19 @@ func TestARecordBeyondALimitOfRequestsFailsAlone(t *testing.T) {
 		if appended, err := last.Wait(t.Context()); err != nil || appended.Offset != 1 {
 			t.Errorf("the next append returned %+v, %v", appended, err)
 		}
+	}
+}
+
+func TestFlushDoesNotWaitForLaterAppends(t *testing.T) {
+	proxy, topic := newProxiedTopic(t, 1)
+	// Each request adds a record, so one is always pending.
+	proxy.before.Store(new(func(string, []byte) { topic.AppendAsync(t.Context(), Record{}) }))
+	first, err := topic.AppendAsync(t.Context(), Record{})
+	ctx, stop := context.WithTimeout(t.Context(), 20*time.Second)
+	defer stop()
+	must(t, errors.Join(err, topic.client.Flush(ctx)))
+	if !isClosed(first.Done()) {
+		t.Error("Flush did not wait for the earlier append")
 	}
 }
 
