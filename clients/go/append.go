@@ -211,7 +211,7 @@ type AppendedAll struct {
 }
 
 // AppendAll appends records in order, and takes them from the iterator as fast as the server stores them. A partitioned
-// topic keeps the order within each key.
+// topic keeps the order within each key. The client's timeout starts again with each acknowledged batch.
 //
 // The call is not atomic. It stops at the first failure, and the result then tells how far it got. If later records may
 // have been appended too, as can happen in a partitioned topic, the error has [Error.MayBeDone].

@@ -81,6 +81,11 @@ func (e *entry) records(yield func(encodedRecord) bool) {
 
 func (e *entry) isWanted() bool { return e.owner.wants(e) }
 
+func (e *entry) isBulk() bool {
+	_, ok := e.owner.(*bulk)
+	return ok
+}
+
 func (e *entry) memoryBytes() int {
 	size := 0
 	for record := range e.records {
@@ -268,7 +273,7 @@ func (a *appender) route(e *entry) *Error {
 	}
 	l := a.lane(partition)
 	// A partition that stays down must not fill the buffer that the others need.
-	if l.isDown && a.layout.count > 1 && len(l.queue) > 0 && a.memoryBytes > a.client.bufferBytes/2 && e.index == 0 {
+	if l.isDown && a.layout.count > 1 && len(l.queue) > 0 && a.memoryBytes > a.client.bufferBytes/2 && !e.isBulk() {
 		a.finish(e, nil, l.named(l.failure.withOutcome(false)))
 		return nil
 	}

@@ -406,6 +406,28 @@ func TestFlushDoesNotWaitForLaterAppends(t *testing.T) {
 	}
 }
 
+func TestAppendAllOutlastsTheTimeoutWhileBatchesSucceed(t *testing.T) {
+	proxy, topic := newProxiedTopic(t, 1)
+	sent, aged := make(chan struct{}, 1), make(chan struct{})
+	proxy.before.Store(new(func(method string, _ []byte) {
+		if method == "Produce" {
+			notify(sent)
+			<-aged
+		}
+	}))
+	_, err := topic.AppendAll(t.Context(), func(yield func(Record) bool) {
+		yield(Record{})
+		<-sent
+		yield(Record{})
+		a := topic.client.appender(topic.name)
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.lanes[0].queue[0].deadline = time.Now().Add(-time.Second)
+		close(aged)
+	})
+	must(t, err)
+}
+
 // proxy forwards requests to the server. While cut is set, it calls that function and aborts the request instead.
 type proxy struct {
 	url string

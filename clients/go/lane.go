@@ -24,10 +24,12 @@ type lane struct {
 	appender  *appender
 	layout    *layout
 	partition int
-	// producer belongs to the goroutine. The rest is guarded by the appender's lock.
-	producer  *producer
-	queue     []*entry
-	isRunning bool
+	// producer and bulkDeadline belong to the goroutine. The rest is guarded by the appender's lock.
+	producer *producer
+	// bulkDeadline is one timeout after the last success. The entries of an AppendAll do not expire before it.
+	bulkDeadline time.Time
+	queue        []*entry
+	isRunning    bool
 	// recordsMax shrinks after a batch that was too large, and then grows again.
 	recordsMax int
 	// failure is set from a failed attempt until the next success.
@@ -70,6 +72,9 @@ func (l *lane) run() {
 			round = l.producer.stream(round, l.acknowledge)
 		}
 		for at, b := range round {
+			if b.deadline.Before(l.bulkDeadline) && slices.ContainsFunc(b.entries, (*entry).isBulk) {
+				b.deadline = l.bulkDeadline
+			}
 			response, err := l.producer.deliver(b, func(err *Error) bool { return l.mayGiveUp(round[at:], err) })
 			if err != nil {
 				l.refuse(b, round[at+1:], err)
@@ -94,6 +99,9 @@ func (l *lane) take() (round []*batch) {
 	now, count := time.Now(), 0
 	var last *batch
 	for _, e := range l.queue {
+		if e.isBulk() && e.deadline.Before(l.bulkDeadline) {
+			e.deadline = l.bulkDeadline
+		}
 		if !e.isWanted() || now.After(e.deadline) {
 			a.finish(e, nil, l.expired())
 			count++
@@ -137,7 +145,7 @@ func (l *lane) acknowledge(b *batch, response *pb.ProduceResponse) {
 	a := l.appender
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	l.failure, l.isDown = nil, false
+	l.failure, l.isDown, l.bulkDeadline = nil, false, time.Now().Add(a.client.timeout)
 	l.recordsMax = min(l.recordsMax+l.recordsMax/10+1, batchRecordsMax)
 	next := Appended{Partition: l.partition, Offset: int64(response.FirstOffset), Time: time.UnixMicro(response.AppendTimeUnixUs)}
 	duplicates, index := response.DuplicateRecords, uint32(0)
