@@ -428,6 +428,36 @@ func TestAppendAllOutlastsTheTimeoutWhileBatchesSucceed(t *testing.T) {
 	must(t, err)
 }
 
+func TestIdlePartitionsDoNotProlongTheWaitForASilentOne(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var request pb.ConsumeRequest
+		body, _ := io.ReadAll(r.Body)
+		proto.Unmarshal(body, &request)
+		var response pb.ConsumeResponse
+		switch request.Topic {
+		case "any~0":
+			response.Records = []*pb.ConsumedRecord{{}}
+		case "any~1":
+			<-r.Context().Done()
+			return
+		default:
+			time.Sleep(patienceTime / 10)
+		}
+		body, _ = proto.Marshal(&response)
+		w.Header().Set("Content-Type", "application/proto")
+		w.Write(body)
+	}))
+	defer server.Close()
+	client, err := Connect(server.URL, WithTLS(server.Client().Transport.(*http.Transport).TLSClientConfig))
+	must(t, err)
+	defer client.Close()
+	ctx, stop := context.WithTimeout(t.Context(), 20*time.Second)
+	defer stop()
+	r := &reading{Topic: client.Topic("any"), follows: true}
+	r.addFeeds(&cursor{topicID: 1, positions: make([]position, 3)}, anyPartition)
+	must(t, r.merge(ctx, func(*StoredRecord) bool { return false }).orNil())
+}
+
 // proxy forwards requests to the server. While cut is set, it calls that function and aborts the request instead.
 type proxy struct {
 	url string

@@ -161,6 +161,8 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 		return nil
 	}
 
+	// Only an awaited page restarts this timer, because idle partitions keep sending empty ones.
+	var impatient <-chan time.Time
 	for open > 0 {
 		if ctx.Err() != nil {
 			return contextError(ctx, false)
@@ -180,14 +182,13 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 			}
 			continue
 		}
-		var impatient <-chan time.Time
-		if len(ready) > 0 {
+		if len(ready) > 0 && awaited > 0 && impatient == nil {
 			impatient = time.After(patienceTime)
 		}
 		select {
 		case <-ctx.Done():
 		case <-impatient:
-			awaited = 0
+			awaited, impatient = 0, nil
 			for _, f := range r.feeds {
 				f.isAwaited = false
 			}
@@ -197,7 +198,7 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 				continue
 			}
 			if f.isAwaited {
-				f.isAwaited = false
+				f.isAwaited, impatient = false, nil
 				awaited--
 			}
 			if len(p.records) > 0 {
