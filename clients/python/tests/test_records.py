@@ -70,3 +70,12 @@ def test_a_retry_fails_no_append_when_the_buffer_is_nearly_full(
     monkeypatch.setattr(Connections, "call", fail_once)
     partitioned.append("first", key="key")
     log.flush()
+
+
+def test_only_the_current_partitions_can_refuse_a_record(log: Log, topic: Topic) -> None:
+    topic.append("value")
+    topic.delete()
+    log.create_topic(topic.name, partitions=2)
+    assert topic.append("value", partition=1).partition == 1
+    with pytest.raises(LogError, match="partition 2"):
+        topic.append("value", partition=2)

@@ -220,10 +220,10 @@ class Appender:
             if self._returned:
                 waiting = sorted(self._returned + waiting, key=attrgetter("number"))
                 self._returned = []
-            if self.layout is None:
+            is_fresh = self.layout is None
+            if is_fresh:
                 waiting = await self._find_layout(waiting)
-            if self.layout is not None:
-                self._dispatch(self.layout, waiting)
+            if self.layout is not None and self._dispatch(self.layout, waiting, is_fresh):
                 waiting = []
             await asyncio.sleep(0)
 
@@ -239,7 +239,8 @@ class Appender:
         self.fail([one for one in waiting if one.deadline <= end or not error.is_retryable], error)
         return [one for one in waiting if not one.is_done]
 
-    def _dispatch(self, layout: Layout, appends: Sequence[Append]) -> None:
+    def _dispatch(self, layout: Layout, appends: Sequence[Append], is_fresh: bool) -> bool:
+        """Return False, and take no record, if the layout has to be found again."""
         spread: int | None = None
         by_partition: dict[int, list[Append]] = {}
         if layout.count == 1 and not any(one.partition for one in appends):
@@ -248,6 +249,10 @@ class Appender:
             try:
                 partition = _partition_of(layout, append)
             except LogError as error:
+                # The topic may have been replaced by one that accepts the record.
+                if not is_fresh:
+                    self.layout = None
+                    return False
                 self.fail([append], error)
                 continue
             append.is_movable = partition is None
@@ -265,6 +270,7 @@ class Appender:
                 lane.fail(records, with_outcome(lane.producer.failure, False))
             else:
                 lane.add(records)
+        return True
 
     def _next(self, layout: Layout) -> int:
         """Take the partitions in turn, except those that do not work."""
