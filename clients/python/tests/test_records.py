@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from proglog import Log, LogError, Topic, _appender
+from proglog import Log, LogError, Topic, _appender, aio
 from proglog._connections import Connections
 from proglog._gen.log_service_pb2 import ConsumeRequest, ConsumeResponse
 from proglog._partitions import Layout
@@ -79,3 +79,15 @@ def test_only_the_current_partitions_can_refuse_a_record(log: Log, topic: Topic)
     assert topic.append("value", partition=1).partition == 1
     with pytest.raises(LogError, match="partition 2"):
         topic.append("value", partition=2)
+
+
+def test_tasks_keep_their_order_when_the_buffer_is_full(
+    url: str, topic: Topic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def main() -> list[int]:
+        async with aio.connect(url) as log:
+            appends = (log.topic(topic.name).append(bytes(size)) for size in (6_000, 6_000, 1) * 2)
+            return [one.offset for one in await asyncio.gather(*appends)]
+
+    monkeypatch.setattr(_appender, "PENDING_BYTES_MAX", 10_000)
+    assert asyncio.run(main()) == list(range(6))

@@ -27,7 +27,7 @@ from ._pending import OUTCOMES, OVERHEAD_BYTES, Append
 from ._producer import Producer, Unavailable
 from ._reasons import NEEDS_SMALLER_BATCH, OUTDATES_LAYOUT
 from ._records import encode_batch, offsets_of
-from ._tasks import Tasks
+from ._tasks import Line, Tasks
 from ._transport import Transport
 from ._warnings import warn
 
@@ -58,6 +58,8 @@ class Appender:
         self.topic = topic
         self.layout: Layout | None = None
         self.tasks = Tasks()
+        self.line = Line()
+        """The program's tasks that wait for room."""
         self._loop = loop
         self._lanes: dict[int, _Lane] = {}
         self._producers: dict[str, Producer] = {}

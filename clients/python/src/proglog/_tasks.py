@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextlib
 import queue
 import random
 import threading
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -47,6 +48,27 @@ class Tasks:
     def cancel(self) -> None:
         for task in self.running:
             task.cancel()
+
+
+class Line:
+    """Lets the tasks of each event loop take turns, in the order in which they arrive."""
+
+    def __init__(self) -> None:
+        self.waiting: dict[asyncio.AbstractEventLoop, tuple[asyncio.Lock, int]] = {}
+        """The lock of each loop that has tasks in line, and their number."""
+
+    @contextlib.asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        loop = asyncio.get_running_loop()
+        lock, count = self.waiting.get(loop) or (asyncio.Lock(), 0)
+        self.waiting[loop] = lock, count + 1
+        try:
+            async with lock:
+                yield
+        finally:
+            _, count = self.waiting.pop(loop)
+            if count > 1:
+                self.waiting[loop] = lock, count - 1
 
 
 class Stopped(Exception):

@@ -263,8 +263,11 @@ class Topic:
             if_next_offset = to_count(if_next_offset, "if_next_offset")
         record = build_record(value, key, headers, id, delay, not_before)
         append = Append(record, to_partition(partition), if_next_offset)
-        if not self._appender.offer(append):
-            await self._wait_to_offer(append)
+        # A small record must not overtake a larger one that waits for room.
+        if self._appender.line.waiting or not self._appender.offer(append):
+            since = monotonic()
+            async with self._appender.line.turn():
+                await self._wait_to_offer(append, since)
         return PendingAppend(append)
 
     async def append_all(
@@ -282,7 +285,7 @@ class Topic:
                 append = Append(to_record(record), partition, None, bulk)
                 try:
                     if not offer(append):
-                        await self._wait_to_offer(append)
+                        await self._wait_to_offer(append, monotonic())
                 except LogError as error:
                     bulk.refusal = error
                     break
@@ -366,8 +369,7 @@ class Topic:
         """Delete the topic with its records and groups."""
         await _call(self._client, self._admin.delete())
 
-    async def _wait_to_offer(self, append: Append) -> None:
-        since = monotonic()
+    async def _wait_to_offer(self, append: Append, since: float) -> None:
         while not self._appender.offer(append):
             await asyncio.wrap_future(self._appender.when_room(append, since))
 
