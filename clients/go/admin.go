@@ -50,6 +50,8 @@ type GroupInfo struct {
 	Lag int64
 	// InFlight records are leased to members, and Waiting records await redelivery.
 	InFlight, Waiting, DeadLetters int
+	// Delayed is the number of records that are not due yet, or nil if it is unknown. They are not part of Lag.
+	Delayed *int64
 	// Incomplete is true if the numbers are lower bounds, for example because a partition has no leader.
 	Incomplete bool
 }
@@ -252,6 +254,38 @@ func (g *Group) Update(ctx context.Context, settings GroupSettings, reset ...str
 	return groupInfo(response.Group), nil
 }
 
+// Seek moves the consumer group, to replay or skip records, once its records in flight are settled. The position cannot
+// be a cursor. In a partitioned topic, [FromOffset] and [FromLast] need [Group.SeekPartition].
+func (g *Group) Seek(ctx context.Context, to Position) error { return g.seek(ctx, g.topic, to) }
+
+// SeekPartition is like [Group.Seek], but moves the group in only one partition.
+func (g *Group) SeekPartition(ctx context.Context, partition int, to Position) error {
+	return g.seek(ctx, g.topic.Partition(partition), to)
+}
+
+func (g *Group) seek(ctx context.Context, t *Topic, to Position) error {
+	if err := cmp.Or(g.check(), t.err, to.err); err != nil {
+		return err
+	}
+	request := &pb.MoveGroupRequest{Group: g.name}
+	c := newCall("GroupService/MoveGroup", request, &pb.MoveGroupResponse{})
+	switch {
+	case to.cursor != nil:
+		return invalid("a consumer group cannot move to a cursor")
+	case to.offset != nil:
+		request.Start = &pb.MoveGroupRequest_Offset{Offset: *to.offset}
+	case to.last != nil:
+		// A retry would skip the records that were appended in the meantime.
+		request.Start, c.isUnsafe = &pb.MoveGroupRequest_LastRecords{LastRecords: *to.last}, true
+	case to.timeUs != nil:
+		request.Start = &pb.MoveGroupRequest_AppendTimeUnixUs{AppendTimeUnixUs: *to.timeUs}
+	}
+	return t.inChosenPartition(func(name string) *Error {
+		request.Topic = name
+		return g.change(ctx, t.client.retrier(false), c, &request.IncludePartitions)
+	}).orNil()
+}
+
 // Delete deletes the consumer group and its progress. Like [Topic.Delete], it is not retried after an unknown outcome.
 func (g *Group) Delete(ctx context.Context) error {
 	c := newCall("GroupService/DeleteGroup", &pb.DeleteGroupRequest{Topic: g.topic.name, Group: g.name}, &pb.DeleteGroupResponse{})
@@ -267,11 +301,12 @@ func topicInfo(t *pb.Topic) TopicInfo {
 }
 
 func groupInfo(g *pb.Group) GroupInfo {
-	s := g.GetStatus()
+	s := cmp.Or(g.GetStatus(), &pb.GroupStatus{})
 	return GroupInfo{
 		Name: g.GetName(), Created: g.GetCreateTime().AsTime(),
 		Settings: decodeGroupSettings(g.GetSettings()), Effective: decodeGroupSettings(g.GetEffectiveSettings()),
 		Lag: int64(s.GetLagRecords()), InFlight: int(s.GetInFlightRecords()), Waiting: int(s.GetWaitingRecords()),
-		DeadLetters: int(s.GetAsideRecords()), Incomplete: g.GetIncomplete() || s == nil || s.BlockedRecords == nil,
+		DeadLetters: int(s.GetAsideRecords()), Delayed: signed[int64](s.DelayedRecords),
+		Incomplete: g.GetIncomplete() || s.BlockedRecords == nil,
 	}
 }

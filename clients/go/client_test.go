@@ -458,6 +458,56 @@ func TestIdlePartitionsDoNotProlongTheWaitForASilentOne(t *testing.T) {
 	must(t, r.merge(ctx, func(*StoredRecord) bool { return false }).orNil())
 }
 
+func TestDeadLettersAndSeek(t *testing.T) {
+	for _, partitions := range []int{1, 2} {
+		_, topic := newProxiedTopic(t, partitions)
+		ctx, group := t.Context(), topic.Group("workers")
+		for at := range 4 {
+			_, err := topic.Partition(at%partitions).Append(ctx, Record{Value: []byte("work")})
+			must(t, err)
+		}
+		reject := func(count int) {
+			running, stop := context.WithCancel(ctx)
+			defer stop()
+			must(t, group.Run(running, func(context.Context, Delivery) error {
+				if count--; count == 0 {
+					stop()
+				}
+				return DeadLetter(errors.New("invalid"))
+			}, RunOptions{CreateAt: new(FromStart())}))
+		}
+		expect := func(want int) func(int, error) {
+			return func(got int, err error) {
+				if t.Helper(); got != want || err != nil {
+					t.Fatalf("with %d partitions, got %d, %v instead of %d", partitions, got, err, want)
+				}
+			}
+		}
+		lagAfter := func(err error) (int, error) {
+			info, infoErr := group.Info(ctx)
+			return int(info.Lag), errors.Join(err, infoErr)
+		}
+		reject(4)
+		var letters []DeadLetterInfo
+		for letter, err := range group.DeadLetters(ctx) {
+			if err != nil || letter.Reason != "invalid" || string(letter.Record.Value) != "work" {
+				t.Fatalf("DeadLetters returned %+v, %v", letter, err)
+			}
+			letters = append(letters, letter)
+		}
+		expect(0)(group.RetryDeadLetters(ctx))
+		expect(2)(group.RetryDeadLetters(ctx, letters[1], letters[3]))
+		expect(2)(group.RetryAllDeadLetters(ctx))
+		reject(4)
+		expect(1)(group.SkipDeadLetters(ctx, letters[3]))
+		expect(3)(group.SkipAllDeadLetters(ctx))
+		expect(4)(lagAfter(group.Seek(ctx, FromStart())))
+		expect(0)(lagAfter(group.Seek(ctx, FromEnd())))
+		expect(4/partitions - 1)(lagAfter(group.SeekPartition(ctx, partitions-1, FromOffset(1))))
+		expect(0)(lagAfter(group.Seek(ctx, FromTime(time.Now().Add(time.Hour)))))
+	}
+}
+
 // proxy forwards requests to the server. While cut is set, it calls that function and aborts the request instead.
 type proxy struct {
 	url string
