@@ -508,6 +508,32 @@ func TestDeadLettersAndSeek(t *testing.T) {
 	}
 }
 
+func TestATailOfTheLastRecordsStartsWithoutAnUnavailablePartition(t *testing.T) {
+	proxy, topic := newProxiedTopic(t, 2)
+	for _, partition := range []int{0, 1} {
+		_, err := topic.Partition(partition).Append(t.Context(), Record{})
+		must(t, err)
+	}
+	proxy.before.Store(new(func(_ string, body []byte) {
+		var request pb.ConsumeRequest
+		if proto.Unmarshal(body, &request); strings.HasSuffix(request.Topic, "~1") && request.Direction != 0 {
+			panic(http.ErrAbortHandler)
+		}
+	}))
+	client, err := Connect(proxy.url, WithTimeout(100*time.Millisecond), WithLogger(slog.New(slog.DiscardHandler)))
+	must(t, err)
+	defer client.Close()
+	ctx, stop := context.WithTimeout(t.Context(), 20*time.Second)
+	defer stop()
+	seen := map[int]bool{}
+	for record, err := range client.Topic(topic.Name()).Read(ctx, FromLast(2), Follow()) {
+		must(t, err)
+		if seen[record.Partition] = true; len(seen) == 2 {
+			break
+		}
+	}
+}
+
 // proxy forwards requests to the server. While cut is set, it calls that function and aborts the request instead.
 type proxy struct {
 	url string

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -266,7 +267,11 @@ func (r *reading) addFeeds(c *cursor, only int) {
 	}
 }
 
-// findLast reads each partition newest first, to find where the last count records of the topic begin.
+// searchTime is how long a tail waits for a partition in findLast.
+const searchTime = 5 * time.Second
+
+// findLast reads each partition newest first, to find where the last count records of the topic begin. A tail does not
+// wait for an unavailable partition, which later starts at the time of the oldest record that was found.
 func (r *reading) findLast(ctx context.Context, count int) *Error {
 	type found struct {
 		timeUs    int64
@@ -275,14 +280,32 @@ func (r *reading) findLast(ctx context.Context, count int) *Error {
 	}
 	var newest []found
 	starts := make([]position, len(r.feeds))
-	for _, f := range r.feeds {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	// mu guards newest and failure.
+	var mu sync.Mutex
+	var failure *Error
+	search := func(f *feed) {
 		back := &feed{retrier: f.retrier, request: proto.CloneOf(f.request)}
 		back.request.Direction = pb.ReadDirection_READ_DIRECTION_NEWEST_FIRST
 		back.request.MaxRecords = int32(min(count, pageRecordsMax))
 		for isDone := false; !isDone; {
-			page, err := back.consume(ctx)
+			limited, done := ctx, func() {}
+			if r.follows {
+				limited, done = context.WithTimeout(ctx, min(searchTime, r.client.timeout))
+			}
+			page, err := back.consume(limited)
+			done()
+			if err != nil && err.Retryable && r.follows {
+				starts[f.partition].isSet = false
+				return
+			}
+			mu.Lock()
 			if err != nil {
-				return err.inPartition(r.name, f.partition)
+				failure = cmp.Or(failure, err.inPartition(r.name, f.partition))
+				mu.Unlock()
+				cancel()
+				return
 			}
 			if !starts[f.partition].isSet {
 				starts[f.partition] = position{f.partition, true, page.HighWatermark, page.CleanOffset}
@@ -300,15 +323,26 @@ func (r *reading) findLast(ctx context.Context, count int) *Error {
 				!slices.ContainsFunc(newest[:count-1], func(one found) bool {
 					return one.partition == f.partition && one.offset == page.Records[len(page.Records)-1].Offset
 				})
+			mu.Unlock()
 			back.request.Start = &pb.ConsumeRequest_Offset{Offset: page.ResumeOffset}
 		}
+	}
+	var searches sync.WaitGroup
+	for _, f := range r.feeds {
+		searches.Go(func() { search(f) })
+	}
+	if searches.Wait(); failure != nil {
+		return failure
+	}
+	if len(newest) == count {
+		r.mark.base.timeUs = uint64(newest[count-1].timeUs)
 	}
 	for _, one := range newest {
 		starts[one.partition].offset = min(starts[one.partition].offset, one.offset)
 	}
 	r.mark.base.positions = starts
 	for at, f := range r.feeds {
-		f.request.Start, f.request.CleanOffset = &pb.ConsumeRequest_Offset{Offset: starts[at].offset}, starts[at].cleanOffset
+		f.request.Start, f.request.CleanOffset = r.resume(f.request.Topic, r.mark.base, at).Start, starts[at].cleanOffset
 		if r.follows {
 			f.end = nil
 		}
