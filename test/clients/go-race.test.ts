@@ -7,7 +7,8 @@ import { test } from "node:test";
 import { goTest, MODULE_DIR } from "./support/go-module.ts";
 import { runBuildStep, skipWithout } from "./support/test-client.ts";
 
-// The race detector needs a C compiler.
+// The race detector needs a C compiler and cgo, which scripts/all.ts turns off for the other steps.
+process.env["CGO_ENABLED"] = "1";
 const OPTIONS = { skip: skipWithout(["go", "cc"]), timeout: 900_000 };
 
 test("the Go library passes go vet", OPTIONS, async () => {
