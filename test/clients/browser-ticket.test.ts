@@ -8,6 +8,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { ownKeys, Provider, writeIssuers } from "../access/issuers.ts";
 import { makeFolder, RealServer, removeFolder } from "../cli/support/real-server.ts";
 import { killLeftovers } from "../cli/support/run-cli.ts";
+import { lastingAddress } from "../support/free-port.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
@@ -39,7 +40,8 @@ test("EventSource follows a stream with a ticket through the death of the leader
   ];
   for (const name of ["0", "1", "2"]) {
     const joining = servers[0] === undefined ? [] : ["--join", servers[0].address];
-    servers.push(await RealServer.start(join(dir, name), [...flags, ...joining]));
+    const listen = await lastingAddress();
+    servers.push(await RealServer.start(join(dir, name), [...flags, ...listen, ...joining]));
   }
   const [, secret] = readFileSync(join(dir, "0", "admin-token"), "utf8").split("\n");
   const call = async (method: string, request: object) => {

@@ -13,6 +13,7 @@ import { PeerService } from "../../src/gen/proglog/internal/v1/peer_service_pb.t
 import { ClusterService } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
 import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
 import { runCli } from "../cli/support/run-cli.ts";
+import { freePort } from "../support/free-port.ts";
 import { SERVICES } from "./all-services.ts";
 import { infoOf, MemoryLogger } from "./api.ts";
 import { connect2 } from "./ports.ts";
@@ -62,7 +63,11 @@ async function startCluster(): Promise<void> {
   const secretFile = join(dir, "secret");
   await writeFile(secretFile, `${SECRET}\n`);
   const proof = { "cluster-secret-file": secretFile };
-  const first = await LocalServer.start(dataDir(0), proof, logger);
+  const first = await LocalServer.start(
+    dataDir(0),
+    { ...proof, listen: `127.0.0.1:${await freePort()}` },
+    logger,
+  );
   const joining = { ...proof, join: first.address };
   servers = [first, await LocalServer.start(dataDir(1), joining, logger)];
 }

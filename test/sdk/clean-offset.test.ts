@@ -9,6 +9,7 @@ import { connect, type Log } from "proglog";
 import { TopicHandle } from "../../src/topics/topic.ts";
 import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
 import { CliProcess, killLeftovers } from "../cli/support/run-cli.ts";
+import { freePort } from "../support/free-port.ts";
 import { textsOf, withFetch } from "./support.ts";
 
 /** More than a message has, and less than all records. */
@@ -23,7 +24,7 @@ before(async () => {
   const mocked = mock.getter(TopicHandle.prototype, "marks", () => marks);
   unmock = () => mocked.mock.restore();
   dir = makeFolder();
-  server = await LocalServer.start(join(dir, "data"));
+  server = await LocalServer.start(join(dir, "data"), { listen: `127.0.0.1:${await freePort()}` });
   log = connect(`http://${server.address}`);
 });
 after(async () => {
