@@ -17,6 +17,8 @@ import { callOn, envelope, produceRequest } from "../rpc/raw-calls.ts";
 import { Issuer } from "./matrix/callers.ts";
 import { type HeaderFields, startServer } from "./real-access.ts";
 
+const HOUR_MS = 3_600_000;
+
 type Started = Awaited<ReturnType<typeof startServer>>;
 
 /** A long poll for the record after the first one. */
@@ -109,6 +111,11 @@ async function untilWaiting({ admin, url }: Started): Promise<void> {
   }
 }
 
+function advanceWallClock(t: TestContext, byMs: number): void {
+  const { now } = Date;
+  t.mock.method(Date, "now", () => now() + byMs);
+}
+
 test("revoking a token ends every request that is open with it", async (t) => {
   const server = await startServer(t);
   const outcomes = await openCalls(t, server, await server.token("gone"));
@@ -120,7 +127,9 @@ test("revoking a token ends every request that is open with it", async (t) => {
 
 test("so does its expiry", async (t) => {
   const server = await startServer(t);
-  const outcomes = await openCalls(t, server, await server.token("brief", { ttl: "3s" }));
+  const outcomes = await openCalls(t, server, await server.token("brief", { ttl: "3600s" }));
+  await untilWaiting(server);
+  advanceWallClock(t, 2 * HOUR_MS);
   assert.deepEqual(await outcomes(), endedWith("CREDENTIALS_EXPIRED"));
 });
 
@@ -159,7 +168,7 @@ test("a connection is closed when its client certificate expires, so that the cl
     t.after(() => session.destroy());
     return session.on("error", () => {});
   };
-  const [brief, renewed] = [await connectFor(3_000), await connectFor(DAY_MS)];
+  const [brief, renewed] = [await connectFor(HOUR_MS), await connectFor(DAY_MS)];
   const produce = {
     path: "/proglog.v1.LogService/Produce",
     type: "application/grpc",
@@ -168,7 +177,16 @@ test("a connection is closed when its client certificate expires, so that the cl
   assert.ifError((await callOn(brief, produce)).error);
   const staying = callOn(renewed, CONSUME);
   const closed = new Promise((resolve) => brief.once("close", resolve));
-  assert.equal((await callOn(brief, CONSUME)).httpStatus, 0);
+  const cutOff = callOn(brief, CONSUME);
+  // The response to a later call on the connection shows that the long poll is open.
+  const check = {
+    ...produce,
+    path: "/grpc.health.v1.Health/Check",
+    body: envelope(new Uint8Array(0)),
+  };
+  assert.ifError((await callOn(brief, check)).error);
+  advanceWallClock(t, 2 * HOUR_MS);
+  assert.equal((await cutOff).httpStatus, 0);
   await closed;
   assert.ok(lines.some(({ reason }) => reason === "CREDENTIALS_EXPIRED"));
   assert.ifError((await callOn(renewed, produce)).error);

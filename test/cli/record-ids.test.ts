@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { until } from "../e2e/cluster-processes.ts";
 import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
 import { killLeftovers } from "./support/run-cli.ts";
 
@@ -140,6 +141,11 @@ test("a caller cannot choose its stamp, and a copy gets the stamp of its copier"
   assert.equal(copied.stdout, "proglog-writer=administrator\n".repeat(2));
 
   const folder = join(dir, "1", "topics", (await first.topicIds()).get("default") ?? "");
+  // Acknowledged records reach their segment a little later, and an import fails if its source grows.
+  await until("the records to reach their segment", 60_000, async () => {
+    const survey = await run(first, `log inspect ${folder} -o json`);
+    return Number(JSON.parse(survey.stdout).nextOffset) === start + 3 || undefined;
+  });
   assert.equal((await first.run(["log", "import", folder, "copy"])).code, 0);
   const imported = await run(first, "consume copy --key cli --format %h\\n");
   assert.equal(imported.stdout, "proglog-writer=administrator\n".repeat(4));

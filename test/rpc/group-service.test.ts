@@ -11,7 +11,8 @@ import {
 } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
-import { failsWith, GRPC, WAYS } from "./api.ts";
+import { PollQueue } from "../../src/topics/groups/poll-queue.ts";
+import { failsWith, GRPC, until, WAYS } from "./api.ts";
 import { startNode } from "./real-node.ts";
 
 interface World {
@@ -280,9 +281,10 @@ test("a member that waits gets a record with the entry that appends it", async (
   const log = createClient(LogService, transport);
   const groups = createClient(GroupService, transport);
   await groups.createGroup(IN_GROUP);
+  const polls = t.mock.method(PollQueue.prototype, "add").mock;
   for (const value of ["1", "2", "3"]) {
-    const waiting = groups.receive({ ...IN_GROUP, member: `m${value}`, wait: SECOND });
-    await new Promise((resolve) => setTimeout(resolve, 50));
+    const waiting = groups.receive({ ...IN_GROUP, member: `m${value}`, wait: { seconds: 60n } });
+    await until(() => polls.calls.some(({ arguments: [poll] }) => poll.member === `m${value}`));
     const before = node.appliedEntries;
     await log.produce({ topic: "default", records: [{ value: new TextEncoder().encode(value) }] });
     const { records } = await waiting;

@@ -173,8 +173,10 @@ test("a port that is taken, or a host that is not here, is an error", async (t) 
 });
 
 test("a client that vanishes ends its calls", async (t) => {
+  let begun = 0;
   let ended = 0;
   const listener = await openPort(t, (stream) => {
+    begun += 1;
     stream.whenClosed({
       onClosed: () => {
         ended += 1;
@@ -187,7 +189,7 @@ test("a client that vanishes ends its calls", async (t) => {
   two.on("error", () => {});
   two.request({ ":path": "/" }).on("error", () => {});
   two.request({ ":path": "/" }).on("error", () => {});
-  await new Promise((resolve) => setTimeout(resolve, 100));
+  while (begun < 3) await new Promise((resolve) => setTimeout(resolve, 2));
   one.destroy();
   two.destroy();
   while (ended < 3) await new Promise((resolve) => setTimeout(resolve, 2));

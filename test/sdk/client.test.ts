@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { connect, type Log, LogError, type LogRecord, type Topic } from "proglog";
+import { CLOCK } from "../../npm/gen/sdk/clock.js";
 import { ErrorInfoSchema } from "../../src/gen/google/rpc/error_details_pb.ts";
 import { type ServerForTests, useServer, withFetch } from "./support.ts";
 
@@ -135,14 +136,21 @@ test("an append whose answer was lost is sent again, and appended once", async (
   assert.deepEqual(await texts(topic.read()), ["a", "b"]);
 });
 
-test("who gives up learns that the record may be there, and the next append is no repeat", async () => {
+test("who gives up learns that the record may be there, and the next append is no repeat", async (t) => {
   const { name } = await freshTopic();
-  const hasty = connect(server.address, { timeoutMs: 300 });
+  const hasty = connect(server.address, { timeoutMs: 60_000 });
+  // Only lost responses use up the time, so that a slow server cannot.
+  let aheadMs = 0;
+  t.mock.method(CLOCK, "monotonicMs", () => performance.now() + aheadMs);
+  const lose = (): never => {
+    aheadMs += 40_000;
+    throw new TypeError("fetch failed");
+  };
   const topic = hasty.topic(name);
   const failed = withFetch(
     async (real, url, init) => {
       await real(url, init);
-      throw new TypeError("fetch failed");
+      return lose();
     },
     () => topic.append("a"),
   );
@@ -152,7 +160,7 @@ test("who gives up learns that the record may be there, and the next append is n
     async (real, url, init) => {
       const answer = await real(url, init);
       if (!url.endsWith("/Produce")) return answer;
-      throw new TypeError("fetch failed");
+      return lose();
     },
     () => topic.append("b"),
   );

@@ -38,7 +38,7 @@ test("old values and deleted keys go, and a reader that has missed a deletion is
     "--deletion-retention",
     "0",
   ];
-  await run("topic", "create", "orders", ...settings, "--conflict-window-records", "1");
+  await run("topic", "create", "orders", "--conflict-window-records", "1");
   for (const value of ["new", "paid", "sent"])
     await run("produce", "orders", "-k", "o-1", "-m", value);
   await run("produce", "orders", "-k", "o-2", "-m", "new");
@@ -47,6 +47,8 @@ test("old values and deleted keys go, and a reader that has missed a deletion is
   const copied = await run("consume", "orders", "--format", "json", "--offset", "4");
   assert.match(copied, /"key":"o-2","value":"","deletion":true}\n$/);
   await run("produce", "orders", "-m", "no key");
+  // Not earlier, because the reads above expect records that compaction removes.
+  await run("topic", "update", "orders", ...settings);
   const endMs = Date.now() + 30_000;
   const expected = "2 o-1=sent\n5 =no key\n";
   let found = "";
