@@ -7,6 +7,7 @@ import type { ReplicaInfo } from "../../src/cluster/cluster-view.ts";
 import { REPORT } from "../rpc/peer-world.ts";
 import { startServer } from "../rpc/servers.ts";
 import { memberAt } from "../support/fake-cluster.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { runCli } from "./support/run-cli.ts";
 
 // Goal: what people are told of a cluster, and what is asked of it. Method: the commands against
@@ -316,6 +317,7 @@ test("drain --wait ends when nothing is left on the server", async (t) => {
 });
 
 test("a topic is described with its replicas, and without a leader as far as it is known", async (t) => {
+  ignoreStalls(t);
   const { address, cluster, run } = await startCluster(t);
   const { code, stdout, stderr } = await run("topic describe default");
   assert.equal(code, 0, stderr);

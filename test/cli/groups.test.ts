@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { GroupsHandle } from "../../src/topics/groups/groups.ts";
 import { freePort } from "../support/free-port.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
 import { CliProcess, killLeftovers } from "./support/run-cli.ts";
 
@@ -14,7 +15,8 @@ let dir = "";
 let server: LocalServer;
 before(async () => {
   dir = makeFolder();
-  server = await LocalServer.start(join(dir, "data"));
+  // A slow sync would let the short leases expire.
+  server = await LocalServer.start(join(dir, "data"), { sync: "none" });
 });
 after(async () => {
   killLeftovers();
@@ -89,7 +91,8 @@ test("a command runs for each record, and one that fails keeps its key waiting u
   assert.deepEqual(await statusOf("run", "g"), { ...done, ...none });
 });
 
-test("a command may take longer than the lease, which is renewed", async () => {
+test("a command may take longer than the lease, which is renewed", async (t) => {
+  ignoreStalls(t);
   await fill("slow", 1);
   await run("group", "create", "slow", "g", "--lease", "1s", "--max-attempts", "1");
   const script = "sleep 2.5; cat";

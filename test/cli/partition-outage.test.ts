@@ -7,6 +7,8 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { until } from "../e2e/cluster-processes.ts";
+import { freePort } from "../support/free-port.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
 
 test("commands name a partition without a leader, and doctor finds the changes that it has missed", async (t) => {
@@ -14,7 +16,11 @@ test("commands name a partition without a leader, and doctor finds the changes t
   const common = { "cluster-secret-file": join(dir, "secret"), sync: "none" };
   await writeFile(common["cluster-secret-file"], "0123456789abcdef".repeat(4), { mode: 0o600 });
   const first = await LocalServer.start(join(dir, "1"), common);
-  let second = await LocalServer.start(join(dir, "2"), { ...common, join: first.address });
+  let second = await LocalServer.start(join(dir, "2"), {
+    ...common,
+    join: first.address,
+    listen: `127.0.0.1:${await freePort()}`,
+  });
   t.after(async () => {
     await Promise.all([first.stop(), second.stop()]);
     removeFolder(dir);
@@ -33,6 +39,7 @@ test("commands name a partition without a leader, and doctor finds the changes t
 
   await second.stop();
   const [, lost] = await untilSaid("cluster status", /events~(\d).* no leader/);
+  ignoreStalls(t);
   const quickly = "--timeout 1s";
   const [shown, group, read, appended, trimmed] = await Promise.all([
     run(`topic get events ${quickly}`),

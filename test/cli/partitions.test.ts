@@ -6,6 +6,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { partitionOfId, partitionOfKey } from "../../src/base/partitions.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
 
 const dir = makeFolder();
@@ -140,7 +141,9 @@ test("consume merges all partitions, and resumes from a cursor without a gap or 
   await run(`consume default --cursor ${cursor}`, "", 3);
 });
 
-test("consume selects by partition, key, count and time, and refuses what needs a partition", async () => {
+test("consume selects by partition, key, count and time, and refuses what needs a partition", async (t) => {
+  // The merge by time waits only a second for the page of a partition.
+  ignoreStalls(t);
   await run("topic create chosen --partitions 3 --partitioning client");
   for (const index of numbers(6)) {
     await run(`produce chosen --partition ${index % 3} --key k${index % 2} -m ${index}`);

@@ -11,6 +11,7 @@ import type { ClientStream, ResponseEnding } from "../../src/http/http2/client-c
 import type { HttpClientLimits } from "../../src/http/limits.ts";
 import { SystemClock } from "../../src/platform/runtime.ts";
 import { startRelay } from "../support/held-relay.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 
 const FIELDS = { ":method": "POST", ":path": "/x" };
 const STATUS = { "grpc-status": "0" };
@@ -287,6 +288,7 @@ test("a connection that goes away is replaced, and a call on it ends", async (t)
 });
 
 test("a connection on which calls wait for nobody is found out", async (t) => {
+  ignoreStalls(t);
   const { address, sessions } = await startPeer(t);
   const relay = await startRelay(t, address);
   const client = openClient(t, { pingIntervalMs: 40, pingTimeoutMs: 80 });
@@ -302,6 +304,7 @@ test("a connection on which calls wait for nobody is found out", async (t) => {
 });
 
 test("a connection is not given up because this process stood still", async (t) => {
+  ignoreStalls(t);
   const { address } = await startPeer(t);
   const relay = await startRelay(t, address);
   const system = new SystemClock();

@@ -6,6 +6,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { ConsumeStreamRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import type { RequestContext } from "../../src/service/context.ts";
 import { recordOfValue } from "../../src/topics/record.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { clientsOf, failsWith, MemoryLogger, startApi, until } from "./api.ts";
 import { connect2, RawConnection, request, request2 } from "./ports.ts";
 import { envelope } from "./raw-calls.ts";
@@ -78,6 +79,7 @@ test("a request whose body stalls ends, over HTTP/2 too", async (t) => {
 });
 
 test("a stream of batches may be silent for longer than a body", async (t) => {
+  ignoreStalls(t);
   const { port, topics } = await startApi(t, { limits: { bodyTimeoutMs: 20 } });
   const { log } = clientsOf(port);
   async function* requests() {

@@ -12,6 +12,7 @@ import {
   ServerState,
 } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
 import { memberAt } from "../support/fake-cluster.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { failsWith, GRPC, until, WAYS } from "./api.ts";
 import { startPair, startServer, type TestServer } from "./servers.ts";
 
@@ -244,6 +245,7 @@ test("how far replicas are behind is asked of the leader, and told without it wh
 });
 
 test("a call that gives up is given up in the cluster", async (t) => {
+  ignoreStalls(t);
   const { leader } = await startTrio(t);
   let isGivenUp = false;
   leader.cluster.addServer = (_address, { caller }) =>

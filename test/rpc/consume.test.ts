@@ -18,6 +18,7 @@ import { recordOfValue } from "../../src/topics/record.ts";
 import { FakeCall } from "../support/fake-call.ts";
 import { FakeCluster } from "../support/fake-cluster.ts";
 import { FakeTopics } from "../support/fake-topics.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { bodies, clientsOf, collect, failsWith, startApi, until, WAYS } from "./api.ts";
 import { request } from "./ports.ts";
 import { callRaw, envelope } from "./raw-calls.ts";
@@ -249,6 +250,7 @@ test("a long poll waits as long as it was told, and looks only when something ca
 });
 
 test("calls before the topics are there wait for them, and not for ever", async (t) => {
+  ignoreStalls(t);
   const topics = new FakeTopics();
   let bring: (topics: FakeTopics) => void = () => {};
   const coming = new Promise<FakeTopics>((resolve) => {

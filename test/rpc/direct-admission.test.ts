@@ -8,6 +8,7 @@ import { ProglogError } from "../../src/base/errors.ts";
 import { FairTurns } from "../../src/service/admission/fair-turns.ts";
 import type { Guard, RequestContext } from "../../src/service/context.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { text, until } from "./api.ts";
 import { makeCertificates } from "./certificates.ts";
 import {
@@ -139,6 +140,7 @@ for (const { name, direct } of WAYS) {
   });
 
   test(`calls and streams are limited in number, and an ended one makes room (${name})`, async (t) => {
+    ignoreStalls(t);
     const served = await serve(t, { limits: { callsMax: 2, streamsMax: 1 } });
     const session = await connect2(t, served.port);
     const type = "application/grpc";

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { concat } from "../../src/base/bytes.ts";
 import type { ServedMethod } from "../../src/rpc/method.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { text, until } from "./api.ts";
 import {
   BIDI,
@@ -43,6 +44,7 @@ for (const direct of [true, false]) {
   // Goal: who holds what he may leaves room for others. Method: connections that begin
   // messages until they are refused, and then one that asks for little.
   test(`connections that hold unfinished messages stop nobody else (${way})`, async (t) => {
+    ignoreStalls(t);
     const served = await serveBothWays(t, { limits: { bodyBytesMax: 300_000 }, direct });
     const body = envelope(unaryRequest("", new Uint8Array(200_000)));
     const begin = (bytes: number): WireCall => {
@@ -76,6 +78,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a message of a stream that falls silent ends the call, a pause between two does not (${way})`, async (t) => {
+    ignoreStalls(t);
     const served = await serveBothWays(t, { limits: { bodyTimeoutMs: 500 }, direct });
     const session = await connect2(t, served.port);
     const whole = envelope(bidiRequest("", text("hello")));
@@ -139,6 +142,7 @@ function pathsOf(form: Form): (readonly [string, string])[] {
 }
 
 test("what a stream has begun to send counts, whatever was taken of it before", async (t) => {
+  ignoreStalls(t);
   const gate = Promise.withResolvers<void>();
   let taken = 0;
   const produceStream: ServedMethod = {
@@ -183,6 +187,7 @@ test("small messages of a stream count for what they cost while they wait", asyn
 });
 
 test("an open body keeps its call alive as long as something comes", async (t) => {
+  ignoreStalls(t);
   const served = await serveBothWays(t, { limits: { bodyTimeoutMs: 500 } });
   const session = await connect2(t, served.port);
   const body = envelope(unaryRequest("", text("a value of some length")));

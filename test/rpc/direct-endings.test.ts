@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ProglogError } from "../../src/base/errors.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { text, until } from "./api.ts";
 import { bidi, GRPC, message, open } from "./direct-methods.ts";
 import {
@@ -62,6 +63,7 @@ for (const [who, verb] of [
   ["of a handler that does not hear of the deadline nobody knows", "deaf"],
 ] as const) {
   test(`${who} what came of a write`, async (t) => {
+    ignoreStalls(t);
     const { port } = await serveBothWays(t);
     const session = await connect2(t, port);
     const pieces = [envelope(unaryRequest(verb))];
@@ -82,9 +84,11 @@ for (const [who, verb] of [
 
 test("a client that leaves is noticed by whoever waits, reads or writes", async (t) => {
   const seen: string[] = [];
+  const begun = Promise.withResolvers<void>();
   const { port } = await serveBothWays(
     t,
     bidi(async (input, output, call) => {
+      begun.resolve();
       const reading = (async () => {
         for await (const _ of input);
       })().catch((thrown: ProglogError) => seen.push(`read: ${thrown.reason}`));
@@ -97,7 +101,7 @@ test("a client that leaves is noticed by whoever waits, reads or writes", async 
   );
   const stream = await open(t, port, BIDI);
   stream.write(envelope(new Uint8Array(3)));
-  await new Promise((resolve) => setTimeout(resolve, 50));
+  await begun.promise;
   stream.session?.destroy();
   await until(() => seen.length === 2);
   assert.deepEqual(seen, ["read: CANCELED", "signal: CANCELED"]);
@@ -105,6 +109,7 @@ test("a client that leaves is noticed by whoever waits, reads or writes", async 
 
 // Node 24 kept such a stream, and all that was written to it, until the connection ended.
 test("a reset with NO_ERROR ends a call whose answer waits for the client", async (t) => {
+  ignoreStalls(t);
   const seen: string[] = [];
   const { port } = await serveBothWays(
     t,
@@ -151,6 +156,7 @@ test("an answer that comes before the client has ended is whole, and harms no ot
 });
 
 test("a handler that fails after its answer was cut off harms nobody", async (t) => {
+  let begun = 0;
   let finished = 0;
   const served = await serveBothWays(t, {
     methods: {
@@ -158,6 +164,7 @@ test("a handler that fails after its answer was cut off harms nobody", async (t)
         kind: "unary",
         isWrite: true,
         serve: async (_body, call) => {
+          begun += 1;
           await new Promise((resolve) => call.signal.addEventListener("abort", resolve));
           finished += 1;
           throw new ProglogError("DISK_FULL", "Too late for anybody");
@@ -170,7 +177,7 @@ test("a handler that fails after its answer was cut off harms nobody", async (t)
     const stream = session.request({ ...GRPC, ":path": UNARY });
     stream.on("error", () => {});
     stream.end(envelope(text("x")));
-    await new Promise((resolve) => setTimeout(resolve, 20));
+    await until(() => begun === (isSlow ? 1 : 2));
     if (isSlow) stream.close(8);
     else stream.destroy();
   }

@@ -11,6 +11,7 @@ import { MIB } from "../../src/base/units.ts";
 import { PreconditionFailureSchema } from "../../src/gen/google/rpc/error_details_pb.ts";
 import { ProduceRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import type { Topic } from "../../src/topics/topics.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { readToEnd } from "../support/topic-reads.ts";
 import { clientsOf, failsWith, startApi, text, until } from "./api.ts";
 import { request } from "./ports.ts";
@@ -264,6 +265,7 @@ test("bytes of requests in flight are limited, and given back", async (t) => {
 });
 
 test("a write whose outcome is unknown says so, one that was not begun does not", async (t) => {
+  ignoreStalls(t);
   const { port, topics } = await startApi(t);
   const { log } = clientsOf(port);
   const topic = topics.topic("default");

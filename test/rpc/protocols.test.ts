@@ -9,6 +9,7 @@ import {
 } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { Durability } from "../../src/gen/proglog/v1/record_pb.ts";
 import { messagesIn } from "../../src/sdk/envelopes.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { clientsOf, collect, failsWith, LEAN, startApi, text, until, WAYS } from "./api.ts";
 import { envelope } from "./raw-calls.ts";
 
@@ -116,6 +117,7 @@ for (const way of WAYS) {
   });
 
   test(`the deadline ends a call, with a reason (${way.name})`, async (t) => {
+    ignoreStalls(t);
     const { port, topics } = await startApi(t);
     const { log } = clientsOf(port, way);
     const topic = topics.topic("default");

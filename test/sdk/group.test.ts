@@ -4,14 +4,19 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { connect, type Log, type LogRecord } from "proglog";
+import { ignoreStalls } from "../support/stalls.ts";
 import { type ServerForTests, useServer } from "./support.ts";
 
 let server: ServerForTests;
 let log: Log;
-useServer((client, started) => {
-  log = client;
-  server = started;
-});
+// A slow sync would let the short leases expire.
+useServer(
+  (client, started) => {
+    log = client;
+    server = started;
+  },
+  { sync: "none" },
+);
 
 test("each record is handled once, those of a key in order, so many at the same time", async () => {
   const topic = await log.createTopic("shared");
@@ -135,7 +140,8 @@ test("whatever a handler throws, the worker continues and records a short, usefu
   );
 });
 
-test("work that takes longer than its lease is done once", async () => {
+test("work that takes longer than its lease is done once", async (t) => {
+  ignoreStalls(t);
   const topic = await log.createTopic("slow");
   await topic.append("slow");
   await createGroup("slow", "2s");
@@ -144,7 +150,7 @@ test("work that takes longer than its lease is done once", async () => {
   await topic.group("workers").run(
     async (_, { signal }) => {
       handled += 1;
-      await pause(2_500);
+      await new Promise((resolve) => setTimeout(resolve, 2_500));
       assert.equal(signal.aborted, false);
       stop.abort();
     },
@@ -160,7 +166,8 @@ async function createMixed(name: string) {
   return topic;
 }
 
-test("records that were delivered together are done once, however long a program computes", async () => {
+test("records that were delivered together are done once, however long a program computes", async (t) => {
+  ignoreStalls(t);
   const topic = await createMixed("computing");
   await createGroup("computing", "1s");
   const stop = new AbortController();

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, type Log, type LogError, type LogRecord, type ReadOptions } from "proglog";
 import { partitionOfKey } from "../../src/base/partitions.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 import { type ServerForTests, textsOf, useServer, withFetch } from "./support.ts";
 
 // Goal: a partitioned topic is read as one, and no record is missed silently.
@@ -53,7 +54,8 @@ test("a read of the last records of an empty partitioned topic returns none", as
   assert.deepEqual(await textsOf(topic.read({ from: -1 })), []);
 });
 
-test("a read merges the partitions by time, and resumes at the cursor of any record", async () => {
+test("a read merges the partitions by time, and resumes at the cursor of any record", async (t) => {
+  ignoreStalls(t);
   const topic = await create("Merged", 4);
   const partitions = [2, 0, 0, 3, 2, 0, 3];
   const texts = await fill("Merged", partitions);
@@ -115,7 +117,8 @@ test("a topic with one partition has cursors too, and is its partition 0", async
   await assert.rejects(take(log.topic("default").read({ from })), { reason: "TOPIC_REPLACED" });
 });
 
-test("a read by key needs no partition, and searches all of them if clients choose", async () => {
+test("a read by key needs no partition, and searches all of them if clients choose", async (t) => {
+  ignoreStalls(t);
   const byKey = await create("by-key", 3);
   const partition = partitionOfKey(new TextEncoder().encode("k"), 3) as number;
   await fill("by-key", [partition, partition, partition], "k");
@@ -145,7 +148,8 @@ test("a follower gets new records of all partitions, and fails when the topic is
   await assert.rejects(records.next(), { code: "not_found" });
 });
 
-test("a partition that fails ends a finite read by name, and does not stop a follower", async () => {
+test("a partition that fails ends a finite read by name, and does not stop a follower", async (t) => {
+  ignoreStalls(t);
   await create("failing", 3);
   await fill("failing", [1, 0, 2]);
   const client = connect(server.address);

@@ -6,6 +6,8 @@ import { connect, type Log, type LogRecord } from "proglog";
 import { findAdministratorToken } from "../../src/server/access-files.ts";
 import { LocalServer } from "../cli/support/real-server.ts";
 
+type Settings = Readonly<Record<string, string>>;
+
 /** A server in this process, with a new folder that goes with it. */
 export class ServerForTests {
   /** A URL. */
@@ -19,9 +21,9 @@ export class ServerForTests {
     this.#dataDir = dataDir;
   }
 
-  static async start(): Promise<ServerForTests> {
+  static async start(settings: Settings = {}): Promise<ServerForTests> {
     const dataDir = mkdtempSync(join(tmpdir(), "proglog-api-"));
-    return new ServerForTests(await LocalServer.start(dataDir), dataDir);
+    return new ServerForTests(await LocalServer.start(dataDir, settings), dataDir);
   }
 
   async adminToken(): Promise<string> {
@@ -35,11 +37,14 @@ export class ServerForTests {
 }
 
 /** Has a server and a client for the tests of a file; `take` gets them before the first one. */
-export function useServer(take: (log: Log, server: ServerForTests) => void): void {
+export function useServer(
+  take: (log: Log, server: ServerForTests) => void,
+  settings: Settings = {},
+): void {
   let server: ServerForTests;
   let log: Log;
   before(async () => {
-    server = await ServerForTests.start();
+    server = await ServerForTests.start(settings);
     log = connect(server.address);
     take(log, server);
   });

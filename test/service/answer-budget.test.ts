@@ -25,6 +25,7 @@ import { recordOfValue } from "../../src/topics/record.ts";
 import { clientsOf, collect, failsWith, LEAN, startApi, until } from "../rpc/api.ts";
 import { connect2 } from "../rpc/ports.ts";
 import { envelope } from "../rpc/raw-calls.ts";
+import { ignoreStalls } from "../support/stalls.ts";
 
 const PATH = "/proglog.v1.LogService/ConsumeStream";
 const REQUEST = toBinary(
@@ -292,6 +293,7 @@ test("a client that was slow once may use all again after a while", async () => 
 // as come: the rest stays where all read it, and is there when they do read. Nobody must be ended.
 // Method: as many as would be far over the budget, and one client that reads all.
 test("small messages that nobody takes fill no memory", { skip: !LEAN }, async (t) => {
+  ignoreStalls(t);
   const limits = { answerBytesMax: 768 * KIB, stuckMs: 20 };
   const { port, topics } = await startApi(t, { limits });
   const topic = topics.topic("default");
@@ -323,6 +325,7 @@ test("small messages that nobody takes fill no memory", { skip: !LEAN }, async (
 });
 
 test("clients that never read neither fill the memory nor stop one that reads", async (t) => {
+  ignoreStalls(t);
   const limits = { answerBytesMax: 4 * MIB, stuckMs: 50 };
   const { port, topics } = await startApi(t, { limits });
   const topic = topics.topic("default");
@@ -364,6 +367,7 @@ test("subscriptions of clients that never read share the memory with all streams
 });
 
 test("a client that does not read its subscriptions is ended when others need the memory", async (t) => {
+  ignoreStalls(t);
   const limits = { answerBytesMax: 2 * MIB, stuckMs: 50 };
   const { port, topics } = await startApi(t, { limits });
   const topic = topics.topic("default");
@@ -465,6 +469,7 @@ test("a stream that waits for its turn ends with a drain and at its deadline", a
 });
 
 test("over HTTP/1.1 the connection of a client that never reads is closed", async (t) => {
+  ignoreStalls(t);
   const limits = { answerBytesMax: MIB, stuckMs: 50 };
   const { port, topics } = await startApi(t, { limits });
   const topic = topics.topic("default");

@@ -12,6 +12,7 @@ import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { clientsOf, collect, GRPC, startApi, until, WAYS } from "../../rpc/api.ts";
 import { connect2, request } from "../../rpc/ports.ts";
 import { assertReason, callOn, envelope, produceRequest } from "../../rpc/raw-calls.ts";
+import { ignoreStalls } from "../../support/stalls.ts";
 
 const VALUE = new Uint8Array(600 * KIB);
 const RECORDS = [{ value: VALUE }];
@@ -61,6 +62,7 @@ async function checkBackPressure(
 
 for (const way of WAYS) {
   test(`large messages wait for room instead of being refused: ${way.name}`, async (t) => {
+    ignoreStalls(t);
     const api = await start(t);
     const { log } = clientsOf(api.port, way);
     await checkBackPressure(api, () => log.produce({ topic: "default", records: RECORDS }));
@@ -84,6 +86,7 @@ test("so do those of streams of batches", async (t) => {
 });
 
 test("so do JSON and the bodies of /streams", async (t) => {
+  ignoreStalls(t);
   const json = JSON.stringify({
     topic: "default",
     records: [{ value: Buffer.from(VALUE).toString("base64") }],
@@ -100,6 +103,7 @@ test("so do JSON and the bodies of /streams", async (t) => {
 });
 
 test("the body of a waiting HTTP/1.1 request stays in the socket", async (t) => {
+  ignoreStalls(t);
   const { calls, held, open, port } = await start(t);
   const body = produceRequest(1000 * KIB);
   const headers = { "content-type": "application/proto", "content-length": body.length };
@@ -138,6 +142,7 @@ test("a small request does not wait behind large ones", async (t) => {
 });
 
 test("a message that finds no room in time is refused, and the room is not lost", async (t) => {
+  ignoreStalls(t);
   const { held, open, port } = await start(t, { intakeBytesMax: 700 * KIB, intakeWaitMs: 50 });
   const session = await connect2(t, port);
   const call = { ...PRODUCE, body: envelope(produceRequest(VALUE.length)) };
