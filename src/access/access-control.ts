@@ -439,7 +439,7 @@ function isJwt(token: string): boolean {
   return !token.startsWith(SECRET_PREFIX) && token.split(".", 4).length === 3;
 }
 
-function unknownAccess(): ProglogError {
+export function unknownAccess(): ProglogError {
   return new ProglogError(
     "ACCESS_UNKNOWN",
     "Cannot authenticate the caller: this server cannot reach a quorum of its cluster, so its copy of the tokens and grants may be out of date",

@@ -1,3 +1,4 @@
+import { unknownAccess } from "../access/access-control.ts";
 import type { Abortable } from "../base/abortable.ts";
 import { InvariantError } from "../base/errors.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
@@ -132,6 +133,13 @@ export class Service {
     await this.#node.get(caller);
     const { access } = this.#node.view;
     needLevel((level) => access.featureLevel >= level, KAFKA_LEVEL, "serve Kafka's protocol");
+  }
+
+  /** @throws ACCESS_UNKNOWN if this server's copy of the tokens and grants may be out of date */
+  async checkAccessIsCurrent(): Promise<void> {
+    const { access } = this.#node.view;
+    await access.arriving;
+    if (!access.isCurrent) throw unknownAccess();
   }
 
   /**

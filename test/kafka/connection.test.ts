@@ -164,15 +164,17 @@ test("SASL", async (t) => {
     }
   });
 
-  await t.test("credentials that cannot be checked now get a response, but no access", async () => {
-    const client = await connect();
-    await client.call(SASL_HANDSHAKE, { mechanism: "PLAIN" });
+  await t.test("a server that cannot check tokens closes the connection at once", async () => {
+    const [early, late] = [await connect(), await connect()];
+    await late.call(SASL_HANDSHAKE, { mechanism: "PLAIN" });
     const isCurrent = t.mock.getter(KnownAccess.prototype, "isCurrent", () => false);
-    const authBytes = Buffer.from(`\0\0${secretOf(app)}`);
-    const response = client.call(SASL_AUTHENTICATE, { authBytes });
-    const closed = assert.rejects(mayProduce(client), ConnectionClosed);
-    assert.equal((await response.finally(() => isCurrent.mock.restore())).errorCode, 0);
-    await closed;
+    try {
+      await assert.rejects(early.call(SASL_HANDSHAKE, { mechanism: "PLAIN" }), ConnectionClosed);
+      const authBytes = Buffer.from(`\0\0${secretOf(app)}`);
+      await assert.rejects(late.call(SASL_AUTHENTICATE, { authBytes }), ConnectionClosed);
+    } finally {
+      isCurrent.mock.restore();
+    }
   });
 
   await t.test("a JWT's expiry is the session's lifetime, and it can be renewed", async () => {

@@ -32,9 +32,11 @@ export function saslApis(): Api[] {
   return [
     api(
       SASL_HANDSHAKE,
-      async ({ mechanism }, { session, version }) => {
+      async ({ mechanism }, { isAnonymous, service, session, version }) => {
         const mechanisms = [...MECHANISMS.keys()];
         if (MECHANISMS.has(mechanism)) {
+          // kafkajs reconnects if the connection ends here, but gives up if it ends during SaslAuthenticate.
+          if (isAnonymous) await service.checkAccessIsCurrent();
           session.sasl = { mechanism, isBare: version === 0 };
           return { mechanisms };
         }
@@ -54,11 +56,10 @@ export function saslApis(): Api[] {
         try {
           return { sessionLifetimeMs: await authenticate(authBytes, call) };
         } catch (thrown) {
+          // Clients give up after a failed authentication, so a transient error only closes the connection.
+          if (!isUnauthenticated(call.toError(thrown))) throw thrown;
           call.session.finish(CLOSING_DELAY_MS);
-          const fields = call.report(thrown, FAILURE_CODES);
-          // Clients give up after an error code, and kafkajs also if there is no response. So a transient error gets a
-          // response without a code. That grants nothing: the connection reads no further request.
-          return isUnauthenticated(call.toError(thrown)) ? fields : {};
+          return call.report(thrown, FAILURE_CODES);
         }
       },
       options,
