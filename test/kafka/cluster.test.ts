@@ -66,13 +66,14 @@ test("only the leader serves a partition, and its successor recognizes a retry",
     });
     return leader;
   };
+  const check = ["cluster", "status", "--check"];
+  await until(async () => (await servers.get(1)?.run(check))?.code === 0);
   const first = await produceAtLeader(2, 3);
   const follower = (first % 3) + 1;
   const client = await connect(follower);
   assert.equal((await produce(client, "orders", batch)).errorCode, CODES.NOT_LEADER_OR_FOLLOWER);
   assert.equal((await fetchFrom(client, "orders", 9)).errorCode, CODES.NOT_LEADER_OR_FOLLOWER);
 
-  await until(async () => (await servers.get(first)?.run(["cluster", "status"]))?.code === 0);
   await servers.get(first)?.stop();
   servers.delete(first);
   const second = await produceAtLeader(follower, 2);

@@ -199,7 +199,7 @@ test("every server of three administers topics", async (t) => {
   const configs = entriesOf({ "retention.ms": "60000", "segment.bytes": "2000000" });
   const layout = { numPartitions: 3, replicationFactor: 1 };
   const { topicId } = await createTopic(second, "wide", { ...layout, configs });
-  assert.equal((await metadataOf(third, "wide")).topicId, topicId);
+  await until(async () => (await metadataOf(third, "wide")).topicId === topicId);
   assert.equal((await createTopic(third, "wide")).errorCode, CODES.TOPIC_ALREADY_EXISTS);
   const changes = { "retention.ms": null, "retention.bytes": "5000000" };
   assert.equal((await alter(third, "wide", changes)).errorCode, 0);

@@ -262,7 +262,8 @@ test("the next coordinator keeps the generation and the offsets", async (t) => {
   const [first = 0, second = 0] = servers.keys();
   const [client, other] = [await connect(first), await connect(second)];
   await createTopic(client, "orders");
-  await until(async () => (await servers.get(first)?.run(["cluster", "status"]))?.code === 0);
+  const check = ["cluster", "status", "--check"];
+  await until(async () => (await servers.get(first)?.run(check))?.code === 0);
   const member = await joinAlone(client, "g", ["orders"]);
   await until(async () => (await commit(client, member, "orders", 5)) === 0);
   assert.equal(await heartbeat(other, member), CODES.NOT_COORDINATOR);
