@@ -10,6 +10,7 @@ import { type Forward, neverForward, type Service, type Span } from "../service/
 import type { CallStats } from "../service/stats.ts";
 import { BorrowedBuffers } from "./borrowed-buffers.ts";
 import { type ErrorCodes, type ErrorFields, errorFields } from "./errors.ts";
+import type { FetchOrder } from "./fetch-order.ts";
 import type { KafkaSocket, SocketInput } from "./socket.ts";
 
 /** The objects that all Kafka requests of a server share. */
@@ -29,8 +30,7 @@ export interface Session {
   authenticated: string | undefined;
   /** The SASL exchange that a handshake has begun. Version 0 continues with a frame that has no header. */
   sasl: { readonly mechanism: string; readonly isBare: boolean } | undefined;
-  /** Selects the partition with which the next Fetch begins. */
-  fetchCount: number;
+  readonly fetchOrder: FetchOrder;
   /** Reads no more requests, and closes the connection `delayMs` after the responses to those in flight. */
   finish(delayMs?: number): void;
   /** Closes the connection at once. */

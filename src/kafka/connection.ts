@@ -12,6 +12,7 @@ import { authenticate } from "./apis/sasl.ts";
 import { UNSUPPORTED_VERSION_RESPONSE } from "./apis/versions.ts";
 import { KafkaCall, type KafkaContext, type Session } from "./call.ts";
 import { isDenial, isUnauthenticated } from "./errors.ts";
+import { FetchOrder } from "./fetch-order.ts";
 import { KafkaOrigin } from "./origin.ts";
 import { type KafkaSocket, SocketInput } from "./socket.ts";
 import { MessageReader } from "./wire/decode.ts";
@@ -56,7 +57,7 @@ export class KafkaConnection implements Session {
   origin: Origin;
   authenticated: string | undefined;
   sasl: Session["sasl"];
-  fetchCount = 0;
+  readonly fetchOrder = new FetchOrder();
   readonly #host: ConnectionHost;
   readonly #input: SocketInput;
   /** Aborted when no more responses can be sent. */

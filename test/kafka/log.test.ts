@@ -146,17 +146,21 @@ test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
   });
 
   await t.test("partitions take turns in a response that is too small for all", async () => {
-    await create("turns", { partitions: 3, partitioning: "PARTITIONING_CLIENT" });
-    const partitions = [0, 1, 2].map((partition) => ({ partition, partitionMaxBytes: 9_999 }));
+    await create("turns", { partitions: 4, partitioning: "PARTITIONING_CLIENT" });
+    const partitions = [0, 1, 2, 3].map((partition) => ({ partition, partitionMaxBytes: 9_999 }));
     for (const { partition } of partitions)
       await produce(client, "turns", batchOf(["x"]), partition);
-    const served: number[] = [];
-    for (const _ of partitions) {
-      const request = { maxBytes: 100, topics: [{ topic: "turns", partitions }] };
-      const found = (await client.call(FETCH, request, 12)).responses[0]?.partitions ?? [];
-      served.push(...found.filter((one) => one.records?.length).map((one) => one.partitionIndex));
+    // librdkafka and franz-go rotate the partitions of their requests.
+    for (const rotation of [0, 1, 3]) {
+      const served: number[] = [];
+      for (let count = 0; count < partitions.length; count += 1) {
+        const request = { maxBytes: 100, topics: [{ topic: "turns", partitions }] };
+        const found = (await client.call(FETCH, request, 12)).responses[0]?.partitions ?? [];
+        served.push(...found.filter((one) => one.records?.length).map((one) => one.partitionIndex));
+        partitions.push(...partitions.splice(0, rotation));
+      }
+      assert.deepEqual(served.sort(), [0, 1, 2, 3]);
     }
-    assert.deepEqual(served.sort(), [0, 1, 2]);
   });
 
   await t.test("a consumer reaches the end of a topic that ends with hidden copies", async () => {

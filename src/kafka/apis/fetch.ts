@@ -74,10 +74,11 @@ class Fetch {
     const byTopic = topics.map(({ partitions, topic: name, topicId }) =>
       partitions.map((partition) => newSource({ name, topicId }, partition)),
     );
-    const sources = byTopic.flat();
-    // The partitions take turns in being first, so that a busy one cannot fill every response.
-    const first = this.#call.session.fetchCount++ % Math.max(1, sources.length);
-    await this.#gather([...sources.slice(first), ...sources.slice(0, first)]);
+    const { fetchOrder } = this.#call.session;
+    const sources = fetchOrder.sorted(byTopic.flat());
+    await this.#gather(sources);
+    const first = sources.find(({ batches }) => batches.length > 0);
+    if (first !== undefined) fetchOrder.endTurn(first, sources.length);
     const responses = topics.map(({ topic, topicId }, at) => ({
       topic,
       topicId,
