@@ -265,7 +265,9 @@ export class AccessGuard implements Guard {
     context.needs = needs;
     context.isAnonymous = this.#noteCaller(context.origin.connection, caller);
     if (caller.isEndUser === true) context.endUser = writerOf(caller);
-    if (caller.limits !== NO_LIMITS) this.#metersOf(context).begin(context, caller);
+    // This check is a part of a SASL request that was admitted already, and refusing it would close the connection.
+    const isSaslCheck = context.method === "kafka/Authenticate";
+    if (caller.limits !== NO_LIMITS && !isSaslCheck) this.#metersOf(context).begin(context, caller);
     this.#open.add(context);
     const isAppend = needs.needs === "topic" && needs.action === "produce";
     return isAppend && !context.entrance.isStreaming

@@ -80,7 +80,6 @@ export const KAFKA_SESSION_METHODS: ReadonlySet<string> = new Set([
   "kafka/ApiVersions",
   "kafka/SaslHandshake",
   "kafka/SaslAuthenticate",
-  "kafka/Authenticate",
   "kafka/Metadata",
   "kafka/FindCoordinator",
   "kafka/JoinGroup",
