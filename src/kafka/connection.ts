@@ -38,6 +38,8 @@ export interface ConnectionHost extends KafkaContext {
   readonly apis: ReadonlyMap<number, Api>;
   /** Logs why a connection is closed, since the protocol cannot tell the client. */
   logClosing(socket: KafkaSocket, error: ProglogError): void;
+  /** Logs the limit for which a request waits. */
+  logDelay(socket: KafkaSocket, error: ProglogError): void;
 }
 
 /**
@@ -201,6 +203,7 @@ export class KafkaConnection implements Session {
       const throttled = this.#meter?.whenFree(this.#closed);
       if (throttled !== undefined) await throttled;
       const call = new KafkaCall(name, this, this.#host);
+      call.waitsForLimits = this.#closed.reason === undefined;
       const entering = call.enter();
       if (!outlivesClient) call.whenOver(this.#closed.whenAborted(() => call.close(false)));
       await entering;
@@ -209,6 +212,7 @@ export class KafkaConnection implements Session {
       if (refusal === undefined || (isDenial(refusal) && !call.isOver)) return call;
       call.close(true);
       if (refusal.reason !== "RATE_LIMITED" || this.#closed.reason !== undefined) throw refusal;
+      this.#host.logDelay(this.socket, refusal);
       const delayMs = Number(refusal.metadata["retryDelayMs"] ?? READMISSION_MS);
       await pauseUnlessAborted(this.#host.server.clock, delayMs, this.#closed);
     }

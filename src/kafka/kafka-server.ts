@@ -62,6 +62,8 @@ export class KafkaServer {
       ...options,
       apis: new Map(apis.map((api) => [api.spec.key, api])),
       logClosing: (socket, error) => this.#logClosing(socket, error),
+      logDelay: ({ remoteAddress }, { message, reason }) =>
+        this.#warn("Delayed a Kafka request", { from: remoteAddress, reason, why: message }),
     };
     onAbort(server.draining, () => {
       for (const connection of this.#connections) connection.finish();

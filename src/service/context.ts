@@ -122,6 +122,8 @@ export class RequestContext implements Abortable, Deadlined {
   readonly origin: Origin;
   readonly channel: Channel;
   readonly server: ServerContext;
+  /** If the admission refuses the request with RATE_LIMITED, the front end retries it, so that is not a failure. */
+  waitsForLimits = false;
 
   // The admission sets the following fields.
 
@@ -404,7 +406,9 @@ export class RequestContext implements Abortable, Deadlined {
     }
     this.server.deadlines.delete(this);
     const durationMs = this.server.clock.monotonicMs() - this.startMs;
-    this.entrance.stats.ended(this.origin.system, this.outcome, durationMs);
+    const { stats } = this.entrance;
+    if (this.waitsForLimits && this.refusal?.reason === "RATE_LIMITED") stats.activeCount -= 1;
+    else stats.ended(this.origin.system, this.outcome, durationMs);
     this.leave?.(this);
     const endings = this.#endings;
     if (endings === undefined) return;

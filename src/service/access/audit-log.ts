@@ -15,6 +15,8 @@ export interface AuditedRequest {
   readonly method: string;
   readonly origin: Origin;
   readonly caller?: Caller | undefined;
+  /** See {@link RequestContext.waitsForLimits}. */
+  readonly waitsForLimits?: boolean;
 }
 
 /** Logs refused calls, and changes of topics, groups, the cluster or access. Never logs secrets or records. */
@@ -30,6 +32,7 @@ export class AuditLog {
   }
 
   refused(context: AuditedRequest, { reason, metadata }: ProglogError): void {
+    if (reason === "RATE_LIMITED" && context.waitsForLimits === true) return;
     if (!this.#countRefusal()) return;
     this.#logger.warn("Refused a call", {
       ...fieldsOf(context),
