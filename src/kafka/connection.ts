@@ -64,6 +64,8 @@ export class KafkaConnection implements Session {
   readonly #input: SocketInput;
   /** Aborted when no more responses can be sent. */
   readonly #closed = new AbortSource();
+  /** Aborted when the connection is finishing or closed, so that no request waits for a limit any longer. */
+  readonly #ending = new AbortSource();
   /** The requests that have been read and not answered, oldest first. */
   readonly #inFlight = new Set<KafkaCall>();
   /** Woken when a request in flight has ended. */
@@ -113,6 +115,7 @@ export class KafkaConnection implements Session {
   finish(delayMs = 0): void {
     this.#closingDelayMs = delayMs;
     this.#isFinishing = true;
+    this.#ending.abort(new ProglogError("CANCELED", "The server is closing the connection"));
     this.#input.end(true);
   }
 
@@ -200,10 +203,10 @@ export class KafkaConnection implements Session {
   /** Kafka's clients expect a quota to delay their requests, and not to refuse them. */
   async #enter(name: string, outlivesClient: boolean): Promise<KafkaCall> {
     for (;;) {
-      const throttled = this.#meter?.whenFree(this.#closed);
+      const throttled = this.#meter?.whenFree(this.#ending);
       if (throttled !== undefined) await throttled;
       const call = new KafkaCall(name, this, this.#host);
-      call.waitsForLimits = this.#closed.reason === undefined;
+      call.waitsForLimits = this.#ending.reason === undefined;
       const entering = call.enter();
       if (!outlivesClient) call.whenOver(this.#closed.whenAborted(() => call.close(false)));
       await entering;
@@ -211,10 +214,10 @@ export class KafkaConnection implements Session {
       const refusal = call.refusal ?? call.reason;
       if (refusal === undefined || (isDenial(refusal) && !call.isOver)) return call;
       call.close(true);
-      if (refusal.reason !== "RATE_LIMITED" || this.#closed.reason !== undefined) throw refusal;
+      if (refusal.reason !== "RATE_LIMITED" || !call.waitsForLimits) throw refusal;
       this.#host.logDelay(this.socket, refusal);
       const delayMs = Number(refusal.metadata["retryDelayMs"] ?? READMISSION_MS);
-      await pauseUnlessAborted(this.#host.server.clock, delayMs, this.#closed);
+      await pauseUnlessAborted(this.#host.server.clock, delayMs, this.#ending);
     }
   }
 
@@ -300,7 +303,9 @@ export class KafkaConnection implements Session {
 
   /** The Produce requests that have arrived whole are still served, because with `acks=0` a client does not wait. */
   #onClosed(): void {
-    this.#closed.abort(new ProglogError("CANCELED", "The client closed the connection"));
+    const reason = new ProglogError("CANCELED", "The client closed the connection");
+    this.#closed.abort(reason);
+    this.#ending.abort(reason);
     this.#input.end(false);
     this.#drained.wake();
   }

@@ -34,3 +34,16 @@ test("a caller that has exceeded its quota", async (t) => {
     assert.match(await metrics(), /errors_total\{reason="RATE_LIMITED"\} 1/);
   });
 });
+
+test("a server that stops does not wait for delayed requests", async (t) => {
+  const { connect, lines, server, token } = await startKafka(t, () => ({ "drain-timeout": "1h" }));
+  const header = (await token("busy", { limits: { recordsPerSecond: 1 } })) as {
+    authorization: string;
+  };
+  const [first, second] = [await connect(header), await connect(header)];
+  await produce(first, "default", batchOf(Array(3_600).fill("x")));
+  for (const client of [first, second]) client.send(PRODUCE, { acks: -1 }, 12);
+  await until(async () => lines.some(({ message }) => message === "Delayed a Kafka request"));
+  await server.stop();
+  await Promise.all([first.closed, second.closed]);
+});
