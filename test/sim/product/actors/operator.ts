@@ -1,3 +1,4 @@
+import type { TopicHistory } from "../history.ts";
 import { createTopic, deleteTopic, STANDING_TOPICS, tidyTopics } from "../topics.ts";
 import type { Feature } from "../world.ts";
 
@@ -37,13 +38,15 @@ export const OPERATOR: Feature = {
       const topic = pickTopic();
       if (topic === undefined) return;
       maxRecordBytes += 1;
-      const { name, id } = topic.whole;
-      const request = { topic: name, topicId: BigInt(id), settings: { maxRecordBytes } };
+      const { name } = topic.whole;
+      const request = { topic: name, settings: { maxRecordBytes } };
       const { failure } = await world.attempt(() => admin.topics.updateTopic(request));
-      const changed = topic.siblings.filter((one) => one.recordLimits.has(maxRecordBytes));
+      // The request has only a name, so it may reach a topic that was created again meanwhile.
+      const isChanged = (one: TopicHistory) => one.recordLimits.has(maxRecordBytes);
+      const changed = world.witness.named(name).filter(isChanged);
       if (
         failure === undefined
-          ? changed.length < topic.siblings.length
+          ? !changed.some(({ siblings }) => siblings.every(isChanged))
           : !failure.mayBeDone && changed.length > 0
       ) {
         world.report(
