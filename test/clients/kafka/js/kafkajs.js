@@ -1,6 +1,9 @@
 /** The driver for kafkajs. */
+import { setTimeout as pause } from "node:timers/promises";
 import kafkajs from "kafkajs";
 import { batchesOf, serve, tlsOptions, toText } from "./serve.js";
+
+const LEADER_MOVE_MS = 3_000;
 
 function connect({ brokers, clientId, security }) {
   const sasl = {
@@ -84,7 +87,16 @@ function recordOf(partition, { offset, key, value, headers, timestamp }) {
   };
 }
 
+/** The admin client of kafkajs does not retry when a leader moves, as that of a new topic may do once. */
 function time(request) {
+  return findOffset(request).catch(async (error) => {
+    if (error.type !== "NOT_LEADER_FOR_PARTITION") throw error;
+    await pause(LEADER_MOVE_MS);
+    return await findOffset(request);
+  });
+}
+
+function findOffset(request) {
   return using(connect(request).admin(), async (admin) => {
     const [{ offset }] = await admin.fetchTopicOffsetsByTimestamp(request.topic, request.timestamp);
     return { offset: Number(offset) };
