@@ -1,5 +1,4 @@
-/** No topic has a longer name. */
-const NAME_CHARACTERS_MAX = 249;
+import { TOPIC_NAME_LENGTH } from "../topics/names.ts";
 
 interface Partition {
   readonly topic: { readonly name: string | null; readonly topicId?: string | undefined };
@@ -38,5 +37,5 @@ export class FetchOrder {
 
 /** The name has not been validated yet, and a request can combine a very long one with thousands of partitions. */
 function keyOf({ index, topic }: Partition): string {
-  return `${topic.name?.slice(0, NAME_CHARACTERS_MAX) || topic.topicId} ${index}`;
+  return `${topic.name?.slice(0, TOPIC_NAME_LENGTH.max) || topic.topicId} ${index}`;
 }
