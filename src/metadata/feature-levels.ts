@@ -22,6 +22,7 @@ import { ProglogError } from "../base/errors.ts";
  *              oversubscribe a topic
  *     level 10 the catalogue: the servers' addresses for Kafka's clients, the members of Kafka's groups, state version 6
  *              topics: Kafka's idempotent producers, the committed offsets of its consumer groups
+ *     level 11 topics: the settings that were given through Kafka's protocol, in their original form
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -36,7 +37,7 @@ import { ProglogError } from "../base/errors.ts";
  * when an entry is applied: that depends on the entry and the state alone. Only `raise` comes before its
  * level is in force: it is proposed when every member knows that.
  */
-export const FEATURE_LEVEL = 10;
+export const FEATURE_LEVEL = 11;
 
 /** Clusters below this level admit servers of every version. */
 export const FIRST_GUARDED_LEVEL = 2;
@@ -66,6 +67,8 @@ export const MANY_GROUPS_LEVEL = 9;
 export const PARTITIONS_LEVEL = 9;
 /** Everything that Kafka's protocol needs. Below this level the server closes Kafka connections. */
 export const KAFKA_LEVEL = 10;
+/** Topics store Kafka's settings as they were given. */
+export const KAFKA_SETTINGS_LEVEL = 11;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;
