@@ -1,19 +1,23 @@
 /**
  * Generates the reference pages from the protos and from the tables that the program itself uses, and generates the
- * Grafana dashboard. With `--check`, it writes nothing and fails if a committed file is out of date.
+ * Grafana dashboard. With `--check`, it writes nothing and fails if a committed file is out of date. It always
+ * fails if a handwritten page states another limit than the code.
  */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { dashboard } from "./dashboard.ts";
 import { apiPage } from "./docs/api.ts";
 import { cliPage } from "./docs/cli.ts";
 import { errorsPage } from "./docs/errors.ts";
+import { limitsPage } from "./docs/limits.ts";
 import { metricsPage } from "./docs/metrics.ts";
+import { staleQuotes } from "./docs/quoted-limits.ts";
 import { settingsPage } from "./docs/settings.ts";
 
 const GENERATORS: Readonly<Record<string, () => string>> = {
   "docs/reference/api.md": apiPage,
   "docs/reference/cli.md": cliPage,
   "docs/reference/errors.md": errorsPage,
+  "docs/reference/limits.md": limitsPage,
   "docs/reference/metrics.md": metricsPage,
   "docs/reference/settings.md": settingsPage,
   "deploy/grafana/proglog.json": dashboard,
@@ -29,5 +33,9 @@ if (stale.length > 0) {
   process.stderr.write(
     `Out of date: ${stale.join(", ")}. Run "npm run docs" and commit the result.\n`,
   );
+  process.exitCode = 1;
+}
+for (const problem of staleQuotes((path) => readFileSync(path, "utf8"))) {
+  process.stderr.write(`${problem}\n`);
   process.exitCode = 1;
 }

@@ -34,7 +34,7 @@ import type { LocalNode } from "./replicas/reconciler.ts";
 const PLANS_MAX = 3;
 
 /** So that the replicas of its topics can still get more and move, below what can be sent at all. */
-const CATALOGUE_BYTES_MAX = LARGE_STATE_BYTES_MAX / 2;
+export const CATALOGUE_BYTES_MAX = LARGE_STATE_BYTES_MAX / 2;
 
 /** Longest wait for a leader of a new topic before its creation is answered nevertheless. */
 const LED_MS_MAX = 3_000;

@@ -59,7 +59,7 @@ interface FieldLimit {
 }
 
 /** Limits by type, for fields that are not in {@link FIELD_LIMITS}: no field is without limits. */
-const TYPE_LIMITS = {
+export const TYPE_LIMITS = {
   /** Counts and sizes; signed, since some languages have no others. */
   int32: { min: 0, max: 2 ** 31 - 1 },
   /** Offsets, ids, epochs, sequences, tokens, times: exact in every language. */

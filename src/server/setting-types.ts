@@ -17,6 +17,8 @@ export interface SettingType<T> {
   readonly placeholder?: string;
   /** The range of values, for the documents: `1KiB to 1GiB`. */
   readonly range?: string;
+  /** The same range in numbers. */
+  readonly limits?: Limits;
   /** All values there are, when they are few: shell completion offers them. */
   readonly choices?: readonly string[];
   /** "path": the name of a file or folder. "list": a list, also in files. */
@@ -66,6 +68,7 @@ function number(
   return {
     placeholder,
     range,
+    limits,
     parse(text) {
       const value = parse(text);
       if (isInRange(value, limits)) return value;
@@ -282,7 +285,7 @@ export const DIALLED: SettingType<HostPort | undefined> = {
 };
 
 /** Most items of a list of seeds. More would be a mistake in a file. */
-const SEEDS_MAX = 64;
+export const SEEDS_MAX = 64;
 
 /** Names of SRV records: `_service._protocol.domain`. */
 const SRV_NAME = /^_[a-z0-9-]{1,62}\._[a-z0-9-]{1,62}(?:\.[a-z0-9_-]{1,63})+$/i;

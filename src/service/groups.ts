@@ -33,13 +33,13 @@ import { FROM_LEADER, operation, TO_ALL_LEADERS, TO_LEADER, withUse } from "./op
 import { fieldError } from "./request-errors.ts";
 
 /** Bytes of a settlement's reason that are kept. */
-const REASON_BYTES_MAX = 200;
+export const REASON_BYTES_MAX = 200;
 
 /** Records that are ready are delivered within this time. A call that waits longer holds no memory. */
 const RESERVED_MS = 100;
 
 /** Longest delay that a settlement may ask for. */
-const DELAY_MS_MAX = 7 * 86_400_000;
+export const DELAY_MS_MAX = 7 * 86_400_000;
 
 /** A page of dead letters ends before its records exceed this size, unless it has only one. */
 export const DEAD_LETTER_PAGE_BYTES = 256 * KIB;

@@ -5,9 +5,9 @@ import { topicResource } from "./access/rules.ts";
 import { toCount } from "./limits.ts";
 import { ANYWHERE, operation, type TopicRequest } from "./operation.ts";
 
-const GROUPS_MAX = 10_000;
+export const GROUPS_MAX = 10_000;
 /** Of the IDs in one response. */
-const NAME_BYTES_MAX = 2 * MIB;
+export const NAME_BYTES_MAX = 2 * MIB;
 
 interface ListRequest extends TopicRequest {
   /** 0 selects the limit. */

@@ -193,9 +193,9 @@ export const STREAMS_PATH = "/streams/";
 
 /** Keys have up to 1,024 bytes, also those of states. */
 export const KEY_BYTES_MAX = 1_000;
-const PRODUCER_ID_CHARACTERS_MAX = 256;
-const SEQ_CHARACTERS_MAX = 1_024;
-const TYPE_CHARACTERS_MAX = 256;
+export const PRODUCER_ID_CHARACTERS_MAX = 256;
+export const SEQ_CHARACTERS_MAX = 1_024;
+export const TYPE_CHARACTERS_MAX = 256;
 
 /** Written after an offset of the topic, with as many digits each, so that they sort as texts. */
 const OFFSET_DIGITS = 16;

@@ -61,7 +61,7 @@ const OVERSIZED: ReadonlySet<string> = new Set(["BATCH_TOO_LARGE", "REQUEST_TOO_
 const AFTER_SUCCESS: ReadonlySet<string> = new Set(["STREAM_CLOSED", "SEQUENCE_TOO_OLD"]);
 
 /** Messages of one append. The official client ends a batch at 1 MiB of messages, and each has at least one byte. */
-const MESSAGES_MAX = 2 ** 20;
+export const MESSAGES_MAX = 2 ** 20;
 
 /** Records of a batch beside its data: the mark of the end, an evicted producer and the state. */
 const OTHER_RECORDS_MAX = 3;

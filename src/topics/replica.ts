@@ -40,7 +40,7 @@ const SPLIT_BYTES_MAX = 4 * MIB;
  * Conditions over keys look back on at most so many bytes of records: a replica without their keys in memory reads them
  * before it applies the condition.
  */
-const CONFLICT_BYTES_MAX = 512 * MIB;
+export const CONFLICT_BYTES_MAX = 512 * MIB;
 
 /** Smaller files are left as they are. */
 const SPLIT_BYTES_MIN = MIB;

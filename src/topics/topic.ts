@@ -56,7 +56,7 @@ import { TopicUsage } from "./usage.ts";
 const BATCH_BYTES_MAX = 1024 * MIB;
 const BATCH_RECORDS_MAX = 1_000_000;
 /** A larger entry would not fit into a message between servers, so it could never be committed. */
-const REPLICATED_BATCH_BYTES_MAX = 120 * MIB;
+export const REPLICATED_BATCH_BYTES_MAX = 120 * MIB;
 
 /** The memory that is accounted for a proposal and for each of its records, in addition to their bytes. */
 const PROPOSAL_BYTES = 256;

@@ -1,5 +1,5 @@
 /** The limit on the members of a consumer group that are remembered, and so on those with records in flight. */
-const MEMBERS_MAX = 1_000;
+export const MEMBERS_MAX = 1_000;
 
 /** The result of a call that settled records. A retry of the call gets it again. */
 export interface SettledCall {

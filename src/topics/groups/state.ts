@@ -32,11 +32,11 @@ import type { SavedRecord, SavedState } from "./state-format.ts";
 /** A response lists at most this many lost offsets, and only counts the others. */
 const LOST_MAX = 100;
 /** The limit on the exponential back-off between attempts. */
-const RETRY_DELAY_MS_MAX = 600_000;
+export const RETRY_DELAY_MS_MAX = 600_000;
 
 /** Postponed records are exempt from the limit on open records, up to this multiple of it and up to this number. */
 const POSTPONED_FACTOR = 10;
-const POSTPONED_MAX = 10_000;
+export const POSTPONED_MAX = 10_000;
 
 const LEASE_ENDED = "The lease ended";
 

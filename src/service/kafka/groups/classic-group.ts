@@ -16,8 +16,8 @@ import { checkMemberCount, MEMBER_BYTES } from "./room.ts";
 import { CLASSIC_HEADER, CLASSIC_MEMBER, decoded, encoded } from "./stored-forms.ts";
 import { isSameList, type Protocol, topicsOf } from "./subscription.ts";
 
-const SESSION_TIMEOUT_MS = { min: 1_000, max: 1_800_000 } as const;
-const PROTOCOLS_MAX = 16;
+export const SESSION_TIMEOUT_MS = { min: 1_000, max: 1_800_000 } as const;
+export const PROTOCOLS_MAX = 16;
 const NO_BYTES: Uint8Array = new Uint8Array(0);
 
 export interface JoinRequest extends MemberName, MemberClient {

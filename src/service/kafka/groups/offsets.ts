@@ -17,7 +17,7 @@ import { CONSUMER_PROTOCOL_TYPE } from "./subscription.ts";
 
 /* The operations on committed offsets. Each first confirms that this server is still the coordinator. */
 
-const OFFSET_METADATA_BYTES_MAX = 4_096;
+export const OFFSET_METADATA_BYTES_MAX = 4_096;
 
 /** A consumer that assigns partitions to itself commits as an administrator does, but every few seconds. */
 const AUDIT_INTERVAL_MS = 60_000;

@@ -2,8 +2,8 @@ import { KafkaError } from "../../../base/kafka-errors.ts";
 import { MIB } from "../../../base/units.ts";
 
 export const GROUP_MEMBERS_MAX = 1_000;
-const GROUP_BYTES_MAX = 2 * MIB;
-const ALL_GROUPS_BYTES_MAX = 24 * MIB;
+export const GROUP_BYTES_MAX = 2 * MIB;
+export const ALL_GROUPS_BYTES_MAX = 24 * MIB;
 
 /** Counted for each member beside its encoded size. It also bounds the number of groups. */
 export const MEMBER_BYTES = 768;

@@ -8,7 +8,7 @@ import { isSameList } from "./subscription.ts";
 
 export const PATTERN_CHARACTERS_MAX = 1_000;
 /** Matching takes time in proportion to this size of the compiled expression, and to the length of the name. */
-const INSTRUCTIONS_MAX = 2_000;
+export const INSTRUCTIONS_MAX = 2_000;
 const CACHED_PATTERNS_MAX = 128;
 /** Matching yields to other work this often. */
 const TURN_MS = 5;

@@ -1,0 +1,132 @@
+/** The limits that handwritten pages state in passing. Each page must contain its phrases, with the values of the code. */
+import { PARTITION_COUNT_MAX } from "../../src/base/partitions.ts";
+import { printDuration } from "../../src/base/units.ts";
+import { HTTP_LIMITS } from "../../src/http/limits.ts";
+import { DELAY_MS_MAX, REASON_BYTES_MAX } from "../../src/service/groups.ts";
+import * as calls from "../../src/service/limits.ts";
+import { RECORD_BYTES_MAX } from "../../src/storage/scan.ts";
+import { MESSAGES_MAX } from "../../src/streams/writer.ts";
+import { WAITING_RECORDS_MAX } from "../../src/topics/delays/table.ts";
+import { POSTPONED_MAX, RETRY_DELAY_MS_MAX } from "../../src/topics/groups/state.ts";
+import { RECORD_ID_LENGTH_MAX, TOPIC_NAME_LENGTH } from "../../src/topics/names.ts";
+import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
+import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
+import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
+import { CONFLICT_BYTES_MAX } from "../../src/topics/replica.ts";
+import { GROUP_SETTINGS as GROUP, TOPIC_SETTINGS as TOPIC } from "../../src/topics/settings.ts";
+import { bytes, count, field, range, serverSetting, size, text, time } from "./quantities.ts";
+
+const RECORD_SIZE = size(TOPIC.maxRecordBytes.fallback);
+const REQUEST_SIZE = size(serverSetting("request-bytes-max").fallback);
+const BATCH_SIZE = size(serverSetting("batch-bytes-max").fallback);
+const BATCH_RECORDS = serverSetting("batch-records-max").fallback;
+const STREAMS = serverSetting("streams-max").fallback;
+const KEY_SIZE = bytes(field("ConsumeRequest", "key", "bytes").max);
+const WAIT = time(calls.CONSUME_WAIT_MS_MAX);
+
+/** The start of a row of the table of a consumer group's settings. */
+function settingRow(label: string, name: keyof typeof GROUP): string {
+  const print = (value: number) =>
+    (name.endsWith("Ms") && value > 0 ? printDuration : count)(value);
+  return `${label} | ${print(GROUP[name].fallback)} | ${range(GROUP[name], print)} |`;
+}
+
+const QUOTES: Readonly<Record<string, readonly string[]>> = {
+  "README.md": [text`up to ${PARTITION_COUNT_MAX} [partitions]`],
+  "docs/concepts/comparison.md": [text`On up to ${calls.UNCHANGED_KEYS_MAX} keys`],
+  "docs/concepts/consumer-groups.md": [
+    text`up to ${time(RETRY_DELAY_MS_MAX)}`,
+    text`of up to ${time(DELAY_MS_MAX)}`,
+    text`at most ${POSTPONED_MAX} records`,
+    text`can have ${WAITING_RECORDS_MAX} of them`,
+    text`first ${bytes(REASON_BYTES_MAX)} of the failure reason`,
+    settingRow("`lease`", "leaseMs"),
+    settingRow("`max-attempts`", "attemptsMax"),
+    settingRow("`retry-delay`", "retryDelayMs"),
+    settingRow("`max-open-records`", "openMax"),
+    settingRow("`max-dead-letters`)", "asideMax"),
+    settingRow("`max-keys-behind`", "keysBehindMax"),
+  ],
+  "docs/concepts/keys.md": [
+    text`Keys of up to ${KEY_SIZE}`,
+    text`allows ${STREAMS} tails`,
+    text`each of up to ${field("GetLatestRequest", "keys", "list").max} keys`,
+    text`condition can have up to ${calls.UNCHANGED_KEYS_MAX}`,
+    text`${size(CONFLICT_BYTES_MAX)}. If`,
+    text`up to ${TOPIC.conflictWindowRecords.max}`,
+  ],
+  "docs/concepts/partitions.md": [text`has up to ${PARTITION_COUNT_MAX}`],
+  "docs/concepts/producers.md": [
+    text`up to ${IN_FLIGHT_MAX} batches in flight`,
+    text`up to ${PRODUCERS_MAX} producers`,
+    text`of up to ${RECORD_ID_LENGTH_MAX} characters`,
+    text`at most ${RECORD_IDS_MAX} IDs`,
+  ],
+  "docs/concepts/records-and-topics.md": [
+    text`record can be up to ${RECORD_SIZE}`,
+    text`${range(TOPIC_NAME_LENGTH)} characters`,
+    text`up to ${BATCH_RECORDS} records and ${BATCH_SIZE}`,
+    text`waits up to ${WAIT}`,
+  ],
+  "docs/concepts/replication.md": [
+    text`${TOPIC.replicationFactor.fallback} by default, and at most ${TOPIC.replicationFactor.max}`,
+  ],
+  "docs/guides/browsers.md": [text`beyond ${calls.SUBSCRIPTIONS_MAX} subscriptions`],
+  "docs/guides/http.md": [
+    text`up to ${REQUEST_SIZE} and ${MESSAGES_MAX} messages`,
+    text`holds ${BATCH_RECORDS} records`,
+    text`${BATCH_SIZE} including keys`,
+  ],
+  "docs/guides/other-languages.md": [
+    text`at most ${REQUEST_SIZE} in total`,
+    text`headers ${size(HTTP_LIMITS.headerBytesMax)}, a record ${RECORD_SIZE} and a batch ${BATCH_RECORDS} records`,
+    text`${STREAMS} such streams`,
+    text`keys of up to ${KEY_SIZE}`,
+    text`up to ${calls.SUBSCRIPTIONS_MAX} subscriptions`,
+  ],
+  "docs/guides/typescript.md": [
+    text`over up to ${calls.UNCHANGED_KEYS_MAX} keys`,
+    text`longer than ${KEY_SIZE}`,
+    text`truncated to ${bytes(REASON_BYTES_MAX)}`,
+    text`up to ${time(DELAY_MS_MAX)}`,
+    text`lease (${time(GROUP.leaseMs.fallback)} by default)`,
+  ],
+  "docs/operations/cluster.md": [text`up to ${HTTP_LIMITS.serverConnectionsMax} more connections`],
+  "docs/operations/proxies.md": [
+    text`waits up to ${WAIT}`,
+    text`requests of up to ${REQUEST_SIZE}`,
+  ],
+  "docs/operations/security.md": [
+    text`remembers ${PRODUCERS_MAX} such producers`,
+    text`${calls.SUBSCRIPTIONS_MAX} more than the limit on streams`,
+    text`expand to ${size(calls.ANONYMOUS_GROWN_BYTES_MIN)}, or by a factor of ${calls.ANONYMOUS_GROWTH_MAX}`,
+    text`${calls.REQUEST_LIMITS.unadmittedMax} open at a time`,
+  ],
+  "docs/reference/formats.md": [
+    text`at most ${size(RECORD_BYTES_MAX)} (${bytes(RECORD_BYTES_MAX)})`,
+  ],
+  "docs/reference/kafka.md": [text`${PRODUCERS_MAX} idempotent producers`],
+  "docs/reference/kafka-settings.md": [
+    range(TOPIC.maxSegmentBytes, size),
+    range(TOPIC.maxRecordBytes, size),
+  ],
+};
+
+/** Returns a message for each phrase that its page lacks. Line breaks count as spaces. */
+export function staleQuotes(read: (path: string) => string): string[] {
+  return Object.entries(QUOTES).flatMap(([path, phrases]) => {
+    const prose = read(path).replaceAll(/\s+/g, " ");
+    return phrases
+      .filter((phrase) => !isStated(phrase, prose))
+      .map(
+        (phrase) =>
+          `${path} does not say "${phrase}". Correct the page, or the phrase in scripts/docs/quoted-limits.ts.`,
+      );
+  });
+}
+
+/** The phrase must not be a part of a longer number, as "up to 1" is of "up to 1,024". */
+function isStated(phrase: string, prose: string): boolean {
+  const escaped = phrase.replaceAll(/[^\w ]/g, "\\$&");
+  return new RegExp(`(?<!\\d,?)${escaped}(?!,?\\d)`).test(prose);
+}
