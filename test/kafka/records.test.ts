@@ -34,7 +34,12 @@ function convert(batch: Uint8Array) {
   return convertRecords(header, header.body, 1 << 20).records;
 }
 
-function fetched(spans: RecordSpans<Uint32Array>, offsets: readonly number[], bytesMax = 1 << 20) {
+function fetched(
+  spans: RecordSpans<Uint32Array>,
+  offsets: readonly number[],
+  bytesMax = 1 << 20,
+  highWatermark = 2 ** 50,
+) {
   const run = {
     ...spans,
     offsets: Float64Array.from(offsets),
@@ -42,7 +47,7 @@ function fetched(spans: RecordSpans<Uint32Array>, offsets: readonly number[], by
     resumeOffset: (offsets.at(-1) ?? 0) + 5,
   };
   const limits = { bytesMax, measure: measureBatch, recordsMax: 1_000 };
-  return readBatches(encodeBatches(sliceOf(run, limits, run.resumeOffset)));
+  return readBatches(encodeBatches(sliceOf(run, limits, highWatermark)));
 }
 
 test("CRC-32C has the check values of RFC 3720", () => {
@@ -97,7 +102,28 @@ test("a batch ends at its limit or at a gap of 2^31 offsets, and skips no record
   const firstOnly = (found: ReturnType<typeof fetched>) => [found.records.length, found.position];
   assert.deepEqual(firstOnly(fetched(spans, [10, 20, 30], 1)), [1, 20]);
   assert.deepEqual(firstOnly(fetched(spans, [0, 2 ** 32, 2 ** 32 + 1])), [1, 2 ** 31]);
-  assert.deepEqual(readBatches(encodeGap(77)), { records: [], position: 77 });
+});
+
+test("a gap at the end of the partition is left to a marker", () => {
+  const spans = convert(batchOf(["a"]));
+  assert.equal(fetched(spans, [10], 1_000, 16).position, 15);
+  assert.equal(fetched(spans, [10], 1_000, 15).position, 11);
+});
+
+test("a client that does not hide markers gets them only below the offset that it asked for", () => {
+  const gap = { offset: 74, endOffset: 77, version: 10, isFirst: true, bytesMax: 1 << 20 };
+  const markersOf = (changes: Partial<typeof gap>) => {
+    const batches = encodeGap({ ...gap, ...changes });
+    assert.deepEqual(readBatches(batches).records, []);
+    const { position, records } = readBatches(batches, { showsMarkers: true });
+    return { offsets: records.map(({ offset }) => offset), position };
+  };
+  assert.deepEqual(markersOf({ version: 11 }), { offsets: [76], position: 77 });
+  assert.deepEqual(markersOf({ version: 11, isFirst: false }), { offsets: [76], position: 77 });
+  assert.deepEqual(markersOf({}), { offsets: [73, 73, 73], position: 77 });
+  assert.deepEqual(markersOf({ isFirst: false }), { offsets: [], position: undefined });
+  assert.deepEqual(markersOf({ offset: 0, bytesMax: 1 }), { offsets: [-1], position: 77 });
+  assert.equal(markersOf({ endOffset: 2 ** 40 }).offsets.length, 1_024);
 });
 
 type Step = string | readonly [distance: number, length: number];

@@ -161,7 +161,7 @@ class Fetch {
       const { topic, topicId } = resolvePartition(call, source.topic, source.index);
       const request = { topic, topicId, offset: source.offset, bytesMax, measure: measureBatch };
       source.last = await call.run(FETCH_PARTITION, request);
-      if (bytesMax > 0) this.#add(source, source.last);
+      if (bytesMax > 0) this.#add(source, source.last, bytesMax);
     } catch (thrown) {
       this.#isDue = true;
       // The records that were read are returned. The next request gets the error.
@@ -169,13 +169,17 @@ class Fetch {
     }
   }
 
-  #add(source: Source, { slice }: Fetched): void {
+  #add(source: Source, { slice }: Fetched, bytesMax: number): void {
     if (this.#byteCount > 0 && this.#byteCount + slice.byteLength > this.#bytesMax) {
       this.#isFull = true;
     } else if (slice.resumeOffset > source.offset) {
       const allocate = this.#call.responseBuffers?.allocate;
+      const { version } = this.#call;
+      const gap = { offset: source.offset, endOffset: slice.resumeOffset };
       const batches =
-        slice.recordCount > 0 ? encodeBatches(slice, allocate) : encodeGap(slice.resumeOffset);
+        slice.recordCount > 0
+          ? encodeBatches(slice, allocate)
+          : encodeGap({ ...gap, version, bytesMax, isFirst: source.batches.length === 0 });
       source.batches.push(batches);
       source.offset = slice.resumeOffset;
       source.bytesLeft -= batches.length;

@@ -17,6 +17,11 @@ const OFFSET_DELTA_MAX = 2 ** 31 - 1;
 /** The one record of a batch that marks a committed transaction: its key is version 0 and type 1. */
 const COMMIT_MARKER = Uint8Array.of(32, 0, 0, 0, 8, 0, 0, 0, 1, 12, 0, 0, 0, 0, 0, 0, 0);
 
+/** The first version of Fetch whose known clients all hide transaction markers. It came with Kafka 2.3. */
+const HIDES_MARKERS_VERSION = 11;
+
+const MARKERS_MAX = 1_024;
+
 /** Shared by all calls, which are synchronous. */
 const layout = new RecordLayout();
 
@@ -34,9 +39,12 @@ export function measureBatch(run: RecordRun, bytesMax: number): Measure {
   return { count, byteLength, shiftMax: 0 };
 }
 
-/** Encodes records that {@link measureBatch} has measured as uncompressed batches without a producer, one for each run. */
+/**
+ * Encodes records that {@link measureBatch} has measured as uncompressed batches without a producer, one for each run.
+ * A batch spans the gap after it, but for a gap at the end of the partition, which is left to {@link encodeGap}.
+ */
 export function encodeBatches(
-  { byteLength, recordCount, resumeOffset, runs }: RecordSlice,
+  { byteLength, highWatermark, recordCount, resumeOffset, runs }: RecordSlice,
   allocate?: Allocate,
 ): Uint8Array {
   const slack = recordCount * (RECORD_OVERHEAD_BYTES_MAX - RECORD_OVERHEAD_BYTES);
@@ -45,22 +53,50 @@ export function encodeBatches(
   const target = Buffer.from(buffer, byteOffset, size);
   let at = 0;
   for (const [index, { measure, run }] of runs.entries()) {
-    const endOffset = runs[index + 1]?.run.offsets[0] ?? resumeOffset;
+    const nextOffset = runs[index + 1]?.run.offsets[0] ?? resumeOffset;
+    const endOffset =
+      nextOffset < highWatermark ? nextOffset : (run.offsets[measure.count - 1] ?? 0) + 1;
     at = writeBatch(target, at, run, measure.count, endOffset);
   }
   return target.subarray(0, at);
 }
 
+/** Offsets without records, up to the end of a partition. */
+export interface Gap {
+  readonly offset: number;
+  readonly endOffset: number;
+  /** The version of the Fetch request. */
+  readonly version: number;
+  /** Whether the response has no other batch for this partition yet, so that `offset` is the one in the request. */
+  readonly isFirst: boolean;
+  /** One marker is returned even if it is larger. */
+  readonly bytesMax: number;
+}
+
 /**
- * A batch that only moves a consumer's position to `endOffset`, for a gap that no record follows. Without it the
- * consumer would never reach the end of the partition. It is a control batch, which all clients skip; after an empty
- * batch, kafkajs would fetch the same offset for ever.
+ * Encodes batches that only move a consumer's position over a gap, so that it reaches the end of the partition. They are
+ * transaction markers, because an empty batch makes kafkajs repeat its Fetch for ever and kafka-go go back to offset 1.
+ *
+ * Clients that send a recent version hide markers. Their marker has the last offset of the gap, which is what kafkajs
+ * needs to pass the gap at once, and librdkafka to commit the end.
+ *
+ * Some clients that send an older version, such as kafka-go, deliver a marker as a record. But all clients drop records
+ * below the offset that they asked for. So their marker lies just below that offset, in a batch that spans the gap.
  */
-export function encodeGap(endOffset: number): Uint8Array {
+export function encodeGap({ bytesMax, endOffset, isFirst, offset, version }: Gap): Uint8Array {
+  if (version >= HIDES_MARKERS_VERSION) return encodeMarker(endOffset - 1, endOffset);
+  // After other records, such a marker would move kafka-go's position back. The next Fetch begins at the gap.
+  if (!isFirst) return new Uint8Array();
+  const marker = encodeMarker(offset - 1, endOffset);
+  // sarama ignores the span, and advances by one offset for each batch.
+  const count = Math.min(endOffset - offset, Math.floor(bytesMax / marker.length), MARKERS_MAX);
+  return Buffer.alloc(Math.max(1, count) * marker.length, marker);
+}
+
+function encodeMarker(baseOffset: number, endOffset: number): Buffer {
   const target = Buffer.alloc(BATCH.recordsAt + COMMIT_MARKER.length);
   target.set(COMMIT_MARKER, BATCH.recordsAt);
-  const times = { baseTimeMs: -1, maxTimeMs: -1 };
-  writeHeader(target, { ...times, baseOffset: endOffset - 1, endOffset, count: 1 }, true);
+  writeHeader(target, { baseTimeMs: -1, maxTimeMs: -1, baseOffset, endOffset, count: 1 }, true);
   return target;
 }
 

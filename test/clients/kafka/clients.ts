@@ -1,4 +1,4 @@
-/** The nine clients: how to start their drivers, and what they can do. */
+/** The ten clients: how to start their drivers, and what they can do. */
 import { delimiter, join } from "node:path";
 import { installPython } from "../support/python-packages.ts";
 import { type Driver, DriverProcess } from "./driver.ts";
@@ -19,6 +19,12 @@ export type Feature =
   | "timestamps"
   | "distant timestamps"
   | "null headers"
+  /** Its consumer tells an empty key or value from a null one. */
+  | "empty fields"
+  | "idempotence"
+  | "transactions"
+  /** A group commits its position, which lies past a transaction marker, and not the offset after its last record. */
+  | "commits past markers"
   | "snappy"
   | "lz4"
   | "zstd"
@@ -131,15 +137,30 @@ export const CLIENTS: readonly Client[] = [
     name: "franz-go",
     tools: ["go"],
     isSmoke: true,
-    lacks: [],
+    lacks: ["commits past markers"],
     prepare: () => goDriver("franz-go"),
   },
   {
     name: "sarama",
     tools: ["go"],
     isSmoke: false,
-    lacks: ["KIP-848", "share groups"],
+    lacks: ["commits past markers", "KIP-848", "share groups"],
     prepare: () => goDriver("sarama"),
+  },
+  {
+    name: "kafka-go",
+    tools: ["go"],
+    isSmoke: true,
+    lacks: [
+      "empty fields",
+      "idempotence",
+      "transactions",
+      "commits past markers",
+      "KIP-848",
+      "share groups",
+      "OAUTHBEARER",
+    ],
+    prepare: () => goDriver("kafka-go"),
   },
   {
     name: "kafkajs",
@@ -153,7 +174,7 @@ export const CLIENTS: readonly Client[] = [
     tools: ["npm"],
     isSmoke: false,
     // A timestamp that is years from the first one of its batch comes back changed, from Kafka too.
-    lacks: ["distant timestamps", "share groups"],
+    lacks: ["distant timestamps", "commits past markers", "share groups"],
     prepare: () => javaScriptDriver("platformatic.js"),
   },
 ];

@@ -1,6 +1,6 @@
 /**
- * The steps on a log that ends with a gap. Compaction always keeps the last record, so the gap comes from a corrupt
- * record that `proglog log repair` has quarantined. A client must pass the gap although no record follows it.
+ * The steps on a log that ends with a gap. This gap comes from corrupt records that `proglog log repair` has
+ * quarantined, and that of delayed records is in `steps.ts`. A client must pass the gap although no record follows it.
  */
 import assert from "node:assert/strict";
 import { globSync, readFileSync, writeFileSync } from "node:fs";
@@ -14,13 +14,22 @@ const GAP = 333;
 const INTACT = "intact value";
 const CORRUPT = "broken value";
 
+/** In the topics of this step, all records are lost. */
+const ALL_LOST = "nothing-left";
+
 export const END_GAP_STEPS: readonly Step<Servers>[] = [
   { name: "from the start", run: (session, servers) => readFrom(session, servers, 0) },
   { name: "from the gap", run: (session, servers) => readFrom(session, servers, GAP) },
+  { name: ALL_LOST, run: (session, servers) => readFrom(session, servers, 0, 0) },
 ];
 
-async function readFrom(session: Session, servers: Servers, offset: number): Promise<void> {
-  const expected = [...Array.from({ length: GAP - offset }, (_, at) => offset + at), GAP + 1];
+async function readFrom(
+  session: Session,
+  servers: Servers,
+  offset: number,
+  firstLost = GAP,
+): Promise<void> {
+  const expected = [...Array.from({ length: firstLost - offset }, (_, at) => offset + at), GAP + 1];
   const range = { offset, count: expected.length, endOffset: GAP + 1 };
   const records = await readPastEnd(session, servers, range);
   assert.deepEqual(
@@ -35,17 +44,17 @@ export async function createTopicsWithEndGap(
   topics: readonly string[],
 ): Promise<void> {
   const { cluster, node } = servers;
-  const records = Array.from({ length: GAP + 1 }, (_, offset) => ({
-    key: Buffer.from(`${offset}`),
-    value: Buffer.from(offset === GAP ? INTACT : "value"),
-  }));
   for (const topic of topics) {
+    const records = Array.from({ length: GAP + 1 }, (_, offset) => ({
+      key: Buffer.from(`${offset}`),
+      value: Buffer.from(offset === GAP || topic.endsWith(ALL_LOST) ? INTACT : "value"),
+    }));
     await servers.create(topic, { compaction: true });
     await servers.append(topic, records);
   }
   assert.equal(await node.stop(), 0);
   for (const segment of globSync(`${node.place.dataDir}/topics/*/*.log`)) {
-    writeFileSync(segment, readFileSync(segment, "latin1").replace(INTACT, CORRUPT), "latin1");
+    writeFileSync(segment, readFileSync(segment, "latin1").replaceAll(INTACT, CORRUPT), "latin1");
   }
   await runBuildStep([EXECUTABLE, "log", "repair", node.place.dataDir, "--quarantine", "--yes"]);
   await cluster.restart(node);

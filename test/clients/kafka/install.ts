@@ -6,7 +6,7 @@ import { runBuildStep, skipWithout } from "../support/test-client.ts";
 
 export const KAFKA_VERSION = "4.4.0";
 export const BUILT = resolve("dist/clients/kafka");
-/** The Go module that pins franz-go and sarama. */
+/** The Go module that pins the Go clients. */
 export const GO_MODULE = join(import.meta.dirname, "go");
 
 /** The programs run for seconds, so the quick compiler and the simplest garbage collector cost the least CPU time. */

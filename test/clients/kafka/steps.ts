@@ -9,9 +9,16 @@ import {
 import type { ClusterNode } from "../../e2e/cluster-node.ts";
 import { type ClusterProcesses, until } from "../../e2e/cluster-processes.ts";
 import { runBuildStep } from "../support/test-client.ts";
-import { type Codec, type ConsumedRecord, type NewRecord, RESPONSE_MS_MAX } from "./driver.ts";
+import {
+  type Codec,
+  type ConsumedRecord,
+  type NewRecord,
+  RESPONSE_MS_MAX,
+  type Response,
+} from "./driver.ts";
 import type { Relays } from "./relay.ts";
 import { plainRecord, type Session, type Step } from "./step.ts";
+import { committedOffsets } from "./tools/requests.ts";
 
 type NativeRecord = MessageInitShape<typeof RecordSchema>;
 
@@ -84,7 +91,7 @@ export const STEPS: readonly Step<Servers>[] = [
     needs: codec === "gzip" ? undefined : codec,
     run: (session: Session, servers: Servers) => produceCompressed(session, servers, codec),
   })),
-  { name: "idempotence", run: retryLostResponse },
+  { name: "idempotence", needs: "idempotence", run: retryLostResponse },
   { name: "large batch", run: produceLargeBatch },
   { name: "assign", run: readFromOffset },
   { name: "group", run: (session, servers) => commitAndResume(session, servers, "classic") },
@@ -95,8 +102,9 @@ export const STEPS: readonly Step<Servers>[] = [
   },
   { name: "time", run: findOffsetsByTime },
   { name: "gaps", run: readCompactedTopic },
+  { name: "delayed records", run: readDelayedRecords },
   { name: "curl", run: readRecordOfCurl },
-  { name: "transaction", run: failToBeginTransaction },
+  { name: "transaction", needs: "transactions", run: failToBeginTransaction },
   { name: "share group", needs: "share groups", run: failToJoinShareGroup },
 ];
 
@@ -137,9 +145,18 @@ async function produceEdgeCases(session: Session, servers: Servers): Promise<voi
 
   assert.equal((await session.perform({ operation: "produce", records })).offset, 1);
   const read = await session.perform({ operation: "assign", offset: 1, count: records.length });
+  const asRead = (field: string | null) => (session.has("empty fields") ? field : field || null);
   assert.deepEqual(
     read.records?.map(comparable),
-    records.map((record, at) => comparable({ ...record, offset: 1 + at })),
+    records.map((record, at) =>
+      comparable({
+        ...record,
+        offset: 1 + at,
+        key: asRead(record.key),
+        value: asRead(record.value),
+        headers: record.headers.map(({ name, value }) => ({ name, value: asRead(value) })),
+      }),
+    ),
   );
   assert.deepEqual(
     (await servers.read(session.name)).slice(1).map(comparable),
@@ -299,6 +316,39 @@ async function readCompactedTopic(session: Session, servers: Servers): Promise<v
 }
 
 /**
+ * When a delayed record is due, the server appends a copy that readers do not see. So partition 0 ends with a gap, which
+ * the client meets in the same Fetch as the records. The group's last record is appended to the other partition.
+ */
+async function readDelayedRecords(session: Session, servers: Servers): Promise<void> {
+  const { name } = session;
+  const values = numbers(77);
+  const endOffset = 2 * values.length;
+  await servers.create(name, { partitions: 2, partitioning: Partitioning.CLIENT });
+  await servers.node.calls.log.produce({
+    topic: `${name}~0`,
+    records: values.map((value) => ({ value: bytes(value) })),
+    recordOptions: values.map((_, index) => ({
+      index,
+      due: { case: "delay", value: { nanos: 1e8 } },
+    })),
+  });
+  await until("the copies of the delayed records", RESPONSE_MS_MAX, async () => {
+    const { status } = await servers.node.calls.topics.getTopic({ topic: `${name}~0` });
+    return Number(status?.nextOffset) === endOffset ? true : undefined;
+  });
+
+  const group = { group: name, protocol: "classic", count: values.length + 1 } as const;
+  const reading = session.perform({ operation: "group", ...group });
+  const records = await appendAtEnd(session, servers, reading, { topic: `${name}~1`, endOffset });
+  assert.deepEqual(
+    records.map(({ partition, offset }) => [partition, offset]),
+    [...values.map((_, offset) => [0, offset]), [1, 0]],
+  );
+  const [committed] = await committedOffsets(servers.node.address, name, name, 1);
+  assert.equal(committed, session.has("commits past markers") ? endOffset : values.length);
+}
+
+/**
  * Lets the client read `count` records. The last of them has the key `later`, and is appended only when the client has
  * moved its position to the end of the log.
  */
@@ -307,18 +357,27 @@ export async function readPastEnd(
   servers: Servers,
   { offset, count, endOffset }: { offset: number; count: number; endOffset: number },
 ): Promise<readonly ConsumedRecord[]> {
-  const { name } = session;
+  const reading = session.perform({ operation: "assign", offset, count });
+  return await appendAtEnd(session, servers, reading, { topic: session.name, endOffset });
+}
+
+/** Appends a record to `topic` as soon as the client fetches from `endOffset`. @returns the records of `reading` */
+async function appendAtEnd(
+  session: Session,
+  servers: Servers,
+  reading: Promise<Response>,
+  { topic, endOffset }: { topic: string; endOffset: number },
+): Promise<readonly ConsumedRecord[]> {
   const end = Buffer.alloc(8);
   end.writeBigInt64BE(BigInt(endOffset));
-  const appendAtEnd = async () => {
+  const append = async () => {
     await until("a fetch at the end of the log", RESPONSE_MS_MAX, async () =>
-      servers.relays.requests(name, "Fetch").find((request) => request.bytes.includes(end)),
+      servers.relays.requests(session.name, "Fetch").find(({ bytes }) => bytes.includes(end)),
     );
-    await servers.append(name, [{ key: bytes("later") }]);
+    await servers.append(topic, [{ key: bytes("later") }]);
   };
-  const reading = session.perform({ operation: "assign", offset, count });
   // The driver must be idle before the next step, even if this one fails.
-  await Promise.all([reading, appendAtEnd()]).finally(() => reading);
+  await Promise.all([reading, append()]).finally(() => reading);
   return (await reading).records ?? [];
 }
 

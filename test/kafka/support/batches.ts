@@ -69,7 +69,7 @@ export function withChecksum(batch: Buffer): Buffer {
 }
 
 /** The records that a consumer would get from fetched batches, and its position after them. */
-export function readBatches(fetched: Uint8Array | null) {
+export function readBatches(fetched: Uint8Array | null, { showsMarkers = false } = {}) {
   const bytes = Buffer.from(fetched ?? []);
   const records: (TestRecord & { readonly offset: number })[] = [];
   let position: number | undefined;
@@ -102,7 +102,7 @@ export function readBatches(fetched: Uint8Array | null) {
       const [offset, key, value] = [baseOffset + number(), text(), text()];
       const headers = Array.from({ length: number() }, () => [text() ?? "", text()] as const);
       assert.equal(at, recordEnd);
-      if (!isControl) records.push({ offset, key, value, timeMs, headers });
+      if (showsMarkers || !isControl) records.push({ offset, key, value, timeMs, headers });
     }
     assert.equal(at, end);
   }
