@@ -39,6 +39,7 @@ import { healthService, reflectionServices } from "../rpc/services/standard-serv
 import { type ServerSelf, topicService } from "../rpc/services/topic-service.ts";
 import { accessOperations } from "../service/access/administration.ts";
 import { AccessGuard, type PeerTrust } from "../service/access/guard.ts";
+import type { BudgetUse } from "../service/admission/budget-use.ts";
 import type { RequestContext } from "../service/context.ts";
 import { type RequestLimits, toLimits } from "../service/limits.ts";
 import { NodeSource, type ServedNode } from "../service/node-source.ts";
@@ -201,6 +202,10 @@ export class ApiServer {
     this.#calls.admission.enterOther(stream);
     answerPage(stream, pathOf(stream), this.#probes, undefined);
   };
+
+  get budgets(): readonly BudgetUse[] {
+    return this.#calls.admission.budgets;
+  }
 
   /** Resolves when no call of a client is under way. */
   whenIdle(): Promise<void> {

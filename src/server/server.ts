@@ -37,6 +37,7 @@ import {
 } from "../platform/process.ts";
 import { SystemClock, SystemRandom } from "../platform/runtime.ts";
 import { PeerNetwork } from "../rpc/peer/network.ts";
+import { BUDGET_METRICS, type BudgetUse, budgetMetrics } from "../service/admission/budget-use.ts";
 import { ServingState } from "../service/serving-state.ts";
 import { CALL_METRICS, CallStats } from "../service/stats.ts";
 import { tracingHook } from "../service/tracing.ts";
@@ -154,6 +155,7 @@ export class Server {
     const common = [
       buildMetrics(),
       this.#stats,
+      budgetMetrics(() => this.budgets),
       nodeMetrics(node),
       tlsMetrics(() => this.#access.tls),
       portMetrics(() => this.#port),
@@ -202,6 +204,11 @@ export class Server {
   get address(): string {
     const { host, port } = this.#settings.listen;
     return printHostPort({ host, port: this.#port?.port ?? port });
+  }
+
+  /** What the memory budgets for requests and responses hold now. */
+  get budgets(): readonly BudgetUse[] {
+    return this.#api.budgets;
   }
 
   async #open(): Promise<void> {
@@ -523,6 +530,7 @@ export function portMetrics(port: () => Port | undefined): MetricSource {
 export const METRIC_TABLES: readonly MetricTable[] = [
   BUILD_METRICS,
   CALL_METRICS,
+  BUDGET_METRICS,
   NODE_METRICS,
   TOPIC_METRICS,
   TLS_METRICS,

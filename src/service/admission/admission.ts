@@ -1,7 +1,7 @@
 import { onAbort } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
-import type { Channel, RequestContext, RequestIntake, ServerContext } from "../context.ts";
+import type { Channel, RequestContext, ServerContext } from "../context.ts";
 import {
   ANONYMOUS_BYTES_PART,
   ANONYMOUS_CALLS_PART,
@@ -9,6 +9,7 @@ import {
   type RequestLimits,
 } from "../limits.ts";
 import { BodyBudgets } from "./body-budget.ts";
+import { type BudgetUse, useOf } from "./budget-use.ts";
 import { type Margin, marginOf } from "./deadlines.ts";
 import { type EndUser, EndUsers } from "./end-users.ts";
 import { chargeQueue, PausingIntake, queueBudgets } from "./pausing-intake.ts";
@@ -35,6 +36,7 @@ export class Admission {
   /** Oldest first. */
   readonly #unadmitted = new Set<Channel>();
   readonly #unadmittedBodies: BodyBudgets;
+  readonly #queued: BodyBudgets;
   #idle: PromiseWithResolvers<void> | undefined;
 
   /** @param hook called for every call before its body is read. What it throws refuses the call */
@@ -43,7 +45,8 @@ export class Admission {
     const anonymous = anonymousLimits(limits);
     this.#server = server;
     this.#hook = hook;
-    this.#clients = new CallPool(limits, clock, "", queueBudgets(limits));
+    this.#queued = queueBudgets(limits);
+    this.#clients = new CallPool(limits, clock, "", this.#queued);
     this.#anonymous = new CallPool(anonymous, clock, " for anonymous callers", undefined);
     this.#endUsers = new EndUsers(limits, clock, this.#clients.bodies);
     this.#unadmittedBodies = new BodyBudgets(anonymous);
@@ -92,6 +95,16 @@ export class Admission {
   enterOther(channel: Channel): void {
     channel.read(undefined);
     this.#addUnadmitted(channel);
+  }
+
+  /** What each budget holds now. The limits matrix compares it with the memory that the process retains. */
+  get budgets(): readonly BudgetUse[] {
+    return [
+      ...this.#clients.budgets(""),
+      useOf("queued_requests", this.#queued),
+      ...this.#anonymous.budgets("anonymous_"),
+      useOf("unadmitted_requests", this.#unadmittedBodies),
+    ];
   }
 
   /** Resolves when no call is in progress, except those of other servers about the cluster. */
@@ -213,9 +226,9 @@ export class Admission {
 class CallPool {
   readonly bodies: BodyBudgets;
   readonly responses: ResponseBudget;
-  readonly intake: RequestIntake;
+  readonly intake: PausingIntake;
   /** Forwarded calls wait apart: two servers that forward to each other would otherwise wait for each other. */
-  readonly forwardedIntake: RequestIntake;
+  readonly forwardedIntake: PausingIntake;
   readonly #limits: RequestLimits;
   readonly #whose: string;
   callCount = 0;
@@ -232,6 +245,15 @@ class CallPool {
     this.responses = new ResponseBudget(limits.answerBytesMax, limits.stuckMs, clock);
     this.#limits = limits;
     this.#whose = whose;
+  }
+
+  budgets(prefix: string): readonly BudgetUse[] {
+    return [
+      useOf(`${prefix}requests`, this.bodies),
+      useOf(`${prefix}large_requests`, this.intake.reserved),
+      useOf(`${prefix}forwarded_large_requests`, this.forwardedIntake.reserved),
+      useOf(`${prefix}responses`, this.responses),
+    ];
   }
 
   /** @throws RATE_LIMITED */

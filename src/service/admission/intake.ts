@@ -32,13 +32,14 @@ const PROCESSING_MS_MAX = 5_000;
  * waits in order of arrival while there is no room. Its client is held back meanwhile by flow control.
  */
 export class Intake {
-  readonly #bytesMax: number;
+  readonly bytesMax: number;
   readonly #clock: Clock;
   readonly #waiting = new Map<Reservation, () => void>();
-  #bytes = 0;
+  /** Bytes of the reservations that were granted. */
+  bytes = 0;
 
   constructor(bytesMax: number, clock: Clock) {
-    this.#bytesMax = bytesMax;
+    this.bytesMax = bytesMax;
     this.#clock = clock;
   }
 
@@ -57,14 +58,14 @@ export class Intake {
 
   /** A single message may be larger than the limit. */
   #tryGrant(reservation: Reservation): boolean {
-    if (this.#bytes > 0 && this.#bytes + reservation.bytes > this.#bytesMax) return false;
-    this.#bytes += reservation.bytes;
+    if (this.bytes > 0 && this.bytes + reservation.bytes > this.bytesMax) return false;
+    this.bytes += reservation.bytes;
     reservation.grant();
     return true;
   }
 
   #release(released: Reservation): void {
-    if (!this.#waiting.delete(released)) this.#bytes -= released.bytes;
+    if (!this.#waiting.delete(released)) this.bytes -= released.bytes;
     for (const [next, onGranted] of this.#waiting) {
       if (!this.#tryGrant(next)) return;
       this.#waiting.delete(next);

@@ -37,6 +37,10 @@ export class PausingIntake implements RequestIntake {
     return this.#intake.hasWaiting;
   }
 
+  get reserved(): Readonly<Pick<Intake, "bytes" | "bytesMax">> {
+    return this.#intake;
+  }
+
   reserve(context: RequestContext, bytes: number, onGranted: () => void): Reservation {
     const { server, channel, origin } = context;
     let endWait = () => {};

@@ -17,7 +17,7 @@ const OVERDRAFT = 4;
  * longest for its client is ended after `stuckMs` if others need the memory.
  */
 export class ResponseBudget {
-  readonly #bytesMax: number;
+  readonly bytesMax: number;
   readonly #stuckMs: number;
   readonly #clock: Clock;
   /** Streams whose message waits for the client, the longest wait first. */
@@ -38,7 +38,7 @@ export class ResponseBudget {
    * @param stuckMs when a client has read nothing for so long, its stream may be ended if others need the memory
    */
   constructor(bytesMax: number, stuckMs: number, clock: Clock) {
-    this.#bytesMax = bytesMax;
+    this.bytesMax = bytesMax;
     this.#stuckMs = stuckMs;
     this.#clock = clock;
   }
@@ -49,7 +49,7 @@ export class ResponseBudget {
   }
 
   get isOverdrawn(): boolean {
-    return this.bytes > OVERDRAFT * this.#bytesMax;
+    return this.bytes > OVERDRAFT * this.bytesMax;
   }
 
   /** Called by shares only, as are the following methods. */
@@ -122,8 +122,8 @@ export class ResponseBudget {
 
   /** A single message may be larger than the budget. */
   #hasRoom(bytes: number, isSlow: boolean): boolean {
-    if (this.bytes > 0 && this.bytes + bytes > this.#bytesMax) return false;
-    const slowBytesMax = SLOW_BYTES_PART * this.#bytesMax;
+    if (this.bytes > 0 && this.bytes + bytes > this.bytesMax) return false;
+    const slowBytesMax = SLOW_BYTES_PART * this.bytesMax;
     return !isSlow || this.#slowBytes === 0 || this.#slowBytes + bytes <= slowBytesMax;
   }
 
