@@ -156,7 +156,13 @@ test("imports follow the layers in ARCHITECTURE.md", async () => {
 
 /** The modules below the service whose values a front end may use: names, limits and formats, but no state. */
 const FRONT_END_MAY_USE = new Set([
-  ...["topics/names.ts", "topics/settings.ts", "topics/record.ts", "topics/keys/hash.ts"],
+  ...[
+    "topics/names.ts",
+    "topics/kafka-configs.ts",
+    "topics/settings.ts",
+    "topics/record.ts",
+    "topics/keys/hash.ts",
+  ],
   ...[
     "topics/groups/commands.ts",
     "topics/partitioning.ts",

@@ -7,13 +7,14 @@ import { needLevel, PARTITIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { planPartitions, planTopic } from "../metadata/placement.ts";
 import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
 import { topicNotFound, topicRestoring } from "../topics/errors.ts";
+import { kafkaConfigsOf } from "../topics/kafka-configs.ts";
 import { checkKnownTopicName, checkTopicName } from "../topics/names.ts";
 import { partitionOf } from "../topics/partitioning.ts";
 import {
   effectiveSettings,
   levelOfSetting,
+  type StoredSettingName,
   TOPIC_SETTING_TABLE,
-  type TopicSettingName,
   type TopicSettings,
 } from "../topics/settings.ts";
 import type { TopicHandle } from "../topics/topic.ts";
@@ -42,7 +43,7 @@ const LED_MS_MAX = 3_000;
 /** Replicas of one topic that are created or deleted at the same time. */
 const SETTLING_MAX = 16;
 
-const FIXED_SETTINGS: readonly TopicSettingName[] = ["partitions", "partitioning"];
+const FIXED_SETTINGS = ["partitions", "partitioning"] as const;
 
 /** All topics of the cluster, by name. */
 export class TopicRegistry implements Topics {
@@ -86,13 +87,13 @@ export class TopicRegistry implements Topics {
   async update(
     name: string,
     changes: TopicSettings,
-    cleared: readonly TopicSettingName[],
+    cleared: readonly StoredSettingName[],
   ): Promise<TopicInfo> {
     const handle = this.#handle(name);
     const given = TOPIC_SETTING_TABLE.check(changes);
     refuseRepartitioning(handle.info, given, cleared);
     const checked = TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
-    const reset = cleared.filter((setting) => !FIXED_SETTINGS.includes(setting));
+    const reset = cleared.filter((setting) => !FIXED_SETTINGS.some((fixed) => fixed === setting));
     this.#refuseNewer([...Object.keys(checked), ...reset]);
     const info = await handle.update(checked, reset);
     if (changes.replicationFactor !== undefined || cleared.includes("replicationFactor")) {
@@ -127,7 +128,7 @@ export class TopicRegistry implements Topics {
 
   /** Older servers could not read the topic's settings. @throws FEATURE_LEVEL_LOW */
   #refuseNewer(names: readonly string[]): void {
-    for (const name of names as readonly TopicSettingName[]) {
+    for (const name of names as readonly StoredSettingName[]) {
       needLevel(this.#node.hasLevel, levelOfSetting(name), `set ${name}`);
     }
   }
@@ -157,7 +158,7 @@ export class TopicRegistry implements Topics {
   ): Promise<readonly CatalogueEntry[]> {
     const { topicDefaults, topicCountMax } = this.#node.settings;
     const { partitions: count, replicationFactor } = effectiveSettings(settings, topicDefaults);
-    this.#refuseTooLarge(name, count);
+    this.#refuseTooLarge(name, count, settings);
     const topic = { name, topicCountMax, settings };
     for (let plans = 1; ; plans += 1) {
       const layout = this.#view.layout();
@@ -196,13 +197,14 @@ export class TopicRegistry implements Topics {
   }
 
   /** A catalogue that cannot be sent would keep every new server out. @throws TOPIC_LIMIT */
-  #refuseTooLarge(name: string, partitionCount: number): void {
+  #refuseTooLarge(name: string, partitionCount: number, settings: TopicSettings): void {
     const { state } = this.#node.catalogue;
     // A server that is alone can raise the feature level before another one joins.
     const isLarge = state.members().length < 2 || this.#node.hasLevel(2);
     const bytesMax = isLarge ? CATALOGUE_BYTES_MAX : CORE_STATE_BYTES_MAX;
     const topicCount = state.partitionCount;
-    if (state.encodedBytes + partitionCount * TOPIC_ENTRY_BYTES_MAX <= bytesMax) return;
+    const entryBytes = TOPIC_ENTRY_BYTES_MAX + kafkaConfigsOf(settings).flat().join().length;
+    if (state.encodedBytes + partitionCount * entryBytes <= bytesMax) return;
     throw new ProglogError(
       "TOPIC_LIMIT",
       `Cannot create topic "${name}": the metadata of ${topicCount} topics would exceed ${bytesMax} bytes, ` +
@@ -223,7 +225,7 @@ function entriesOf(outcome: AcceptedOutcome): readonly CatalogueEntry[] {
 function refuseRepartitioning(
   { effectiveSettings: present }: TopicInfo,
   changes: TopicSettings,
-  cleared: readonly TopicSettingName[],
+  cleared: readonly StoredSettingName[],
 ): void {
   for (const field of FIXED_SETTINGS) {
     const wanted = cleared.includes(field) ? TOPIC_SETTING_TABLE.fallbacks[field] : changes[field];

@@ -37,7 +37,7 @@ export const TOPIC_ENTRY: Codec<CatalogueEntry> = {
   },
 };
 
-/** Most bytes of a topic in the catalogue, with all names of the greatest length and as many places as may be. */
+/** Most bytes of a topic in the catalogue, with all names of the greatest length and as many places as may be, but without Kafka's configs. */
 export const TOPIC_ENTRY_BYTES_MAX = 2_048;
 
 /** Only its length is of interest. */

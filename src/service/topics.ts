@@ -1,5 +1,5 @@
 import { mayKnow } from "../access/caller.ts";
-import type { TopicSettingName, TopicSettings } from "../topics/settings.ts";
+import type { StoredSettingName, TopicSettings } from "../topics/settings.ts";
 import { ANY_PART } from "./access/topic-use.ts";
 import type { StartRequest } from "./log/selection.ts";
 import { resolveStart, toOffset } from "./log/selection.ts";
@@ -74,7 +74,7 @@ export const LIST_TOPICS = operation(
 export interface UpdateRequest extends TopicRequest {
   readonly changes: TopicSettings;
   /** The settings that return to their defaults. */
-  readonly cleared: readonly TopicSettingName[];
+  readonly cleared: readonly StoredSettingName[];
 }
 
 export const UPDATE_TOPIC = operation(

@@ -35,7 +35,7 @@ import {
 } from "./batches.ts";
 import { type GroupCommand, readGroupCommand, writeGroupCommand } from "./groups/commands.ts";
 import { KAFKA_OFFSET_CHANGE } from "./kafka-offsets.ts";
-import { TOPIC_SETTING_TABLE, type TopicSettingName } from "./settings.ts";
+import { type StoredSettingName, TOPIC_SETTING_TABLE } from "./settings.ts";
 
 /**
  * What a topic's Raft entries hold. Each begins
@@ -81,7 +81,7 @@ const CONDITIONS_BY_KIND: Readonly<Record<number, number>> = {
   [KIND_KAFKA_APPENDS]: CONDITIONS_ALL,
 };
 
-const SETTING_NAMES: Codec<readonly TopicSettingName[]> = {
+const SETTING_NAMES: Codec<readonly StoredSettingName[]> = {
   write: (writer, names) => TOPIC_SETTING_TABLE.writeNames(writer, names),
   read: (reader) => TOPIC_SETTING_TABLE.readNames(reader),
 };

@@ -9,6 +9,7 @@ import { LatestOffsets } from "./compaction/latest-offsets.ts";
 import { SpillFile, type SpillTarget } from "./compaction/spill-file.ts";
 import { SpilledKeys } from "./compaction/spilled-keys.ts";
 import { type FoundCopy, findCopy } from "./delays/copies.ts";
+import { dirtyRatioOf, hasKafkaSchedule, segmentMsOf } from "./kafka-configs.ts";
 import { findKey, type RecordKey } from "./keys/hash.ts";
 import type { StoredTopic, TopicReader } from "./reader.ts";
 import type { RetainedSegment } from "./retention.ts";
@@ -408,24 +409,37 @@ export async function nextEnd(
   const { endOffset: last } = state.compaction;
   const { compactionMinLagMs, compactionMaxLagMs, conflictWindowRecords } = settings;
   const from = Math.max(last, state.startOffset);
-  // Conditions over keys look back on the last records, which all replicas must have.
+  // Conditions over keys look back on the last records, which all replicas must have. Where Kafka's schedule includes
+  // those, the window begins after the compaction.
   const windowStart = state.nextOffset - Math.max(1, conflictWindowRecords);
-  if (windowStart <= from || replica.compactor.isDue) return last;
-  let end = windowStart;
+  const isScheduled = hasKafkaSchedule(settings);
+  let end = isScheduled ? state.nextOffset - 1 : windowStart;
+  if (end <= from || replica.compactor.isDue) return last;
   if (compactionMinLagMs > 0) {
     if (!isClockTrusted) return last;
     const timeUs = nowUs - compactionMinLagMs * 1_000;
     end = Math.min(end, await reader.resolve({ at: "time", timeUs }));
     if (end <= from) return last;
   }
-  const newBytes = bytesBetween(replica, from, end);
+  const hasWaited = async (ms: number) =>
+    nowUs - (await reader.appendTimeAt(toOffset(from))) >= ms * 1_000;
   const oldBytes = bytesBetween(replica, state.startOffset, from);
+  if (isScheduled) {
+    // Kafka compacts the segments that it has closed, by size or by age, once they are a large enough share.
+    const dirtyBytes = bytesBetween(replica, from, end);
+    const isDirty = dirtyBytes >= dirtyRatioOf(settings) * (dirtyBytes + oldBytes);
+    if (
+      isDirty &&
+      (dirtyBytes >= settings.maxSegmentBytes || (await hasWaited(segmentMsOf(settings))))
+    )
+      return end;
+  }
+  const endBeforeWindow = Math.min(end, windowStart);
+  const newBytes = bytesBetween(replica, from, endBeforeWindow);
   const isRested =
     newBytes >= settings.maxSegmentBytes || nowUs - state.compaction.endTimeUs >= PAUSE_US;
-  if (isRested && newBytes >= Math.max(NEW_BYTES_MIN, oldBytes)) return end;
-  if (compactionMaxLagMs === 0) return last;
-  const waitedUs = nowUs - (await reader.appendTimeAt(toOffset(from)));
-  return waitedUs >= compactionMaxLagMs * 1_000 ? end : last;
+  if (isRested && newBytes >= Math.max(NEW_BYTES_MIN, oldBytes)) return endBeforeWindow;
+  return compactionMaxLagMs > 0 && (await hasWaited(compactionMaxLagMs)) ? end : last;
 }
 
 /** Bytes of the records that this replica has not compacted yet, about. */

@@ -19,6 +19,7 @@ import { Compactor, newBytesOf } from "./compactor.ts";
 import { ConflictWindow } from "./conflict-window.ts";
 import { EntryDecoder } from "./entry-decoder.ts";
 import { inTopic, outOfRange } from "./errors.ts";
+import { segmentMsOf } from "./kafka-configs.ts";
 import type { KeyFiles } from "./keys/key-files.ts";
 import { KeyIndex } from "./keys/key-index.ts";
 import { type StoredTopic, TopicReader } from "./reader.ts";
@@ -451,7 +452,8 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     const { retentionAgeMs } = this.effectiveSettings;
     const open = retentionAgeMs === 0 ? undefined : this.#log.segments().at(-1);
     if (open === undefined || open.nextOffset === open.base) return;
-    const isOld = isSegmentOld(await this.timeAt(open.base), { retentionAgeMs, nowUs });
+    const ages = { retentionAgeMs, nowUs, segmentMs: segmentMsOf(this.effectiveSettings) };
+    const isOld = isSegmentOld(await this.timeAt(open.base), ages);
     if (isOld && this.#log.segments().at(-1)?.base === open.base) this.#log.roll();
   }
 

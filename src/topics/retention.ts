@@ -28,6 +28,8 @@ interface RetentionInput {
 
 /** A topic with retention has at least so many segments, so that little more than what is asked for is kept. */
 const SEGMENTS_KEPT = 8;
+/** However short Kafka's `segment.ms` is, a topic keeps at most this many segments that were closed for their age. */
+const SEGMENTS_KEPT_MAX = 1_024;
 /** Smaller files would cost more than the space that they give back. */
 const SEGMENT_BYTES_MIN = MIB;
 
@@ -44,12 +46,18 @@ export function segmentBytesOf({
   return Math.min(maxSegmentBytes, Math.max(share, SEGMENT_BYTES_MIN));
 }
 
-/** True when the open segment is to be closed, an eighth of the retention after its first record. */
+/** True when the open segment is to be closed: an eighth of the retention after its first record, or after Kafka's `segment.ms`. */
 export function isSegmentOld(
   firstAppendTimeUs: number,
-  { retentionAgeMs, nowUs }: { readonly retentionAgeMs: number; readonly nowUs: number },
+  {
+    retentionAgeMs,
+    nowUs,
+    segmentMs = Number.POSITIVE_INFINITY,
+  }: { readonly retentionAgeMs: number; readonly nowUs: number; readonly segmentMs?: number },
 ): boolean {
-  return retentionAgeMs > 0 && nowUs - firstAppendTimeUs > (retentionAgeMs * 1000) / SEGMENTS_KEPT;
+  const wantedMs = Math.max(segmentMs, retentionAgeMs / SEGMENTS_KEPT_MAX);
+  const ageMs = Math.min(wantedMs, retentionAgeMs / SEGMENTS_KEPT);
+  return retentionAgeMs > 0 && nowUs - firstAppendTimeUs > ageMs * 1000;
 }
 
 /**

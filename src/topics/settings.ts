@@ -2,6 +2,13 @@ import { type ByteReader, type ByteWriter, NewerFormatError } from "../base/byte
 import { ProglogError } from "../base/errors.ts";
 import { PARTITION_COUNT_MAX } from "../base/partitions.ts";
 import { DAY_MS, GIB, KIB, MIB, printSetting } from "../base/units.ts";
+import {
+  isKafkaConfigName,
+  KAFKA_CONFIG_NAMES,
+  type KafkaConfigName,
+  type KafkaConfigs,
+  kafkaConfigLengthMax,
+} from "./kafka-configs.ts";
 
 interface SettingRule {
   /** What stands for it in commands and states: never changed, never used again. */
@@ -16,86 +23,112 @@ interface SettingRule {
   readonly level?: number;
 }
 
-/** Absent: the default applies. */
-type Values<N extends string> = Readonly<Partial<Record<N, number>>>;
+/** A setting whose value is a text of printable ASCII characters. It has no default. */
+interface TextRule {
+  readonly tag: number;
+  readonly lengthMax: number;
+}
+
+/** Numbers by the names `N`, and texts by the names `T`. Absent: the default applies. */
+type Values<N extends string, T extends string = never> = Readonly<
+  Partial<Record<N, number>> & Partial<Record<T, string>>
+>;
 
 /** The settings of topics, or those of groups: how they are checked, changed and stored. */
-class SettingTable<N extends string> {
-  readonly names: readonly N[];
+class SettingTable<N extends string, T extends string = never> {
+  /** By rising tag. */
+  readonly names: readonly (N | T)[];
   readonly fallbacks: Readonly<Record<N, number>>;
-  readonly #rules: Readonly<Record<N, SettingRule>>;
+  readonly #rules: Readonly<Record<N | T, SettingRule | TextRule>>;
   readonly #owner: string;
 
   /**
    * @param rules by rising tag
    * @param owner "topic" or "group", for errors
+   * @param textRules by rising tag, after those of `rules`
    */
-  constructor(rules: Readonly<Record<N, SettingRule>>, owner: string) {
-    this.#rules = rules;
+  constructor(
+    rules: Readonly<Record<N, SettingRule>>,
+    owner: string,
+    textRules: Readonly<Record<T, TextRule>>,
+  ) {
+    this.#rules = { ...rules, ...textRules };
     this.#owner = owner;
-    this.names = Object.keys(rules) as N[];
-    const fallbacks = this.names.map((name) => [name, rules[name].fallback]);
+    this.names = Object.keys(this.#rules) as (N | T)[];
+    const fallbacks = (Object.keys(rules) as N[]).map((name) => [name, rules[name].fallback]);
     this.fallbacks = Object.fromEntries(fallbacks) as Record<N, number>;
   }
 
   /** `settings` with `changes` made and the names in `cleared` gone; a name in both is cleared. */
-  change(settings: Values<N>, changes: Values<N>, cleared: readonly N[]): Values<N> {
-    const result: Partial<Record<N, number>> = { ...settings, ...changes };
+  change(settings: Values<N, T>, changes: Values<N, T>, cleared: readonly (N | T)[]): Values<N, T> {
+    const result: Partial<Record<N | T, unknown>> = { ...settings, ...changes };
     for (const name of cleared) delete result[name];
-    return result;
+    return result as Values<N, T>;
   }
 
   /**
    * Checks every value that is set, and drops names that are there but undefined.
    * @throws SETTING_INVALID with the name in the metadata
    */
-  check(settings: Values<N>): Values<N> {
-    const result: Partial<Record<N, number>> = {};
+  check(settings: Values<N, T>): Values<N, T> {
+    const result: Partial<Record<N | T, unknown>> = {};
     for (const name of this.names) {
-      const value = settings[name];
+      const value: unknown = settings[name];
       if (value === undefined) continue;
-      const rule = this.#rules[name];
-      if (!isAllowed(rule, value)) throw settingError(name, rule, value);
+      const rule: SettingRule | TextRule = this.#rules[name];
+      if ("lengthMax" in rule) checkText(name, rule, value as string);
+      else if (!isAllowed(rule, value as number)) throw settingError(name, rule, value as number);
       result[name] = value;
     }
-    return result;
+    return result as Values<N, T>;
   }
 
-  /** Bytes: `[count varint]` then per setting, by rising tag, `[tag varint][value varint]`. */
-  write(writer: ByteWriter, settings: Values<N>): void {
+  /** Bytes: `[count varint]` then per setting, by rising tag, `[tag varint][value: varint or text]`. */
+  write(writer: ByteWriter, settings: Values<N, T>): void {
     const set = this.names.filter((name) => settings[name] !== undefined);
     writer.varint(set.length);
-    for (const name of set) writer.varint(this.#rules[name].tag).varint(settings[name] ?? 0);
+    for (const name of set) {
+      const value: unknown = settings[name];
+      writer.varint(this.#rules[name].tag);
+      if (typeof value === "string") writer.text(value);
+      else writer.varint(value as number);
+    }
   }
 
   /** Reads what {@link write} wrote. @throws NewerFormatError also for an unknown tag */
-  read(reader: ByteReader): Values<N> {
-    const result: Partial<Record<N, number>> = {};
+  read(reader: ByteReader): Values<N, T> {
+    const result: Partial<Record<N | T, unknown>> = {};
     for (let left = reader.varint(); left > 0; left -= 1) {
       const name = this.#readName(reader);
-      result[name] = reader.varint();
+      result[name] = "lengthMax" in this.#rules[name] ? reader.text() : reader.varint();
     }
-    return result;
+    return result as Values<N, T>;
   }
 
   /** Bytes: `[count varint]` then the tags. */
-  writeNames(writer: ByteWriter, names: readonly N[]): void {
+  writeNames(writer: ByteWriter, names: readonly (N | T)[]): void {
     writer.varint(names.length);
     for (const name of names) writer.varint(this.#rules[name].tag);
   }
 
-  readNames(reader: ByteReader): N[] {
-    const names: N[] = [];
+  readNames(reader: ByteReader): (N | T)[] {
+    const names: (N | T)[] = [];
     for (let left = reader.varint(); left > 0; left -= 1) names.push(this.#readName(reader));
     return names;
   }
 
-  #readName(reader: ByteReader): N {
+  #readName(reader: ByteReader): N | T {
     const tag = reader.varint();
     const name = this.names.find((candidate) => this.#rules[candidate].tag === tag);
     if (name !== undefined) return name;
     throw new NewerFormatError(`A ${this.#owner} setting has the unknown tag ${tag}`);
   }
+}
+
+function checkText(name: string, { lengthMax }: TextRule, value: string): void {
+  if (value.length <= lengthMax && /^[ -~]*$/.test(value)) return;
+  const message = `Cannot set ${name}: its value must have at most ${lengthMax} ASCII characters`;
+  throw new ProglogError("SETTING_INVALID", message, { metadata: { field: name } });
 }
 
 function isAllowed(rule: SettingRule, value: number): boolean {
@@ -164,13 +197,28 @@ export const TOPIC_SETTINGS = {
 
 export type TopicSettingName = keyof typeof TOPIC_SETTINGS;
 
+/** One of our settings, or a config that a Kafka client has given. */
+export type StoredSettingName = TopicSettingName | KafkaConfigName;
+
 /** Settings of one topic. Absent: the default applies. */
-export type TopicSettings = Values<TopicSettingName>;
+export type TopicSettings = Values<TopicSettingName, KafkaConfigName>;
 
 /** Settings with all defaults filled in. */
-export type EffectiveSettings = Readonly<Record<TopicSettingName, number>>;
+export type EffectiveSettings = Readonly<Record<TopicSettingName, number>> & KafkaConfigs;
 
-export const TOPIC_SETTING_TABLE = new SettingTable<TopicSettingName>(TOPIC_SETTINGS, "topic");
+/** The tag of the first of {@link KAFKA_CONFIG_NAMES}, and the feature level that all of them need. */
+const KAFKA_CONFIGS = { firstTag: 1_000, level: 11 } as const;
+
+export const TOPIC_SETTING_TABLE = new SettingTable<TopicSettingName, KafkaConfigName>(
+  TOPIC_SETTINGS,
+  "topic",
+  Object.fromEntries(
+    KAFKA_CONFIG_NAMES.map((name, index) => [
+      name,
+      { tag: KAFKA_CONFIGS.firstTag + index, lengthMax: kafkaConfigLengthMax(name) },
+    ]),
+  ) as Record<KafkaConfigName, TextRule>,
+);
 
 /** What applies where neither the topic nor the server's configuration says otherwise. */
 export const DEFAULT_TOPIC_SETTINGS: EffectiveSettings = TOPIC_SETTING_TABLE.fallbacks;
@@ -184,7 +232,8 @@ export function effectiveSettings(
 }
 
 /** The feature level without which the setting cannot be set. */
-export function levelOfSetting(name: TopicSettingName): number {
+export function levelOfSetting(name: StoredSettingName): number {
+  if (isKafkaConfigName(name)) return KAFKA_CONFIGS.level;
   const rule: SettingRule = TOPIC_SETTINGS[name];
   return rule.level ?? 1;
 }
@@ -223,7 +272,7 @@ export type GroupSettings = Values<GroupSettingName>;
 /** Settings with all defaults filled in. */
 export type EffectiveGroupSettings = Readonly<Record<GroupSettingName, number>>;
 
-export const GROUP_SETTING_TABLE = new SettingTable<GroupSettingName>(GROUP_SETTINGS, "group");
+export const GROUP_SETTING_TABLE = new SettingTable<GroupSettingName>(GROUP_SETTINGS, "group", {});
 
 export function effectiveGroupSettings(settings: GroupSettings): EffectiveGroupSettings {
   return { ...GROUP_SETTING_TABLE.fallbacks, ...settings };

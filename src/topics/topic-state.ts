@@ -9,6 +9,7 @@ import { ScopedTokens } from "./fencing.ts";
 import type { GroupCommand } from "./groups/commands.ts";
 import { type GroupOutcome, GroupTable, type LeaderClock } from "./groups/table.ts";
 import { idBaseAfter } from "./id-base.ts";
+import { hasKafkaSchedule } from "./kafka-configs.ts";
 import { KafkaOffsetTable, type KafkaOffsetVerdict } from "./kafka-offsets.ts";
 import { KafkaProducerTable } from "./kafka-producers.ts";
 import type { KeyHash } from "./keys/hash.ts";
@@ -540,6 +541,9 @@ export class TopicState {
     if (windowRecordsOf(settings) > before) {
       this.#conflictFloor = Math.max(this.#conflictFloor, this.#nextOffset - before);
     }
+    // A compaction that was planned by Kafka's schedule may still follow, and reach into the window.
+    if (hasKafkaSchedule(this.#settings) && !hasKafkaSchedule(settings))
+      this.#conflictFloor = this.#nextOffset;
     this.#settings = settings;
   }
 
@@ -586,6 +590,8 @@ export class TopicState {
     if (endOffset > this.#nextOffset || !fitsPoint) {
       return refuse("OFFSET_OUT_OF_RANGE", { offset: endOffset });
     }
+    if (hasKafkaSchedule(this.#settings) && endOffset > this.conflictWindowStart)
+      this.#conflictFloor = endOffset;
     this.#compaction = {
       ...point,
       ...(endOffset > point.endOffset && { endOffset, endTimeUs: clockUs }),

@@ -28,7 +28,7 @@ import type { TopicReader } from "./reader.ts";
 import type { TopicReplica } from "./replica.ts";
 import { confirmRetry } from "./restored-retries.ts";
 import { type MarkedBatch, markBatch } from "./server-headers.ts";
-import type { TopicSettingName, TopicSettings } from "./settings.ts";
+import type { StoredSettingName, TopicSettings } from "./settings.ts";
 import type { TopicOutcome } from "./topic-state.ts";
 import type {
   Acknowledgement,
@@ -326,7 +326,7 @@ export class TopicHandle implements Topic {
   }
 
   /** Changes settings, which the caller has checked; see `Topics.update`. */
-  async update(changes: TopicSettings, cleared: readonly TopicSettingName[]): Promise<TopicInfo> {
+  async update(changes: TopicSettings, cleared: readonly StoredSettingName[]): Promise<TopicInfo> {
     const stamping = changes.stampWriter ?? 0;
     this.#stampingUpdates += stamping;
     try {

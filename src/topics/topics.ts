@@ -13,7 +13,7 @@ import type {
   EffectiveSettings,
   GroupSettingName,
   GroupSettings,
-  TopicSettingName,
+  StoredSettingName,
   TopicSettings,
 } from "./settings.ts";
 import type { TopicUsage } from "./usage.ts";
@@ -250,7 +250,7 @@ export interface Topics {
   update(
     name: string,
     changes: TopicSettings,
-    cleared: readonly TopicSettingName[],
+    cleared: readonly StoredSettingName[],
   ): Promise<TopicInfo>;
   /**
    * Deletes a topic with its records; resolves when that is durable and the name is free.

@@ -7,6 +7,7 @@ import { extract } from "tar";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { API_VERSIONS, METADATA } from "../../src/kafka/gen/messages.ts";
 import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
+import { alter, describe } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
 import { startKafka, until } from "./support/server.ts";
 import { ConnectionClosed, WireClient } from "./support/wire-client.ts";
@@ -74,8 +75,16 @@ test("only the leader serves a partition, and its successor recognizes a retry",
   assert.equal((await produce(client, "orders", batch)).errorCode, CODES.NOT_LEADER_OR_FOLLOWER);
   assert.equal((await fetchFrom(client, "orders", 9)).errorCode, CODES.NOT_LEADER_OR_FOLLOWER);
 
+  // The follower forwards these, and reads the present settings from the leader.
+  const configs = { "cleanup.policy": "compact", "retention.ms": "5000", "segment.ms": "9" };
+  assert.equal((await alter(client, "orders", { ...configs, "flush.ms": "1" })).errorCode, 0);
+  const changed = { "cleanup.policy": "delete", "flush.ms": null };
+  assert.equal((await alter(client, "orders", changed)).errorCode, 0);
+
   await servers.get(first)?.stop();
   servers.delete(first);
   const second = await produceAtLeader(follower, 2);
   assert.equal((await fetchFrom(await connect(second), "orders", 0)).highWatermark, 2);
+  const { own } = await describe(await connect(second), "orders");
+  assert.deepEqual(own, { ...configs, "cleanup.policy": "delete" });
 });

@@ -2,17 +2,24 @@
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
+import { join } from "node:path";
 import { test } from "node:test";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
-import { CONFIGS } from "../../src/kafka/admin/config-table.ts";
-import { METADATA } from "../../src/kafka/gen/messages.ts";
+import { changesOfTopic, settingsOfNewTopic } from "../../src/kafka/admin/config-changes.ts";
+import { DESCRIBE_CONFIGS, METADATA } from "../../src/kafka/gen/messages.ts";
+import { KAFKA_SETTINGS_LEVEL } from "../../src/metadata/feature-levels.ts";
+import { KAFKA_CONFIG_NAMES } from "../../src/topics/kafka-configs.ts";
+import { DEFAULT_TOPIC_SETTINGS, levelOfSetting } from "../../src/topics/settings.ts";
+import { makeFolder, removeFolder } from "../cli/support/real-server.ts";
 import {
   alter,
   BROKER_RESOURCE,
   type Configs,
   createTopic,
+  deleteRecords,
   describe,
   entriesOf,
+  TOPIC_RESOURCE,
 } from "./support/admin.ts";
 import { startKafka } from "./support/server.ts";
 
@@ -20,7 +27,7 @@ const LONG_MAX = "9223372036854775807";
 const [APPEND, SUBTRACT] = [2, 3];
 
 test("Kafka's topic settings", async (t) => {
-  const { call, connect } = await startKafka(t, () => ({
+  const { call, connect, server } = await startKafka(t, () => ({
     "topic-retention-age": "1h",
     sync: "none",
   }));
@@ -60,7 +67,7 @@ test("Kafka's topic settings", async (t) => {
         { compactionMinLag: "1s", deletionRetention: "0s" },
       ],
       [{ "max.compaction.lag.ms": LONG_MAX }, { compactionMaxLag: "0s" }],
-      [{ "max.compaction.lag.ms": "2000" }, { compactionMaxLag: "2s", conflictWindowRecords: 1 }],
+      [{ "max.compaction.lag.ms": "2000" }, { compactionMaxLag: "2s" }],
       [
         { "segment.bytes": "2147483647", "max.message.bytes": "2048" },
         { maxSegmentBytes: 2 ** 30, maxRecordBytes: 2048 },
@@ -92,7 +99,8 @@ test("Kafka's topic settings", async (t) => {
       ["message.timestamp.after.max.ms", "3600000"],
       ["unclean.leader.election.enable", "true"],
       ["remote.storage.enable", "true"],
-      ["max.compaction.lag.ms", "5000"],
+      ["message.format.version", "x".repeat(33)],
+      ["leader.replication.throttled.replicas", "0:1,\u001b"],
       ["preallocate", "maybe"],
       ["min.cleanable.dirty.ratio", "2"],
     ] as const;
@@ -106,24 +114,139 @@ test("Kafka's topic settings", async (t) => {
     assert.deepEqual(await nativeOf(topic), {});
   });
 
-  await t.test("never switch retention on while the policy is compact", async () => {
-    const topic = await create({ "cleanup.policy": "compact" });
-    const compact = { "cleanup.policy": "compact", "retention.ms": "-1", "retention.bytes": "-1" };
-    const after = async (configs: Configs, code = 0) => {
-      assert.equal((await alter(client, topic, configs)).errorCode, code);
+  const ownAfter = async (topic: string, configs: Configs) => {
+    assert.equal((await alter(client, topic, configs)).errorMessage, null);
+    return (await describe(client, topic)).own;
+  };
+  const GIVEN = {
+    ...{ "cleanup.policy": "delete,compact", "retention.ms": "0", "retention.bytes": LONG_MAX },
+    ...{ "segment.ms": "3600000", "segment.bytes": "2147483647", "compression.type": "lz4" },
+    ...{ "min.cleanable.dirty.ratio": "0.1", "min.insync.replicas": "2" },
+    "message.format.version": "3.0-IV1",
+  };
+
+  await t.test("read back as they were set, in Kafka's notation", async () => {
+    const topic = await create(GIVEN);
+    assert.deepEqual((await describe(client, topic)).own, GIVEN);
+    const loose = {
+      "min.cleanable.dirty.ratio": "0.00010",
+      preallocate: "TRUE",
+      "flush.ms": "+07",
+    };
+    assert.deepEqual(await ownAfter(topic, loose), {
+      ...{ ...GIVEN, "min.cleanable.dirty.ratio": "1.0E-4", preallocate: "true", "flush.ms": "7" },
+    });
+    await alter(client, topic, { "min.cleanable.dirty.ratio": "1" }, { isComplete: true });
+    const { all, own } = await describe(client, topic);
+    assert.deepEqual(own, { "min.cleanable.dirty.ratio": "1.0" });
+    assert.equal(Object.keys(all).length, 37, "as many as Kafka 4.4 describes");
+
+    const name = "leader.replication.throttled.replicas";
+    await ownAfter(topic, { [name]: { operation: APPEND, value: "0:1, 0:2" } });
+    await ownAfter(topic, { [name]: { operation: APPEND, value: "0:2,1:3" } });
+    const left = await ownAfter(topic, { [name]: { operation: SUBTRACT, value: "0:1" } });
+    assert.equal(left[name], "0:2,1:3");
+  });
+
+  await t.test("name their source", async () => {
+    const resourceName = await create({ "segment.ms": "5" });
+    const configurationKeys = ["retention.ms", "retention.bytes", "segment.ms"];
+    const resources = [{ resourceType: TOPIC_RESOURCE, resourceName, configurationKeys }];
+    const { results } = await client.call(DESCRIBE_CONFIGS, { resources, includeSynonyms: true });
+    assert.deepEqual(
+      results[0]?.configs.map(({ configSource, synonyms }) => [
+        configSource,
+        ...synonyms.map(({ name, source, value }) => `${source} ${name}=${value}`),
+      ]),
+      [
+        [4, "4 log.retention.ms=3600000"],
+        [5, "5 log.retention.bytes=-1"],
+        [1, "1 segment.ms=5", "5 log.roll.ms=604800000"],
+      ],
+    );
+  });
+
+  await t.test(
+    "keep retention limits that apply only while the policy includes delete",
+    async () => {
+      const topic = await create({ "cleanup.policy": "compact" });
+      assert.deepEqual((await describe(client, topic)).own, { "cleanup.policy": "compact" });
+      const kept = { "cleanup.policy": "compact", "retention.ms": "5000" };
+      assert.deepEqual(await ownAfter(topic, { "retention.ms": "5000" }), kept);
+      assert.deepEqual(await nativeOf(topic), { compaction: true, ...OFF });
+      assert.equal((await deleteRecords(client, topic, 0))[0], CODES.POLICY_VIOLATION);
+
+      const policy = (operation: number) => ({ "cleanup.policy": { operation, value: "delete" } });
+      const both = { "cleanup.policy": "compact,delete" };
+      assert.deepEqual(await ownAfter(topic, policy(APPEND)), { ...kept, ...both });
+      assert.deepEqual(await nativeOf(topic), { compaction: true, retentionAge: "5s" });
+      assert.deepEqual(await ownAfter(topic, policy(SUBTRACT)), kept);
+      assert.deepEqual(await nativeOf(topic), { compaction: true, ...OFF });
+
+      const unlimited = { ...both, "retention.ms": "-1" };
+      assert.deepEqual(await ownAfter(topic, unlimited), unlimited);
+      assert.equal((await deleteRecords(client, topic, 0))[0], 0);
+
+      // MirrorMaker deletes every setting that has its default at the source.
+      const defaults = Object.fromEntries(KAFKA_CONFIG_NAMES.map((name) => [name, null]));
+      const compact = { "cleanup.policy": "compact" };
+      assert.deepEqual(await ownAfter(topic, { ...defaults, ...compact }), compact);
+      assert.deepEqual(await nativeOf(topic), { compaction: true, ...OFF });
+      assert.deepEqual(await ownAfter(topic, defaults), {});
+      assert.deepEqual(await nativeOf(topic), {});
+    },
+  );
+
+  await t.test("follow changes through our own API", async () => {
+    const topic = await create({ "cleanup.policy": "compact", "retention.ms": "5000" });
+    const update = async (settings: object) => {
+      await call("TopicService/UpdateTopic", { topic, settings });
       return (await describe(client, topic)).own;
     };
-    assert.deepEqual(await after({ "retention.ms": "5000" }, CODES.INVALID_CONFIG), compact);
-    assert.deepEqual(await after({ "retention.ms": null }), compact);
-    const policy = (operation: number) => ({ "cleanup.policy": { operation, value: "delete" } });
-    assert.deepEqual(await after({ ...policy(APPEND), "retention.ms": "5000" }), {
-      ...{ ...compact, "cleanup.policy": "compact,delete", "retention.ms": "5000" },
+    const limited = {
+      "cleanup.policy": "compact,delete",
+      "retention.ms": "9000",
+      "retention.bytes": "-1",
+    };
+    assert.deepEqual(await update({ retentionAge: "9s" }), limited);
+    assert.deepEqual(await update({ compaction: false }), {
+      ...limited,
+      "cleanup.policy": "delete",
     });
-    assert.deepEqual(await after(policy(SUBTRACT)), compact);
-    // MirrorMaker deletes every setting that has its default at the source.
-    const defaults = Object.fromEntries([...CONFIGS.keys()].map((name) => [name, null]));
-    assert.deepEqual(await after({ ...defaults, "cleanup.policy": "compact" }), compact);
-    assert.deepEqual(await after(defaults), {});
+    await ownAfter(topic, { "cleanup.policy": "compact" });
+    assert.deepEqual(await ownAfter(topic, { "cleanup.policy": "compact,delete" }), limited);
+
+    // A config that is written past the checks of Kafka's protocol is not described as if it applied.
+    await call("TopicService/UpdateTopic", { topic, kafkaConfigs: ["remote.storage.enable=true"] });
+    assert.deepEqual((await describe(client, topic)).own, limited);
+    for (const config of ["retention.hours=1", `segment.ms=${"1".repeat(33)}`]) {
+      const refused = await call("TopicService/UpdateTopic", { topic, kafkaConfigs: [config] });
+      assert.equal(refused.body["code"], "invalid_argument");
+    }
+  });
+
+  await t.test("describe a bound on compaction only where it holds", async () => {
+    await call("TopicService/CreateTopic", { topic: "spared", settings: { compaction: true } });
+    const bounds = async () => {
+      const { all } = await describe(client, "spared");
+      return [all["max.compaction.lag.ms"], all["segment.ms"]];
+    };
+    assert.deepEqual(await bounds(), [LONG_MAX, LONG_MAX]);
+    await ownAfter("spared", { "max.compaction.lag.ms": "5000" });
+    assert.deepEqual(await bounds(), ["5000", "604800000"]);
+  });
+
+  await t.test("are restored from a backup", async () => {
+    const { name } = await createTopic(client, "saved", {
+      numPartitions: 2,
+      configs: entriesOf(GIVEN),
+    });
+    const folder = makeFolder();
+    t.after(() => removeFolder(folder));
+    const archive = join(folder, "archive");
+    assert.equal((await server.run(["backup", archive, name])).code, 0);
+    assert.equal((await server.run(["restore", archive, name, "--as", "copy"])).code, 0);
+    assert.deepEqual((await describe(client, "copy")).own, GIVEN);
   });
 
   await t.test("AlterConfigs resets only the settings that Kafka has names for", async () => {
@@ -152,10 +275,29 @@ test("Kafka's topic settings", async (t) => {
   });
 });
 
+test("at feature level 10, settings are translated but not stored", () => {
+  const environment = {
+    defaults: DEFAULT_TOPIC_SETTINGS,
+    storesConfigs: false,
+    voterCounts: () => [1, 3] as const,
+  };
+  const given = { "cleanup.policy": "compact", "max.compaction.lag.ms": "2000", "segment.ms": "9" };
+  const created = settingsOfNewTopic(entriesOf(given), {}, environment);
+  assert.deepEqual(created, {
+    ...{ compaction: 1, compactionMaxLagMs: 2000, conflictWindowRecords: 1 },
+    ...{ retentionAgeMs: 0, retentionBytes: 0 },
+  });
+  const change = (configs: Configs) =>
+    changesOfTopic(entriesOf(configs), false, created, environment);
+  assert.deepEqual(change({ "flush.ms": "1", preallocate: null }), { changes: {}, cleared: [] });
+  assert.throws(() => change({ "retention.ms": "5000" }), /proglog cluster upgrade/);
+  for (const name of KAFKA_CONFIG_NAMES) assert.equal(levelOfSetting(name), KAFKA_SETTINGS_LEVEL);
+});
+
 test("the manual lists every topic setting", async () => {
   const page = await readFile("docs/reference/kafka-settings.md", "utf8");
   assert.deepEqual(
-    [...CONFIGS.keys()].filter((name) => !page.includes(`\`${name}\``)),
+    KAFKA_CONFIG_NAMES.filter((name) => !page.includes(`\`${name}\``)),
     [],
   );
 });

@@ -1,6 +1,6 @@
 import { ProglogError } from "../../src/base/errors.ts";
 import { checkKnownTopicName, checkTopicName } from "../../src/topics/names.ts";
-import type { TopicSettingName, TopicSettings } from "../../src/topics/settings.ts";
+import type { StoredSettingName, TopicSettings } from "../../src/topics/settings.ts";
 import { TOPIC_SETTING_TABLE } from "../../src/topics/settings.ts";
 import type { TopicFilter, TopicInfo, TopicPage, Topics } from "../../src/topics/topics.ts";
 import { FakeTopic, notFound } from "./fake-topic.ts";
@@ -44,7 +44,7 @@ export class FakeTopics implements Topics {
   async update(
     name: string,
     changes: TopicSettings,
-    cleared: readonly TopicSettingName[],
+    cleared: readonly StoredSettingName[],
   ): Promise<TopicInfo> {
     const topic = this.topic(name);
     topic.change(

@@ -43,7 +43,7 @@ import { checkRestoredBlock, checkRestoredState } from "../../topics/restore-lim
 import { storedIdsOf } from "../../topics/server-headers.ts";
 import {
   levelOfSetting,
-  type TopicSettingName,
+  type StoredSettingName,
   type TopicSettings,
 } from "../../topics/settings.ts";
 import { TopicState } from "../../topics/topic-state.ts";
@@ -204,7 +204,7 @@ export class ClusterBackups implements TopicBackups {
           "restore a topic that Kafka's clients have used",
         );
       }
-      for (const name of Object.keys(archived.settings) as TopicSettingName[]) {
+      for (const name of Object.keys(archived.settings) as StoredSettingName[]) {
         needLevel(this.#node.hasLevel, levelOfSetting(name), `restore the setting ${name}`);
       }
       const { groups } = archived;

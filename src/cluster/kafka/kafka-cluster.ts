@@ -67,6 +67,8 @@ export interface KafkaCluster {
     readonly topicDefaults: EffectiveSettings;
     readonly topicCountMax: number;
   };
+  /** The feature level lets topics store Kafka's configs. */
+  readonly storesConfigs: boolean;
   /** Begins to coordinate groups in the catalogue's current term. @throws NOT_LEADER */
   beginCoordinating(): CoordinatorTerm;
   /** The servers that are not known to be down. */

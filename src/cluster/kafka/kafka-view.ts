@@ -1,4 +1,5 @@
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
+import { KAFKA_SETTINGS_LEVEL } from "../../metadata/feature-levels.ts";
 import type { Member } from "../../metadata/members.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
@@ -74,6 +75,10 @@ export class KafkaView implements KafkaCluster {
 
   get topicSettings(): KafkaCluster["topicSettings"] {
     return this.#node.settings;
+  }
+
+  get storesConfigs(): boolean {
+    return this.#node.hasLevel(KAFKA_SETTINGS_LEVEL);
   }
 
   reassignments(topic: string): readonly KafkaReassignment[] {

@@ -2,18 +2,25 @@ import { shortened } from "../../base/errors.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
 import type { TopicEnvironment } from "../../service/kafka/topics.ts";
 import {
+  cleanupPolicyOf,
+  isKafkaConfigName,
+  KAFKA_CONFIG_NAMES,
+  type KafkaConfigName,
+} from "../../topics/kafka-configs.ts";
+import {
   effectiveSettings,
+  type StoredSettingName,
   TOPIC_SETTING_TABLE,
   type TopicSettingName,
   type TopicSettings,
 } from "../../topics/settings.ts";
-import { CLEANUP_POLICY, CONFIGS, type Config, cleanupPolicyOf, itemsOf } from "./config-table.ts";
+import { ownValues } from "./config-descriptions.ts";
+import { CLEANUP_POLICY, CONFIGS, itemsOf, RETENTION_LIMITS } from "./config-table.ts";
+import { checkedValue, refusal, SHOWN_CHARACTERS_MAX } from "./config-values.ts";
 
 /* Translates a request's configs into changes of our settings. Every function throws a KafkaError for a bad config. */
 
 const [SET, DELETE, APPEND, SUBTRACT] = [0, 1, 2, 3];
-
-const SHOWN_CHARACTERS_MAX = 100;
 
 export interface ConfigEntry {
   readonly name: string;
@@ -24,11 +31,11 @@ export interface ConfigEntry {
 
 export interface SettingChanges {
   readonly changes: TopicSettings;
-  readonly cleared: readonly TopicSettingName[];
+  readonly cleared: readonly StoredSettingName[];
 }
 
 /** The values by the names of their configs. Null restores the default. */
-type Values = ReadonlyMap<string, string | null>;
+type Values = ReadonlyMap<KafkaConfigName, string | null>;
 
 /** @param given the settings that the request has beside its configs */
 export function settingsOfNewTopic(
@@ -36,9 +43,10 @@ export function settingsOfNewTopic(
   given: TopicSettings,
   environment: TopicEnvironment,
 ): TopicSettings {
-  const { changes } = translate(valuesOf(entries, "delete"), given, environment);
-  // Compaction spares the records in the conflict window, however old they are.
-  return { ...given, ...changes, ...(changes.compactionMaxLagMs && { conflictWindowRecords: 1 }) };
+  const { changes } = translate(valuesOf(entries, given, environment), given, environment);
+  // Without the stored config, compaction spares the records in the conflict window, however old they are.
+  const needsWindow = !environment.storesConfigs && Boolean(changes.compactionMaxLagMs);
+  return { ...given, ...changes, ...(needsWindow && { conflictWindowRecords: 1 }) };
 }
 
 /** @param isComplete the configs that are not among the entries return to their defaults, as with AlterConfigs */
@@ -48,64 +56,94 @@ export function changesOfTopic(
   present: TopicSettings,
   environment: TopicEnvironment,
 ): SettingChanges {
-  const settings = effectiveSettings(present, environment.defaults);
-  const given = valuesOf(entries, cleanupPolicyOf(settings));
-  const defaults = isComplete ? [...CONFIGS.keys()].map((name) => [name, null] as const) : [];
+  const given = valuesOf(entries, present, environment);
+  const defaults = isComplete ? KAFKA_CONFIG_NAMES.map((name) => [name, null] as const) : [];
   const result = translate(new Map([...defaults, ...given]), present, environment);
+  if (environment.storesConfigs) return result;
+  const settings = effectiveSettings(present, environment.defaults);
   const { compactionMaxLagMs: lagMs } = result.changes;
   if (lagMs && lagMs !== settings.compactionMaxLagMs && settings.conflictWindowRecords > 1) {
-    const why = `compaction spares the last ${settings.conflictWindowRecords} records of this topic; run "proglog topic update TOPIC --conflict-window-records 1" first`;
+    const why = `compaction spares the last ${settings.conflictWindowRecords} records of this topic; ${UPGRADE}`;
     throw refusal("max.compaction.lag.ms", `${lagMs}`, why);
   }
   return result;
 }
 
+const UPGRADE = `run "proglog cluster upgrade" first`;
+
 function translate(
-  values: Values,
+  given: Values,
   present: TopicSettings,
   environment: TopicEnvironment,
 ): SettingChanges {
-  const changes: Partial<Record<TopicSettingName, number>> = {};
-  const cleared = new Set<TopicSettingName>();
+  const values = environment.storesConfigs ? withCleanup(given, present, environment) : given;
+  const numbers: Partial<Record<TopicSettingName, number>> = {};
+  const texts: Partial<Record<KafkaConfigName, string>> = {};
+  const cleared = new Set<StoredSettingName>();
   for (const [name, value] of values) {
-    const { stored } = configOf(name);
-    if (stored === undefined) continue;
-    if (value === null) cleared.add(stored.as);
-    else changes[stored.as] = stored.convert(value);
+    const { setting } = CONFIGS[name];
+    if (value === null) {
+      if (setting !== undefined) cleared.add(setting.name);
+      if (environment.storesConfigs) cleared.add(name);
+    } else {
+      if (setting !== undefined) numbers[setting.name] = setting.convert(value);
+      if (environment.storesConfigs) texts[name] = value;
+    }
   }
 
-  // In Kafka, the retention limits apply only while the policy includes `delete`. Ours always apply.
-  const presentPolicy = cleanupPolicyOf(effectiveSettings(present, environment.defaults));
+  // In Kafka, the retention limits apply only while the policy includes `delete`. Ours always apply, so they are
+  // switched off, and the stored configs keep the values.
   const isPolicyGiven = values.has(CLEANUP_POLICY);
-  const policy = isPolicyGiven ? (values.get(CLEANUP_POLICY) ?? "delete") : presentPolicy;
+  const policy = isPolicyGiven
+    ? (values.get(CLEANUP_POLICY) ?? "delete")
+    : cleanupPolicyOf(effectiveSettings(present, environment.defaults));
   for (const [name, setting] of RETENTION_LIMITS) {
     if (itemsOf(policy).includes("delete") || !(isPolicyGiven || values.has(name))) continue;
-    if (!isPolicyGiven && changes[setting]) {
-      const why = `the topic's cleanup.policy is compact; set cleanup.policy=compact,delete in the same request`;
+    if (!environment.storesConfigs && !isPolicyGiven && numbers[setting]) {
+      const why = `the topic's cleanup.policy is compact; set cleanup.policy=compact,delete in the same request, or ${UPGRADE}`;
       throw refusal(name, values.get(name) ?? "", why);
     }
-    changes[setting] = 0;
+    numbers[setting] = 0;
     cleared.delete(setting);
   }
 
+  const changes = { ...numbers, ...texts };
   const changed = TOPIC_SETTING_TABLE.change(present, changes, [...cleared]);
   const scope = { settings: effectiveSettings(changed, environment.defaults), environment };
-  for (const [name, value] of values) {
-    const why = value === null ? undefined : configOf(name).refuse?.(value, scope);
+  for (const [name, value] of given) {
+    const why = value === null ? undefined : CONFIGS[name].refuse?.(value, scope);
     if (why !== undefined) throw refusal(name, value ?? "", why);
   }
   return { changes, cleared: [...cleared] };
 }
 
-const RETENTION_LIMITS = [
-  ["retention.ms", "retentionAgeMs"],
-  ["retention.bytes", "retentionBytes"],
-] as const;
+/**
+ * Adds the present values of the policy and the retention limits where they must be written together: if the policy
+ * changes, or if it was only inferred from a limit that changes.
+ */
+function withCleanup(given: Values, present: TopicSettings, environment: TopicEnvironment): Values {
+  const limits = RETENTION_LIMITS.map(([name]) => name);
+  const settings = effectiveSettings(present, environment.defaults);
+  const isInferred =
+    settings.compaction === 1 && cleanupPolicyOf(settings) !== present[CLEANUP_POLICY];
+  if (!given.has(CLEANUP_POLICY) && !(isInferred && limits.some((name) => given.has(name))))
+    return given;
+  const own = ownValues({ settings: present, effectiveSettings: settings }, environment);
+  const kept = [CLEANUP_POLICY, ...limits].map((name) => [name, own.get(name) ?? null] as const);
+  return new Map([...kept, ...given]);
+}
 
-function valuesOf(entries: readonly ConfigEntry[], presentPolicy: string): Values {
-  const values = new Map<string, string | null>();
+function valuesOf(
+  entries: readonly ConfigEntry[],
+  present: TopicSettings,
+  environment: TopicEnvironment,
+): Values {
+  const values = new Map<KafkaConfigName, string | null>();
   for (const { configOperation: operation = SET, name, value } of entries) {
-    const config = configOf(name);
+    if (!isKafkaConfigName(name)) {
+      const message = `Unknown topic setting "${shortened(name, SHOWN_CHARACTERS_MAX)}"`;
+      throw new KafkaError("INVALID_CONFIG", "SETTING_INVALID", message);
+    }
     if (values.has(name)) throw badRequest(`The request has the setting ${name} more than once`);
     if (operation < SET || operation > SUBTRACT)
       throw badRequest(`Cannot change ${name}: the operation ${operation} is unknown`);
@@ -114,48 +152,25 @@ function valuesOf(entries: readonly ConfigEntry[], presentPolicy: string): Value
       continue;
     }
     if (value === null) throw refusal(name, "null", "a value is required");
-    const checked = checkedValue(name, config, value);
+    const checked = checkedValue(name, value);
     if (operation === SET) {
       values.set(name, checked);
       continue;
     }
-    if (config.type !== "list")
+    if (CONFIGS[name].type !== "list")
       throw refusal(name, value, "only a list can be appended to or subtracted from");
-    const items = new Set(name === CLEANUP_POLICY ? itemsOf(presentPolicy) : []);
+    const list =
+      name === CLEANUP_POLICY
+        ? cleanupPolicyOf(effectiveSettings(present, environment.defaults))
+        : present[name];
+    const items = new Set(itemsOf(list ?? ""));
     for (const item of itemsOf(checked)) {
       if (operation === APPEND) items.add(item);
       else items.delete(item);
     }
-    values.set(name, [...items].join(","));
+    values.set(name, checkedValue(name, [...items].join(",")));
   }
   return values;
-}
-
-function configOf(name: string): Config {
-  const config = CONFIGS.get(name);
-  if (config !== undefined) return config;
-  const message = `Unknown topic setting "${shortened(name, SHOWN_CHARACTERS_MAX)}"`;
-  throw new KafkaError("INVALID_CONFIG", "SETTING_INVALID", message);
-}
-
-/** Returns the value without surrounding spaces, and a boolean in lower case. */
-function checkedValue(name: string, { min = 0, type, words }: Config, given: string): string {
-  const value = type === "boolean" ? given.trim().toLowerCase() : given.trim();
-  const allowed = type === "boolean" ? ["true", "false"] : words;
-  const items = type === "list" ? itemsOf(value) : [value];
-  if (allowed !== undefined && !items.every((item) => allowed.includes(item)))
-    throw refusal(name, given, `expected one of ${allowed.join(", ")}`);
-  if (type === "double" && !(value !== "" && Number(value) >= 0 && Number(value) <= 1))
-    throw refusal(name, given, "expected a number from 0 to 1");
-  if (type !== "int" && type !== "long") return value;
-  const max = 2n ** (type === "int" ? 31n : 63n) - 1n;
-  if (/^[+-]?\d{1,19}$/.test(value) && BigInt(value) >= min && BigInt(value) <= max) return value;
-  throw refusal(name, given, `expected an integer from ${min} to ${max}`);
-}
-
-function refusal(name: string, value: string, why: string): KafkaError {
-  const message = `Cannot set ${name} to "${shortened(value, SHOWN_CHARACTERS_MAX)}": ${why}`;
-  return new KafkaError("INVALID_CONFIG", "SETTING_INVALID", message);
 }
 
 function badRequest(message: string): KafkaError {

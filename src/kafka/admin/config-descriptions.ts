@@ -1,11 +1,31 @@
 import type { TopicEnvironment } from "../../service/kafka/topics.ts";
+import {
+  cleanupPolicyOf,
+  KAFKA_CONFIG_NAMES,
+  type KafkaConfigName,
+} from "../../topics/kafka-configs.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../topics/settings.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
-import { CONFIGS, type ConfigType } from "./config-table.ts";
+import {
+  CLEANUP_POLICY,
+  CONFIGS,
+  type ConfigScope,
+  type ConfigType,
+  itemsOf,
+  RETENTION_LIMITS,
+} from "./config-table.ts";
+import { parseValue } from "./config-values.ts";
 
 /** Kafka's numbers for where a value comes from. Tools copy and list only the values of a topic's own. */
 const SOURCES = { topic: 1, broker: 4, default: 5 } as const;
 
 const TYPES = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
+
+interface Synonym {
+  readonly name: string;
+  readonly value: string;
+  readonly source: number;
+}
 
 /** The fields of a config in the responses of DescribeConfigs and CreateTopics. */
 export interface ConfigDescription {
@@ -14,22 +34,75 @@ export interface ConfigDescription {
   readonly readOnly: boolean;
   readonly configSource: number;
   readonly configType: number;
+  /** The values that the config has at each level, beginning with the one that applies. */
+  readonly synonyms: readonly Synonym[];
+}
+
+type Described = Pick<TopicInfo, "settings" | "effectiveSettings">;
+
+/**
+ * The values that were set for the topic, by either API. A stored config counts only while it is true: our own API may
+ * have changed the setting behind it, or the number of replicas.
+ */
+export function ownValues(
+  { effectiveSettings, settings }: Described,
+  environment: TopicEnvironment,
+): ReadonlyMap<KafkaConfigName, string> {
+  const scope = { settings: effectiveSettings, environment };
+  const policy = cleanupPolicyOf(effectiveSettings);
+  const values = new Map<KafkaConfigName, string>();
+  for (const name of KAFKA_CONFIG_NAMES) {
+    const { setting, show } = CONFIGS[name];
+    const given = name === CLEANUP_POLICY ? undefined : acceptedValue(name, scope);
+    let value = given;
+    if (setting !== undefined && !isSuspended(name, scope)) {
+      const ours = settings[setting.name];
+      if (ours === undefined) value = undefined;
+      else if (name === CLEANUP_POLICY) value = policy;
+      else if (given === undefined || setting.convert(given) !== ours) value = show?.(scope);
+    }
+    if (value !== undefined) values.set(name, value);
+  }
+  return values;
+}
+
+function acceptedValue(name: KafkaConfigName, scope: ConfigScope): string | undefined {
+  const stored = scope.settings[name];
+  const parsed = stored === undefined ? undefined : parseValue(name, stored);
+  if (parsed === undefined || "why" in parsed) return undefined;
+  return CONFIGS[name].refuse?.(parsed.value, scope) === undefined ? parsed.value : undefined;
+}
+
+/** Whether it is a retention limit that is switched off only because a Kafka client has set a policy without `delete`. */
+function isSuspended(name: KafkaConfigName, { settings }: ConfigScope): boolean {
+  if (!RETENTION_LIMITS.some(([limit]) => limit === name)) return false;
+  const policy = cleanupPolicyOf(settings);
+  return policy === settings[CLEANUP_POLICY] && !itemsOf(policy).includes("delete");
 }
 
 export function describeTopic(
-  { effectiveSettings, settings }: Pick<TopicInfo, "settings" | "effectiveSettings">,
+  topic: Described,
   environment: TopicEnvironment,
 ): ConfigDescription[] {
-  return [...CONFIGS].flatMap(([name, { show, stored, type }]) => {
-    if (show === undefined) return [];
-    const isOwn = stored !== undefined && settings[stored.as] !== undefined;
-    return {
-      name,
-      value: show({ settings: effectiveSettings, environment }),
-      readOnly: false,
-      configSource: isOwn ? SOURCES.topic : SOURCES.default,
-      configType: TYPES[type],
-    };
+  const scope = { settings: topic.effectiveSettings, environment };
+  const defaults = { settings: environment.defaults, environment };
+  const own = ownValues(topic, environment);
+  return KAFKA_CONFIG_NAMES.flatMap((name) => {
+    const { brokerName, setting, show, type } = CONFIGS[name];
+    const isConfigured =
+      setting !== undefined &&
+      environment.defaults[setting.name] !== DEFAULT_TOPIC_SETTINGS[setting.name];
+    const source = isConfigured ? SOURCES.broker : SOURCES.default;
+    const ownValue = own.get(name);
+    const inherited = show?.(ownValue !== undefined || isSuspended(name, scope) ? defaults : scope);
+    const value = ownValue ?? inherited;
+    if (value === undefined) return [];
+    const synonyms: Synonym[] = [];
+    if (ownValue !== undefined) synonyms.push({ name, value, source: SOURCES.topic });
+    if (brokerName !== undefined && inherited !== undefined)
+      synonyms.push({ name: brokerName, value: inherited, source });
+    const configSource = ownValue === undefined ? source : SOURCES.topic;
+    return { name, value, readOnly: false, configSource, configType: TYPES[type], synonyms };
   });
 }
 
@@ -45,6 +118,7 @@ export function describeBroker(
     readOnly: true,
     configSource: SOURCES.broker,
     configType: TYPES[type],
+    synonyms: [{ name, value: `${value}`, source: SOURCES.broker }],
   });
   const { defaults: settings } = environment;
   return [
@@ -54,7 +128,7 @@ export function describeBroker(
     describe("delete.topic.enable", "boolean", true),
     describe("num.partitions", "int", autoCreatePartitions || 1),
     describe("default.replication.factor", "int", settings.replicationFactor),
-    ...[...CONFIGS.values()].flatMap(({ brokerName, show, type }) =>
+    ...Object.values(CONFIGS).flatMap(({ brokerName, show, type }) =>
       brokerName && show ? describe(brokerName, type, show({ settings, environment })) : [],
     ),
   ];

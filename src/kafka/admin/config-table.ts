@@ -1,4 +1,11 @@
-import { isOnlyCompacted, type TopicEnvironment } from "../../service/kafka/topics.ts";
+import type { TopicEnvironment } from "../../service/kafka/topics.ts";
+import {
+  cleanupPolicyOf,
+  DIRTY_RATIO_DEFAULT,
+  hasKafkaSchedule,
+  type KafkaConfigName,
+  SEGMENT_MS_DEFAULT,
+} from "../../topics/kafka-configs.ts";
 import {
   type EffectiveSettings,
   TOPIC_SETTINGS,
@@ -21,11 +28,11 @@ export interface Config {
   readonly min?: number;
   /** The only words that are valid. */
   readonly words?: readonly string[];
-  /** Our setting that stores the value. Without one, a value that is accepted has no effect. */
-  readonly stored?: { readonly as: TopicSettingName; convert(value: string): number };
+  /** Our setting through which the value takes effect. */
+  readonly setting?: { readonly name: TopicSettingName; convert(value: string): number };
   /** Says why a valid value cannot be honoured, or returns undefined if it can. */
   readonly refuse?: (value: string, scope: ConfigScope) => string | undefined;
-  /** The value that applies. Without this, DescribeConfigs omits the config. */
+  /** The value that applies unless the config was set. Without this, DescribeConfigs omits it then, as Kafka 4 does. */
   readonly show?: (scope: ConfigScope) => string;
   /** The broker's config that is the default of this one. */
   readonly brokerName?: string;
@@ -36,16 +43,17 @@ const LONG_MAX = "9223372036854775807";
 
 const { maxRecordBytes: RECORD_BYTES, retentionAgeMs: AGE } = TOPIC_SETTINGS;
 
-export const CLEANUP_POLICY = "cleanup.policy";
+export const CLEANUP_POLICY: KafkaConfigName = "cleanup.policy";
+
+/** The configs that apply only while the policy includes `delete`, and our settings for them. */
+export const RETENTION_LIMITS = [
+  ["retention.ms", "retentionAgeMs"],
+  ["retention.bytes", "retentionBytes"],
+] as const;
 
 /** The items of a config of the type `list`. */
 export function itemsOf(value: string): string[] {
   return value.trim() === "" ? [] : value.split(",").map((item) => item.trim());
-}
-
-export function cleanupPolicyOf(settings: EffectiveSettings): string {
-  if (settings.compaction === 0) return "delete";
-  return isOnlyCompacted(settings) ? "compact" : "compact,delete";
 }
 
 /** A number that is stored in one of our settings, which may have a smaller range. */
@@ -55,7 +63,12 @@ function clamped(type: ConfigType, as: TopicSettingName, brokerName: string): Co
     const value = Number(text);
     return value === 0 && "orZero" in rule ? 0 : Math.min(Math.max(value, rule.min), rule.max);
   };
-  return { type, brokerName, stored: { as, convert }, show: ({ settings }) => `${settings[as]}` };
+  return {
+    type,
+    brokerName,
+    setting: { name: as, convert },
+    show: ({ settings }) => `${settings[as]}`,
+  };
 }
 
 /** A limit that our 0 switches off. So Kafka's 0 becomes the lowest limit that we have. @param off Kafka's value for none */
@@ -69,7 +82,7 @@ function limit(as: TopicSettingName, off: string, brokerName: string): Config {
     type: "long",
     min: off === LONG_MAX ? 1 : -1,
     brokerName,
-    stored: { as, convert },
+    setting: { name: as, convert },
     show: ({ settings }) => (settings[as] === 0 ? off : `${settings[as]}`),
   };
 }
@@ -77,6 +90,21 @@ function limit(as: TopicSettingName, off: string, brokerName: string): Config {
 /** A config of which only one value can be honoured. */
 function fixed(type: ConfigType, only: string, why: string): Config {
   return { type, refuse: (value) => (value === only ? undefined : why), show: () => only };
+}
+
+/** A config of which every value can be honoured, because it changes nothing that a client can see. */
+function inert(type: ConfigType, fallback: string, brokerName?: string, min = 0): Config {
+  return { type, min, show: () => fallback, ...(brokerName !== undefined && { brokerName }) };
+}
+
+/** A time after which records are compacted. It is no bound in a topic whose conflict window is spared. */
+function compactionBound(config: Config): Config {
+  const show = (scope: ConfigScope) => {
+    const { settings } = scope;
+    const isSpared = settings.conflictWindowRecords > 1 && !hasKafkaSchedule(settings);
+    return settings.compaction === 1 && isSpared ? LONG_MAX : (config.show?.(scope) ?? LONG_MAX);
+  };
+  return { ...config, show };
 }
 
 const ANY_TIMESTAMP: Config = {
@@ -107,101 +135,111 @@ const MIN_IN_SYNC: Config = {
     `${majorityOf(environment.voterCounts(settings.replicationFactor)[0])}`,
 };
 
-export const CONFIGS: ReadonlyMap<string, Config> = new Map(
-  Object.entries<Config>({
-    // Stored in our settings. `config-changes.ts` has the rules that involve several of them.
-    [CLEANUP_POLICY]: {
-      type: "list",
-      words: ["compact", "delete"],
-      brokerName: "log.cleanup.policy",
-      stored: { as: "compaction", convert: (value) => Number(itemsOf(value).includes("compact")) },
-      show: ({ settings }) => cleanupPolicyOf(settings),
-    },
-    "retention.ms": limit("retentionAgeMs", "-1", "log.retention.ms"),
-    "retention.bytes": limit("retentionBytes", "-1", "log.retention.bytes"),
-    "min.compaction.lag.ms": clamped(
-      "long",
-      "compactionMinLagMs",
-      "log.cleaner.min.compaction.lag.ms",
-    ),
-    "max.compaction.lag.ms": limit(
-      "compactionMaxLagMs",
-      LONG_MAX,
-      "log.cleaner.max.compaction.lag.ms",
-    ),
-    "delete.retention.ms": clamped(
-      "long",
-      "deletionRetentionMs",
-      "log.cleaner.delete.retention.ms",
-    ),
-    "segment.bytes": { ...clamped("int", "maxSegmentBytes", "log.segment.bytes"), min: 1 },
-    "max.message.bytes": {
-      ...clamped("int", "maxRecordBytes", "message.max.bytes"),
-      refuse: (value) =>
-        Number(value) >= RECORD_BYTES.min && Number(value) <= RECORD_BYTES.max
-          ? undefined
-          : `must be ${RECORD_BYTES.min} to ${RECORD_BYTES.max}`,
-    },
+export const CONFIGS: Readonly<Record<KafkaConfigName, Config>> = {
+  // These take effect through our settings. `config-changes.ts` has the rules that involve several of them.
+  "cleanup.policy": {
+    type: "list",
+    words: ["compact", "delete"],
+    brokerName: "log.cleanup.policy",
+    setting: { name: "compaction", convert: (value) => Number(itemsOf(value).includes("compact")) },
+    show: ({ settings }) => cleanupPolicyOf(settings),
+  },
+  "retention.ms": limit("retentionAgeMs", "-1", "log.retention.ms"),
+  "retention.bytes": limit("retentionBytes", "-1", "log.retention.bytes"),
+  "min.compaction.lag.ms": clamped(
+    "long",
+    "compactionMinLagMs",
+    "log.cleaner.min.compaction.lag.ms",
+  ),
+  "max.compaction.lag.ms": compactionBound(
+    limit("compactionMaxLagMs", LONG_MAX, "log.cleaner.max.compaction.lag.ms"),
+  ),
+  "delete.retention.ms": clamped("long", "deletionRetentionMs", "log.cleaner.delete.retention.ms"),
+  "segment.bytes": { ...clamped("int", "maxSegmentBytes", "log.segment.bytes"), min: 1 },
+  "max.message.bytes": {
+    ...clamped("int", "maxRecordBytes", "message.max.bytes"),
+    refuse: (value) =>
+      Number(value) >= RECORD_BYTES.min && Number(value) <= RECORD_BYTES.max
+        ? undefined
+        : `must be ${RECORD_BYTES.min} to ${RECORD_BYTES.max}`,
+  },
 
-    // Accepted only with the values that describe what the server does anyway.
-    "min.insync.replicas": MIN_IN_SYNC,
-    "unclean.leader.election.enable": {
-      ...fixed(
-        "boolean",
-        "false",
-        "a replica that lacks acknowledged records never becomes the leader",
-      ),
-      brokerName: "unclean.leader.election.enable",
-    },
-    "message.timestamp.type": {
-      ...fixed("string", "CreateTime", "only CreateTime is supported"),
-      brokerName: "log.message.timestamp.type",
-    },
-    "message.timestamp.before.max.ms": { ...ANY_TIMESTAMP, show: () => LONG_MAX },
-    "message.timestamp.after.max.ms": { ...ANY_TIMESTAMP, show: () => LONG_MAX },
-    "message.timestamp.difference.max.ms": ANY_TIMESTAMP,
-    "max.decompressed.message.bytes": {
-      type: "int",
-      refuse: (value, { settings }) =>
-        Number(value) >= settings.maxRecordBytes
-          ? undefined
-          : "set max.message.bytes instead, which limits each record after decompression",
-    },
-    "remote.storage.enable": fixed("boolean", "false", "proglog has no tiered storage"),
-    "errors.deadletterqueue.group.enable": fixed(
+  // Compaction and retention read these themselves.
+  "segment.ms": {
+    type: "long",
+    min: 1,
+    brokerName: "log.roll.ms",
+    show: ({ settings }) =>
+      settings.compaction === 1 && !hasKafkaSchedule(settings) ? LONG_MAX : `${SEGMENT_MS_DEFAULT}`,
+  },
+  "min.cleanable.dirty.ratio": {
+    type: "double",
+    brokerName: "log.cleaner.min.cleanable.ratio",
+    show: () => `${DIRTY_RATIO_DEFAULT}`,
+  },
+
+  // Accepted only with the values that describe what the server does anyway.
+  "min.insync.replicas": MIN_IN_SYNC,
+  "unclean.leader.election.enable": {
+    ...fixed(
       "boolean",
       "false",
-      "proglog does not support share groups",
+      "a replica that lacks acknowledged records never becomes the leader",
     ),
+    brokerName: "unclean.leader.election.enable",
+  },
+  "message.timestamp.type": {
+    ...fixed("string", "CreateTime", "only CreateTime is supported"),
+    brokerName: "log.message.timestamp.type",
+  },
+  "message.timestamp.before.max.ms": {
+    ...ANY_TIMESTAMP,
+    brokerName: "log.message.timestamp.before.max.ms",
+    show: () => LONG_MAX,
+  },
+  "message.timestamp.after.max.ms": {
+    ...ANY_TIMESTAMP,
+    brokerName: "log.message.timestamp.after.max.ms",
+    show: () => LONG_MAX,
+  },
+  "message.timestamp.difference.max.ms": ANY_TIMESTAMP,
+  "max.decompressed.message.bytes": {
+    ...inert("int", "2147483639", "max.decompressed.message.bytes"),
+    refuse: (value, { settings }) =>
+      Number(value) >= settings.maxRecordBytes
+        ? undefined
+        : "set max.message.bytes instead, which limits each record after decompression",
+  },
+  "remote.storage.enable": fixed("boolean", "false", "proglog has no tiered storage"),
+  "errors.deadletterqueue.group.enable": fixed(
+    "boolean",
+    "false",
+    "proglog does not support share groups",
+  ),
 
-    // These tune Kafka's files, or features that are refused above. No value changes what is kept or guaranteed.
-    "compression.type": {
-      type: "string",
-      words: ["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"],
-      brokerName: "compression.type",
-      show: () => "uncompressed",
-    },
-    "compression.gzip.level": { type: "int", min: -1 },
-    "compression.lz4.level": { type: "int" },
-    "compression.zstd.level": { type: "int", min: -131_072 },
-    "file.delete.delay.ms": { type: "long" },
-    "flush.messages": { type: "long", brokerName: "log.flush.interval.messages", show: () => "1" },
-    "flush.ms": { type: "long" },
-    "follower.replication.throttled.replicas": { type: "list" },
-    "index.interval.bytes": { type: "int" },
-    "leader.replication.throttled.replicas": { type: "list" },
-    "local.retention.bytes": { type: "long", min: -2 },
-    "local.retention.ms": { type: "long", min: -2 },
-    "message.downconversion.enable": { type: "boolean" },
-    "message.format.version": { type: "string" },
-    "min.cleanable.dirty.ratio": { type: "double" },
-    preallocate: { type: "boolean" },
-    "remote.copy.lag.bytes": { type: "long", min: -1 },
-    "remote.copy.lag.ms": { type: "long", min: -1 },
-    "remote.log.copy.disable": { type: "boolean" },
-    "remote.log.delete.on.disable": { type: "boolean" },
-    "segment.index.bytes": { type: "int" },
-    "segment.jitter.ms": { type: "long" },
-    "segment.ms": { type: "long", min: 1 },
-  }),
-);
+  // These tune Kafka's files, or features that are refused above. No value changes what is kept or guaranteed.
+  "compression.type": {
+    ...inert("string", "uncompressed", "compression.type"),
+    words: ["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"],
+  },
+  "compression.gzip.level": inert("int", "-1", "compression.gzip.level", -1),
+  "compression.lz4.level": inert("int", "9", "compression.lz4.level"),
+  "compression.zstd.level": inert("int", "3", "compression.zstd.level", -131_072),
+  "file.delete.delay.ms": inert("long", "60000", "log.segment.delete.delay.ms"),
+  "flush.messages": inert("long", LONG_MAX, "log.flush.interval.messages"),
+  "flush.ms": inert("long", LONG_MAX, "log.flush.interval.ms"),
+  "follower.replication.throttled.replicas": inert("list", ""),
+  "index.interval.bytes": inert("int", "4096", "log.index.interval.bytes"),
+  "leader.replication.throttled.replicas": inert("list", ""),
+  "local.retention.bytes": inert("long", "-2", "log.local.retention.bytes", -2),
+  "local.retention.ms": inert("long", "-2", "log.local.retention.ms", -2),
+  "message.downconversion.enable": { type: "boolean" },
+  "message.format.version": { type: "string" },
+  preallocate: inert("boolean", "false", "log.preallocate"),
+  "remote.copy.lag.bytes": inert("long", "-1", "log.remote.copy.lag.bytes", -1),
+  "remote.copy.lag.ms": inert("long", "0", "log.remote.copy.lag.ms", -1),
+  "remote.log.copy.disable": inert("boolean", "false"),
+  "remote.log.delete.on.disable": inert("boolean", "false"),
+  "segment.index.bytes": inert("int", "10485760", "log.index.size.max.bytes"),
+  "segment.jitter.ms": inert("long", "0", "log.roll.jitter.ms"),
+};

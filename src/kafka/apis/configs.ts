@@ -63,7 +63,7 @@ async function describeConfigs(
       .filter(({ name }) => keys.size === 0 || keys.has(name))
       .map((config) => ({
         ...config,
-        synonyms: includeSynonyms ? [{ ...config, source: config.configSource }] : [],
+        synonyms: includeSynonyms ? config.synonyms : [],
         documentation: null,
       }));
     return { configs };

@@ -15,6 +15,7 @@ import type { Attempt } from "../../service/service.ts";
 import type { CreateRequest, UpdateRequest } from "../../service/topics.ts";
 import { DEFAULT_TOPIC_SETTINGS, effectiveSettings } from "../../topics/settings.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
+import { readKafkaConfigs, toKafkaConfigsField } from "../services/kafka-configs-field.ts";
 import { toSettings, toSettingsMessage, toUpdateMask } from "../services/topic-service.ts";
 import type { ForwardingClient } from "./forwarding-client.ts";
 import { toConsistencyField } from "./grpc-remote-log.ts";
@@ -30,7 +31,11 @@ export class GrpcRemoteTopics implements RemoteTopics {
   }
 
   async create(attempt: Attempt, { settings, topic }: CreateRequest): Promise<TopicInfo> {
-    const fields = { topic, settings: toSettingsMessage(settings) };
+    const fields = {
+      topic,
+      settings: toSettingsMessage(settings),
+      kafkaConfigs: toKafkaConfigsField(settings),
+    };
     return toInfo(await this.#call(attempt, METHODS.createTopic, fields));
   }
 
@@ -41,7 +46,8 @@ export class GrpcRemoteTopics implements RemoteTopics {
 
   async update(attempt: Attempt, { changes, cleared, topic }: UpdateRequest): Promise<TopicInfo> {
     const updateMask = toUpdateMask(changes, cleared);
-    const fields = { topic, settings: toSettingsMessage(changes), updateMask };
+    const kafkaConfigs = toKafkaConfigsField(changes, cleared);
+    const fields = { topic, settings: toSettingsMessage(changes), updateMask, kafkaConfigs };
     return toInfo(await this.#call(attempt, METHODS.updateTopic, fields));
   }
 
@@ -63,13 +69,14 @@ export class GrpcRemoteTopics implements RemoteTopics {
 function toInfo({ topic }: { readonly topic?: Topic | undefined }): TopicInfo {
   if (topic?.createTime === undefined) throw new AttemptError("The response has no topic", true);
   const { nanos, seconds } = topic.createTime;
+  const { changes: configs } = readKafkaConfigs(topic.kafkaConfigs);
   return {
     name: topic.name,
     id: Number(topic.id),
     createTimeUs: Number(seconds) * 1_000_000 + Math.floor(nanos / 1_000),
-    settings: toSettings(topic.settings),
+    settings: { ...toSettings(topic.settings), ...configs },
     effectiveSettings: effectiveSettings(
-      toSettings(topic.effectiveSettings),
+      { ...toSettings(topic.effectiveSettings), ...configs },
       DEFAULT_TOPIC_SETTINGS,
     ),
   };

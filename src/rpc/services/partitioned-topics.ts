@@ -50,7 +50,8 @@ function asTopic(partition: Topic, { id, name }: PartitionedTopic): Topic {
   return { ...partition, name, id: BigInt(id) };
 }
 
-function hasSameSettings(one: Topic | undefined, { settings }: Topic): boolean {
+function hasSameSettings(one: Topic | undefined, { kafkaConfigs, settings }: Topic): boolean {
+  if (one?.kafkaConfigs.join() !== kafkaConfigs.join()) return false;
   if (one?.settings === undefined || settings === undefined) return one?.settings === settings;
   return equals(TopicSettingsSchema, one.settings, settings);
 }

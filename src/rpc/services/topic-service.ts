@@ -21,6 +21,7 @@ import {
 import {
   PARTITIONED_BY_CLIENT,
   PARTITIONED_BY_KEY,
+  type StoredSettingName,
   type TopicSettingName,
   type TopicSettings,
 } from "../../topics/settings.ts";
@@ -41,6 +42,7 @@ import {
 import { messages, toLeaderHint } from "../message-method.ts";
 import type { Method } from "../method.ts";
 import { spanning } from "../spanning.ts";
+import { readKafkaConfigs, toKafkaConfigsField } from "./kafka-configs-field.ts";
 import { getPartitionedTopic, updatePartitionedTopic } from "./partitioned-topics.ts";
 
 export interface ServerSelf {
@@ -62,7 +64,10 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
       messages(
         method.createTopic,
         CREATE_TOPIC,
-        ({ topic, settings }) => ({ topic, settings: toSettings(settings) }),
+        ({ topic, settings, kafkaConfigs }) => ({
+          topic,
+          settings: { ...toSettings(settings), ...readKafkaConfigs(kafkaConfigs).changes },
+        }),
         toResponse,
       ),
     ),
@@ -123,10 +128,15 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
         messages(
           method.updateTopic,
           UPDATE_TOPIC,
-          ({ topic, settings, updateMask }) => ({
-            topic,
-            ...toChanges(FIELDS, toSettings(settings), updateMask),
-          }),
+          ({ topic, settings, updateMask, kafkaConfigs }) => {
+            const ours = toChanges<TopicSettingName>(FIELDS, toSettings(settings), updateMask);
+            const { changes, cleared } = readKafkaConfigs(kafkaConfigs);
+            return {
+              topic,
+              changes: { ...ours.changes, ...changes },
+              cleared: [...ours.cleared, ...cleared],
+            };
+          },
           toResponse,
         ),
         method.updateTopic.output,
@@ -265,7 +275,7 @@ export function toSettingsMessage(
 }
 
 /** The inverse of {@link toChanges}. */
-export function toUpdateMask(changes: TopicSettings, cleared: readonly TopicSettingName[]) {
+export function toUpdateMask(changes: TopicSettings, cleared: readonly StoredSettingName[]) {
   const names = namesOf(FIELDS).filter((name) => name in changes || cleared.includes(name));
   return { paths: names.map((name) => FIELDS[name]) };
 }
@@ -277,6 +287,7 @@ function toTopicMessage(info: TopicInfo) {
     createTime: toTimestamp(info.createTimeUs),
     settings: toSettingsMessage(info.settings),
     effectiveSettings: toSettingsMessage(info.effectiveSettings),
+    kafkaConfigs: toKafkaConfigsField(info.settings),
   };
 }
 

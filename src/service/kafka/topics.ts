@@ -2,6 +2,7 @@ import { mayKnow } from "../../access/caller.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
 import { voterCountOf } from "../../metadata/placement.ts";
 import { refusalError } from "../../topics/errors.ts";
+import { cleanupPolicyOf } from "../../topics/kafka-configs.ts";
 import { checkTopicName } from "../../topics/names.ts";
 import type { EffectiveSettings } from "../../topics/settings.ts";
 import { topicResource } from "../access/rules.ts";
@@ -21,6 +22,8 @@ import { GET_TOPIC, TRIM_TOPIC } from "../topics.ts";
 /** What the settings of a topic depend on in this cluster. */
 export interface TopicEnvironment {
   readonly defaults: EffectiveSettings;
+  /** The cluster's feature level lets topics store Kafka's configs as they were given. */
+  readonly storesConfigs: boolean;
   /** The voters that a partition with this replication factor gets now, and once there are enough servers. */
   voterCounts(replicationFactor: number): readonly [now: number, eventually: number];
 }
@@ -31,6 +34,7 @@ function environmentOf({ view }: NodeSource): TopicEnvironment {
   const serverCount = Math.max(1, view.members().filter(({ state }) => state === "active").length);
   return {
     defaults: view.kafka.topicSettings.topicDefaults,
+    storesConfigs: view.kafka.storesConfigs,
     voterCounts: (factor) => [voterCountOf(factor, serverCount), voterCountOf(factor, factor)],
   };
 }
@@ -69,19 +73,13 @@ export const GET_TOPIC_INFO = operation(
     (await GET_TOPIC.serve(node, request, context, need)).info,
 );
 
-/** Whether Kafka's `cleanup.policy` of a topic is `compact` without `delete`. */
-export function isOnlyCompacted(settings: EffectiveSettings): boolean {
-  const { compaction, retentionAgeMs, retentionBytes } = settings;
-  return compaction === 1 && retentionAgeMs === 0 && retentionBytes === 0;
-}
-
 /** Trims a partition that this server leads. */
 export const DELETE_KAFKA_RECORDS = operation(
   { ...AT_LEADER_ONLY, isWrite: true },
   async (node, request: TopicRequest & { readonly before: number | "end" }, caller, need) => {
     const topic = node.topicOf(request);
     const { before } = request;
-    if (isOnlyCompacted(topic.info.effectiveSettings)) {
+    if (cleanupPolicyOf(topic.info.effectiveSettings) === "compact") {
       const message = `Cannot delete records of topic "${request.topic}": its cleanup.policy is compact`;
       throw new KafkaError("POLICY_VIOLATION", "FIELD_INVALID", message);
     }

@@ -76,6 +76,57 @@ test("All replicas keep the latest record of each key, and deletion marks for th
   }
 });
 
+test("Kafka's schedule compacts a small topic, and conditions then begin after the compaction", async () => {
+  const cluster = await Several.three(1, { settings: NO_TAIL });
+  await cluster.create("t", { compaction: 1, "cleanup.policy": "compact" });
+  await append(
+    cluster,
+    { key: "b", value: "secret" },
+    { key: "b", value: undefined },
+    ...updates("a", 1),
+  );
+  const { name } = await cluster.leads("t");
+  const topics = async () => (await cluster.leads("t")).node.topics;
+  const appendIfUnchanged = async (since: number) => {
+    const topic = (await topics()).topic("t");
+    const unchanged = { since, keys: texts("c") };
+    return cluster.run(topic.produce({ records: [toBody({ key: "a", value: "x" })], unchanged }));
+  };
+  await cluster.clock.advance(A_WHILE_MS);
+  await appendIfUnchanged(0);
+  assert.equal((await read(cluster, name))[0], "0 b=secret");
+
+  const schedule = { "segment.ms": "1000", "min.cleanable.dirty.ratio": "0.9" };
+  await cluster.run((await topics()).update("t", schedule, []));
+  await cluster.clock.advance(A_WHILE_MS);
+  for (const server of cluster.running())
+    assert.deepEqual(await read(cluster, server.name), ["1 b=deleted", "2 a=0", "3 a=x"]);
+  await assert.rejects(appendIfUnchanged(2), { reason: "CONDITION_EXPIRED" });
+  await appendIfUnchanged(3);
+
+  await cluster.clock.advance(A_WHILE_MS);
+  assert.equal((await read(cluster, name))[1], "2 a=0", "too small a share is dirty");
+  await cluster.run((await topics()).update("t", { "min.cleanable.dirty.ratio": "0.01" }, []));
+  await cluster.clock.advance(A_WHILE_MS);
+  assert.deepEqual(await read(cluster, name), ["1 b=deleted", "3 a=x", "4 a=x"]);
+});
+
+test("Kafka's segment.ms lets retention remove records sooner", async () => {
+  const { clock, node } = await startNode({ settings: { retentionIntervalMs: SECOND_MS } });
+  const retentionAgeMs = 160 * SECOND_MS;
+  await node.topics.create("plain", { retentionAgeMs });
+  await node.topics.create("rolled", { retentionAgeMs, "segment.ms": "2000" });
+  const topics = ["plain", "rolled"].map((name) => node.topics.topic(name));
+  for (const waitMs of [15 * SECOND_MS, 150 * SECOND_MS]) {
+    for (const topic of topics) await topic.produce({ records: texts("x") });
+    await clock.advance(waitMs);
+  }
+  assert.deepEqual(
+    topics.map((topic) => topic.status().firstOffset),
+    [0, 1],
+  );
+});
+
 test("A topic can have compaction and retention", async () => {
   const cluster = await Several.three(4, { settings: NO_TAIL });
   await cluster.create("t", { ...COMPACTED, retentionAgeMs: 120 * SECOND_MS });

@@ -80,6 +80,7 @@ type Topic struct {
 	CreateTime        *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	Settings          *TopicSettings         `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`
 	EffectiveSettings *TopicSettings         `protobuf:"bytes,5,opt,name=effective_settings,json=effectiveSettings,proto3" json:"effective_settings,omitempty"`
+	KafkaConfigs      []string               `protobuf:"bytes,6,rep,name=kafka_configs,json=kafkaConfigs,proto3" json:"kafka_configs,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -145,6 +146,13 @@ func (x *Topic) GetSettings() *TopicSettings {
 func (x *Topic) GetEffectiveSettings() *TopicSettings {
 	if x != nil {
 		return x.EffectiveSettings
+	}
+	return nil
+}
+
+func (x *Topic) GetKafkaConfigs() []string {
+	if x != nil {
+		return x.KafkaConfigs
 	}
 	return nil
 }
@@ -621,6 +629,7 @@ type CreateTopicRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Settings      *TopicSettings         `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
+	KafkaConfigs  []string               `protobuf:"bytes,3,rep,name=kafka_configs,json=kafkaConfigs,proto3" json:"kafka_configs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -665,6 +674,13 @@ func (x *CreateTopicRequest) GetTopic() string {
 func (x *CreateTopicRequest) GetSettings() *TopicSettings {
 	if x != nil {
 		return x.Settings
+	}
+	return nil
+}
+
+func (x *CreateTopicRequest) GetKafkaConfigs() []string {
+	if x != nil {
+		return x.KafkaConfigs
 	}
 	return nil
 }
@@ -950,6 +966,7 @@ type UpdateTopicRequest struct {
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Settings      *TopicSettings         `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
 	UpdateMask    *fieldmaskpb.FieldMask `protobuf:"bytes,3,opt,name=update_mask,json=updateMask,proto3" json:"update_mask,omitempty"`
+	KafkaConfigs  []string               `protobuf:"bytes,4,rep,name=kafka_configs,json=kafkaConfigs,proto3" json:"kafka_configs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1001,6 +1018,13 @@ func (x *UpdateTopicRequest) GetSettings() *TopicSettings {
 func (x *UpdateTopicRequest) GetUpdateMask() *fieldmaskpb.FieldMask {
 	if x != nil {
 		return x.UpdateMask
+	}
+	return nil
+}
+
+func (x *UpdateTopicRequest) GetKafkaConfigs() []string {
+	if x != nil {
+		return x.KafkaConfigs
 	}
 	return nil
 }
@@ -1420,14 +1444,15 @@ var File_proglog_go_topic_service_proto protoreflect.FileDescriptor
 const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\n" +
 	"\x1eproglog_go/topic_service.proto\x12\n" +
-	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17proglog_go/record.proto\"\xe9\x01\n" +
+	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17proglog_go/record.proto\"\x8e\x02\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12;\n" +
 	"\vcreate_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"createTime\x125\n" +
 	"\bsettings\x18\x04 \x01(\v2\x19.proglog_go.TopicSettingsR\bsettings\x12H\n" +
-	"\x12effective_settings\x18\x05 \x01(\v2\x19.proglog_go.TopicSettingsR\x11effectiveSettings\"\xe4\b\n" +
+	"\x12effective_settings\x18\x05 \x01(\v2\x19.proglog_go.TopicSettingsR\x11effectiveSettings\x12#\n" +
+	"\rkafka_configs\x18\x06 \x03(\tR\fkafkaConfigs\"\xe4\b\n" +
 	"\rTopicSettings\x12-\n" +
 	"\x10max_record_bytes\x18\x01 \x01(\rH\x00R\x0emaxRecordBytes\x88\x01\x01\x12/\n" +
 	"\x11max_segment_bytes\x18\x02 \x01(\rH\x01R\x0fmaxSegmentBytes\x88\x01\x01\x123\n" +
@@ -1489,10 +1514,11 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\x0fremoved_records\x18\x03 \x01(\x04R\x0eremovedRecords\x12\x1f\n" +
 	"\vfreed_bytes\x18\x04 \x01(\x04R\n" +
 	"freedBytes\x12%\n" +
-	"\x0edeletion_marks\x18\x05 \x01(\x04R\rdeletionMarks\"a\n" +
+	"\x0edeletion_marks\x18\x05 \x01(\x04R\rdeletionMarks\"\x86\x01\n" +
 	"\x12CreateTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x125\n" +
-	"\bsettings\x18\x02 \x01(\v2\x19.proglog_go.TopicSettingsR\bsettings\">\n" +
+	"\bsettings\x18\x02 \x01(\v2\x19.proglog_go.TopicSettingsR\bsettings\x12#\n" +
+	"\rkafka_configs\x18\x03 \x03(\tR\fkafkaConfigs\">\n" +
 	"\x13CreateTopicResponse\x12'\n" +
 	"\x05topic\x18\x01 \x01(\v2\x11.proglog_go.TopicR\x05topic\"\x95\x01\n" +
 	"\x0fGetTopicRequest\x12\x14\n" +
@@ -1513,12 +1539,13 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"namePrefix\"g\n" +
 	"\x12ListTopicsResponse\x12)\n" +
 	"\x06topics\x18\x01 \x03(\v2\x11.proglog_go.TopicR\x06topics\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x9e\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xc3\x01\n" +
 	"\x12UpdateTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x125\n" +
 	"\bsettings\x18\x02 \x01(\v2\x19.proglog_go.TopicSettingsR\bsettings\x12;\n" +
 	"\vupdate_mask\x18\x03 \x01(\v2\x1a.google.protobuf.FieldMaskR\n" +
-	"updateMask\">\n" +
+	"updateMask\x12#\n" +
+	"\rkafka_configs\x18\x04 \x03(\tR\fkafkaConfigs\">\n" +
 	"\x13UpdateTopicResponse\x12'\n" +
 	"\x05topic\x18\x01 \x01(\v2\x11.proglog_go.TopicR\x05topic\"E\n" +
 	"\x12DeleteTopicRequest\x12\x14\n" +

@@ -20,18 +20,20 @@ PARTITIONING_KEY: Partitioning
 PARTITIONING_CLIENT: Partitioning
 
 class Topic(_message.Message):
-    __slots__ = ("name", "id", "create_time", "settings", "effective_settings")
+    __slots__ = ("name", "id", "create_time", "settings", "effective_settings", "kafka_configs")
     NAME_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     CREATE_TIME_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     EFFECTIVE_SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    KAFKA_CONFIGS_FIELD_NUMBER: _ClassVar[int]
     name: str
     id: int
     create_time: _timestamp_pb2.Timestamp
     settings: TopicSettings
     effective_settings: TopicSettings
-    def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[TopicSettings, _Mapping]] = ...) -> None: ...
+    kafka_configs: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., kafka_configs: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TopicSettings(_message.Message):
     __slots__ = ("max_record_bytes", "max_segment_bytes", "max_segment_records", "retention_age", "retention_bytes", "replication_factor", "conflict_window_records", "compaction", "compaction_min_lag", "compaction_max_lag", "deletion_retention", "deduplication_window", "stamp_writer", "max_delay", "partitions", "partitioning")
@@ -126,12 +128,14 @@ class CompactionStatus(_message.Message):
     def __init__(self, clean_offset: _Optional[int] = ..., pending_bytes: _Optional[int] = ..., removed_records: _Optional[int] = ..., freed_bytes: _Optional[int] = ..., deletion_marks: _Optional[int] = ...) -> None: ...
 
 class CreateTopicRequest(_message.Message):
-    __slots__ = ("topic", "settings")
+    __slots__ = ("topic", "settings", "kafka_configs")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    KAFKA_CONFIGS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     settings: TopicSettings
-    def __init__(self, topic: _Optional[str] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ...) -> None: ...
+    kafka_configs: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, topic: _Optional[str] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., kafka_configs: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CreateTopicResponse(_message.Message):
     __slots__ = ("topic",)
@@ -178,14 +182,16 @@ class ListTopicsResponse(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class UpdateTopicRequest(_message.Message):
-    __slots__ = ("topic", "settings", "update_mask")
+    __slots__ = ("topic", "settings", "update_mask", "kafka_configs")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     UPDATE_MASK_FIELD_NUMBER: _ClassVar[int]
+    KAFKA_CONFIGS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     settings: TopicSettings
     update_mask: _field_mask_pb2.FieldMask
-    def __init__(self, topic: _Optional[str] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., update_mask: _Optional[_Union[_field_mask_pb2.FieldMask, _Mapping]] = ...) -> None: ...
+    kafka_configs: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, topic: _Optional[str] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., update_mask: _Optional[_Union[_field_mask_pb2.FieldMask, _Mapping]] = ..., kafka_configs: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class UpdateTopicResponse(_message.Message):
     __slots__ = ("topic",)
