@@ -99,6 +99,8 @@ export interface ServerReport {
   readonly failedGroups?: readonly StoppedGroup[];
   /** What fails in its continuous archive, as the end of a sentence about the server. Absent: nothing. */
   readonly archiveFailure?: string | undefined;
+  /** Topics that do not exist, and that Kafka's clients wait for there. It is absent if there are none. */
+  readonly missingTopics?: readonly string[];
 }
 
 export interface StoppedGroup {

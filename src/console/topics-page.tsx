@@ -10,6 +10,7 @@ import { placeOf, usePolled } from "./hooks.ts";
 import { kafkaBehindText, listKafkaGroups } from "./kafka-groups.tsx";
 import { LoadCharts, type Loads, useLoads } from "./load-charts.tsx";
 import { loadOf } from "./load-samples.ts";
+import { MissingTopics } from "./missing-topics.tsx";
 import { Dialog, Failure, Form, Heading, Table } from "./parts.tsx";
 import { groups, may, topics } from "./session.ts";
 import { ago, count, orUnknown, rate, size, visible } from "./text.ts";
@@ -71,6 +72,7 @@ export function TopicsPage() {
         </button>
       </Heading>
       <Failure text={list.error ?? loads.error} />
+      {may(Action.MONITOR) && <MissingTopics />}
       {first?.layout !== undefined ? (
         <FirstRecord layout={first.layout} />
       ) : (

@@ -1,3 +1,4 @@
+import { mayKnow } from "../access/caller.ts";
 import type {
   MemberInfo,
   ReplicaFilter,
@@ -14,7 +15,14 @@ import { fieldError } from "./request-errors.ts";
 
 export const GET_STATUS = operation(ANYWHERE, async (node, _request: unknown, context) => {
   await node.get(context);
-  return await node.view.survey();
+  const survey = await node.view.survey();
+  const { caller } = context;
+  const reported = [...survey.reports.values()].flatMap(({ missingTopics = [] }) => missingTopics);
+  // A report can be older than a topic that the caller has just created.
+  const missingTopics = [...new Set(reported)]
+    .filter((name) => node.view.kafka.topic(name) === undefined)
+    .filter((name) => caller === undefined || mayKnow(caller, name));
+  return { ...survey, missingTopics };
 });
 
 export interface ServerDetails {

@@ -9,6 +9,7 @@ import { create, type DescMessage, type MessageInitShape, toBinary } from "@bufb
 import type { Page } from "playwright-core";
 import {
   GetLoadHistoryResponseSchema,
+  GetStatusResponseSchema,
   ListReplicasResponseSchema,
   ListServersResponseSchema,
   ReplicaRole,
@@ -470,6 +471,13 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await page.getByRole("row", { name: "<b>x</b>\u240a at least 42" }).waitFor();
     await page.getByRole("row", { name: "cut off unknown" }).waitFor();
     await page.getByText("unknown in partition 2").waitFor();
+  });
+
+  test("the topics that Kafka's clients wait for are named, as text", async () => {
+    await respond(GetStatusResponseSchema, { missingTopics: ["shop.orders", "<b>x</b>"] });
+    await visit("");
+    const notice = page.getByRole("status").filter({ hasText: "shop.orders, <b>x</b>" });
+    await notice.getByText("--kafka-auto-create-partitions").waitFor();
   });
 
   test("a topic is made and deleted", async () => {

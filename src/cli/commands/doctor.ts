@@ -243,6 +243,8 @@ function explain(error: unknown): string {
 /** Larger differences show in times of records, retention by age and the expiry of tokens. */
 const OFFSET_MS_MAX = 500;
 
+const TOPICS_NAMED_MAX = 20;
+
 const ASKED_AT_ONCE = 16;
 const ANSWER_MS = 5_000;
 
@@ -326,6 +328,7 @@ async function* examineServers(
   const status = await cluster.getStatus({});
   const servers = await connection.listServers();
   yield* examineProblems(status);
+  if (status.missingTopics.length > 0) yield describeMissingTopics(status.missingTopics);
   if (status.partitions > status.topics) yield* examinePartitions(connection);
   yield examineVersions(servers, status.featureLevel);
   const signs = new Map<string, Sign>();
@@ -371,6 +374,15 @@ function* examineProblems(status: GetStatusResponse): Generator<Diagnosis> {
   const found = new Set(problems.map(({ kind }) => ADVICE[kind]?.[0]));
   if (!found.has("servers")) yield fine("servers", `${servers} up`);
   if (!found.has("replicas")) yield allThere(topics);
+}
+
+function describeMissingTopics(names: readonly string[]): Diagnosis {
+  const more = names.length - TOPICS_NAMED_MAX;
+  const list = `${names.slice(0, TOPICS_NAMED_MAX).join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+  const [what, them] =
+    names.length === 1 ? ["a topic that does", "it"] : ["topics that do", "them"];
+  const fix = `Create ${them} with proglog topic create, or start the servers with --kafka-auto-create-partitions 1.`;
+  return warning("topics", `Kafka clients are waiting for ${what} not exist: ${list}`, fix);
 }
 
 function allThere(topics: number): Diagnosis {

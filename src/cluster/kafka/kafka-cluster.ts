@@ -3,6 +3,7 @@ import type { Random } from "../../base/environment.ts";
 import type { GroupParts, KafkaGroupChange } from "../../metadata/kafka-groups.ts";
 import type { EffectiveSettings } from "../../topics/settings.ts";
 import type { CommittedOffsets } from "./committed-offsets.ts";
+import type { MissingTopics } from "./missing-topics.ts";
 
 export interface KafkaBroker {
   /** The Raft ID of the server's replica of the catalogue. It is small, never changes, and is never given twice. */
@@ -61,6 +62,7 @@ export interface KafkaGroupLags {
 export interface KafkaCluster {
   readonly self: KafkaBroker;
   readonly offsets: CommittedOffsets;
+  readonly missingTopics: MissingTopics;
   /** The broker that leads the catalogue; undefined if none that is up is known to. */
   readonly controllerId: number | undefined;
   readonly topicSettings: {

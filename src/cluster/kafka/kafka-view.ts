@@ -14,12 +14,14 @@ import type {
   KafkaReassignment,
   KafkaTopic,
 } from "./kafka-cluster.ts";
+import { MissingTopics } from "./missing-topics.ts";
 import { PartitionLeaders } from "./partition-leaders.ts";
 import { PartitionOffsets } from "./partition-offsets.ts";
 
 /** Answers from the catalogue and the replicas on this server. */
 export class KafkaView implements KafkaCluster {
   readonly offsets: PartitionOffsets;
+  readonly missingTopics: MissingTopics;
   readonly #node: LocalNode;
   readonly #leaders: PartitionLeaders;
 
@@ -27,6 +29,8 @@ export class KafkaView implements KafkaCluster {
     this.#node = node;
     this.#leaders = new PartitionLeaders(node);
     this.offsets = new PartitionOffsets(node, this.#leaders);
+    const exists = (name: string) => this.topic(name) !== undefined;
+    this.missingTopics = new MissingTopics(node.clock, node.logger, exists);
   }
 
   get self(): KafkaBroker {

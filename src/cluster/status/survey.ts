@@ -72,6 +72,7 @@ export class Survey {
     await this.#lookAtDisk();
     const down = this.#view.members().filter(({ isUp }) => isUp === false);
     const archiveFailure = this.#archiver.failure;
+    const missingTopics = this.#view.kafka.missingTopics.list();
     const failedGroups = this.#ledGroups(({ name }, { handle }) => handle.groups.isFailed(name));
     const quarantined = this.#node.replicas
       .damagedReplicas()
@@ -91,6 +92,7 @@ export class Survey {
       stoppedGroups: this.#ledGroups(({ state }) => state.halt === "aside"),
       ...(failedGroups.length > 0 && { failedGroups }),
       ...(archiveFailure !== undefined && { archiveFailure }),
+      ...(missingTopics.length > 0 && { missingTopics }),
     };
   }
 
@@ -138,6 +140,7 @@ export class Survey {
     this.#meter.look();
     this.loadHistory.look();
     this.#lagHistory.look();
+    this.#view.kafka.missingTopics.prune();
     if (this.#node.clock.monotonicMs() >= this.#diskDueMs) await this.#lookAtDisk();
   }
 

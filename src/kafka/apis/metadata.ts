@@ -67,10 +67,15 @@ async function serveMetadata(
     if (found === null) unknownIds.add(topicId);
     else names.add(found);
   }
-  const describe = () => call.run(DESCRIBE_TOPICS, { names: isAll ? undefined : [...names] });
+  const mayCreate = request.allowAutoTopicCreation && options.autoCreatePartitions > 0;
+  const waitingClient =
+    request.allowAutoTopicCreation && !mayCreate
+      ? { clientId: call.clientId, address: call.session.socket.remoteAddress }
+      : undefined;
+  const describe = () =>
+    call.run(DESCRIBE_TOPICS, { names: isAll ? undefined : [...names], waitingClient });
   const byName = new Set(references.map(({ name, topicId }) => topicId === NO_UUID && name));
   let described = await describe();
-  const mayCreate = request.allowAutoTopicCreation && options.autoCreatePartitions > 0;
   const missing = described.filter(
     (one) =>
       mayCreate && "error" in one && one.error.reason === "TOPIC_NOT_FOUND" && byName.has(one.name),

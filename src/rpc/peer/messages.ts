@@ -478,6 +478,7 @@ export function fromServerReport(report: ServerReport) {
     stoppedGroups: report.stoppedGroups.map(({ topic, group }) => ({ topic, group })),
     failedGroups: [...(report.failedGroups ?? [])],
     archiveFailure: report.archiveFailure ?? "",
+    missingTopics: [...(report.missingTopics ?? [])],
   };
 }
 
@@ -507,6 +508,7 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
       failedGroups: message.failedGroups.map(({ topic, group }) => ({ topic, group })),
     }),
     ...(message.archiveFailure !== "" && { archiveFailure: message.archiveFailure }),
+    ...(message.missingTopics.length > 0 && { missingTopics: message.missingTopics }),
   };
 }
 

@@ -41,7 +41,7 @@ export function clusterService(): Readonly<Record<string, Method>> {
       method.getStatus,
       GET_STATUS,
       () => ({}),
-      ({ status, problems }) => {
+      ({ status, problems, missingTopics }) => {
         const { clusterId, nodeId: serverId, leader, featureLevel, members, membersDown } = status;
         const { topics, topicsLeaderless, topicsUnderReplicated } = status;
         const { partitions, partitionsLeaderless, partitionsUnderReplicated } = status;
@@ -55,6 +55,7 @@ export function clusterService(): Readonly<Record<string, Method>> {
             kind: PROBLEMS[kind],
             serverId: nodeId,
           })),
+          missingTopics,
         };
       },
     ),

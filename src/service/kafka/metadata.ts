@@ -1,9 +1,10 @@
-import { deniedSight, mayKnow } from "../../access/caller.ts";
+import { type Caller, deniedSight, mayKnow } from "../../access/caller.ts";
 import { AbortSource } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { isTopicName } from "../../base/topic-names.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import type { KafkaBroker, KafkaPartition } from "../../cluster/kafka/kafka-cluster.ts";
+import type { TopicRequester } from "../../cluster/kafka/missing-topics.ts";
 import { topicNotFound } from "../../topics/errors.ts";
 import { checkTopicName } from "../../topics/names.ts";
 import type { RequestContext } from "../context.ts";
@@ -43,16 +44,26 @@ export const DESCRIBE_BROKERS = operation(
   }),
 );
 
-/** Describes the topics with these names, or all topics that the caller may see. */
+interface DescribeRequest {
+  /** Undefined selects all topics that the caller may see. */
+  readonly names: readonly string[] | undefined;
+  /** Set if the client expects missing topics to be created, and this server creates none. */
+  readonly waitingClient?: Omit<TopicRequester, "owner"> | undefined;
+}
+
 export const DESCRIBE_TOPICS = operation(
   ANYWHERE,
-  async (node, { names }: { readonly names: readonly string[] | undefined }, context) => {
+  async (node, { names, waitingClient }: DescribeRequest, context) => {
     const { view } = node;
     const { caller } = context;
     const isShown = (name: string) => caller === undefined || mayKnow(caller, name);
     const isMissing = (name: string) =>
       isTopicName(name) && isShown(name) && view.kafka.topic(name) === undefined;
     const isCurrent = !names?.some(isMissing) || (await confirmCatalogue(view, context));
+    if (isCurrent && waitingClient !== undefined && names?.some(isMissing)) {
+      const requester = { ...waitingClient, owner: ownerOf(caller) };
+      view.kafka.missingTopics.add(names.filter(isMissing), requester);
+    }
 
     const describe = async (name: string): Promise<TopicMetadata | TopicError> => {
       try {
@@ -72,6 +83,12 @@ export const DESCRIBE_TOPICS = operation(
     return await Promise.all((names ?? view.kafka.topicNames(isShown)).map(describe));
   },
 );
+
+/** Anybody may be able to become many end users, so they count as one. */
+function ownerOf(caller: Caller | undefined): string {
+  if (caller === undefined) return "";
+  return caller.isEndUser === true ? "end users" : `${caller.kind} ${caller.name}`;
+}
 
 /** A topic that another server has just created must not be reported as missing. @returns false if that is unknown */
 async function confirmCatalogue(view: ClusterView, context: RequestContext): Promise<boolean> {

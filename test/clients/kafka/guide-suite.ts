@@ -5,7 +5,6 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { type ClusterProcesses, until } from "../../e2e/cluster-processes.ts";
 import { EXECUTABLE } from "../../e2e/server-process.ts";
-import { runBuildStep } from "../support/test-client.ts";
 import { confluentPackages, javaCommand } from "./clients.ts";
 import { RESPONSE_MS_MAX } from "./driver.ts";
 import { buildGo, installKcat } from "./install.ts";
@@ -68,10 +67,11 @@ export const GUIDE_SUITE: Suite = {
   sizes: [1],
   async run(run) {
     installKcat();
+    const flags = exampleText("serve").trim().split(" ").slice(2);
     for (const example of EXAMPLES) {
       if (!run.hasTools(example.name, example.tools)) continue;
       await run.check(example.name, () =>
-        withServers(`guide-${example.name}`, { size: 1 }, (cluster, address) =>
+        withServers(`guide-${example.name}`, { size: 1, flags }, (cluster, address) =>
           runExample(example, cluster, address),
         ),
       );
@@ -79,17 +79,19 @@ export const GUIDE_SUITE: Suite = {
   },
 };
 
+function exampleText(name: string): string {
+  const block = new RegExp(`^\`\`\`\\w+ example=${name}\n(.*?)^\`\`\`$`, "ms");
+  const text = block.exec(readFileSync("docs/guides/kafka.md", "utf8"))?.[1];
+  return text ?? assert.fail(`The guide has no example named ${name}`);
+}
+
 async function runExample(
   example: Example,
   cluster: ClusterProcesses,
   address: string,
 ): Promise<void> {
-  const block = new RegExp(`^\`\`\`\\w+ example=${example.name}\n(.*?)^\`\`\`$`, "ms");
-  const text = block.exec(readFileSync("docs/guides/kafka.md", "utf8"))?.[1];
-  assert.ok(text !== undefined, `The guide has no example named ${example.name}`);
   const path = join(cluster.dir, example.file);
-  writeFileSync(path, text.replaceAll("127.0.0.1:8400", address));
-  await runBuildStep([EXECUTABLE, "topic", "create", "orders", "--server", address]);
+  writeFileSync(path, exampleText(example.name).replaceAll("127.0.0.1:8400", address));
 
   const { command, env } = await example.build(path);
   const [program = "", ...args] = command;
