@@ -170,8 +170,17 @@ test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
     await until(async () => (await offsetAt(client, "delayed", -1))[0] === 2);
     for (const offset of [0, 1]) {
       const { highWatermark, position, records } = await fetchFrom(client, "delayed", offset);
-      assert.deepEqual([records.length, position, highWatermark], [1 - offset, 2, 2]);
+      assert.deepEqual([records.length, position, highWatermark], [1 - offset, 1 + offset, 2]);
     }
+    // kafka-go sends version 10, and would deliver a marker at or above its offset.
+    const partitions = [{ fetchOffset: 1, partitionMaxBytes: 9_999 }];
+    const { responses } = await client.call(
+      FETCH,
+      { topics: [{ topic: "delayed", partitions }] },
+      10,
+    );
+    const old = readBatches(responses[0]?.partitions[0]?.records ?? null, { showsMarkers: true });
+    assert.deepEqual([old.records.map(({ offset }) => offset), old.position], [[0], 2]);
   });
 
   await t.test("offsets are found by the producers' times, which need not rise", async () => {
