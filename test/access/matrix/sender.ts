@@ -140,7 +140,7 @@ function readBody(stream: Readable, headers: HttpRequest["headers"], isEnough: I
 }
 
 /** Each piece of a response in gRPC-Web's text format has its own padding. */
-function decodeText(text: Buffer): Buffer {
+export function decodeText(text: Buffer): Buffer {
   const pieces = text.toString().match(/[^=]+=*/g) ?? [];
   return Buffer.concat(pieces.map((piece) => Buffer.from(piece, "base64")));
 }

@@ -1,0 +1,65 @@
+import type { Socket } from "node:net";
+import type { ApiSpec, Init } from "../../../src/kafka/wire/schema.ts";
+import { answerOf } from "../../access/matrix/kafka-matrix.ts";
+import { encodeRequest, WireClient } from "../../kafka/support/wire-client.ts";
+import type { Caller, Outcome, Sender } from "./row.ts";
+
+/** A connection that reads nothing sends its request this many times, so that the responses can exceed the kernel's buffers. */
+const UNREAD_REPEATS = 4;
+
+/** Sends each request on a connection of its own, because a connection serves most requests one after the other. */
+export function kafkaSender<Request>(
+  address: string,
+  spec: ApiSpec<Request, unknown>,
+  request: NoInfer<Init<Request>>,
+  version = spec.last,
+): Sender {
+  const frame = encodeRequest(spec, request, version);
+  return {
+    encodingCount: 1,
+    async send(caller, manner, count) {
+      const clients = await Promise.all(Array.from({ length: count }, () => open(address, caller)));
+      const sockets = clients.map(({ socket }) => socket as Socket);
+      const outcomes: Outcome[] = [];
+      if (manner === "at once") {
+        for (const client of clients) {
+          void answerOf(client.call(spec, request, version)).then(({ outcome }) =>
+            outcomes.push({ kind: kindOf(outcome) }),
+          );
+        }
+      } else if (manner === "slowly") {
+        for (const socket of sockets) socket.write(frame.subarray(0, -1));
+      } else {
+        for (const socket of sockets) {
+          socket.pause();
+          for (let sent = 0; sent < UNREAD_REPEATS; sent += 1) socket.write(frame);
+        }
+      }
+      return {
+        outcomes,
+        get progress() {
+          return sockets.reduce(
+            (sum, socket) => sum + socket.bytesRead + socket.bytesWritten - socket.writableLength,
+            outcomes.length,
+          );
+        },
+        close() {
+          for (const socket of sockets) if (!socket.destroyed) socket.resetAndDestroy();
+        },
+      };
+    },
+  };
+}
+
+async function open(address: string, { secret }: Caller): Promise<WireClient> {
+  const client = await WireClient.connect(address);
+  // A connection that a limit has closed shows in the outcome of its request.
+  if (secret !== undefined) await answerOf(client.authenticate(secret));
+  return client;
+}
+
+/** @param codes the distinct error codes of a response */
+function kindOf(codes: string): string {
+  if (codes === "NONE") return "ok";
+  return /^\w+_AUTHORIZATION_FAILED$/.test(codes) ? "denied" : codes;
+}

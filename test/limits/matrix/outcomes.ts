@@ -1,0 +1,26 @@
+import type { Caller, Flood, Row } from "./row.ts";
+
+/** A limit with its value, such as "the limit is 1024" or "at most 100". */
+const NAMES_LIMIT = /(?:limit|at most|more than|full for)\D{0,24}\d/;
+
+/** What is wrong with the responses that a caller has read. */
+export function faultsOfOutcomes(row: Row, caller: Caller, { outcomes }: Flood): string[] {
+  const { expected = /^ok$/ } = row;
+  const faults = outcomes.flatMap(({ kind, message }) => {
+    if (kind === "limited") {
+      const isNamed = message === undefined || NAMES_LIMIT.test(message);
+      return isNamed ? [] : `a refusal does not name its limit: ${message}`;
+    }
+    const isRefusal = kind === "closed" || (kind === "denied" && caller.name !== "token");
+    return isRefusal || expected.test(kind) ? [] : `the request failed with ${kind}: ${message}`;
+  });
+  return [...new Set(faults)];
+}
+
+/** Whether the row's request is valid: otherwise the row would measure only the cost of an error. */
+export function isServed({ expected = /^ok$/, waits }: Row, flood: Flood, count: number): boolean {
+  const { outcomes } = flood;
+  return (
+    (waits === true && outcomes.length < count) || outcomes.some(({ kind }) => expected.test(kind))
+  );
+}

@@ -1,0 +1,12 @@
+import { KAFKA_ROWS } from "./kafka-rows.ts";
+import { PAGE_ROWS } from "./page-rows.ts";
+import type { Row } from "./row.ts";
+import { RPC_ROWS } from "./rpc-rows.ts";
+import { STREAM_ROWS } from "./stream-rows.ts";
+
+export const ROWS: readonly Row[] = [...RPC_ROWS, ...STREAM_ROWS, ...PAGE_ROWS, ...KAFKA_ROWS];
+
+/** `ONLY=Receive` selects the rows whose name matches that regular expression. */
+export const SELECTED_ROWS = ROWS.filter(({ name }) =>
+  RegExp(process.env["ONLY"] ?? "").test(name),
+);
