@@ -47,6 +47,12 @@ export interface Target {
   /** Largest encoded record that the topic takes. */
   readonly recordBytesMax: number;
   readonly hasProducer: boolean;
+  /**
+   * Asks for the topic again before a record is refused, because it may have been changed or replaced.
+   * @returns the present {@link recordBytesMax}
+   * @throws {CommandError} if the rest of the input cannot go to the topic that now has this name
+   */
+  refresh(): Promise<number>;
   /** Says what has been appended so far. */
   describe(): string;
 }
@@ -61,9 +67,40 @@ export async function openTarget(
   const found = await findTopic(server, flags.topic);
   const isPartitioned = "partitionCount" in found;
   checkPartition(flags.topic, isPartitioned ? found : undefined, flags.partition);
-  return isPartitioned
+  const opened = isPartitioned
     ? await openPartitions(server, context, flags, found, onFailed)
     : await openSingle(server, context, flags, found, onFailed);
+  // If no server can tell, what was known at the start decides.
+  const refresh = () =>
+    refreshed(server, flags, found).catch((thrown: unknown) => {
+      if (thrown instanceof CommandError) throw thrown;
+      return opened.recordBytesMax;
+    });
+  return { ...opened, refresh };
+}
+
+type Opened = Omit<Target, "refresh">;
+
+/** See {@link Target.refresh}. @param first what was found at the start */
+async function refreshed(
+  server: ServerConnection,
+  { topic, followsReplacement }: TargetFlags,
+  first: GetTopicResponse | Layout,
+): Promise<number> {
+  const found = await findTopic(server, topic);
+  const [before, now] = [layoutOfFound(first), layoutOfFound(found)];
+  const isAlike = now.partitionCount === before.partitionCount && now.isByKey === before.isByKey;
+  if (now.topicId !== before.topicId && !(isAlike && followsReplacement)) {
+    const how = isAlike ? "" : " with other partitions";
+    const message = `Cannot produce to ${topic}: the topic was restored or created again${how}. Run the command again with the remaining lines`;
+    throw new CommandError(message, { exitCode: EXIT.notFound });
+  }
+  return recordBytesMaxOf("partitionCount" in found ? await inspect(server, topic, 0) : found);
+}
+
+function layoutOfFound(found: GetTopicResponse | Layout): Omit<Layout, "topic"> {
+  if ("partitionCount" in found) return found;
+  return { topicId: Number(found.topic?.id ?? 0n), partitionCount: 1, isByKey: true };
 }
 
 function findTopic(
@@ -79,7 +116,7 @@ async function openSingle(
   flags: TargetFlags,
   found: GetTopicResponse,
   onFailed: () => void,
-): Promise<Target> {
+): Promise<Opened> {
   const { topic, producerId, unchanged } = flags;
   // A producer of this run's own prevents duplicates when records without an answer are sent again to another server,
   // and keeps a condition from failing because of the run's own records.
@@ -114,7 +151,7 @@ async function openPartitions(
   flags: TargetFlags,
   layout: Layout,
   onFailed: () => void,
-): Promise<Target> {
+): Promise<Opened> {
   const { topic, limits, unchanged } = flags;
   const partition = partitionOfAll(flags, layout);
   const found = await inspect(server, topic, partition);

@@ -141,7 +141,11 @@ export class PartitionedAppends implements Partitions {
       const queuedCount = this.#queue.length;
       try {
         const layout = await this.layout();
-        if (this.isCurrent(layout)) this.#dispatch(layout, this.#take(this.#queue.length));
+        const judgedCount = this.#queue.length;
+        // Only a layout that is newer than a record may refuse it: the topic may have been replaced.
+        if (this.#refusesAny(layout) && (await this.#ask()).topicId !== layout.topicId)
+          this.retire(layout);
+        if (this.isCurrent(layout)) this.#dispatch(layout, this.#take(judgedCount));
       } catch (thrown) {
         // Later records have time left for another attempt.
         const error = withMore(this.root.calls.failureOf(thrown), { mayBeDone: false });
@@ -160,12 +164,20 @@ export class PartitionedAppends implements Partitions {
     return taken;
   }
 
+  #refusesAny(layout: PartitionLayout): boolean {
+    const isRefused = (one: Waiting) =>
+      !one.isDropped && this.#refusalOf(layout, one) !== undefined;
+    return this.#returned.some(isRefused) || this.#queue.some(isRefused);
+  }
+
   #dispatch(layout: PartitionLayout, records: readonly Waiting[]): void {
     let spread: number | undefined;
     for (const one of records) {
       if (one.isDropped) continue;
       try {
-        let partition = this.#partitionOf(layout, one);
+        const refusal = this.#refusalOf(layout, one);
+        if (refusal !== undefined) throw refusal;
+        let partition = one.partition ?? placeOf(one, layout.partitionCount)?.partition;
         if (partition === undefined) partition = spread ??= this.#next(layout);
         this.laneOf(layout, partition).accept(one);
       } catch (thrown) {
@@ -174,22 +186,20 @@ export class PartitionedAppends implements Partitions {
     }
   }
 
-  /** @returns undefined if any partition can take the record @throws {LogError} @throws {TypeError} */
-  #partitionOf(layout: PartitionLayout, one: Waiting): number | undefined {
+  /** Why a topic with this layout cannot take the record, if it cannot. */
+  #refusalOf(layout: PartitionLayout, one: Waiting): LogError | undefined {
     const { name } = this.root.topic;
     const { partitionCount, isByKey } = layout;
-    const placed = placeOf(one, partitionCount);
-    if (one.partition === undefined) {
-      if (one.nextOffset === undefined || partitionCount === 1) return placed?.partition;
-      throw partitionRequired(name, layout, "append with ifNextOffset");
-    }
     const { partition } = one;
-    if (partition >= partitionCount) throw noSuchPartition(name, partition, partitionCount);
-    // The server would refuse the whole batch, with the records of other callers.
-    if (isByKey && placed?.selector instanceof Uint8Array && placed.partition !== partition) {
-      throw wrongPartition(name, placed, partition);
+    if (partition === undefined) {
+      if (one.nextOffset === undefined || partitionCount === 1) return undefined;
+      return partitionRequired(name, layout, "append with ifNextOffset");
     }
-    return partition;
+    if (partition >= partitionCount) return noSuchPartition(name, partition, partitionCount);
+    const placed = isByKey ? placeOf(one, partitionCount) : undefined;
+    // The server would refuse the whole batch, with the records of other callers.
+    const isWrong = placed?.selector instanceof Uint8Array && placed.partition !== partition;
+    return isWrong ? wrongPartition(name, placed, partition) : undefined;
   }
 
   /** Takes the partitions in turn. It prefers an idle one, and then any that works. */
@@ -212,30 +222,33 @@ export class PartitionedAppends implements Partitions {
     return this.#turn;
   }
 
-  /** Opens a producer on the topic's own name, which only a topic with one partition accepts. */
   async #find(): Promise<PartitionLayout> {
-    const { root } = this;
-    const { calls } = root;
     await this.#whenLanesIdle();
     this.#lanes.clear();
-    let layout: PartitionLayout = { ...UNPARTITIONED };
+    const layout = await this.#ask();
+    if (layout.topicId === this.#retiredId) await pause(this.root.calls.clock, OUTDATED_MS);
+    this.#layout = layout;
+    return layout;
+  }
+
+  /** Asks a server for the layout: it opens a producer on the topic's own name, which only a topic with one partition accepts. */
+  async #ask(): Promise<PartitionLayout> {
+    const { root } = this;
+    const never = new AbortController().signal;
     try {
-      const never = new AbortController().signal;
       await withRetries(
-        calls,
+        root.calls,
         root.timeoutMs,
         never,
         () => true,
         () => root.fence(),
       );
+      return { ...UNPARTITIONED };
     } catch (thrown) {
-      const { reason, metadata } = calls.failureOf(thrown);
+      const { reason, metadata } = root.calls.failureOf(thrown);
       if (reason !== "PARTITION_REQUIRED") throw thrown;
-      layout = layoutOf(metadata);
+      return layoutOf(metadata);
     }
-    if (layout.topicId === this.#retiredId) await pause(calls.clock, OUTDATED_MS);
-    this.#layout = layout;
-    return layout;
   }
 
   async #whenLanesIdle(): Promise<void> {

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { connect, type Log } from "proglog";
+import { partitionOfKey } from "../../src/base/partitions.ts";
 import {
   OpenProducerResponseSchema,
   ProduceResponseSchema,
@@ -78,6 +79,50 @@ test("produce continues with standard input in a topic that was created again", 
   assert.equal(code, 0, stderr);
   assert.match(stderr, /Topic lines was restored or created again/);
   assert.deepEqual(await textsOf(topic.read()), ["a", "b"]);
+});
+
+/** Runs `produce` on a line, replaces its topic, and gives it the `rest` of its input. */
+async function produceAcross(
+  name: string,
+  flags: { old: string[]; new: string[]; own: string[] },
+  rest: string,
+) {
+  await run("topic", "create", name, ...flags.old);
+  const producing = new CliProcess([
+    "produce",
+    name,
+    "--key-separator",
+    " ",
+    ...flags.own,
+    "--server",
+    server.address,
+  ]);
+  producing.write("a old\n");
+  for await (const _ of log.topic(name).read({ follow: true })) break;
+  await run("topic", "delete", name, "--yes");
+  await run("topic", "create", name, ...flags.new);
+  return await producing.end(rest);
+}
+
+test("produce does not refuse a line by the size limit of a deleted topic", async () => {
+  const flags = { old: ["--max-record-bytes", "1KiB"], new: [], own: [] };
+  const { code, stderr } = await produceAcross("grown", flags, `a ${"x".repeat(2_000)}\n`);
+  assert.equal(code, 0, stderr);
+  assert.deepEqual(await textsOf(log.topic("grown").read()), ["x".repeat(2_000)]);
+});
+
+test("produce does not blame a key for the partitions of a deleted topic", async () => {
+  const homeOf = (key: string) => partitionOfKey(new TextEncoder().encode(key), 2);
+  const other = [..."bcdefg"].find((key) => homeOf(key) !== homeOf("a"));
+  const old = ["--partitions", "2"];
+  const flags = {
+    old,
+    new: [...old, "--partitioning", "client"],
+    own: ["--partition", `${homeOf("a")}`],
+  };
+  const { code, stderr } = await produceAcross("unkeyed", flags, `${other} new\n`);
+  assert.match(stderr, /the topic was restored or created again with other partitions/);
+  assert.equal(code, 3);
 });
 
 /** A sender whose second batch gets `second`, as from a server of 0.2.0 after a restore. */

@@ -123,8 +123,12 @@ export class PartitionedAppends {
             const queuedCount = this.#queue.length;
             try {
                 const layout = await this.layout();
+                const judgedCount = this.#queue.length;
+                // Only a layout that is newer than a record may refuse it: the topic may have been replaced.
+                if (this.#refusesAny(layout) && (await this.#ask()).topicId !== layout.topicId)
+                    this.retire(layout);
                 if (this.isCurrent(layout))
-                    this.#dispatch(layout, this.#take(this.#queue.length));
+                    this.#dispatch(layout, this.#take(judgedCount));
             }
             catch (thrown) {
                 // Later records have time left for another attempt.
@@ -144,13 +148,20 @@ export class PartitionedAppends {
             this.root.waitingBytes -= memoryBytes;
         return taken;
     }
+    #refusesAny(layout) {
+        const isRefused = (one) => !one.isDropped && this.#refusalOf(layout, one) !== undefined;
+        return this.#returned.some(isRefused) || this.#queue.some(isRefused);
+    }
     #dispatch(layout, records) {
         let spread;
         for (const one of records) {
             if (one.isDropped)
                 continue;
             try {
-                let partition = this.#partitionOf(layout, one);
+                const refusal = this.#refusalOf(layout, one);
+                if (refusal !== undefined)
+                    throw refusal;
+                let partition = one.partition ?? placeOf(one, layout.partitionCount)?.partition;
                 if (partition === undefined)
                     partition = spread ??= this.#next(layout);
                 this.laneOf(layout, partition).accept(one);
@@ -160,24 +171,22 @@ export class PartitionedAppends {
             }
         }
     }
-    /** @returns undefined if any partition can take the record @throws {LogError} @throws {TypeError} */
-    #partitionOf(layout, one) {
+    /** Why a topic with this layout cannot take the record, if it cannot. */
+    #refusalOf(layout, one) {
         const { name } = this.root.topic;
         const { partitionCount, isByKey } = layout;
-        const placed = placeOf(one, partitionCount);
-        if (one.partition === undefined) {
-            if (one.nextOffset === undefined || partitionCount === 1)
-                return placed?.partition;
-            throw partitionRequired(name, layout, "append with ifNextOffset");
-        }
         const { partition } = one;
-        if (partition >= partitionCount)
-            throw noSuchPartition(name, partition, partitionCount);
-        // The server would refuse the whole batch, with the records of other callers.
-        if (isByKey && placed?.selector instanceof Uint8Array && placed.partition !== partition) {
-            throw wrongPartition(name, placed, partition);
+        if (partition === undefined) {
+            if (one.nextOffset === undefined || partitionCount === 1)
+                return undefined;
+            return partitionRequired(name, layout, "append with ifNextOffset");
         }
-        return partition;
+        if (partition >= partitionCount)
+            return noSuchPartition(name, partition, partitionCount);
+        const placed = isByKey ? placeOf(one, partitionCount) : undefined;
+        // The server would refuse the whole batch, with the records of other callers.
+        const isWrong = placed?.selector instanceof Uint8Array && placed.partition !== partition;
+        return isWrong ? wrongPartition(name, placed, partition) : undefined;
     }
     /** Takes the partitions in turn. It prefers an idle one, and then any that works. */
     #next({ partitionCount }) {
@@ -198,27 +207,29 @@ export class PartitionedAppends {
         this.#turn = busy ?? (this.#turn + 1) % partitionCount;
         return this.#turn;
     }
-    /** Opens a producer on the topic's own name, which only a topic with one partition accepts. */
     async #find() {
-        const { root } = this;
-        const { calls } = root;
         await this.#whenLanesIdle();
         this.#lanes.clear();
-        let layout = { ...UNPARTITIONED };
-        try {
-            const never = new AbortController().signal;
-            await withRetries(calls, root.timeoutMs, never, () => true, () => root.fence());
-        }
-        catch (thrown) {
-            const { reason, metadata } = calls.failureOf(thrown);
-            if (reason !== "PARTITION_REQUIRED")
-                throw thrown;
-            layout = layoutOf(metadata);
-        }
+        const layout = await this.#ask();
         if (layout.topicId === this.#retiredId)
-            await pause(calls.clock, OUTDATED_MS);
+            await pause(this.root.calls.clock, OUTDATED_MS);
         this.#layout = layout;
         return layout;
+    }
+    /** Asks a server for the layout: it opens a producer on the topic's own name, which only a topic with one partition accepts. */
+    async #ask() {
+        const { root } = this;
+        const never = new AbortController().signal;
+        try {
+            await withRetries(root.calls, root.timeoutMs, never, () => true, () => root.fence());
+            return { ...UNPARTITIONED };
+        }
+        catch (thrown) {
+            const { reason, metadata } = root.calls.failureOf(thrown);
+            if (reason !== "PARTITION_REQUIRED")
+                throw thrown;
+            return layoutOf(metadata);
+        }
     }
     async #whenLanesIdle() {
         for (const lane of this.#lanes.values()) {

@@ -24,6 +24,7 @@ import { parseJsonRecord } from "../record-formats.ts";
 import { progressOf } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { time } from "../time.ts";
+import type { InputRecord } from "../topic-writer.ts";
 
 const BATCH_RECORDS = integer({ min: 1, max: 1_000_000 });
 const BATCH_RECORDS_MAX = 10_000;
@@ -274,7 +275,8 @@ async function produce(
   const { topic, path, messages, isJson, keySeparator, headers, unchanged } = flags;
   let input: Input | undefined;
   const target = await openTarget(server, context, flags, () => input?.close());
-  const { writer, recordBytesMax } = target;
+  const { writer } = target;
+  let { recordBytesMax } = target;
   if (messages.length === 0) input = new Input(path, context);
   const source = input?.name ?? "--message";
   /** Under a condition all is appended or nothing. */
@@ -298,12 +300,15 @@ async function produce(
     own?: OptionFields,
   ) => {
     const recordBytes = encodedBytes(frame, end - start);
-    if (recordBytes > recordBytesMax) {
-      throw new RecordTooLargeError(
-        `the record is ${recordBytes} bytes including key and headers, but the topic accepts at most ${recordBytesMax}`,
-      );
-    }
-    return writer.add({ frame, key, bytes, start, end, options: optionsOf(own) });
+    const record = { frame, key, bytes, start, end, options: optionsOf(own) };
+    return recordBytes > recordBytesMax ? addLarge(record, recordBytes) : writer.add(record);
+  };
+  const addLarge = async (record: InputRecord, recordBytes: number) => {
+    recordBytesMax = await target.refresh();
+    if (recordBytes <= recordBytesMax) return await writer.add(record);
+    throw new RecordTooLargeError(
+      `the record is ${recordBytes} bytes including key and headers, but the topic accepts at most ${recordBytesMax}`,
+    );
   };
   /** Carriage returns in the first line, which explain input from other systems. */
   let carriageReturns = { isAtEnd: false, isWithin: false };
@@ -368,7 +373,15 @@ async function produce(
     sayCarriageReturns();
   };
   /** Appends the lines before a bad one, or before the input broke off, so that the user can go on from there. */
-  const endBefore = async (thrown: unknown) => {
+  const endBefore = async (error: unknown) => {
+    // The key may be wrong only by the partitions of a topic that no longer exists.
+    const thrown =
+      error instanceof WrongPartitionError
+        ? await target.refresh().then(
+            () => error,
+            (replaced: unknown) => replaced,
+          )
+        : error;
     if (!(thrown instanceof LineError || thrown instanceof CommandError)) throw thrown;
     let message: readonly string[] = [thrown.message];
     if (thrown instanceof LineError) {
@@ -379,7 +392,8 @@ async function produce(
     }
     if (!isOneBatch) await writer.finish();
     const end = isOneBatch ? "Nothing was appended" : target.describe();
-    throw new CommandError([...message, end].join("\n"), { cause: thrown });
+    const exit = thrown instanceof CommandError && { exitCode: thrown.exitCode };
+    throw new CommandError([...message, end].join("\n"), { ...exit, cause: thrown });
   };
   const explain = (cause: unknown) => {
     const run = { topic, source, lines, unchanged };

@@ -1,5 +1,6 @@
+import type { TopicSettings } from "proglog/admin";
 import { partitionOfId, partitionOfKey } from "../../../../src/base/partitions.ts";
-import { numbered, plain, type Scenario } from "../scenario.ts";
+import { numbered, plain, type Scenario, type Step } from "../scenario.ts";
 
 const COUNT = 3;
 const EACH = numbered("each", 24, 12);
@@ -11,6 +12,11 @@ const partitionOf = (key = "") => partitionOfKey(new TextEncoder().encode(key), 
 /** Keys of every length modulo 4, and with bytes above 127, which a port of murmur2 may get wrong. */
 const KEYS = ["a", "ab", "abc", "abcd", "abcde", "ü", "ключ", "✓", "order-17"];
 const APART = KEYS.find((key) => partitionOf(key) !== partitionOf("a"));
+
+const createdAgain = (settings: TopicSettings): Step[] => [
+  { admin: "deleteTopic", args: ["$topic"] },
+  { admin: "createTopic", args: ["$topic", settings] },
+];
 
 export const PARTITIONS: readonly Scenario[] = [
   {
@@ -126,6 +132,40 @@ export const PARTITIONS: readonly Scenario[] = [
       { admin: "createTopic", args: ["$topic"] },
       { op: "append", record: { key: "k1", value: "single" }, ok: { offset: 0 } },
       { stored: plain("single") },
+    ],
+  },
+  {
+    name: "an append is not refused by the partitions of a deleted topic",
+    topic: { partitions: 2 },
+    steps: [
+      { op: "append", record: { key: "a", value: "old" } },
+      ...createdAgain({ partitions: COUNT }),
+      { op: "append", record: { value: "grown" }, partition: 2, ok: { partition: 2 } },
+      ...createdAgain({ partitions: COUNT, partitioning: "client" }),
+      {
+        op: "append",
+        record: { key: "a", value: "unkeyed" },
+        partition: partitionOf(APART),
+        ok: { partition: partitionOf(APART) },
+      },
+      ...createdAgain({}),
+      { op: "append", record: { value: "plain" }, ifNextOffset: 0, ok: { offset: 0 } },
+      ...createdAgain({ partitions: 2 }),
+      { op: "appendAll", records: SIX, partition: 1, ok: { count: SIX.length } },
+      {
+        op: "append",
+        record: { value: "beyond" },
+        partition: 2,
+        error: { reason: "TOPIC_NOT_FOUND" },
+      },
+      ...createdAgain({ partitions: COUNT }),
+      { given: [{ key: "a", value: "1" }] },
+      { op: "read", partition: partitionOf("a"), values: ["1"] },
+      { op: "latest", keys: ["a"], ok: { records: [{ value: "1" }] } },
+      { op: "transact", keys: ["a"], start: "update" },
+      { next: "update" },
+      { reply: "update", with: { records: [{ key: "a", value: "2" }] } },
+      { finish: "update", ok: { count: 1 } },
     ],
   },
   {
