@@ -111,6 +111,8 @@ const MAY_READ_THE_WORLD = new Set([
 ]);
 /** Reads the variables that all tools for AWS share. */
 const READS_VARIABLES = "archive/s3-client.ts";
+/** Warns the programs that use the package, which give it no logger. */
+const WARNS_ON_CONSOLE = "base/option-names.ts";
 
 async function sources(): Promise<Map<string, string>> {
   const found = new Map<string, string>();
@@ -250,6 +252,7 @@ test("runtimes, time, randomness and the environment are named only where they b
     if (MAY_READ_THE_WORLD.has(folder)) continue;
     for (const [pattern, instead] of HANDED_IN) {
       if (path === READS_VARIABLES && pattern.test("process.env")) continue;
+      if (path === WARNS_ON_CONSOLE && pattern.test("console.warn")) continue;
       if (pattern.test(code)) faults.push(`${path}: ${pattern.source} belongs behind ${instead}`);
     }
   }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"reflect"
 	"slices"
 	"time"
 
@@ -93,10 +94,32 @@ func (t *Topic) Create(ctx context.Context, settings TopicSettings) (TopicInfo, 
 	return topicInfo(response.Topic), nil
 }
 
-// Ensure creates the topic unless it exists. An existing topic keeps its settings.
+// Ensure creates the topic unless it exists. An existing topic keeps its settings, and a warning is logged for each of
+// the given ones that differs, such as the number of partitions.
 func (t *Topic) Ensure(ctx context.Context, settings TopicSettings) error {
 	if _, err := t.Create(ctx, settings); !errors.Is(err, ReasonTopicExists) {
 		return err
+	}
+	if settings == (TopicSettings{}) {
+		return nil
+	}
+	info, err := t.Info(ctx)
+	if err != nil {
+		t.client.logger.Warn("proglog: the topic already exists, and its settings cannot be compared", "topic", t.name, "error", err)
+		return nil
+	}
+	// A topic with one partition does not report their number.
+	info.Effective.Partitions = new(len(info.Partitions))
+	wanted, present := reflect.ValueOf(settings), reflect.ValueOf(info.Effective)
+	for at := range wanted.NumField() {
+		if wanted.Field(at).IsZero() || present.Field(at).IsZero() {
+			continue
+		}
+		given, kept := reflect.Indirect(wanted.Field(at)).Interface(), reflect.Indirect(present.Field(at)).Interface()
+		if given != kept {
+			t.client.logger.Warn("proglog: the topic already exists and keeps its setting",
+				"topic", t.name, "setting", wanted.Type().Field(at).Name, "kept", kept, "given", given)
+		}
 	}
 	return nil
 }

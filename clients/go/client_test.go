@@ -591,3 +591,15 @@ func newProxy(t *testing.T) *proxy {
 	p.url = server.URL
 	return p
 }
+
+func TestEnsureWarnsOfOtherSettings(t *testing.T) {
+	_, existing := newTopic(t)
+	var logged bytes.Buffer
+	client, err := Connect(serverURL(t), WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
+	must(t, err)
+	defer client.Close()
+	must(t, client.Topic(existing.name).Ensure(t.Context(), TopicSettings{Partitions: new(4), MaxRecordBytes: new(1024)}))
+	if text := logged.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "setting=Partitions kept=1 given=4") {
+		t.Fatalf("logged %q", text)
+	}
+}

@@ -1,5 +1,7 @@
 import { encodeText } from "../base/bytes.ts";
 import type { Json } from "./admin-json.ts";
+import type { CreateOptions } from "./admin-types.ts";
+import { toChoice } from "./input.ts";
 import type { LogError } from "./log-error.ts";
 import { withRetries } from "./retry.ts";
 import type { Session } from "./session.ts";
@@ -24,6 +26,23 @@ export class AdminCalls {
   /** Makes a call that is repeated only if it cannot have had an effect. @throws {LogError} */
   once(method: string, request: object): Promise<Json> {
     return this.#json(method, request, false);
+  }
+
+  /** Makes a call that creates something. @returns undefined if it exists and that is no error @throws {LogError} */
+  async create(
+    method: string,
+    request: object,
+    ifExists: CreateOptions["ifExists"] = "fail",
+  ): Promise<Json | undefined> {
+    if (toChoice(ifExists, "ifExists", ["fail", "keep", "update"]) === "fail") {
+      return await this.once(method, request);
+    }
+    try {
+      return await this.repeatable(method, request);
+    } catch (thrown) {
+      if ((thrown as LogError).code !== "already_exists") throw thrown;
+      return undefined;
+    }
   }
 
   /** Collects the items in `field` of all pages. @throws {LogError} */

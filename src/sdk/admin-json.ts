@@ -114,8 +114,8 @@ const LIMITS: Json = {
 };
 
 /** @param others options that are not fields. A field that is null is left out. @throws {TypeError} */
-export function encodeFields(fields: AnyFields, options: object, ...others: string[]): Json {
-  checkKnown(options, [...Object.keys(fields), ...others]);
+export function encodeFields(fields: AnyFields, options: object, others = {}): Json {
+  checkKnown(options, { ...fields, ...others });
   const json: Record<string, unknown> = {};
   for (const [name, [codec, field = name]] of Object.entries(fields)) {
     const value = (options as Json)[name];
@@ -134,7 +134,7 @@ export function encodeChanges(fields: AnyFields, changes: object): Json | undefi
   return updateMask === "" ? undefined : { settings, updateMask };
 }
 
-function decodeFields<T>(fields: Fields<T>, json: unknown = {}): Reported<T> {
+export function decodeFields<T>(fields: Fields<T>, json: unknown = {}): Reported<T> {
   const entries = Object.entries(fields as AnyFields).flatMap(([name, [codec, field = name]]) => {
     const encoded = (json as Json)[field];
     const value = encoded === undefined ? undefined : codec.decode(encoded);
@@ -158,7 +158,7 @@ export function encodeGrants(grants: readonly Grant[]): Json[] {
     throw new TypeError("Cannot use the grants: expected an array of at least one grant");
   }
   return grants.map((grant: Grant) => {
-    checkKnown(grant, ["actions", "topic", "key", "group"]);
+    checkKnown(grant, { actions: 1, topic: 1, key: 1, group: 1 });
     const { actions, topic, key, group } = grant;
     if (!Array.isArray(actions)) throw invalid(actions, "actions", 'an array such as ["read"]');
     return {

@@ -1,44 +1,7 @@
 /** The public types of `proglog/admin`. Editors show these comments as the API documentation. */
-import type { Duration, LogRecord } from "./types.ts";
+import type { Duration, LogRecord, Size, TopicSettings } from "./types.ts";
 
-/** A number of bytes, or a text in the units of the CLI, such as `"64MiB"`. */
-export type Size = number | string;
-
-/** The settings of a topic. docs/reference/api.md has their ranges, under `TopicSettings`. */
-export interface TopicSettings {
-  /** Records are removed once they are older than this. The default, 0, keeps them. */
-  readonly retentionAge?: Duration;
-  /** The oldest records are removed when the topic exceeds this size. The default, 0, sets no limit. */
-  readonly retentionBytes?: Size;
-  /** The number of servers that hold a replica. Defaults to 3. */
-  readonly replicationFactor?: number;
-  /** Defaults to 1 MiB. */
-  readonly maxRecordBytes?: Size;
-  /** Defaults to 64 MiB. */
-  readonly maxSegmentBytes?: Size;
-  /** Defaults to 1,048,576. */
-  readonly maxSegmentRecords?: number;
-  /** The number of recent records against which a conditional append can be checked. Defaults to 32,768. */
-  readonly conflictWindowRecords?: number;
-  /** Keeps only the latest record of each key. Defaults to false. */
-  readonly compaction?: boolean;
-  /** The minimum age at which a record is compacted. Defaults to 0. */
-  readonly compactionMinLag?: Duration;
-  /** The longest time that a record waits for compaction. Defaults to 7 days. */
-  readonly compactionMaxLag?: Duration;
-  /** How long compaction keeps a tombstone. Defaults to 24 hours. */
-  readonly tombstoneRetention?: Duration;
-  /** How long the topic remembers the `id` of a record. Defaults to 24 hours. */
-  readonly deduplicationWindow?: Duration;
-  /** Makes the server add the authenticated `writer` to each record. Defaults to false. */
-  readonly stampWriter?: boolean;
-  /** The longest `delay` that a record may have. Defaults to 30 days. */
-  readonly maxDelay?: Duration;
-  /** The number of partitions, from 1 to 1,024. Defaults to 1, and cannot be changed. Other settings apply to each. */
-  readonly partitions?: number;
-  /** Whether a key's hash determines its partition, or clients choose it. Defaults to `"key"`, and cannot be changed. */
-  readonly partitioning?: "key" | "client";
-}
+export type { Size, TopicSettings };
 
 /** The settings of a consumer group. docs/reference/api.md has their ranges, under `GroupSettings`. */
 export interface GroupSettings {

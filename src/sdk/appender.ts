@@ -1,12 +1,20 @@
 import { onAbort } from "../base/abortable.ts";
 import { concat } from "../base/bytes.ts";
 import { deferred } from "../base/deferred.ts";
+import { type Names, warnUnknown } from "../base/option-names.ts";
 import type { check } from "./append-extras.ts";
 import type { BatchSender } from "./batch-sender.ts";
 import { canceled, LogError } from "./log-error.ts";
 import type { AnyRecord, Appended, AppendOptions, Schema } from "./types.ts";
-import { checkOptions, encodeParts, optionsOf, partsOf } from "./values.ts";
+import { checkOptions, encodeParts, optionsOf, partsOf, RECORD_OPTIONS } from "./values.ts";
 import type { Partitions, Waiting } from "./waiting.ts";
+
+const OPTIONS: Names<AppendOptions> = {
+  ...RECORD_OPTIONS,
+  ifNextOffset: 1,
+  partition: 1,
+  signal: 1,
+};
 
 const BATCH_RECORDS_MAX = 10_000;
 const BATCH_BYTES_MAX = 2 ** 20;
@@ -63,6 +71,7 @@ export class Appender {
     const parts = partsOf(record, schema !== undefined);
     const bytes = encodeParts(parts);
     checkOptions(options);
+    warnUnknown("append", options, OPTIONS);
     checkCount(ifNextOffset, "ifNextOffset: expected an offset");
     checkCount(partition, "partition: expected an integer of 0 or more");
     if (signal?.aborted) throw canceled(signal, false);

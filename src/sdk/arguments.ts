@@ -1,13 +1,31 @@
 /** Reads the arguments of the methods that every page loads. `input.ts` has the checks of the others. */
+import { type Names, warnExtra } from "../base/option-names.ts";
 import type { ReadStart } from "../client-core/reader.ts";
-import type { ReadOptions, Schema, TopicOptions } from "./types.ts";
+import type { ReadOptions, Schema, TopicOptions, TypedReadOptions } from "./types.ts";
 import { toBytes } from "./values.ts";
+
+export const READ_OPTIONS: Names<TypedReadOptions> = {
+  from: 1,
+  key: 1,
+  partition: 1,
+  follow: 1,
+  signal: 1,
+  onInvalid: 1,
+};
 
 /** @throws {TypeError} */
 export function checkName(name: string, what: string): void {
   if (typeof name !== "string" || name === "") {
     throw new TypeError(`Cannot use a ${what} without a name`);
   }
+}
+
+export const GROUP_SETTINGS_ADVICE = "To configure the group, use createGroup of proglog/admin";
+
+/** Checks the arguments of `Topic.group`. @throws {TypeError} */
+export function checkGroup(name: string, extra: unknown): void {
+  checkName(name, "consumer group");
+  warnExtra("group", extra, GROUP_SETTINGS_ADVICE);
 }
 
 /** @param options may also be the index that `Array.map` passes @throws {TypeError} */

@@ -1,5 +1,6 @@
 import { onAbort } from "../base/abortable.ts";
 import { deferred } from "../base/deferred.ts";
+import { warnUnknown } from "../base/option-names.ts";
 import type { EncodedBatch } from "../client-core/records.ts";
 import { BatchCalls } from "./batch-calls.ts";
 import type { BatchSender } from "./batch-sender.ts";
@@ -9,7 +10,7 @@ import { canceled, type LogError, withMore } from "./log-error.ts";
 import type { PartitionedBulk } from "./partitioned-bulk.ts";
 import { checkRecordOptions, NOTHING_APPENDED, withBatch } from "./record-options.ts";
 import { checked } from "./schema.ts";
-import type { TopicCall } from "./session.ts";
+import { CALL_OPTIONS, type TopicCall } from "./session.ts";
 import type { AnyRecord, AppendedAll, Schema } from "./types.ts";
 import { checkOptions } from "./values.ts";
 
@@ -36,6 +37,7 @@ export async function appendAll(
 ): Promise<AppendedAll> {
   checkOptions(options, "ifNextOffset");
   checkRecordOptions(options);
+  warnUnknown("appendAll", options, CALL_OPTIONS);
   if (options.partition !== undefined) toCount(options.partition, "partition");
   const records = schema === undefined ? given : allChecked(schema, given);
   const bulk = new Bulk(sender, options.partition);

@@ -1,10 +1,11 @@
+import { warnExtra } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
 import { checkName } from "./arguments.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
 import { LogError } from "./log-error.ts";
 import { OpenTopic } from "./open-topic.ts";
 import type { Session } from "./session.ts";
-import type { ConnectOptions, Log, Topic, TopicOptions } from "./types.ts";
+import type { ConnectOptions, CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
 
 /** After so many other topics were opened, those are forgotten that nobody uses any more. */
 const TOPICS_MIN = 1_000;
@@ -51,13 +52,14 @@ export class Connected implements Log, Session {
     return this.#following;
   }
 
-  async createTopic(name: string): Promise<Topic> {
+  async createTopic(name: string, options?: CreateTopicOptions): Promise<Topic> {
     const topic = this.topic(name);
-    await (await import("./create-topic.ts")).createTopic(this, name);
+    await (await import("./create-topic.ts")).ensureTopic(this, name, options);
     return topic;
   }
 
-  async close(): Promise<void> {
+  async close(extra?: unknown): Promise<void> {
+    warnExtra("close", extra);
     this.#closing.abort(new LogError("The log was closed", { code: "canceled" }));
     await Promise.all([...this.#topics.values()].map((topic) => topic.deref()?.whenIdle()));
   }

@@ -1,10 +1,31 @@
 import { ByteWriter } from "../base/bytes.ts";
+import { warnUnknown } from "../base/option-names.ts";
 import { CREATE_TOPIC_REQUEST_TOPIC_TAG } from "../gen/fields.ts";
+import { AdminCalls } from "./admin-calls.ts";
+import { TOPIC_FIELDS } from "./admin-json.ts";
 import { withRetries } from "./retry.ts";
 import type { Session } from "./session.ts";
+import { createTopic } from "./topic-calls.ts";
+import type { CreateTopicOptions } from "./types.ts";
 
-/** Creates a topic with default settings, unless it exists. @throws {LogError} */
-export async function createTopic(log: Session, name: string): Promise<void> {
+const OPTIONS = { ...TOPIC_FIELDS, ifExists: 1 };
+
+/** `Log.createTopic`. @throws {LogError} @throws {TypeError} */
+export async function ensureTopic(
+  log: Session,
+  name: string,
+  options: CreateTopicOptions | undefined,
+): Promise<void> {
+  warnUnknown("createTopic", options, OPTIONS);
+  const given = Object.entries(options ?? {}).filter(
+    ([option, value]) => Object.hasOwn(OPTIONS, option) && value !== undefined,
+  );
+  if (given.length === 0) return await createPlain(log, name);
+  await createTopic(new AdminCalls(log), name, { ifExists: "keep", ...Object.fromEntries(given) });
+}
+
+/** Without settings there is nothing to compare, so one call is enough. */
+async function createPlain(log: Session, name: string): Promise<void> {
   const { calls, closing } = log;
   const request = new ByteWriter().u8(CREATE_TOPIC_REQUEST_TOPIC_TAG).text(name).finish();
   const create = () => calls.call("TopicService/CreateTopic", request, closing);

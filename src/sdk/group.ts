@@ -1,3 +1,4 @@
+import { warnUnknown } from "../base/option-names.ts";
 import { Serial } from "../base/serial.ts";
 import { DAY_MS } from "../base/units.ts";
 import {
@@ -7,7 +8,7 @@ import {
   OUTCOME,
 } from "../client-core/group-member.ts";
 import { runPartitions } from "../client-core/group-scheduler.ts";
-import { readStart } from "./arguments.ts";
+import { GROUP_SETTINGS_ADVICE, readStart } from "./arguments.ts";
 import { failureReason } from "./failure-reason.ts";
 import type { GroupRecord } from "./group-calls.ts";
 import { createGroup, groupCalls } from "./group-calls.ts";
@@ -50,6 +51,12 @@ export async function run(
   const { calls, waitsForServer } = call.log;
   const { concurrency = 1, from } = call.options;
   const stopping = call.signal;
+  warnUnknown(
+    "run",
+    call.options,
+    { concurrency: 1, from: 1, onUnavailable: 1, signal: 1 },
+    GROUP_SETTINGS_ADVICE,
+  );
   if (typeof handle !== "function")
     throw new TypeError("Cannot run a consumer group without a handler function");
   if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {

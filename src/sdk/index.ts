@@ -18,6 +18,7 @@ export type {
   AppendOptions,
   Bytes,
   ConnectOptions,
+  CreateTopicOptions,
   Decision,
   DeletionMark,
   Delivery,

@@ -1,4 +1,5 @@
 import { concat } from "../base/bytes.ts";
+import { warnUnknown } from "../base/option-names.ts";
 import { partitionName, topicOfName } from "../base/partitions.ts";
 import { layoutOf } from "../client-core/partition-layout.ts";
 import { REFUSALS } from "./batch-sender.ts";
@@ -14,7 +15,7 @@ import {
   withBatch,
 } from "./record-options.ts";
 import { addData, checked } from "./schema.ts";
-import type { TopicCall } from "./session.ts";
+import { CALL_OPTIONS, type TopicCall } from "./session.ts";
 import type { AppendedAll, Decision, LogRecord, Schema } from "./types.ts";
 import { encodeParts, partsOf } from "./values.ts";
 
@@ -25,6 +26,7 @@ export async function latest(
   call: TopicCall,
   keys: readonly Uint8Array[],
 ): Promise<(LogRecord | undefined)[]> {
+  warnUnknown("latest", call.options, CALL_OPTIONS);
   const records = await readSnapshot(call, keys).then(
     (found) => found.records,
     async (error: LogError) => {
@@ -85,6 +87,7 @@ export async function transact(
   const { sender, schema, options, signal } = call;
   const { name } = sender.topic;
   checkRecordOptions(options);
+  warnUnknown("transact", options, CALL_OPTIONS);
   if (keys.length === 0) throw new TypeError("Cannot run transact: expected at least one key");
   for (;;) {
     const found = await readSnapshot(call, keys).catch((error: LogError) => {

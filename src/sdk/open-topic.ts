@@ -1,5 +1,6 @@
+import { warnUnknown } from "../base/option-names.ts";
 import { Appender } from "./appender.ts";
-import { checkName, readStart, schemaOf, toKey } from "./arguments.ts";
+import { checkGroup, READ_OPTIONS, readStart, schemaOf, toKey } from "./arguments.ts";
 import { BatchSender } from "./batch-sender.ts";
 import type { LogError } from "./log-error.ts";
 import { logRecords } from "./log-records.ts";
@@ -106,6 +107,7 @@ export class OpenTopic implements Topic {
 
   read(options?: TypedReadOptions): AsyncGenerator<LogRecord & Resumable, undefined>;
   read(options: TypedReadOptions = {}): AsyncGenerator<LogRecord, undefined> {
+    warnUnknown("read", options, READ_OPTIONS);
     const [schema, records] = [this.#schema, this.#read(options)];
     if (schema === undefined) return records;
     return (async function* () {
@@ -157,8 +159,8 @@ export class OpenTopic implements Topic {
     }
   }
 
-  group(name: string): Group {
-    checkName(name, "consumer group");
+  group(name: string, extra?: unknown): Group {
+    checkGroup(name, extra);
     const run = (handle: Handler, options: RunOptions = {}) => {
       const load = () => import("./group.ts");
       const running = this.#later(load, options, (group, call) => group.run(call, name, handle));

@@ -1,3 +1,4 @@
+import { warnUnknown } from "../base/option-names.ts";
 import type { ConnectOptions } from "./types.ts";
 
 const TIMEOUT_MS = 30_000;
@@ -6,8 +7,16 @@ const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 /** Checks the arguments of `connect`. @returns the URLs without a slash at the end, and the timeout @throws {TypeError} */
 export function readOptions(
   url: string | readonly string[],
-  { timeoutMs = TIMEOUT_MS }: ConnectOptions,
+  options: ConnectOptions,
 ): [urls: string[], timeoutMs: number] {
+  const { timeoutMs = TIMEOUT_MS } = options;
+  warnUnknown("connect", options, {
+    token: 1,
+    timeoutMs: 1,
+    waitForServer: 1,
+    direct: 1,
+    worker: 1,
+  });
   const urls = (typeof url === "string" ? [url] : url).map(readUrl);
   if (urls.length === 0) throw new TypeError("Cannot connect: no URL was given");
   if (!(timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX)) {

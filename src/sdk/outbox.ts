@@ -2,15 +2,21 @@
  * An outbox for pages that work offline. It stores records in the browser (IndexedDB) until the server has acknowledged
  * them, so they survive a reload. See docs/guides/browsers.md for examples.
  */
+
+import { warnUnknown } from "../base/option-names.ts";
 import { randomId } from "../client-core/random.ts";
+import { READ_OPTIONS } from "./arguments.ts";
 import type { Connected } from "./connected.ts";
 import { readFromCursor } from "./outbox-partitions.ts";
 import { readFrom, resumePoint, startSending, toKept } from "./outbox-sender.ts";
 import { openStore } from "./outbox-store.ts";
 import type { Outbox, OutboxOptions } from "./outbox-types.ts";
 import type { Log, LogRecord } from "./types.ts";
+import { RECORD_OPTIONS } from "./values.ts";
 
 export type { Outbox, OutboxOptions, OutboxReadOptions, OutboxRecord } from "./outbox-types.ts";
+
+const OUTBOX_READ_OPTIONS = { ...READ_OPTIONS, reader: 1 };
 
 /**
  * Opens an outbox and starts sending its records through `log`.
@@ -20,6 +26,7 @@ export type { Outbox, OutboxOptions, OutboxReadOptions, OutboxRecord } from "./o
  */
 export async function openOutbox(log: Log, options: OutboxOptions = {}): Promise<Outbox> {
   const { name = "default", onRefused = () => false } = options;
+  warnUnknown("openOutbox", options, { name: 1, onRefused: 1 });
   if ((log as Partial<Connected>)?.calls === undefined) {
     throw new TypeError("Cannot open an outbox without a client: pass the result of connect()");
   }
@@ -40,11 +47,15 @@ export async function openOutbox(log: Log, options: OutboxOptions = {}): Promise
   };
   return {
     async append(topic, record, options = {}) {
+      warnUnknown("outbox.append", options, RECORD_OPTIONS);
       await store.add(toKept(log.topic(topic).name, record, options));
       sender.wake();
     },
     count: () => store.count(),
-    async *read(topic, { reader, ...options }) {
+    async *read(topic, given) {
+      // Under the name of the topic's method, which then does not warn again.
+      warnUnknown("read", given, OUTBOX_READ_OPTIONS);
+      const { reader, ...options } = given;
       const name = `${topic} ${reader}`;
       const last = unsaved.get(name);
       const [position, time] = last

@@ -1,4 +1,5 @@
 /** What the methods of a topic get from the client that they belong to. */
+import type { Names } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
 import type { BatchSender } from "./batch-sender.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
@@ -22,3 +23,6 @@ export interface TopicCall<Options = TransactOptions> {
   /** Aborted by the caller's signal, or when the log is closed. */
   readonly signal: AbortSignal;
 }
+
+/** The options of `appendAll`, `latest` and `transact`. */
+export const CALL_OPTIONS: Names<TransactOptions> = { partition: 1, signal: 1 };

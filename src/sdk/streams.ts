@@ -6,8 +6,10 @@
  * type. All records but the first also have `body-start`, the offset of the first, and `body-position`, the number of bytes
  * before them. A `data` record without a value is a heartbeat.
  */
+
 import { Backoff } from "../base/backoff.ts";
 import { concat, EMPTY_BYTES } from "../base/bytes.ts";
+import { warnExtra } from "../base/option-names.ts";
 import { pause } from "../base/pause.ts";
 import { WEB_RANDOM } from "../client-core/random.ts";
 import { CLOCK } from "./clock.ts";
@@ -71,7 +73,14 @@ export async function writeStream(
   topic: Topic,
   key: string | Uint8Array,
   source: ReadableStream<string> | ReadableStream<Uint8Array>,
+): Promise<WrittenStream>;
+export async function writeStream(
+  topic: Topic,
+  key: string | Uint8Array,
+  source: ReadableStream<string> | ReadableStream<Uint8Array>,
+  extra?: unknown,
 ): Promise<WrittenStream> {
+  warnExtra("writeStream", extra);
   if (!key?.length) throw new TypeError("Cannot write a stream without a key");
   if (typeof source?.getReader !== "function") {
     throw new TypeError("Cannot write the stream: expected a ReadableStream");
@@ -204,7 +213,7 @@ export async function resumeStream(
   key: string | Uint8Array,
   options: ResumeOptions = {},
 ): Promise<Response> {
-  checkKnown(options, ["headers", "skipBytes", "onlyActive", "idleTimeout", "signal"]);
+  checkKnown(options, { headers: 1, skipBytes: 1, onlyActive: 1, idleTimeout: 1, signal: 1 });
   const { skipBytes = 0, onlyActive = false, idleTimeout = IDLE_MS, signal } = options;
   if (!Number.isSafeInteger(skipBytes) || skipBytes < 0) {
     throw new TypeError(`Cannot use ${skipBytes} as skipBytes: expected an integer of 0 or more`);

@@ -453,6 +453,53 @@ export interface ConnectOptions {
     | undefined;
 }
 
+/** A number of bytes, or a text in the units of the CLI, such as `"64MiB"`. */
+export type Size = number | string;
+
+/** The settings of a topic. docs/reference/api.md has their ranges, under `TopicSettings`. */
+export interface TopicSettings {
+  /** Records are removed once they are older than this. The default, 0, keeps them. */
+  readonly retentionAge?: Duration;
+  /** The oldest records are removed when the topic exceeds this size. The default, 0, sets no limit. */
+  readonly retentionBytes?: Size;
+  /** The number of servers that hold a replica. Defaults to 3. */
+  readonly replicationFactor?: number;
+  /** Defaults to 1 MiB. */
+  readonly maxRecordBytes?: Size;
+  /** Defaults to 64 MiB. */
+  readonly maxSegmentBytes?: Size;
+  /** Defaults to 1,048,576. */
+  readonly maxSegmentRecords?: number;
+  /** The number of recent records against which a conditional append can be checked. Defaults to 32,768. */
+  readonly conflictWindowRecords?: number;
+  /** Keeps only the latest record of each key. Defaults to false. */
+  readonly compaction?: boolean;
+  /** The minimum age at which a record is compacted. Defaults to 0. */
+  readonly compactionMinLag?: Duration;
+  /** The longest time that a record waits for compaction. Defaults to 7 days. */
+  readonly compactionMaxLag?: Duration;
+  /** How long compaction keeps a tombstone. Defaults to 24 hours. */
+  readonly tombstoneRetention?: Duration;
+  /** How long the topic remembers the `id` of a record. Defaults to 24 hours. */
+  readonly deduplicationWindow?: Duration;
+  /** Makes the server add the authenticated `writer` to each record. Defaults to false. */
+  readonly stampWriter?: boolean;
+  /** The longest `delay` that a record may have. Defaults to 30 days. */
+  readonly maxDelay?: Duration;
+  /** The number of partitions, from 1 to 1,024. Defaults to 1, and cannot be changed. Other settings apply to each. */
+  readonly partitions?: number;
+  /** Whether a key's hash determines its partition, or clients choose it. Defaults to `"key"`, and cannot be changed. */
+  readonly partitioning?: "key" | "client";
+}
+
+export interface CreateTopicOptions extends TopicSettings {
+  /**
+   * What to do if the topic exists: leave it unchanged (the default), apply the settings that were given, or fail with
+   * `TOPIC_EXISTS`. `"update"` fails if the topic has other `partitions` or `partitioning`, which cannot be changed.
+   */
+  readonly ifExists?: "keep" | "update" | "fail";
+}
+
 /** A client for a proglog server or cluster, as returned by `connect`. */
 export interface Log {
   /** Returns a handle that validates the topic's values against a schema. @throws {TypeError} for any other option */
@@ -463,12 +510,15 @@ export interface Log {
   /** Returns a handle to a topic without sending a request. The topic must exist by the time you use the handle. */
   topic(name: string): Topic;
   /**
-   * Creates a topic with the server's default settings and returns a handle to it. If the topic already exists, it is
-   * left unchanged. To choose settings, use `proglog/admin`.
+   * Creates a topic and returns a handle to it. Settings that are not given have the server's defaults.
+   *
+   * If the topic already exists, it is left unchanged, and a warning names each given setting that differs, such as the
+   * number of partitions. `ifExists` selects another behavior.
    *
    * @throws {LogError} if the name is invalid or the request fails
+   * @throws {TypeError} if the value of a setting is invalid
    */
-  createTopic(name: string): Promise<Topic>;
+  createTopic(name: string, options?: CreateTopicOptions): Promise<Topic>;
   /**
    * Closes the client, so that it no longer keeps the process alive. It waits for pending `append` calls and for
    * handlers in progress. `run` and reads with `follow: true` finish normally; other reads and `appendAll` fail with an

@@ -1,4 +1,5 @@
 import { ByteWriter, concat, EMPTY_BYTES, encodeText } from "../base/bytes.ts";
+import { type Names, suggestion } from "../base/option-names.ts";
 import type { ConsumedRecord } from "../client-core/consumed-record.ts";
 import type { RecordHeader } from "../client-core/records.ts";
 import {
@@ -48,13 +49,28 @@ interface Remainder {
 /** A symbol, so that `{ ...record }` keeps the remainder and JSON does not show it. */
 const REMAINDER = Symbol.for("proglog.remainder");
 
-const PROPERTIES: readonly string[] = ["key", "value", "headers", "isDeletion"];
-const NEW_PROPERTIES: readonly string[] = [...PROPERTIES, "id", "delay", "notBefore"];
+export const RECORD_OPTIONS: Names<RecordOptions> = { id: 1, delay: 1, notBefore: 1 };
+
+const PROPERTIES = ["key", "value", "headers", "isDeletion"] as const;
+const NEW_PROPERTIES: Names<NewRecord & DeletionMark> = {
+  key: 1,
+  value: 1,
+  headers: 1,
+  isDeletion: 1,
+  ...RECORD_OPTIONS,
+};
 /** A record that was read gets another offset, append time and writer when it is appended. */
-const READ_PROPERTIES: readonly string[] = [
+const READ_PROPERTIES: Names<LogRecord> = {
   ...NEW_PROPERTIES,
-  ...["offset", "time", "text", "json", "writer", "originalOffset", "partition"],
-];
+  offset: 1,
+  time: 1,
+  text: 1,
+  json: 1,
+  writer: 1,
+  originalOffset: 1,
+  partition: 1,
+  cursor: 1,
+};
 
 /** The server adds headers with this prefix, and refuses them in an append. */
 const RESERVED_PREFIX = "proglog-";
@@ -107,10 +123,10 @@ export function partsOf(given: AnyRecord, isJson = false): RecordParts {
     throw new TypeError("Cannot use a string as isDeletion: expected true or false");
   const wasRead = record.offset !== undefined && record.time !== undefined;
   for (const name in record) {
-    if ((wasRead ? READ_PROPERTIES : NEW_PROPERTIES).includes(name)) continue;
+    if (Object.hasOwn(wasRead ? READ_PROPERTIES : NEW_PROPERTIES, name)) continue;
     if (record[name as keyof DeletionMark] === undefined) continue;
     throw new TypeError(
-      `Cannot append a record with the property "${name}": move it into value or headers`,
+      `Cannot append a record with the property "${name}": move it into value or headers${suggestion(name, NEW_PROPERTIES)}`,
     );
   }
   const parts = {

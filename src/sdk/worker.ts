@@ -1,4 +1,5 @@
 /** Lets all browser tabs that follow topics share one connection. See docs/guides/browsers.md for an example. */
+import { warnExtra } from "../base/option-names.ts";
 import { FetchCalls } from "./fetch-calls.ts";
 import type { LogError } from "./log-error.ts";
 import type { Subscription } from "./shared-stream.ts";
@@ -17,7 +18,9 @@ interface Connection {
  * Follows topics on behalf of the browser's tabs, over one shared connection. Call this function in the script of a
  * `SharedWorker`, and pass that worker to `connect` as the `worker` option.
  */
-export function serveTabs(): void {
+export function serveTabs(): void;
+export function serveTabs(extra?: unknown): void {
+  warnExtra("serveTabs", extra);
   const connections = new Map<string, Connection>();
   const connect = (urls: readonly string[]): Connection => {
     const known = connections.get(urls.join(" "));

@@ -3,17 +3,18 @@
  * the connections and timers of another, and its unfinished work is dropped when it ends. So this client keeps only plain
  * data, and all work belongs to the request that started it: requests share no batch, stream, promise or signal.
  */
+import { warnExtra } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
-import { checkName, schemaOf } from "./arguments.ts";
+import { checkGroup, checkName, schemaOf } from "./arguments.ts";
 import { BatchSender } from "./batch-sender.ts";
-import { createTopic } from "./create-topic.ts";
+import { ensureTopic } from "./create-topic.ts";
 import { FetchCalls, type Platform } from "./fetch-calls.ts";
 import { followCalls } from "./follow.ts";
 import { LogError } from "./log-error.ts";
 import { handled, OpenTopic } from "./open-topic.ts";
 import { readOptions } from "./options.ts";
 import type { Session } from "./session.ts";
-import type { ConnectOptions, Log, Topic, TopicOptions } from "./types.ts";
+import type { ConnectOptions, CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
 
 export { LogError } from "./log-error.ts";
 export { SchemaError } from "./schema-error.ts";
@@ -128,21 +129,22 @@ class WorkerdLog implements Log, Session {
           log.#leave(scope);
         }
       },
-      group(group) {
-        checkName(group, "consumer group");
+      group(group, extra?: unknown) {
+        checkGroup(group, extra);
         return { name: group, run: (...args) => alone((topic) => topic.group(group).run(...args)) };
       },
     };
   }) as Log["topic"];
 
-  async createTopic(name: string): Promise<Topic> {
+  async createTopic(name: string, options?: CreateTopicOptions): Promise<Topic> {
     const topic = this.topic(name);
-    await createTopic(this, name);
+    await ensureTopic(this, name, options);
     return topic;
   }
 
   /** Refuses all later calls, but stops and waits for only those of the current request. */
-  async close(): Promise<void> {
+  async close(extra?: unknown): Promise<void> {
+    warnExtra("close", extra);
     this.#closed ??= new LogError("The log was closed", { code: "canceled" });
     const own = [...this.#scopes].filter((scope) => scope.isOfThisRequest);
     for (const { stop } of own) stop.abort(this.#closed);

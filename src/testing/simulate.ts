@@ -8,6 +8,7 @@
 
 import { connect } from "proglog";
 import { ByteWriter } from "../base/bytes.ts";
+import { warnUnknown } from "../base/option-names.ts";
 import { ERROR_INFO_REASON_TAG } from "../gen/fields.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import type { RaftCore } from "../raft/core.ts";
@@ -57,6 +58,7 @@ export async function simulate<T>(
   test: (simulation: Simulation) => T | Promise<T>,
 ): Promise<T> {
   const { seed = 1, servers = 3 } = options;
+  warnUnknown("simulate", options, { seed: 1, servers: 1 });
   if (!Number.isSafeInteger(seed) || seed < 0) {
     throw new TypeError(`Cannot use ${seed} as the seed: expected a non-negative integer`);
   }
@@ -205,7 +207,9 @@ class SimulatedCluster implements Simulation {
     return await result;
   }
 
-  connect({ timeoutMs = TIMEOUT_MS }: Pick<ConnectOptions, "timeoutMs"> = {}): SimulatedLog {
+  connect(options: Parameters<Simulation["connect"]>[0] = {}): SimulatedLog {
+    const { timeoutMs = TIMEOUT_MS } = options;
+    warnUnknown("simulation.connect", options, { timeoutMs: 1 });
     const name = `client-${this.#clients.length + 1}`;
     const port = new SimPort(this.#network, { name, address: name, clock: this.#clock });
     const http = new SimHttp(port);

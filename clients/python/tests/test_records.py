@@ -91,3 +91,12 @@ def test_tasks_keep_their_order_when_the_buffer_is_full(
 
     monkeypatch.setattr(_appender, "PENDING_BYTES_MAX", 10_000)
     assert asyncio.run(main()) == list(range(6))
+
+
+def test_an_existing_topic_with_other_settings_causes_a_warning(
+    log: Log, topic: Topic, caplog: pytest.LogCaptureFixture
+) -> None:
+    log.create_topic(topic.name, partitions=1, max_delay=30 * 86_400)
+    assert caplog.messages == []
+    log.create_topic(topic.name, partitions=4, compaction=True)
+    assert "compaction is False, not True; partitions is 1, not 4" in caplog.text

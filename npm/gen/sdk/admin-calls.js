@@ -1,5 +1,6 @@
 // Generated from src/sdk/admin-calls.ts by "npm run generate". Do not edit.
 import { encodeText } from "../base/bytes.js";
+import { toChoice } from "./input.js";
 import { withRetries } from "./retry.js";
 const PAGE_SIZE = 1_000;
 const UTF8 = new TextDecoder();
@@ -16,6 +17,20 @@ export class AdminCalls {
     /** Makes a call that is repeated only if it cannot have had an effect. @throws {LogError} */
     once(method, request) {
         return this.#json(method, request, false);
+    }
+    /** Makes a call that creates something. @returns undefined if it exists and that is no error @throws {LogError} */
+    async create(method, request, ifExists = "fail") {
+        if (toChoice(ifExists, "ifExists", ["fail", "keep", "update"]) === "fail") {
+            return await this.once(method, request);
+        }
+        try {
+            return await this.repeatable(method, request);
+        }
+        catch (thrown) {
+            if (thrown.code !== "already_exists")
+                throw thrown;
+            return undefined;
+        }
     }
     /** Collects the items in `field` of all pages. @throws {LogError} */
     async list(method, request, field) {

@@ -62,8 +62,8 @@ const LIMITS = {
     "keys-behind": "maxBlockedKeys",
 };
 /** @param others options that are not fields. A field that is null is left out. @throws {TypeError} */
-export function encodeFields(fields, options, ...others) {
-    checkKnown(options, [...Object.keys(fields), ...others]);
+export function encodeFields(fields, options, others = {}) {
+    checkKnown(options, { ...fields, ...others });
     const json = {};
     for (const [name, [codec, field = name]] of Object.entries(fields)) {
         const value = options[name];
@@ -81,7 +81,7 @@ export function encodeChanges(fields, changes) {
         .join(",");
     return updateMask === "" ? undefined : { settings, updateMask };
 }
-function decodeFields(fields, json = {}) {
+export function decodeFields(fields, json = {}) {
     const entries = Object.entries(fields).flatMap(([name, [codec, field = name]]) => {
         const encoded = json[field];
         const value = encoded === undefined ? undefined : codec.decode(encoded);
@@ -102,7 +102,7 @@ export function encodeGrants(grants) {
         throw new TypeError("Cannot use the grants: expected an array of at least one grant");
     }
     return grants.map((grant) => {
-        checkKnown(grant, ["actions", "topic", "key", "group"]);
+        checkKnown(grant, { actions: 1, topic: 1, key: 1, group: 1 });
         const { actions, topic, key, group } = grant;
         if (!Array.isArray(actions))
             throw invalid(actions, "actions", 'an array such as ["read"]');

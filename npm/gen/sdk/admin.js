@@ -3,71 +3,79 @@
  * Manages topics, consumer groups and access from a program. It is an entry of its own, so that pages that only append and
  * read do not load it. See docs/guides/typescript.md for examples.
  */
+import { warnExtra } from "../base/option-names.js";
 import { partitionName, topicOfName } from "../base/partitions.js";
 import { layoutOf } from "../client-core/partition-layout.js";
 import { AdminCalls } from "./admin-calls.js";
-import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeKafkaGroups, decodeNewToken, decodeToken, decodeTopic, decodeTopicDetails, encodeChanges, encodeDuration, encodeFields, encodeGrants, GROUP_FIELDS, LIMIT_FIELDS, TOPIC_FIELDS, timeOf, } from "./admin-json.js";
+import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeKafkaGroups, decodeNewToken, decodeToken, decodeTopic, decodeTopicDetails, encodeChanges, encodeDuration, encodeFields, encodeGrants, GROUP_FIELDS, LIMIT_FIELDS, timeOf, } from "./admin-json.js";
 import { readStart } from "./arguments.js";
 import { listDeadLetters } from "./dead-letters.js";
-import { checkKnown, invalid, toChoice, toCount, toName } from "./input.js";
+import { checkKnown, invalid, toCount, toName } from "./input.js";
 import { partitionRequired } from "./partition-errors.js";
-/** Returns the administration of the server that `log` is connected to. It uses that client's token and options. */
-export function createAdmin(log) {
+import { createTopic, getTopic, topicOf, updateTopic } from "./topic-calls.js";
+export function createAdmin(log, extra) {
+    warnExtra("createAdmin", extra);
     if (log?.calls === undefined) {
         throw new TypeError("Cannot create an admin without a client: pass the result of connect()");
     }
     const calls = new AdminCalls(log);
-    return {
+    const admin = {
         ...topicMethods(calls),
         ...groupMethods(calls),
         ...deadLetterMethods(calls),
         ...accessMethods(calls),
     };
+    for (const [name, method] of Object.entries(admin)) {
+        Reflect.set(admin, name, (...args) => {
+            warnExtra(name, args[PARAMETER_COUNTS[name]]);
+            return method(...args);
+        });
+    }
+    return admin;
 }
+/** Options after this many arguments would be ignored. */
+const PARAMETER_COUNTS = {
+    createTopic: 2,
+    getTopic: 1,
+    listTopics: 1,
+    updateTopic: 2,
+    deleteTopic: 1,
+    trimTopic: 3,
+    createGroup: 3,
+    getGroup: 2,
+    listGroups: 1,
+    listKafkaGroups: 1,
+    updateGroup: 3,
+    deleteGroup: 2,
+    seekGroup: 4,
+    listDeadLetters: 3,
+    retryDeadLetters: 3,
+    skipDeadLetters: 3,
+    createToken: 2,
+    replaceToken: 2,
+    listTokens: 0,
+    revokeToken: 1,
+    grantAccess: 3,
+    revokeAccess: 2,
+    listAccess: 0,
+    whoAmI: 0,
+    createTicket: 3,
+};
 function topicMethods(calls) {
-    const get = (name) => calls.repeatable("TopicService/GetTopic", { ...topicOf(name), includePartitions: true });
-    const updateTopic = async (name, changes) => {
-        const change = encodeChanges(TOPIC_FIELDS, changes);
-        const request = { ...topicOf(name), ...change };
-        const { topic } = await (change
-            ? calls.repeatable("TopicService/UpdateTopic", request)
-            : get(name));
-        return decodeTopic(topic);
-    };
     return {
-        async createTopic(name, options = {}) {
-            const request = {
-                ...topicOf(name),
-                settings: encodeFields(TOPIC_FIELDS, options, "ifExists"),
-            };
-            const { ifExists, partitions, partitioning, ...settings } = options;
-            const created = await create(calls, "TopicService/CreateTopic", request, ifExists);
-            if (created !== undefined)
-                return decodeTopic(created["topic"]);
-            if (ifExists !== "update")
-                return await updateTopic(name, {});
-            if ((partitions ?? partitioning) === undefined)
-                return await updateTopic(name, settings);
-            // The server explains why other partitions are refused.
-            const { partitions: count = 1, partitioning: kind } = (await updateTopic(name, {})).settings;
-            return await updateTopic(name, {
-                ...settings,
-                ...(partitions !== count && { partitions }),
-                ...(count > 1 && partitioning !== kind && { partitioning }),
-            });
-        },
-        getTopic: async (name) => decodeTopicDetails(await get(name)),
+        createTopic: (name, options = {}) => createTopic(calls, name, options),
+        getTopic: async (name) => decodeTopicDetails(await getTopic(calls, name)),
         async listTopics(options = {}) {
-            checkKnown(options, ["prefix"]);
+            checkKnown(options, { prefix: 1 });
             const request = { namePrefix: options.prefix };
             return (await calls.list("TopicService/ListTopics", request, "topics")).map(decodeTopic);
         },
-        updateTopic,
+        updateTopic: (name, changes) => updateTopic(calls, name, changes),
         async deleteTopic(name) {
             await calls.once("TopicService/DeleteTopic", topicOf(name));
         },
         async trimTopic(name, before, options = {}) {
-            checkKnown(options, ["partition"]);
+            checkKnown(options, { partition: 1 });
             const topic = await addressOf(calls, name, options.partition);
             try {
                 const { offset: beforeOffset, topicId } = await resolve(calls, topic, before);
@@ -113,10 +121,10 @@ function groupMethods(calls) {
     };
     return {
         async createGroup(topic, group, options = {}) {
-            const encoded = encodeFields(GROUP_FIELDS, options, "from", "ifExists");
+            const encoded = encodeFields(GROUP_FIELDS, options, { from: 1, ifExists: 1 });
             const { from = "start", ifExists, order, ...settings } = options;
             const request = { ...groupOf(topic, group), ...startOf(from), settings: encoded };
-            const created = await changeGroup(request, (sent) => create(calls, "GroupService/CreateGroup", sent, ifExists));
+            const created = await changeGroup(request, (sent) => calls.create("GroupService/CreateGroup", sent, ifExists));
             if (created !== undefined)
                 return decodeGroup(created["group"]);
             const existing = await updateGroup(topic, group, {});
@@ -143,7 +151,7 @@ function groupMethods(calls) {
             await calls.once("GroupService/DeleteGroup", groupOf(topic, group));
         },
         async seekGroup(name, group, to, options = {}) {
-            checkKnown(options, ["partition"]);
+            checkKnown(options, { partition: 1 });
             const topic = await addressOf(calls, name, options.partition);
             const names = groupOf(topic, group);
             try {
@@ -173,7 +181,7 @@ function deadLetterMethods(calls) {
     };
     return {
         async listDeadLetters(name, group, options = {}) {
-            checkKnown(options, ["limit", "partition"]);
+            checkKnown(options, { limit: 1, partition: 1 });
             const topic = await addressOf(calls, name, options.partition);
             const { limit = Number.MAX_SAFE_INTEGER } = options;
             return await listDeadLetters(calls, groupOf(topic, group), toCount(limit, "limit"));
@@ -202,7 +210,7 @@ function accessMethods(calls) {
     const limitsOf = (limits) => limits === undefined ? undefined : encodeFields(LIMIT_FIELDS, limits);
     return {
         async createToken(name, options) {
-            checkKnown(options, ["grants", "ttl", "limits"]);
+            checkKnown(options, { grants: 1, ttl: 1, limits: 1 });
             const request = {
                 ...named(name),
                 grants: encodeGrants(options.grants),
@@ -212,7 +220,7 @@ function accessMethods(calls) {
             return decodeNewToken(await calls.once("AccessService/CreateToken", request));
         },
         async replaceToken(name, options = {}) {
-            checkKnown(options, ["ttl", "oldTtl"]);
+            checkKnown(options, { ttl: 1, oldTtl: 1 });
             const request = {
                 ...named(name),
                 ttl: encodeDuration(options.ttl, "ttl"),
@@ -225,7 +233,7 @@ function accessMethods(calls) {
             await calls.once("AccessService/RevokeToken", named(name));
         },
         async grantAccess(name, grants, options = {}) {
-            checkKnown(options, ["limits"]);
+            checkKnown(options, { limits: 1 });
             const request = {
                 ...named(name),
                 grants: encodeGrants(grants),
@@ -241,27 +249,13 @@ function accessMethods(calls) {
         listAccess: async () => (await calls.list("AccessService/ListAccess", {}, "names")).map(decodeAccess),
         whoAmI: async () => decodeCaller(await calls.repeatable("AccessService/WhoAmI", {})),
         async createTicket(topic, key, options = {}) {
-            checkKnown(options, ["ttl"]);
+            checkKnown(options, { ttl: 1 });
             const ttl = encodeDuration(options.ttl, "ttl");
             const request = { ...topicOf(topic), key: toName(key, "the key"), ttl };
             const { ticket, expireTime } = await calls.repeatable("AccessService/CreateTicket", request);
             return { ticket: `${ticket}`, expireTime: timeOf(expireTime) };
         },
     };
-}
-/** @returns undefined if it exists and that is no error */
-async function create(calls, method, request, ifExists = "fail") {
-    if (toChoice(ifExists, "ifExists", ["fail", "keep", "update"]) === "fail") {
-        return await calls.once(method, request);
-    }
-    try {
-        return await calls.repeatable(method, request);
-    }
-    catch (thrown) {
-        if (thrown.code !== "already_exists")
-            throw thrown;
-        return undefined;
-    }
 }
 /** Turns a position into an offset, with the ID of the topic in which it was found. */
 async function resolve(calls, topic, position) {
@@ -290,9 +284,6 @@ function offsetsByPartition(topic, letters) {
         byName.set(name, offsets);
     }
     return byName;
-}
-function topicOf(topic) {
-    return { topic: toName(topic, "the topic") };
 }
 function groupOf(topic, group) {
     return { ...topicOf(topic), group: toName(group, "the consumer group") };

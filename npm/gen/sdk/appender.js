@@ -2,8 +2,15 @@
 import { onAbort } from "../base/abortable.js";
 import { concat } from "../base/bytes.js";
 import { deferred } from "../base/deferred.js";
+import { warnUnknown } from "../base/option-names.js";
 import { canceled, LogError } from "./log-error.js";
-import { checkOptions, encodeParts, optionsOf, partsOf } from "./values.js";
+import { checkOptions, encodeParts, optionsOf, partsOf, RECORD_OPTIONS } from "./values.js";
+const OPTIONS = {
+    ...RECORD_OPTIONS,
+    ifNextOffset: 1,
+    partition: 1,
+    signal: 1,
+};
 const BATCH_RECORDS_MAX = 10_000;
 const BATCH_BYTES_MAX = 2 ** 20;
 /** After a batch that was too large, the next ones grow again by this factor each. */
@@ -42,6 +49,7 @@ export class Appender {
         const parts = partsOf(record, schema !== undefined);
         const bytes = encodeParts(parts);
         checkOptions(options);
+        warnUnknown("append", options, OPTIONS);
         checkCount(ifNextOffset, "ifNextOffset: expected an offset");
         checkCount(partition, "partition: expected an integer of 0 or more");
         if (signal?.aborted)

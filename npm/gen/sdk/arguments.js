@@ -1,10 +1,26 @@
 // Generated from src/sdk/arguments.ts by "npm run generate". Do not edit.
+/** Reads the arguments of the methods that every page loads. `input.ts` has the checks of the others. */
+import { warnExtra } from "../base/option-names.js";
 import { toBytes } from "./values.js";
+export const READ_OPTIONS = {
+    from: 1,
+    key: 1,
+    partition: 1,
+    follow: 1,
+    signal: 1,
+    onInvalid: 1,
+};
 /** @throws {TypeError} */
 export function checkName(name, what) {
     if (typeof name !== "string" || name === "") {
         throw new TypeError(`Cannot use a ${what} without a name`);
     }
+}
+export const GROUP_SETTINGS_ADVICE = "To configure the group, use createGroup of proglog/admin";
+/** Checks the arguments of `Topic.group`. @throws {TypeError} */
+export function checkGroup(name, extra) {
+    checkName(name, "consumer group");
+    warnExtra("group", extra, GROUP_SETTINGS_ADVICE);
 }
 /** @param options may also be the index that `Array.map` passes @throws {TypeError} */
 export function schemaOf(options) {

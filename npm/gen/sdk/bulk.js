@@ -1,12 +1,14 @@
 // Generated from src/sdk/bulk.ts by "npm run generate". Do not edit.
 import { onAbort } from "../base/abortable.js";
 import { deferred } from "../base/deferred.js";
+import { warnUnknown } from "../base/option-names.js";
 import { BatchCalls } from "./batch-calls.js";
 import { BatchWriter } from "./batch-writer.js";
 import { toCount } from "./input.js";
 import { canceled, withMore } from "./log-error.js";
 import { checkRecordOptions, NOTHING_APPENDED, withBatch } from "./record-options.js";
 import { checked } from "./schema.js";
+import { CALL_OPTIONS } from "./session.js";
 import { checkOptions } from "./values.js";
 /** So many records are taken in one turn of the event loop. */
 const TURN_RECORDS = 1_000;
@@ -25,6 +27,7 @@ const CALL_BYTES_MAX = 4 * 2 ** 20;
 export async function appendAll({ sender, schema, options, signal }, given) {
     checkOptions(options, "ifNextOffset");
     checkRecordOptions(options);
+    warnUnknown("appendAll", options, CALL_OPTIONS);
     if (options.partition !== undefined)
         toCount(options.partition, "partition");
     const records = schema === undefined ? given : allChecked(schema, given);

@@ -1,4 +1,5 @@
 // Generated from src/sdk/connected.ts by "npm run generate". Do not edit.
+import { warnExtra } from "../base/option-names.js";
 import { checkName } from "./arguments.js";
 import { LogError } from "./log-error.js";
 import { OpenTopic } from "./open-topic.js";
@@ -40,12 +41,13 @@ export class Connected {
         this.#following ??= followCalls(this.calls, this.#worker);
         return this.#following;
     }
-    async createTopic(name) {
+    async createTopic(name, options) {
         const topic = this.topic(name);
-        await (await import("./create-topic.js")).createTopic(this, name);
+        await (await import("./create-topic.js")).ensureTopic(this, name, options);
         return topic;
     }
-    async close() {
+    async close(extra) {
+        warnExtra("close", extra);
         this.#closing.abort(new LogError("The log was closed", { code: "canceled" }));
         await Promise.all([...this.#topics.values()].map((topic) => topic.deref()?.whenIdle()));
     }

@@ -1,8 +1,21 @@
 // Generated from src/sdk/create-topic.ts by "npm run generate". Do not edit.
 import { ByteWriter } from "../base/bytes.js";
+import { warnUnknown } from "../base/option-names.js";
+import { AdminCalls } from "./admin-calls.js";
+import { TOPIC_FIELDS } from "./admin-json.js";
 import { withRetries } from "./retry.js";
-/** Creates a topic with default settings, unless it exists. @throws {LogError} */
-export async function createTopic(log, name) {
+import { createTopic } from "./topic-calls.js";
+const OPTIONS = { ...TOPIC_FIELDS, ifExists: 1 };
+/** `Log.createTopic`. @throws {LogError} @throws {TypeError} */
+export async function ensureTopic(log, name, options) {
+    warnUnknown("createTopic", options, OPTIONS);
+    const given = Object.entries(options ?? {}).filter(([option, value]) => Object.hasOwn(OPTIONS, option) && value !== undefined);
+    if (given.length === 0)
+        return await createPlain(log, name);
+    await createTopic(new AdminCalls(log), name, { ifExists: "keep", ...Object.fromEntries(given) });
+}
+/** Without settings there is nothing to compare, so one call is enough. */
+async function createPlain(log, name) {
     const { calls, closing } = log;
     const request = new ByteWriter().u8(/* CREATE_TOPIC_REQUEST_TOPIC_TAG */ 0x0a).text(name).finish();
     const create = () => calls.call("TopicService/CreateTopic", request, closing);

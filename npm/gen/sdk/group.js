@@ -1,9 +1,10 @@
 // Generated from src/sdk/group.ts by "npm run generate". Do not edit.
+import { warnUnknown } from "../base/option-names.js";
 import { Serial } from "../base/serial.js";
 import { DAY_MS } from "../base/units.js";
 import { groupMember, OUTCOME, } from "../client-core/group-member.js";
 import { runPartitions } from "../client-core/group-scheduler.js";
-import { readStart } from "./arguments.js";
+import { GROUP_SETTINGS_ADVICE, readStart } from "./arguments.js";
 import { failureReason } from "./failure-reason.js";
 import { createGroup, groupCalls } from "./group-calls.js";
 import { invalid, toMs } from "./input.js";
@@ -34,6 +35,7 @@ export async function run(call, group, handle) {
     const { calls, waitsForServer } = call.log;
     const { concurrency = 1, from } = call.options;
     const stopping = call.signal;
+    warnUnknown("run", call.options, { concurrency: 1, from: 1, onUnavailable: 1, signal: 1 }, GROUP_SETTINGS_ADVICE);
     if (typeof handle !== "function")
         throw new TypeError("Cannot run a consumer group without a handler function");
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {

@@ -1,15 +1,17 @@
 // Generated from src/sdk/input.ts by "npm run generate". Do not edit.
 /** Checks what a program passes to the client. Every function throws a `TypeError` that names the option. */
+import { suggestion } from "../base/option-names.js";
 import { parseDuration, parseSize } from "../base/units.js";
 /** Refuses options that are not `known`, so that a typing error is not ignored. */
 export function checkKnown(options, known) {
     if (typeof options !== "object" || options === null || Symbol.iterator in options) {
         throw new TypeError(`Cannot use ${String(options)} as options: expected an object`);
     }
-    const name = Object.keys(options).find((one) => !known.includes(one));
+    const name = Object.keys(options).find((one) => !Object.hasOwn(known, one));
     if (name === undefined)
         return;
-    throw new TypeError(`Cannot use the option "${name}": expected one of ${known.join(", ")}`);
+    const expected = Object.keys(known).join(", ");
+    throw new TypeError(`Cannot use the option "${name}": expected one of ${expected}${suggestion(name, known)}`);
 }
 /** Reads milliseconds, or a text such as `10m`. */
 export function toMs(value, name) {

@@ -1,5 +1,6 @@
 // Generated from src/sdk/keys.ts by "npm run generate". Do not edit.
 import { concat } from "../base/bytes.js";
+import { warnUnknown } from "../base/option-names.js";
 import { partitionName, topicOfName } from "../base/partitions.js";
 import { layoutOf } from "../client-core/partition-layout.js";
 import { REFUSALS } from "./batch-sender.js";
@@ -8,10 +9,12 @@ import { partitionRequired } from "./partition-errors.js";
 import { readLatest } from "./read-latest.js";
 import { checkRecordOptions, encodeOptions, NOTHING_APPENDED, optionFields, withBatch, } from "./record-options.js";
 import { addData, checked } from "./schema.js";
+import { CALL_OPTIONS } from "./session.js";
 import { encodeParts, partsOf } from "./values.js";
 const loadPartitions = () => import("./partitioned-keys.js");
 /** @throws {LogError} @throws {SchemaError} */
 export async function latest(call, keys) {
+    warnUnknown("latest", call.options, CALL_OPTIONS);
     const records = await readSnapshot(call, keys).then((found) => found.records, async (error) => {
         if (error?.reason !== "PARTITION_REQUIRED")
             throw error;
@@ -63,6 +66,7 @@ export async function transact(call, keys, decide) {
     const { sender, schema, options, signal } = call;
     const { name } = sender.topic;
     checkRecordOptions(options);
+    warnUnknown("transact", options, CALL_OPTIONS);
     if (keys.length === 0)
         throw new TypeError("Cannot run transact: expected at least one key");
     for (;;) {

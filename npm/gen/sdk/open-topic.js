@@ -1,6 +1,7 @@
 // Generated from src/sdk/open-topic.ts by "npm run generate". Do not edit.
+import { warnUnknown } from "../base/option-names.js";
 import { Appender } from "./appender.js";
-import { checkName, readStart, schemaOf, toKey } from "./arguments.js";
+import { checkGroup, READ_OPTIONS, readStart, schemaOf, toKey } from "./arguments.js";
 import { BatchSender } from "./batch-sender.js";
 import { logRecords } from "./log-records.js";
 /** How often in a row a lost connection is made again while a part of a topic is read. */
@@ -56,6 +57,7 @@ export class OpenTopic {
         return await this.#later(loadKeys, options, ({ transact }, call) => transact(call, wanted, decide));
     }
     read(options = {}) {
+        warnUnknown("read", options, READ_OPTIONS);
         const [schema, records] = [this.#schema, this.#read(options)];
         if (schema === undefined)
             return records;
@@ -109,8 +111,8 @@ export class OpenTopic {
             }
         }
     }
-    group(name) {
-        checkName(name, "consumer group");
+    group(name, extra) {
+        checkGroup(name, extra);
         const run = (handle, options = {}) => {
             const load = () => import("./group.js");
             const running = this.#later(load, options, (group, call) => group.run(call, name, handle));

@@ -3,10 +3,14 @@
  * An outbox for pages that work offline. It stores records in the browser (IndexedDB) until the server has acknowledged
  * them, so they survive a reload. See docs/guides/browsers.md for examples.
  */
+import { warnUnknown } from "../base/option-names.js";
 import { randomId } from "../client-core/random.js";
+import { READ_OPTIONS } from "./arguments.js";
 import { readFromCursor } from "./outbox-partitions.js";
 import { readFrom, resumePoint, startSending, toKept } from "./outbox-sender.js";
 import { openStore } from "./outbox-store.js";
+import { RECORD_OPTIONS } from "./values.js";
+const OUTBOX_READ_OPTIONS = { ...READ_OPTIONS, reader: 1 };
 /**
  * Opens an outbox and starts sending its records through `log`.
  *
@@ -15,6 +19,7 @@ import { openStore } from "./outbox-store.js";
  */
 export async function openOutbox(log, options = {}) {
     const { name = "default", onRefused = () => false } = options;
+    warnUnknown("openOutbox", options, { name: 1, onRefused: 1 });
     if (log?.calls === undefined) {
         throw new TypeError("Cannot open an outbox without a client: pass the result of connect()");
     }
@@ -34,11 +39,15 @@ export async function openOutbox(log, options = {}) {
     };
     return {
         async append(topic, record, options = {}) {
+            warnUnknown("outbox.append", options, RECORD_OPTIONS);
             await store.add(toKept(log.topic(topic).name, record, options));
             sender.wake();
         },
         count: () => store.count(),
-        async *read(topic, { reader, ...options }) {
+        async *read(topic, given) {
+            // Under the name of the topic's method, which then does not warn again.
+            warnUnknown("read", given, OUTBOX_READ_OPTIONS);
+            const { reader, ...options } = given;
             const name = `${topic} ${reader}`;
             const last = unsaved.get(name);
             const [position, time] = last

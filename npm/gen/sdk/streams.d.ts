@@ -1,4 +1,12 @@
 // Generated from src/sdk/streams.ts by "npm run generate". Do not edit.
+/**
+ * Resumable streams: writes a `ReadableStream` to a key, and serves it as a `Response` from any process, also while it is
+ * still being written. See docs/guides/typescript.md for an example.
+ *
+ * A stream is a `start` record, any number of `data` records, and an `end` or `abort` record. The header `body-part` has that
+ * type. All records but the first also have `body-start`, the offset of the first, and `body-position`, the number of bytes
+ * before them. A `data` record without a value is a heartbeat.
+ */
 import type { Duration, Topic } from "./types.js";
 export interface WrittenStream {
     /**

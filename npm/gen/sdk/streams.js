@@ -9,6 +9,7 @@
  */
 import { Backoff } from "../base/backoff.js";
 import { concat, EMPTY_BYTES } from "../base/bytes.js";
+import { warnExtra } from "../base/option-names.js";
 import { pause } from "../base/pause.js";
 import { WEB_RANDOM } from "../client-core/random.js";
 import { CLOCK } from "./clock.js";
@@ -28,15 +29,8 @@ const DEFAULT_HEADERS = {
 };
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder();
-/**
- * Starts to append the chunks of `source` to a key, and resolves as soon as {@link resumeStream} finds the stream. Writing
- * continues whether or not anybody reads. Strings are stored as UTF-8. The topic must not be compacted.
- *
- * A key can have one stream after another. Do not append other records to it.
- *
- * @throws {LogError} if the first append fails. The source is then canceled.
- */
-export async function writeStream(topic, key, source) {
+export async function writeStream(topic, key, source, extra) {
+    warnExtra("writeStream", extra);
     if (!key?.length)
         throw new TypeError("Cannot write a stream without a key");
     if (typeof source?.getReader !== "function") {
@@ -160,7 +154,7 @@ class Chunks {
  * @throws {LogError} if the key cannot be read, or its latest record is not part of a stream
  */
 export async function resumeStream(topic, key, options = {}) {
-    checkKnown(options, ["headers", "skipBytes", "onlyActive", "idleTimeout", "signal"]);
+    checkKnown(options, { headers: 1, skipBytes: 1, onlyActive: 1, idleTimeout: 1, signal: 1 });
     const { skipBytes = 0, onlyActive = false, idleTimeout = IDLE_MS, signal } = options;
     if (!Number.isSafeInteger(skipBytes) || skipBytes < 0) {
         throw new TypeError(`Cannot use ${skipBytes} as skipBytes: expected an integer of 0 or more`);

@@ -1,15 +1,30 @@
 // Generated from src/sdk/values.ts by "npm run generate". Do not edit.
 import { ByteWriter, concat, EMPTY_BYTES, encodeText } from "../base/bytes.js";
+import { suggestion } from "../base/option-names.js";
 import { lossOf, toJson } from "./json.js";
 /** A symbol, so that `{ ...record }` keeps the remainder and JSON does not show it. */
 const REMAINDER = Symbol.for("proglog.remainder");
+export const RECORD_OPTIONS = { id: 1, delay: 1, notBefore: 1 };
 const PROPERTIES = ["key", "value", "headers", "isDeletion"];
-const NEW_PROPERTIES = [...PROPERTIES, "id", "delay", "notBefore"];
+const NEW_PROPERTIES = {
+    key: 1,
+    value: 1,
+    headers: 1,
+    isDeletion: 1,
+    ...RECORD_OPTIONS,
+};
 /** A record that was read gets another offset, append time and writer when it is appended. */
-const READ_PROPERTIES = [
+const READ_PROPERTIES = {
     ...NEW_PROPERTIES,
-    ...["offset", "time", "text", "json", "writer", "originalOffset", "partition"],
-];
+    offset: 1,
+    time: 1,
+    text: 1,
+    json: 1,
+    writer: 1,
+    originalOffset: 1,
+    partition: 1,
+    cursor: 1,
+};
 /** The server adds headers with this prefix, and refuses them in an append. */
 const RESERVED_PREFIX = "proglog-";
 /** Used again and again: their memory costs more than all that is written. */
@@ -50,11 +65,11 @@ export function partsOf(given, isJson = false) {
         throw new TypeError("Cannot use a string as isDeletion: expected true or false");
     const wasRead = record.offset !== undefined && record.time !== undefined;
     for (const name in record) {
-        if ((wasRead ? READ_PROPERTIES : NEW_PROPERTIES).includes(name))
+        if (Object.hasOwn(wasRead ? READ_PROPERTIES : NEW_PROPERTIES, name))
             continue;
         if (record[name] === undefined)
             continue;
-        throw new TypeError(`Cannot append a record with the property "${name}": move it into value or headers`);
+        throw new TypeError(`Cannot append a record with the property "${name}": move it into value or headers${suggestion(name, NEW_PROPERTIES)}`);
     }
     const parts = {
         key: toContent(key, "key"),

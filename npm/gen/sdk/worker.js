@@ -1,13 +1,11 @@
 // Generated from src/sdk/worker.ts by "npm run generate". Do not edit.
 /** Lets all browser tabs that follow topics share one connection. See docs/guides/browsers.md for an example. */
+import { warnExtra } from "../base/option-names.js";
 import { FetchCalls } from "./fetch-calls.js";
 import { SharedStream } from "./shared-stream.js";
 import { ACKNOWLEDGEMENT } from "./worker-link.js";
-/**
- * Follows topics on behalf of the browser's tabs, over one shared connection. Call this function in the script of a
- * `SharedWorker`, and pass that worker to `connect` as the `worker` option.
- */
-export function serveTabs() {
+export function serveTabs(extra) {
+    warnExtra("serveTabs", extra);
     const connections = new Map();
     const connect = (urls) => {
         const known = connections.get(urls.join(" "));

@@ -1,7 +1,13 @@
 // Generated from src/sdk/workerd.ts by "npm run generate". Do not edit.
-import { checkName, schemaOf } from "./arguments.js";
+/**
+ * The client as Cloudflare's workerd loads it. One client at module scope serves many requests there, but a request cannot use
+ * the connections and timers of another, and its unfinished work is dropped when it ends. So this client keeps only plain
+ * data, and all work belongs to the request that started it: requests share no batch, stream, promise or signal.
+ */
+import { warnExtra } from "../base/option-names.js";
+import { checkGroup, checkName, schemaOf } from "./arguments.js";
 import { BatchSender } from "./batch-sender.js";
-import { createTopic } from "./create-topic.js";
+import { ensureTopic } from "./create-topic.js";
 import { FetchCalls } from "./fetch-calls.js";
 import { followCalls } from "./follow.js";
 import { LogError } from "./log-error.js";
@@ -106,19 +112,20 @@ class WorkerdLog {
                     log.#leave(scope);
                 }
             },
-            group(group) {
-                checkName(group, "consumer group");
+            group(group, extra) {
+                checkGroup(group, extra);
                 return { name: group, run: (...args) => alone((topic) => topic.group(group).run(...args)) };
             },
         };
     });
-    async createTopic(name) {
+    async createTopic(name, options) {
         const topic = this.topic(name);
-        await createTopic(this, name);
+        await ensureTopic(this, name, options);
         return topic;
     }
     /** Refuses all later calls, but stops and waits for only those of the current request. */
-    async close() {
+    async close(extra) {
+        warnExtra("close", extra);
         this.#closed ??= new LogError("The log was closed", { code: "canceled" });
         const own = [...this.#scopes].filter((scope) => scope.isOfThisRequest);
         for (const { stop } of own)

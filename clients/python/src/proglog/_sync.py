@@ -101,7 +101,7 @@ class Log:
     def create_topic(
         self, name: str, *, if_exists: IfExists = "keep", **settings: Unpack[TopicSettings]
     ) -> Topic:
-        """Create a topic. By default, one that exists is left unchanged."""
+        """Create a topic. By default, one that exists is kept, with a warning if it differs."""
         topic = self.topic(name)
         self._client.call(topic._admin.create(if_exists, settings)).result()
         return topic

@@ -1,0 +1,156 @@
+// Generated from src/base/text.ts by "npm run generate". Do not edit.
+const PORT_MAX = 65_535;
+/**
+ * Reads `HOST:PORT`, an IPv6 address in brackets. The only reader of addresses.
+ *
+ * @returns undefined when it is none; port 0 is one
+ */
+export function parseHostPort(text) {
+    const found = /^(?:\[([0-9a-fA-F:.%]+)\]|([^:[\]/\s,;@?#]+)):(\d{1,5})$/.exec(text);
+    const host = found?.[1] ?? found?.[2];
+    const port = Number(found?.[3]);
+    return host === undefined || port > PORT_MAX ? undefined : { host, port };
+}
+/** The text that {@link parseHostPort} reads. */
+export function printHostPort({ host, port }) {
+    return `${host.includes(":") ? `[${host}]` : host}:${port}`;
+}
+/** True for `0.0.0.0` and the like: a server can listen on all addresses, but nobody can call that one. */
+export function isWildcard(host) {
+    return host === "0" || host === "0.0.0.0" || /^[0:]*::[0:]*$|^(0+:){7}0+$/.test(host);
+}
+/** The items of a list with commas between them. One comma too many does no harm. */
+export function splitList(text) {
+    return text
+        .split(",")
+        .map((item) => item.trim())
+        .filter((item) => item !== "");
+}
+const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+/**
+ * True for base64 as an encoder writes it, in either alphabet, padded or not. Decoders take more, and
+ * skip what they do not know: a plain text that was meant as it is would become other bytes. Bits
+ * that stand for nothing must be 0, which refuses most words that only look like base64.
+ *
+ * Line ends are allowed anywhere, because `base64`, PEM and MIME wrap lines. Spaces and tabs are
+ * allowed only around such lines: elsewhere they indicate plain text, or a `+` that was decoded
+ * as part of a URL.
+ */
+export function isBase64(text) {
+    if (isUnwrappedBase64(text))
+        return true;
+    const joined = text.replaceAll(WHITE_SPACE, "");
+    if (!isUnwrappedBase64(joined))
+        return false;
+    return !/[\t ]/.test(text) || (joined.length % 4 === 0 && hasWrappedLines(text));
+}
+/** What the decoders of protobuf-es and `Buffer` skip. */
+const WHITE_SPACE = /[\t\n\r ]+/g;
+/** Ruby wraps base64 after 60 characters, PEM after 64 and MIME after 76. */
+const WRAPPED_LINE_LENGTH_MIN = 60;
+/** True if white space only separates long lines of one length, as in `echo $(base64 FILE)`. */
+function hasWrappedLines(text) {
+    const lines = text.trim().split(WHITE_SPACE).slice(0, -1);
+    const width = Math.max(lines[0]?.length ?? 0, WRAPPED_LINE_LENGTH_MIN);
+    return lines.every((line) => line.length === width);
+}
+function isUnwrappedBase64(text) {
+    const padding = text.endsWith("==") ? 2 : Number(text.endsWith("="));
+    const digits = text.slice(0, text.length - padding);
+    // Looks for what is wrong, not for a long match: texts may have megabytes.
+    if (/[^A-Za-z0-9+/_-]/.test(digits))
+        return false;
+    const rest = digits.length % 4;
+    if (rest === 1 || (padding > 0 && text.length % 4 !== 0))
+        return false;
+    if (rest === 0)
+        return true;
+    const last = digits.slice(-1).replace("-", "+").replace("_", "/");
+    return DIGITS.indexOf(last) % (rest === 2 ? 16 : 4) === 0;
+}
+const LINE_FEED = 10;
+/**
+ * The text of a file as editors save it: UTF-8 with or without a byte-order mark, UTF-16 with one.
+ * The only reader of text files.
+ *
+ * @throws {RangeError} when it is something else; the message continues `Cannot read FILE: `
+ */
+export function decodeTextFile(bytes) {
+    const text = new TextDecoder(encodingOf(bytes), { fatal: true });
+    let decoded;
+    try {
+        decoded = text.decode(bytes);
+    }
+    catch (cause) {
+        throw new RangeError(describeBroken(bytes), { cause });
+    }
+    if (!decoded.includes("\0"))
+        return decoded;
+    throw new RangeError("it is binary data, or UTF-16 without a byte-order mark; save it as UTF-8");
+}
+/** The encoding that the byte-order mark names; UTF-8 without one. */
+export function encodingOf(bytes) {
+    if (bytes[0] === 0xff && bytes[1] === 0xfe)
+        return "utf-16le";
+    return bytes[0] === 0xfe && bytes[1] === 0xff ? "utf-16be" : "utf-8";
+}
+/** Lines are told apart before they are decoded: a line feed is never part of another character. */
+function describeBroken(bytes) {
+    if (encodingOf(bytes) !== "utf-8")
+        return "it is not valid UTF-16; save it as UTF-8";
+    const decoder = new TextDecoder("utf-8", { fatal: true });
+    let line = 1;
+    for (let start = 0; start < bytes.length; line += 1) {
+        const end = bytes.indexOf(LINE_FEED, start);
+        const next = end < 0 ? bytes.length : end + 1;
+        try {
+            decoder.decode(bytes.subarray(start, next));
+        }
+        catch {
+            break;
+        }
+        start = next;
+    }
+    return `line ${line} is not valid UTF-8; save the file as UTF-8`;
+}
+/** Edits up to which a word counts as a slip of another. */
+const DISTANCE_MAX = 3;
+/**
+ * `. Did you mean "topic"?`, or nothing when no candidate is near: at most a third of the letters wrong, and never more
+ * than {@link DISTANCE_MAX}. A word that begins a candidate counts as near too.
+ */
+export function didYouMean(word, candidates) {
+    const limit = Math.min(DISTANCE_MAX, Math.ceil(word.length / 3));
+    let best;
+    let bestDistance = limit + 1;
+    for (const candidate of candidates) {
+        const distance = editDistance(word, candidate);
+        if (distance < bestDistance) {
+            best = candidate;
+            bestDistance = distance;
+        }
+    }
+    if (word.length > 1)
+        best ??= candidates.find((candidate) => candidate.startsWith(word));
+    return best === undefined ? "" : `. Did you mean "${best}"?`;
+}
+/** Insertions, deletions, substitutions and swaps of neighbours that make `left` of `right`. */
+function editDistance(left, right) {
+    let beforeLast = [];
+    let last = Array.from({ length: right.length + 1 }, (_, column) => column);
+    for (let row = 1; row <= left.length; row += 1) {
+        const current = [row];
+        for (let column = 1; column <= right.length; column += 1) {
+            const isSame = left[row - 1] === right[column - 1];
+            let cost = Math.min((last[column] ?? 0) + 1, (current[column - 1] ?? 0) + 1, (last[column - 1] ?? 0) + (isSame ? 0 : 1));
+            const isSwap = left[row - 1] === right[column - 2] && left[row - 2] === right[column - 1];
+            if (row > 1 && column > 1 && isSwap) {
+                cost = Math.min(cost, (beforeLast[column - 2] ?? 0) + 1);
+            }
+            current.push(cost);
+        }
+        beforeLast = last;
+        last = current;
+    }
+    return last[right.length] ?? 0;
+}

@@ -1,0 +1,52 @@
+// Generated from src/sdk/topic-calls.ts by "npm run generate". Do not edit.
+/** Creates topics and changes their settings, for `Log.createTopic` and for `proglog/admin`. */
+import { warnOnce } from "../base/option-names.js";
+import { decodeFields, decodeTopic, encodeChanges, encodeFields, TOPIC_FIELDS, } from "./admin-json.js";
+import { toName } from "./input.js";
+export function topicOf(topic) {
+    return { topic: toName(topic, "the topic") };
+}
+export function getTopic(calls, name) {
+    return calls.repeatable("TopicService/GetTopic", { ...topicOf(name), includePartitions: true });
+}
+export async function updateTopic(calls, name, changes) {
+    const change = encodeChanges(TOPIC_FIELDS, changes);
+    const request = { ...topicOf(name), ...change };
+    const { topic } = await (change
+        ? calls.repeatable("TopicService/UpdateTopic", request)
+        : getTopic(calls, name));
+    return decodeTopic(topic);
+}
+export async function createTopic(calls, name, options) {
+    const encoded = encodeFields(TOPIC_FIELDS, options, { ifExists: 1 });
+    const { ifExists, partitions, partitioning, ...settings } = options;
+    const request = { ...topicOf(name), settings: encoded };
+    const created = await calls.create("TopicService/CreateTopic", request, ifExists);
+    if (created !== undefined)
+        return decodeTopic(created["topic"]);
+    if (ifExists === "update" && (partitions ?? partitioning) === undefined)
+        return await updateTopic(calls, name, settings);
+    const existing = await updateTopic(calls, name, {});
+    const { partitions: count = 1, partitioning: kind } = existing.settings;
+    if (ifExists !== "update") {
+        const present = { ...existing.settings, partitions: count };
+        warnOfDifferences(name, decodeFields(TOPIC_FIELDS, encoded), present);
+        return existing;
+    }
+    // The server explains why other partitions are refused.
+    return await updateTopic(calls, name, {
+        ...settings,
+        ...(partitions !== count && { partitions }),
+        ...(count > 1 && partitioning !== kind && { partitioning }),
+    });
+}
+function warnOfDifferences(topic, wanted, present) {
+    const differences = Object.entries(wanted).flatMap(([name, value]) => {
+        // A topic with one partition reports no partitioning.
+        const kept = present[name] ?? value;
+        return kept === value ? [] : `${name} is ${kept}, not ${value}`;
+    });
+    if (differences.length === 0)
+        return;
+    warnOnce(`topic "${topic}" already exists and keeps its settings: ${differences.join("; ")}.`, ' Partitions cannot be changed. To change other settings, pass ifExists: "update".');
+}
