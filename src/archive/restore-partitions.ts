@@ -19,6 +19,7 @@ import {
   type WholeTopic,
 } from "./partitioned-topics.ts";
 import {
+  forAnotherName,
   type RestoredTopic,
   type RestoreOptions,
   type RestoreSteps,
@@ -86,7 +87,9 @@ export async function restorePartitions(
   const endings: (() => Promise<void>)[] = [];
   await forEachOf(found, CONCURRENT_PARTITIONS_MAX, async (one) => {
     const { partition, archive, planner, plan: own = emptyPlan(shared.empty) } = one;
-    const { state, ...changes } = shared.align(own.state);
+    const { state, ...changes } = shared.align(
+      name === topic.name ? own.state : forAnotherName(own.state),
+    );
     const plan = { ...own, source: partitionSourcePrefix(source, partition) + own.source };
     const newestTimeUs = planner?.newestUs ?? state.timeUs;
     const steps = stepsOf(partition);

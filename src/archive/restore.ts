@@ -1,6 +1,7 @@
-import { EMPTY_BYTES } from "../base/bytes.ts";
+import { EMPTY_BYTES, MalformedBytesError } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
 import { encodeBlock, sliceBlock } from "../storage/record-block.ts";
+import { TopicState } from "../topics/topic-state.ts";
 import type { ArchivedState } from "./heads.ts";
 import { type RestorePlan, RestorePlanner, readSlices, type SlicedBlock } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";
@@ -127,13 +128,31 @@ export async function restoreTopic(
   const planner = RestorePlanner.of(archive);
   if (planner === undefined) throw incomplete(store, topic.name);
   const plan = await planner.plan(untilUs);
-  const { source, state, endOffset, flaw } = plan;
+  const { source, endOffset, flaw } = plan;
+  const state = name === topic.name ? plan.state : forAnotherName(plan.state);
   if (flaw !== undefined && !mayBeInexact) throw await planner.refusal(flaw, untilUs);
   await target.begin(name, state);
   const planned = { name, archive, plan, newestTimeUs: planner.newestUs };
   const restored = await sendRecords(planned, target, onProgress);
   if (!restored.wasRestored) await target.end(source, endOffset, state);
   return restored;
+}
+
+/**
+ * The state of a topic that is restored under another name. Kafka's producers count their records for each name, so no
+ * batch that they send to it repeats an archived one, even if it has the same records.
+ */
+export function forAnotherName(archived: ArchivedState): ArchivedState {
+  try {
+    const state = TopicState.decode(archived.bytes);
+    if (state.kafkaProducers.isEmpty) return archived;
+    state.forgetKafkaProducers();
+    return { ...archived, bytes: state.encode() };
+  } catch (error) {
+    // A newer server may be able to read it, and an older one refuses it.
+    if (error instanceof MalformedBytesError) return archived;
+    throw error;
+  }
 }
 
 /** Sends the records that the target does not have yet. It stays unavailable until the restore is ended. */

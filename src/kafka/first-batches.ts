@@ -1,8 +1,11 @@
 import type { Clock } from "../base/environment.ts";
 import type { KafkaProducerBatch } from "../topics/topics.ts";
 
-/** The most failed batches that are remembered. */
+/** The most producers whose failed batches are remembered, each in one partition. */
 const FAILURES_MAX = 10_000;
+
+/** The most failed batches of one of them. A client has five in flight. */
+const SEQUENCES_MAX = 10;
 
 /** A client retries within its backoff, which is about a second. An older failure says nothing about its batches. */
 const REMEMBERED_MS = 30_000;
@@ -24,8 +27,8 @@ interface Attempt {
  */
 export class FirstBatches {
   readonly #clock: Clock;
-  /** The lowest sequence number that has failed, by partition, producer and epoch. The oldest failure comes first. */
-  readonly #failures = new Map<string, { readonly sequence: number; readonly timeMs: number }>();
+  /** By partition, producer and epoch. The time is that of the lowest failure, and the oldest comes first. */
+  readonly #failures = new Map<string, { sequences: readonly number[]; readonly timeMs: number }>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -37,29 +40,46 @@ export class FirstBatches {
   ): Attempt {
     const { id, epoch, sequence } = batch;
     const key = () => `${partition.topic} ${partition.topicId} ${id} ${epoch}`;
-    const mayResume = this.#failures.size > 0 && this.#lowest(key()) === sequence;
+    const mayResume = this.#failures.size > 0 && this.#failed(key())[0] === sequence;
     return {
       producer: { id, epoch, sequence, mayResume },
       succeeded: () => {
-        if (this.#failures.size > 0) this.#failures.delete(key());
+        if (this.#failures.size > 0) this.#removeUpTo(key(), sequence);
       },
       failed: () => this.#add(key(), sequence),
     };
   }
 
-  #lowest(key: string): number | undefined {
+  /** The sequence numbers that have failed, rising. */
+  #failed(key: string): readonly number[] {
     const failure = this.#failures.get(key);
     if (failure === undefined || this.#clock.monotonicMs() - failure.timeMs < REMEMBERED_MS)
-      return failure?.sequence;
+      return failure?.sequences ?? [];
     this.#failures.delete(key);
-    return undefined;
+    return [];
   }
 
   #add(key: string, sequence: number): void {
-    if (sequence > (this.#lowest(key) ?? sequence)) return;
+    const others = this.#failed(key).filter((one) => one !== sequence);
+    const sequences = [...others, sequence]
+      .sort((left, right) => left - right)
+      .slice(0, SEQUENCES_MAX);
+    const failure = this.#failures.get(key);
+    if (failure !== undefined && sequences[0] !== sequence) {
+      failure.sequences = sequences;
+      return;
+    }
     this.#failures.delete(key);
-    this.#failures.set(key, { sequence, timeMs: this.#clock.monotonicMs() });
+    this.#failures.set(key, { sequences, timeMs: this.#clock.monotonicMs() });
     const [oldest] = this.#failures.keys();
     if (this.#failures.size > FAILURES_MAX && oldest !== undefined) this.#failures.delete(oldest);
+  }
+
+  /** Later failures remain: a restored topic acknowledges the repeat of an archived batch, and still lacks the producer. */
+  #removeUpTo(key: string, sequence: number): void {
+    const failure = this.#failures.get(key);
+    if (failure === undefined) return;
+    failure.sequences = failure.sequences.filter((one) => one > sequence);
+    if (failure.sequences.length === 0) this.#failures.delete(key);
   }
 }

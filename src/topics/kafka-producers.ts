@@ -27,6 +27,9 @@ const PRODUCER = struct({
   ),
 });
 
+/** Separates a producer's ID from the number of a restore. Kafka's IDs are in hexadecimal digits. */
+const RESTORE_SEPARATOR = "@";
+
 const PRODUCERS = listOf(struct({ id: TEXT, producer: PRODUCER }));
 
 /**
@@ -41,7 +44,10 @@ export class KafkaProducerTable {
     return this.#slots.all.size === 0;
   }
 
-  /** Judges a batch and changes nothing. */
+  /**
+   * Judges a batch and changes nothing. Only a leader of version 0.6.0 proposes batches under the ID of a restored
+   * producer: see {@link idAfterRestore}.
+   */
   judge({ id, epoch, sequence, mayResume }: KafkaProducerBatch, recordCount: number): Verdict {
     const producer = this.#slots.all.get(id);
     const producerId = clientIdOf(id);
@@ -50,13 +56,8 @@ export class KafkaProducerTable {
       return { refusal: refuse("PRODUCER_FENCED", { producerId, epoch, currentEpoch }) };
     }
     const batches = epoch === producer?.epoch ? producer.batches : [];
-    const kept = batches.find(
-      (one) => one.sequence === sequence && one.recordCount === recordCount,
-    );
-    if (kept !== undefined) {
-      const { firstOffset, appendTimeUs } = kept;
-      return { answer: { firstOffset, recordCount, appendTimeUs } };
-    }
+    const answer = answerAmong(batches, sequence, recordCount);
+    if (answer !== undefined) return { answer };
     const last = batches.at(-1);
     const expectedSequence = last ? (last.sequence + last.recordCount) % SEQUENCE_END : 0;
     if (sequence === expectedSequence) return {};
@@ -72,6 +73,33 @@ export class KafkaProducerTable {
     const earlier = epoch === producer?.epoch ? producer.batches.slice(1 - BATCHES_KEPT) : [];
     const batches = [...earlier, { sequence, ...answer }];
     this.#slots.use(id, { epoch, isRestored: false, batches });
+  }
+
+  /**
+   * The ID under which the leader of a restored topic proposes a producer's batches. The archived sequence numbers may be
+   * those of another topic, so a producer that has them starts under a new ID, as an unknown one.
+   * @param restoreNumber differs between a restored topic and its sources
+   */
+  idAfterRestore(id: string, restoreNumber: number): string {
+    const newId = `${id}${RESTORE_SEPARATOR}${restoreNumber}`;
+    const isRestored = this.#slots.all.get(id)?.isRestored ?? this.#slots.all.has(newId);
+    return isRestored ? newId : id;
+  }
+
+  has(id: string): boolean {
+    return this.#slots.all.has(id);
+  }
+
+  /** The newest batch from before the restore that has these numbers. It may have other records. It scans the table. */
+  findArchived({ id, epoch, sequence }: KafkaProducerBatch, recordCount: number) {
+    const prefix = id + RESTORE_SEPARATOR;
+    let found: AppendedBatch | undefined;
+    for (const [storedId, producer] of this.#slots.all) {
+      if (!producer.isRestored || producer.epoch !== epoch) continue;
+      if (storedId === id || storedId.startsWith(prefix))
+        found = answerAmong(producer.batches, sequence, recordCount) ?? found;
+    }
+    return found;
   }
 
   /** The table of a topic that was restored from this one, and whose records end before `nextOffset`. */
@@ -99,4 +127,13 @@ export class KafkaProducerTable {
     for (const { id, producer } of PRODUCERS.read(reader)) table.#slots.use(id, producer);
     return table;
   }
+}
+
+function answerAmong(
+  batches: Decoded<typeof PRODUCER>["batches"],
+  sequence: number,
+  recordCount: number,
+): AppendedBatch | undefined {
+  const kept = batches.find((one) => one.sequence === sequence && one.recordCount === recordCount);
+  return kept && { firstOffset: kept.firstOffset, recordCount, appendTimeUs: kept.appendTimeUs };
 }

@@ -30,13 +30,28 @@ export async function confirmRetry(
   if (outcome.kind === "refused" && outcome.reason === "SEQUENCE_TOO_OLD") return withoutEvidence;
   if (outcome.kind !== "appended" || !outcome.duplicate) return outcome;
   const repeated = new Set(outcome.duplicates?.map(({ index }) => index));
-  const sent = Array.from({ length: records.count }, (_, at) =>
-    records.bytes.subarray(records.starts[at], records.ends[at]),
-  );
-  const appended = sent.filter((_, index) => !repeated.has(index));
+  const appended = listOf(records).filter((_, index) => !repeated.has(index));
   const stored = await compare(topic, appended, outcome);
-  if (stored === "removed") return withoutEvidence;
-  return stored === "equal" ? outcome : unknown;
+  if (stored === "equal") return outcome;
+  return stored === "different" ? unknown : withoutEvidence;
+}
+
+/**
+ * Whether the batch of a Kafka producer repeats the archived one that has the same numbers. Such a producer has one ID
+ * and epoch for all topics, and counts from 0 in each. So the numbers prove nothing, and a batch whose archived records
+ * are all gone counts as a new one.
+ */
+export async function repeatsArchived(
+  topic: Records,
+  records: RecordSpans,
+  archived: AppendedBatch,
+): Promise<boolean> {
+  const stored = await compare(topic, listOf(records), archived);
+  return stored === "equal" || stored === "partly removed";
+}
+
+function listOf({ bytes, starts, ends, count }: RecordSpans): Uint8Array[] {
+  return Array.from({ length: count }, (_, at) => bytes.subarray(starts[at], ends[at]));
 }
 
 /** Compares `records` with those of `batch` that the topic still has. */
@@ -44,7 +59,7 @@ async function compare(
   topic: Records,
   records: readonly Uint8Array[],
   { firstOffset, recordCount }: AppendedBatch,
-): Promise<"equal" | "different" | "removed"> {
+): Promise<"equal" | "different" | "partly removed" | "removed"> {
   const count = records.length;
   if (count !== recordCount) return "different";
   const limits = { recordsMax: count, bytesMax: MIB, endOffset: firstOffset + count };
@@ -63,5 +78,6 @@ async function compare(
   } catch (error) {
     if (!hasReason(error, "OFFSET_OUT_OF_RANGE")) throw error;
   }
-  return equalCount === count ? "equal" : "removed";
+  if (equalCount === count) return "equal";
+  return equalCount > 0 ? "partly removed" : "removed";
 }

@@ -263,6 +263,15 @@ export class TopicState {
     return this.#groups;
   }
 
+  get kafkaProducers(): KafkaProducerTable {
+    return this.#kafkaProducers;
+  }
+
+  /** Only for an archived state, before it is sent to be restored. */
+  forgetKafkaProducers(): void {
+    this.#kafkaProducers = new KafkaProducerTable();
+  }
+
   get kafkaOffsets(): KafkaOffsetTable {
     return this.#kafkaOffsets;
   }

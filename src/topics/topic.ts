@@ -23,10 +23,10 @@ import {
   partitionOf,
 } from "./partitioning.ts";
 import { ownedId } from "./producer-owners.ts";
-import { IN_FLIGHT_MAX } from "./producers.ts";
+import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers.ts";
 import type { TopicReader } from "./reader.ts";
 import type { TopicReplica } from "./replica.ts";
-import { confirmRetry } from "./restored-retries.ts";
+import { confirmRetry, repeatsArchived } from "./restored-retries.ts";
 import { type MarkedBatch, markBatch } from "./server-headers.ts";
 import type { StoredSettingName, TopicSettings } from "./settings.ts";
 import type { TopicOutcome } from "./topic-state.ts";
@@ -36,6 +36,7 @@ import type {
   CompactionProgress,
   DeduplicationStatus,
   DeletionMarks,
+  KafkaProducerBatch,
   KeyedRecords,
   ProduceBatch,
   ReadLimits,
@@ -78,8 +79,8 @@ export class TopicHandle implements Topic {
   readonly #delayHost: DelayHost;
   readonly #dueTimes: DueTimes;
   readonly #releaser: Releaser;
-  /** Set while records are read for a condition over keys: all appends wait, so that they keep their order. */
-  #held: Promise<void> | undefined;
+  /** Set while records are read for a condition or a comparison: all appends wait, so that they keep their order. */
+  #held: Promise<unknown> | undefined;
   #gone: ProglogError | undefined;
   /** Proposed updates that turn on `stampWriter`. The appends that follow them are stamped already. */
   #stampingUpdates = 0;
@@ -156,8 +157,74 @@ export class TopicHandle implements Topic {
 
   produce(batch: ProduceBatch, options: Appending = {}): Promise<Acknowledgement> {
     if (this.#held !== undefined) return this.#held.then(() => this.produce(batch, options));
+    const kafkaProducer = ownedBy(options.owner, batch.kafkaProducer);
+    return kafkaProducer === undefined || this.#replica.state.restore === undefined
+      ? this.#append(batch, kafkaProducer, options)
+      : this.#appendAfterRestore(batch, kafkaProducer, options);
+  }
+
+  /**
+   * Appends the batch of a Kafka producer to a restored topic. The producers of the archive do not judge it. They only
+   * locate the records with which it is compared, if it would be the producer's first one here or is out of sequence.
+   */
+  async #appendAfterRestore(
+    batch: ProduceBatch,
+    producer: KafkaProducerBatch,
+    options: Appending,
+  ): Promise<Acknowledgement> {
+    // The end of the restore may have been proposed already, and would bring the archived producers.
+    this.#checkReadable();
+    const { kafkaProducers, restore } = this.#replica.state;
+    const id = kafkaProducers.idAfterRestore(producer.id, restore?.epochFloor ?? 0);
+    const sent = recordsOf(batch);
+    const findOriginal = async (archived: AppendedBatch | undefined) =>
+      archived !== undefined && (await repeatsArchived(this, sent, archived))
+        ? this.#acknowledgement({ ...archived, duplicate: true })
+        : undefined;
+    const mayBeFirst = !kafkaProducers.has(id) && (producer.sequence === 0 || producer.mayResume);
+    const archived = mayBeFirst ? kafkaProducers.findArchived(producer, sent.count) : undefined;
+    const append = () => this.#append(batch, { ...producer, id }, options);
+    if (archived !== undefined) {
+      const finding = findOriginal(archived);
+      return await this.#holdUntil(finding, (original) => original ?? append());
+    }
+    try {
+      return await append();
+    } catch (thrown) {
+      if (!hasReason(thrown, "PRODUCER_UNKNOWN") && !hasReason(thrown, "SEQUENCE_GAP"))
+        throw thrown;
+      const original = await findOriginal(kafkaProducers.findArchived(producer, sent.count));
+      if (original === undefined) throw thrown;
+      return original;
+    }
+  }
+
+  /** Makes all appends wait until `work` has ended. `next` or `onFailure` runs before any of them continues. */
+  #holdUntil<T>(
+    work: Promise<T>,
+    next: (result: T) => Acknowledgement | Promise<Acknowledgement>,
+    onFailure: (error: unknown) => Promise<Acknowledgement> = (error) => Promise.reject(error),
+  ): Promise<Acknowledgement> {
+    const resuming = work.then(
+      (result) => () => next(result),
+      (error) => () => onFailure(error),
+    );
+    this.#held = resuming;
+    // The first to wait, so it is the first to continue.
+    return resuming.then((resume) => {
+      this.#held = undefined;
+      return resume();
+    });
+  }
+
+  /** @param kafkaProducer with the ID under which it is stored */
+  #append(
+    batch: ProduceBatch,
+    kafkaProducer: KafkaProducerBatch | undefined,
+    options: Appending,
+  ): Promise<Acknowledgement> {
     const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged } = batch;
-    const sent = "count" in batch.records ? batch.records : spansOf(batch.records);
+    const sent = recordsOf(batch);
     let marked: MarkedBatch | undefined;
     let recordBytes: number;
     const { partition } = this;
@@ -191,7 +258,7 @@ export class TopicHandle implements Topic {
       fencingScope,
       unchanged: unchanged && hashesOf(unchanged),
       marks: marked?.marks,
-      kafkaProducer: ownedBy(options.owner, batch.kafkaProducer),
+      kafkaProducer,
       records,
     };
     const { caller, span } = options;
@@ -201,17 +268,12 @@ export class TopicHandle implements Topic {
     if (marked === undefined || marked.marks.dueTimes.length === 0) this.groups.appending(records);
     const acknowledge = (outcome: TopicOutcome): Acknowledgement => {
       if (outcome.kind !== "appended") throw this.#refused(outcome);
-      const { firstOffset, recordCount, appendTimeUs, duplicate, duplicates } = outcome;
+      const { recordCount, duplicate, duplicates } = outcome;
       if (!duplicate) {
         const seconds = (this.#clock.monotonicMs() - startMs) / 1_000;
         this.usage.appended(recordCount, recordBytes, seconds);
       }
-      const synced = this.#raft.conf.voters.length > 1 ? "synced-quorum" : "synced-one";
-      const durability = this.#isSynced ? synced : "not-synced";
-      const lastOffset = firstOffset + recordCount - 1;
-      const appended = { firstOffset, lastOffset, appendTimeUs, durability, duplicate } as const;
-      const answer =
-        partition === undefined ? appended : { ...appended, partition: partition.index };
+      const answer = this.#acknowledgement(outcome);
       if (duplicates === undefined) return answer;
       this.usage.deduplicated(duplicates.length);
       if (recordCount > 0) return { ...answer, duplicates };
@@ -223,6 +285,16 @@ export class TopicHandle implements Topic {
       if (producer === undefined || producer.epoch >= epochFloor) return acknowledge(outcome);
       return confirmRetry(this, producer, sent, outcome).then(acknowledge);
     });
+  }
+
+  #acknowledgement(batch: AppendedBatch & { readonly duplicate: boolean }): Acknowledgement {
+    const { firstOffset, recordCount, appendTimeUs, duplicate } = batch;
+    const synced = this.#raft.conf.voters.length > 1 ? "synced-quorum" : "synced-one";
+    const durability = this.#isSynced ? synced : "not-synced";
+    const lastOffset = firstOffset + recordCount - 1;
+    const appended = { firstOffset, lastOffset, appendTimeUs, durability, duplicate } as const;
+    const { partition } = this;
+    return partition === undefined ? appended : { ...appended, partition: partition.index };
   }
 
   /** Adds the server's headers to the records. @returns undefined if they get none */
@@ -254,17 +326,14 @@ export class TopicHandle implements Topic {
     since: number,
     options: Appending,
   ): Promise<Acknowledgement> {
-    let failure: { readonly error: unknown } | undefined;
-    this.#held = this.#replica.conflicts.read(since).catch((error) => {
-      failure = { error };
-    });
-    // The first to wait, so it is the first to continue.
-    return this.#held.then(() => {
-      this.#held = undefined;
-      if (failure === undefined) return this.produce(batch, options);
-      if (!hasReason(failure.error, "STORE_CORRUPT")) throw failure.error;
-      return this.#produceExpired(batch, since, options);
-    });
+    return this.#holdUntil(
+      this.#replica.conflicts.read(since),
+      () => this.produce(batch, options),
+      (error) => {
+        if (!hasReason(error, "STORE_CORRUPT")) throw error;
+        return this.#produceExpired(batch, since, options);
+      },
+    );
   }
 
   /**
@@ -468,6 +537,10 @@ export class TopicHandle implements Topic {
 
 /** A condition that never holds: it is beyond the end of every topic. */
 const EXPIRED: UnchangedKeys = { since: Number.MAX_SAFE_INTEGER, keys: [] };
+
+function recordsOf({ records }: ProduceBatch): RecordSpans {
+  return "count" in records ? records : spansOf(records);
+}
 
 /** A batch's producer, with the ID under which it is stored. */
 function ownedBy<Producer extends { readonly id: string }>(

@@ -97,3 +97,13 @@ test("only the lowest batch that has failed may resume", () => {
   begin(0).failed();
   assert.equal(mayResume(10), false);
 });
+
+test("the success of an earlier batch lets no later one resume before its predecessor", () => {
+  const batches = new FirstBatches(new SimClock());
+  const begin = (sequence: number) =>
+    batches.begin({ topic: "t", topicId: 1 }, { id: "p", epoch: 0, sequence });
+  for (const sequence of [1, 2]) begin(sequence).failed();
+  begin(1).succeeded();
+  begin(3).failed();
+  assert.deepEqual([begin(2).producer.mayResume, begin(3).producer.mayResume], [true, false]);
+});
