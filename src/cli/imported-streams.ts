@@ -12,6 +12,9 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 /** The fields that {@link standingOf} does not need for a stream with a state. */
 const UNUSED = { topicId: 0, readOffset: 0, stateOffset: 0, stateTimeUs: 0, last: undefined };
 
+/** Marks a state as copied, also one of a version that did not name its topic. */
+const OF_NO_TOPIC = { topicId: 0, copiedOffset: undefined };
+
 /** Shared by all calls, which are synchronous. */
 const place: RecordKey = { start: 0, end: 0, isDeletion: false };
 
@@ -59,13 +62,11 @@ export class ImportedStreams {
     const old = decodeState(record.value, offset);
     if (old === undefined) return body;
     const tail = old.tail === undefined ? undefined : this.#newOffset(old.tail);
-    const state = { ...old, start: this.#newOffset(old.start), tail };
+    const state = { ...old, start: this.#newOffset(old.start), tail, ...OF_NO_TOPIC };
     this.hasAny = true;
     if (!this.#names.has(name)) this.#newNames.add(name);
     this.#names.add(name);
     if (state.ttl !== undefined) this.#expiring.set(name, { state, writeTimeUs: appendTimeUs });
-    const unchanged = decodeState(record.value, this.#newOffset(offset));
-    if (unchanged?.start === state.start && unchanged.tail === tail) return body;
     record.value = encodeState(state);
     return toBinary(RecordSchema, record);
   }

@@ -106,6 +106,10 @@ export class NodeView implements ClusterView {
     return this.#node.catalogue.state.partitioned(name);
   }
 
+  createTimeUsOf(topicId: number): number | undefined {
+    return this.#node.catalogue.state.byId(topicId)?.createTimeUs;
+  }
+
   routePartition({ topic: name }: PartitionAddress, need: TopicNeed): PartitionRoute {
     const { catalogue, replicas } = this.#node;
     const { state, replica } = catalogue;

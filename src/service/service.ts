@@ -110,6 +110,11 @@ export class Service {
     return cluster === undefined || cluster.access.featureLevel >= RECORD_OPTIONS_LEVEL;
   }
 
+  /** When a topic or partition was created; 0 if this server does not know it. This authorizes nothing. */
+  createTimeUsOf(topicId: number): number {
+    return this.#node.cluster?.createTimeUsOf(topicId) ?? 0;
+  }
+
   /** Empty while the server is starting. */
   get clusterId(): string {
     return this.#node.cluster?.clusterId ?? "";

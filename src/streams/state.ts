@@ -8,7 +8,7 @@ import type { RecordFields } from "../topics/record.ts";
  * The state of a stream. It is the value of a record of its own, whose key is that of the stream with
  * {@link STATE_PREFIX}, so it is replicated, trimmed and backed up with the data:
  *
- *     {"type":"text/plain","start":12,"closed":true,"tail":15}
+ *     {"type":"text/plain","start":12,"closed":true,"tail":15,"topic":4}
  *
  * In the batch that creates a stream, the state is the last record, and `made` counts the records before it. In one
  * that closes it with data, `tail` is missing: the record before the state is the mark of the end.
@@ -34,12 +34,21 @@ export interface StreamState {
   /** Appends of producers that take several batches and are not complete. */
   readonly unfinished?: readonly UnfinishedAppend[] | undefined;
   readonly isDeleted?: boolean | undefined;
+  /** The ID of the topic to which it was written. Versions before 0.7.0 drop this field and the next. */
+  readonly topicId?: number | undefined;
+  /** The stream was copied from another topic, and this is the offset of its last state from there. */
+  readonly copiedOffset?: number | undefined;
 }
 
 export interface ProducerPlace {
   readonly id: string;
   readonly epoch: number;
   readonly seq: number;
+  /**
+   * In a copied stream, the appends of this epoch below this number were not made in this topic. It is above `seq`
+   * until the producer appends here.
+   */
+  readonly firstSeq?: number | undefined;
 }
 
 export interface UnfinishedAppend extends ProducerPlace {
@@ -125,15 +134,18 @@ interface StoredState extends Pick<StreamState, "type" | "ttl" | "expires" | "ta
   readonly made?: number | undefined;
   readonly closed?: true | undefined;
   readonly closedBy?: StoredPlace | undefined;
-  readonly producers?: readonly StoredPlace[] | undefined;
+  readonly producers?: readonly StoredProducer[] | undefined;
   readonly keepsAll?: true | undefined;
   readonly unfinished?: readonly (readonly [...StoredPlace, count: number])[] | undefined;
   readonly deleted?: true | undefined;
+  readonly topic?: number | undefined;
+  readonly copied?: number | undefined;
 }
 
 const decoder = new TextDecoder();
 
 type StoredPlace = readonly [id: string, epoch: number, seq: number];
+type StoredProducer = StoredPlace | readonly [...StoredPlace, firstSeq: number];
 
 /** The fields of a state that depend on the batch in which it is appended. */
 export interface StateInBatch {
@@ -154,11 +166,18 @@ export function encodeState(state: StreamState, { made, endsHere }: StateInBatch
     ...(endsHere === true ? { closed: true, tail: undefined } : {}),
     closedBy: closedBy && toStored(closedBy),
     seq: state.seq,
-    producers: producers.length === 0 ? undefined : producers.slice(-PRODUCERS_MAX).map(toStored),
+    producers:
+      producers.length === 0
+        ? undefined
+        : producers
+            .slice(-PRODUCERS_MAX)
+            .map((one) => [...toStored(one), ...firstSeqOf(one)] as const),
     keepsAll: state.keepsAll === true ? true : undefined,
     unfinished:
       unfinished.length === 0 ? undefined : unfinished.map((one) => [...toStored(one), one.count]),
     deleted: state.isDeleted === true ? true : undefined,
+    topic: state.topicId,
+    copied: state.copiedOffset,
   };
   return encodeText(JSON.stringify(stored));
 }
@@ -176,11 +195,45 @@ export function decodeState(value: Uint8Array, offset: number): StreamState | un
     tail: closed === true ? (stored.tail ?? offset - 1) : undefined,
     closedBy: closedBy && fromStored(closedBy),
     seq: stored.seq,
-    producers: producers.map(fromStored),
+    producers: producers.map((one) => withFirstSeq(fromStored(one), one[3])),
     keepsAll: stored.keepsAll === true,
     unfinished: stored.unfinished?.map(([id, epoch, seq, count]) => ({ id, epoch, seq, count })),
     isDeleted: stored.deleted === true,
+    topicId: isCount(stored.topic) ? stored.topic : undefined,
+    copiedOffset: isCount(stored.copied, offset) ? stored.copied : undefined,
   };
+}
+
+/** The state that the record at `offset` has in the topic to which it was copied. */
+export function asCopied(state: StreamState, offset: number): StreamState {
+  return {
+    ...state,
+    copiedOffset: offset,
+    producers: state.producers?.map(asCopiedProducer),
+    // A client to which the stream is new would lose the first messages of its first append.
+    unfinished: state.unfinished?.filter(({ seq }) => seq > 0),
+  };
+}
+
+export function asCopiedProducer(last: ProducerPlace): ProducerPlace {
+  return { ...last, firstSeq: last.seq + 1 };
+}
+
+export function lastOf({ producers }: StreamState, id: string): ProducerPlace | undefined {
+  return producers?.find((one) => one.id === id);
+}
+
+/** Whether an append has a number from before the producer's first append to a copied stream. */
+export function precedesCopy(state: StreamState, { id, epoch, seq }: ProducerPlace): boolean {
+  const last = lastOf(state, id);
+  return last?.epoch === epoch && seq < (last.firstSeq ?? 0);
+}
+
+/** Whether the stream is a copy to which the producer has not appended yet, and in which it is not fenced. */
+export function mayStartAnywhere(state: StreamState, { id, epoch }: ProducerPlace): boolean {
+  if (state.copiedOffset === undefined) return false;
+  const last = lastOf(state, id);
+  return last === undefined || (epoch >= last.epoch && (last.firstSeq ?? 0) > last.seq);
 }
 
 function parseJson(value: Uint8Array): unknown {
@@ -232,13 +285,24 @@ function toStored({ id, epoch, seq }: ProducerPlace): StoredPlace {
   return [id, epoch, seq];
 }
 
-function fromStored([id, epoch, seq]: StoredPlace): ProducerPlace {
+function fromStored([id, epoch, seq]: StoredProducer): ProducerPlace {
   return { id, epoch, seq };
 }
 
-/** The state after an append of `last`. It may have one producer too many: see {@link evictionOf}. */
-export function withProducer(state: StreamState, last: ProducerPlace): StreamState {
+function firstSeqOf({ firstSeq }: ProducerPlace): [] | [number] {
+  return firstSeq ? [firstSeq] : [];
+}
+
+function withFirstSeq(last: ProducerPlace, firstSeq: unknown): ProducerPlace {
+  return isCount(firstSeq) && firstSeq > 0 ? { ...last, firstSeq } : last;
+}
+
+/** The state after an append. It may have one producer too many: see {@link evictionOf}. */
+export function withProducer(state: StreamState, append: ProducerPlace): StreamState {
   const { keepsAll, producers: before = [] } = state;
+  const previous = lastOf(state, append.id);
+  const kept = previous?.epoch === append.epoch ? previous.firstSeq : undefined;
+  const last = withFirstSeq(append, mayStartAnywhere(state, append) ? append.seq : kept);
   const producers = [...before.filter(({ id }) => id !== last.id), last];
   const becomesFull = before.length < PRODUCERS_MAX && producers.length === PRODUCERS_MAX;
   const unfinished = state.unfinished?.filter(({ id }) => id !== last.id);
@@ -260,7 +324,9 @@ export function mayBeEvicted({ producers = [] }: StreamState, id: string): boole
 export function evictionOf(place: StreamPlace, state: StreamState): RecordFields | undefined {
   const evicted = state.producers?.at(-PRODUCERS_MAX - 1);
   if (evicted === undefined) return undefined;
-  const value = encodeText(JSON.stringify([...toStored(evicted), place.key]));
+  const value = encodeText(
+    JSON.stringify([...toStored(evicted), place.key, ...firstSeqOf(evicted)]),
+  );
   return { key: producerKeyOf(place, evicted.id), value };
 }
 
@@ -272,7 +338,8 @@ export function decodeEviction(
 ): ProducerPlace | undefined {
   const stored = parseJson(value);
   const isOwn = Array.isArray(stored) && stored[0] === id && stored[3] === key;
-  return isOwn && isStoredPlace(stored) ? fromStored(stored) : undefined;
+  const firstSeq: unknown = isOwn ? stored[4] : undefined;
+  return isOwn && isStoredPlace(stored) ? withFirstSeq(fromStored(stored), firstSeq) : undefined;
 }
 
 /** The key of the stream that a record of {@link evictionOf} belongs to; undefined for any other value. */

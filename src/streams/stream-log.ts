@@ -28,8 +28,16 @@ import type { PartitionedTopic } from "../topics/partitioning.ts";
 import type { RecordFields } from "../topics/record.ts";
 import { encodeRecords, isTombstone, valueOfRecord } from "../topics/record.ts";
 import type { Acknowledgement, RecordOptions } from "../topics/topics.ts";
-import type { Known, StreamPlace } from "./state.ts";
-import { decodeEviction, decodeState, mayBeEvicted, producerKeyOf, STATE_PREFIX } from "./state.ts";
+import type { Known, StreamPlace, StreamState } from "./state.ts";
+import {
+  asCopied,
+  asCopiedProducer,
+  decodeEviction,
+  decodeState,
+  mayBeEvicted,
+  producerKeyOf,
+  STATE_PREFIX,
+} from "./state.ts";
 
 /** A record of a stream. An empty value marks an end. */
 export interface StreamRecord {
@@ -101,11 +109,14 @@ export class StreamLog {
     return this.#service.hasRecordIds;
   }
 
-  /** Reads the state and the last record. The result includes everything that was acknowledged before. */
-  async look(place: StreamPlace, context: RequestContext): Promise<Known> {
+  /**
+   * Reads the state and the last record. The result includes everything that was acknowledged before.
+   * @param before reads them as they were before this offset
+   */
+  async look(place: StreamPlace, context: RequestContext, before?: number): Promise<Known> {
     const { key } = place;
     const keys = [encodeText(STATE_PREFIX + key), encodeText(key)];
-    const { records, readOffset, topicId } = await this.#lookUp(place, keys, undefined, context);
+    const { records, readOffset, topicId } = await this.#lookUp(place, keys, before, context);
     if (records.length < keys.length) {
       // The last record is too large to share a response with the state.
       const rest = await this.#lookUp(
@@ -121,12 +132,23 @@ export class StreamLog {
     return {
       topicId,
       readOffset,
-      state: stated && decodeState(stated.value, stated.offset),
+      state: stated && this.#stateIn(topicId, stated),
       stateOffset: stated?.offset ?? 0,
       stateTimeUs,
       last,
       writeTimeUs: Math.max(stateTimeUs, last?.timeUs ?? 0),
     };
+  }
+
+  /** A state that does not name its topic was copied if it is older than the topic. */
+  #stateIn(
+    topicId: number,
+    { offset, timeUs, value }: StreamRecord & { readonly timeUs: number },
+  ): StreamState | undefined {
+    const state = decodeState(value, offset);
+    if (state === undefined || state.topicId === topicId) return state;
+    const isCopied = state.topicId !== undefined || timeUs < this.#service.createTimeUsOf(topicId);
+    return isCopied ? asCopied(state, offset) : state;
   }
 
   /** Adds a producer that was evicted from the state to `known`, as the oldest one. */
@@ -147,8 +169,9 @@ export class StreamLog {
     const [found] = records;
     // An earlier record belongs to a deleted stream of the same name.
     if (found === undefined || found.offset < state.start) return known;
-    const producer = decodeEviction(found.value, place, id);
-    if (producer === undefined) return known;
+    const evicted = decodeEviction(found.value, place, id);
+    if (evicted === undefined) return known;
+    const producer = found.offset < (state.copiedOffset ?? 0) ? asCopiedProducer(evicted) : evicted;
     return { ...known, state: { ...state, producers: [producer, ...(state.producers ?? [])] } };
   }
 

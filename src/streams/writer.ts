@@ -9,6 +9,7 @@ import { idOfRecord } from "../topics/names.ts";
 import type { RecordFields } from "../topics/record.ts";
 import { serverHeaderBytes } from "../topics/server-headers.ts";
 import type { Acknowledgement, RecordOptions } from "../topics/topics.ts";
+import { CopiedProducers, needsCheck } from "./copied-producers.ts";
 import {
   type AppendRequest,
   isJsonType,
@@ -27,8 +28,11 @@ import {
   encodeState,
   evictionOf,
   isClosed,
+  lastOf,
   mayBeEvicted,
+  mayStartAnywhere,
   notFound,
+  precedesCopy,
   STATE_PREFIX,
   standingOf,
   tailOf,
@@ -72,6 +76,9 @@ const RECORD_OVERHEAD_BYTES = 8;
 /** How long an append of a producer that may be forgotten waits for the producer's first append, and how often it looks. */
 const OVERTAKEN_MS = 5_000;
 const OVERTAKEN_LOOK_MS = 250;
+
+/** Ends an attempt at an append that {@link CopiedProducers} must check first. */
+const CHECK_NEEDED = new Error("The producer of a copied stream must be checked");
 
 const CURLS_TYPE = "application/x-www-form-urlencoded";
 
@@ -123,6 +130,7 @@ export class StreamWriter {
   readonly #log: StreamLog;
   readonly #clock: Clock;
   readonly #limits: RequestLimits;
+  readonly #copiedProducers: CopiedProducers;
   readonly #remembered = new Map<string, Known>();
   /** Writes that change the state of one stream wait for each other. */
   readonly #turns = new Map<string, Promise<void>>();
@@ -131,6 +139,7 @@ export class StreamWriter {
     this.#log = log;
     this.#clock = clock;
     this.#limits = limits;
+    this.#copiedProducers = new CopiedProducers(log, clock);
   }
 
   /** @throws STREAM_DIFFERS, MESSAGE_INVALID */
@@ -186,10 +195,18 @@ export class StreamWriter {
     if (body.length === 0 && !closes) throw fieldError("the body", "it is empty");
     const keepsState = !closes && producer === undefined && seq === undefined;
     const parse = parserOf(place, request.type, body);
+    /** The topic in which the producer was checked, and the one that needs the next check. */
+    let [checkedId, uncheckedId] = [-1, -1];
     const write = async (cut: Cut) => {
       for (let done = 0; ; ) {
         let [from, end, count] = [0, 0, 0];
         const decide = (known: Known) => {
+          const { state, topicId } = known;
+          const isUnchecked = producer && state && topicId !== checkedId;
+          if (isUnchecked && needsCheck(state, producer) && this.#standing(known) === "created") {
+            uncheckedId = topicId;
+            throw CHECK_NEEDED;
+          }
           const batch = this.#appended(place, known, request, body.length === 0, () => {
             const messages = parse(known.state);
             count = messages.length;
@@ -211,6 +228,12 @@ export class StreamWriter {
       try {
         return await this.#inBatches(place, request, call, write);
       } catch (thrown) {
+        if (thrown === CHECK_NEEDED && producer !== undefined) {
+          const known = await this.#copiedProducers.check(place, producer, parse, call);
+          if (known !== undefined) return { known, isRepeated: true };
+          checkedId = uncheckedId;
+          continue;
+        }
         const mayBeRepeat = body.length > 0 && isAmong(thrown, AFTER_SUCCESS);
         const first = mayBeRepeat ? await this.#findFirst(place, request, parse, call) : undefined;
         if (first !== undefined) return first;
@@ -479,7 +502,7 @@ export class StreamWriter {
     if (mark !== undefined) {
       records.push({ key, label: `stream-${mark}`, isTombstone: mark === "deleted" });
     }
-    const stored = state && encodeState(state, batch);
+    const stored = state && encodeState({ ...state, topicId: known.topicId }, batch);
     if (stored !== undefined) records.push({ key: encodeText(stateKey), value: stored });
     const unchanged = isExclusive === true ? [stateKey, place.key] : [stateKey];
     const skipped = eviction === undefined ? 0 : 1;
@@ -558,11 +581,12 @@ function isAsWanted(state: StreamState | undefined, wanted: NewStream): boolean 
 }
 
 /**
- * True when the producer's append was made already.
- * @throws PRODUCER_FENCED, SEQUENCE_GAP, FIELD_INVALID
+ * True when the producer's append was made already. In a copied stream, it is known to repeat none of the copied ones.
+ * @throws PRODUCER_FENCED, SEQUENCE_GAP, FIELD_INVALID, PRODUCER_UNKNOWN
  */
-function isAppended(state: StreamState, { id, epoch, seq }: ProducerPlace): boolean {
-  const last = state.producers?.find((one) => one.id === id);
+function isAppended(state: StreamState, producer: ProducerPlace): boolean {
+  const { id, epoch, seq } = producer;
+  const last = lastOf(state, id);
   const { closedBy } = state;
   if (last !== undefined && epoch < last.epoch) {
     throw new ProglogError(
@@ -572,7 +596,9 @@ function isAppended(state: StreamState, { id, epoch, seq }: ProducerPlace): bool
     );
   }
   const hasClosed = closedBy?.id === id && closedBy.epoch === epoch && closedBy.seq === seq;
-  if (isClosed(state)) return hasClosed;
+  if (isClosed(state)) return hasClosed && !precedesCopy(state, producer);
+  if (mayStartAnywhere(state, producer)) return false;
+  if (precedesCopy(state, producer)) throw forgotten(producer);
   if (last !== undefined && epoch > last.epoch && seq !== 0) {
     throw fieldError("Producer-Seq", `expected 0 for the first append of an epoch, got ${seq}`);
   }

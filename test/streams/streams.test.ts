@@ -74,20 +74,21 @@ test("a POST appends records to a key that nobody has created, by its content ty
 });
 
 test("a stream is records and a state, and consumers of the topic see its end", async (t) => {
-  const { post, send, stored } = await startStreams(t);
+  const { node, post, send, stored } = await startStreams(t);
   const typed = { "content-type": "text/plain" };
   const made = await send("default/chat", { method: "PUT", headers: typed, body: "a" });
   assert.deepEqual([made.status, made.next], [201, "0000000000000001"]);
   assert.equal((await post("default/chat", "text/plain", "b")).next, "0000000000000003");
   const last = await post("default/chat", "text/plain", "c", { "stream-closed": "true" });
   assert.equal(last.next, "0000000000000004");
+  const { topicId } = await clientsOf(node.port).log.consume({ topic: "default" });
   assert.deepEqual(await stored(), [
     ["chat", "a"],
-    ["$stream/chat", '{"type":"text/plain","made":1}'],
+    ["$stream/chat", `{"type":"text/plain","made":1,"topic":${topicId}}`],
     ["chat", "b"],
     ["chat", "c"],
     ["chat", "", "stream-closed"],
-    ["$stream/chat", '{"type":"text/plain","start":0,"closed":true}'],
+    ["$stream/chat", `{"type":"text/plain","start":0,"closed":true,"topic":${topicId}}`],
   ]);
   const read = await send("default/chat");
   assert.deepEqual([read.text, read.headers.get("stream-closed")], ["abc", "true"]);

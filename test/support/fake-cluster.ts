@@ -59,6 +59,10 @@ export class FakeCluster implements ClusterView {
     return this.memberList.some((member) => member.nodeId === nodeId && member.isUp === false);
   }
 
+  createTimeUsOf(): undefined {
+    return undefined;
+  }
+
   partitioned(): undefined {
     return undefined;
   }
