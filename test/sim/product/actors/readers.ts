@@ -248,7 +248,7 @@ async function follow(world: World, log: Log, name: string): Promise<void> {
           .filter(({ isFirst }) => isFirst)
           .map(
             ({ siblings }) =>
-              new Map(siblings.map((one) => [one, { offset: one.now.nextOffset, isExact: false }])),
+              new Map(siblings.map((one) => [one, { offset: endBoundOf(one), isExact: false }])),
           );
       const differences = before.map((candidate) => advance(candidate, record));
       candidates = before.filter((_, at) => differences[at] === undefined);
@@ -272,6 +272,11 @@ async function follow(world: World, log: Log, name: string): Promise<void> {
       }
     });
   });
+}
+
+/** A read from the end of a partition that is being restored begins at its restored end, which is not known yet. */
+function endBoundOf({ isRestoring, now }: TopicHistory): number {
+  return isRestoring ? Number.POSITIVE_INFINITY : now.nextOffset;
 }
 
 /** Moves a follower's position behind a record. @returns why the record cannot be the next one of this topic */
