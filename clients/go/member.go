@@ -177,7 +177,9 @@ func (m *member) work(l *lease, size *deliverySize, before func()) {
 		received := l.records[l.begun : l.begun+1]
 		l.begun++
 		m.mu.Unlock()
-		result := w.attempt(leased, Delivery{decodeRecord(received[0].Record, m.partition), int(received[0].Attempt)})
+		record := decodeRecord(received[0].Record, m.partition)
+		record.source = m.topic
+		result := w.attempt(leased, Delivery{record, int(received[0].Attempt)})
 		m.mu.Lock()
 		if leased.Err() != nil {
 			break

@@ -68,6 +68,8 @@ type StoredRecord struct {
 	OriginalOffset int64
 
 	mark cursorMark
+	// source is the name of the partition, or of the only one's topic, if a consumer group has delivered the record.
+	source string
 }
 
 // Cursor returns the position of [Topic.Read] after this record, in all partitions that the read covers. Pass it to

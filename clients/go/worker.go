@@ -44,6 +44,12 @@ type Delivery struct {
 	Attempt int
 }
 
+// IdempotencyKey identifies the record. It is the same on every attempt, and differs for every other record of any
+// partition or topic. Store it with the result of the work, so that a repeated delivery has no effect.
+func (d Delivery) IdempotencyKey() string {
+	return fmt.Sprintf("%s:%d:%d", d.source, d.Offset, d.Time.UnixMicro())
+}
+
 // Handler processes one record. Returning nil acknowledges it. After an error or a panic, the record is retried after a
 // delay, and dead-lettered after the last attempt. See also [RetryAfter] and [DeadLetter].
 //

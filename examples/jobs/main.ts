@@ -32,10 +32,14 @@ const templates = new Set(["welcome", "reminder", "receipt"]);
 const workerLog = connect(server.address, { token: workerToken.secret });
 const mailer = workerLog.topic("jobs", { schema }).group("mailer");
 const startMs = Date.now();
-const working = mailer.run(({ data, notBefore }) => {
+/** A job may be delivered again after it was done. A real program keeps these keys in its database. */
+const sent = new Set<string>();
+const working = mailer.run(({ data, notBefore }, { idempotencyKey }) => {
+  if (sent.has(idempotencyKey)) return;
   if (!templates.has(data.template)) throw new Error(`There is no template ${data.template}`);
   const waited = notBefore ? ` after ${Date.now() - startMs} ms` : "";
   console.log(`Sent ${data.template} to ${data.to}${waited}`);
+  sent.add(idempotencyKey);
 });
 
 /** Waits until the group's status meets a condition. */

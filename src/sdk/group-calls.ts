@@ -3,6 +3,7 @@ import { parsePartitionName } from "../base/partitions.ts";
 import { ConsumedRecord } from "../client-core/consumed-record.ts";
 import { lengthOf, type SettleCall, type Settlement } from "../client-core/group-member.ts";
 import type { PartitionedGroupCalls } from "../client-core/group-scheduler.ts";
+import { idempotencyKeyOf } from "../client-core/idempotency-key.ts";
 import type { ReadStart } from "../client-core/reader.ts";
 import {
   contentsOf,
@@ -82,6 +83,7 @@ export interface GroupRecord {
   readonly record: { readonly offset: bigint };
   readonly received: Received;
   readonly attempt: number;
+  readonly idempotencyKey: string;
 }
 
 /** The calls of a member with `fetch`. */
@@ -101,11 +103,11 @@ export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord
       body.u8(RECEIVE_REQUEST_WAIT_TAG).sized(encodeDuration(waitMs));
       const method = "GroupService/Receive";
       const answer = await poll(method, body.finish(), signal, waitMs, onSend);
-      return decodeAnswer(answer, RECEIVED, parsePartitionName(request.topic)?.partition);
+      return decodeAnswer(answer, RECEIVED, request.topic);
     },
     async settle(request) {
       const body = encodeSettleCall(request).finish();
-      return decodeAnswer(await calls.call("GroupService/Settle", body), SETTLED);
+      return decodeAnswer(await calls.call("GroupService/Settle", body), SETTLED, request.topic);
     },
     async findReadyPartitions({ topic, group, wait }, { signal }) {
       const waitMs = lengthOf(wait);
@@ -170,7 +172,8 @@ function encodeSettlement({
   return writer.u8(SETTLEMENT_REASON_TAG).text(reason.toWellFormed()).finish();
 }
 
-function decodeAnswer(answer: Uint8Array, tags: ResponseTags, partition?: number) {
+function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
+  const partition = parsePartitionName(topic)?.partition;
   const records: GroupRecord[] = [];
   let deliveryId = 0n;
   let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
@@ -179,7 +182,7 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, partition?: number
   field.reset(answer);
   while (field.next()) {
     const content = () => answer.subarray(field.start, field.end);
-    if (field.tag === tags.records) records.push(decodeRecord(content(), partition));
+    if (field.tag === tags.records) records.push(decodeRecord(content(), topic, partition));
     else if (field.tag === tags.deliveryId) deliveryId = int64At(answer, field);
     else if (field.tag === tags.lease) leaseEndsAfter = decodeDuration(content());
     else if (field.tag === tags.lostCount) lostCount = field.safeInteger();
@@ -187,7 +190,11 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, partition?: number
   return { records, deliveryId, leaseEndsAfter, lostCount };
 }
 
-function decodeRecord(message: Uint8Array, partition: number | undefined): GroupRecord {
+function decodeRecord(
+  message: Uint8Array,
+  topic: string,
+  partition: number | undefined,
+): GroupRecord {
   const record = new ConsumedRecord();
   let attempt = 0;
   const field = new FieldCursor();
@@ -200,6 +207,7 @@ function decodeRecord(message: Uint8Array, partition: number | undefined): Group
     record: { offset: BigInt(record.offset) },
     received: new Received(record, partition),
     attempt,
+    idempotencyKey: idempotencyKeyOf(topic, record),
   };
 }
 

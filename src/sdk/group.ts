@@ -105,7 +105,7 @@ interface Result {
 
 /** Passes one record to the handler. Never rejects. */
 async function attemptRecord(
-  { received, attempt }: GroupRecord,
+  { received, attempt, idempotencyKey }: GroupRecord,
   handle: Handler,
   schema: Schema | undefined,
   signal: AbortSignal,
@@ -120,7 +120,7 @@ async function attemptRecord(
     const error = schema && (await addData(schema, received));
     // Another attempt would find the same value.
     if (error !== undefined) return { outcome: OUTCOME.setAside, reason: failureReason(error) };
-    await handle(received, { attempt, signal, retryAfter });
+    await handle(received, { attempt, idempotencyKey, signal, retryAfter });
     return result;
   } catch (thrown) {
     return { outcome: OUTCOME.failed, reason: failureReason(thrown) };

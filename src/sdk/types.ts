@@ -229,6 +229,11 @@ export interface Delivery {
   /** The number of this attempt to process the record, starting at 1. */
   readonly attempt: number;
   /**
+   * Identifies the record. It is the same on every attempt, and differs for every other record of any partition or topic.
+   * Store it with the result of the work, or pass it to another service, so that a repeated delivery has no effect.
+   */
+  readonly idempotencyKey: string;
+  /**
    * Aborted when the lease on the record is lost, for example after a long network outage. Stop processing the record,
    * because another member may now receive it.
    */

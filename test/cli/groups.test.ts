@@ -68,6 +68,17 @@ test("members print what is left, each record once, and a group goes on where it
   );
 });
 
+test("a command gets the idempotency key of its record", async () => {
+  await run("topic", "create", "keyed", "--partitions", "2");
+  await run("produce", "keyed", "--partition", "1", "--message", "job");
+  await run("group", "create", "keyed", "g");
+  const script = 'echo "$PROGLOG_IDEMPOTENCY_KEY $PROGLOG_TIME"';
+  const [key, time = ""] = (await run("consume", "keyed", "--group", "g", "--exec", script)).split(
+    /\s/,
+  );
+  assert.equal(key, `keyed~1:0:${Date.parse(time)}${time.slice(-4, -1)}`);
+});
+
 test("a command runs for each record, and one that fails keeps its key waiting until it is set aside", async () => {
   await fill("run", 4);
   await run("group", "create", "run", "g", "--max-attempts", "1");

@@ -239,7 +239,8 @@ async def transact(topic: Any, request: Json) -> Json:
 
 async def work(topic: Any, request: Json) -> None:
     async def handle(record: Delivery) -> None:
-        reply = await ask(request["id"], {"record": from_record(record), "attempt": record.attempt})
+        event = {"attempt": record.attempt, "idempotencyKey": record.idempotency_key}
+        reply = await ask(request["id"], {"record": from_record(record), **event})
         if reply.get("awaitsLeaseLoss"):
             wait = record.lease_lost.wait
             await resolve(wait() if IS_SYNC else asyncio.to_thread(wait))

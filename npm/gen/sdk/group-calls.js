@@ -3,6 +3,7 @@ import { ByteReader, ByteWriter, EMPTY_BYTES } from "../base/bytes.js";
 import { parsePartitionName } from "../base/partitions.js";
 import { ConsumedRecord } from "../client-core/consumed-record.js";
 import { lengthOf } from "../client-core/group-member.js";
+import { idempotencyKeyOf } from "../client-core/idempotency-key.js";
 import { contentsOf, encodeDuration, encodePacked, FieldCursor, int64At, numberIn, } from "../client-core/wire.js";
 import { Received } from "./values.js";
 const RECEIVED = {
@@ -32,11 +33,11 @@ export function groupCalls(calls) {
             body.u8(/* RECEIVE_REQUEST_WAIT_TAG */ 0x4a).sized(encodeDuration(waitMs));
             const method = "GroupService/Receive";
             const answer = await poll(method, body.finish(), signal, waitMs, onSend);
-            return decodeAnswer(answer, RECEIVED, parsePartitionName(request.topic)?.partition);
+            return decodeAnswer(answer, RECEIVED, request.topic);
         },
         async settle(request) {
             const body = encodeSettleCall(request).finish();
-            return decodeAnswer(await calls.call("GroupService/Settle", body), SETTLED);
+            return decodeAnswer(await calls.call("GroupService/Settle", body), SETTLED, request.topic);
         },
         async findReadyPartitions({ topic, group, wait }, { signal }) {
             const waitMs = lengthOf(wait);
@@ -92,7 +93,8 @@ function encodeSettlement({ deliveryId, offsets, outcome, reason = "", delay, })
         writer.u8(/* SETTLEMENT_DELAY_TAG */ 0x22).sized(encodeDuration(lengthOf(delay)));
     return writer.u8(/* SETTLEMENT_REASON_TAG */ 0x2a).text(reason.toWellFormed()).finish();
 }
-function decodeAnswer(answer, tags, partition) {
+function decodeAnswer(answer, tags, topic) {
+    const partition = parsePartitionName(topic)?.partition;
     const records = [];
     let deliveryId = 0n;
     let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
@@ -102,7 +104,7 @@ function decodeAnswer(answer, tags, partition) {
     while (field.next()) {
         const content = () => answer.subarray(field.start, field.end);
         if (field.tag === tags.records)
-            records.push(decodeRecord(content(), partition));
+            records.push(decodeRecord(content(), topic, partition));
         else if (field.tag === tags.deliveryId)
             deliveryId = int64At(answer, field);
         else if (field.tag === tags.lease)
@@ -112,7 +114,7 @@ function decodeAnswer(answer, tags, partition) {
     }
     return { records, deliveryId, leaseEndsAfter, lostCount };
 }
-function decodeRecord(message, partition) {
+function decodeRecord(message, topic, partition) {
     const record = new ConsumedRecord();
     let attempt = 0;
     const field = new FieldCursor();
@@ -127,6 +129,7 @@ function decodeRecord(message, partition) {
         record: { offset: BigInt(record.offset) },
         received: new Received(record, partition),
         attempt,
+        idempotencyKey: idempotencyKeyOf(topic, record),
     };
 }
 function decodeDuration(message) {

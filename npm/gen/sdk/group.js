@@ -75,7 +75,7 @@ export async function run(call, group, handle) {
     });
 }
 /** Passes one record to the handler. Never rejects. */
-async function attemptRecord({ received, attempt }, handle, schema, signal) {
+async function attemptRecord({ received, attempt, idempotencyKey }, handle, schema, signal) {
     let result = { outcome: OUTCOME.done };
     const retryAfter = (delay) => {
         const delayMs = Math.ceil(toMs(delay, "the delay"));
@@ -88,7 +88,7 @@ async function attemptRecord({ received, attempt }, handle, schema, signal) {
         // Another attempt would find the same value.
         if (error !== undefined)
             return { outcome: OUTCOME.setAside, reason: failureReason(error) };
-        await handle(received, { attempt, signal, retryAfter });
+        await handle(received, { attempt, idempotencyKey, signal, retryAfter });
         return result;
     }
     catch (thrown) {

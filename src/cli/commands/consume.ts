@@ -12,6 +12,7 @@ import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
 import { type Delivery, type GroupMember, groupMember } from "../../client-core/group-member.ts";
 import { runPartitions } from "../../client-core/group-scheduler.ts";
+import { idempotencyKeyOf } from "../../client-core/idempotency-key.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import { Outcome, type ReceivedRecord } from "../../gen/proglog/v1/group_service_pb.ts";
 import { SystemClock } from "../../platform/runtime.ts";
@@ -38,7 +39,7 @@ import { openReader, type TopicReader } from "../topic-reader.ts";
 
 /** What a command finds in its environment, for help. */
 const RECORD_VARIABLES =
-  "PROGLOG_TOPIC, PROGLOG_PARTITION, PROGLOG_OFFSET, PROGLOG_TIME, PROGLOG_ATTEMPT and PROGLOG_KEY (or PROGLOG_KEY_BASE64 for a binary key)";
+  "PROGLOG_TOPIC, PROGLOG_PARTITION, PROGLOG_OFFSET, PROGLOG_TIME, PROGLOG_ATTEMPT, PROGLOG_IDEMPOTENCY_KEY (which identifies the record, and is the same on every attempt) and PROGLOG_KEY (or PROGLOG_KEY_BASE64 for a binary key)";
 
 /** Systems limit the environment: longer keys are left out. */
 const KEY_BYTES_MAX = 32_768;
@@ -544,6 +545,10 @@ function variablesOf(
     PROGLOG_OFFSET: String(record.offset),
     PROGLOG_TIME: printTime(record.appendTimeUs),
     PROGLOG_ATTEMPT: String(attempt),
+    PROGLOG_IDEMPOTENCY_KEY: idempotencyKeyOf(
+      partition === undefined ? topic : partitionName(topic, partition),
+      record,
+    ),
     ...keyVariable(record.key),
     ...(record.isDeletion() && { PROGLOG_DELETION: "1" }),
   };

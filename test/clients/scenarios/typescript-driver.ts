@@ -154,8 +154,8 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
       );
     case "work":
       return await topic.group(group).run(
-        async (record, { attempt, retryAfter, signal: lease }) => {
-          const reply = await ask(emit, { record: fromRecord(record), attempt });
+        async (record, { attempt, idempotencyKey, retryAfter, signal: lease }) => {
+          const reply = await ask(emit, { record: fromRecord(record), attempt, idempotencyKey });
           if (reply.awaitsLeaseLoss && !lease.aborted) await once(lease, "abort");
           if (reply.retryAfterMs !== undefined) retryAfter(reply.retryAfterMs);
         },

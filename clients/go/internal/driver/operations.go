@@ -186,7 +186,7 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 			options.CreateAt = new(r.position())
 		}
 		return object{}, topic.Group(r.Group).Run(ctx, func(ctx context.Context, d proglog.Delivery) error {
-			reply, err := r.ask(ctx, object{"record": describeRecord(d.StoredRecord), "attempt": d.Attempt})
+			reply, err := r.ask(ctx, object{"record": describeRecord(d.StoredRecord), "attempt": d.Attempt, "idempotencyKey": d.IdempotencyKey()})
 			if err == nil && reply.RetryAfterMs != nil {
 				return proglog.RetryAfter(*duration(reply.RetryAfterMs))
 			}

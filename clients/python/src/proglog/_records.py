@@ -251,16 +251,30 @@ class Delivery(Record):
             processing the record then, because another member may receive it.
     """
 
-    __slots__ = ("_dead_reason", "_retry_seconds", "attempt", "lease_lost")
+    __slots__ = ("_dead_reason", "_name", "_retry_seconds", "attempt", "lease_lost")
 
     def __init__(
-        self, message: ConsumedRecord, partition: int, attempt: int, lease_lost: threading.Event
+        self,
+        message: ConsumedRecord,
+        partition: int,
+        attempt: int,
+        lease_lost: threading.Event,
+        name: str = "",
     ) -> None:
         super().__init__(message, partition)
+        self._name = name
         self.attempt = attempt
         self.lease_lost = lease_lost
         self._retry_seconds: float | None = None
         self._dead_reason: str | None = None
+
+    @property
+    def idempotency_key(self) -> str:
+        """The same on every attempt, and different for every other record of any topic.
+
+        Store it with the result of the work, so that a repeated delivery has no effect.
+        """
+        return f"{self._name}:{self.offset}:{self._message.append_time_unix_us}"
 
     def retry_after(self, delay: Duration) -> None:
         """Have the record delivered again after up to 7 days, without using an attempt.

@@ -193,7 +193,7 @@ class Worker:
             while rest and not self.is_stopping() and not lease.lost.is_set():
                 one = rest.pop(0)
                 lease.open_offset = one.record.offset
-                delivery = Delivery(one.record, partition, one.attempt, lease.lost)
+                delivery = Delivery(one.record, partition, one.attempt, lease.lost, member.topic)
                 outcome, reason, delay = await self._attempt(delivery, member.topic)
                 # Another member may have the records already.
                 if lease.lost.is_set():

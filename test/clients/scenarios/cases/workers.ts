@@ -1,9 +1,19 @@
-import { numbered, plain, type Scenario } from "../scenario.ts";
+import { numbered, plain, type Scenario, type Step } from "../scenario.ts";
 
 const JOBS = numbered("job", 90, 9);
 const PAIR = [
   { key: "a", value: "a1" },
   { key: "a", value: "a2" },
+];
+
+const SAME_KEY = { idempotencyKey: "$first.idempotencyKey" };
+
+/** Runs a worker for one record. */
+const firstDelivery = (name: string, check: { event?: unknown; as?: string }): Step[] => [
+  { op: "work", from: "start", start: name },
+  { next: name, ...check },
+  { reply: name },
+  { cancel: name },
 ];
 
 export const WORKERS: readonly Scenario[] = [
@@ -190,6 +200,53 @@ export const WORKERS: readonly Scenario[] = [
       { handled: plain("a") },
       { admin: "deleteTopic", args: ["$topic"] },
       { finish: "worker", error: { kind: "log", code: "not_found" } },
+    ],
+  },
+  {
+    name: "a record has one idempotency key in all attempts and languages, which no other record has",
+    topic: { partitions: 2 },
+    group: { maxAttempts: 2, retryDelay: 0 },
+    steps: [
+      { op: "append", record: { value: "delayed", delayMs: 1 }, partition: 1 },
+      { op: "work", start: "worker" },
+      { next: "worker", event: { idempotencyKey: { contains: "~1:" } }, as: "first" },
+      { reply: "worker", with: { fail: "once" } },
+      { next: "worker", event: { attempt: 2, ...SAME_KEY } },
+      { reply: "worker", with: { fail: "twice" } },
+      { admin: "getGroup", args: ["$topic", "workers"], until: { deadLetters: 1 } },
+      { admin: "retryDeadLetters", args: ["$topic", "workers", "all"] },
+      { next: "worker", event: SAME_KEY },
+      { reply: "worker" },
+      { op: "connect", client: "peer", language: "typescript" },
+      { op: "work", client: "peer", group: "other", from: "start", start: "peer" },
+      { next: "peer", event: SAME_KEY },
+      { reply: "peer" },
+      { cancel: "peer" },
+      { op: "append", record: { value: "delayed", delayMs: 1 }, partition: 0 },
+      {
+        next: "worker",
+        event: { record: { offset: "$first.record.offset" }, idempotencyKey: { contains: "~0:" } },
+      },
+      { reply: "worker" },
+      { cancel: "worker" },
+    ],
+  },
+  {
+    name: "an idempotency key differs in a topic that was created again, and survives a restore",
+    group: {},
+    steps: [
+      { given: plain("job") },
+      { together: "backup" },
+      ...firstDelivery("original", { as: "first" }),
+      { admin: "deleteTopic", args: ["$topic"] },
+      { admin: "createTopic", args: ["$topic"] },
+      { given: plain("job") },
+      ...firstDelivery("again", {
+        event: { record: { offset: 0 }, idempotencyKey: { not: SAME_KEY.idempotencyKey } },
+      }),
+      { admin: "deleteTopic", args: ["$topic"] },
+      { together: "restore" },
+      ...firstDelivery("restored", { event: SAME_KEY }),
     ],
   },
   {

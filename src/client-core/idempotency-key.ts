@@ -1,0 +1,15 @@
+/**
+ * The text that identifies a delivered record. The libraries for Python and Go make the same one, and programs store it, so
+ * it never changes.
+ *
+ * It has the append time where one might expect the topic ID. Both differ in a topic that was created again, but only the
+ * time survives a restore, after which records are delivered again.
+ *
+ * @param name of the record's partition, such as `jobs~2`, or of its topic if that has only one
+ */
+export function idempotencyKeyOf(
+  name: string,
+  record: { readonly offset: number; readonly appendTimeUs: number },
+): string {
+  return `${name}:${record.offset}:${record.appendTimeUs}`;
+}
