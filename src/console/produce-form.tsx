@@ -1,16 +1,29 @@
+import { create } from "@bufbuild/protobuf";
 import { useState } from "preact/hooks";
 import { partitionName, partitionOfKey } from "../base/partitions.ts";
-import type { Record as LogRecord } from "../gen/proglog/v1/record_pb.ts";
+import {
+  HeaderSchema,
+  type Record as LogRecord,
+  RecordSchema,
+} from "../gen/proglog/v1/record_pb.ts";
+import {
+  HEADER_NOTATIONS,
+  type Header,
+  KEY_NOTATIONS,
+  notationOf,
+  VALUE_NOTATIONS,
+} from "./notations.ts";
 import { Form, PartitionField } from "./parts.tsx";
+import { RecordInput, useRecordField } from "./record-field.tsx";
 import { log } from "./session.ts";
 import { formOf, textOf } from "./text.ts";
 import { type Layout, parsePartition } from "./topic-state.ts";
 
-const UTF8 = new TextEncoder();
+const NO_BYTES = new Uint8Array();
 
 /**
- * Appends one record. Parts of the draft that are no text are appended as they are. When its value was JSON, one that is
- * none is appended at the second attempt only.
+ * Appends one record. Whatever is not edited keeps the bytes of the draft. If the draft's value was JSON and the edited one
+ * is not, it is appended only at the second attempt.
  */
 export function ProduceForm(props: {
   readonly layout: Layout;
@@ -25,36 +38,37 @@ export function ProduceForm(props: {
   const [done, setDone] = useState<string>();
   /** A value that was refused as broken JSON. */
   const [refused, setRefused] = useState<string>();
-  const key = textOf(draft?.key ?? new Uint8Array());
-  const value = textOf(draft?.value ?? new Uint8Array());
-  const wasJson = draft !== undefined && formOf(draft.value) === "json";
-  // The server refuses an append that sets its own headers.
-  const copied = draft?.headers.filter(({ name }) => !name.startsWith("proglog-")) ?? [];
-  const headers = copied.map(({ name, value }) => [name, textOf(value)] as const);
-  const hasTextHeaders = headers.every(([, text]) => text !== undefined && !text.includes("\n"));
+  const key = useRecordField("the key", KEY_NOTATIONS, draft?.key ?? NO_BYTES, notationOf);
+  const value = useRecordField("the value", VALUE_NOTATIONS, draft?.value ?? NO_BYTES, notationOf);
+  // The server's own headers describe the original, not its copy.
+  const copied: readonly Header[] =
+    draft?.headers.filter(({ name }) => !name.startsWith("proglog-")) ?? [];
+  const headers = useRecordField("the headers", HEADER_NOTATIONS, copied, (content, { text }) =>
+    text?.print(content) === undefined ? "escaped" : "text",
+  );
   const send = async (fields: FormData) => {
     setDone(undefined);
-    const bytesOf = (name: string, known: Uint8Array | undefined) => {
-      const text = fields.get(name);
-      // A form sends line breaks as CR LF.
-      return text === null
-        ? (known ?? new Uint8Array())
-        : UTF8.encode(`${text}`.replaceAll("\r\n", "\n"));
+    const record = {
+      // With its client time, and the fields of newer versions.
+      ...(draft ?? create(RecordSchema)),
+      key: key.read(),
+      value: value.read(),
+      headers: headers.read().map((header) => create(HeaderSchema, header)),
+      deletion: fields.has("deletion"),
     };
-    const text = `${fields.get("value")}`;
-    const fault = wasJson && text !== refused ? jsonFault(text) : undefined;
+    // Other clients can append a tombstone with a value, or without a key. It may be copied as it is.
+    const isCopied = draft?.deletion && record.key === draft.key && record.value === draft.value;
+    if (record.deletion && !isCopied && (record.key.length === 0 || record.value.length > 0))
+      throw new RangeError("Cannot append a tombstone: it must have a key and no value.");
+    const { text } = value.entry;
+    const wasJson = draft !== undefined && !record.deletion && formOf(draft.value) === "json";
+    const fault = wasJson && text !== refused ? jsonFault(record.value) : undefined;
     if (fault !== undefined) {
       setRefused(text);
       throw new RangeError(
         `The original value was JSON, but the edited value is not: ${fault}. Select Append again to append it anyway.`,
       );
     }
-    const given = fields.get("headers");
-    const record = {
-      key: bytesOf("key", draft?.key),
-      value: bytesOf("value", draft?.value),
-      headers: given === null ? copied : parseHeaders(`${given}`),
-    };
     const ofKey = () =>
       record.key.length > 0 ? partitionOfKey(record.key, partitionCount) : undefined;
     // In all other cases the server selects the partition.
@@ -68,17 +82,11 @@ export function ProduceForm(props: {
     );
     onDone();
   };
-  // Fields that are not enabled are not sent: their bytes are appended as they are.
-  const binary = { disabled: true, placeholder: "Binary data, appended unchanged" };
-  const shown = (text: string | undefined) =>
-    text === undefined ? binary : { defaultValue: text };
-  const lines = hasTextHeaders ? headers.map(([name, text]) => `${name}: ${text}`) : undefined;
   return (
     <Form action="Append" onSend={send}>
-      <label>
+      <RecordInput field={key} name="key">
         Key
-        <input name="key" autocomplete="off" {...shown(key)} />
-      </label>
+      </RecordInput>
       {isByClient && (
         <PartitionField
           partitionCount={partitionCount}
@@ -86,13 +94,15 @@ export function ProduceForm(props: {
           none="By the hash of the key"
         />
       )}
-      <label>
+      <RecordInput field={value} name="value" rows={8}>
         Value
-        <textarea name="value" rows={8} {...shown(value)} />
-      </label>
-      <label>
+      </RecordInput>
+      <RecordInput field={headers} name="headers" rows={2}>
         Headers, one per line, as <code>name: value</code>
-        <textarea name="headers" rows={2} {...shown(lines?.join("\n"))} />
+      </RecordInput>
+      <label>
+        <input type="checkbox" name="deletion" defaultChecked={draft?.deletion === true} />{" "}
+        Tombstone, which marks the key as deleted
       </label>
       <p role="status">{done}</p>
     </Form>
@@ -100,22 +110,13 @@ export function ProduceForm(props: {
 }
 
 /** What the browser says is wrong with it; undefined: it is JSON. */
-function jsonFault(text: string): string | undefined {
+function jsonFault(bytes: Uint8Array): string | undefined {
+  const text = textOf(bytes);
+  if (text === undefined) return "it is not valid UTF-8";
   try {
     JSON.parse(text);
     return undefined;
   } catch (thrown) {
     return (thrown as SyntaxError).message;
   }
-}
-
-/** @throws {RangeError} naming the line that is no header */
-function parseHeaders(text: string): { name: string; value: Uint8Array }[] {
-  return text.split(/\r?\n/).flatMap((line) => {
-    if (line.trim() === "") return [];
-    const [, name, value = ""] = /^\s*([^:]*[^:\s])\s*:\s?(.*)$/.exec(line) ?? [];
-    if (name === undefined)
-      throw new RangeError(`Cannot read header "${line}": expected "name: value"`);
-    return [{ name, value: UTF8.encode(value) }];
-  });
 }

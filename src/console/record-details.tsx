@@ -1,6 +1,6 @@
 import { useMemo, useState } from "preact/hooks";
 import { Choice, CopyButton } from "./parts.tsx";
-import { contentOf, RecordFacts, RecordLink, RecordValue } from "./record-view.tsx";
+import { copyOf, RecordFacts, RecordLink, RecordValue } from "./record-view.tsx";
 import type { ListedRecord } from "./record-window.ts";
 import { type Form, formOf, size } from "./text.ts";
 
@@ -22,6 +22,7 @@ export function RecordDetails(props: {
   const { value: bytes = NO_BYTES, deletion } = found.record ?? {};
   const [form, setForm] = useState<Form>();
   const shown = useMemo(() => form ?? formOf(bytes), [form, bytes]);
+  const copy = useMemo(() => copyOf(bytes, shown), [bytes, shown]);
   return (
     <aside class="card details" aria-label={name}>
       <header>
@@ -42,7 +43,7 @@ export function RecordDetails(props: {
         <button type="button" onClick={onAgain}>
           Append a copy…
         </button>
-        <CopyButton key={`${name} ${shown}`} text={() => contentOf(bytes, shown).text} />
+        {copy && <CopyButton key={`${name} ${shown}`} text={copy} />}
         {cursor && <CopyButton key={name} title="Copy cursor" text={cursor} />}
       </div>
     </aside>

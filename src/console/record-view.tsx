@@ -53,11 +53,12 @@ export function RecordFacts({ found }: { readonly found: ConsumedRecord }) {
         </div>
       ))}
       {/* These are marked, so that a header named "Writer" cannot pass for the server's. */}
-      {others.slice(0, HEADERS_MAX).map(({ name, value }, at) => (
+      {others.slice(0, HEADERS_MAX).map(({ name, value, isNull }, at) => (
         <div key={at}>
           <dt>Header</dt>
           <dd>
-            <code>{visible(name)}:</code> {preview(value, 2_000)}
+            <code>{visible(name)}:</code>{" "}
+            {isNull && value.length === 0 ? <i>null</i> : preview(value, 2_000)}
           </dd>
         </div>
       ))}
@@ -86,7 +87,7 @@ function dueText(value: Uint8Array): string {
 }
 
 /** Returns a value as it is shown in that form, and whether this is JSON. */
-export function contentOf(bytes: Uint8Array, form: Form): { text: string; isJson: boolean } {
+function contentOf(bytes: Uint8Array, form: Form): { text: string; isJson: boolean } {
   const plain = (text: string) => ({ text, isJson: false });
   if (form === "bytes") return plain(dump(bytes));
   const text = textOf(bytes);
@@ -94,6 +95,14 @@ export function contentOf(bytes: Uint8Array, form: Form): { text: string; isJson
   if (form === "text") return plain(text);
   const json = jsonOf(text);
   return json === undefined ? plain("This value is not valid JSON.") : { text: json, isJson: true };
+}
+
+/** Returns the whole value in that form, for the clipboard. Undefined if it has no such form. */
+export function copyOf(bytes: Uint8Array, form: Form): (() => string) | undefined {
+  if (form === "bytes") return () => dump(bytes, bytes.length);
+  const text = textOf(bytes);
+  const copied = text === undefined || form === "text" ? text : jsonOf(text);
+  return copied === undefined ? undefined : () => copied;
 }
 
 /** @param props.charactersMax longer texts make a page slow, and nobody reads them there */

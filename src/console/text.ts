@@ -100,7 +100,9 @@ export function preview(bytes: Uint8Array, charactersMax = 300): string {
   // A character has up to 4 bytes. One that is cut in the middle is left out, as if more came.
   const part = bytes.subarray(0, charactersMax * 4);
   try {
-    const text = new TextDecoder("utf-8", STRICT).decode(part, { stream: true });
+    const text = new TextDecoder("utf-8", STRICT).decode(part, {
+      stream: part.length < bytes.length,
+    });
     return visible(text.slice(0, charactersMax));
   } catch {
     return hex(part.subarray(0, charactersMax / 3));
@@ -117,7 +119,7 @@ export function visible(text: string, keeps = ""): string {
   });
 }
 
-function hex(bytes: Uint8Array): string {
+export function hex(bytes: Uint8Array): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
 }
 
@@ -184,17 +186,32 @@ export function toCsv(
   records: readonly (ConsumedRecord & { readonly partition?: number | undefined })[],
 ): string {
   const first = records[0]?.partition === undefined ? [] : ["partition"];
-  const lines = [[...first, "offset", "time", "key", "value", "headers"]];
+  const lines = [[...first, "offset", "time", "key", "value", "headers", "notes"]];
   for (const { partition, offset, appendTimeUnixUs, record } of records) {
     const headers = record?.headers.map(({ name, value }) => `${name}: ${cellOf(value)}`) ?? [];
     lines.push([
       ...first.map(() => `${partition}`),
       `${offset}`,
       new Date(Number(appendTimeUnixUs / 1_000n)).toISOString(),
-      ...[cellOf(record?.key), cellOf(record?.value), headers.join("\n")],
+      ...[cellOf(record?.key), cellOf(record?.value), headers.join("\n"), notesOf(record)],
     ]);
   }
   return `\ufeff${lines.map((cells) => cells.map(quoted).join(",")).join("\r\n")}\r\n`;
+}
+
+/** What the other cells of a row cannot show. */
+function notesOf(record: ConsumedRecord["record"]): string {
+  if (record === undefined) return "";
+  const ifHex = (what: string, bytes: Uint8Array) =>
+    textOf(bytes) === undefined ? [`${what} in hex`] : [];
+  return [
+    ...(record.deletion ? ["tombstone"] : []),
+    ...ifHex("key", record.key),
+    ...ifHex("value", record.value),
+    ...record.headers.flatMap(({ name, value, isNull }) =>
+      isNull && value.length === 0 ? [`header ${name} is null`] : ifHex(`header ${name}`, value),
+    ),
+  ].join("; ");
 }
 
 function cellOf(bytes: Uint8Array | undefined): string {

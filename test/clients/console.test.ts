@@ -20,6 +20,7 @@ import {
   Outcome,
 } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { ConsumeResponseSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
+import { type Record as LogRecord, RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import {
   FindOffsetResponseSchema,
   GetTopicResponseSchema,
@@ -266,7 +267,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     const text = readFileSync(await (await download).path(), "utf8");
     assert.match(
       text,
-      /^\ufeff"offset","time","key","value","headers"\r\n"0","20\d\d-.*Z","order-0",/,
+      /^\ufeff"offset","time","key","value","headers","notes"\r\n"0","20\d\d-.*Z","order-0",/,
     );
   });
 
@@ -370,6 +371,62 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     );
     await button("Append a copy…").click();
     assert.equal(await page.getByRole("textbox", { name: /^Headers/ }).inputValue(), "Writer: bob");
+  });
+
+  test("a copy keeps the bytes of whatever is not edited, and binary fields can be edited", async () => {
+    const { log, topics } = server.clients();
+    await topics.createTopic({ topic: "bytes" });
+    const of = (latin1: string) => new Uint8Array(Buffer.from(latin1, "latin1"));
+    const headers = [
+      { name: " a:b", value: of(" x\r\n\xff") },
+      { name: "none", value: of(""), isNull: true },
+      { name: "none", value: of("") },
+    ];
+    const originals = [
+      { key: of("\0\0\0\0\0\0\0\n"), value: of("\n\rhello, world!"), clientTimeUnixUs: 5n },
+      { key: of("\xff"), headers, deletion: true },
+      { key: of(" k\n"), value: of("\xef\xbb\xbfa\r\nb\\"), headers },
+    ];
+    const dialog = page.getByRole("dialog");
+    const append = async (offset: number) => {
+      await dialog.getByRole("button", { name: "Append", exact: true }).click();
+      await dialog.getByText(`Appended at offset ${offset}.`).waitFor();
+      const start = { case: "offset", value: BigInt(offset) } as const;
+      return (await log.consume({ topic: "bytes", start })).records[0]?.record as LogRecord;
+    };
+    await log.produce({ topic: "bytes", records: originals });
+    await visit("#/topics/bytes");
+    for (const [at, original] of originals.entries()) {
+      if (at > 0) await page.keyboard.press("Escape");
+      await page.getByRole("option").nth(at).click();
+      await button("Append a copy…").click();
+      const copy = await append(originals.length + at);
+      assert.deepEqual(
+        toBinary(RecordSchema, copy),
+        toBinary(RecordSchema, create(RecordSchema, original)),
+      );
+    }
+
+    const value = dialog.getByRole("textbox", { name: /^Value/ });
+    const notation = (name: string) =>
+      dialog.getByRole("group", { name: "Notation of the value" }).getByLabel(name);
+    assert.equal(await value.inputValue(), "\\xef\\xbb\\xbfa\\r\nb\\\\");
+    await notation("Text").click();
+    await dialog.getByText("Cannot edit the value as plain text").waitFor();
+    assert.ok(await notation("Escaped").isChecked());
+    await examine("copy");
+    await notation("Hex").check();
+    await value.fill(`${await value.inputValue()} 0d 00`);
+    const lines = dialog.getByRole("textbox", { name: /^Headers/ });
+    await lines.fill(`${await lines.inputValue()}\nmore: \\x80`);
+    const edited = create(RecordSchema, {
+      ...originals[2],
+      value: of("\xef\xbb\xbfa\r\nb\\\r\0"),
+      headers: [...headers, { name: "more", value: of("\x80") }],
+    });
+    assert.deepEqual(toBinary(RecordSchema, await append(6)), toBinary(RecordSchema, edited));
+    await page.goto("about:blank");
+    await topics.deleteTopic({ topic: "bytes" });
   });
 
   test("an empty server shows a command that appends the first record", async () => {

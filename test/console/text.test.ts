@@ -91,13 +91,17 @@ test("a spreadsheet gets texts, and runs none of them", () => {
   assert.equal(
     toCsv(records),
     [
-      '\ufeff"offset","time","key","value","headers"',
-      '"7","1970-01-01T00:00:01.000Z","-5","\'=HYPERLINK(""http://x"")","h: 1"',
-      '"8","1970-01-01T00:00:01.000Z","\'+a","two\nlines, one cell","h: 1"',
-      '"9","1970-01-01T00:00:01.000Z","","ff","h: 1"',
+      '\ufeff"offset","time","key","value","headers","notes"',
+      '"7","1970-01-01T00:00:01.000Z","-5","\'=HYPERLINK(""http://x"")","h: 1",""',
+      '"8","1970-01-01T00:00:01.000Z","\'+a","two\nlines, one cell","h: 1",""',
+      '"9","1970-01-01T00:00:01.000Z","","ff","h: 1","value in hex"',
       "",
     ].join("\r\n"),
   );
+});
+
+test("a preview does not drop the last bytes of a value that ends within a character", () => {
+  assert.equal(preview(Uint8Array.of(0x61, 0xc3)), "61 c3");
 });
 
 test("a place is an offset, a time or how long ago", () => {
