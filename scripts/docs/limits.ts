@@ -2,6 +2,8 @@
 import { GRANTS_PER_HOLDER_MAX, HOLDER_COUNT_MAX } from "../../src/access/access-state.ts";
 import { CATALOGUE_BYTES_MAX } from "../../src/cluster/topic-registry.ts";
 import { HTTP_LIMITS, HTTP2_LIMITS } from "../../src/http/limits.ts";
+import * as kafka from "../../src/kafka/api.ts";
+import { IDLE_MS_MAX } from "../../src/kafka/connection.ts";
 import { MEMBER_COUNT_MAX } from "../../src/metadata/members.ts";
 import { TYPE_LIMITS } from "../../src/rpc/check-request.ts";
 import { SEEDS_MAX } from "../../src/server/setting-types.ts";
@@ -158,6 +160,14 @@ continue. \`proglog group get\` shows the limits in effect.
 | ${SHARED_MAX.records} pending records and dead letters | ${SHARE.openMax} pending records and ${SHARE.asideMax} dead letters |
 | ${SHARED_MAX.keysBehind} keys with blocked records | ${SHARE.keysBehindMax} such keys |
 | ${SHARED_MAX.members} remembered members | From ${SHARE.members} members on, a new member replaces the one that has been idle for longest |
+
+## Kafka's requests
+
+| what | limit |
+| --- | --- |
+| Size of a request | ${size(kafka.REQUEST_BYTES_DEFAULT)}, and ${size(kafka.SMALL_REQUEST_BYTES)} for an anonymous caller while access control is enforced. A Produce has no limit. |
+| Topics, partitions and other list items of a request | ${calls.VALUES_MAX}, and ${kafka.ANONYMOUS_ITEMS_MAX} for such an anonymous caller, except in a Produce for which it has a grant |
+| Time for which a connection may be idle | ${time(IDLE_MS_MAX)} |
 
 ## Kafka's groups
 

@@ -86,6 +86,8 @@ const REFUSALS_PER_LINE = 1000;
 /** Between two lines in the log about TLS connections that failed. */
 const HANDSHAKE_LINE_MS = 60_000;
 const FIRST_BYTES_OF_HTTP2 = "PRI ";
+/** That of a request below 160 MiB. The next one is a line feed, which may precede a request of HTTP/1.1. */
+const KAFKA_FIRST_BYTE_MAX = 0x09;
 /** For a client that speaks plain HTTP/1.1 to a port with TLS. */
 const TLS_WANTED =
   "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n" +
@@ -388,7 +390,7 @@ export class Port {
 
 /**
  * Calls `found` when the first bytes of `socket` show its protocol: an HTTP/2 connection begins with `PRI `, and no
- * method of HTTP/1.1 does. A Kafka request begins with its length, whose first byte is 0 below 16 MiB.
+ * method of HTTP/1.1 does. A Kafka request begins with its length, whose first byte is a control character.
  * The bytes are put back into the socket, which is paused until its new owner reads.
  *
  * The bytes are collected from `data` events and put back once: on Bun, `readable` with `unshift` loses them when the
@@ -404,7 +406,7 @@ function sniffProtocol(socket: Socket, found: (protocol: Protocol) => void): voi
     socket.off("data", onData);
     socket.pause();
     socket.unshift(seen);
-    if (seen[0] === 0) found("kafka");
+    if (seen.readUInt8(0) <= KAFKA_FIRST_BYTE_MAX) found("kafka");
     else found(isHttp2 ? "http2" : "http1");
   };
   socket.on("data", onData);

@@ -33,18 +33,18 @@ export function kafkaClusterId(clusterId: string): string {
  * The name of a topic, with its ID if this server knows it. A name that does not exist is not refused here, so that the
  * caller is authorized before it learns that. IDs are easy to guess, so that of a topic on which the caller has no grant
  * counts as unknown.
- * @throws UNKNOWN_TOPIC_ID or the refusal of the call for an ID, and UNKNOWN_TOPIC_OR_PARTITION for a name that no topic can have
+ * @throws the refusal of the call; UNKNOWN_TOPIC_ID; UNKNOWN_TOPIC_OR_PARTITION for a name that no topic can have
  */
 export function resolveTopic(
   { caller, refusal, service }: KafkaCall,
   { name, topicId = NO_UUID }: TopicReference,
 ) {
+  if (refusal !== undefined) throw refusal;
   if (topicId === NO_UUID) {
     if (name !== null && isTopicName(name)) return service.findTopic(name) ?? { name };
     const message = "Cannot use the topic: its name is not valid";
     throw new KafkaError("UNKNOWN_TOPIC_OR_PARTITION", "TOPIC_NAME_INVALID", message);
   }
-  if (refusal !== undefined) throw refusal;
   const id = topicIdOf(topicId);
   const topic = uuidOf(service.clusterId, id) === topicId ? service.findTopic(id) : undefined;
   if (topic !== undefined && (caller === undefined || mayKnow(caller, topic.name))) return topic;

@@ -1,8 +1,11 @@
-import type { Allocate, BufferPool } from "../base/buffer-pool.ts";
+import type { Abortable } from "../base/abortable.ts";
+import type { BufferPool } from "../base/buffer-pool.ts";
 import { type ProglogError, withOutcome } from "../base/errors.ts";
 import { pause } from "../base/pause.ts";
 import type { Admission } from "../service/admission/admission.ts";
+import { ItemHold } from "../service/admission/item-budget.ts";
 import { type Channel, RequestContext, type ServerContext } from "../service/context.ts";
+import { SMALL_HOLD_BYTES } from "../service/limits.ts";
 import type { Operation } from "../service/operation.ts";
 import type { Origin } from "../service/origin.ts";
 import { silentError } from "../service/request-errors.ts";
@@ -11,7 +14,8 @@ import type { CallStats } from "../service/stats.ts";
 import { BorrowedBuffers } from "./borrowed-buffers.ts";
 import { type ErrorCodes, type ErrorFields, errorFields } from "./errors.ts";
 import type { FetchOrder } from "./fetch-order.ts";
-import type { KafkaSocket, SocketInput } from "./socket.ts";
+import type { KafkaSocket } from "./socket.ts";
+import type { MessageReader } from "./wire/decode.ts";
 
 /** The objects that all Kafka requests of a server share. */
 export interface KafkaContext {
@@ -31,6 +35,10 @@ export interface Session {
   /** The SASL exchange that a handshake has begun. Version 0 continues with a frame that has no header. */
   sasl: { readonly mechanism: string; readonly isBare: boolean } | undefined;
   readonly fetchOrder: FetchOrder;
+  /** Aborted when the connection is finishing or closed, so that no request waits for a limit any longer. */
+  readonly ending: Abortable;
+  /** Logs the limit for which a request waits. */
+  logDelay(error: ProglogError): void;
   /** Reads no more requests, and closes the connection `delayMs` after the responses to those in flight. */
   finish(delayMs?: number): void;
   /** Closes the connection at once. */
@@ -39,17 +47,22 @@ export interface Session {
 
 /** For requests whose timeout is absent or not positive. */
 const TIMEOUT_MS_DEFAULT = 30_000;
-const TIMEOUT_MS_MAX = 600_000;
+export const TIMEOUT_MS_MAX = 600_000;
 
 /** After this many partitions, a request lets other work run. */
 const TURN_ITEMS = 1_024;
+
+/** The requests that precede a connection's credentials. */
+const HANDSHAKES: ReadonlySet<string> = new Set([
+  "ApiVersions",
+  "SaslHandshake",
+  "SaslAuthenticate",
+]);
 
 /** A request is only a part of its connection's bytes, so it is paused by not reading them. */
 class CallChannel implements Channel {
   readonly #session: Session;
   #listeners: { onClosed(): void }[] | undefined = [];
-  /** Ends the wait for room in the memory budget. */
-  resume = (): void => {};
 
   constructor(session: Session) {
     this.#session = session;
@@ -63,6 +76,8 @@ class CallChannel implements Channel {
   read(): void {}
 
   pause(): void {}
+
+  resume(): void {}
 
   reset(): void {
     this.#session.destroy();
@@ -78,18 +93,27 @@ class CallChannel implements Channel {
 /** One Kafka request. The service applies the same limits, budgets and access checks to it as to an RPC. */
 export class KafkaCall extends RequestContext {
   readonly session: Session;
-  /** The version of the API, and the name that the client gives itself. Both come from the request's header. */
+  /** The memory of the decoded request. */
+  readonly items = new ItemHold(this);
+  /** The version of the API, the ID of the request, and the name that the client gives itself, from the request's header. */
   version = 0;
+  correlationId = 0;
   clientId = "";
   /** The bytes that the request holds in the budget for requests. */
   heldBytes = 0;
   /** The request has passed its records to their topics, so that a later one cannot overtake it. */
   onOrdered = (): void => {};
+  /** Some of the request's batches have been passed on, so the rest must be read for the client to learn their outcome. */
+  hasEffects = false;
+  /** The response is not sent before this time has passed. */
+  responseDelayMs = 0;
   /** Released when the response has been sent. */
   responseBuffers: BorrowedBuffers | undefined;
   readonly #shared: KafkaContext;
   readonly #channel: CallChannel;
-  #isReading = false;
+  #isAwaitingClient = false;
+  /** What every operation of a refused call returns. An error for each of thousands of items would be expensive. */
+  #refused: Promise<never> | undefined;
   #itemCount = 0;
   #nextTurn: Promise<void> | undefined;
 
@@ -100,7 +124,15 @@ export class KafkaCall extends RequestContext {
     const isStreaming = name === "Fetch";
     const stats = shared.stats.of(method);
     const channel = new CallChannel(session);
-    const entrance = { name: method, isStreaming, endsWithDrain: true, isPeer: false, stats };
+    const isHandshake = HANDSHAKES.has(name);
+    const entrance = {
+      name: method,
+      isStreaming,
+      endsWithDrain: true,
+      isPeer: false,
+      isHandshake,
+      stats,
+    };
     super(entrance, origin, channel, shared.server);
     this.session = session;
     this.#shared = shared;
@@ -109,6 +141,11 @@ export class KafkaCall extends RequestContext {
 
   get service(): Service {
     return this.#shared.service;
+  }
+
+  /** As `isAnonymous`, which is not set for a call that was refused. */
+  get isStranger(): boolean {
+    return this.refusal === undefined ? this.isAnonymous : this.caller?.kind === "anonymous";
   }
 
   borrowBuffers(): BorrowedBuffers {
@@ -121,35 +158,46 @@ export class KafkaCall extends RequestContext {
     if (this.admission !== undefined) await this.admission;
   }
 
-  /** Reads the request's body within the memory budgets. Undefined if the connection has ended, or was closed for it. */
-  async readBody(input: SocketInput, size: number, allocate?: Allocate) {
-    this.#isReading = true;
-    const reservation = this.reserveBody(size);
-    if (reservation?.isGranted === false) {
-      await new Promise<void>((resolve) => {
-        this.#channel.resume = resolve;
-        this.whenOver(this.whenAborted(resolve));
-      });
-    }
-    const onProgress = (bytes: number) => {
-      const error = this.hold(bytes);
-      if (error !== undefined) this.abort(error);
-      else if (this.heldBytes < size) this.awaitBody();
-    };
-    const body = await input.read(size, onProgress, allocate);
-    this.#isReading = false;
+  /** Reads what follows the API's key and version. @throws MalformedBytesError */
+  readHeader(reader: MessageReader, isFlexible: boolean): void {
+    this.correlationId = reader.int32();
+    this.clientId = reader.clientId();
+    if (isFlexible) reader.skipTaggedFields();
+  }
+
+  /** Waits for more of the request. The client must not fall silent, and the wait does not count toward the time limit. */
+  async awaitClient<T>(wait: () => Promise<T>): Promise<T> {
+    const { clock, deadlines } = this.server;
+    const leftMs = this.giveUpMs - clock.monotonicMs();
+    this.giveUpMs = Number.POSITIVE_INFINITY;
+    this.#isAwaitingClient = true;
+    this.awaitBody();
+    const result = await wait();
+    this.#isAwaitingClient = false;
+    this.giveUpMs = clock.monotonicMs() + leftMs;
     this.leaveBody();
-    reservation?.arrived();
-    this.meter?.use("bytes", size);
-    return body;
+    if (this.deadlineMs !== undefined && !this.isOver) deadlines.watch(this);
+    return result;
+  }
+
+  /** More of the request has arrived. */
+  noteProgress(): void {
+    if (this.#isAwaitingClient) this.awaitBody();
+  }
+
+  /** Ends the request and its connection at once. */
+  disconnect(error: ProglogError): void {
+    this.failed(error);
+    this.abort(error);
+    this.session.destroy();
   }
 
   /** Counts memory of the request, or releases it if `bytes` is negative. @returns RATE_LIMITED if it is too much */
   hold(bytes: number): ProglogError | undefined {
     this.heldBytes += bytes;
-    if (bytes > 0) return this.received(bytes);
-    this.releaseBody(-bytes);
-    return undefined;
+    if (bytes <= 0) return void this.releaseBody(-bytes);
+    const error = this.received(bytes);
+    return this.heldBytes > SMALL_HOLD_BYTES ? error : undefined;
   }
 
   /** The next request waits until a quota has covered this response, and its client must not time out meanwhile. */
@@ -178,15 +226,17 @@ export class KafkaCall extends RequestContext {
     return this.#nextTurn;
   }
 
-  /** As `Service.run`. A call that the admission has refused gets that refusal for every operation. */
+  /** As `Service.run`. A call that was refused or aborted gets that error for every operation. */
   run<Request, Result>(
     operation: Operation<Request, Result>,
     request: NoInfer<Request>,
     forward: Forward<NoInfer<Result>> = neverForward,
     span?: Span<NoInfer<Request>, NoInfer<Result>, NoInfer<Result>>,
   ): Promise<Result> {
-    if (this.refusal !== undefined) return Promise.reject(withOutcome(this.refusal, "none"));
-    return this.service.run(operation, request, this, forward, span);
+    const refusal = this.refusal ?? this.reason;
+    if (refusal === undefined) return this.service.run(operation, request, this, forward, span);
+    this.#refused ??= Promise.reject(withOutcome(refusal, "none"));
+    return this.#refused;
   }
 
   /**
@@ -228,14 +278,12 @@ export class KafkaCall extends RequestContext {
     this.#channel.close();
   }
 
-  /** The rest of an unread body cannot be skipped at no cost, so the connection ends with the request. */
+  /** A client that sends slowly could otherwise keep a request whose credentials have been revoked. */
   protected override onAborted(): void {
-    if (!this.#isReading) return;
-    this.failed(this.reason as ProglogError);
-    this.session.destroy();
+    if (this.#isAwaitingClient) this.disconnect(this.reason as ProglogError);
   }
 
   protected override onSilence(): void {
-    this.abort(silentError(this.server.limits.bodyTimeoutMs));
+    this.disconnect(silentError(this.server.limits.bodyTimeoutMs));
   }
 }

@@ -4,7 +4,8 @@ import { ProglogError } from "../base/errors.ts";
 import { pauseUnlessAborted } from "../base/pause.ts";
 import { Wakeup } from "../base/wakeup.ts";
 import type { CallerMeter } from "../service/access/caller-meter.ts";
-import { VALUES_MAX } from "../service/limits.ts";
+import type { ConnectionHold } from "../service/admission/connection-hold.ts";
+import { SMALL_HOLD_BYTES } from "../service/limits.ts";
 import type { Origin } from "../service/origin.ts";
 import { tooLargeError } from "../service/request-errors.ts";
 import { type Api, SMALL_REQUEST_BYTES } from "./api.ts";
@@ -14,22 +15,19 @@ import { KafkaCall, type KafkaContext, type Session } from "./call.ts";
 import { isDenial, isUnauthenticated } from "./errors.ts";
 import { FetchOrder } from "./fetch-order.ts";
 import { KafkaOrigin } from "./origin.ts";
+import { RequestBody } from "./request-body.ts";
 import { type KafkaSocket, SocketInput } from "./socket.ts";
-import { MessageReader } from "./wire/decode.ts";
 import { encodeResponse } from "./wire/encode.ts";
 import { API_VERSIONS_KEY } from "./wire/schema.ts";
 
 /** As Kafka's `connections.max.idle.ms`. It also limits how long a response may stay unread. */
-const IDLE_MS_MAX = 600_000;
+export const IDLE_MS_MAX = 600_000;
 
 /** How long a client has to read the last responses before the connection is reset. */
 const LINGER_MS = 500;
 
 /** The wait before a request is admitted again, if the refusal names none. */
 const READMISSION_MS = 100;
-
-/** The list items of an anonymous caller's request. Each can cost an error, which is far larger than the item. */
-const ANONYMOUS_ITEMS_MAX = 2_048;
 
 /** The key and the version of the API, which begin every request. */
 const API_BYTES = 4;
@@ -47,8 +45,8 @@ export interface ConnectionHost extends KafkaContext {
  *
  * 1. Its size and API are read, and it waits for the earlier requests as far as it must.
  * 2. The service admits it. A caller that exceeds a rate limit waits here.
- * 3. The body is read within the memory budgets, and decoded.
- * 4. Its API in `apis/` serves it, by operations of `service/kafka/`. Consecutive Produce requests overlap, so that they
+ * 3. Its API reads and decodes the body within the memory budgets (`api.ts`). A Produce is read batch by batch.
+ * 4. The API in `apis/` serves it, by operations of `service/kafka/`. Consecutive Produce requests overlap, so that they
  *    share a sync.
  * 5. The response is sent after those of all earlier requests.
  *
@@ -60,17 +58,21 @@ export class KafkaConnection implements Session {
   authenticated: string | undefined;
   sasl: Session["sasl"];
   readonly fetchOrder = new FetchOrder();
+  readonly ending = new AbortSource();
   readonly #host: ConnectionHost;
   readonly #input: SocketInput;
   /** Aborted when no more responses can be sent. */
   readonly #closed = new AbortSource();
-  /** Aborted when the connection is finishing or closed, so that no request waits for a limit any longer. */
-  readonly #ending = new AbortSource();
+  /** Counts what has arrived for later requests, and the order of fetched partitions. */
+  readonly #hold: ConnectionHold;
   /** The requests that have been read and not answered, oldest first. */
   readonly #inFlight = new Set<KafkaCall>();
   /** Woken when a request in flight has ended. */
   readonly #progress = new Wakeup();
-  readonly #drained = new Wakeup();
+  /** Woken when a response has been sent. */
+  readonly #sent = new Wakeup();
+  /** The request that is being read or ordered. */
+  #current: KafkaCall | undefined;
   /** Resolves when the last request has been answered. It never rejects. */
   #answered: Promise<void> = Promise.resolve();
   #meter: CallerMeter | undefined;
@@ -85,9 +87,9 @@ export class KafkaConnection implements Session {
     this.socket = socket;
     this.origin = new KafkaOrigin(socket);
     this.#host = host;
-    this.#input = new SocketInput(socket);
+    this.#hold = host.admission.holdFor(socket);
+    this.#input = new SocketInput(socket, (queuedBytes) => this.#countMemory(queuedBytes));
     this.#activeMs = host.server.clock.monotonicMs();
-    socket.on("drain", this.#drained.wake);
     socket.on("close", () => this.#onClosed());
     if (socket.destroyed) this.#onClosed();
   }
@@ -104,6 +106,7 @@ export class KafkaConnection implements Session {
     }
     this.#input.end(true);
     await this.#answered;
+    this.#hold.close();
     this.#cancelTimer();
     if (this.#closingDelayMs > 0)
       await pauseUnlessAborted(server.clock, this.#closingDelayMs, this.#closed);
@@ -115,12 +118,17 @@ export class KafkaConnection implements Session {
   finish(delayMs = 0): void {
     this.#closingDelayMs = delayMs;
     this.#isFinishing = true;
-    this.#ending.abort(new ProglogError("CANCELED", "The server is closing the connection"));
-    this.#input.end(true);
+    this.ending.abort(new ProglogError("CANCELED", "The server is closing the connection"));
+    if (this.#current?.hasEffects !== true) this.#input.end(true);
+  }
+
+  logDelay(error: ProglogError): void {
+    this.#host.logDelay(this.socket, error);
   }
 
   destroy(): void {
     this.finish();
+    this.#input.end(true);
     this.socket.destroy();
     this.#onClosed();
   }
@@ -140,20 +148,14 @@ export class KafkaConnection implements Session {
 
     const call = await this.#admit(api.spec.name, size, api.isPipelined);
     call.version = version;
-    // A pipelined request no longer needs its body when it has called `onOrdered`.
-    const bodyBuffers = api.isPipelined && call.borrowBuffers();
-    const body = await call.readBody(this.#input, size - API_BYTES, bodyBuffers?.allocate);
-    if (body === undefined) {
-      call.close(false);
-      return false;
-    }
     const ordered = Promise.withResolvers<void>();
     call.onOrdered = ordered.resolve;
-    const response = this.#serve(api, call, body);
+    this.#current = call;
+    const response = this.#serve(api, call, new RequestBody(this.#input, call, size - API_BYTES));
     this.#inFlight.add(call);
     this.#answered = this.#answered.then(async () => this.#answer(call, await response));
     await (api.isPipelined ? ordered.promise : this.#answered);
-    bodyBuffers?.release();
+    this.#current = undefined;
     return true;
   }
 
@@ -174,9 +176,8 @@ export class KafkaConnection implements Session {
     const { pipelineBatchesMax, pipelineBytesMax } = this.#host.server.limits;
     if (!isPipelined || this.#inFlight.size >= pipelineBatchesMax) return false;
     let bytes = size;
-    for (const { budget, heldBytes } of this.#inFlight) {
-      // No budget counts a call that was refused.
-      if (budget?.hasSpareRoom(size) !== true) return false;
+    for (const { budget, heldBytes, refusal } of this.#inFlight) {
+      if (refusal !== undefined || budget?.hasSpareRoom(size) !== true) return false;
       bytes += heldBytes;
     }
     return bytes <= pipelineBytesMax;
@@ -186,27 +187,22 @@ export class KafkaConnection implements Session {
    * Returns a call whose body may be read. If it has a refusal, that is a denial of access, which its API reports.
    * @throws the refusals that close the connection
    */
-  async #admit(name: string, size: number, outlivesClient = false): Promise<KafkaCall> {
-    const call = await this.#enter(name, outlivesClient);
-    const { refusal } = call;
-    // Only Produce is admitted for a grant that makes a large request worthwhile.
-    const mayBeLarge = !isAnonymous(call) || (outlivesClient && refusal === undefined);
-    if (size <= SMALL_REQUEST_BYTES || (mayBeLarge && refusal === undefined)) return call;
+  async #admit(name: string, size: number, isPipelined = false): Promise<KafkaCall> {
+    const call = await this.#enter(name, isPipelined);
+    this.#hold.noteCall(call);
+    // The batches of a Produce that was denied are skipped, so its size does not matter.
+    if (size <= SMALL_REQUEST_BYTES || isPipelined || !call.isStranger) return call;
     call.close(true);
-    if (!mayBeLarge || refusal === undefined) throw refusal ?? tooLargeError(SMALL_REQUEST_BYTES);
-    // The error has to name each partition of the request, so its body must be read, and counted in a budget.
-    const denied = await this.#enter("Denied", false);
-    denied.refusal ??= refusal;
-    return denied;
+    throw call.refusal ?? tooLargeError(SMALL_REQUEST_BYTES);
   }
 
   /** Kafka's clients expect a quota to delay their requests, and not to refuse them. */
   async #enter(name: string, outlivesClient: boolean): Promise<KafkaCall> {
     for (;;) {
-      const throttled = this.#meter?.whenFree(this.#ending);
+      const throttled = this.#meter?.whenFree(this.ending);
       if (throttled !== undefined) await throttled;
       const call = new KafkaCall(name, this, this.#host);
-      call.waitsForLimits = this.#ending.reason === undefined;
+      call.waitsForLimits = this.ending.reason === undefined;
       const entering = call.enter();
       if (!outlivesClient) call.whenOver(this.#closed.whenAborted(() => call.close(false)));
       await entering;
@@ -215,48 +211,43 @@ export class KafkaConnection implements Session {
       if (refusal === undefined || (isDenial(refusal) && !call.isOver)) return call;
       call.close(true);
       if (refusal.reason !== "RATE_LIMITED" || !call.waitsForLimits) throw refusal;
-      this.#host.logDelay(this.socket, refusal);
+      this.logDelay(refusal);
       const delayMs = Number(refusal.metadata["retryDelayMs"] ?? READMISSION_MS);
-      await pauseUnlessAborted(this.#host.server.clock, delayMs, this.#ending);
+      await pauseUnlessAborted(this.#host.server.clock, delayMs, this.ending);
     }
   }
 
   /** Returns the frame of the response, which is empty if there is none. It never rejects. */
-  async #serve(api: Api, call: KafkaCall, body: Uint8Array): Promise<Uint8Array[] | undefined> {
+  async #serve(api: Api, call: KafkaCall, body: RequestBody): Promise<Uint8Array[] | undefined> {
     const { spec } = api;
     const { version } = call;
     this.#servingCount += 1;
     try {
-      const reader = new MessageReader(body, isAnonymous(call) ? ANONYMOUS_ITEMS_MAX : VALUES_MAX);
-      const correlationId = decoded(spec.name, () => reader.int32());
-      if (version < spec.first || version > spec.last)
+      if (version < spec.first || version > spec.last) {
+        const correlationId = await body.decode((reader) => reader.int32());
+        await body.skip(body.bytesLeft);
         return encodeResponse(spec, 0, correlationId, UNSUPPORTED_VERSION_RESPONSE);
-      const isFlexible = version >= spec.flexibleFrom;
-      const request = decoded(spec.name, () => {
-        call.clientId = reader.clientId();
-        if (isFlexible) reader.skipTaggedFields();
-        return reader.struct(spec.request, version, isFlexible);
-      });
-      const response = await api.serve(request, call);
+      }
+      const response = await api.serve(body, call);
       call.endTimeLimit();
       if (call.reason !== undefined && isUnauthenticated(call.reason)) throw call.reason;
       if (response === undefined) return [];
       const throttleTimeMs = Math.ceil(call.meter?.waitMs ?? 0);
-      const frame = encodeResponse(spec, version, correlationId, { ...response, throttleTimeMs });
-      const bytes = frame.reduce((sum, { length }) => sum + length, 0);
-      call.meter?.use("bytes", bytes);
-      call.holdResponse(bytes);
-      // Such responses can pile up, and errors make them much larger than their requests.
-      if (api.isPipelined) call.hold(bytes);
+      const frame = encodeResponse(spec, version, call.correlationId, {
+        ...response,
+        throttleTimeMs,
+      });
+      call.meter?.use("bytes", sizeOf(frame));
       return frame;
     } catch (thrown) {
-      const error = call.toError(thrown);
+      const error = isMalformed(thrown) ? undecodable(spec.name, thrown) : call.toError(thrown);
       call.failed(error);
       this.#host.logClosing(this.socket, error);
       this.finish();
       return undefined;
     } finally {
       this.#servingCount -= 1;
+      call.items.release();
       call.onOrdered();
     }
   }
@@ -264,21 +255,42 @@ export class KafkaConnection implements Session {
   /** @param frame undefined if the request has failed, after which the client would mistake every later response */
   async #answer(call: KafkaCall, frame: readonly Uint8Array[] | undefined): Promise<void> {
     if (frame === undefined) this.#endResponses();
-    else if (this.#closed.reason === undefined) {
-      let isDrained = true;
-      for (const [at, part] of frame.entries()) {
-        const onSent = at === frame.length - 1 ? call.responseBuffers?.release : undefined;
-        if (!this.socket.write(part, onSent)) isDrained = false;
-      }
-      this.#activeMs = this.#host.server.clock.monotonicMs();
-      if (!isDrained) {
-        call.share?.wait();
-        await this.#drained.wait();
-      }
+    else {
+      if (call.responseDelayMs > 0 && call.hold(sizeOf(frame)) === undefined)
+        await pauseUnlessAborted(this.#host.server.clock, call.responseDelayMs, this.ending);
+      if (this.#closed.reason === undefined) await this.#send(call, frame);
     }
     call.close(true);
     this.#inFlight.delete(call);
     this.#progress.wake();
+  }
+
+  /** Resolves when little of the response is left in memory. Until then it counts among the unread ones. */
+  async #send(call: KafkaCall, frame: readonly Uint8Array[]): Promise<void> {
+    const { admission, server } = this.#host;
+    let isSent = frame.length === 0;
+    const onSent = (error?: Error | null) => {
+      // After an error, the event `close` follows.
+      isSent = !error;
+      call.responseBuffers?.release();
+      this.#sent.wake();
+    };
+    for (const [at, part] of frame.entries())
+      this.socket.write(part, at === frame.length - 1 ? onSent : undefined);
+    this.#activeMs = server.clock.monotonicMs();
+    if (isSent || this.socket.writableLength <= SMALL_HOLD_BYTES) return;
+    const error = admission.holdUnread(call, sizeOf(frame));
+    if (error !== undefined) call.disconnect(error);
+    while (!isSent && this.#closed.reason === undefined) await this.#sent.wait();
+    if (!isSent && call.outcome?.reason === "RATE_LIMITED")
+      this.#host.logClosing(this.socket, call.outcome);
+  }
+
+  #countMemory(queuedBytes: number): void {
+    const error = this.#hold.set(queuedBytes + this.fetchOrder.byteCount);
+    if (error === undefined) return;
+    this.#host.logClosing(this.socket, error);
+    this.destroy();
   }
 
   /** After SaslHandshake version 0, the credentials come in a bare frame, and an empty frame accepts them. */
@@ -286,9 +298,7 @@ export class KafkaConnection implements Session {
     if (size < 0 || size > SMALL_REQUEST_BYTES) throw tooLargeError(SMALL_REQUEST_BYTES);
     const call = await this.#admit("SaslAuthenticate", size);
     try {
-      const message = await call.readBody(this.#input, size);
-      if (message === undefined) return false;
-      await authenticate(message, call);
+      await authenticate(await new RequestBody(this.#input, call, size).readAll(), call);
       this.socket.write(new Uint8Array(4));
       return true;
     } finally {
@@ -305,9 +315,9 @@ export class KafkaConnection implements Session {
   #onClosed(): void {
     const reason = new ProglogError("CANCELED", "The client closed the connection");
     this.#closed.abort(reason);
-    this.#ending.abort(reason);
+    this.ending.abort(reason);
     this.#input.end(false);
-    this.#drained.wake();
+    this.#sent.wake();
   }
 
   #closeWhenIdle(): void {
@@ -319,18 +329,13 @@ export class KafkaConnection implements Session {
   }
 }
 
-/** As `call.isAnonymous`, which is not set for a call that was refused. */
-function isAnonymous(call: KafkaCall): boolean {
-  return call.refusal === undefined ? call.isAnonymous : call.caller?.kind === "anonymous";
+function sizeOf(frame: readonly Uint8Array[]): number {
+  return frame.reduce((sum, { length }) => sum + length, 0);
 }
 
-/** @throws MESSAGE_INVALID if `read` finds malformed bytes */
-function decoded<T>(apiName: string, read: () => T): T {
-  try {
-    return read();
-  } catch (thrown) {
-    if (!isMalformed(thrown)) throw thrown;
-    const message = `Cannot decode a Kafka ${apiName} request. ${thrown.message}`;
-    throw new ProglogError("MESSAGE_INVALID", message);
-  }
+function undecodable(apiName: string, { message }: Error): ProglogError {
+  return new ProglogError(
+    "MESSAGE_INVALID",
+    `Cannot decode a Kafka ${apiName} request. ${message}`,
+  );
 }

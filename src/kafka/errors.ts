@@ -20,6 +20,9 @@ export interface ErrorFields {
 
 const MESSAGE_CHARACTERS_MAX = 1_000;
 
+/** Later errors of a request have only their codes, so that the response is not much larger than the request. */
+export const MESSAGES_MAX = 1_000;
+
 /** A write whose outcome is unknown always gets REQUEST_TIMED_OUT, the only code that does not mean a failure. */
 export function errorFields(error: ProglogError, { byReason, otherwise }: ErrorCodes): ErrorFields {
   let name = error instanceof KafkaError ? error.code : (byReason[error.reason] ?? otherwise);

@@ -1,5 +1,8 @@
 import { TOPIC_NAME_LENGTH } from "../topics/names.ts";
 
+/** The memory of a turn in addition to the characters of its key. */
+const TURN_BYTES = 96;
+
 interface Partition {
   readonly topic: { readonly name: string | null; readonly topicId?: string | undefined };
   readonly index: number;
@@ -13,6 +16,8 @@ export class FetchOrder {
   /** The last turn in which each partition was the first to return records. The oldest comes first. */
   readonly #turns = new Map<string, number>();
   #turn = 0;
+  /** The memory of all turns. */
+  byteCount = 0;
 
   /** The partition that has waited longest for its turn comes first. */
   sorted<T extends Partition>(partitions: readonly T[]): T[] {
@@ -26,11 +31,12 @@ export class FetchOrder {
   endTurn(partition: Partition, countMax: number): void {
     const key = keyOf(partition);
     this.#turn += 1;
-    this.#turns.delete(key);
+    if (!this.#turns.delete(key)) this.byteCount += TURN_BYTES + key.length;
     this.#turns.set(key, this.#turn);
     for (const oldest of this.#turns.keys()) {
       if (this.#turns.size <= countMax) break;
       this.#turns.delete(oldest);
+      this.byteCount -= TURN_BYTES + oldest.length;
     }
   }
 }

@@ -7,67 +7,113 @@ import type { Connection } from "../service/origin.ts";
 export interface KafkaSocket extends Connection {
   readonly localAddress?: string | undefined;
   readonly destroyed: boolean;
+  /** The bytes that were written, and that the kernel has not taken yet. */
+  readonly writableLength: number;
   on(event: "data", listener: (chunk: Uint8Array) => void): unknown;
-  on(event: "close" | "drain", listener: () => void): unknown;
+  on(event: "close", listener: () => void): unknown;
   pause(): unknown;
   resume(): unknown;
-  /**
-   * @param onSent called when the socket no longer needs these bytes, nor earlier ones
-   * @returns false if the caller should wait for the event `drain`
-   */
-  write(bytes: Uint8Array, onSent?: () => void): boolean;
+  /** @param onSent called when the socket no longer needs these bytes, nor earlier ones, or when it has failed */
+  write(bytes: Uint8Array, onSent?: (error?: Error | null) => void): unknown;
   end(): unknown;
 }
 
 /** The socket is paused when this much has arrived that nobody has asked for. */
-const UNREAD_BYTES_MAX = 64 * KIB;
+const UNREAD_BYTES_MAX = 16 * KIB;
 
-/** Reads a socket in pieces of a given size. It allocates nothing for bytes that have not arrived. */
+interface ReadOptions {
+  /** Gets the bytes that have arrived already, even if none have, and then the size of each part. */
+  readonly onProgress?: (bytes: number) => void;
+  /** Provides the memory, if the bytes have arrived in several chunks. */
+  readonly allocate?: Allocate | undefined;
+}
+
+/**
+ * Reads a socket in pieces of a given size. It allocates nothing for bytes that have not arrived. Only one of its
+ * asynchronous methods may be in progress.
+ */
 export class SocketInput {
   readonly #socket: KafkaSocket;
+  readonly #onQueued: ((bytes: number) => void) | undefined;
   readonly #chunks: Uint8Array[] = [];
   readonly #wakeup = new Wakeup();
   #byteCount = 0;
+  /** The bytes that were taken from the first chunk. Its rest keeps them in memory. */
+  #takenBytes = 0;
   #wantedBytes = 0;
+  /** The bytes that the current read has passed to its `onProgress`. */
+  #reportedBytes = 0;
   #isPaused = false;
   #isEnded = false;
 
-  constructor(socket: KafkaSocket) {
+  /** @param onQueued gets the memory that is held for later reads, whenever it may have changed */
+  constructor(socket: KafkaSocket, onQueued?: (bytes: number) => void) {
     this.#socket = socket;
+    this.#onQueued = onQueued;
     socket.on("data", (chunk) => this.#add(chunk));
     socket.resume();
+  }
+
+  /** The bytes that can be read without waiting. */
+  get byteCount(): number {
+    return this.#byteCount;
   }
 
   /** No more bytes are accepted. Those that have arrived can still be read, unless `discards` is set. */
   end(discards: boolean): void {
     this.#isEnded = true;
-    if (discards) {
-      this.#chunks.length = 0;
-      this.#byteCount = 0;
-    }
+    if (discards) this.drop(this.#byteCount);
     this.#updateFlow();
     this.#wakeup.wake();
   }
 
-  /**
-   * Returns the next `count` bytes; undefined if the input ends before them. Only one read may be in progress.
-   * @param onProgress gets the bytes that have arrived already, even if none have, and then the size of each part
-   * @param allocate provides the memory, if the bytes have arrived in several chunks
-   */
-  async read(
-    count: number,
-    onProgress?: (bytes: number) => void,
-    allocate?: Allocate,
-  ): Promise<Buffer | undefined> {
+  /** Returns the next `count` bytes; undefined if the input ends before them. */
+  async read(count: number, options?: ReadOptions): Promise<Buffer | undefined> {
+    if (!(await this.whenArrived(count, options?.onProgress))) return undefined;
+    if (this.#byteCount < count) return undefined;
+    const bytes = this.#first(count, options?.allocate);
+    this.drop(count);
+    return bytes;
+  }
+
+  /** @returns false if the input ends before `count` bytes have arrived */
+  async whenArrived(count: number, onProgress?: (bytes: number) => void): Promise<boolean> {
     this.#wantedBytes = count;
-    this.#updateFlow();
-    for (let reported = 0; ; await this.#wakeup.wait()) {
-      const arrived = Math.min(this.#byteCount, count);
-      if (arrived >= reported) onProgress?.(arrived - reported);
-      reported = arrived;
-      if (this.#byteCount >= count) return this.#take(count, allocate);
-      if (this.#isEnded) return undefined;
+    for (; ; await this.#wakeup.wait()) {
+      const addedBytes = Math.min(this.#byteCount, count) - this.#reportedBytes;
+      if (onProgress !== undefined && addedBytes >= 0) {
+        this.#reportedBytes += addedBytes;
+        onProgress(addedBytes);
+      }
+      this.#updateFlow();
+      if (this.#byteCount >= count) return true;
+      if (this.#isEnded) return false;
     }
+  }
+
+  /** Returns the next `count` bytes, which must have arrived, and leaves them in the input. */
+  peek(count: number): Buffer {
+    return this.#first(count, undefined);
+  }
+
+  /** Removes the next `count` bytes, which must have arrived. */
+  drop(count: number): void {
+    let droppedCount = 0;
+    for (let left = count; left > 0; droppedCount += 1) {
+      const chunk = this.#chunks[droppedCount] as Uint8Array;
+      if (chunk.length > left) {
+        this.#chunks[droppedCount] = chunk.subarray(left);
+        this.#takenBytes += left;
+        break;
+      }
+      this.#takenBytes = 0;
+      left -= chunk.length;
+    }
+    if (droppedCount > 0) this.#chunks.splice(0, droppedCount);
+    this.#byteCount -= count;
+    this.#wantedBytes = 0;
+    this.#reportedBytes = 0;
+    this.#updateFlow();
   }
 
   #add(chunk: Uint8Array): void {
@@ -82,44 +128,30 @@ export class SocketInput {
     this.#wakeup.wake();
   }
 
-  #take(count: number, allocate: Allocate | undefined): Buffer {
-    const parts: Uint8Array[] = [];
-    let usedCount = 0;
-    for (let left = count; left > 0; usedCount += 1) {
-      const chunk = this.#chunks[usedCount] as Uint8Array;
-      if (chunk.length > left) {
-        parts.push(chunk.subarray(0, left));
-        this.#chunks[usedCount] = chunk.subarray(left);
-        break;
-      }
-      parts.push(chunk);
-      left -= chunk.length;
+  /** The first `count` bytes: a view if they are in one chunk, and otherwise a copy. */
+  #first(count: number, allocate: Allocate | undefined): Buffer {
+    const [first] = this.#chunks;
+    if (first !== undefined && first.length >= count)
+      return Buffer.from(first.buffer, first.byteOffset, count);
+    const whole = allocate?.(count) ?? Buffer.allocUnsafe(count);
+    let at = 0;
+    for (const chunk of this.#chunks) {
+      if (at === count) break;
+      const part = chunk.length > count - at ? chunk.subarray(0, count - at) : chunk;
+      whole.set(part, at);
+      at += part.length;
     }
-    this.#chunks.splice(0, usedCount);
-    this.#byteCount -= count;
-    this.#wantedBytes = 0;
-    this.#updateFlow();
-    const { buffer, byteOffset } =
-      parts.length === 1 ? (parts[0] as Uint8Array) : join(parts, count, allocate);
-    return Buffer.from(buffer, byteOffset, count);
+    return Buffer.from(whole.buffer, whole.byteOffset, count);
   }
 
   /** The socket is read a little ahead, so that the end of the connection is noticed while a request waits. */
   #updateFlow(): void {
     const isFull = !this.#isEnded && this.#byteCount >= this.#wantedBytes + UNREAD_BYTES_MAX;
-    if (isFull === this.#isPaused) return;
-    this.#isPaused = isFull;
-    if (isFull) this.#socket.pause();
-    else this.#socket.resume();
+    if (isFull !== this.#isPaused) {
+      this.#isPaused = isFull;
+      if (isFull) this.#socket.pause();
+      else this.#socket.resume();
+    }
+    this.#onQueued?.(this.#byteCount + this.#takenBytes - this.#reportedBytes);
   }
-}
-
-function join(parts: readonly Uint8Array[], count: number, allocate?: Allocate): Uint8Array {
-  const whole = allocate?.(count) ?? Buffer.allocUnsafe(count);
-  let at = 0;
-  for (const part of parts) {
-    whole.set(part, at);
-    at += part.length;
-  }
-  return whole;
 }

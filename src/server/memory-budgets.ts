@@ -59,6 +59,8 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
     rpc: {
       bodyBytesMax,
       intakeBytesMax: scaled(REQUEST_LIMITS.intakeBytesMax),
+      // The request with the most items takes about half of the smallest size.
+      itemBytesMax: Math.min(REQUEST_LIMITS.itemBytesMax, scaled(2 * REQUEST_LIMITS.itemBytesMax)),
       answerBytesMax: scaled(REQUEST_LIMITS.answerBytesMax),
       pipelineBytesMax: ofOne(REQUEST_LIMITS.pipelineBytesMax),
     },

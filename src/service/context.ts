@@ -13,6 +13,7 @@ import type { Deadlined, DeadlineWatch } from "./admission/deadlines.ts";
 import type { FairTurns } from "./admission/fair-turns.ts";
 import type { Reservation } from "./admission/intake.ts";
 import { LARGE_MESSAGE_BYTES } from "./admission/intake.ts";
+import type { ItemBudgets } from "./admission/item-budget.ts";
 import type { ResponseShare } from "./admission/response-budget.ts";
 import type { Failures } from "./failures.ts";
 import type { RequestLimits } from "./limits.ts";
@@ -46,6 +47,8 @@ export interface Entrance {
   readonly endsWithDrain: boolean;
   /** Other servers use it. It has its own limits, so that clients cannot keep servers from talking to each other. */
   readonly isPeer: boolean;
+  /** Clients must call it before they can present credentials, so anonymous callers must not use up its calls. */
+  readonly isHandshake?: boolean;
   readonly stats: MethodStats;
 }
 
@@ -137,6 +140,8 @@ export class RequestContext implements Abortable, Deadlined {
   budget: BodyBudget | undefined;
   /** Where room for large messages is reserved; undefined if they are read at once. */
   intake: RequestIntake | undefined;
+  /** Where an `ItemHold` counts the request's decoded items; undefined if they are not counted. */
+  itemBudgets: ItemBudgets | undefined;
   /** The request's share of the memory for responses. Streams and the requests of untrusted callers have one. */
   share: ResponseShare | undefined;
   /** Resolves when the guard has decided, and never rejects. It is undefined if the decision was immediate. */

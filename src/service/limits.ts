@@ -22,6 +22,8 @@ export const REQUEST_LIMITS = {
   intakeBytesMax: 64 * MIB,
   /** How long a message waits for that. */
   intakeWaitMs: 30_000,
+  /** Memory for the decoded items of requests, and as much again for waiting reads; see `admission/item-budget.ts`. */
+  itemBytesMax: 128 * MIB,
   /** The calls of one connection may use this part of what is free, so that something is left for the next. */
   connectionBodyPart: 0.5,
   /** Bytes of messages that were read for streams and not yet by their clients. Each has a few copies in memory. */
@@ -89,6 +91,9 @@ export const VALUES_PER_RECORD = 64;
 
 /** Bytes for everything except records, so that the largest batch fits into the largest request. */
 export const REQUEST_SLACK_BYTES = 256 * KIB;
+
+/** A connection gets this much memory even if a budget is full, because the number of connections is limited. */
+export const SMALL_HOLD_BYTES = 8 * KIB;
 
 /** Memory of a message of a stream in addition to its bytes, while it waits for its handler. */
 export const MESSAGE_COST_BYTES = 128;

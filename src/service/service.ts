@@ -133,6 +133,11 @@ export class Service {
     return this.#node.cluster?.kafka.topic(key);
   }
 
+  /** The partitions of all topics together, for estimates of memory. It must not reach a caller. */
+  get partitionCount(): number {
+    return this.#node.cluster?.kafka.partitionCount ?? 0;
+  }
+
   /** Waits for a server that is starting. @throws STARTING, FEATURE_LEVEL_LOW; the caller's reason */
   async whenKafkaIsServed(caller: Abortable): Promise<void> {
     await this.#node.get(caller);

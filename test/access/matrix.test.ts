@@ -167,13 +167,9 @@ test("without a policy, Kafka's APIs refuse a caller that has no fitting grant a
     const subject = { ...topic, ...group, brokerId: controllerId };
     for (const header of row.rule === "some sight" ? [undefined] : [undefined, reader]) {
       const answer = await answerOf(row.send(await connect(header), subject));
-      // The large request of an anonymous caller is not read.
-      if (header === undefined && row.guardNames.includes("kafka/Denied"))
-        assert.equal(answer.outcome, "closed");
-      else
-        faults.push(
-          ...faultsOfRefusal(row, subject, answer, true).map((one) => `${row.name}: ${one}`),
-        );
+      faults.push(
+        ...faultsOfRefusal(row, subject, answer, true).map((one) => `${row.name}: ${one}`),
+      );
     }
   }
   assert.deepEqual(faults, []);
@@ -203,8 +199,8 @@ test("a revoked grant ends a Fetch that waits", async () => {
 
 test("the matrix fails when the guard of a Kafka API is removed or forgets the topic", async () => {
   const table = ACCESS_RULES as Record<string, AccessRule>;
-  // These apply only after the API's own rule has checked the caller in the same way.
-  const seen = new Set(["kafka/Denied", "kafka/DescribeBrokerConfigs"]);
+  // This one applies only after the API's own rule has checked the caller in the same way.
+  const seen = new Set(["kafka/DescribeBrokerConfigs"]);
   const survivors: string[] = [];
   for (const row of KAFKA_ROWS) {
     for (const guardName of row.guardNames.filter((name) => !seen.has(name))) {

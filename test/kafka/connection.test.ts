@@ -59,7 +59,7 @@ test("versions are negotiated, and what cannot be answered closes the connection
     assert.equal(errorCode, CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
 
   const truncated = Buffer.concat([headOf(8, 3, 1), Buffer.alloc(4)]);
-  for (const bytes of [headOf(9, 999, 0), headOf(9, 0, 2), headOf(9 * MIB, 0, 9), truncated]) {
+  for (const bytes of [headOf(9, 999, 0), headOf(9, 0, 2), headOf(3 * MIB, 3, 9), truncated]) {
     const broken = await connect();
     const earlier = broken.call(METADATA, ALL_TOPICS);
     broken.socket.write(bytes);
@@ -200,17 +200,22 @@ test("SASL", async (t) => {
     await assert.rejects(mayProduce(idle), ConnectionClosed);
   });
 
-  await t.test("a large request is read only from a caller with credentials", async () => {
-    for (const key of [0, 3, 18]) {
-      const anonymous = await connect();
-      anonymous.socket.write(headOf(100_000, key, 3));
-      await anonymous.closed;
-    }
-    const grants = [{ actions: ["ACTION_CONSUME"], topic: "*" }];
-    const reader = await connect(await tokenOf("reader", { grants }));
-    const { errorCode } = await produce(reader, "default", batchOf(["x".repeat(100_000)]));
-    assert.equal(errorCode, CODES.TOPIC_AUTHORIZATION_FAILED);
-  });
+  await t.test(
+    "without credentials only a Produce may be large, and a denial names its cause",
+    async () => {
+      for (const key of [3, 18]) {
+        const anonymous = await connect();
+        anonymous.socket.write(headOf(100_000, key, 3));
+        await anonymous.closed;
+      }
+      const grants = [{ actions: ["ACTION_CONSUME"], topic: "*" }];
+      const reader = await connect(await tokenOf("reader", { grants }));
+      for (const client of [reader, await connect()]) {
+        const { errorCode } = await produce(client, "default", batchOf(["x".repeat(100_000)]));
+        assert.equal(errorCode, CODES.TOPIC_AUTHORIZATION_FAILED);
+      }
+    },
+  );
 
   await t.test("a quota delays requests and reports that, but fails none", async () => {
     const limited = await tokenOf("limited", { limits: { recordsPerSecond: 100 } });

@@ -141,7 +141,7 @@ test("a server with little memory", async (t) => {
     "a request with thousands of partitions takes several turns of the event loop",
     async () => {
       const wide = await connect();
-      const many = Array(6_000).fill({ partition: 0, fetchOffset: 1 });
+      const many = Array.from({ length: 6_000 }, (_, partition) => ({ partition, fetchOffset: 1 }));
       calls.length = 0;
       const fetching = wide.call(FETCH, { topics: [{ topic: "wide", partitions: many }] }, 12);
       // The deadline is set in the turn in which the partitions begin to be read.

@@ -1,8 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { gzipSync } from "node:zlib";
+import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { METADATA, PRODUCE } from "../../src/kafka/gen/messages.ts";
-import { batchOf, produce } from "./support/batches.ts";
+import { batchOf, fetchFrom, produce } from "./support/batches.ts";
 import { secretOf, startKafka, until } from "./support/server.ts";
+import { ConnectionClosed, encodeRequest, type WireClient } from "./support/wire-client.ts";
 
 test("a caller that has exceeded its quota", async (t) => {
   const { admin, connect, lines, token, url } = await startKafka(t);
@@ -32,6 +35,78 @@ test("a caller that has exceeded its quota", async (t) => {
     client.close();
     await until(async () => logged().includes("Closed a Kafka connection"));
     assert.match(await metrics(), /errors_total\{reason="RATE_LIMITED"\} 1/);
+  });
+});
+
+test("one Produce cannot outrun a rate limit", async (t) => {
+  const { admin: headers, connect, lines, token, url } = await startKafka(t);
+  const metrics = async () => (await fetch(`${url}/metrics`, { headers })).text();
+  const admin = await connect((await token("unlimited")) as { authorization: string });
+  const storedCount = async () => (await fetchFrom(admin, "default", 0)).highWatermark;
+  const gzipped = { attributes: 1, compress: (body: Buffer) => gzipSync(body) };
+  // One batch uses the quota of an hour.
+  const growing = batchOf(["x".repeat(900_000)], gzipped);
+  const limited = async (name: string, limits: object = { bytesPerSecond: 250 }) =>
+    (await token(name, { limits })) as { authorization: string };
+  const send = async (client: WireClient, batches: readonly Uint8Array[]) => {
+    const partitionData = batches.map((records) => ({ records }));
+    const request = { acks: -1, topicData: [{ name: "default", partitionData }] };
+    return (await client.call(PRODUCE, request, 12)).responses[0]?.partitionResponses ?? [];
+  };
+  const codesOf = (results: readonly { errorCode: number }[]) =>
+    results.map((one) => one.errorCode);
+
+  await t.test(
+    "the batches beyond it get a retriable error, and nothing overtakes them",
+    async () => {
+      const client = await connect(await limited("bytes"));
+      const sending = send(client, [growing, growing, growing]);
+      const later = assert.rejects(send(client, [batchOf(["later"])]), ConnectionClosed);
+      const results = await sending;
+      assert.deepEqual(codesOf(results), [0, CODES.REQUEST_TIMED_OUT, CODES.REQUEST_TIMED_OUT]);
+      assert.match(results[2]?.errorMessage ?? "", /"bytes" has exceeded its rate limit/);
+      await later;
+      assert.equal(await storedCount(), 1);
+      assert.ok(lines.some(({ message }) => message === "Delayed a Kafka request"));
+    },
+  );
+
+  await t.test("the limit on records counts too", async () => {
+    const client = await connect(await limited("records", { recordsPerSecond: 1 }));
+    const batch = batchOf(Array(3_600).fill("x"));
+    assert.deepEqual(codesOf(await send(client, [batch, batch])), [0, CODES.REQUEST_TIMED_OUT]);
+  });
+
+  await t.test("a batch that fails counts with what it has cost", async () => {
+    const tooLarge = batchOf(Array(9).fill("x".repeat(1_000_000)), gzipped);
+    const client = await connect(await limited("failing", { bytesPerSecond: 20_000 }));
+    assert.deepEqual(codesOf(await send(client, [tooLarge, tooLarge])), [
+      CODES.MESSAGE_TOO_LARGE,
+      CODES.REQUEST_TIMED_OUT,
+    ]);
+  });
+
+  await t.test("many connections get no more than one", async () => {
+    const header = await limited("parallel", { bytesPerSecond: 10_000 });
+    const clients = await Promise.all(Array.from({ length: 5 }, () => connect(header)));
+    const before = await storedCount();
+    // All requests are admitted before the first batch is complete.
+    const request = {
+      acks: -1,
+      topicData: [{ name: "default", partitionData: [{ records: growing }] }],
+    };
+    const frame = encodeRequest(PRODUCE, request, 12);
+    for (const { socket } of clients) socket.write(frame.subarray(0, -100));
+    await until(async () => /calls_active\{rpc_method="kafka\/Produce"\} 5/.test(await metrics()));
+    for (const { socket } of clients) socket.write(frame.subarray(-100));
+    await Promise.all(clients.map((client) => client.nextFrame()));
+    assert.equal(await storedCount(), before + 1);
+  });
+
+  await t.test("a short wait between batches fails none", async () => {
+    const client = await connect(await limited("patient", { recordsPerSecond: 1_000 }));
+    const batch = batchOf(Array(1_100).fill("x"));
+    assert.deepEqual(codesOf(await send(client, [batch, batchOf(["x"])])), [0, 0]);
   });
 });
 

@@ -77,6 +77,8 @@ export interface KafkaCluster {
   brokers(): readonly KafkaBroker[];
   /** Finds a topic by its name or its ID, but not by those of a partition. */
   topic(key: string | number): KafkaTopic | undefined;
+  /** The partitions of all topics together. */
+  readonly partitionCount: number;
   topicNames(isShown: (name: string) => boolean): readonly string[];
   /** The partitions of a topic, in order. */
   partitions(topic: string): Promise<readonly KafkaPartition[]>;

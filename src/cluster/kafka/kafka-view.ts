@@ -67,6 +67,10 @@ export class KafkaView implements KafkaCluster {
     return partition?.index === 0 ? partition.topic : unpartitioned(state.byId(key));
   }
 
+  get partitionCount(): number {
+    return this.#node.catalogue.state.partitionCount;
+  }
+
   topicNames(isShown: (name: string) => boolean): readonly string[] {
     return this.#node.catalogue.state.topicNames({ isShown, limit: Number.POSITIVE_INFINITY });
   }

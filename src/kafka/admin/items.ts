@@ -3,7 +3,7 @@ import { KafkaError } from "../../base/kafka-errors.ts";
 import { pause } from "../../base/pause.ts";
 import type { RemoteTopics } from "../../service/remote-topics.ts";
 import type { KafkaCall } from "../call.ts";
-import { denialsAs, type ErrorCodes, type ErrorFields } from "../errors.ts";
+import { denialsAs, type ErrorCodes, type ErrorFields, MESSAGES_MAX } from "../errors.ts";
 
 /** What the APIs that administer topics need from the server. */
 export interface AdminOptions {
@@ -32,9 +32,6 @@ const CONCURRENCY = 8;
 
 /** After this many items, a request lets other work run. */
 const TURN_ITEMS = 256;
-
-/** Later errors of a request have only their codes, so that the response is not much larger than the request. */
-const MESSAGES_MAX = 1_000;
 
 /** Serves the items of a request, each of which succeeds or fails alone. @returns the results in the order of the items */
 export async function serveItems<Item, Result>(

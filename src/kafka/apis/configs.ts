@@ -26,6 +26,9 @@ import {
 const TOPIC = 2;
 const BROKER = 4;
 
+/** The settings of one topic, with their synonyms, take as much memory as this many items. */
+const RESOURCE_ITEMS = 32;
+
 interface Resource {
   readonly resourceType: number;
   readonly resourceName: string;
@@ -38,7 +41,9 @@ interface AlterRequest {
 
 export function configApis(options: AdminOptions): Api[] {
   return [
-    api(DESCRIBE_CONFIGS, (request, call) => describeConfigs(request, call, options)),
+    api(DESCRIBE_CONFIGS, (request, call) => describeConfigs(request, call, options), {
+      describedItems: ({ resources }) => RESOURCE_ITEMS * resources.length,
+    }),
     ...[ALTER_CONFIGS, INCREMENTAL_ALTER_CONFIGS].map((spec) =>
       api<AlterRequest, object>(spec, (request, call) =>
         alterConfigs(spec.name, request, call, options),

@@ -1,9 +1,11 @@
 import { onAbort } from "../../base/abortable.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { KAFKA_CODES } from "../../base/kafka-errors.ts";
 import { Wakeup } from "../../base/wakeup.ts";
 import { FETCH_PARTITION, type Fetched } from "../../service/kafka/read.ts";
 import { CONSUME_BYTES_MAX, CONSUME_WAIT_MS_MAX } from "../../service/limits.ts";
+import type { WaitingReader } from "../../topics/topics.ts";
 import { resolvePartition, type TopicReference } from "../addressing.ts";
 import { type Api, api } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
@@ -11,6 +13,8 @@ import { READ_CODES } from "../errors.ts";
 import { FETCH, type FetchRequest, type FetchResponse } from "../gen/messages.ts";
 import { encodeBatches, encodeGap, measureBatch } from "../records/encode-batch.ts";
 import type { Init } from "../wire/schema.ts";
+
+type WantedPartition = FetchRequest["topics"][0]["partitions"][0];
 
 /** A Fetch that has records and waits for more checks this often whether other calls need its memory. */
 const HOLD_CHECK_MS = 100;
@@ -21,24 +25,54 @@ const CHECKS_MAX = 64;
 /** One response takes at most this part of the budget, so that a few consumers that stop reading cannot fill it. */
 const RESPONSE_BYTES_PART = 1 / 8;
 
+/** A Fetch for whose wait there is no memory is answered after this time at most, so that its client polls slowly. */
+const POLL_MS = 500;
+
 export function fetchApis(): Api[] {
   return [api(FETCH, async (request, call) => await new Fetch(request, call).serve())];
 }
 
-/** One partition of a request, and what has been read from it. */
-interface Source {
+/** One partition of a request, and what has been read from it. Thousands of them wait at once, so it is kept small. */
+class Source implements WaitingReader {
   readonly topic: TopicReference;
   readonly index: number;
   /** The next offset to read. */
   offset: number;
   /** What the partition's own limit still allows. */
   bytesLeft: number;
-  readonly batches: Uint8Array[];
-  last: Fetched | undefined;
-  errorCode: number;
-  /** Records have been appended since `last`. */
-  isWoken: boolean;
+  batches: Uint8Array[] | undefined;
+  /** These three are from the last read. The partition is undefined until one has succeeded. */
+  partition: Fetched["partition"] | undefined;
+  firstOffset = -1;
+  highWatermark = -1;
+  errorCode: number = KAFKA_CODES.NONE;
+  /** Records have been appended since the last read. */
+  isWoken = false;
   stopWaiting: (() => void) | undefined;
+  readonly #wakeup: Wakeup;
+
+  constructor(topic: TopicReference, wanted: WantedPartition, wakeup: Wakeup) {
+    this.topic = topic;
+    this.index = wanted.partition;
+    this.offset = wanted.fetchOffset;
+    this.bytesLeft = Math.max(0, wanted.partitionMaxBytes);
+    this.#wakeup = wakeup;
+  }
+
+  get hasRecords(): boolean {
+    if (this.errorCode !== KAFKA_CODES.NONE || this.partition === undefined) return false;
+    return this.isWoken || this.offset < this.highWatermark;
+  }
+
+  wake(): void {
+    this.isWoken = true;
+    this.#wakeup.wake();
+  }
+
+  /** The next read reports the error. */
+  fail(): void {
+    this.wake();
+  }
 }
 
 /**
@@ -71,13 +105,11 @@ class Fetch {
     // Such a request lists only the partitions that have changed.
     if (sessionId !== 0 && sessionEpoch > 0)
       return { errorCode: KAFKA_CODES.FETCH_SESSION_ID_NOT_FOUND };
-    const byTopic = topics.map(({ partitions, topic: name, topicId }) =>
-      partitions.map((partition) => newSource({ name, topicId }, partition)),
-    );
+    const byTopic = this.#distinctSources();
     const { fetchOrder } = this.#call.session;
     const sources = fetchOrder.sorted(byTopic.flat());
     await this.#gather(sources);
-    const first = sources.find(({ batches }) => batches.length > 0);
+    const first = sources.find(({ batches }) => batches !== undefined);
     if (first !== undefined) fetchOrder.endTurn(first, sources.length);
     const responses = topics.map(({ topic, topicId }, at) => ({
       topic,
@@ -85,6 +117,19 @@ class Fetch {
       partitions: byTopic[at]?.map(partitionFields),
     }));
     return { responses };
+  }
+
+  /** The partitions of each topic of the request. As in Kafka, one that is repeated is answered once. */
+  #distinctSources(): Source[][] {
+    const seen = new Map<string, Set<number>>();
+    return this.#request.topics.map(({ partitions, topic: name, topicId }) => {
+      const topic = { name, topicId };
+      const indexes = seen.get(name || topicId) ?? new Set();
+      seen.set(name || topicId, indexes);
+      return partitions
+        .filter(({ partition }) => !indexes.has(partition) && indexes.add(partition))
+        .map((wanted) => new Source(topic, wanted, this.#wakeup));
+    });
   }
 
   async #gather(sources: readonly Source[]): Promise<void> {
@@ -98,6 +143,12 @@ class Fetch {
     await this.#readAvailable(sources);
     const isComplete = () => this.#isDue || this.#isFull || this.#byteCount >= minBytes;
     if (isComplete() || waitMs === 0) return;
+    const refusal = call.items.beginWaiting();
+    if (refusal !== undefined) {
+      call.session.logDelay(refusal);
+      if (this.#byteCount === 0) call.responseDelayMs = Math.min(waitMs, POLL_MS);
+      return;
+    }
     const end = () => {
       this.#isDue = true;
       this.#wakeup.wake();
@@ -109,7 +160,8 @@ class Fetch {
       onAbort(draining, end),
     ];
     while (!isComplete()) {
-      for (const source of sources) this.#watch(source);
+      for (const source of sources)
+        source.stopWaiting ??= source.partition?.whenAppended(source.offset, source);
       const cancel =
         this.#byteCount > 0 ? clock.schedule(HOLD_CHECK_MS, this.#wakeup.wake) : undefined;
       await this.#wakeup.wait();
@@ -120,17 +172,8 @@ class Fetch {
     for (const source of sources) source.stopWaiting?.();
   }
 
-  #watch(source: Source): void {
-    if (source.stopWaiting !== undefined || source.last === undefined) return;
-    const wake = () => {
-      source.isWoken = true;
-      this.#wakeup.wake();
-    };
-    source.stopWaiting = source.last.whenAppended(source.offset, { wake, fail: wake });
-  }
-
   async #readAvailable(sources: readonly Source[]): Promise<void> {
-    const available = sources.filter(hasRecords);
+    const available = sources.filter(({ hasRecords }) => hasRecords);
     if (available.length === 0 && this.#byteCount === 0) return;
     const { share } = this.#call;
     const wanted = available.reduce((sum, { bytesLeft }) => sum + bytesLeft, this.#byteCount);
@@ -160,16 +203,20 @@ class Fetch {
     try {
       const { topic, topicId } = resolvePartition(call, source.topic, source.index);
       const request = { topic, topicId, offset: source.offset, bytesMax, measure: measureBatch };
-      source.last = await call.run(FETCH_PARTITION, request);
-      if (bytesMax > 0) this.#add(source, source.last, bytesMax);
+      const { firstOffset, partition, slice } = await call.run(FETCH_PARTITION, request);
+      source.partition = partition;
+      source.firstOffset = firstOffset;
+      source.highWatermark = slice.highWatermark;
+      if (bytesMax > 0) this.#add(source, slice, bytesMax);
     } catch (thrown) {
       this.#isDue = true;
       // The records that were read are returned. The next request gets the error.
-      if (source.batches.length === 0) source.errorCode = call.report(thrown, READ_CODES).errorCode;
+      if (source.batches === undefined)
+        source.errorCode = call.report(thrown, READ_CODES).errorCode;
     }
   }
 
-  #add(source: Source, { slice }: Fetched, bytesMax: number): void {
+  #add(source: Source, slice: Fetched["slice"], bytesMax: number): void {
     if (this.#byteCount > 0 && this.#byteCount + slice.byteLength > this.#bytesMax) {
       this.#isFull = true;
     } else if (slice.resumeOffset > source.offset) {
@@ -179,7 +226,8 @@ class Fetch {
       const batches =
         slice.recordCount > 0
           ? encodeBatches(slice, allocate)
-          : encodeGap({ ...gap, version, bytesMax, isFirst: source.batches.length === 0 });
+          : encodeGap({ ...gap, version, bytesMax, isFirst: source.batches === undefined });
+      source.batches ??= [];
       source.batches.push(batches);
       source.offset = slice.resumeOffset;
       source.bytesLeft -= batches.length;
@@ -191,38 +239,15 @@ class Fetch {
   }
 }
 
-function newSource(
-  topic: TopicReference,
-  { fetchOffset, partition, partitionMaxBytes }: FetchRequest["topics"][0]["partitions"][0],
-): Source {
-  return {
-    topic,
-    index: partition,
-    offset: fetchOffset,
-    bytesLeft: Math.max(0, partitionMaxBytes),
-    batches: [],
-    last: undefined,
-    errorCode: KAFKA_CODES.NONE,
-    isWoken: false,
-    stopWaiting: undefined,
-  };
-}
-
-function hasRecords({ errorCode, isWoken, last, offset }: Source): boolean {
-  if (errorCode !== KAFKA_CODES.NONE || last === undefined) return false;
-  return isWoken || offset < last.slice.highWatermark;
-}
-
 /** Every readable record is committed, so the last stable offset is the high watermark. */
-function partitionFields({ batches, errorCode, index: partitionIndex, last }: Source) {
-  if (errorCode !== KAFKA_CODES.NONE || last === undefined)
-    return { partitionIndex, errorCode, highWatermark: -1 };
-  const { highWatermark } = last.slice;
+function partitionFields(source: Source) {
+  const { batches = [], errorCode, firstOffset, highWatermark, index: partitionIndex } = source;
+  if (errorCode !== KAFKA_CODES.NONE) return { partitionIndex, errorCode, highWatermark: -1 };
   return {
     partitionIndex,
     highWatermark,
     lastStableOffset: highWatermark,
-    logStartOffset: last.firstOffset,
-    records: batches.length === 1 ? batches[0] : Buffer.concat(batches),
+    logStartOffset: firstOffset,
+    records: batches.length > 1 ? Buffer.concat(batches) : (batches[0] ?? EMPTY_BYTES),
   };
 }

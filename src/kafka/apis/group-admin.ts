@@ -7,8 +7,9 @@ import {
   LIST_KAFKA_GROUPS,
 } from "../../service/kafka/groups/administration.ts";
 import { OffsetSearch } from "../../service/kafka/groups/offset-search.ts";
+import { GROUP_BYTES_MAX } from "../../service/kafka/groups/room.ts";
 import { uuidOf } from "../addressing.ts";
-import { type Api, api } from "../api.ts";
+import { type Api, api, ITEM_BYTES } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { denialsAs, type ErrorCodes } from "../errors.ts";
 import {
@@ -31,6 +32,9 @@ const GROUP_OPERATIONS = (1 << 3) | (1 << 6) | (1 << 8);
 
 const CONSUMER_MEMBER_TYPE = 1;
 
+/** The description of the largest group, or a long list of groups, takes as much memory as this many items. */
+const GROUP_ITEMS = GROUP_BYTES_MAX / ITEM_BYTES;
+
 /** ListGroups is not addressed to the coordinator, so clients do not expect NOT_COORDINATOR. */
 const LIST_CODES: ErrorCodes = {
   byReason: denialsAs("GROUP_AUTHORIZATION_FAILED"),
@@ -39,9 +43,13 @@ const LIST_CODES: ErrorCodes = {
 
 export function groupAdminApis(): Api[] {
   return [
-    api(LIST_GROUPS, listGroups),
-    api(DESCRIBE_GROUPS, describeGroups),
-    api(CONSUMER_GROUP_DESCRIBE, describeConsumerGroups),
+    api(LIST_GROUPS, listGroups, { describedItems: () => GROUP_ITEMS }),
+    api(DESCRIBE_GROUPS, describeGroups, {
+      describedItems: ({ groups }) => GROUP_ITEMS * groups.length,
+    }),
+    api(CONSUMER_GROUP_DESCRIBE, describeConsumerGroups, {
+      describedItems: ({ groupIds }) => GROUP_ITEMS * groupIds.length,
+    }),
     api(DELETE_GROUPS, deleteGroups),
   ];
 }

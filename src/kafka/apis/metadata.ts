@@ -6,7 +6,13 @@ import {
   type PartitionMetadata,
   type TopicMetadata,
 } from "../../service/kafka/metadata.ts";
-import { kafkaClusterId, resolveTopic, type TopicReference, uuidOf } from "../addressing.ts";
+import {
+  kafkaClusterId,
+  resolveTopic,
+  type TopicReference,
+  topicIdOf,
+  uuidOf,
+} from "../addressing.ts";
 import { createTopic, withDefaults } from "../admin/creation.ts";
 import { type AdminOptions, serveItems } from "../admin/items.ts";
 import { type Api, api } from "../api.ts";
@@ -47,9 +53,26 @@ const BROKER_ENDPOINTS = 1;
 
 export function metadataApis(options: AdminOptions): Api[] {
   return [
-    api(METADATA, (request, call) => serveMetadata(request, call, options)),
+    api(METADATA, (request, call) => serveMetadata(request, call, options), {
+      describedItems: partitionsOf,
+    }),
     api(DESCRIBE_CLUSTER, describeCluster),
   ];
+}
+
+function isForAll({ topics }: MetadataRequest, { version }: KafkaCall): boolean {
+  return topics === null || (version === 0 && topics.length === 0);
+}
+
+function partitionsOf(request: MetadataRequest, call: KafkaCall): number {
+  const { service } = call;
+  if (isForAll(request, call)) return service.partitionCount;
+  let count = 0;
+  for (const { name, topicId } of request.topics ?? []) {
+    const key = topicId === NO_UUID ? (name ?? "") : topicIdOf(topicId);
+    count += service.findTopic(key)?.partitionCount ?? 0;
+  }
+  return Math.min(count, service.partitionCount);
 }
 
 async function serveMetadata(
@@ -57,7 +80,7 @@ async function serveMetadata(
   call: KafkaCall,
   options: AdminOptions,
 ): Promise<Init<MetadataResponse>> {
-  const isAll = request.topics === null || (call.version === 0 && request.topics.length === 0);
+  const isAll = isForAll(request, call);
   const references = request.topics ?? [];
   if (call.refusal !== undefined && isDenial(call.refusal)) return deniedMetadata(references, call);
   const names = new Set<string>();

@@ -43,7 +43,7 @@ type GroupFetch = OffsetFetchRequest["groups"][number];
 export function offsetApis(): Api[] {
   return [
     api(OFFSET_COMMIT, commitOffsets),
-    api(OFFSET_FETCH, fetchOffsets),
+    api(OFFSET_FETCH, fetchOffsets, { describedItems: unnamedPartitionsOf }),
     api(OFFSET_DELETE, deleteOffsets),
   ];
 }
@@ -96,6 +96,12 @@ async function changeOffsets<Fields extends { readonly partitionIndex: number }>
     for (const { partitions } of topics) for (const one of partitions) one.errorCode = errorCode;
     return { errorCode, topics };
   }
+}
+
+/** A request without topics gets the offsets of all partitions. */
+function unnamedPartitionsOf(request: OffsetFetchRequest, { service, version }: KafkaCall): number {
+  const groups = version < FETCH_VERSION_WITH_GROUPS ? [request] : request.groups;
+  return service.partitionCount * groups.filter(({ topics }) => topics === null).length;
 }
 
 async function fetchOffsets(request: OffsetFetchRequest, call: KafkaCall) {

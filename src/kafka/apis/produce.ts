@@ -1,41 +1,30 @@
 import type { LogFields, Random } from "../../base/environment.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { KAFKA_CODES, KafkaError } from "../../base/kafka-errors.ts";
-import { pause, pauseUnlessAborted } from "../../base/pause.ts";
 import type { Reason } from "../../base/reasons.ts";
-import { MIB } from "../../base/units.ts";
-import { LARGE_MESSAGE_BYTES } from "../../service/admission/intake.ts";
+import { KIB } from "../../base/units.ts";
+import { Wakeup } from "../../base/wakeup.ts";
+import type { Reservation } from "../../service/admission/intake.ts";
 import type { ServerContext } from "../../service/context.ts";
-import { CHECK_KAFKA_APPEND, KAFKA_APPEND } from "../../service/kafka/append.ts";
+import { messageBytesMax, VALUES_MAX } from "../../service/limits.ts";
+import { AUTHORIZE } from "../../service/operation.ts";
+import { resolvePartition, topicIdOf } from "../addressing.ts";
+import { ANONYMOUS_ITEMS_MAX, type Api, api, SMALL_REQUEST_BYTES, TEXT_GROWTH } from "../api.ts";
+import { type AppendState, BatchAppender } from "../batch-appender.ts";
+import { type KafkaCall, TIMEOUT_MS_MAX } from "../call.ts";
 import {
-  ANONYMOUS_GROWN_BYTES_MIN,
-  ANONYMOUS_GROWTH_MAX,
-  messageBytesMax,
-} from "../../service/limits.ts";
-import { AUTHORIZE, type TopicRequest } from "../../service/operation.ts";
-import type { KafkaProducerBatch } from "../../topics/topics.ts";
-import { resolvePartition, type TopicReference, topicIdOf } from "../addressing.ts";
-import { type Api, api, SMALL_REQUEST_BYTES } from "../api.ts";
-import type { BorrowedBuffers } from "../borrowed-buffers.ts";
-import type { KafkaCall } from "../call.ts";
-import { denialsAs, type ErrorCodes, noTransactions, OF_PARTITIONS } from "../errors.ts";
+  denialsAs,
+  type ErrorCodes,
+  MESSAGES_MAX,
+  noTransactions,
+  OF_PARTITIONS,
+} from "../errors.ts";
 import { FirstBatches } from "../first-batches.ts";
-import {
-  INIT_PRODUCER_ID,
-  PRODUCE,
-  type ProduceRequest,
-  type ProduceResponse,
-} from "../gen/messages.ts";
-import {
-  type Batch,
-  type ConvertedRecords,
-  convertRecords,
-  readBatch,
-} from "../records/decode-batch.ts";
+import { INIT_PRODUCER_ID, PRODUCE, type ProduceResponse } from "../gen/messages.ts";
+import { type ProducedTopic, type ProduceHead, ProduceReader } from "../produce-reader.ts";
 import { Decompressor } from "../records/decompress.ts";
+import type { RequestBody } from "../request-body.ts";
 import type { Init } from "../wire/schema.ts";
-
-type PartitionFields = Init<ProduceResponse["responses"][0]["partitionResponses"][0]>;
 
 /** An error that is not listed may have followed the append, so it does not claim a failure. */
 const APPEND_CODES: ErrorCodes = {
@@ -70,36 +59,31 @@ const INIT_CODES: ErrorCodes = {
   otherwise: "COORDINATOR_LOAD_IN_PROGRESS",
 };
 
-/** After this many decompressed bytes, a request lets other work run. */
-const TURN_BYTES = MIB;
+/** The memory of the result of a partition or a topic, as an object and in the response. */
+const RESULT_BYTES = 192;
 
-/** The memory that a converted record takes beyond its bytes: its span, and the spare room of its buffer. */
-const RECORD_COST_BYTES = 20;
+/** The memory of a batch in flight in addition to its records: its proposal, and the promises that wait for it. */
+const IN_FLIGHT_BYTES = 2 * KIB;
 
-/** Batches that grow much wait while this part of the budget for requests is growth, as large requests wait for the intake. */
-const GROWN_BYTES_PART = 1 / 8;
+/** A request waits for a rate limit for this part of its timeout, so that its client still reads the response. */
+const LIMIT_WAIT_PART = 0.5;
 
-/** How often a batch that waits for memory checks the budget. */
-const ROOM_CHECK_MS = 20;
-
-interface Converted extends ConvertedRecords {
-  readonly buffers: BorrowedBuffers;
-}
-
-export function produceApis({ clock, limits }: ServerContext, random: Random, warn: Warn): Api[] {
-  const shared = {
+export function produceApis({ clock }: ServerContext, random: Random, warn: Warn): Api[] {
+  const state = {
     decompressor: new Decompressor(),
     firstBatches: new FirstBatches(clock),
-    warn,
     grownBytes: 0,
   };
   return [
-    api(PRODUCE, (request, call) => new Produce(request, call, shared).serve(), {
-      bytesMax: messageBytesMax(limits, false),
+    {
+      spec: PRODUCE,
+      serve: (body, call) => new Produce(body, call, state, warn).serve(),
+      // Clients put the batches of all partitions into one request, up to Kafka's limit of 100 MiB.
+      bytesMax: Number.POSITIVE_INFINITY,
       isPipelined: true,
       // librdkafka does not compress unless version 0 is listed (KAFKA-18659).
       announcedFrom: 0,
-    }),
+    },
     // A partition learns of a producer from its first batch, so an ID only has to be unique.
     api(
       INIT_PRODUCER_ID,
@@ -117,195 +101,214 @@ export function produceApis({ clock, limits }: ServerContext, random: Random, wa
   ];
 }
 
-interface Shared {
-  readonly decompressor: Decompressor;
-  readonly firstBatches: FirstBatches;
-  readonly warn: Warn;
-  /** The memory by which the batches of all requests in flight have grown. */
-  grownBytes: number;
+/** The response for one partition. The offset of a failure is -1, because a client could take any other for a success. */
+interface Result {
+  readonly index: number;
+  baseOffset: number;
+  logStartOffset: number;
+  errorCode: number;
+  errorMessage: string | null;
 }
 
 /**
- * Serves one Produce. It takes the batches through these steps one after the other, and then waits for all of them:
- *
- * 1. The partition is resolved, and the batch's header is checked.
- * 2. The records are decompressed and converted to our format, within the memory budget.
- * 3. `KAFKA_APPEND` appends them. Whatever `acks` is, the batch is committed like any other append.
+ * Serves one Produce, batch by batch. Each batch waits for memory and for the caller's rate limit, is read, and is passed
+ * to the `BatchAppender`. A batch that has failed before it is read is skipped. The response follows the last result.
  */
 class Produce {
-  readonly #request: ProduceRequest;
+  readonly #body: RequestBody;
   readonly #call: KafkaCall;
-  readonly #shared: Shared;
-  /** One for each partition of the request so far. They never reject. */
-  readonly #results: Promise<PartitionFields>[] = [];
-  /** The memory by which the batches in flight exceed their size in the request. */
-  #grownBytes = 0;
-  #turnBytes = 0;
+  readonly #appender: BatchAppender;
+  readonly #warn: Warn;
+  /** Woken when a batch in flight has its result. */
+  readonly #settled = new Wakeup();
+  #inFlightCount = 0;
+  #errorCount = 0;
+  /** The bytes of the request that the caller's meter has yet to count. */
+  #unmeteredBytes: number;
+  /** The error of all remaining batches. */
+  #stop: ProglogError | undefined;
+  /** The remaining batches fail only because they could not wait any longer. */
+  #hasGivenUp = false;
 
-  constructor(request: ProduceRequest, call: KafkaCall, shared: Shared) {
-    this.#request = request;
+  constructor(body: RequestBody, call: KafkaCall, state: AppendState, warn: Warn) {
+    this.#body = body;
     this.#call = call;
-    this.#shared = shared;
+    this.#appender = new BatchAppender(call, state);
+    this.#warn = warn;
+    this.#unmeteredBytes = body.bytesLeft;
   }
 
   async serve(): Promise<Init<ProduceResponse> | undefined> {
-    const { acks, timeoutMs, topicData } = this.#request;
     const call = this.#call;
-    call.limitTime(timeoutMs);
-    for (const topic of topicData) {
-      for (const { index, records } of topic.partitionData) {
-        await call.pace();
-        try {
-          await this.#begin(topic, index, records);
-        } catch (thrown) {
-          this.#results.push(Promise.resolve(this.#failure(topic, index, thrown)));
-        }
+    const isDenied = call.refusal !== undefined && call.isStranger;
+    const reader = new ProduceReader(this.#body, call, isDenied ? ANONYMOUS_ITEMS_MAX : VALUES_MAX);
+    const head = await reader.head();
+    // With acks=0 the client would not learn that batches have timed out.
+    call.limitTime(head.acks === 0 ? TIMEOUT_MS_MAX : head.timeoutMs);
+    this.#stop = faultOf(head) ?? call.refusal;
+    let responses: Init<ProduceResponse["responses"]>;
+    try {
+      responses = await this.#beginAll(reader);
+      call.meter?.use("bytes", this.#unmeteredBytes);
+      // The client will send those batches again, and its later requests must not overtake them.
+      if (this.#hasGivenUp) call.session.finish();
+      call.onOrdered();
+    } finally {
+      while (this.#inFlightCount > 0) await this.#settled.wait();
+    }
+    if (head.acks !== 0) return { responses };
+    // Closing the connection is the only way to make such a client look for the leader.
+    if (call.outcome !== undefined) throw call.outcome;
+    return undefined;
+  }
+
+  /** Resolves when every batch has failed, or has its place in its partition's order. */
+  async #beginAll(reader: ProduceReader) {
+    const responses: (ProducedTopic & { partitionResponses: Result[] })[] = [];
+    for (let topic = await reader.nextTopic(); topic; topic = await reader.nextTopic()) {
+      const partitionResponses: Result[] = [];
+      responses.push({ ...topic, partitionResponses });
+      await this.#countItem(topic.name);
+      for (let next = await reader.nextPartition(); next; next = await reader.nextPartition()) {
+        const { byteCount, index } = next;
+        const result = {
+          index,
+          baseOffset: -1,
+          logStartOffset: -1,
+          errorCode: 0,
+          errorMessage: null,
+        };
+        partitionResponses.push(result);
+        await this.#countItem("");
+        await this.#begin(topic, result, byteCount);
       }
     }
-    call.onOrdered();
-    const results = await Promise.all(this.#results);
-    if (acks === 0) {
-      // Closing the connection is the only way to make such a client look for the leader.
-      if (call.outcome !== undefined) throw call.outcome;
-      return undefined;
-    }
-    let end = 0;
-    const responses = topicData.map(({ name, partitionData, topicId }) => {
-      end += partitionData.length;
-      return { name, topicId, partitionResponses: results.slice(end - partitionData.length, end) };
-    });
-    return { responses };
+    return responses;
   }
 
-  /** Resolves when the batch has its place in the partition's order. */
-  async #begin(topic: TopicReference, index: number, bytes: Uint8Array | null): Promise<void> {
+  /** @throws RATE_LIMITED if the budget for requests has no room for the item's result */
+  #countItem(text: string): Promise<void> | undefined {
+    const error = this.#call.hold(RESULT_BYTES + TEXT_GROWTH * text.length);
+    if (error !== undefined) throw error;
+    return this.#call.pace();
+  }
+
+  /** @param byteCount negative if the records are null @throws only if the body cannot be read */
+  async #begin(topic: ProducedTopic, result: Result, byteCount: number): Promise<void> {
     const call = this.#call;
-    this.#checkRequest();
-    const address = resolvePartition(call, topic, index);
-    const batch = readBatch(bytes);
-    const attempt = batch.producer && this.#shared.firstBatches.begin(address, batch.producer);
+    const size = Math.max(0, byteCount);
+    let address: ReturnType<typeof resolvePartition>;
+    let reservation: Reservation | undefined;
     try {
-      const appending = await this.#append(address, batch, attempt?.producer);
-      const result = appending.result.then(
-        ({ firstOffset, logStartOffset }) => {
-          attempt?.succeeded();
-          return { index, baseOffset: firstOffset, logStartOffset };
-        },
-        (thrown: unknown) => {
-          attempt?.failed();
-          return this.#failure(topic, index, thrown);
-        },
-      );
-      this.#results.push(result);
+      if (this.#stop !== undefined) throw this.#stop;
+      address = resolvePartition(call, topic, result.index);
+      checkSize(size, call);
+      reservation = await this.#waitForRoom(size);
     } catch (thrown) {
-      attempt?.failed();
-      throw thrown;
+      this.#fail(topic, result, thrown);
+      if (this.#hasGivenUp) this.#unmeteredBytes -= size;
+      return await this.#body.skip(size);
     }
-  }
-
-  async #append(address: TopicRequest, batch: Batch, kafkaProducer?: KafkaProducerBatch) {
-    const call = this.#call;
-    // Nothing is decompressed for a caller without a grant on the topic, or for a partition that is led elsewhere.
-    if (batch.codec !== 0) await call.run(CHECK_KAFKA_APPEND, address);
-    let converted: Converted | undefined = await this.#convert(batch);
-    const addedBytes = Math.max(0, converted.records.bytes.length - batch.body.length);
-    const grownBytes = addedBytes + batch.count * RECORD_COST_BYTES;
-    call.meter?.use("bytes", addedBytes);
-    if (!this.#tryGrow(grownBytes)) {
-      // A refusal would let later batches overtake this one. So it waits, and holds no more than its request meanwhile.
-      converted.buffers.release();
-      converted = undefined;
-      await this.#growLater(grownBytes);
-    }
-    const shrink = () => this.#grow(-grownBytes);
-    converted ??= await this.#convert(batch).catch((thrown: unknown) => {
-      shrink();
+    const buffers = call.borrowBuffers();
+    const bytes = await this.#body.read(size, buffers.allocate).catch((thrown: unknown) => {
+      reservation?.release();
       throw thrown;
     });
-    const { buffers, hasNullKey, records } = converted;
-    const result = call.run(KAFKA_APPEND, { ...address, records, hasNullKey, kafkaProducer });
-    // The proposal of a batch that has failed may still hold its records.
-    result.then(buffers.release, () => {});
-    return { result: result.finally(shrink) };
-  }
-
-  async #convert(batch: Batch): Promise<Converted> {
-    const { batchBytesMax } = this.#call.server.limits;
-    const body = batch.codec === 0 ? batch.body : await this.#decompress(batch.codec, batch.body);
-    const buffers = this.#call.borrowBuffers();
-    return { ...convertRecords(batch, body, batchBytesMax, buffers.allocate), buffers };
-  }
-
-  #checkRequest(): void {
-    const { acks, transactionalId } = this.#request;
-    if (transactionalId !== null && transactionalId !== "") throw noTransactions();
-    if (acks >= -1 && acks <= 1) return;
-    throw new KafkaError("INVALID_REQUIRED_ACKS", "FIELD_INVALID", "acks must be -1, 0 or 1");
-  }
-
-  /** @throws BATCH_TOO_LARGE; as {@link Decompressor.decompress} */
-  async #decompress(codec: number, compressed: Uint8Array): Promise<Uint8Array> {
-    const { isAnonymous, server } = this.#call;
-    const { batchBytesMax } = server.limits;
-    // A small request must not hold more memory than one large batch does.
-    if (this.#grownBytes > batchBytesMax / 2) await Promise.all(this.#results);
-    else if (this.#turnBytes > TURN_BYTES) await pause(server.clock, 0);
-    if (this.#turnBytes > TURN_BYTES) this.#turnBytes = 0;
-    const anonymousMax = Math.max(
-      ANONYMOUS_GROWN_BYTES_MIN,
-      ANONYMOUS_GROWTH_MAX * compressed.length,
-    );
-    const bytesMax = isAnonymous ? Math.min(batchBytesMax, anonymousMax) : batchBytesMax;
-    // A batch that fails has cost as much as one of the largest size.
-    this.#turnBytes += bytesMax;
-    const body = await this.#shared.decompressor.decompress(codec, compressed, bytesMax);
-    if (body === undefined) {
-      throw new ProglogError(
-        "BATCH_TOO_LARGE",
-        `Cannot append a batch: it has more than ${bytesMax} bytes when it is decompressed`,
-        { metadata: { batchBytesMax: bytesMax } },
-      );
+    reservation?.arrived();
+    call.hasEffects = true;
+    call.hold(IN_FLIGHT_BYTES);
+    this.#unmeteredBytes -= size;
+    this.#inFlightCount += 1;
+    const settle = () => {
+      reservation?.release();
+      call.hold(-size - IN_FLIGHT_BYTES);
+      this.#inFlightCount -= 1;
+      this.#settled.wake();
+    };
+    const fail = (thrown: unknown) => {
+      this.#fail(topic, result, thrown);
+      settle();
+    };
+    try {
+      const begin = () => this.#appender.begin(address, byteCount < 0 ? null : bytes);
+      (await this.#inTurn(begin)).result.then(({ firstOffset, logStartOffset }) => {
+        result.baseOffset = firstOffset;
+        result.logStartOffset = logStartOffset;
+        settle();
+      }, fail);
+    } catch (thrown) {
+      fail(thrown);
     }
-    this.#turnBytes -= bytesMax - body.length;
-    return body;
+    buffers.release();
   }
 
-  #grow(bytes: number): ProglogError | undefined {
-    this.#grownBytes += bytes;
-    this.#shared.grownBytes += bytes;
-    return this.#call.hold(bytes);
-  }
-
-  #tryGrow(bytes: number): boolean {
-    const grownBytesMax = GROWN_BYTES_PART * this.#call.server.limits.bodyBytesMax;
-    if (bytes > LARGE_MESSAGE_BYTES && this.#shared.grownBytes > grownBytesMax) return false;
-    if (this.#grow(bytes) === undefined) return true;
-    this.#grow(-bytes);
-    return false;
-  }
-
-  /** @throws the reason of the call, if it is aborted before the budget has room */
-  async #growLater(bytes: number): Promise<void> {
+  /** The client is held back meanwhile, because its connection is not read. @throws why the wait has ended */
+  async #waitForRoom(size: number): Promise<Reservation | undefined> {
     const call = this.#call;
-    do {
-      await pauseUnlessAborted(call.server.clock, ROOM_CHECK_MS, call);
-      if (call.reason !== undefined) throw withOutcome(call.reason, "none");
-    } while (!this.#tryGrow(bytes));
+    const { pipelineBytesMax } = call.server.limits;
+    const hasRoom = () =>
+      call.heldBytes + size <= pipelineBytesMax && call.budget?.hasSpareRoom(size) !== false;
+    while (this.#inFlightCount > 0 && !hasRoom()) await this.#settled.wait();
+    if (call.meter !== undefined) await this.#inTurn(async () => {});
+    try {
+      if (call.reason !== undefined) throw call.reason;
+      return await this.#body.reserve(size);
+    } catch (thrown) {
+      throw this.#giveUp(thrown);
+    }
   }
 
-  /** The offset is -1, because a client could take any other for a success. */
-  #failure({ name, topicId }: TopicReference, index: number, thrown: unknown): PartitionFields {
+  /** Runs `count` when the caller's rate limit allows another batch. */
+  async #inTurn<T>(count: () => Promise<T>): Promise<T> {
+    const { deadlineMs = 0, giveUpMs, meter, session } = this.#call;
+    if (meter === undefined) return await count();
+    const dueMs = giveUpMs - (1 - LIMIT_WAIT_PART) * deadlineMs;
+    const endTurn = await meter.takeTurn(session.ending, dueMs).catch((thrown: unknown) => {
+      throw this.#giveUp(thrown);
+    });
+    return await count().finally(endTurn);
+  }
+
+  #giveUp(thrown: unknown): ProglogError {
+    this.#stop = withOutcome(this.#call.toError(thrown), "none");
+    this.#hasGivenUp = true;
+    if (this.#stop.reason === "RATE_LIMITED") this.#call.session.logDelay(this.#stop);
+    return this.#stop;
+  }
+
+  #fail({ name, topicId }: ProducedTopic, result: Result, thrown: unknown): void {
     const call = this.#call;
     const error = call.toError(thrown);
-    const fields = call.report(error, APPEND_CODES);
-    if (LOGGED_CODES.has(fields.errorCode)) {
-      this.#shared.warn("Refused a Kafka batch", {
-        from: call.session.socket.remoteAddress,
-        topic: name || call.service.findTopic(topicIdOf(topicId ?? ""))?.name,
-        reason: error.reason,
-        why: fields.errorMessage,
-      });
+    const { errorCode, errorMessage } = call.report(error, APPEND_CODES);
+    result.errorCode = errorCode;
+    this.#errorCount += 1;
+    if (this.#errorCount <= MESSAGES_MAX) {
+      result.errorMessage = errorMessage;
+      call.hold(TEXT_GROWTH * errorMessage.length);
     }
-    return { index, baseOffset: -1, ...fields };
+    if (!LOGGED_CODES.has(errorCode)) return;
+    this.#warn("Refused a Kafka batch", {
+      from: call.session.socket.remoteAddress,
+      topic: name || call.service.findTopic(topicIdOf(topicId ?? ""))?.name,
+      reason: error.reason,
+      why: errorMessage,
+    });
   }
+}
+
+function faultOf({ acks, transactionalId }: ProduceHead): ProglogError | undefined {
+  if (transactionalId !== null && transactionalId !== "") return noTransactions();
+  if (acks >= -1 && acks <= 1) return undefined;
+  return new KafkaError("INVALID_REQUIRED_ACKS", "FIELD_INVALID", "acks must be -1, 0 or 1");
+}
+
+/** A batch is read whole, so it has the limit of a request message of our own API. @throws BATCH_TOO_LARGE */
+function checkSize(batchBytes: number, { server: { limits } }: KafkaCall): void {
+  if (batchBytes <= messageBytesMax(limits, false)) return;
+  const { requestBytesMax } = limits;
+  throw new ProglogError(
+    "BATCH_TOO_LARGE",
+    `Cannot append a batch of ${batchBytes} bytes: --request-bytes-max allows ${requestBytesMax}`,
+    { metadata: { batchBytes, requestBytesMax } },
+  );
 }

@@ -12,11 +12,32 @@ export class MessageReader {
   readonly #itemsMax: number;
   #at = 0;
   #itemCount = 0;
+  #textBytes = 0;
 
   /** @param itemsMax the most items of all lists together */
   constructor({ buffer, byteOffset, length }: Uint8Array, itemsMax: number) {
     this.#bytes = Buffer.from(buffer, byteOffset, length);
     this.#itemsMax = itemsMax;
+  }
+
+  /** The bytes that have been read. */
+  get position(): number {
+    return this.#at;
+  }
+
+  /** The items of all lists that have been read. */
+  get itemCount(): number {
+    return this.#itemCount;
+  }
+
+  /** The encoded size of all strings that have been read. */
+  get textBytes(): number {
+    return this.#textBytes;
+  }
+
+  /** The length that precedes a list or bytes. It is negative for null. */
+  length(isFlexible: boolean): number {
+    return isFlexible ? this.#varint() - 1 : this.int32();
   }
 
   int32(): number {
@@ -26,6 +47,7 @@ export class MessageReader {
   /** The client ID of a request header, which is never compact, and may be in any encoding. */
   clientId(): string {
     const length = Math.max(0, this.#int16());
+    this.#textBytes += length;
     return this.#bytes.toString("utf8", this.#advance(length), this.#at);
   }
 
@@ -37,6 +59,13 @@ export class MessageReader {
   }
 
   struct(fields: readonly Field[], version: number, isFlexible: boolean): unknown {
+    const value = this.fields(fields, version, isFlexible);
+    if (isFlexible) this.skipTaggedFields();
+    return value;
+  }
+
+  /** Reads some consecutive fields of a structure. */
+  fields(fields: readonly Field[], version: number, isFlexible: boolean): unknown {
     const value: Record<string, unknown> = {};
     for (const field of fields) {
       const isPresent = version >= field.first && version <= field.last;
@@ -45,7 +74,6 @@ export class MessageReader {
         throw new MalformedBytesError(`The field ${field.name} must not be null`);
       value[field.name] = found;
     }
-    if (isFlexible) this.skipTaggedFields();
     return value;
   }
 
@@ -54,7 +82,7 @@ export class MessageReader {
       const hasMarker = typeof field.type !== "string" && isNullable(field, version);
       return hasMarker && this.#int8() < 0 ? null : this.#value(field, version, isFlexible);
     }
-    const count = isFlexible ? this.#varint() - 1 : this.int32();
+    const count = this.length(isFlexible);
     if (count < 0) return null;
     const items: unknown[] = [];
     for (let left = this.#count(count); left > 0; left -= 1) {
@@ -82,7 +110,7 @@ export class MessageReader {
       case "string":
         return this.#string(isFlexible ? this.#varint() - 1 : this.#int16());
       case "bytes":
-        return this.#view(isFlexible ? this.#varint() - 1 : this.int32());
+        return this.#view(this.length(isFlexible));
       default:
         return this.struct(type, version, isFlexible);
     }
@@ -92,6 +120,7 @@ export class MessageReader {
     if (length > STRING_BYTES_MAX)
       throw new MalformedBytesError(`A string has more than ${STRING_BYTES_MAX} bytes`);
     const bytes = this.#view(length);
+    this.#textBytes += bytes?.length ?? 0;
     try {
       return bytes && UTF8.decode(bytes);
     } catch {
@@ -124,14 +153,22 @@ export class MessageReader {
   #count(count: number): number {
     this.#itemCount += count;
     if (this.#itemCount <= this.#itemsMax) return count;
-    throw new MalformedBytesError(`The lists of a message have more than ${this.#itemsMax} items`);
+    throw tooManyItems(this.#itemsMax);
   }
 
   /** @returns the position before the bytes */
   #advance(count: number): number {
     const at = this.#at;
-    if (count > this.#bytes.length - at) throw new MalformedBytesError("The message is truncated");
+    if (count > this.#bytes.length - at) throw truncated();
     this.#at = at + count;
     return at;
   }
+}
+
+export function tooManyItems(itemsMax: number): MalformedBytesError {
+  return new MalformedBytesError(`The lists of a message have more than ${itemsMax} items`);
+}
+
+export function truncated(): MalformedBytesError {
+  return new MalformedBytesError("The message is truncated");
 }

@@ -3,13 +3,16 @@ import { type Caller, writerOf } from "../../access/caller.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { pauseUnlessAborted } from "../../base/pause.ts";
+import { pause, pauseUnlessAborted } from "../../base/pause.ts";
 
 /** A caller may use so many seconds' worth at once after a pause. */
 const BURST_SECONDS = 1;
 
 /** Idle meters are dropped when there are this many. */
 const IDLE_METERS_MAX = 10_000;
+
+/** How often a batch checks whether another one of its caller has been counted. */
+const TURN_CHECK_MS = 2;
 
 interface MeteredRequest {
   readonly entrance: { readonly isStreaming: boolean };
@@ -70,6 +73,7 @@ export class CallerMeter {
   /** The time up to which the caller has used what it may, by measure. */
   readonly #freeMs: Record<Measure, number> = { calls: 0, records: 0, bytes: 0 };
   #streams = 0;
+  #isTurnTaken = false;
 
   constructor(name: string, clock: Clock) {
     this.#name = name;
@@ -89,13 +93,7 @@ export class CallerMeter {
   /** Begins a call. @throws RATE_LIMITED */
   begin(): void {
     const { waitMs } = this;
-    if (waitMs > 0) {
-      throw new ProglogError(
-        "RATE_LIMITED",
-        `Cannot start the call: ${JSON.stringify(this.#name)} has exceeded its rate limit; retry after a delay`,
-        { metadata: { retryDelayMs: Math.ceil(waitMs) } },
-      );
-    }
+    if (waitMs > 0) throw this.#exceeded("start the call", waitMs);
     this.use("calls", 1);
   }
 
@@ -136,10 +134,45 @@ export class CallerMeter {
     return waitMs === 0 ? undefined : pauseUnlessAborted(this.#clock, waitMs, context);
   }
 
+  /**
+   * Waits until the limits on records and bytes allow another batch. The size of a compressed batch is known only when
+   * it has been decompressed, so the batches of all connections of the caller take turns.
+   * @param dueMs the latest end of the wait, in monotonic time
+   * @returns a function to call when the batch has been counted
+   * @throws RATE_LIMITED if the wait would be longer, or if `waiter` is aborted during it
+   */
+  async takeTurn(waiter: Abortable, dueMs: number): Promise<() => void> {
+    for (;;) {
+      const { bytes, records } = this.#freeMs;
+      const waitMs = this.#waitMsFor(Math.max(bytes, records));
+      if (waitMs === 0 && !this.#isTurnTaken) break;
+      const isTooLong = this.#clock.monotonicMs() + waitMs > dueMs;
+      if (isTooLong || (waitMs > 0 && waiter.reason !== undefined))
+        throw this.#exceeded("append the batch", waitMs);
+      if (waitMs > 0) await pauseUnlessAborted(this.#clock, waitMs, waiter);
+      else await pause(this.#clock, TURN_CHECK_MS);
+    }
+    this.#isTurnTaken = true;
+    return () => {
+      this.#isTurnTaken = false;
+    };
+  }
+
   /** Time until the caller is at most a second's worth ahead. */
   get waitMs(): number {
     const { calls, records, bytes } = this.#freeMs;
-    const aheadMs = Math.max(calls, records, bytes) - this.#clock.monotonicMs();
-    return Math.max(0, aheadMs - BURST_SECONDS * 1_000);
+    return this.#waitMsFor(Math.max(calls, records, bytes));
+  }
+
+  #waitMsFor(freeMs: number): number {
+    return Math.max(0, freeMs - this.#clock.monotonicMs() - BURST_SECONDS * 1_000);
+  }
+
+  #exceeded(what: string, waitMs: number): ProglogError {
+    return new ProglogError(
+      "RATE_LIMITED",
+      `Cannot ${what}: ${JSON.stringify(this.#name)} has exceeded its rate limit; retry after a delay`,
+      { metadata: { retryDelayMs: Math.ceil(waitMs) } },
+    );
   }
 }

@@ -192,8 +192,6 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "kafka/SaslAuthenticate": NOTHING,
   // Checks the credentials in a SaslAuthenticate request.
   "kafka/Authenticate": IDENTITY,
-  // Reads a large request that has been denied, in order to report that.
-  "kafka/Denied": IDENTITY,
   "kafka/Metadata": SOME_SIGHT,
   "kafka/DescribeCluster": SOME_SIGHT,
   "kafka/FindCoordinator": SOME_SIGHT,

@@ -8,12 +8,15 @@ import {
   bodyBytesMin,
   type RequestLimits,
 } from "../limits.ts";
+import type { Connection } from "../origin.ts";
 import { BodyBudgets } from "./body-budget.ts";
 import { type BudgetUse, useOf } from "./budget-use.ts";
+import { ConnectionHold } from "./connection-hold.ts";
 import { type Margin, marginOf } from "./deadlines.ts";
 import { type EndUser, EndUsers } from "./end-users.ts";
+import { ItemBudgets } from "./item-budget.ts";
 import { chargeQueue, PausingIntake, queueBudgets } from "./pausing-intake.ts";
-import { ResponseBudget } from "./response-budget.ts";
+import { ResponseBudget, type ResponseShare } from "./response-budget.ts";
 
 /** A call is ended this long before its deadline, so that its client still gets the reason. */
 const MARGIN: Margin = { msMax: 50, part: 0.1 };
@@ -32,6 +35,8 @@ export class Admission {
   readonly #clients: CallPool;
   readonly #anonymous: CallPool;
   readonly #endUsers: EndUsers;
+  /** Anybody can become an end user, and many of them together must not keep other callers waiting. */
+  readonly #endUserItems: ItemBudgets;
   #peerCallCount = 0;
   /** Oldest first. */
   readonly #unadmitted = new Set<Channel>();
@@ -49,6 +54,7 @@ export class Admission {
     this.#clients = new CallPool(limits, clock, "", this.#queued);
     this.#anonymous = new CallPool(anonymous, clock, " for anonymous callers", undefined);
     this.#endUsers = new EndUsers(limits, clock, this.#clients.bodies);
+    this.#endUserItems = new ItemBudgets(limits.itemBytesMax);
     this.#unadmittedBodies = new BodyBudgets(anonymous);
   }
 
@@ -102,9 +108,29 @@ export class Admission {
     return [
       ...this.#clients.budgets(""),
       useOf("queued_requests", this.#queued),
+      ...itemUses("end_user_", this.#endUserItems),
       ...this.#anonymous.budgets("anonymous_"),
       useOf("unadmitted_requests", this.#unadmittedBodies),
     ];
+  }
+
+  /** For a front end that reads its connections itself. It must close the hold when the connection ends. */
+  holdFor(connection: Connection): ConnectionHold {
+    return new ConnectionHold(connection, this.#queued, this.#unadmittedBodies);
+  }
+
+  /**
+   * Counts a response that waits for its client, until the call is over.
+   * @returns RATE_LIMITED if too many responses wait. Then this one must be dropped
+   */
+  holdUnread(context: RequestContext, byteCount: number): ProglogError | undefined {
+    const isAnonymous = context.isAnonymous || context.leave === undefined;
+    const { responses } = isAnonymous ? this.#anonymous : this.#clients;
+    const share = context.share ?? this.#share(context, responses, undefined);
+    if (share.isOverdrawn) return tooManyUnread(responses.bytesMax);
+    share.hold(byteCount);
+    share.wait();
+    return undefined;
   }
 
   /** Resolves when no call is in progress, except those of other servers about the cluster. */
@@ -116,11 +142,16 @@ export class Admission {
 
   /** @throws DRAINING, RATE_LIMITED */
   #admit(context: RequestContext): void {
-    const { endsWithDrain, isPeer, isStreaming } = context.entrance;
+    const { endsWithDrain, isHandshake, isPeer, isStreaming } = context.entrance;
     const { draining } = this.#server;
     if (endsWithDrain && draining.aborted) throw draining.reason;
     if (isPeer) {
       this.#admitPeer(context);
+      return;
+    }
+    if (isHandshake === true && context.isAnonymous) {
+      this.#addUnadmitted(context.channel);
+      this.#budgetUnadmitted(context);
       return;
     }
     const pool = context.isAnonymous ? this.#anonymous : this.#clients;
@@ -133,6 +164,7 @@ export class Admission {
     context.budget = user?.body ?? pool.bodies.of(context.origin.connection);
     const intake = context.origin.isForwarded ? pool.forwardedIntake : pool.intake;
     context.intake = user?.intakeOf(intake) ?? intake;
+    context.itemBudgets = user === undefined ? pool.items : this.#endUserItems;
     if (context.isAnonymous) chargeQueue(context, pool.bodies);
     if (isStreaming || context.isUntrusted) this.#share(context, pool.responses, user);
   }
@@ -163,7 +195,15 @@ export class Admission {
 
   #refuse(context: RequestContext, thrown: unknown): void {
     context.refuse(this.#server.errors.toProglogError(thrown, context.method, context.reason));
-    if (context.leave === undefined) this.enterOther(context.channel);
+    if (context.leave !== undefined) return;
+    this.enterOther(context.channel);
+    this.#budgetUnadmitted(context);
+  }
+
+  /** Kafka's protocol reports a refusal for each item of the request, so even such a body is read and decoded. */
+  #budgetUnadmitted(context: RequestContext): void {
+    context.budget = this.#unadmittedBodies.of(context.origin.connection);
+    context.itemBudgets = this.#anonymous.items;
   }
 
   /** Such requests normally end at once. When too many are open, the oldest is one whose client does not read. */
@@ -196,7 +236,11 @@ export class Admission {
   };
 
   /** Gives a call its share of the memory for responses. */
-  #share(context: RequestContext, responses: ResponseBudget, user: EndUser | undefined): void {
+  #share(
+    context: RequestContext,
+    responses: ResponseBudget,
+    user: EndUser | undefined,
+  ): ResponseShare {
     const evict = () => {
       const error = tooSlow(this.#server.limits);
       context.failed(error);
@@ -210,6 +254,7 @@ export class Admission {
     // A call that waits for memory must notice that it has to end.
     context.whenOver(context.whenAborted(close));
     context.whenOver(onAbort(this.#server.draining, close));
+    return share;
   }
 
   /** Resolves when the guard has decided about the call, or the call is aborted. */
@@ -225,6 +270,7 @@ export class Admission {
 /** The open calls of one kind of caller, and their memory. */
 class CallPool {
   readonly bodies: BodyBudgets;
+  readonly items: ItemBudgets;
   readonly responses: ResponseBudget;
   readonly intake: PausingIntake;
   /** Forwarded calls wait apart: two servers that forward to each other would otherwise wait for each other. */
@@ -242,6 +288,7 @@ class CallPool {
     this.intake = new PausingIntake(limits.intakeBytesMax, clock, queued);
     this.forwardedIntake = new PausingIntake(limits.intakeBytesMax, clock, queued);
     this.bodies = new BodyBudgets(limits);
+    this.items = new ItemBudgets(limits.itemBytesMax);
     this.responses = new ResponseBudget(limits.answerBytesMax, limits.stuckMs, clock);
     this.#limits = limits;
     this.#whose = whose;
@@ -252,6 +299,7 @@ class CallPool {
       useOf(`${prefix}requests`, this.bodies),
       useOf(`${prefix}large_requests`, this.intake.reserved),
       useOf(`${prefix}forwarded_large_requests`, this.forwardedIntake.reserved),
+      ...itemUses(prefix, this.items),
       useOf(`${prefix}responses`, this.responses),
     ];
   }
@@ -271,6 +319,10 @@ class CallPool {
   }
 }
 
+function itemUses(prefix: string, { served, waiting }: ItemBudgets): BudgetUse[] {
+  return [useOf(`${prefix}items`, served), useOf(`${prefix}waiting_reads`, waiting)];
+}
+
 function anonymousLimits(limits: RequestLimits): RequestLimits {
   const part = (countMax: number) => Math.max(1, Math.floor(ANONYMOUS_CALLS_PART * countMax));
   const bodyBytesMax = Math.max(ANONYMOUS_BYTES_PART * limits.bodyBytesMax, bodyBytesMin(limits));
@@ -280,6 +332,7 @@ function anonymousLimits(limits: RequestLimits): RequestLimits {
     streamsMax: part(limits.streamsMax),
     bodyBytesMax: Math.min(bodyBytesMax, limits.bodyBytesMax),
     intakeBytesMax: ANONYMOUS_BYTES_PART * limits.intakeBytesMax,
+    itemBytesMax: ANONYMOUS_BYTES_PART * limits.itemBytesMax,
     answerBytesMax: ANONYMOUS_BYTES_PART * limits.answerBytesMax,
   };
 }
@@ -297,6 +350,14 @@ function tooSlow({ stuckMs, answerBytesMax }: RequestLimits): ProglogError {
     "RATE_LIMITED",
     `Cannot continue the call: the client has not read the response for ${stuckMs} ms, and other calls need the memory`,
     { metadata: { stuckMs, answerBytesMax } },
+  );
+}
+
+function tooManyUnread(answerBytesMax: number): ProglogError {
+  return new ProglogError(
+    "RATE_LIMITED",
+    `Cannot send the response: the memory budget of ${answerBytesMax} bytes for unread responses is full`,
+    { metadata: { answerBytesMax } },
   );
 }
 

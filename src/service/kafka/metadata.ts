@@ -6,7 +6,6 @@ import type { ClusterView } from "../../cluster/cluster-view.ts";
 import type { KafkaBroker, KafkaPartition } from "../../cluster/kafka/kafka-cluster.ts";
 import type { TopicRequester } from "../../cluster/kafka/missing-topics.ts";
 import { topicNotFound } from "../../topics/errors.ts";
-import { checkTopicName } from "../../topics/names.ts";
 import type { RequestContext } from "../context.ts";
 import { ANYWHERE, operation } from "../operation.ts";
 
@@ -65,17 +64,29 @@ export const DESCRIBE_TOPICS = operation(
       view.kafka.missingTopics.add(names.filter(isMissing), requester);
     }
 
+    // A response has only the codes of errors. So each kind is created once, and one denial goes into the audit log.
+    const errors: Partial<Record<"invalid" | "denied" | "missing", ProglogError>> = {};
+    const errorOf = (name: string): ProglogError | undefined => {
+      if (!isTopicName(name)) {
+        errors.invalid ??= new ProglogError("TOPIC_NAME_INVALID", "The topic's name is not valid");
+        return errors.invalid;
+      }
+      if (caller !== undefined && !isShown(name)) {
+        if (errors.denied !== undefined) return errors.denied;
+        errors.denied = deniedSight(caller, name);
+        context.server.guard?.refused(context, errors.denied);
+        return errors.denied;
+      }
+      if (view.kafka.topic(name) !== undefined) return undefined;
+      errors.missing ??= isCurrent ? topicNotFound(name) : notConfirmed();
+      return errors.missing;
+    };
     const describe = async (name: string): Promise<TopicMetadata | TopicError> => {
+      const error = errorOf(name);
+      if (error !== undefined) return { name, error };
       try {
-        checkTopicName(name);
-        if (caller !== undefined && !isShown(name)) {
-          const denial = deniedSight(caller, name);
-          context.server.guard?.refused(context, denial);
-          throw denial;
-        }
-        const topic = view.kafka.topic(name);
-        if (topic === undefined) throw isCurrent ? topicNotFound(name) : notConfirmed();
-        return { name, id: topic.id, partitions: await view.kafka.partitions(name) };
+        const id = view.kafka.topic(name)?.id ?? 0;
+        return { name, id, partitions: await view.kafka.partitions(name) };
       } catch (thrown) {
         return { name, error: context.toError(thrown) };
       }

@@ -21,7 +21,8 @@ interface FetchRequest extends TopicRequest, Pick<SliceLimits, "measure"> {
   readonly bytesMax: number;
 }
 
-export interface Fetched extends Pick<Topic, "whenAppended"> {
+export interface Fetched {
+  readonly partition: Pick<Topic, "whenAppended">;
   /** The caller gives its runs back. Without records, it resumes at the end of the partition or at the same offset. */
   readonly slice: RecordSlice;
   readonly firstOffset: number;
@@ -49,11 +50,7 @@ export const FETCH_PARTITION: Operation<FetchRequest, Fetched> = {
       slice = await longPoll(topic, offset, { limits, context, waitMs: 0, isSearch: false });
       traceDelivery(context, slice);
     }
-    return {
-      slice,
-      firstOffset: status.firstOffset,
-      whenAppended: (next, reader) => topic.whenAppended(next, reader),
-    };
+    return { partition: topic, slice, firstOffset: status.firstOffset };
   },
 
   meterResult(result, meter) {

@@ -207,7 +207,7 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
   of(APIS.PRODUCE, "produce", produce("x"), { ...APPEND, version: 12 }),
   of(APIS.PRODUCE, "produce", produce("x"), { ...APPEND, isById: true }),
   of(APIS.PRODUCE, "produce", produce("x".repeat(66_000)), {
-    ...{ ...APPEND, version: 12, variant: "of a large batch", guardNames: ["kafka/Denied"] },
+    ...{ ...APPEND, version: 12, variant: "of a large batch" },
   }),
   of(APIS.FETCH, "consume", fetch, { ...READ, version: 12 }),
   of(APIS.FETCH, "consume", fetch, { ...READ, isById: true }),

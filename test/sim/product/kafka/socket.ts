@@ -52,6 +52,8 @@ export class SimSocket extends EventEmitter implements KafkaSocket {
     queueMicrotask(() => this.#deliver());
   }
 
+  readonly writableLength = 0;
+
   write(bytes: Uint8Array): boolean {
     this.#send(Uint8Array.from(bytes));
     return true;

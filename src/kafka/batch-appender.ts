@@ -1,0 +1,177 @@
+import { ProglogError, withOutcome } from "../base/errors.ts";
+import { pause, pauseUnlessAborted } from "../base/pause.ts";
+import { MIB } from "../base/units.ts";
+import { LARGE_MESSAGE_BYTES } from "../service/admission/intake.ts";
+import {
+  CHECK_KAFKA_APPEND,
+  KAFKA_APPEND,
+  type KafkaAcknowledgement,
+} from "../service/kafka/append.ts";
+import { ANONYMOUS_GROWN_BYTES_MIN, ANONYMOUS_GROWTH_MAX } from "../service/limits.ts";
+import type { TopicRequest } from "../service/operation.ts";
+import type { KafkaProducerBatch } from "../topics/topics.ts";
+import type { BorrowedBuffers } from "./borrowed-buffers.ts";
+import type { KafkaCall } from "./call.ts";
+import type { FirstBatches } from "./first-batches.ts";
+import {
+  type Batch,
+  type ConvertedRecords,
+  convertRecords,
+  readBatch,
+} from "./records/decode-batch.ts";
+import type { Decompressor } from "./records/decompress.ts";
+
+/** After this many decompressed bytes, a request lets other work run. */
+const TURN_BYTES = MIB;
+
+/** The memory that a converted record takes beyond its bytes: its span, and the spare room of its buffer. */
+const RECORD_COST_BYTES = 20;
+
+/** Batches that grow much wait while this part of the budget for requests is growth, as large requests wait for the intake. */
+const GROWN_BYTES_PART = 1 / 8;
+
+/** How often a batch that waits for memory checks the budget. */
+const ROOM_CHECK_MS = 20;
+
+/** What the Produce requests of a server share. */
+export interface AppendState {
+  readonly decompressor: Decompressor;
+  readonly firstBatches: FirstBatches;
+  /** The memory by which the batches of all requests in flight have grown. */
+  grownBytes: number;
+}
+
+/** A batch that has its place in the partition's order. */
+export interface Appending {
+  readonly result: Promise<KafkaAcknowledgement>;
+}
+
+interface Converted extends ConvertedRecords {
+  readonly buffers: BorrowedBuffers;
+}
+
+/**
+ * Appends the batches of one Produce. {@link begin} takes each through these steps:
+ *
+ * 1. Its header and checksum are checked.
+ * 2. The records are decompressed and converted to our format, within the memory budget.
+ * 3. `KAFKA_APPEND` appends them. Whatever `acks` is, the batch is committed like any other append.
+ */
+export class BatchAppender {
+  readonly #call: KafkaCall;
+  readonly #shared: AppendState;
+  #turnBytes = 0;
+
+  constructor(call: KafkaCall, shared: AppendState) {
+    this.#call = call;
+    this.#shared = shared;
+  }
+
+  /** When it resolves or rejects, `bytes` is no longer needed, and the caller's meter has counted the batch. */
+  async begin(
+    address: Required<Pick<TopicRequest, "topic" | "topicId">>,
+    bytes: Uint8Array | null,
+  ): Promise<Appending> {
+    this.#call.meter?.use("bytes", bytes?.length ?? 0);
+    const batch = readBatch(bytes);
+    const attempt = batch.producer && this.#shared.firstBatches.begin(address, batch.producer);
+    try {
+      const appending = await this.#append(address, batch, attempt?.producer);
+      if (attempt !== undefined) appending.result.then(attempt.succeeded, attempt.failed);
+      return appending;
+    } catch (thrown) {
+      attempt?.failed();
+      throw thrown;
+    }
+  }
+
+  async #append(address: TopicRequest, batch: Batch, kafkaProducer?: KafkaProducerBatch) {
+    const call = this.#call;
+    // Nothing is decompressed for a caller without a grant on the topic, or for a partition that is led elsewhere.
+    if (batch.codec !== 0) await call.run(CHECK_KAFKA_APPEND, address);
+    let converted: Converted | undefined = await this.#convert(batch);
+    const addedBytes = Math.max(0, converted.records.bytes.length - batch.body.length);
+    const grownBytes = addedBytes + batch.count * RECORD_COST_BYTES;
+    call.meter?.use("bytes", addedBytes);
+    if (!this.#tryGrow(grownBytes)) {
+      // A refusal would let later batches overtake this one. So it waits, and holds no more than its own size meanwhile.
+      converted.buffers.release();
+      converted = undefined;
+      await this.#growLater(grownBytes);
+    }
+    const shrink = () => this.#grow(-grownBytes);
+    converted ??= await this.#convert(batch).catch((thrown: unknown) => {
+      shrink();
+      throw thrown;
+    });
+    const { buffers, hasNullKey, records } = converted;
+    const result = call.run(KAFKA_APPEND, { ...address, records, hasNullKey, kafkaProducer });
+    // The proposal of a batch that has failed may still hold its records.
+    result.then(buffers.release, () => {});
+    return { result: result.finally(shrink) };
+  }
+
+  async #convert(batch: Batch): Promise<Converted> {
+    const call = this.#call;
+    const { batchBytesMax } = call.server.limits;
+    const body = batch.codec === 0 ? batch.body : await this.#decompress(batch.codec, batch.body);
+    const buffers = call.borrowBuffers();
+    try {
+      return { ...convertRecords(batch, body, batchBytesMax, buffers.allocate), buffers };
+    } catch (thrown) {
+      call.meter?.use("bytes", Math.max(0, body.length - batch.body.length));
+      throw thrown;
+    }
+  }
+
+  /** @throws BATCH_TOO_LARGE; as {@link Decompressor.decompress} */
+  async #decompress(codec: number, compressed: Uint8Array): Promise<Uint8Array> {
+    const { isAnonymous, meter, server } = this.#call;
+    const { batchBytesMax } = server.limits;
+    if (this.#turnBytes > TURN_BYTES) {
+      await pause(server.clock, 0);
+      this.#turnBytes = 0;
+    }
+    const anonymousMax = Math.max(
+      ANONYMOUS_GROWN_BYTES_MIN,
+      ANONYMOUS_GROWTH_MAX * compressed.length,
+    );
+    const bytesMax = isAnonymous ? Math.min(batchBytesMax, anonymousMax) : batchBytesMax;
+    let body: Uint8Array | undefined;
+    try {
+      body = await this.#shared.decompressor.decompress(codec, compressed, bytesMax);
+    } finally {
+      // A batch that fails can have cost as much as one of the largest size.
+      this.#turnBytes += body?.length ?? bytesMax;
+      if (body === undefined) meter?.use("bytes", bytesMax);
+    }
+    if (body !== undefined) return body;
+    throw new ProglogError(
+      "BATCH_TOO_LARGE",
+      `Cannot append a batch: it has more than ${bytesMax} bytes when it is decompressed`,
+      { metadata: { batchBytesMax: bytesMax } },
+    );
+  }
+
+  #grow(bytes: number): ProglogError | undefined {
+    this.#shared.grownBytes += bytes;
+    return this.#call.hold(bytes);
+  }
+
+  #tryGrow(bytes: number): boolean {
+    const grownBytesMax = GROWN_BYTES_PART * this.#call.server.limits.bodyBytesMax;
+    if (bytes > LARGE_MESSAGE_BYTES && this.#shared.grownBytes > grownBytesMax) return false;
+    if (this.#grow(bytes) === undefined) return true;
+    this.#grow(-bytes);
+    return false;
+  }
+
+  /** @throws the reason of the call, if it is aborted before the budget has room */
+  async #growLater(bytes: number): Promise<void> {
+    const call = this.#call;
+    do {
+      await pauseUnlessAborted(call.server.clock, ROOM_CHECK_MS, call);
+      if (call.reason !== undefined) throw withOutcome(call.reason, "none");
+    } while (!this.#tryGrow(bytes));
+  }
+}

@@ -1,0 +1,43 @@
+import type { ProglogError } from "../../base/errors.ts";
+import type { RequestContext } from "../context.ts";
+import { SMALL_HOLD_BYTES } from "../limits.ts";
+import type { Connection } from "../origin.ts";
+import type { BodyBudget, BodyBudgets } from "./body-budget.ts";
+
+/** The memory of a connection that belongs to none of its calls, such as bytes that have arrived for later requests. */
+export class ConnectionHold {
+  readonly #ofClients: BodyBudget;
+  readonly #ofAnonymous: BodyBudget;
+  #budget: BodyBudget;
+  #bytes = 0;
+  #isClosed = false;
+
+  constructor(connection: Connection, clients: BodyBudgets, anonymous: BodyBudgets) {
+    this.#ofClients = clients.of(connection);
+    this.#ofAnonymous = anonymous.of(connection);
+    this.#budget = this.#ofAnonymous;
+  }
+
+  /** The connection counts as anonymous until this gets a call that was admitted with other credentials. */
+  noteCall({ isAnonymous, refusal }: RequestContext): void {
+    if (refusal !== undefined) return;
+    this.#budget.release(this.#bytes);
+    this.#budget = isAnonymous ? this.#ofAnonymous : this.#ofClients;
+    this.#budget.add(this.#bytes);
+  }
+
+  /** @returns RATE_LIMITED if the memory has grown beyond the budget. Then the connection must be closed */
+  set(bytes: number): ProglogError | undefined {
+    if (this.#isClosed) return undefined;
+    const addedBytes = bytes - this.#bytes;
+    this.#bytes = bytes;
+    if (addedBytes <= 0) return void this.#budget.release(-addedBytes);
+    const error = this.#budget.add(addedBytes);
+    return bytes > SMALL_HOLD_BYTES ? error : undefined;
+  }
+
+  close(): void {
+    this.set(0);
+    this.#isClosed = true;
+  }
+}

@@ -1,0 +1,172 @@
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
+import { MIB } from "../../src/base/units.ts";
+import { KafkaCall } from "../../src/kafka/call.ts";
+import { API_VERSIONS, FETCH, PRODUCE } from "../../src/kafka/gen/messages.ts";
+import { ItemBudget } from "../../src/service/admission/item-budget.ts";
+import { batchOf, fetchFrom, produce, readBatches } from "./support/batches.ts";
+import { startKafka, until } from "./support/server.ts";
+import { encodeRequest, type WireClient } from "./support/wire-client.ts";
+
+const PARTITIONS = Array.from({ length: 24 }, (_, index) => index);
+
+async function start(t: TestContext) {
+  const started = await startKafka(t, () => ({ "memory-limit": "256MiB", sync: "none" }));
+  const settings = { partitions: PARTITIONS.length, partitioning: "PARTITIONING_CLIENT" };
+  await started.call("TopicService/CreateTopic", { topic: "wide", settings });
+  return started;
+}
+
+function requestOf(batches: readonly Uint8Array[], timeoutMs = 600_000) {
+  const partitionData = batches.map((records, index) => ({ index, records }));
+  return { acks: -1, timeoutMs, topicData: [{ name: "wide", partitionData }] };
+}
+
+async function send(client: WireClient, batches: readonly Uint8Array[]) {
+  const { responses } = await client.call(PRODUCE, requestOf(batches), 12);
+  return responses[0]?.partitionResponses ?? [];
+}
+
+/** The calls that the server has begun from now on. */
+function watchCalls(t: TestContext): KafkaCall[] {
+  const calls: KafkaCall[] = [];
+  const { enter } = KafkaCall.prototype;
+  t.mock.method(KafkaCall.prototype, "enter", function (this: KafkaCall) {
+    calls.push(this);
+    return enter.call(this);
+  });
+  return calls;
+}
+
+test("a Produce is read batch by batch", async (t) => {
+  const { connect, lines } = await start(t);
+  const large = batchOf(["x".repeat(1_000_000)]);
+
+  await t.test(
+    "one above 16 MiB can be the first request, and never is in memory whole",
+    async (t) => {
+      let peakBytes = 0;
+      const { hold } = KafkaCall.prototype;
+      t.mock.method(KafkaCall.prototype, "hold", function (this: KafkaCall, bytes: number) {
+        peakBytes = Math.max(peakBytes, this.heldBytes + bytes);
+        return hold.call(this, bytes);
+      });
+      const client = await connect();
+      const results = await send(client, Array(PARTITIONS.length).fill(large));
+      assert.deepEqual(
+        results.map(({ baseOffset, errorCode, index }) => [index, errorCode, baseOffset]),
+        PARTITIONS.map((index) => [index, 0, 0]),
+      );
+      assert.ok(peakBytes < 9 * MIB, `${peakBytes} bytes`);
+      const { records } = await fetchFrom(client, "wide", 0, { partition: 23 });
+      assert.equal(records[0]?.value, "x".repeat(1_000_000));
+    },
+  );
+
+  await t.test(
+    "a batch above the limit fails alone, with an error that clients report",
+    async () => {
+      const client = await connect();
+      const results = await send(client, [batchOf(["a"]), Buffer.alloc(10 * MIB), batchOf(["b"])]);
+      assert.deepEqual(
+        results.map(({ errorCode }) => errorCode),
+        [0, CODES.MESSAGE_TOO_LARGE, 0],
+      );
+      assert.match(results[1]?.errorMessage ?? "", /--request-bytes-max allows 8388608/);
+      assert.ok(lines.some(({ message }) => message === "Refused a Kafka batch"));
+      assert.equal((await produce(client, "wide", batchOf(["c"]))).errorCode, 0);
+    },
+  );
+
+  await t.test(
+    "the time that a client takes to send does not count toward its timeout",
+    async (t) => {
+      const calls = watchCalls(t);
+      const client = await connect();
+      client.socket.write(encodeRequest(PRODUCE, requestOf([large, large]), 12).subarray(0, -100));
+      const isWaiting = (call: KafkaCall) =>
+        call.hasEffects && call.giveUpMs === Number.POSITIVE_INFINITY;
+      await until(async () => calls.some(isWaiting));
+      assert.ok(Number.isFinite(calls.find(isWaiting)?.dueMs), "a silent client must time out");
+      client.close();
+    },
+  );
+});
+
+test("a server that stops answers a Produce of which it has stored a part", async (t) => {
+  const { connect, server } = await start(t);
+  const [client, reader] = [await connect(), await connect()];
+  const batch = batchOf(["x".repeat(1_000)]);
+  const frame = encodeRequest(PRODUCE, requestOf([batch, batch]), 12);
+  client.socket.write(frame.subarray(0, -100));
+  await fetchFrom(reader, "wide", 0, { maxWaitMs: 60_000 });
+  const stopping = server.stop();
+  await reader.closed;
+  client.socket.write(frame.subarray(-100));
+  assert.ok((await client.nextFrame()).length > 0);
+  await stopping;
+});
+
+test("a Fetch of many partitions", async (t) => {
+  const { connect, lines } = await start(t);
+  const client = await connect();
+  const fetchOf = (indexes: readonly number[], maxWaitMs: number) => {
+    const partitions = indexes.map((partition) => ({ partition, partitionMaxBytes: MIB }));
+    return { maxWaitMs, minBytes: 1, topics: [{ topic: "wide", partitions }] };
+  };
+
+  await t.test("answers a repeated partition once", async () => {
+    const { responses } = await client.call(FETCH, fetchOf([1, 0, 1, 1, 0], 0), 12);
+    assert.deepEqual(
+      responses[0]?.partitions.map(({ partitionIndex }) => partitionIndex),
+      [1, 0],
+    );
+  });
+
+  await t.test("becomes a slow poll while there is no memory for its wait", async (t) => {
+    const calls = watchCalls(t);
+    const { tryTake } = ItemBudget.prototype;
+    t.mock.method(
+      ItemBudget.prototype,
+      "tryTake",
+      function (this: ItemBudget, caller: string, bytes: number) {
+        return this !== calls[0]?.itemBudgets?.waiting && tryTake.call(this, caller, bytes);
+      },
+    );
+    const { responses } = await client.call(FETCH, fetchOf(PARTITIONS, 60_000), 12);
+    assert.deepEqual(
+      new Set(responses[0]?.partitions.map(({ errorCode }) => errorCode)),
+      new Set([0]),
+    );
+    assert.equal(calls[0]?.responseDelayMs, 500);
+    const delay = lines.find(({ message }) => message === "Delayed a Kafka request");
+    assert.match(`${delay?.["why"]}`, /budget of 33554432 bytes for waiting reads/);
+  });
+
+  await t.test("does not hold the memory of other requests while it waits", async (t) => {
+    const calls = watchCalls(t);
+    const waiting = client.call(FETCH, fetchOf(PARTITIONS, 60_000), 12);
+    await until(async () => (calls[0]?.itemBudgets?.waiting.bytes ?? 0) > 0);
+    const { served, waiting: budget } = calls[0]?.itemBudgets ?? assert.fail();
+    assert.equal(served.bytes, 0);
+    await produce(await connect(), "wide", batchOf(["x"]), 23);
+    const { records } = (await waiting).responses[0]?.partitions[23] ?? assert.fail();
+    assert.equal(readBatches(records).records.length, 1);
+    assert.equal(budget.bytes, 0);
+  });
+});
+
+test("a client can authenticate while anonymous callers use all of their calls", async (t) => {
+  const { connect, token } = await startKafka(t, () => ({ access: "closed" }));
+  const header = (await token("app")) as { authorization: string };
+  const calls = watchCalls(t);
+  const client = await connect();
+  await client.call(API_VERSIONS, {}, 3);
+  await client.authenticate(header.authorization.replace("Bearer ", ""));
+  // A call that is counted has a function with which it leaves.
+  assert.deepEqual(
+    calls.filter(({ leave }) => leave !== undefined).map(({ method }) => method),
+    ["kafka/Authenticate"],
+  );
+});

@@ -1,0 +1,58 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ItemBudget } from "../../../src/service/admission/item-budget.ts";
+
+/** A budget of 100 bytes, and the names of the requests that have got memory, in order. */
+function start() {
+  const budget = new ItemBudget(100);
+  const granted: string[] = [];
+  const ask = (caller: string, name: string, bytes: number) => {
+    const grant = () => void granted.push(name);
+    if (!budget.tryTake(caller, bytes)) return budget.enqueue(caller, { bytes, grant });
+    grant();
+    return () => {};
+  };
+  return { ask, budget, granted };
+}
+
+test("one caller gets half of the budget, and cannot keep another one waiting", () => {
+  const { ask, budget, granted } = start();
+  for (const name of ["a1", "a2", "a3"]) ask("a", name, 20);
+  ask("b", "b1", 50);
+  assert.deepEqual(granted, ["a1", "a2", "b1"]);
+  budget.release("b", 50);
+  budget.release("a", 20);
+  assert.deepEqual(granted.slice(3), ["a3"]);
+});
+
+test("a request above the budget is served alone, and smaller ones of its caller do not overtake it", () => {
+  const { ask, budget, granted } = start();
+  ask("a", "small", 10);
+  ask("a", "huge", 500);
+  ask("a", "later", 10);
+  budget.release("a", 10);
+  ask("b", "other", 10);
+  assert.deepEqual(granted, ["small", "huge"]);
+  budget.release("a", 500);
+  assert.deepEqual(granted.slice(2).toSorted(), ["later", "other"]);
+});
+
+test("callers take turns", () => {
+  const { ask, budget, granted } = start();
+  ask("first", "all", 100);
+  for (const name of ["a1", "a2", "a3", "b1", "b2"]) ask(name.charAt(0), name, 10);
+  budget.release("first", 100);
+  assert.deepEqual(granted, ["all", "a1", "b1", "a2", "b2", "a3"]);
+});
+
+test("a request that stops waiting lets the next one begin", () => {
+  const { ask, budget, granted } = start();
+  ask("a", "held", 10);
+  const leave = ask("a", "huge", 90);
+  ask("a", "next", 10);
+  leave();
+  assert.deepEqual(granted, ["held", "next"]);
+  assert.equal(budget.bytes, 20);
+});
