@@ -3,7 +3,7 @@ import type { BufferPool } from "../base/buffer-pool.ts";
 import { type ProglogError, withOutcome } from "../base/errors.ts";
 import { pause } from "../base/pause.ts";
 import type { Admission } from "../service/admission/admission.ts";
-import { ItemHold } from "../service/admission/item-budget.ts";
+import { ItemHold } from "../service/admission/item-hold.ts";
 import { type Channel, RequestContext, type ServerContext } from "../service/context.ts";
 import { SMALL_HOLD_BYTES } from "../service/limits.ts";
 import type { Operation } from "../service/operation.ts";

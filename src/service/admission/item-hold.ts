@@ -1,0 +1,92 @@
+import { writerOf } from "../../access/caller.ts";
+import { ProglogError } from "../../base/errors.ts";
+import type { RequestContext } from "../context.ts";
+import { SMALL_HOLD_BYTES } from "../limits.ts";
+import type { ItemBudget } from "./item-budget.ts";
+
+/** The memory that the items of one request hold, until {@link release} or the end of the request. */
+export class ItemHold {
+  readonly #context: RequestContext;
+  #bytes = 0;
+  /** Undefined while nothing is counted. */
+  #budget: ItemBudget | undefined;
+  #caller = "";
+
+  constructor(context: RequestContext) {
+    this.#context = context;
+  }
+
+  /**
+   * Reserves memory in order to serve the request. Call it once, and keep no decoded item while it waits.
+   * @returns undefined if the memory is there at once. The promise rejects with RATE_LIMITED, or the call's reason
+   */
+  reserve(bytes: number): Promise<void> | undefined {
+    const context = this.#context;
+    const budget = context.itemBudgets?.served;
+    if (bytes <= SMALL_HOLD_BYTES || budget === undefined) return undefined;
+    this.#bytes = bytes;
+    this.#caller = context.endUser ?? (context.caller ? writerOf(context.caller) : "");
+    if (!budget.tryTake(this.#caller, bytes)) return this.#wait(budget);
+    this.#hold(budget);
+    return undefined;
+  }
+
+  /**
+   * Moves what {@link reserve} has counted to the budget for reads that wait for records.
+   * @returns RATE_LIMITED if that has no room. Then the read must not wait
+   */
+  beginWaiting(): ProglogError | undefined {
+    const budget = this.#context.itemBudgets?.waiting;
+    if (this.#budget === undefined || budget === undefined) return undefined;
+    if (!budget.tryTake(this.#caller, this.#bytes)) {
+      return new ProglogError(
+        "RATE_LIMITED",
+        `Cannot wait for records: the memory budget of ${budget.bytesMax} bytes for waiting reads has no room for this caller. Read fewer partitions at once, or raise --memory-limit`,
+      );
+    }
+    this.release();
+    this.#budget = budget;
+    return undefined;
+  }
+
+  readonly release = (): void => {
+    const budget = this.#budget;
+    this.#budget = undefined;
+    budget?.release(this.#caller, this.#bytes);
+  };
+
+  #hold(budget: ItemBudget): void {
+    this.#budget = budget;
+    this.#context.whenOver(this.release);
+  }
+
+  async #wait(budget: ItemBudget): Promise<void> {
+    const context = this.#context;
+    const { clock, limits } = context.server;
+    const { promise, reject, resolve } = Promise.withResolvers<void>();
+    const grant = () => {
+      this.#hold(budget);
+      resolve();
+    };
+    const dequeue = budget.enqueue(this.#caller, { bytes: this.#bytes, grant });
+    const fail = (error: unknown) => {
+      dequeue();
+      reject(error);
+    };
+    const cancel = clock.schedule(limits.intakeWaitMs, () => fail(noRoom(budget, context)));
+    const leave = context.whenAborted(() => fail(context.reason));
+    try {
+      await promise;
+    } finally {
+      cancel();
+      leave();
+    }
+  }
+}
+
+function noRoom({ bytesMax }: ItemBudget, { server }: RequestContext): ProglogError {
+  return new ProglogError(
+    "RATE_LIMITED",
+    `Cannot serve the request: the memory budget of ${bytesMax} bytes for the items of requests has had no room for ${server.limits.intakeWaitMs} ms. Send fewer large requests at once, or raise --memory-limit`,
+  );
+}
