@@ -13,11 +13,8 @@ import { PROTOCOLS_MAX, SESSION_TIMEOUT_MS } from "../../src/service/kafka/group
 import { CONSUMER_SESSION_MS } from "../../src/service/kafka/groups/consumer-group.ts";
 import { NAME_BYTES_MAX } from "../../src/service/kafka/groups/errors.ts";
 import { OFFSET_METADATA_BYTES_MAX } from "../../src/service/kafka/groups/offsets.ts";
+import * as pattern from "../../src/service/kafka/groups/pattern-compiler.ts";
 import * as room from "../../src/service/kafka/groups/room.ts";
-import {
-  INSTRUCTIONS_MAX,
-  PATTERN_CHARACTERS_MAX,
-} from "../../src/service/kafka/groups/topic-patterns.ts";
 import * as lag from "../../src/service/kafka-group-lag.ts";
 import * as calls from "../../src/service/limits.ts";
 import { ENVELOPE_BYTES_MAX } from "../../src/storage/frame.ts";
@@ -177,10 +174,12 @@ continue. \`proglog group get\` shows the limits in effect.
 | Members of a Kafka group | ${room.GROUP_MEMBERS_MAX} |
 | Subscriptions and assignments of a Kafka group | ${size(room.GROUP_BYTES_MAX)}. Each member counts ${bytes(room.MEMBER_BYTES)} more than its data. With KIP-848, each subscribed partition counts ${bytes(room.PARTITION_BYTES)}. |
 | The same for all Kafka groups | ${size(room.ALL_GROUPS_BYTES_MAX)}. A caller may use as much as it leaves free, so at most ${size(room.ALL_GROUPS_BYTES_MAX / 2)}. |
+| Memory of Kafka's groups, offsets and producers | See [Memory](../operations/memory.md#state-of-kafkas-clients). |
 | Session timeout of a Kafka member | ${range(SESSION_TIMEOUT_MS, time)} in a classic group; always ${time(CONSUMER_SESSION_MS)} with KIP-848 |
 | Protocols of a member of a classic Kafka group | ${PROTOCOLS_MAX} |
 | ID of a Kafka group, member or instance | ${bytes(NAME_BYTES_MAX)} |
-| Regular expression of a Kafka subscription | ${PATTERN_CHARACTERS_MAX} characters, and ${INSTRUCTIONS_MAX} instructions when compiled |
+| Regular expression of a Kafka subscription | ${pattern.PATTERN_CHARACTERS_MAX} characters. Counted repetitions may expand it to ${pattern.PATTERN_EXPANDED_MAX}, where a repeated group counts as the whole expression, and to ${pattern.PATTERN_UNICODE_CLASSES_MAX} Unicode classes. With \`(?i)\`, only ASCII characters. |
+| The same when compiled | ${pattern.REPEATED_INSTRUCTIONS_MAX} instructions and two for each character, up to ${pattern.INSTRUCTIONS_MAX} |
 | Metadata of a committed Kafka offset | ${bytes(OFFSET_METADATA_BYTES_MAX)} |
 | Kafka's groups in a \`ListKafkaGroups\` response | The ${lag.GROUPS_MAX} with the highest lag, with ${size(lag.NAME_BYTES_MAX)} of group IDs |
 

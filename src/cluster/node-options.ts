@@ -89,6 +89,8 @@ export interface NodeSettings {
   readonly topicRecentBytesMax: number;
   /** Memory for finding the records of a key, of all topics. */
   readonly keyBytesMax: number;
+  /** Memory for the members of Kafka's groups, while this node coordinates them. */
+  readonly kafkaGroupBytesMax: number;
   /** Memory for the keys of all topics that are being compacted. Keys that do not fit are spilled to disk. */
   readonly compactionKeyBytesMax: number;
   /** Bytes and calls that wait because of these two; beyond them calls are refused (RATE_LIMITED). */
@@ -112,6 +114,7 @@ export const DEFAULT_NODE_SETTINGS: NodeSettings = {
   recentBytesMax: 32 * MIB,
   topicRecentBytesMax: 4 * MIB,
   keyBytesMax: 64 * MIB,
+  kafkaGroupBytesMax: 128 * MIB,
   compactionKeyBytesMax: 64 * MIB,
   waitingBytesMax: 64 * MIB,
   waitingCountMax: 4_096,

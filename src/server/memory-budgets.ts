@@ -39,6 +39,9 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
   const scaled = (bytes: number) => Math.floor(part * bytes);
   // What one topic, stream or compaction may have shrinks less, so that it keeps its speed.
   const ofOne = (bytes: number) => Math.min(bytes, scaled(4 * bytes));
+  // More room for state admits more clients, so these budgets keep growing.
+  const ofState = (bytes: number) =>
+    Math.floor((bytes * Math.max(limitBytes, SMALLEST_BYTES)) / FULL_BYTES);
   const node = DEFAULT_NODE_SETTINGS;
   const leastBodyBytes = bodyBytesMin({ ...REQUEST_LIMITS, requestBytesMax });
   // This one refuses, so it has room for the first piece of each message that waits for the intake.
@@ -73,6 +76,7 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
       unappliedBytesMax: scaled(node.unappliedBytesMax),
       recentBytesMax: scaled(node.recentBytesMax),
       keyBytesMax: scaled(node.keyBytesMax),
+      kafkaGroupBytesMax: ofState(node.kafkaGroupBytesMax),
       compactionKeyBytesMax: ofOne(node.compactionKeyBytesMax),
     },
   };

@@ -69,6 +69,8 @@ export interface KafkaCluster {
     readonly topicDefaults: EffectiveSettings;
     readonly topicCountMax: number;
   };
+  /** The coordinator's memory for the members of all groups. */
+  readonly groupBytesMax: number;
   /** The feature level lets topics store Kafka's configs. */
   readonly storesConfigs: boolean;
   /** Begins to coordinate groups in the catalogue's current term. @throws NOT_LEADER */

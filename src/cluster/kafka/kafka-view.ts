@@ -85,6 +85,10 @@ export class KafkaView implements KafkaCluster {
     return this.#node.settings;
   }
 
+  get groupBytesMax(): number {
+    return this.#node.settings.kafkaGroupBytesMax;
+  }
+
   get storesConfigs(): boolean {
     return this.#node.hasLevel(KAFKA_SETTINGS_LEVEL);
   }

@@ -176,7 +176,7 @@ const GROUP_CASES: readonly KafkaCase[] = [
   }),
   of(APIS.CONSUMER_GROUP_DESCRIBE, "consume", ({ groupId }) => ({ groupIds: [groupId] }), CONSUMER),
   of(APIS.DELETE_GROUPS, "consume", ({ groupId }) => ({ groupsNames: [groupId] }), {
-    ...EMPTY,
+    ...HIDDEN,
     changes: true,
   }),
 ];

@@ -16,7 +16,7 @@ function setUp() {
   const cluster = new FakeCluster();
   const beat = async (id: string, fields: Partial<ConsumerHeartbeat> = {}, requester = ANYONE) => {
     const request = beatRequest(id, fields);
-    const result = await cluster.coordinator.consumerHeartbeat("g", request, requester, NEVER);
+    const result = await cluster.coordinator.consumerHeartbeat("g", request, requester);
     return { ...result, partitions: result.assignment?.flatMap(({ partitions }) => partitions) };
   };
   const commit = (memberId: string, epoch: number, keys?: string[]) => {
@@ -186,7 +186,7 @@ test("range gives a member the same partitions of topics that have equally many"
 test("the partitions of a group count against its caller's share, also those of a later topic", async () => {
   const { cluster } = setUp();
   const beat = (group: string, fields: Partial<ConsumerHeartbeat>) =>
-    cluster.coordinator.consumerHeartbeat(group, beatRequest("a", fields), ANYONE, NEVER);
+    cluster.coordinator.consumerHeartbeat(group, beatRequest("a", fields), ANYONE);
   const topicNames = ["large"];
   const early = await beat("early", { topicNames });
   const other = await beat("other", { topicNames: ["a-name-that-is-longer"] });

@@ -4,6 +4,7 @@ import { ByteReader, ByteWriter } from "../../../src/base/bytes.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
 import { KafkaError } from "../../../src/base/kafka-errors.ts";
+import { MIB } from "../../../src/base/units.ts";
 import type {
   CommittedOffsets,
   FoundOffset,
@@ -98,16 +99,19 @@ export class FakeCluster {
   readonly offsets = new FakeOffsets(this.clock);
   readonly topics = new Map<string, KafkaTopic>();
   readonly writes: KafkaGroupChange[] = [];
+  readonly warnings: string[] = [];
   stored = new KafkaGroups();
   coordinator: Coordinator;
   /** Lets a test delay a write, or fail it before or after `apply`. */
   write = async (apply: () => void): Promise<void> => apply();
   readonly #random = new SeededRandom(1);
+  readonly #memoryBytesMax: number;
   #ended = new AbortSource();
   #term = 0;
   #topicId = 0;
 
-  constructor() {
+  constructor(memoryBytesMax = 256 * MIB) {
+    this.#memoryBytesMax = memoryBytesMax;
     this.createTopic("orders", 4);
     this.coordinator = this.failOver();
   }
@@ -137,8 +141,13 @@ export class FakeCluster {
     this.coordinator = new Coordinator({
       term: { ...term, groups: () => this.stored.all, confirm: async () => {} },
       offsets: this.offsets,
+      memoryBytesMax: this.#memoryBytesMax,
       clock: this.clock,
-      logger: { ...SILENT_LOGGER, error: (_message, _fields, error) => assert.ifError(error) },
+      logger: {
+        ...SILENT_LOGGER,
+        warn: (_message, fields) => this.warnings.push(`${fields?.["why"]}`),
+        error: (_message, _fields, error) => assert.ifError(error),
+      },
       findTopic: (name) => this.topics.get(name),
       topicNames: () => [...this.topics.keys()],
     });

@@ -27,7 +27,7 @@ test("offsets expire after a week without use, whatever fail-overs there are", a
   const offsets = new FakeOffsets(clock);
   /** Each period has its own coordinator. */
   const pass = async (days: number, active = "") => {
-    const keeper = new OffsetKeeper(offsets, 1, clock);
+    const keeper = new OffsetKeeper(offsets, 1, clock, 100_000);
     for (let quarter = 0; quarter < 4 * days; quarter += 1) {
       await keeper.expire((group) => group === active);
       await clock.advance(DAY_MS / 4);

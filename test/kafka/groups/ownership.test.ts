@@ -105,7 +105,7 @@ async function runConsumerMember(world: World, client: Client): Promise<void> {
     const fields = { epoch, topicNames: ["orders", "refunds"], owned: byTopic(client.owned) };
     const code = await codeOf(async () => {
       const request = beatRequest(client.id, fields);
-      const beat = await world.send((to) => to.consumerHeartbeat("g", request, ANYONE, NEVER));
+      const beat = await world.send((to) => to.consumerHeartbeat("g", request, ANYONE));
       epoch = beat.epoch;
       told = beat.assignment === undefined ? told : keysOf(beat.assignment);
       // It takes new partitions at once, and may need some heartbeats to release others.

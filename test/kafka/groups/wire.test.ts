@@ -177,12 +177,13 @@ test("a caller can neither disturb nor inspect a group of other topics", async (
     (await join(stranger, "own", ["orders"])).errorCode,
     (await join(stranger, "own", [], { protocolType: "connect" })).errorCode,
     (await stranger.call(DESCRIBE_GROUPS, { groups: ["g"] })).groups[0]?.errorCode,
-    ...(await deleted(stranger, "g")),
     await leave(stranger, [member]),
     await heartbeat(colleague, member),
     await commit(colleague, member, "orders", 6),
   ];
-  assert.deepEqual(denials, Array(8).fill(CODES.GROUP_AUTHORIZATION_FAILED));
+  assert.deepEqual(denials, Array(7).fill(CODES.GROUP_AUTHORIZATION_FAILED));
+  const notFound = Array(2).fill(CODES.GROUP_ID_NOT_FOUND);
+  assert.deepEqual(await deleted(stranger, "g", "unused"), notFound);
   assert.equal(audited("Refused a call").length, 8);
   assert.deepEqual(await committed(stranger, "g", "orders"), [
     CODES.TOPIC_AUTHORIZATION_FAILED,
@@ -197,8 +198,10 @@ test("a caller can neither disturb nor inspect a group of other topics", async (
 
   assert.equal(await heartbeat(owner, member), 0);
   assert.equal(await leave(colleague, [member]), 0);
-  assert.deepEqual(await deleted(stranger, "g"), [CODES.GROUP_AUTHORIZATION_FAILED]);
+  assert.deepEqual(await deleted(stranger, "g", "unused"), notFound);
   assert.deepEqual(audited("Made a change"), ["kafka/LeaveGroup g"]);
+  assert.equal(await commit(stranger, { groupId: "g" }, "refunds", 1), 0);
+  assert.deepEqual(await deleted(stranger, "g"), [CODES.GROUP_AUTHORIZATION_FAILED]);
   assert.deepEqual(await listed(client), ["g classic Empty", "workers classic Stable"]);
 });
 

@@ -20,7 +20,19 @@ export interface Membership {
 /** Version 0 of the consumer protocol's subscription, without user data. */
 export function subscriptionOf(topics: readonly string[]): Uint8Array {
   const names = topics.flatMap((topic) => [0, topic.length, ...Buffer.from(topic)]);
-  return Uint8Array.from([0, 0, 0, 0, 0, topics.length, ...names, 255, 255, 255, 255]);
+  return Uint8Array.from([
+    0,
+    0,
+    0,
+    0,
+    topics.length >> 8,
+    topics.length & 255,
+    ...names,
+    255,
+    255,
+    255,
+    255,
+  ]);
 }
 
 /** Uses a version without MEMBER_ID_REQUIRED. */

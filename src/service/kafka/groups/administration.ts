@@ -101,9 +101,8 @@ export const DELETE_KAFKA_GROUP = groupOperation(
   async ({ group: id, search }: DeleteRequest, { context, coordinator, requester, view }) => {
     const checkEmpty = () => {
       const group = coordinator.group(id);
-      if (group === undefined) return;
-      requester.needGroup(group.topics());
-      throw groupNotEmpty();
+      if (group !== undefined && [...group.topics()].every(requester.mayConsume))
+        throw groupNotEmpty();
     };
     if (context.reason !== undefined) throw context.reason;
     await coordinator.confirm();
@@ -112,9 +111,16 @@ export const DELETE_KAFKA_GROUP = groupOperation(
     const found = await search.find(view.kafka.offsets, id).catch(notLoaded);
     await coordinator.stored(id);
     checkEmpty();
-    if (found.length === 0) throw groupNotFound();
     const topics = found.map(({ topic }) => topic);
-    requester.needGroup(topics);
+    const needed = [...topics, ...(coordinator.group(id)?.topics() ?? [])];
+    const isKnown = topics.some(requester.mayConsume);
+    try {
+      requester.needGroup(needed);
+    } catch (thrown) {
+      // The audit log has the refusal, but the caller does not learn of a group in which it has no part.
+      if (isKnown) throw thrown;
+    }
+    if (!isKnown) throw groupNotFound();
     audit(context, id, topics);
     const errors = await coordinator.keeper.change(id, found.map(deletionOf));
     const error = errors.find((one) => one !== undefined);

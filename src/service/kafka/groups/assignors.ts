@@ -22,8 +22,13 @@ export interface Subscriber {
   readonly previous: ReadonlySet<PartitionKey>;
 }
 
+/** Bounds the work of balancing. If no steps are left afterwards, the result is valid, and another call improves it. */
+export interface Work {
+  stepsLeft: number;
+}
+
 /** Returns the partitions of each subscriber, in the same order. */
-type Assignor = (subscribers: readonly Subscriber[]) => Set<PartitionKey>[];
+type Assignor = (subscribers: readonly Subscriber[], work?: Work) => Set<PartitionKey>[];
 
 export const DEFAULT_ASSIGNOR = "uniform";
 
@@ -91,11 +96,14 @@ function assignRanges(subscribers: readonly Subscriber[]): Set<PartitionKey>[] {
 }
 
 /** A partition stays with its member, unless another subscriber of its topic has at least two partitions fewer. */
-function assignUniformly(subscribers: readonly Subscriber[]): Set<PartitionKey>[] {
+function assignUniformly(
+  subscribers: readonly Subscriber[],
+  work: Work = { stepsLeft: Number.POSITIVE_INFINITY },
+): Set<PartitionKey>[] {
   const { ofTopics, result, shares } = sharesOf(subscribers);
   const previous = new Map<PartitionKey, Share>();
   for (const share of shares) for (const key of share.subscriber.previous) previous.set(key, share);
-  const free: [PartitionKey, AssignedTopic][] = [];
+  const free = new Map<AssignedTopic, PartitionKey[]>();
   // Topics with few subscribers leave the least choice, so they come first.
   for (const [topic, ofTopic] of [...ofTopics].sort((a, b) => a[1].length - b[1].length)) {
     const subscribed = new Set(ofTopic);
@@ -103,18 +111,21 @@ function assignUniformly(subscribers: readonly Subscriber[]): Set<PartitionKey>[
       const key = keyOf(topic.id, index);
       const share = previous.get(key);
       if (share !== undefined && subscribed.has(share)) share.partitions.set(key, topic);
-      else free.push([key, topic]);
+      else append(free, topic, key);
     }
   }
-  const lightestOf = (topic: AssignedTopic) => lightest(ofTopics.get(topic) ?? []);
-  for (const [key, topic] of free) lightestOf(topic).partitions.set(key, topic);
+  for (const [topic, keys] of free) distribute(topic, keys, ofTopics.get(topic) ?? []);
 
+  let steps = 0;
   const giveOne = ({ partitions }: Share): boolean => {
     const tried = new Set<AssignedTopic>();
     for (const [key, topic] of partitions) {
+      steps += 1;
       if (tried.has(topic)) continue;
       tried.add(topic);
-      const receiver = lightestOf(topic).partitions;
+      const candidates = ofTopics.get(topic) ?? [];
+      steps += TOPIC_STEPS + candidates.length;
+      const receiver = lightest(candidates).partitions;
       if (receiver.size + 2 > partitions.size) continue;
       partitions.delete(key);
       receiver.set(key, topic);
@@ -128,11 +139,39 @@ function assignUniformly(subscribers: readonly Subscriber[]): Set<PartitionKey>[
     for (const givers = new Set(shares); givers.size > 0; ) {
       const giver = heaviest([...givers]);
       if (giver.partitions.size < lightest(shares).partitions.size + 2) break;
-      if (giveOne(giver)) hasMoved = true;
-      else givers.delete(giver);
+      steps += 2 * givers.size + shares.length;
+      if (!giveOne(giver)) {
+        givers.delete(giver);
+        continue;
+      }
+      hasMoved = true;
+      // The work is counted only after a move, so that every call makes progress.
+      work.stepsLeft -= steps;
+      steps = 0;
+      if (work.stepsLeft <= 0) return result();
     }
   }
   return result();
+}
+
+/** Trying a topic takes about as long as comparing this many loads. */
+const TOPIC_STEPS = 16;
+
+/** Gives each partition to the first subscriber that has the fewest. */
+function distribute(
+  topic: AssignedTopic,
+  keys: readonly PartitionKey[],
+  shares: readonly Share[],
+): void {
+  const left = keys.values();
+  for (let load = lightest(shares).partitions.size; ; load += 1) {
+    for (const { partitions } of shares) {
+      if (partitions.size > load) continue;
+      const { done, value: key } = left.next();
+      if (done) return;
+      partitions.set(key, topic);
+    }
+  }
 }
 
 function lightest(shares: readonly Share[]): Share {

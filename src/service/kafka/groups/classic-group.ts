@@ -12,12 +12,15 @@ import {
 import { Group, type GroupHost, type MemberClient, type MemberName } from "./group.ts";
 import { HEADER_KEY } from "./group-record.ts";
 import type { Requester } from "./requester.ts";
-import { checkMemberCount, MEMBER_BYTES } from "./room.ts";
+import { checkMemberCount, type Size, sizeOfAssignments, sizeOfMember } from "./room.ts";
 import { CLASSIC_HEADER, CLASSIC_MEMBER, decoded, encoded } from "./stored-forms.ts";
 import { isSameList, type Protocol, topicsOf } from "./subscription.ts";
 
 export const SESSION_TIMEOUT_MS = { min: 1_000, max: 1_800_000 } as const;
 export const PROTOCOLS_MAX = 16;
+/** When a group gets a new topic, the members of other callers have this long to show that they may consume it. */
+export const REAUTHORIZATION_MS = 15_000;
+const RESERVATION_SIZE = sizeOfMember({ encodedBytes: 0 });
 const NO_BYTES: Uint8Array = new Uint8Array(0);
 
 export interface JoinRequest extends MemberName, MemberClient {
@@ -77,10 +80,12 @@ interface Member extends MemberName, Profile {
   readonly owner: string;
   assignment: Uint8Array;
   expireMs: number;
+  /** It is removed then, unless a request has shown that its caller may consume the group's new topics. */
+  reauthorizeByMs?: number | undefined;
   /** It has not been in any generation, so it owns nothing. */
   isNew: boolean;
   /** Its requests that wait. It does not expire while there is one. */
-  joining?: PromiseWithResolvers<Joined> | undefined;
+  joining?: (PromiseWithResolvers<Joined> & { readonly requester: Requester }) | undefined;
   syncing?: PromiseWithResolvers<Synced> | undefined;
 }
 
@@ -122,11 +127,11 @@ export class ClassicGroup extends Group<Member> {
       const expireMs = this.nowMs + fields.sessionTimeoutMs;
       const member = { ...fields, memberId, topics, expireMs, isNew: false };
       this.add(member);
-      host.account.charge(memberId, member.owner, bytesOf(member));
+      host.account.charge(memberId, member.owner, sizeOf(member));
       assignedBytes += member.assignment.length;
     }
     const leader = this.members.get(this.#leaderId) ?? this.members.values().next().value;
-    host.account.charge(HEADER_KEY, leader?.owner ?? "", assignedBytes);
+    host.account.charge(HEADER_KEY, leader?.owner ?? "", sizeOfAssignments(assignedBytes));
     this.#state = "Stable";
     if (!header.isStable) this.#rebalance();
   }
@@ -150,10 +155,16 @@ export class ClassicGroup extends Group<Member> {
     caller: Abortable,
   ): Promise<Joined> | IdRequired {
     const profile = this.#profileOf(request);
-    requester.needTopics(profile.topics);
-    requester.needGroup(this.topics());
     const { instanceId, memberId } = request;
     const { owner } = requester;
+    const present = this.members.get(memberId);
+    // A member may join again in order to give up a topic that it has lost.
+    const kept = present?.topics.some((topic) => !requester.mayConsume(topic))
+      ? profile.topics
+      : [];
+    if (present?.owner === owner) this.reauthorize(present, requester, kept);
+    else requester.needGroup(this.topics());
+    requester.needTopics(profile.topics);
     const reservation = instanceId === undefined ? this.#reserved.get(memberId) : undefined;
     if (reservation !== undefined) requester.needOwner(reservation.owner);
     const isKnown = memberId !== "" && reservation === undefined;
@@ -161,12 +172,15 @@ export class ClassicGroup extends Group<Member> {
     this.#checkProtocols(request, before);
     if (before === undefined && reservation === undefined)
       checkMemberCount(this.members.size + this.#reserved.size);
-    const bytes = bytesOf({ ...profile, instanceId, owner });
+    // The former subscription stays stored until the next assignment.
+    const stored = before && this.host.record.parts.get(before.memberId);
+    const storedBytes = (stored?.length ?? 0) - (before?.assignment.length ?? 0);
+    const size = sizeOf({ ...profile, instanceId, owner }, storedBytes);
     const id = memberId || this.newMemberId(instanceId ?? request.clientId);
-    this.host.account.check(before?.memberId ?? id, owner, bytes);
+    this.host.account.check(before?.memberId ?? id, owner, size);
     if (memberId === "" && instanceId === undefined && request.canRetryWithId) {
       this.#reserved.set(id, { owner, expireMs: this.nowMs + profile.sessionTimeoutMs });
-      this.host.account.charge(id, owner, MEMBER_BYTES);
+      this.host.account.charge(id, owner, RESERVATION_SIZE);
       return { requiredId: id };
     }
 
@@ -182,10 +196,11 @@ export class ClassicGroup extends Group<Member> {
       expireMs: this.nowMs + profile.sessionTimeoutMs,
       isNew: before?.isNew ?? true,
     };
+    if (!member.topics.every((topic) => this.hasTopic(topic))) this.#doubtOthers(owner);
     const leaderBefore = this.#leaderId;
     if (before === undefined) this.add(member);
     else this.#replace(before, member);
-    this.host.account.charge(id, owner, bytes);
+    this.host.account.charge(id, owner, size);
     if (before !== undefined && isSameType && this.#keepsGeneration(before, member)) {
       const joined = this.#joined(member);
       if (isKnown || id !== this.#leaderId) return Promise.resolve(joined);
@@ -194,7 +209,7 @@ export class ClassicGroup extends Group<Member> {
       const change = request.canSkipAssignment ? { skipAssignment: true } : asFollower;
       return Promise.resolve({ ...joined, ...change });
     }
-    const joining = Promise.withResolvers<Joined>();
+    const joining = { ...Promise.withResolvers<Joined>(), requester };
     member.joining = joining;
     this.#rebalance();
     return this.#wait(member, joining, caller);
@@ -203,7 +218,6 @@ export class ClassicGroup extends Group<Member> {
   /** Waits for the leader's assignment. */
   sync(request: SyncRequest, requester: Requester, caller: Abortable): Promise<Synced> {
     const member = this.#current(request, requester);
-    requester.needTopics(member.topics);
     const { protocolName = this.#protocolName, protocolType = this.#protocolType } = request;
     if (protocolName !== this.#protocolName || protocolType !== this.#protocolType)
       throw inconsistent("The group has selected another protocol");
@@ -217,8 +231,6 @@ export class ClassicGroup extends Group<Member> {
   }
 
   heartbeat(request: GenerationRequest, requester: Requester): void {
-    // A member that has lost its grant is not kept alive.
-    requester.needTopics(this.findOwn(request, requester).topics);
     this.#current(request, requester);
     if (this.#state === "PreparingRebalance") throw rebalancing();
   }
@@ -229,7 +241,7 @@ export class ClassicGroup extends Group<Member> {
     if (generation !== this.#generation || member.isNew) throw illegalGeneration();
     if (this.#state === "CompletingRebalance") throw rebalancing();
     // As in Kafka, a commit counts as a heartbeat. The real ones wait behind it while a partition has no leader.
-    if (member.topics.every(requester.mayConsume)) this.#renew(member);
+    if ([...this.topics()].every(requester.mayConsume)) this.#renew(member);
   }
 
   override leave(name: MemberName, requester: Requester): boolean {
@@ -247,7 +259,8 @@ export class ClassicGroup extends Group<Member> {
       if (member.joining !== undefined || member.syncing !== undefined) return false;
       // A static member that misses the joining keeps its place until its session ends.
       const mayStay = member.instanceId !== undefined && this.#state === "PreparingRebalance";
-      return member.expireMs <= nowMs || (isLate && !mayStay);
+      const endMs = Math.min(member.expireMs, member.reauthorizeByMs ?? member.expireMs);
+      return endMs <= nowMs || (isLate && !mayStay);
     });
     for (const member of gone) this.forget(member);
     if (gone.length > 0 || (isLate && this.hasMembers)) this.#rebalance();
@@ -310,6 +323,32 @@ export class ClassicGroup extends Group<Member> {
       throw inconsistent("The member has no protocol in common with the other members");
   }
 
+  /** The grants of other callers are known only during their requests, and a rebalance must not wait long for one that lacks them. */
+  #doubtOthers(owner: string): void {
+    for (const [id, reserved] of this.#reserved) if (reserved.owner !== owner) this.#unreserve(id);
+    for (const member of this.members.values())
+      if (member.owner !== owner) member.reauthorizeByMs ??= this.nowMs + REAUTHORIZATION_MS;
+  }
+
+  /** Removes the waiting members that may not be in the next generation. @returns whether there were any */
+  #removeUnauthorized(joined: readonly Member[]): boolean {
+    const count = this.members.size;
+    /** The callers that may consume all topics, which only become fewer here. */
+    const allowed = new Set<string>();
+    for (const member of joined) {
+      const { joining, owner, topics } = member;
+      member.reauthorizeByMs = undefined;
+      if (joining === undefined || allowed.has(owner)) continue;
+      try {
+        if (this.checkAccess(joining.requester, topics)) allowed.add(owner);
+      } catch (thrown) {
+        endWaitsOf(member, thrown);
+        this.forget(member);
+      }
+    }
+    return this.members.size < count;
+  }
+
   /** A member joins again, or a static member has restarted and gets a new ID, which fences its former self. */
   #replace(before: Member, member: Member): void {
     const isRestart = before.memberId !== member.memberId;
@@ -361,6 +400,10 @@ export class ClassicGroup extends Group<Member> {
       joining === undefined && !(isLate && instanceId !== undefined);
     const [first] = joined;
     if (first === undefined || members.some(isAwaited)) return;
+    if (this.#removeUnauthorized(joined)) {
+      this.#rebalance();
+      return;
+    }
 
     if (!joined.some(({ memberId }) => memberId === this.#leaderId))
       this.#leaderId = first.memberId;
@@ -400,17 +443,19 @@ export class ClassicGroup extends Group<Member> {
     const byMember = new Map(assignments.map((one) => [one.memberId, one.assignment]));
     let bytes = 0;
     for (const id of this.members.keys()) bytes += byMember.get(id)?.length ?? 0;
+    const size = sizeOfAssignments(bytes);
     try {
-      account.check(HEADER_KEY, leader.owner, bytes);
+      account.check(HEADER_KEY, leader.owner, size);
     } catch (error) {
       this.remove(leader);
       throw error;
     }
-    account.charge(HEADER_KEY, leader.owner, bytes);
+    account.charge(HEADER_KEY, leader.owner, size);
     this.#state = "Stable";
     for (const member of this.members.values()) {
       member.assignment = new Uint8Array(byMember.get(member.memberId) ?? NO_BYTES);
       record.putMember(member.memberId, encoded(CLASSIC_MEMBER, member));
+      account.charge(member.memberId, member.owner, sizeOf(member));
       if (member.syncing === undefined) continue;
       member.syncing.resolve(this.#synced(member));
       member.syncing = undefined;
@@ -419,9 +464,11 @@ export class ClassicGroup extends Group<Member> {
     this.#storeHeader();
   }
 
-  /** Finds a member of the current generation, and renews its session. */
+  /** Finds a member of the current generation, authorizes it, and renews its session. */
   #current(request: GenerationRequest, requester: Requester): Member {
     const member = this.findOwn(request, requester);
+    this.reauthorize(member, requester);
+    member.reauthorizeByMs = undefined;
     if (request.generation !== this.#generation) throw illegalGeneration();
     this.#renew(member);
     return member;
@@ -485,8 +532,14 @@ export class ClassicGroup extends Group<Member> {
   }
 }
 
-function bytesOf(member: Profile & Pick<Member, "instanceId" | "owner">): number {
-  return MEMBER_BYTES + encoded(CLASSIC_MEMBER, { ...member, assignment: NO_BYTES }).length;
+function sizeOf(member: Profile & Pick<Member, "instanceId" | "owner">, storedBytes = 0): Size {
+  const { length } = encoded(CLASSIC_MEMBER, { ...member, assignment: NO_BYTES });
+  const encodedBytes = Math.max(length, storedBytes);
+  return sizeOfMember({
+    encodedBytes,
+    protocols: member.protocols.length,
+    names: member.topics.length,
+  });
 }
 
 function supports({ protocols }: Member, protocolName: string): boolean {

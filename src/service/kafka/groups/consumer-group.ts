@@ -12,9 +12,10 @@ import { checkName, fenced, invalid } from "./errors.ts";
 import { Group, type GroupHost, type MemberClient, type MemberName } from "./group.ts";
 import { HEADER_KEY } from "./group-record.ts";
 import type { Requester } from "./requester.ts";
-import { checkMemberCount, MEMBER_BYTES, PARTITION_BYTES } from "./room.ts";
+import { checkMemberCount, type Size, sizeOfMember, sizeOfPartitions } from "./room.ts";
 import { CONSUMER_HEADER, CONSUMER_MEMBER, decoded, encoded } from "./stored-forms.ts";
 import { CONSUMER_PROTOCOL_TYPE, isSameList } from "./subscription.ts";
+import type { PatternMatch, TopicPatterns } from "./topic-patterns.ts";
 
 export const CONSUMER_SESSION_MS = 45_000;
 const HEARTBEAT_MS = 3_000;
@@ -27,6 +28,8 @@ const WAITING_HEARTBEAT_MS = 500;
  */
 const LARGE_GROUP_SIZE = 256;
 const ASSIGNMENT_INTERVAL_MS = 500;
+/** After this much work, which takes some milliseconds, balancing continues in the next interval. */
+const ASSIGNMENT_STEPS_MAX = 2_000_000;
 
 export const JOIN_EPOCH = 0;
 export const LEAVE_EPOCH = -1;
@@ -42,8 +45,6 @@ export interface ConsumerHeartbeat extends MemberName, MemberClient {
   readonly topicNames: readonly string[] | undefined;
   /** A regular expression; empty if the member has none. */
   readonly pattern: string | undefined;
-  /** The topics that match the member's pattern and that its caller may consume, sorted. */
-  readonly matchedNames?: readonly string[] | undefined;
   /** The partitions that the member is using. */
   readonly owned: readonly TopicPartitions[] | undefined;
 }
@@ -63,7 +64,10 @@ interface Profile extends MemberClient {
   readonly assignor: string | undefined;
   readonly topicNames: readonly string[];
   readonly pattern: string;
+  /** The topics that match the member's pattern and that its caller may consume, sorted. */
   readonly matchedNames: readonly string[];
+  /** Not stored: after a fail-over, matching begins again. */
+  readonly match?: PatternMatch | undefined;
   /** Both lists of names together. */
   readonly topics: readonly string[];
 }
@@ -99,6 +103,7 @@ interface Member extends MemberName, Profile {
 export class ConsumerGroup extends Group<Member> {
   readonly type = "consumer";
   readonly #findTopic: (name: string) => AssignedTopic | undefined;
+  readonly #patterns: TopicPatterns;
   /** For each partition, the lowest epoch with which its holder cannot overwrite a commit of another member. */
   readonly #held = new Map<PartitionKey, number>();
   #epoch = 0;
@@ -110,8 +115,13 @@ export class ConsumerGroup extends Group<Member> {
   #reserved = { count: 0, owner: "" };
 
   /** Continues from the host's record. Every member gets a whole session to find this coordinator. */
-  constructor(host: GroupHost, findTopic: (name: string) => AssignedTopic | undefined) {
+  constructor(
+    host: GroupHost,
+    findTopic: (name: string) => AssignedTopic | undefined,
+    patterns: TopicPatterns,
+  ) {
     super(host);
+    this.#patterns = patterns;
     this.#findTopic = findTopic;
     for (const [memberId, value] of host.record.parts) {
       if (memberId === HEADER_KEY) {
@@ -131,7 +141,7 @@ export class ConsumerGroup extends Group<Member> {
         revokeEndMs: this.nowMs + fields.rebalanceTimeoutMs,
       };
       this.add(member);
-      host.account.charge(memberId, member.owner, MEMBER_BYTES + value.length);
+      host.account.charge(memberId, member.owner, sizeOf(member, value));
       this.#hold([...member.assigned, ...member.revoking], member.commitEpochMin);
       this.#chargePartitions(this.#held.size, member.owner);
     }
@@ -148,10 +158,8 @@ export class ConsumerGroup extends Group<Member> {
     return CONSUMER_PROTOCOL_TYPE;
   }
 
-  /** The regular expression of a member, if it is one of this caller. */
-  patternOf(memberId: string, { owner }: Requester): string | undefined {
-    const member = this.members.get(memberId);
-    return member?.owner === owner ? member.pattern : undefined;
+  hasPattern(memberId: string): boolean {
+    return Boolean(this.members.get(memberId)?.pattern);
   }
 
   heartbeat(request: ConsumerHeartbeat, requester: Requester): ConsumerBeat {
@@ -184,7 +192,9 @@ export class ConsumerGroup extends Group<Member> {
       memberId: member.memberId,
       epoch: member.epoch,
       heartbeatIntervalMs:
-        !isOutdated && isReconciled(member) ? HEARTBEAT_MS : WAITING_HEARTBEAT_MS,
+        !isOutdated && isReconciled(member) && member.match?.isComplete !== false
+          ? HEARTBEAT_MS
+          : WAITING_HEARTBEAT_MS,
       assignment: isSent ? byTopic(member.assigned) : undefined,
     };
   }
@@ -257,8 +267,8 @@ export class ConsumerGroup extends Group<Member> {
   #join(request: ConsumerHeartbeat, requester: Requester): Member {
     const { instanceId } = request;
     const memberId = request.memberId || this.newMemberId("");
-    const profile = profileOf(request, undefined);
-    requester.needTopics(profile.topicNames);
+    const named = profileOf(request, undefined);
+    requester.needTopics(named.topicNames);
     requester.needGroup(this.topics());
     const sameId = this.members.get(memberId);
     if (sameId !== undefined) requester.needOwner(sameId.owner);
@@ -270,7 +280,7 @@ export class ConsumerGroup extends Group<Member> {
       throw fenced("UNRELEASED_INSTANCE_ID", "Another member still uses this group.instance.id");
     const epoch = this.#epoch + 1;
     const member: Member = {
-      ...profile,
+      ...this.#matched(named, before, requester),
       memberId,
       instanceId,
       owner: requester.owner,
@@ -304,15 +314,44 @@ export class ConsumerGroup extends Group<Member> {
       epoch === member.previousEpoch && without(keysOf(owned), member.assigned).size === 0;
     if (member.isAway || (epoch !== member.epoch && !hasMissed))
       throw fenced("FENCED_MEMBER_EPOCH", `The member's epoch is not ${epoch}; it must join again`);
-    const profile = profileOf(request, member);
-    requester.needTopics(profile.topicNames);
-    if (isSameProfile(profile, member)) return member;
-    const updated = { ...member, ...profile };
+    const named = profileOf(request, member);
+    // A member may change its subscription in order to give up a topic that it has lost.
+    const hasLost = !member.topicNames.every(requester.mayConsume);
+    this.reauthorize(member, requester, hasLost ? named.topicNames : []);
+    if (named.topicNames !== member.topicNames) requester.needTopics(named.topicNames);
+    const profile = this.#matched(named, member, requester);
+    const isSame = isSameProfile(profile, member);
+    if (isSame && profile.match === member.match) return member;
+    const updated = { ...member, ...profile, ...(isSame && clientOf(member)) };
     this.#checkRoom(member.memberId, updated);
     this.add(updated);
-    this.#changed();
+    if (!isSame) this.#changed();
     this.#store(updated);
     return updated;
+  }
+
+  /** Adds the topics of the pattern. Every heartbeat matches again, so a member follows new topics and changed grants. */
+  #matched(profile: Profile, before: Profile | undefined, requester: Requester): Profile {
+    const { pattern, topicNames } = profile;
+    if (pattern === "") return profile;
+    const own = before?.pattern === pattern ? before : undefined;
+    const match = this.#patterns.match(
+      pattern,
+      own?.match?.isComplete ? own.match : this.#furthestMatch(pattern),
+    );
+    // Until all names have been tested, as after a fail-over, the member keeps the topics that it has.
+    const names = match.isComplete ? match.names : [...match.names, ...(own?.matchedNames ?? [])];
+    const matchedNames = sorted(names.filter(requester.mayConsume));
+    return { ...profile, match, matchedNames, topics: sorted([...topicNames, ...matchedNames]) };
+  }
+
+  /** Members with the same pattern continue each other's work. */
+  #furthestMatch(pattern: string): PatternMatch | undefined {
+    let furthest: PatternMatch | undefined;
+    for (const { match } of this.members.values())
+      if (match?.pattern === pattern && match.testedTo >= (furthest?.testedTo ?? 0))
+        furthest = match;
+    return furthest;
   }
 
   #leave(request: ConsumerHeartbeat, requester: Requester): ConsumerBeat {
@@ -382,10 +421,12 @@ export class ConsumerGroup extends Group<Member> {
       topics: member.topics.flatMap((name) => topics.get(name) ?? []),
       previous: member.target,
     }));
-    const targets = ASSIGNORS.get(this.#assignor())?.(subscribers) ?? [];
+    const work = { stepsLeft: ASSIGNMENT_STEPS_MAX };
+    const targets = ASSIGNORS.get(this.#assignor())?.(subscribers, work) ?? [];
     for (const [at, member] of members.entries()) member.target = targets[at] ?? new Set();
-    this.#topics = topics;
-    if (count + members.length >= LARGE_GROUP_SIZE)
+    const isFinished = work.stepsLeft > 0;
+    if (isFinished) this.#topics = topics;
+    if (!isFinished || count + members.length >= LARGE_GROUP_SIZE)
       this.#nextAssignmentMs = this.nowMs + ASSIGNMENT_INTERVAL_MS;
   }
 
@@ -408,7 +449,7 @@ export class ConsumerGroup extends Group<Member> {
   }
 
   #checkRoom(key: string, member: Member): void {
-    this.host.account.check(key, member.owner, MEMBER_BYTES + encodeMember(member).length);
+    this.host.account.check(key, member.owner, sizeOf(member, encodeMember(member)));
     this.#reservePartitions(member);
   }
 
@@ -416,13 +457,13 @@ export class ConsumerGroup extends Group<Member> {
   #reservePartitions({ owner, topics }: Member): void {
     const count = this.#partitionCountOf(new Set([...this.topics(), ...topics]));
     if (count <= this.#reserved.count) return;
-    this.host.account.check(HEADER_KEY, owner, count * PARTITION_BYTES);
+    this.host.account.check(HEADER_KEY, owner, sizeOfPartitions(count));
     this.#chargePartitions(count, owner);
   }
 
   #chargePartitions(count: number, owner: string): void {
     this.#reserved = { count, owner };
-    this.host.account.charge(HEADER_KEY, owner, count * PARTITION_BYTES);
+    this.host.account.charge(HEADER_KEY, owner, sizeOfPartitions(count));
   }
 
   #partitionCountOf(names: ReadonlySet<string>): number {
@@ -433,7 +474,7 @@ export class ConsumerGroup extends Group<Member> {
 
   #store(member: Member): void {
     const value = encodeMember(member);
-    this.host.account.charge(member.memberId, member.owner, MEMBER_BYTES + value.length);
+    this.host.account.charge(member.memberId, member.owner, sizeOf(member, value));
     this.host.record.putMember(member.memberId, value);
     this.#storeHeader();
   }
@@ -463,12 +504,11 @@ function checkHeartbeat(request: ConsumerHeartbeat): void {
     throw invalid("A member that joins must not own partitions");
 }
 
-/** A name that no topic can have is dropped, since it would never be assigned. */
+/** Without the topics of the pattern. A name that no topic can have is dropped, since it would never be assigned. */
 function profileOf(request: ConsumerHeartbeat, before: Profile | undefined): Profile {
   const names = request.topicNames?.filter((name) => isTopicName(name));
   const topicNames = names === undefined ? (before?.topicNames ?? []) : sorted(names);
   const pattern = request.pattern ?? before?.pattern ?? "";
-  const matchedNames = pattern === "" ? [] : (request.matchedNames ?? before?.matchedNames ?? []);
   return {
     clientId: request.clientId,
     clientHost: request.clientHost,
@@ -477,9 +517,23 @@ function profileOf(request: ConsumerHeartbeat, before: Profile | undefined): Pro
     assignor: request.assignor ?? before?.assignor,
     topicNames,
     pattern,
-    matchedNames,
-    topics: matchedNames.length === 0 ? topicNames : sorted([...topicNames, ...matchedNames]),
+    matchedNames: [],
+    match: undefined,
+    topics: topicNames,
   };
+}
+
+function clientOf({ clientHost, clientId }: MemberClient): MemberClient {
+  return { clientHost, clientId };
+}
+
+function sizeOf({ match, topics }: Member, { length: encodedBytes }: Uint8Array): Size {
+  return sizeOfMember({
+    encodedBytes,
+    names: topics.length,
+    lookups: topics.length,
+    references: match?.names.length ?? 0,
+  });
 }
 
 /** The client's address is left out, so that a new connection causes no write. */

@@ -24,6 +24,7 @@ import { groupNotFound, invalid, unknownMember } from "./errors.ts";
 import type { GroupHost } from "./group.ts";
 import { GroupRecord, HEADER_KEY } from "./group-record.ts";
 import { OffsetKeeper } from "./offset-keeper.ts";
+import { loadPatternCompiler } from "./pattern-compiler.ts";
 import type { Requester } from "./requester.ts";
 import { GroupAccount, Room } from "./room.ts";
 import { decoded, GROUP_TYPE } from "./stored-forms.ts";
@@ -34,6 +35,8 @@ const TICK_MS = 250;
 const EXPIRY_CHECK_MS = 3_600_000;
 /** A coordinator that has been replaced without knowing it answers members for at most this long. */
 const CONFIRMED_MS = 1_000;
+/** At most one refusal is logged in this time. */
+const REFUSAL_LOG_MS = 10_000;
 
 export type AnyGroup = ClassicGroup | ConsumerGroup;
 
@@ -42,6 +45,8 @@ export interface CoordinatorOptions {
   readonly offsets: CommittedOffsets;
   readonly clock: Clock;
   readonly logger: Logger;
+  /** For the members of all groups. The keeper of offsets may use a quarter as much again. */
+  readonly memoryBytesMax: number;
   findTopic(name: string): KafkaTopic | undefined;
   topicNames(): readonly string[];
 }
@@ -65,23 +70,30 @@ export class Coordinator {
   readonly keeper: OffsetKeeper;
   readonly #options: CoordinatorOptions;
   readonly #entries = new Map<string, Entry>();
-  readonly #room = new Room();
+  readonly #room: Room;
   readonly #patterns: TopicPatterns;
   #confirmedMs = Number.NEGATIVE_INFINITY;
+  #refusalLoggedMs = Number.NEGATIVE_INFINITY;
   #cancelTick: (() => void) | undefined;
   #cancelExpiry = (): void => {};
 
   constructor(options: CoordinatorOptions) {
     const { clock, offsets, term } = options;
     this.#options = options;
-    this.keeper = new OffsetKeeper(offsets, term.term, clock);
-    this.#patterns = new TopicPatterns(clock);
+    this.keeper = new OffsetKeeper(offsets, term.term, clock, options.memoryBytesMax / 4);
+    this.#patterns = new TopicPatterns(clock, options.topicNames);
+    this.#room = new Room(options.memoryBytesMax);
     for (const [id, parts] of term.groups()) {
       const header = parts.get(HEADER_KEY);
       this.#open(id, header === undefined ? "classic" : decoded(GROUP_TYPE, header), parts);
     }
     this.#expireLater();
     term.ended.whenAborted(() => this.#end());
+  }
+
+  /** What the groups count as in memory. */
+  get memoryBytes(): number {
+    return this.#room.memoryBytes;
   }
 
   get hasEnded(): boolean {
@@ -173,28 +185,18 @@ export class Coordinator {
     id: string,
     request: ConsumerHeartbeat,
     requester: Requester,
-    caller: Abortable,
   ): Promise<ConsumerBeat> {
-    const matchedNames = await this.#match(id, request, requester, caller);
+    const present = this.group(id);
+    if (request.pattern || (present?.type === "consumer" && present.hasPattern(request.memberId)))
+      await loadPatternCompiler();
     return await this.#change(id, () => {
       const isJoin = request.epoch === JOIN_EPOCH;
       const group = isJoin ? this.#groupToJoin(id, "consumer", requester) : this.group(id);
-      if (group?.type === "consumer")
-        return group.heartbeat({ ...request, matchedNames }, requester);
+      if (group?.type === "consumer") return group.heartbeat(request, requester);
       throw isJoin
         ? groupNotFound("The group's members use the classic protocol")
         : unknownMember();
     });
-  }
-
-  /** Every heartbeat matches again, so a member follows new topics and changed grants. */
-  async #match(id: string, request: ConsumerHeartbeat, requester: Requester, caller: Abortable) {
-    const group = this.group(id);
-    const known = group?.type === "consumer" && group.patternOf(request.memberId, requester);
-    const pattern = request.pattern ?? known;
-    if (!pattern || request.epoch < JOIN_EPOCH) return undefined;
-    const names = await this.#patterns.match(pattern, this.#options.topicNames(), caller);
-    return names.filter((name) => requester.mayConsume(name)).sort();
   }
 
   async #change<T>(id: string, decide: () => T | Promise<T>): Promise<T> {
@@ -203,11 +205,20 @@ export class Coordinator {
     try {
       result = await decide();
     } catch (thrown) {
+      if (hasReason(thrown, "GROUP_LIMIT")) this.#logRefusal(id, thrown);
       void this.#storeSoon(id);
       throw thrown;
     }
     await this.stored(id);
     return result;
+  }
+
+  /** The responses of the classic protocol have no message that could name the limit. */
+  #logRefusal(group: string, { message: why }: ProglogError): void {
+    const { clock, logger } = this.#options;
+    if (clock.monotonicMs() - this.#refusalLoggedMs < REFUSAL_LOG_MS) return;
+    this.#refusalLoggedMs = clock.monotonicMs();
+    logger.warn("Refused a member of a Kafka group", { group, why });
   }
 
   #classic(id: string): ClassicGroup {
@@ -240,7 +251,7 @@ export class Coordinator {
 
   #create(host: GroupHost, type: AnyGroup["type"]): AnyGroup {
     if (type === "classic") return new ClassicGroup(host);
-    return new ConsumerGroup(host, this.#options.findTopic);
+    return new ConsumerGroup(host, this.#options.findTopic, this.#patterns);
   }
 
   #tick(): void {

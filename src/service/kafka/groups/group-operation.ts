@@ -57,6 +57,7 @@ function createCoordinator({ kafka }: ClusterView, { clock, draining, logger }: 
     clock,
     logger,
     offsets: kafka.offsets,
+    memoryBytesMax: kafka.groupBytesMax,
     findTopic: (name) => kafka.topic(name),
     topicNames: () => kafka.topicNames(() => true),
   });

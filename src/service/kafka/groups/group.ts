@@ -34,6 +34,9 @@ export interface GroupHost {
 /**
  * What the state machines of both protocols share. They do no I/O: they change their {@link GroupRecord}, and the
  * coordinator stores it before it sends a response that depends on it.
+ *
+ * A member's caller must be allowed to consume the topics of all members. That can stop being true when another member
+ * joins or a grant is revoked, so every request of a member checks it again: see {@link reauthorize}.
  */
 export abstract class Group<Member extends BaseMember = BaseMember> {
   abstract readonly type: "classic" | "consumer";
@@ -89,7 +92,7 @@ export abstract class Group<Member extends BaseMember = BaseMember> {
     const member = name.memberId === "" ? this.instance(name.instanceId) : this.find(name);
     if (member === undefined) throw unknownMember();
     const isOther = name.memberId === "" || member.owner !== requester.owner;
-    if (isOther) requester.needGroup(this.topics());
+    if (isOther) requester.needGroup(this.#topicCounts.keys());
     this.remove(member);
     return isOther;
   }
@@ -116,6 +119,39 @@ export abstract class Group<Member extends BaseMember = BaseMember> {
     const member = this.find(name);
     requester.needOwner(member.owner);
     return member;
+  }
+
+  /**
+   * Removes a member whose caller may not consume its own topics, or those of another caller's members. The caller's other
+   * members are left out: they lose a revoked topic at their own next requests.
+   * @param own the topics that the member must be allowed itself
+   * @throws ACCESS_DENIED, CREDENTIALS_MISSING after it has removed the member
+   */
+  protected reauthorize(member: Member, requester: Requester, own = member.topics): void {
+    try {
+      this.checkAccess(requester, own);
+    } catch (thrown) {
+      this.remove(member);
+      throw thrown;
+    }
+  }
+
+  /** The checks of {@link reauthorize}. @returns whether the caller may consume every topic of the group */
+  protected checkAccess(requester: Requester, own: readonly string[]): boolean {
+    const denied = new Set<string>();
+    for (const topic of this.#topicCounts.keys())
+      if (!requester.mayConsume(topic)) denied.add(topic);
+    if (denied.size === 0) return true;
+    requester.needTopics(own);
+    for (const { owner, topics } of this.members.values())
+      if (owner !== requester.owner)
+        requester.needGroup(topics.filter((topic) => denied.has(topic)));
+    return false;
+  }
+
+  /** Whether a member has this topic. */
+  protected hasTopic(topic: string): boolean {
+    return this.#topicCounts.has(topic);
   }
 
   /** Replaces the member with the same ID, if there is one. */

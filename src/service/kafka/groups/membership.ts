@@ -30,9 +30,9 @@ export const KAFKA_HEARTBEAT = groupOperation(
 );
 
 export const CONSUMER_HEARTBEAT = groupOperation(
-  async (request: ConsumerHeartbeat & GroupRequest, { context, coordinator, requester }) => {
+  async (request: ConsumerHeartbeat & GroupRequest, { coordinator, requester }) => {
     await coordinator.confirmRecently();
-    return await coordinator.consumerHeartbeat(request.group, request, requester, context);
+    return await coordinator.consumerHeartbeat(request.group, request, requester);
   },
 );
 
@@ -48,10 +48,12 @@ export const LEAVE_KAFKA_GROUP = groupOperation(
     await coordinator.confirmRecently();
     return await coordinator.leave(id, (group) => {
       let isAudited = false;
+      // The group's topics only become fewer, so they are authorized once.
+      const authorized = { ...requester, needGroup() {} };
       return members.map((member) => {
         try {
           if (group === undefined) throw unknownMember();
-          if (group.leave(member, requester) && !isAudited) {
+          if (group.leave(member, isAudited ? authorized : requester) && !isAudited) {
             isAudited = true;
             audit(context, id);
           }

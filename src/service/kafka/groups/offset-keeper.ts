@@ -13,7 +13,8 @@ const RENEWAL_MS = DAY_MS;
 /** A coordinator must itself have seen a group unused for this long, so that members can return after a long outage. */
 const IDLE_MS_MIN = DAY_MS;
 
-const REMEMBERED_MAX = 100_000;
+/** The memory of a remembered offset beside its characters, each of which may take two bytes. */
+const REMEMBERED_BYTES = 256;
 const REMEMBERED_METADATA_MAX = 64;
 
 /** The last change of an offset that this coordinator has sent. */
@@ -32,12 +33,16 @@ export class OffsetKeeper {
   readonly #inFlight = new Map<string, Set<Promise<unknown>>>();
   /** Lets a commit that changes nothing be skipped, so that it does not wake an idle partition. */
   readonly #sent = new Map<string, Sent>();
+  readonly #sentBytesMax: number;
+  #sentBytes = 0;
   /** Since when each group with offsets is known to have had no members and no commits. {@link expire} creates it. */
   #idleSinceMs: Map<string, number> | undefined;
   /** The group whose offsets {@link expire} is reading. A change of that group resets it. */
   #rewriting: string | undefined;
 
-  constructor(offsets: CommittedOffsets, term: number, clock: Clock) {
+  /** @param sentBytesMax the memory for remembering offsets */
+  constructor(offsets: CommittedOffsets, term: number, clock: Clock, sentBytesMax: number) {
+    this.#sentBytesMax = sentBytesMax;
     this.#offsets = offsets;
     this.#term = term;
     this.#clock = clock;
@@ -56,7 +61,11 @@ export class OffsetKeeper {
 
   /** The next change of this offset is sent even if it repeats the last one. */
   forget(group: string, partition: TopicPartition): void {
-    this.#sent.delete(keyOf(group, partition));
+    this.#forgetKey(keyOf(group, partition));
+  }
+
+  #forgetKey(key: string): void {
+    if (this.#sent.delete(key)) this.#sentBytes -= rememberedBytesOf(key);
   }
 
   /**
@@ -114,6 +123,7 @@ export class OffsetKeeper {
    */
   async expire(hasMembers: (group: string) => boolean): Promise<void> {
     this.#sent.clear();
+    this.#sentBytes = 0;
     const groups = await this.#offsets.groups();
     const before = this.#idleSinceMs;
     const nowMs = this.#clock.monotonicMs();
@@ -145,10 +155,11 @@ export class OffsetKeeper {
   }
 
   #remember(key: string, { committed }: OffsetChange): Sent | undefined {
-    this.#sent.delete(key);
+    this.#forgetKey(key);
     if (committed === undefined || committed.metadata.length > REMEMBERED_METADATA_MAX)
       return undefined;
-    if (this.#sent.size >= REMEMBERED_MAX) return undefined;
+    if (this.#sentBytes + rememberedBytesOf(key) > this.#sentBytesMax) return undefined;
+    this.#sentBytes += rememberedBytesOf(key);
     const sent = { ...committed, isAcknowledged: false };
     this.#sent.set(key, sent);
     return sent;
@@ -161,6 +172,10 @@ export function deletionOf({ partition, topic, topicId }: TopicPartition): Offse
 
 function renewalOf(found: FoundOffset): OffsetChange {
   return { ...deletionOf(found), committed: { offset: found.offset, metadata: found.metadata } };
+}
+
+function rememberedBytesOf(key: string): number {
+  return REMEMBERED_BYTES + 2 * (key.length + REMEMBERED_METADATA_MAX);
 }
 
 function keyOf(group: string, { partition, topicId }: TopicPartition): string {

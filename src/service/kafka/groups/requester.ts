@@ -27,17 +27,19 @@ export function requesterOf(context: RequestContext): Requester {
   if (caller === undefined)
     return { owner: "", mayConsume: () => true, needTopics() {}, needGroup() {}, needOwner() {} };
   const owner = writerOf(caller);
+  // While a request waits, the guard replaces its caller whenever grants change.
+  const mayConsume = (topic: string) => mayDo(context.caller ?? caller, "consume", topic);
   return {
     owner,
-    mayConsume: (topic) => mayDo(caller, "consume", topic),
+    mayConsume,
     needTopics(topics) {
-      for (const topic of topics) refuse(refusalOf(caller, "consume", topic));
+      for (const topic of topics) refuse(refusalOf(context.caller ?? caller, "consume", topic));
     },
     needGroup(topics) {
       // The error names no topic, because the caller may not know of it.
       const why = 'does not have the "consume" permission on all of its topics';
       for (const topic of topics)
-        if (!mayDo(caller, "consume", topic)) refuse(refusal(caller, "use the group", why, {}));
+        if (!mayConsume(topic)) refuse(refusal(caller, "use the group", why, {}));
     },
     needOwner(other) {
       if (other !== owner)

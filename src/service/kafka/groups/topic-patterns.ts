@@ -1,84 +1,71 @@
-import type { RE2JS } from "re2js";
-import type { Abortable } from "../../../base/abortable.ts";
 import type { Clock } from "../../../base/environment.ts";
-import { messageOf } from "../../../base/errors.ts";
-import { pause } from "../../../base/pause.ts";
-import { invalid } from "./errors.ts";
+import { compilePattern } from "./pattern-compiler.ts";
 import { isSameList } from "./subscription.ts";
 
-export const PATTERN_CHARACTERS_MAX = 1_000;
-/** Matching takes time in proportion to this size of the compiled expression, and to the length of the name. */
-export const INSTRUCTIONS_MAX = 2_000;
-const CACHED_PATTERNS_MAX = 128;
-/** Matching yields to other work this often. */
-const TURN_MS = 5;
+/** One heartbeat matches names for this long. The next one continues. */
+const TURN_MS = 2;
 
-/** The last result of a pattern. */
-interface Result {
+/** How far a pattern has been matched. Members keep it, so it counts towards their memory, and nobody can evict it. */
+export interface PatternMatch {
+  readonly pattern: string;
+  /** The topics that have this number or a lower one have been tested. */
+  readonly testedTo: number;
+  /** Those that match, whether or not the member may consume them. */
   readonly names: readonly string[];
-  readonly matched: readonly string[];
+  readonly isComplete: boolean;
 }
 
 /** Matches topic names against the regular expressions of subscriptions. As in Kafka, these have RE2's syntax. */
 export class TopicPatterns {
-  readonly #clock: Clock;
-  /** The least recently used pattern is first. */
-  readonly #results = new Map<string, Result>();
+  readonly #clock: Pick<Clock, "monotonicMs">;
+  readonly #topicNames: () => readonly string[];
+  #names: readonly string[] = [];
+  /** Each name gets the next number when it is first seen, so the numbers rise in the order of this map. */
+  readonly #numbers = new Map<string, number>();
+  #lastNumber = 0;
 
-  constructor(clock: Clock) {
+  constructor(clock: Pick<Clock, "monotonicMs">, topicNames: () => readonly string[]) {
     this.#clock = clock;
+    this.#topicNames = topicNames;
   }
 
-  /** The names that match as a whole. @throws INVALID_REGULAR_EXPRESSION; the caller's reason */
-  async match(
-    pattern: string,
-    names: readonly string[],
-    caller: Abortable,
-  ): Promise<readonly string[]> {
-    let result = this.#results.get(pattern);
-    if (result === undefined || !isSameList(result.names, names))
-      result = { names, matched: await this.#matchNew(pattern, names, result, caller) };
-    this.#results.delete(pattern);
-    this.#results.set(pattern, result);
-    const [oldest = pattern] = this.#results.keys();
-    if (this.#results.size > CACHED_PATTERNS_MAX) this.#results.delete(oldest);
-    return result.matched;
-  }
-
-  /** Runs the expression only on the names that the last result does not have. */
-  async #matchNew(
-    pattern: string,
-    names: readonly string[],
-    last: Result | undefined,
-    caller: Abortable,
-  ): Promise<string[]> {
-    const expression = await compile(pattern);
-    const [known, matched] = [new Set(last?.names), new Set(last?.matched)];
-    let turnEndMs = this.#clock.monotonicMs() + TURN_MS;
-    for (const name of names) {
-      if (known.has(name)) continue;
-      if (expression.matches(name)) matched.add(name);
-      if (this.#clock.monotonicMs() <= turnEndMs) continue;
-      await pause(this.#clock, 1);
-      if (caller.reason !== undefined) throw caller.reason;
-      turnEndMs = this.#clock.monotonicMs() + TURN_MS;
+  /**
+   * Tests the names that `before` has not tested, for one turn. A name must match as a whole.
+   * @param before of the same pattern
+   * @returns `before` if nothing has changed
+   * @throws INVALID_REGULAR_EXPRESSION
+   */
+  match(pattern: string, before: PatternMatch | undefined): PatternMatch {
+    this.#refresh();
+    let testedTo = before?.testedTo ?? 0;
+    const isTested = (name: string) =>
+      (this.#numbers.get(name) ?? Number.POSITIVE_INFINITY) <= testedTo;
+    const names = before?.names.filter(isTested) ?? [];
+    if (before?.isComplete && testedTo === this.#lastNumber)
+      return names.length === before.names.length ? before : { ...before, names };
+    const expression = compilePattern(pattern);
+    let endMs: number | undefined;
+    for (const [name, number] of this.#numbers) {
+      if (number <= testedTo) continue;
+      const nowMs = this.#clock.monotonicMs();
+      endMs ??= nowMs + TURN_MS;
+      if (nowMs > endMs) return { pattern, testedTo, names, isComplete: false };
+      if (expression.matches(name)) names.push(name);
+      testedTo = number;
     }
-    return names.filter((name) => matched.has(name));
+    return { pattern, testedTo: this.#lastNumber, names, isComplete: true };
   }
-}
 
-async function compile(pattern: string): Promise<RE2JS> {
-  const refusal = (why: string) =>
-    invalid(`Cannot use the regular expression: ${why}`, "INVALID_REGULAR_EXPRESSION");
-  if (pattern.length > PATTERN_CHARACTERS_MAX)
-    throw refusal(`it has more than ${PATTERN_CHARACTERS_MAX} characters`);
-  const library = await import("re2js");
-  let expression: RE2JS;
-  try {
-    expression = library.RE2JS.compile(pattern);
-  } catch (thrown) {
-    throw refusal(messageOf(thrown));
+  #refresh(): void {
+    const names = this.#topicNames();
+    if (isSameList(names, this.#names)) return;
+    this.#names = names;
+    const present = new Set(names);
+    for (const name of this.#numbers.keys()) if (!present.has(name)) this.#numbers.delete(name);
+    for (const name of names) {
+      if (this.#numbers.has(name)) continue;
+      this.#lastNumber += 1;
+      this.#numbers.set(name, this.#lastNumber);
+    }
   }
-  if (expression.programSize() > INSTRUCTIONS_MAX) throw refusal("it is too complex");
-  return expression;
 }
