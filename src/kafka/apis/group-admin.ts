@@ -10,6 +10,7 @@ import { OffsetSearch } from "../../service/kafka/groups/offset-search.ts";
 import { GROUP_BYTES_MAX } from "../../service/kafka/groups/room.ts";
 import { uuidOf } from "../addressing.ts";
 import { type Api, api, ITEM_BYTES } from "../api.ts";
+import { GROUP_OPERATIONS } from "../authorized-operations.ts";
 import type { KafkaCall } from "../call.ts";
 import { denialsAs, type ErrorCodes } from "../errors.ts";
 import {
@@ -26,9 +27,6 @@ import { reportOfGroup } from "../group-fields.ts";
 
 /** Earlier versions describe a group that does not exist as `Dead`, without an error. */
 const DESCRIBE_VERSION_WITH_NOT_FOUND = 6;
-
-/** The bits of Kafka's operations READ, DELETE and DESCRIBE. Whoever may describe a group may do all three. */
-const GROUP_OPERATIONS = (1 << 3) | (1 << 6) | (1 << 8);
 
 const CONSUMER_MEMBER_TYPE = 1;
 

@@ -16,6 +16,7 @@ import {
 import { createTopic, withDefaults } from "../admin/creation.ts";
 import { type AdminOptions, serveItems } from "../admin/items.ts";
 import { type Api, api } from "../api.ts";
+import { clusterOperations, topicOperations } from "../authorized-operations.ts";
 import { brokerFields } from "../brokers.ts";
 import type { KafkaCall } from "../call.ts";
 import { denialsAs, type ErrorCodes, errorFields, isDenial } from "../errors.ts";
@@ -107,7 +108,11 @@ async function serveMetadata(
   if (missing.length > 0) described = await describe();
   const cluster = await call.run(DESCRIBE_BROKERS, undefined);
   const topics = described.map((topic): TopicFields => {
-    if (!("error" in topic)) return topicFields(topic, cluster.clusterId);
+    if (!("error" in topic)) {
+      const fields = topicFields(topic, cluster.clusterId);
+      if (!request.includeTopicAuthorizedOperations) return fields;
+      return { ...fields, topicAuthorizedOperations: topicOperations(call.caller, topic.name) };
+    }
     const errorCode = refusals.get(topic.name) ?? errorFields(topic.error, TOPIC_CODES).errorCode;
     if (byName.has(topic.name)) return { name: topic.name, errorCode };
     // A caller that has only guessed the ID of a topic must not learn its name.
@@ -116,7 +121,7 @@ async function serveMetadata(
   });
   for (const topicId of unknownIds)
     topics.push({ name: null, topicId, errorCode: KAFKA_CODES.UNKNOWN_TOPIC_ID });
-  return { ...clusterFields(cluster, call), topics };
+  return { ...clusterFields(cluster, request, call), topics };
 }
 
 /** @returns the error codes of the topics that were not created */
@@ -172,18 +177,26 @@ function partitionFields(partition: PartitionMetadata, partitionIndex: number) {
   };
 }
 
-function clusterFields({ brokers, clusterId, controllerId }: ClusterMetadata, call: KafkaCall) {
+function clusterFields(
+  { brokers, clusterId, controllerId }: ClusterMetadata,
+  { includeClusterAuthorizedOperations }: MetadataRequest | DescribeClusterRequest,
+  call: KafkaCall,
+) {
   return {
+    ...(includeClusterAuthorizedOperations && {
+      clusterAuthorizedOperations: clusterOperations(call.caller),
+    }),
     clusterId: kafkaClusterId(clusterId),
     controllerId: controllerId ?? -1,
     brokers: brokers.map((broker) => brokerFields(broker, call)),
   };
 }
 
-async function describeCluster({ endpointType }: DescribeClusterRequest, call: KafkaCall) {
+async function describeCluster(request: DescribeClusterRequest, call: KafkaCall) {
   try {
-    const { brokers, ...rest } = clusterFields(await call.run(DESCRIBE_BROKERS, undefined), call);
-    if (endpointType === BROKER_ENDPOINTS)
+    const cluster = await call.run(DESCRIBE_BROKERS, undefined);
+    const { brokers, ...rest } = clusterFields(cluster, request, call);
+    if (request.endpointType === BROKER_ENDPOINTS)
       return {
         ...rest,
         brokers: brokers.map((broker) => ({ ...broker, brokerId: broker.nodeId })),
