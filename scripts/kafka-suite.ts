@@ -19,6 +19,7 @@ import {
   END_GAP_SUITE,
   SECURITY_SUITE,
 } from "../test/clients/kafka/client-suites.ts";
+import { COMPARISON_SUITE } from "../test/clients/kafka/comparison/comparison-suite.ts";
 import { GUIDE_SUITE } from "../test/clients/kafka/guide-suite.ts";
 import type { Suite, SuiteRun } from "../test/clients/kafka/suite.ts";
 import { COMMANDS_SUITE } from "../test/clients/kafka/tools/commands-suite.ts";
@@ -35,6 +36,7 @@ const SUITES: readonly Suite[] = [
   END_GAP_SUITE,
   SECURITY_SUITE,
   GUIDE_SUITE,
+  COMPARISON_SUITE,
   KGO_SUITE,
   COMMANDS_SUITE,
   CONNECT_SUITE,

@@ -55,17 +55,25 @@ export const SOURCE_STEPS: readonly Step[] = [
 /**
  * These steps are slow and rarely fail, so they run only in `npm run test:release`, or when the command line names them.
  */
-export const RELEASE_STEPS: readonly Step[] = testSteps(
-  "e2e:upgrade-first",
-  "e2e:workloads",
-  "kubernetes",
-  "clients:go-race",
-  "clients:grpc-go",
-  "clients:python-git",
-  "clients:rust",
-  "bundlers",
-  "setup",
-);
+export const RELEASE_STEPS: readonly Step[] = [
+  {
+    name: "kafka-comparison",
+    command: ["node", "scripts/kafka-suite.ts", "comparison", "--optional"],
+    count: countOptional("kafka-comparison"),
+    minutesMax: 20,
+  },
+  ...testSteps(
+    "e2e:upgrade-first",
+    "e2e:workloads",
+    "kubernetes",
+    "clients:go-race",
+    "clients:grpc-go",
+    "clients:python-git",
+    "clients:rust",
+    "bundlers",
+    "setup",
+  ),
+];
 
 /**
  * These steps wait for the build. The longest ones start first, and steps that mostly wait (for elections or rollouts)

@@ -1,8 +1,7 @@
 /** MirrorMaker 2 migrates the records, settings and group offsets of a real Kafka, with the recipe of the guide. */
 import assert from "node:assert/strict";
-import { appendFileSync, mkdirSync } from "node:fs";
+import { appendFileSync } from "node:fs";
 import { join } from "node:path";
-import { KAFKA } from "../../../../bench/compare/systems.ts";
 import {
   DELETE_RECORDS,
   DESCRIBE_CONFIGS,
@@ -10,14 +9,14 @@ import {
   OFFSET_COMMIT,
 } from "../../../../src/kafka/gen/messages.ts";
 import type { ClusterProcesses } from "../../../e2e/cluster-processes.ts";
-import { freePort } from "../../../support/free-port.ts";
 import { installKcat } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
-import { installFrameworks, installTools, JAVA_TOOLS, JavaPrograms } from "./java.ts";
+import { installFrameworks, JAVA_TOOLS, JavaPrograms } from "./java.ts";
+import { startKafka } from "./kafka-broker.ts";
 import { writeRecipe } from "./recipes.ts";
 import { numbered, produceLines, readLines } from "./records.ts";
-import { committedOffsets, createTopic, findLeaders, request } from "./requests.ts";
+import { committedOffsets, createTopic, request } from "./requests.ts";
 
 const TOPIC_RESOURCE = 2;
 const SETTINGS = {
@@ -75,20 +74,6 @@ async function migrate({ dir }: ClusterProcesses, proglog: string): Promise<void
       assert.equal((await settingsOf(proglog, "orders"))[change.name], change.value);
     });
   });
-}
-
-/** @returns its address */
-async function startKafka(programs: JavaPrograms, dir: string): Promise<string> {
-  const java = await installTools();
-  const [client, peer] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
-  const own = { client, peer, monitor: "" };
-  mkdirSync(dir);
-  const setup = { dir, index: 0, own, all: [own], isSynced: false };
-  programs.start("kafka", java, KAFKA.configure(setup, java));
-  await programs.eventually("Kafka", async () => {
-    assert.equal((await findLeaders(client, [])).controller, client);
-  });
-  return client;
 }
 
 async function fill(programs: JavaPrograms, kafka: string): Promise<void> {

@@ -9,7 +9,7 @@ import {
 import type { ApiSpec, Init } from "../../../../src/kafka/wire/schema.ts";
 import { WireClient } from "../../../kafka/support/wire-client.ts";
 
-const REQUEST_MS_MAX = 10_000;
+const REQUEST_MS_MAX = 30_000;
 
 /** Sends one request on a new connection. */
 export async function request<Request, Response>(
