@@ -24,7 +24,14 @@ test("every budget grows with the limit, from its smallest size to its default",
     const { node, peer, rpc } = budgetMemory(limitBytes, REQUEST_BYTES);
     return { ...node, ...peer, ...rpc };
   };
-  const [smallest, full] = [sizesAt(256 * MIB), sizesAt(64 * GIB)];
+  const [smallest, full] = [sizesAt(256 * MIB), sizesAt(2 * GIB)];
+  // Only the budgets for the state of Kafka's clients grow further.
+  for (const [name, bytes] of Object.entries(sizesAt(64 * GIB)))
+    assert.equal(
+      bytes / full[name as keyof typeof full],
+      /^kafka.*(Group|State)/.test(name) ? 32 : 1,
+      name,
+    );
   assert.deepEqual(sizesAt(64 * MIB), smallest);
   const defaults: Record<string, unknown> = { ...DEFAULT_NODE_SETTINGS, ...REQUEST_LIMITS };
   for (const [name, bytes] of Object.entries(full)) {
