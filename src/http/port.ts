@@ -79,6 +79,8 @@ export interface PortOptions extends Omit<PortContext, "limits"> {
 
 /** Closes connections of HTTP/1.1 whose peers are gone. HTTP/2 has PING. */
 const TCP_KEEP_ALIVE_MS = 60_000;
+/** While the port is full, a connection that had valid credentials is asked about at most this often. */
+const VERIFIED_MS = 1_000;
 /** How long forced closing may take; then {@link Port.close} resolves anyway. */
 const FORCED_CLOSE_MS = 200;
 /** The log gets one line for so many refused connections. */
@@ -122,6 +124,9 @@ export class Port {
   readonly #candidates = new Set<Socket>();
   /** Connections that may be anonymous, oldest first: the accepted socket, and the one that carries its requests. */
   readonly #unverified = new Map<Socket, Socket>();
+  /** The same for those that were not anonymous. Their credentials can end, so they are looked at again. */
+  readonly #verified = new Map<Socket, Socket>();
+  #verifiedMs = Number.NEGATIVE_INFINITY;
   /** Sockets with a TLS handshake in progress, by peer: a secure socket does not tell which plain one it uses. */
   readonly #bareSockets = new Map<string, Socket>();
   /** The port that was bound, also if 0 was asked for. */
@@ -294,7 +299,8 @@ export class Port {
   /** @param bare the socket that was accepted: with TLS another one, which may be closed already */
   #dispatch(socket: Socket, bare: Socket | undefined, protocol: Protocol): void {
     if (bare !== undefined) this.#unknown.delete(bare);
-    if (bare !== undefined && this.#unverified.has(bare)) this.#unverified.set(bare, socket);
+    if (bare !== undefined && (this.#unverified.has(bare) || this.#verified.delete(bare)))
+      this.#unverified.set(bare, socket);
     const isCandidate = bare !== undefined && this.#candidates.has(bare);
     if (protocol === "http2") {
       this.#http2.accept(socket, isCandidate ? () => this.#candidates.delete(bare) : undefined);
@@ -326,6 +332,7 @@ export class Port {
       this.#sockets.delete(socket);
       this.#unknown.delete(socket);
       this.#unverified.delete(socket);
+      this.#verified.delete(socket);
       if (this.#candidates.delete(socket)) this.#countRefusal();
       closed.resolve();
     });
@@ -337,9 +344,18 @@ export class Port {
    * @returns false when there is none
    */
   #dropAnonymous(): boolean {
+    const nowMs = this.#options.clock.monotonicMs();
+    if (nowMs - this.#verifiedMs >= VERIFIED_MS) {
+      this.#verifiedMs = nowMs;
+      for (const [bare, socket] of this.#verified) this.#unverified.set(bare, socket);
+      this.#verified.clear();
+    }
     for (const [bare, socket] of this.#unverified) {
       this.#unverified.delete(bare);
-      if (this.#options.isAnonymous?.(socket) !== true) continue;
+      if (this.#options.isAnonymous?.(socket) !== true) {
+        this.#verified.set(bare, socket);
+        continue;
+      }
       this.#sockets.delete(bare);
       this.#countRefusal();
       socket.destroy();

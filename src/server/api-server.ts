@@ -174,7 +174,7 @@ export class ApiServer {
     };
   }
 
-  /** Access control is enforced, and no call on the connection has had valid credentials. */
+  /** Access control is enforced, and the connection has no valid credentials. */
   readonly isAnonymous = (connection: HttpConnection): boolean =>
     this.#guard?.isAnonymous(connection) === true;
 

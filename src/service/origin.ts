@@ -6,6 +6,7 @@ import type { RpcSystem } from "./stats.ts";
 /** The client's end of a network connection. */
 export interface Connection extends ClientConnection {
   readonly bytesRead: number;
+  readonly destroyed: boolean;
   destroy(): void;
 }
 

@@ -19,6 +19,7 @@ import {
   SASL_AUTHENTICATE,
   SASL_HANDSHAKE,
 } from "../../src/kafka/gen/messages.ts";
+import { SystemClock } from "../../src/platform/runtime.ts";
 import { Provider } from "../access/issuers.ts";
 import { runCli } from "../cli/support/run-cli.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
@@ -197,8 +198,31 @@ test("SASL", async (t) => {
     const closed = assert.rejects(waiting, ConnectionClosed);
     await call("AccessService/RevokeToken", { name: "revoked" });
     await closed;
-    await assert.rejects(mayProduce(idle), ConnectionClosed);
+    await idle.closed;
   });
+
+  await t.test(
+    "an idle connection ends when its JWT expires, unless that was renewed",
+    async () => {
+      const [expiring, renewed] = [await connect(), await connect()];
+      const jwtFor = async (seconds: number) => {
+        const claims = {
+          exp: Math.floor(Date.now() / 1_000) + seconds,
+          proglog: [{ may: ["produce"], topic: "*" }],
+        };
+        return secretOf(await provider.user("ada", claims));
+      };
+      for (const client of [expiring, renewed]) await client.authenticate(await jwtFor(100));
+      await renewed.authenticate(await jwtFor(10_000));
+      const { wallUs } = SystemClock.prototype;
+      const later = t.mock.method(SystemClock.prototype, "wallUs", function (this: SystemClock) {
+        return wallUs.call(this) + 1_000e6;
+      });
+      await expiring.closed;
+      later.mock.restore();
+      assert.equal(await mayProduce(renewed), true);
+    },
+  );
 
   await t.test(
     "without credentials only a Produce may be large, and a denial names its cause",

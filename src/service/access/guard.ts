@@ -24,6 +24,7 @@ import type { Change, Guard, RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
 import type { Connection, Origin } from "../origin.ts";
 import { type AuditedRequest, AuditLog } from "./audit-log.ts";
+import { AuthenticatedConnections } from "./authenticated-connections.ts";
 import { type CallerMeter, CallerMeters } from "./caller-meter.ts";
 import { OpenRequests } from "./open-requests.ts";
 import {
@@ -86,8 +87,9 @@ export class AccessGuard implements Guard {
   /** A Kafka consumer whose heartbeats and commits waited for its records' quota would expire, and read them again. */
   readonly #sessionMeters: CallerMeters;
   readonly turns: FairTurns;
-  /** Connections that have carried a call with valid credentials. */
-  readonly #authenticated = new WeakSet<Connection>();
+  readonly #authenticated: AuthenticatedConnections;
+  /** Connections that have carried a call between servers. */
+  readonly #ofPeers = new WeakSet<Connection>();
 
   constructor({ clock, control, logger, node, trust }: AccessGuardOptions) {
     this.#control = control;
@@ -95,6 +97,7 @@ export class AccessGuard implements Guard {
     this.#node = node;
     this.#audit = new AuditLog(logger, clock);
     this.#open = new OpenRequests(control, clock, (context) => void this.#checkAgain(context));
+    this.#authenticated = new AuthenticatedConnections(control, clock, this.#open);
     this.#meters = new CallerMeters(clock);
     this.#publicMeters = new CallerMeters(clock);
     this.#sessionMeters = new CallerMeters(clock);
@@ -128,7 +131,7 @@ export class AccessGuard implements Guard {
       if (needs === undefined) throw undecided(path);
       const caller = await this.#identify(origin, new AbortSource());
       this.#check(origin, caller, needs, undefined);
-      this.#noteCaller(origin.connection, caller);
+      this.#noteCaller(origin, caller);
       const meter = caller.limits === NO_LIMITS ? undefined : this.#meters.of(caller);
       meter?.begin();
       return meter;
@@ -190,10 +193,10 @@ export class AccessGuard implements Guard {
     this.#audit.refused(context, error);
   }
 
-  /** Whether access control is enforced and no call on the connection has had valid credentials. */
+  /** Whether access control is enforced and the connection has no valid credentials. */
   isAnonymous(connection: Connection): boolean {
     if (!this.#control.isGuarded || this.#authenticated.has(connection)) return false;
-    return !this.#trust.isProven(connection);
+    return !this.#ofPeers.has(connection) && !this.#trust.isProven(connection);
   }
 
   mayBeServer(connection: Connection): boolean {
@@ -213,7 +216,7 @@ export class AccessGuard implements Guard {
     context.needs = PEER;
     context.isAnonymous = !context.entrance.isPeer && context.origin.isForAnonymous;
     if (context.origin.isForEndUser) context.endUser = context.origin.forwardedWriter;
-    this.#authenticated.add(context.origin.connection);
+    this.#ofPeers.add(context.origin.connection);
   }
 
   /** A public method never waits for credentials or refuses them. They only select the limits that apply. */
@@ -223,8 +226,7 @@ export class AccessGuard implements Guard {
     if (context.entrance.isPeer) return;
     const caller =
       this.#knownCaller(context.origin.credentials) ?? this.#knownCaller(NO_CREDENTIALS);
-    context.isAnonymous =
-      caller === undefined || this.#noteCaller(context.origin.connection, caller);
+    context.isAnonymous = caller === undefined || this.#noteCaller(context.origin, caller);
     if (caller === undefined) return;
     if (caller.kind !== "anonymous") {
       // It uses the budgets of authenticated callers only as long as its credentials are valid.
@@ -263,7 +265,7 @@ export class AccessGuard implements Guard {
     context.caller = caller;
     this.#check(context.origin, caller, needs, undefined);
     context.needs = needs;
-    context.isAnonymous = this.#noteCaller(context.origin.connection, caller);
+    context.isAnonymous = this.#noteCaller(context.origin, caller);
     if (caller.isEndUser === true) context.endUser = writerOf(caller);
     // This check is a part of a SASL request that was admitted already, and refusing it would close the connection.
     const isSaslCheck = context.method === "kafka/Authenticate";
@@ -276,9 +278,9 @@ export class AccessGuard implements Guard {
   }
 
   /** @returns whether the caller is anonymous although access control is enforced */
-  #noteCaller(connection: Connection, caller: Caller): boolean {
+  #noteCaller(origin: Origin, caller: Caller): boolean {
     if (caller.kind === "anonymous") return this.#control.isGuarded;
-    this.#authenticated.add(connection);
+    this.#authenticated.add(origin, caller);
     return false;
   }
 

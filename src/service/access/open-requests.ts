@@ -29,7 +29,7 @@ export class OpenRequests {
 
   /** Watches a call that has just been authorized, until it is over. */
   add(context: RequestContext): void {
-    const request = { context, stamp: this.#stamp, index: -1 };
+    const request = { context, stamp: this.stamp, index: -1 };
     const stop = () => this.#requests.delete(request);
     this.#requests.add(request);
     context.stopRechecks = stop;
@@ -37,8 +37,12 @@ export class OpenRequests {
     if (!this.#isScanDue) this.#scanLater();
   }
 
+  *contexts(): Iterable<RequestContext> {
+    for (const { context } of this.#requests) yield context;
+  }
+
   /** Changes whenever the result of an authorization may change, except by expiry. */
-  get #stamp(): number {
+  get stamp(): number {
     const { isCurrent, version } = this.#control;
     return 2 * version + Number(isCurrent);
   }
@@ -53,7 +57,7 @@ export class OpenRequests {
   }
 
   #scan(): void {
-    const stamp = this.#stamp;
+    const stamp = this.stamp;
     const nowUs = this.#clock.wallUs();
     // A short write finishes instead: ending it would only make its outcome unknown.
     const recentMs = this.#clock.monotonicMs() - SCAN_MS;
