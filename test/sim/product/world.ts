@@ -18,6 +18,8 @@ export interface Actor {
   run(): Promise<void>;
   /** Checks a topic through the API: after it was restored or imported, and at the end of the run. */
   inspect?(topic: TopicHistory): Promise<void>;
+  /** Writes to a topic that was restored or imported under a new name, with clients that have written to its source. */
+  useCopy?(name: string, sourceName: string): Promise<void>;
   /** Runs after all faults are repaired, and checks that the feature works again. */
   finish?(): Promise<void>;
   /** Runs when the archives have been cleaned up for almost their whole retention since the last fault. */
@@ -62,7 +64,7 @@ export class World {
   readonly operators = new Serial();
   /** What the archives are known to contain. */
   readonly saved: Saved[] = [];
-  /** The token of applications: it may produce to and consume from the standing topics. */
+  /** The token of applications: it may produce to and consume from the standing topics and their copies. */
   applicationToken = "";
   applicationName = "";
   isEnding = false;
@@ -150,6 +152,12 @@ export class World {
   /** Runs the checks of all actors on a topic. */
   async inspect(topic: TopicHistory): Promise<void> {
     for (const actor of this.actors) await actor.inspect?.(topic);
+  }
+
+  /** Lets the running clients write to a copy, and then checks it again with all readers. */
+  async useCopy(name: string, sourceName: string): Promise<void> {
+    await Promise.all(this.actors.map((actor) => actor.useCopy?.(name, sourceName)));
+    await this.inspect(this.pick(this.witness.usableNamed(name)));
   }
 
   /**

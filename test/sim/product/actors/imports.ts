@@ -65,6 +65,7 @@ export const IMPORTS: Feature = {
           if (source.isCompacted) world.count("import of a compacted topic");
           if (like === STREAM_TOPIC) world.count("import of streams");
         }
+        if (like === STREAM_TOPIC) await world.useCopy(name, like);
       }
       await tidyTopics(world, admin);
     };

@@ -3,20 +3,21 @@ import { Producer, sendOnce } from "../kafka/producer.ts";
 import { RECORD_TOPICS } from "../topics.ts";
 import type { Feature } from "../world.ts";
 
-/** Idempotent Kafka producers, one for the whole run and many short-lived, and a producer that never retries. */
+/** Idempotent Kafka producers, two for the whole run and many short-lived, and a producer that never retries. */
 export const KAFKA_PRODUCERS: Feature = {
   counts: [
     ...["Kafka: batch acknowledged", "Kafka: stored batch sent again"],
     ...["Kafka: five batches in flight", "Kafka: batches in flight at two leaders"],
     ...["Kafka: producer began a new epoch", "Kafka: producer outlived its topic"],
     ...["Kafka: single attempt refused", "Kafka: single attempt with unknown outcome"],
+    ...["old Kafka producer wrote to a copy", "old Kafka producer began anew in a restored topic"],
   ],
   create(world) {
     const host = world.cluster.addHost("kafka-producer");
-    let lasting: Producer;
+    let lasting: readonly Producer[] = [];
     return {
       async prepare() {
-        lasting = new Producer(world, host);
+        lasting = [new Producer(world, host), new Producer(world, host, true)];
       },
       async run() {
         const plain = new KafkaClient(world, host, world.applicationToken, RECORD_TOPICS);
@@ -33,7 +34,7 @@ export const KAFKA_PRODUCERS: Feature = {
         };
         await Promise.all([
           world.repeat(100, 900 * world.kafkaSlowness, async () =>
-            world.spawn(lasting.sendSome(world.pick(RECORD_TOPICS))),
+            world.spawn(world.pick(lasting).sendSome(world.pick(RECORD_TOPICS))),
           ),
           world.repeat(0, 1_500 * world.kafkaSlowness, runBriefly),
           world.repeat(100, 700 * world.kafkaSlowness, async () => {
@@ -42,10 +43,20 @@ export const KAFKA_PRODUCERS: Feature = {
           }),
         ]);
       },
+      async useCopy(name, sourceName) {
+        if (!RECORD_TOPICS.includes(sourceName)) return;
+        const write = (producer: Producer) =>
+          producer.client.following(name, async () => {
+            const places = producer.client.placesOf(name);
+            const results = await Promise.all(places.map((place) => producer.send(place, 2)));
+            if (results.includes(true)) world.count("old Kafka producer wrote to a copy");
+          });
+        await Promise.all(lasting.map(write));
+      },
       async finish() {
         for (const name of new Set(RECORD_TOPICS)) {
           await world.insist(`produce to ${name} with Kafka's protocol`, async () =>
-            (await lasting.sendSome(name)) ? undefined : "a batch was not acknowledged",
+            (await world.pick(lasting).sendSome(name)) ? undefined : "a batch was not acknowledged",
           );
         }
       },

@@ -1,4 +1,4 @@
-import type { LogError, Topic } from "proglog";
+import type { Log, LogError, Topic } from "proglog";
 import { ID_HEADER } from "../history.ts";
 import type { Sent } from "../ledger.ts";
 import { BY_CLIENT_TOPIC, newRecords, RECORD_TOPICS } from "../topics.ts";
@@ -17,9 +17,11 @@ export const PRODUCERS: Feature = {
     ],
     ...["appendAll acknowledged", "append by an old client to a replaced topic"],
     ...["append to a partition", "append to a chosen partition", "appendAll to several partitions"],
+    "append by an old client to a copy",
   ],
   create(world) {
     const { cluster } = world;
+    const logs: Log[] = [];
     const clients: Topic[][] = [];
 
     const work = (topics: readonly Topic[]) =>
@@ -36,11 +38,20 @@ export const PRODUCERS: Feature = {
       async prepare() {
         for (let at = 1; at <= CLIENT_COUNT; at += 1) {
           const log = cluster.addHost(`producer-${at}`).connect(world.applicationToken);
+          logs.push(log);
           clients.push(RECORD_TOPICS.map((name) => log.topic(name)));
         }
       },
       async run() {
         await Promise.all(clients.map(work));
+      },
+      async useCopy(name, sourceName) {
+        if (!RECORD_TOPICS.includes(sourceName)) return;
+        const topic = world.pick(logs).topic(name);
+        const failures = await Promise.all(
+          newRecords(world, name, 3).map((sent) => append(world, topic, sent)),
+        );
+        if (failures.includes(undefined)) world.count("append by an old client to a copy");
       },
       async finish() {
         for (const topic of new Set(clients.flat())) {

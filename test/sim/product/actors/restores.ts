@@ -167,6 +167,8 @@ export const RESTORES: Feature = {
         if (source !== undefined) count(plan, topic, source);
         await world.inspect(topic);
       }
+      if (isClean && verdicts.size > 0 && copy !== undefined && name !== undefined)
+        await world.useCopy(copy, name);
       await tidyTopics(world, admin);
       return verdicts.size > 0 ? undefined : messages;
     };

@@ -10,11 +10,17 @@ const NAMES = ["one", "two", "three"];
 const TEXT = { "content-type": "text/plain" };
 const ATTEMPTS_MAX = 4;
 
+interface Producer {
+  epoch: number;
+  seq: number;
+}
+
 /** Creates, appends to, closes, deletes and reads HTTP streams. */
 export const STREAMS: Feature = {
   counts: [
     ...["stream created", "stream append acknowledged", "stream append retried"],
     ...["stream closed", "stream deleted", "stream read", "stream read from a partition"],
+    "stream append by an old producer to a copy",
   ],
   create(world) {
     const host = world.cluster.addHost("browser");
@@ -27,17 +33,16 @@ export const STREAMS: Feature = {
       if (isSuccess(await request(`${STREAM_TOPIC}/${name}`, init))) world.count(what);
     };
 
-    const append = async (name: string) => {
-      const sent = world.ledger.add(STREAM_TOPIC, name);
-      // Only a request with a producer may be repeated.
-      const producer = world.chance(0.7) ? producers.get(name) : undefined;
+    /** Only a request with a producer is repeated. @returns whether it was acknowledged */
+    const append = async (topic: string, name: string, producer: Producer | undefined) => {
+      const sent = world.ledger.add(topic, name);
       const stamp = producer && {
         ...{ "producer-id": "browser", "producer-epoch": `${producer.epoch}` },
         "producer-seq": `${producer.seq}`,
       };
       const init = { method: "POST", headers: { ...TEXT, ...stamp }, body: sent.id };
       for (let attempt = 1; attempt <= (producer ? ATTEMPTS_MAX : 1); attempt += 1) {
-        const response = await request(`${STREAM_TOPIC}/${name}`, init);
+        const response = await request(`${topic}/${name}`, init);
         world.trace(
           `append ${sent.id} to stream ${name} ${JSON.stringify(stamp)}: ${response?.status} ${response?.text}`,
         );
@@ -45,7 +50,7 @@ export const STREAMS: Feature = {
           world.ledger.acknowledge(sent);
           world.count(attempt === 1 ? "stream append acknowledged" : "stream append retried");
           if (producer) producer.seq += 1;
-          return;
+          return true;
         }
         if (response !== undefined && response.status < 500 && response.status !== 499) {
           if (attempt === 1 && !response.text.includes('"unknown"')) world.ledger.refuse(sent);
@@ -53,7 +58,8 @@ export const STREAMS: Feature = {
         }
         await world.sleep(100, 500);
       }
-      if (producer) producers.set(name, { epoch: producer.epoch + 1, seq: 0 });
+      if (producer) Object.assign(producer, { epoch: producer.epoch + 1, seq: 0 });
+      return false;
     };
 
     /** Reads a stream up to its end. @returns undefined when a request fails */
@@ -104,12 +110,23 @@ export const STREAMS: Feature = {
           headers: { "stream-closed": "true" },
         });
       else if (dice <= 29) await change(name, "stream deleted", { method: "DELETE" });
-      else if (dice <= 85) await append(name);
+      else if (dice <= 85)
+        await append(STREAM_TOPIC, name, world.chance(0.7) ? producers.get(name) : undefined);
       else if (topic !== undefined) await read(topic, name);
     };
 
     return {
       run: () => world.repeat(20, 400, step),
+      async useCopy(topic, sourceName) {
+        if (sourceName !== STREAM_TOPIC) return;
+        const useStream = async ([name, { epoch }]: [string, Producer]) => {
+          // The stream is new to the client, which therefore counts from 0.
+          const producer = { epoch, seq: 0 };
+          for (let left = 2; left > 0 && (await append(topic, name, producer)); left -= 1)
+            world.count("stream append by an old producer to a copy");
+        };
+        await Promise.all([...producers].map(useStream));
+      },
       async inspect(topic) {
         for (const name of NAMES.filter((key) =>
           topic.entries.some((entry) => entry?.key === key),

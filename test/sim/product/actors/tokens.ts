@@ -292,7 +292,10 @@ export const TOKENS: Feature = {
 
     return {
       async prepare() {
-        const grants = STANDING_TOPICS.map((topic) => ({ topic, actions: [PRODUCE, CONSUME] }));
+        const grants = [...STANDING_TOPICS, "copy-*", "imported-*"].map((topic) => ({
+          topic,
+          actions: [PRODUCE, CONSUME],
+        }));
         await world.insist("create a token", async () => {
           const token = await createToken(grants);
           world.applicationToken = token?.secret ?? "";

@@ -55,7 +55,7 @@ export class KafkaClient {
   isRejected = false;
   readonly #host: Host;
   readonly #token: string;
-  readonly #topics: readonly string[];
+  readonly #topics: Set<string>;
   readonly #links = new Map<string, Link>();
   readonly #places = new Map<string, readonly Place[]>();
   #refreshedMs = Number.NEGATIVE_INFINITY;
@@ -67,7 +67,7 @@ export class KafkaClient {
     this.world = world;
     this.#host = host;
     this.#token = token;
-    this.#topics = [...new Set(topics)];
+    this.#topics = new Set(topics);
   }
 
   /** The partitions of a topic as last heard. If that is outdated, a refresh begins. */
@@ -80,6 +80,17 @@ export class KafkaClient {
   pickPlace(name: string): Place | undefined {
     const places = this.placesOf(name);
     return places.length > 0 ? this.world.pick(places) : undefined;
+  }
+
+  /** Follows the metadata of one more topic while `work` runs. */
+  async following(name: string, work: () => Promise<unknown>): Promise<void> {
+    this.#topics.add(name);
+    // A refresh that has begun already does not ask for it.
+    await this.#refreshing;
+    await this.refresh();
+    await work();
+    this.#topics.delete(name);
+    this.#places.delete(name);
   }
 
   /** An error has suggested that the metadata is outdated. */
@@ -133,7 +144,7 @@ export class KafkaClient {
   async #askForMetadata(): Promise<void> {
     this.#isStale = false;
     const { address } = this.world.pick(this.world.cluster.machines);
-    const request = { topics: this.#topics.map((name) => ({ name })) };
+    const request = { topics: Array.from(this.#topics, (name) => ({ name })) };
     const response = await this.call(address, METADATA, request, { purpose: "metadata" });
     const addresses = new Map(
       response?.brokers.map(({ nodeId, host, port }) => [nodeId, `${host}:${port}`]),

@@ -31,6 +31,8 @@ interface Batch {
  * - The sequence continues when the topic is created again or restored.
  */
 export class PartitionProducer {
+  /** The newest topic of the name to which it has sent a batch. */
+  topicId = "";
   readonly #client: KafkaClient;
   readonly #world: World;
   readonly #target: Pick<Place, "name" | "index">;
@@ -136,6 +138,7 @@ export class PartitionProducer {
     const wasStored = batch.mayBeStored && world.ledger.isStored(records[0]);
     const producer = { id: this.#id, epoch: this.#epoch, sequence };
     batch.pendingAt = leader;
+    if (place.topicId > this.topicId) this.topicId = place.topicId;
     const options = { producer, version: this.#version };
     const code = await produceOnce(this.#client, leader, place, records, options);
     batch.pendingAt = undefined;

@@ -4,7 +4,7 @@ import type { Host } from "../cluster.ts";
 import type { Sent } from "../ledger.ts";
 import { KEYS, RECORD_TOPICS } from "../topics.ts";
 import type { World } from "../world.ts";
-import { codeOf, KafkaClient, type Place, RETRIABLE } from "./client.ts";
+import { codeOf, historyOf, KafkaClient, type Place, RETRIABLE } from "./client.ts";
 import { PartitionProducer } from "./partition-producer.ts";
 import { PRODUCE_BY_NAME, produceOnce } from "./produce.ts";
 
@@ -16,11 +16,14 @@ export class Producer {
   readonly client: KafkaClient;
   readonly id: Promise<number>;
   readonly #version: number;
+  readonly #purgesTopics: boolean;
   readonly #partitions = new Map<string, PartitionProducer>();
 
-  constructor(world: World, host: Host) {
+  /** @param purgesTopics it counts from 0 again in a topic that was replaced, as franz-go does after `PurgeTopicsFromClient` */
+  constructor(world: World, host: Host, purgesTopics = false) {
+    this.#purgesTopics = purgesTopics;
     this.client = new KafkaClient(world, host, world.applicationToken, RECORD_TOPICS);
-    this.#version = world.pick([PRODUCE_BY_NAME, PRODUCE.last]);
+    this.#version = purgesTopics ? PRODUCE.last : world.pick([PRODUCE_BY_NAME, PRODUCE.last]);
     this.id = this.#initialize();
   }
 
@@ -37,6 +40,12 @@ export class Producer {
     const { world } = client;
     const id = await this.id;
     const key = `${place.name} ${place.index}`;
+    const known = this.#partitions.get(key);
+    if (this.#purgesTopics && known?.backlog === 0 && place.topicId > known.topicId) {
+      this.#partitions.delete(key);
+      if (historyOf(world, place)?.origin)
+        world.count("old Kafka producer began anew in a restored topic");
+    }
     const partition =
       this.#partitions.get(key) ??
       new PartitionProducer(client, place, { id, version: this.#version });
