@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/proto"
+
+	"example.com/proglog/internal/pb"
 )
 
 func TestMurmur2MatchesKafka(t *testing.T) {
@@ -68,5 +70,21 @@ func TestEverySettingIsConverted(t *testing.T) {
 				t.Errorf("%s cannot be set", fields.Get(at).FullName())
 			}
 		}
+	}
+}
+
+func TestARecordThatWasReadCanBeAppended(t *testing.T) {
+	own := []*pb.Header{{Name: "empty"}, {Name: "null", IsNull: new(true)}}
+	stamp := &pb.Header{Name: "proglog-writer", Value: []byte("ann")}
+	read := decodeRecord(&pb.ConsumedRecord{Record: &pb.Record{Deletion: true, Headers: append(own[:2:2], stamp)}}, 0)
+	// Kafka's clients show the stamp as a header.
+	read.Headers = append(read.Headers, Header{stamp.Name, stamp.Value})
+	encoded, _, refusal := read.encode()
+	if refusal != nil {
+		t.Fatal(refusal)
+	}
+	var got pb.Record
+	if err := proto.Unmarshal(encoded, &got); err != nil || !proto.Equal(&got, &pb.Record{Deletion: true, Headers: own}) {
+		t.Errorf("the copy is %v, %v", &got, err)
 	}
 }

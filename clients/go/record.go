@@ -18,7 +18,7 @@ import (
 const (
 	idCharactersMax = 256
 	keyBytesMax     = 1024
-	// The server adds headers with this prefix, and rejects them in an append.
+	// The server adds headers with this prefix, and an append cannot set them.
 	reservedPrefix = "proglog-"
 	// Offsets and times in microseconds stay below this value.
 	numberLimit = 1 << 53
@@ -44,7 +44,29 @@ type Record struct {
 	NotBefore time.Time
 	// EventTime is an optional time of the producer's choice. Kafka's clients see it as the record's timestamp.
 	EventTime time.Time
+
+	// read is nil unless the record was read, and has something that the fields above cannot express.
+	read *remainder
 }
+
+// remainder is what Kafka's producers can store beyond the fields of a Record. A copy of the record keeps it.
+type remainder struct {
+	// nullHeaders has the names of the headers with a null value, by their positions in Headers.
+	nullHeaders map[int]string
+	// isKeylessTombstone permits a tombstone without a key.
+	isKeylessTombstone bool
+}
+
+func (r *remainder) isNull(position int, header Header) bool {
+	if r == nil || len(header.Value) > 0 {
+		return false
+	}
+	name, found := r.nullHeaders[position]
+	return found && name == header.Name
+}
+
+// serverHeaders are those that other clients show among the headers of a record that they read.
+var serverHeaders = []string{"proglog-id", "proglog-not-before", "proglog-original-offset", "proglog-writer"}
 
 // Header is metadata of a record. Headers keep their order, and a name may occur more than once.
 type Header struct {
@@ -120,14 +142,21 @@ func appendField(encoded []byte, number protowire.Number, content []byte) []byte
 
 func (r *Record) appendOtherFields(encoded []byte) ([]byte, *Error) {
 	message := pb.Record{Deletion: r.Tombstone}
-	if r.Tombstone && len(r.Key) == 0 {
+	if r.Tombstone && len(r.Key) == 0 && (r.read == nil || !r.read.isKeylessTombstone) {
 		return nil, invalid("a tombstone needs a key")
 	}
-	for _, header := range r.Headers {
+	for position, header := range r.Headers {
+		if slices.Contains(serverHeaders, header.Name) {
+			continue
+		}
 		if strings.HasPrefix(header.Name, reservedPrefix) {
 			return nil, invalid("cannot use the header %q: names that start with %q are reserved", header.Name, reservedPrefix)
 		}
-		message.Headers = append(message.Headers, &pb.Header{Name: header.Name, Value: header.Value})
+		encoded := &pb.Header{Name: header.Name, Value: header.Value}
+		if r.read.isNull(position, header) {
+			encoded.IsNull = new(true)
+		}
+		message.Headers = append(message.Headers, encoded)
 	}
 	if !r.EventTime.IsZero() {
 		message.ClientTimeUnixUs = new(r.EventTime.UnixMicro())
@@ -151,10 +180,17 @@ func decodeRecord(consumed *pb.ConsumedRecord, partition int) *StoredRecord {
 	if content != nil && content.ClientTimeUnixUs != nil {
 		r.EventTime = time.UnixMicro(*content.ClientTimeUnixUs)
 	}
+	var nullHeaders map[int]string
 	for _, header := range content.GetHeaders() {
 		name, isReserved := strings.CutPrefix(header.Name, reservedPrefix)
 		switch {
 		case !isReserved:
+			if header.GetIsNull() {
+				if nullHeaders == nil {
+					nullHeaders = map[int]string{}
+				}
+				nullHeaders[len(r.Headers)] = header.Name
+			}
 			r.Headers = append(r.Headers, Header{header.Name, header.Value})
 		case name == "id":
 			r.ID = string(header.Value)
@@ -166,6 +202,9 @@ func decodeRecord(consumed *pb.ConsumedRecord, partition int) *StoredRecord {
 		case name == "original-offset":
 			r.OriginalOffset, _ = strconv.ParseInt(string(header.Value), 10, 64)
 		}
+	}
+	if isKeyless := r.Tombstone && len(r.Key) == 0; isKeyless || nullHeaders != nil {
+		r.read = &remainder{nullHeaders, isKeyless}
 	}
 	return r
 }

@@ -1,9 +1,7 @@
 import type { RecordHeader } from "../client-core/records.ts";
+import { isServerHeader } from "../topics/record.ts";
 import { NOT_BEFORE_HEADER } from "../topics/server-headers.ts";
 import type { OptionFields } from "./batch-options.ts";
-
-/** Other names with the reserved prefix are left for the server to refuse. */
-const SERVER_HEADER = /^proglog-(?:id|not-before|original-offset|writer)$/;
 
 /**
  * Prepares the headers of records that are copied from another topic. An append cannot set those that the server has
@@ -24,7 +22,7 @@ export class CopiedHeaders {
     const headers: RecordHeader[] = [];
     let options: OptionFields | undefined;
     for (const header of all) {
-      if (!SERVER_HEADER.test(header.name)) {
+      if (!isServerHeader(header.name)) {
         headers.push(header);
         continue;
       }

@@ -75,7 +75,11 @@ function toJson(record: ConsumedRecord): Record<string, unknown> {
   Object.assign(json, bytesToJson("value", record.value));
   const headers = record.headers();
   if (headers.length > 0) {
-    json["headers"] = headers.map(({ name, value }) => ({ name, ...bytesToJson("value", value) }));
+    json["headers"] = headers.map(({ name, value, isNull }) => ({
+      name,
+      ...bytesToJson("value", value),
+      isNull,
+    }));
   }
   const clientTimeUs = clientTimeUsOf(record);
   if (clientTimeUs !== undefined) json["clientTimeUnixUs"] = String(clientTimeUs);
@@ -193,7 +197,7 @@ const RECORD_KEYS = [
 ];
 /** Fields that `consume --format json` prints and that a new record gets anew. */
 const IGNORED_KEYS = ["partition", "offset", "time"];
-const HEADER_KEYS = ["name", "value", "valueBase64"];
+const HEADER_KEYS = ["name", "value", "valueBase64", "isNull"];
 
 /** For errors that arbitrary JSON causes. */
 const PLAIN_JSON_HINT = "\nTo append each line of NDJSON as a value, omit --input json";
@@ -271,9 +275,14 @@ function readHeaders(value: unknown): readonly RecordHeader[] {
   return value.map((item) => {
     const fields = toObject(item, "a header");
     checkKeys(fields, HEADER_KEYS);
-    const { name } = fields;
+    const { name, isNull = false } = fields;
     if (typeof name !== "string") throw new LineError('the "name" of a header must be a string');
-    return { name: wellFormed(name, "name"), value: readBytes(fields, "value") };
+    if (typeof isNull !== "boolean") throw new LineError('"isNull" must be true or false');
+    return {
+      name: wellFormed(name, "name"),
+      value: readBytes(fields, "value"),
+      ...(isNull && { isNull }),
+    };
   });
 }
 

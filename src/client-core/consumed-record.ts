@@ -3,6 +3,7 @@ import {
   CONSUMED_RECORD_APPEND_TIME_UNIX_US_TAG,
   CONSUMED_RECORD_OFFSET_TAG,
   CONSUMED_RECORD_RECORD_TAG,
+  HEADER_IS_NULL_TAG,
   HEADER_NAME_TAG,
   HEADER_VALUE_TAG,
   RECORD_CLIENT_TIME_UNIX_US_TAG,
@@ -136,10 +137,12 @@ function decodeHeader(bytes: Uint8Array, field: FieldCursor): RecordHeader {
   cursor.reset(bytes, field.start, field.end);
   let name = "";
   let value = new Uint8Array(0);
+  let isNull = false;
   while (cursor.next()) {
     if (cursor.tag === HEADER_NAME_TAG)
       name = UTF8.decode(bytes.subarray(cursor.start, cursor.end));
     else if (cursor.tag === HEADER_VALUE_TAG) value = bytes.slice(cursor.start, cursor.end);
+    else if (cursor.tag === HEADER_IS_NULL_TAG) isNull = cursor.isTrue();
   }
-  return { name, value };
+  return isNull && value.length === 0 ? { name, value, isNull } : { name, value };
 }

@@ -1,5 +1,6 @@
 import { ByteWriter, varintSize, writeVarint } from "../base/bytes.ts";
 import {
+  HEADER_IS_NULL_TAG,
   HEADER_NAME_TAG,
   HEADER_VALUE_TAG,
   PRODUCE_REQUEST_RECORDS_TAG,
@@ -13,6 +14,8 @@ import {
 export interface RecordHeader {
   readonly name: string;
   readonly value: Uint8Array;
+  /** See `Header.is_null` in record.proto. */
+  readonly isNull?: boolean | undefined;
 }
 
 /** Everything of a record but its value. */
@@ -50,6 +53,7 @@ export function encodeFrame(meta: RecordMeta): RecordFrame {
 function encodeHeader(header: RecordHeader): Uint8Array {
   const writer = new ByteWriter().u8(HEADER_NAME_TAG).text(header.name);
   if (header.value.length > 0) writer.u8(HEADER_VALUE_TAG).sized(header.value);
+  if (header.isNull === true) writer.u8(HEADER_IS_NULL_TAG).u8(1);
   return writer.finish();
 }
 

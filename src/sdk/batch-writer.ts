@@ -1,6 +1,7 @@
 import { ByteWriter, concat, varintSize, writeVarint } from "../base/bytes.ts";
 import type { EncodedBatch } from "../client-core/records.ts";
 import {
+  HEADER_IS_NULL_TAG,
   HEADER_NAME_TAG,
   HEADER_VALUE_TAG,
   PRODUCE_REQUEST_RECORDS_TAG,
@@ -11,7 +12,7 @@ import {
 } from "../gen/fields.ts";
 import { encodeOptions, writeOptions } from "./record-options.ts";
 import type { AnyRecord } from "./types.ts";
-import { partsOf, type RecordParts, toContent } from "./values.ts";
+import { NULL_VALUE, partsOf, type RecordParts, toContent } from "./values.ts";
 
 const RECORDS_MAX = 10_000;
 const BYTES_MAX = 2 ** 20;
@@ -87,17 +88,20 @@ export class BatchWriter {
       const start = this.#begin(RECORD_HEADERS_TAG);
       this.#write(HEADER_NAME_TAG, name);
       this.#write(HEADER_VALUE_TAG, content);
+      if (content === NULL_VALUE) this.#writeTrue(HEADER_IS_NULL_TAG);
       this.#end(start);
     }
-    if (isDeletion) {
-      // In place of a length. The field may need new memory, so it comes first.
-      const end = this.#begin(RECORD_DELETION_TAG);
-      this.#bytes[end - 1] = 1;
-    }
+    if (isDeletion) this.#writeTrue(RECORD_DELETION_TAG);
     if (otherFields.length === 0) return;
     this.#reserve(otherFields.length);
     this.#bytes.set(otherFields, this.#size);
     this.#size += otherFields.length;
+  }
+
+  #writeTrue(tag: number): void {
+    // In place of a length. The field may need new memory, so it comes first.
+    const end = this.#begin(tag);
+    this.#bytes[end - 1] = 1;
   }
 
   /** Begins a field whose length is known at its end. @returns where its content begins */

@@ -3,6 +3,7 @@ import { type Names, suggestion } from "../base/option-names.ts";
 import type { ConsumedRecord } from "../client-core/consumed-record.ts";
 import type { RecordHeader } from "../client-core/records.ts";
 import {
+  HEADER_IS_NULL_TAG,
   HEADER_NAME_TAG,
   HEADER_VALUE_TAG,
   PRODUCE_REQUEST_RECORDS_TAG,
@@ -49,6 +50,9 @@ interface Remainder {
 /** A symbol, so that `{ ...record }` keeps the remainder and JSON does not show it. */
 const REMAINDER = Symbol.for("proglog.remainder");
 
+/** The value of a header to which a Kafka producer gave null. It is empty, and is appended as null again. */
+export const NULL_VALUE = new Uint8Array(0);
+
 export const RECORD_OPTIONS: Names<RecordOptions> = { id: 1, delay: 1, notBefore: 1 };
 
 const PROPERTIES = ["key", "value", "headers", "isDeletion"] as const;
@@ -72,7 +76,7 @@ const READ_PROPERTIES: Names<LogRecord> = {
   cursor: 1,
 };
 
-/** The server adds headers with this prefix, and refuses them in an append. */
+/** The server adds headers with this prefix, and an append cannot set them. */
 const RESERVED_PREFIX = "proglog-";
 
 /** Used again and again: their memory costs more than all that is written. */
@@ -96,6 +100,7 @@ export function fieldsAfterValue({ headers, isDeletion, otherFields }: RecordPar
       HEADER_VALUE_TAG,
       value,
     );
+    if (value === NULL_VALUE) header.u8(HEADER_IS_NULL_TAG).u8(1);
     after.u8(RECORD_HEADERS_TAG).sized(header.bytes);
   }
   if (isDeletion) after.u8(RECORD_DELETION_TAG).u8(1);
@@ -248,7 +253,7 @@ export class Received implements LogRecord {
     const headers: RecordHeader[] = [];
     for (const header of record.headers()) {
       if (!header.name.startsWith(RESERVED_PREFIX)) {
-        headers.push(header);
+        headers.push(header.isNull ? { name: header.name, value: NULL_VALUE } : header);
         continue;
       }
       const [name, text] = [header.name.slice(RESERVED_PREFIX.length), UTF8.decode(header.value)];

@@ -8,6 +8,7 @@ import {
   HEADER_VALUE_NUMBER,
   HEADER_VALUE_TAG,
   RECORD_CLIENT_TIME_UNIX_US_NUMBER,
+  RECORD_CLIENT_TIME_UNIX_US_TAG,
   RECORD_DELETION_NUMBER,
   RECORD_DELETION_TAG,
   RECORD_HEADERS_NUMBER,
@@ -40,6 +41,15 @@ const FIELD_NUMBER_MAX = 2 ** 29 - 1;
 
 /** Header names with this prefix are reserved for the server. */
 const RESERVED_HEADER_PREFIX = "proglog-";
+
+/** The headers that the server adds, and that reads return. */
+const SERVER_HEADER = /^proglog-(?:id|not-before|original-offset|writer)$/;
+
+/** No spelling of their names is longer in UTF-8. */
+const SERVER_HEADER_BYTES_MAX = 48;
+
+/** The fault of a record that is valid once {@link dropServerHeaders} has been applied, unless it has another one. */
+export const HAS_SERVER_HEADER = "it has a header that only the server can set";
 
 /** Results of the last read: the value of a tag or length; where a field's content begins. */
 const found = { value: 0, start: 0 };
@@ -159,6 +169,50 @@ export function withoutServerHeaders(bytes: Uint8Array): Uint8Array {
     if (startsWithReserved(name, 0, name.length)) length = Math.min(length, fieldStart);
   });
   return bytes.subarray(0, length);
+}
+
+/** Whether a reader that ignores letter case, also by the rules of Unicode, could take this for a header of the server. */
+export function isServerHeader(name: string): boolean {
+  // The lower case of "İ" is "i" with a combining dot.
+  return SERVER_HEADER.test(name.toUpperCase().toLowerCase().replaceAll("i\u0307", "i"));
+}
+
+/** Copies records, which may be invalid, without the headers of the server. All other bytes stay as they are. */
+export function dropServerHeaders({ bytes, count, ...spans }: RecordSpans): RecordSpans {
+  const kept = new ByteWriter((spans.ends[count - 1] ?? 0) - (spans.starts[0] ?? 0));
+  const [starts, ends] = [new Uint32Array(count), new Uint32Array(count)];
+  for (let at = 0; at < count; at += 1) {
+    const record = bytes.subarray(spans.starts[at], spans.ends[at]);
+    starts[at] = kept.size;
+    let [keptFrom, fieldStart] = [0, 0];
+    eachField(record, (tag, start, end) => {
+      if (tag === RECORD_HEADERS_TAG && hasServerName(record.subarray(start, end))) {
+        kept.raw(record.subarray(keptFrom, fieldStart));
+        keptFrom = end;
+      }
+      fieldStart = end;
+    });
+    ends[at] = kept.raw(record.subarray(keptFrom)).size;
+  }
+  return { bytes: kept.bytes, starts, ends, count };
+}
+
+/** A header can repeat its name, and readers differ in which one they take. */
+function hasServerName(header: Uint8Array): boolean {
+  let isFound = false;
+  eachField(header, (tag, start, end) => {
+    isFound ||= tag === HEADER_NAME_TAG && isServerName(header, start, end);
+  });
+  return isFound;
+}
+
+/** The bytes of the field with the client time in a valid record; 0 if it has none. */
+export function clientTimeBytesOf(bytes: Uint8Array): number {
+  let size = 0;
+  eachField(bytes, (tag, start, end) => {
+    if (tag === RECORD_CLIENT_TIME_UNIX_US_TAG) size = 1 + end - start;
+  });
+  return size;
 }
 
 function eachHeader(
@@ -285,6 +339,7 @@ function wireTypeOf(kind: "record" | "header", number: number): number | undefin
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
 function findNameFault(bytes: Uint8Array, start: number, end: number): string | undefined {
+  if (isServerName(bytes, start, end)) return HAS_SERVER_HEADER;
   if (startsWithReserved(bytes, start, end)) {
     return `a header name begins with "${RESERVED_HEADER_PREFIX}"`;
   }
@@ -297,6 +352,17 @@ function findNameFault(bytes: Uint8Array, start: number, end: number): string | 
   } catch {
     return "a header name is not valid UTF-8";
   }
+}
+
+const lenientDecoder = new TextDecoder();
+
+function isServerName(bytes: Uint8Array, start: number, end: number): boolean {
+  const prefix = RESERVED_HEADER_PREFIX;
+  if (end - start <= prefix.length || end - start > SERVER_HEADER_BYTES_MAX) return false;
+  // Only ASCII letters have the case of these. Nearly all names differ in the first one.
+  for (let at = 0; at < prefix.length; at += 1)
+    if (((bytes[start + at] ?? 0) | 32) !== prefix.charCodeAt(at)) return false;
+  return isServerHeader(lenientDecoder.decode(bytes.subarray(start, end)));
 }
 
 function startsWithReserved(bytes: Uint8Array, start: number, end: number): boolean {

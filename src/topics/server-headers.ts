@@ -7,7 +7,7 @@ import type { RecordOptions } from "./topics.ts";
 
 /*
  * The headers that the leader adds to records. They follow all fields that the client sent. An append cannot set them,
- * because `findRecordFault` refuses their prefix.
+ * because the service drops them from the records that it gets (`checkAppend`).
  */
 
 export const ID_HEADER = "proglog-id";

@@ -4,6 +4,7 @@ import { hasReason, ProglogError } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import type { Replica } from "../raft/replica.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
+import { RECORD_BYTES_MAX } from "../storage/scan.ts";
 import type { UnchangedHashes } from "./batches.ts";
 import type { CommandOf, ProposedCommand } from "./commands.ts";
 import { checkRoomForCopies, DueTimes } from "./delays/due-times.ts";
@@ -25,6 +26,7 @@ import {
 import { ownedId } from "./producer-owners.ts";
 import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers.ts";
 import type { TopicReader } from "./reader.ts";
+import { clientTimeBytesOf } from "./record.ts";
 import type { TopicReplica } from "./replica.ts";
 import { confirmRetry, repeatsArchived } from "./restored-retries.ts";
 import { type MarkedBatch, markBatch } from "./server-headers.ts";
@@ -487,7 +489,7 @@ export class TopicHandle implements Topic {
       bytes += length;
       if (length > largest) largest = length;
     }
-    if (largest > bodyBytesMax) throw recordTooLarge(records, sent, maxRecordBytes);
+    if (largest > bodyBytesMax) checkRecordSizes(records, sent, maxRecordBytes);
     if (count > BATCH_RECORDS_MAX || bytes > BATCH_BYTES_MAX) throw batchTooLarge(count, bytes);
     if (bytes > REPLICATED_BATCH_BYTES_MAX) {
       const { voters, learners } = this.#raft.conf;
@@ -555,22 +557,24 @@ function hashesOf({ since, keys }: UnchangedKeys): UnchangedHashes {
   return { since, hashes: keys.map((key) => toNumber(hashOfKey(key))) };
 }
 
-function recordTooLarge(
-  { starts, ends }: RecordSpans,
-  sent: RecordSpans,
-  maxRecordBytes: number,
-): ProglogError {
-  const bodyBytesMax = maxRecordBytes - ENVELOPE_BYTES_MAX;
-  const lengths = ends.map((end, record) => end - (starts[record] ?? 0));
-  const number = lengths.findIndex((length) => length > bodyBytesMax);
-  const bytes = (lengths[number] ?? 0) + ENVELOPE_BYTES_MAX;
-  const addedBytes = bytes - ((sent.ends[number] ?? 0) - (sent.starts[number] ?? 0));
-  const added = addedBytes > ENVELOPE_BYTES_MAX ? " and proglog- headers" : "";
-  return new ProglogError(
-    "RECORD_TOO_LARGE",
-    `Cannot append record ${number}: its size is ${bytes} bytes, including ${addedBytes} bytes of server overhead${added}, and the limit is ${maxRecordBytes}`,
-    { metadata: { recordNumber: number, recordBytes: bytes, recordBytesMax: maxRecordBytes } },
-  );
+/**
+ * The client time does not count. Kafka's clients get a time with every record, and must be able to produce it again.
+ * @throws RECORD_TOO_LARGE
+ */
+function checkRecordSizes(records: RecordSpans, sent: RecordSpans, maxRecordBytes: number): void {
+  for (let number = 0; number < records.count; number += 1) {
+    const record = records.bytes.subarray(records.starts[number], records.ends[number]);
+    const bytes = record.length + ENVELOPE_BYTES_MAX;
+    if (bytes <= maxRecordBytes) continue;
+    if (bytes <= Math.min(maxRecordBytes + clientTimeBytesOf(record), RECORD_BYTES_MAX)) continue;
+    const addedBytes = bytes - ((sent.ends[number] ?? 0) - (sent.starts[number] ?? 0));
+    const added = addedBytes > ENVELOPE_BYTES_MAX ? " and proglog- headers" : "";
+    throw new ProglogError(
+      "RECORD_TOO_LARGE",
+      `Cannot append record ${number}: its size is ${bytes} bytes, including ${addedBytes} bytes of server overhead${added}, and the limit is ${maxRecordBytes}`,
+      { metadata: { recordNumber: number, recordBytes: bytes, recordBytesMax: maxRecordBytes } },
+    );
+  }
 }
 
 function batchTooLarge(

@@ -126,12 +126,12 @@ test("a caller cannot choose its stamp, and a copy gets the stamp of its copier"
     await send(server, "POST", "log.v1.Log/Produce", { record: btoa("old") }, claim);
   }
   const record = { headers: [{ name: "proglog-writer", value: btoa("token:bob") }] };
-  assert.match((await produce(first, { records: [record] })).message, /begins with "proglog-"/);
+  await produce(first, { records: [record] });
   const asServer = { ...claim, "proglog-forwarded-by": "a-server" };
   const refused = await produce(first, { records: [{}] }, asServer);
   assert.match(refused.message, /cannot verify the caller|leader/);
   const { stdout } = await run(first, `consume default --offset ${start} --format %h\\n`);
-  assert.equal(stdout, "proglog-writer=token:ann\n".repeat(3));
+  assert.equal(stdout, "proglog-writer=token:ann\n".repeat(4));
 
   await run(first, "topic create copy --stamp-writer on");
   const { stdout: lines } = await run(first, "consume default --key cli --format json");
@@ -144,7 +144,7 @@ test("a caller cannot choose its stamp, and a copy gets the stamp of its copier"
   // Acknowledged records reach their segment a little later, and an import fails if its source grows.
   await until("the records to reach their segment", 60_000, async () => {
     const survey = await run(first, `log inspect ${folder} -o json`);
-    return Number(JSON.parse(survey.stdout).nextOffset) === start + 3 || undefined;
+    return Number(JSON.parse(survey.stdout).nextOffset) === start + 4 || undefined;
   });
   assert.equal((await first.run(["log", "import", folder, "copy"])).code, 0);
   const imported = await run(first, "consume copy --key cli --format %h\\n");

@@ -104,7 +104,7 @@ test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
       [keyed({}, { attributes: 5 }), CODES.UNSUPPORTED_COMPRESSION_TYPE, /type 5/],
       [keyed({}, { attributes: 3 }), CODES.INVALID_RECORD, /lz4/],
       [keyed({ timeMs: 2 ** 50 }), CODES.INVALID_TIMESTAMP, /timestamp/],
-      [keyed({ headers: [["proglog-writer", "x"]] }), CODES.INVALID_RECORD, /proglog-/],
+      [keyed({ headers: [["proglog-other", "x"]] }), CODES.INVALID_RECORD, /proglog-/],
       [keyed({ value: "x".repeat(1 << 20) }), CODES.MESSAGE_TOO_LARGE, /limit is 1048576/],
       [batchOf(large, gzipped), CODES.MESSAGE_TOO_LARGE, /decompressed/],
       [batchOf(["no key"]), CODES.INVALID_RECORD, /must have a key/],

@@ -17,8 +17,9 @@ from proglog._connections import _read_pem
 from proglog._cursor import Cursor, PageCursors, Position, format_cursor, parse_cursor
 from proglog._gen import group_service_pb2, topic_service_pb2
 from proglog._gen.log_service_pb2 import ProduceResponse
+from proglog._gen.record_pb2 import ConsumedRecord, Header
 from proglog._partitions import call_partition, murmur2
-from proglog._records import offsets_of
+from proglog._records import Record, encode_batch, offsets_of, to_record
 from proglog._worker import failure_reason
 
 URL = "http://127.0.0.1:1"
@@ -127,7 +128,7 @@ def untyped(value: object) -> Any:
         lambda _: connect("127.0.0.1:1"),
         lambda _: connect(URL, token="two words"),
         lambda _: connect(URL, tls=TLS()),
-        lambda _: NewRecord("v", headers={"proglog-writer": "me"}),
+        lambda _: NewRecord("v", headers={"proglog-other": "me"}),
         lambda _: NewRecord("v", delay=float("nan")),
         lambda _: NewRecord("v", id="\U0001f600" * 129),
         lambda _: NewRecord("v", not_before=datetime.max.replace(tzinfo=timezone.utc)),
@@ -166,3 +167,13 @@ import proglog
     subprocess.run(
         [sys.executable, "-c", f"import sys; sys.path = {sys.path}{program}"], check=True
     )
+
+
+def test_a_record_that_was_read_can_be_appended() -> None:
+    own = [Header(name="empty"), Header(name="null", is_null=True)]
+    message = ConsumedRecord()
+    message.record.headers.extend([*own, Header(name="proglog-writer", value=b"ann")])
+    # Kafka's clients show the stamp as a header.
+    forwarded = NewRecord(b"", headers={"proglog-writer": "ann"})
+    batch = encode_batch([to_record(Record(message, 0)), forwarded])
+    assert [list(record.headers) for record in batch.records] == [own, []]

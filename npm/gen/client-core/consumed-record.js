@@ -120,11 +120,14 @@ function decodeHeader(bytes, field) {
     cursor.reset(bytes, field.start, field.end);
     let name = "";
     let value = new Uint8Array(0);
+    let isNull = false;
     while (cursor.next()) {
         if (cursor.tag === /* HEADER_NAME_TAG */ 0x0a)
             name = UTF8.decode(bytes.subarray(cursor.start, cursor.end));
         else if (cursor.tag === /* HEADER_VALUE_TAG */ 0x12)
             value = bytes.slice(cursor.start, cursor.end);
+        else if (cursor.tag === /* HEADER_IS_NULL_TAG */ 0x18)
+            isNull = cursor.isTrue();
     }
-    return { name, value };
+    return isNull && value.length === 0 ? { name, value, isNull } : { name, value };
 }

@@ -1,7 +1,7 @@
 // Generated from src/sdk/batch-writer.ts by "npm run generate". Do not edit.
 import { ByteWriter, concat, varintSize, writeVarint } from "../base/bytes.js";
 import { encodeOptions, writeOptions } from "./record-options.js";
-import { partsOf, toContent } from "./values.js";
+import { NULL_VALUE, partsOf, toContent } from "./values.js";
 const RECORDS_MAX = 10_000;
 const BYTES_MAX = 2 ** 20;
 const UTF8 = new TextEncoder();
@@ -71,18 +71,22 @@ export class BatchWriter {
             const start = this.#begin(/* RECORD_HEADERS_TAG */ 0x1a);
             this.#write(/* HEADER_NAME_TAG */ 0x0a, name);
             this.#write(/* HEADER_VALUE_TAG */ 0x12, content);
+            if (content === NULL_VALUE)
+                this.#writeTrue(/* HEADER_IS_NULL_TAG */ 0x18);
             this.#end(start);
         }
-        if (isDeletion) {
-            // In place of a length. The field may need new memory, so it comes first.
-            const end = this.#begin(/* RECORD_DELETION_TAG */ 0x28);
-            this.#bytes[end - 1] = 1;
-        }
+        if (isDeletion)
+            this.#writeTrue(/* RECORD_DELETION_TAG */ 0x28);
         if (otherFields.length === 0)
             return;
         this.#reserve(otherFields.length);
         this.#bytes.set(otherFields, this.#size);
         this.#size += otherFields.length;
+    }
+    #writeTrue(tag) {
+        // In place of a length. The field may need new memory, so it comes first.
+        const end = this.#begin(tag);
+        this.#bytes[end - 1] = 1;
     }
     /** Begins a field whose length is known at its end. @returns where its content begins */
     #begin(tag) {

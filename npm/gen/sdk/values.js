@@ -4,6 +4,8 @@ import { suggestion } from "../base/option-names.js";
 import { lossOf, toJson } from "./json.js";
 /** A symbol, so that `{ ...record }` keeps the remainder and JSON does not show it. */
 const REMAINDER = Symbol.for("proglog.remainder");
+/** The value of a header to which a Kafka producer gave null. It is empty, and is appended as null again. */
+export const NULL_VALUE = new Uint8Array(0);
 export const RECORD_OPTIONS = { id: 1, delay: 1, notBefore: 1 };
 const PROPERTIES = ["key", "value", "headers", "isDeletion"];
 const NEW_PROPERTIES = {
@@ -25,7 +27,7 @@ const READ_PROPERTIES = {
     partition: 1,
     cursor: 1,
 };
-/** The server adds headers with this prefix, and refuses them in an append. */
+/** The server adds headers with this prefix, and an append cannot set them. */
 const RESERVED_PREFIX = "proglog-";
 /** Used again and again: their memory costs more than all that is written. */
 const [HEAD, BEFORE, AFTER] = [new ByteWriter(), new ByteWriter(), new ByteWriter()];
@@ -43,6 +45,8 @@ export function fieldsAfterValue({ headers, isDeletion, otherFields }) {
     const after = AFTER.reset();
     for (const [name, value] of headers) {
         const header = withField(BEFORE.reset().u8(/* HEADER_NAME_TAG */ 0x0a).text(name), /* HEADER_VALUE_TAG */ 0x12, value);
+        if (value === NULL_VALUE)
+            header.u8(/* HEADER_IS_NULL_TAG */ 0x18).u8(1);
         after.u8(/* RECORD_HEADERS_TAG */ 0x1a).sized(header.bytes);
     }
     if (isDeletion)
@@ -176,7 +180,7 @@ export class Received {
         const headers = [];
         for (const header of record.headers()) {
             if (!header.name.startsWith(RESERVED_PREFIX)) {
-                headers.push(header);
+                headers.push(header.isNull ? { name: header.name, value: NULL_VALUE } : header);
                 continue;
             }
             const [name, text] = [header.name.slice(RESERVED_PREFIX.length), UTF8.decode(header.value)];

@@ -4,6 +4,7 @@ import type { UnchangedKeys } from "../../client-core/produce-request.ts";
 import { encodedBytes, encodeFrame, type RecordFrame } from "../../client-core/records.ts";
 import { choice, duration, integer, size } from "../../server/setting-types.ts";
 import { idOfRecord, RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
+import { clientTimeBytesOf } from "../../topics/record.ts";
 import { TOPIC_SETTINGS } from "../../topics/settings.ts";
 import type { OptionFields } from "../batch-options.ts";
 import type { Failure } from "../client/failure.ts";
@@ -130,7 +131,7 @@ export const produceCommand = serverCommand({
     "Compressed input (gzip, zstd, xz, bzip2, lz4, zip and others) is rejected, so decompress it first, for example with zcat. The command warns if the first MiB looks like pretty-printed JSON, or like CSV with line breaks in quoted fields.",
     "--key-separator can read the output of `consume --format '%k\\t%v\\n'`, and tab-separated text from a spreadsheet. Quotes are kept as part of keys and values, so convert quoted CSV to JSON first.",
     "A key longer than 1,024 bytes is stored, but `consume --key` and `latest` cannot look it up.",
-    "With --input json, each line has the form that `consume --format json` prints. Its fields are key, value, headers (an array of objects with name and value), clientTimeUnixUs, deletion (true for a tombstone), and id (see --id). Use keyBase64 and valueBase64 for binary data. A null key means that the record has no key. Blank lines and the fields partition, offset and time are ignored; any other field is an error. To append each line of NDJSON as a value, omit --input json.",
+    "With --input json, each line has the form that `consume --format json` prints. Its fields are key, value, headers (an array of objects with name, value, and isNull for the null value of a Kafka producer), clientTimeUnixUs, deletion (true for a tombstone), and id (see --id). Use keyBase64 and valueBase64 for binary data. A null key means that the record has no key. Blank lines and the fields partition, offset and time are ignored; any other field is an error. To append each line of NDJSON as a value, omit --input json.",
     "With --id, the first record gets the ID TEXT, and further records get `TEXT 1`, `TEXT 2` and so on, so you can run the command again with the same input. The topic remembers IDs for its deduplication-window. A duplicate is not an error.",
     "In --input json, the headers proglog-id and proglog-writer are dropped, because only a server can set them. The header proglog-not-before keeps its effect.",
     "A record with --delay or --not-before is in the topic at once, and readers see it at once. Only consumer groups wait for it. The topic's max-delay limits how far ahead it can be due.",
@@ -305,7 +306,8 @@ async function produce(
   };
   const addLarge = async (record: InputRecord, recordBytes: number) => {
     recordBytesMax = await target.refresh();
-    if (recordBytes <= recordBytesMax) return await writer.add(record);
+    const countedBytes = recordBytes - clientTimeBytesOf(record.frame.after);
+    if (countedBytes <= recordBytesMax) return await writer.add(record);
     throw new RecordTooLargeError(
       `the record is ${recordBytes} bytes including key and headers, but the topic accepts at most ${recordBytesMax}`,
     );

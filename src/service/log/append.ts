@@ -2,7 +2,12 @@ import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
-import { findRecordFault, recordInvalid } from "../../topics/record.ts";
+import {
+  dropServerHeaders,
+  findRecordFault,
+  HAS_SERVER_HEADER,
+  recordInvalid,
+} from "../../topics/record.ts";
 import type { Acknowledgement, ProduceBatch, RecordOptions } from "../../topics/topics.ts";
 import type { CallerMeter } from "../access/caller-meter.ts";
 import { ANY_PART, type TopicUse } from "../access/topic-use.ts";
@@ -15,8 +20,8 @@ import { partitionOfBatch } from "./append-partition.ts";
 import { appendBatch, useOfCheckedBatch } from "./narrow-append.ts";
 
 export interface AppendRequest extends TopicRequest, ProduceBatch {
-  /** Stored records (`topics/record.ts`), which have not been validated yet. */
-  readonly records: RecordSpans;
+  /** Stored records (`topics/record.ts`), which have not been validated yet. {@link checkAppend} may replace them. */
+  records: RecordSpans;
   /** The pooled buffer of a stream's records. The batch holds it, and releases it when it has been acknowledged. */
   readonly buffer?: PooledBuffer | undefined;
   /**
@@ -73,27 +78,38 @@ export const OPEN_PRODUCER = operation(
 );
 
 /**
- * Checks everything about an append that does not depend on the topic.
+ * Checks everything about an append that does not depend on the topic. If records were read from a topic and still have
+ * the server's headers, it replaces `request.records` with a copy that lacks those.
  * @returns the bytes of its records
  * @throws FIELD_INVALID, BATCH_EMPTY, BATCH_TOO_LARGE, RECORD_INVALID; the request's `invalid`
  */
 export function checkAppend(request: AppendRequest, limits: RequestLimits): number {
   if (request.invalid !== undefined) throw request.invalid;
   checkConditions(request);
-  const { bytes, starts, ends, count } = request.records;
+  let { byteCount, fault } = survey(request.records);
+  if (fault?.text === HAS_SERVER_HEADER) {
+    request.records = dropServerHeaders(request.records);
+    ({ byteCount, fault } = survey(request.records));
+  }
+  const { count } = request.records;
+  checkBatchSize(request.oversize ?? { byteCount, recordCount: count }, limits);
+  if (fault !== undefined) throw recordInvalid(fault.recordNumber, fault.text);
+  if (request.options !== undefined) checkOptions(request.options, count);
+  return byteCount;
+}
+
+/** The size of the records, and the first fault among them. */
+function survey({ bytes, starts, ends, count }: RecordSpans) {
   let byteCount = 0;
-  let fault: ProglogError | undefined;
+  let fault: { readonly recordNumber: number; readonly text: string } | undefined;
   for (let at = 0; at < count; at += 1) {
     const start = starts[at] ?? 0;
     const end = ends[at] ?? 0;
     byteCount += end - start;
     const text = fault === undefined ? findRecordFault(bytes, start, end) : undefined;
-    if (text !== undefined) fault = recordInvalid(at, text);
+    if (text !== undefined) fault = { recordNumber: at, text };
   }
-  checkBatchSize(request.oversize ?? { byteCount, recordCount: count }, limits);
-  if (fault !== undefined) throw fault;
-  if (request.options !== undefined) checkOptions(request.options, count);
-  return byteCount;
+  return { byteCount, fault };
 }
 
 /** @throws FIELD_INVALID */

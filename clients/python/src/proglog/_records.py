@@ -23,6 +23,10 @@ from ._gen.record_pb2 import ConsumedRecord
 Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
 
 _RESERVED_PREFIX = "proglog-"
+# Other clients show these among the headers of a record that they read.
+_SERVER_HEADERS = frozenset(
+    _RESERVED_PREFIX + name for name in ("id", "not-before", "original-offset", "writer")
+)
 _ID_LENGTH_MAX = 256
 _RETRY_AFTER_SECONDS_MAX = 7 * 86_400
 # Estimates of the memory that a header and the options of a record need besides their bytes.
@@ -108,6 +112,8 @@ def _encode_headers(headers: Headers) -> list[dict[str, Any]]:
         name, value = pair
         if not isinstance(name, str):
             raise TypeError(f"the name of a header must be a str, not {type(name).__name__}")
+        if name in _SERVER_HEADERS:
+            continue
         if name.startswith(_RESERVED_PREFIX):
             raise ValueError(f'header names that start with "{_RESERVED_PREFIX}" are reserved')
         encoded.append({"name": name.encode(), "value": to_bytes(value, f"header {name!r}")})
@@ -327,6 +333,10 @@ def to_record(record: AnyRecord) -> NewRecord:
     )
     source = record._message.record
     copy._fields = {**(copy._fields or {}), "deletion": source.deletion}
+    own = (h for h in source.headers if not h.name.startswith(_RESERVED_PREFIX))
+    for header, fields in zip(own, copy._fields["headers"], strict=True):
+        if header.is_null:
+            fields["is_null"] = True
     if source.HasField("client_time_unix_us"):
         copy._fields["client_time_unix_us"] = source.client_time_unix_us
     return copy

@@ -40,8 +40,8 @@ export const file_proglog_v1_record: GenFile = /*@__PURE__*/
  * Record is one entry in a topic, as written by its producer.
  *
  * The server stores the serialized record and returns it unchanged, including unknown
- * fields. Its size must not exceed the topic's `max_record_bytes`, minus about 30 bytes
- * that the server adds. Every field may be empty.
+ * fields. Its size without the client time must not exceed the topic's `max_record_bytes`,
+ * minus about 30 bytes that the server adds. Every field may be empty.
  *
  * Planned fields: 6 (encoding of `value`), 7 (schema).
  *
@@ -106,7 +106,9 @@ export type Header = Message<"proglog.v1.Header"> & {
   /**
    * Name of the header, in valid UTF-8. Names that start with `proglog-` are reserved for
    * the server, which adds `proglog-id` and `proglog-not-before` (see RecordOptions) and
-   * `proglog-writer` (see TopicSettings.stamp_writer). An append cannot set them.
+   * `proglog-writer` (see TopicSettings.stamp_writer). An append drops these and
+   * `proglog-original-offset` in any letter case, so that a record that was read can be
+   * appended again. It refuses other names with the prefix.
    *
    * @generated from field: string name = 1;
    */
