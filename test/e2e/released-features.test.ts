@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { extract } from "tar";
 import * as AT_E9E6049C from "../released/e9e6049c/checks.ts";
 import * as AT_ED8A2095 from "../released/ed8a2095/checks.ts";
+import * as AT_F699ABC4 from "../released/f699abc4/checks.ts";
 import { Session } from "../released/session.ts";
 import { makeFolder, removeFolder, runCommand, ServerProcess } from "./server-process.ts";
 
@@ -16,6 +17,7 @@ import { makeFolder, removeFolder, runCommand, ServerProcess } from "./server-pr
 const RELEASES = [
   { version: "0.2.0", revision: "ed8a2095", ...AT_ED8A2095 },
   { version: "0.5.0", revision: "e9e6049c", ...AT_E9E6049C },
+  { version: "0.6.0", revision: "f699abc4", ...AT_F699ABC4 },
 ];
 
 /** Returns the lines of each check, by its title. */
@@ -45,11 +47,14 @@ for (const { version, revision, COMMON_CHECKS, OPENED_CHECKS, RESTORED_CHECKS } 
     { name: "the restored archive", file: "archive.tar.gz", checks: RESTORED_CHECKS },
     { name: "a backup of the data directory", file: "crash.tar.gz", checks: RESTORED_CHECKS },
   ]) {
+    const isBackup = file === "crash.tar.gz" && checks === RESTORED_CHECKS;
+    // The other two cases cover both formats. `npm run test:release` also combines them for the older releases.
+    if (isBackup && version !== RELEASES.at(-1)?.version && process.env["FEWER_SEEDS"]) continue;
     test(`${name} of release ${version}`, async (t) => {
       const dir = makeFolder("released");
       t.after(() => removeFolder(dir));
       await extract({ file: join(fixtures, file), cwd: dir });
-      if (file === "crash.tar.gz" && checks === RESTORED_CHECKS) {
+      if (isBackup) {
         renameSync(join(dir, "data"), join(dir, "old"));
         const saved = await runCommand(["backup", "archive", "--from-dir", "old"], { cwd: dir });
         assert.equal(saved.code, 0, saved.stderr);

@@ -3,4 +3,4 @@
 import { testUpgrade } from "./upgrade.ts";
 
 // The last release.
-testUpgrade({ revision: "e9e6049c", featureLevel: 9, refusal: /written by a newer version/ });
+testUpgrade({ revision: "f699abc4", featureLevel: 10, refusal: /written by a newer version/ });

@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { runCli } from "../cli/support/run-cli.ts";
 import { runCommand } from "../e2e/server-process.ts";
+import { WireClient } from "../kafka/support/wire-client.ts";
 
 export type Json = { readonly [field: string]: unknown };
 
@@ -19,6 +20,7 @@ export class Session {
   readonly #dir: string;
   readonly #address: string;
   readonly #adminToken: string;
+  #kafka: WireClient | undefined;
 
   /** @param dir contains the server's `data/`, and `made/` of the fixture */
   constructor(dir: string, address: string) {
@@ -30,6 +32,12 @@ export class Session {
   /** A token, producer epoch or delivery ID that the release issued. */
   issued(name: string): string {
     return readFileSync(join(this.#dir, "made", name), "utf8").trim();
+  }
+
+  /** An anonymous connection for Kafka's protocol. It ends with the server. */
+  async kafka(): Promise<WireClient> {
+    this.#kafka ??= await WireClient.connect(this.#address);
+    return this.#kafka;
   }
 
   tryCli(...args: string[]) {
