@@ -88,6 +88,9 @@ export class CopiedProducers {
   ): Promise<boolean> {
     const stateOffset = await this.#findState(place, state, producer, call);
     if (stateOffset === undefined) return false;
+    // Versions before 0.7.0 promise that the numbers alone identify a repeat after a restore, so that holds for their states.
+    const copied = await unlessRemoved(this.#log.look(place, call, (state.copiedOffset ?? 0) + 1));
+    if (copied?.state !== undefined && copied.state.topicId === undefined) return true;
     for (let [left, before] = [messages.length, stateOffset]; left > 0; ) {
       if (before <= state.start) return false;
       const options = { isNewestFirst: true, recordsMax: left, consistency: "leader" } as const;

@@ -184,7 +184,7 @@ test("the producers of HTTP streams, and record IDs", async (t) => {
   });
 
   await t.test(
-    "a client counts from 0 in the copy of a stream that 0.6.0 has written",
+    "a producer continues after lost appends in a stream that 0.6.0 has written",
     async () => {
       await create("old");
       const state = (seq: number) =>
@@ -200,7 +200,12 @@ test("the producers of HTTP streams, and record IDs", async (t) => {
       assert.equal(await send("old", 0, "8"), 204);
       await backUp("old");
       await copy("old", "old-copy");
-      await checkNewClient("old-copy");
+      assert.deepEqual(
+        [await send("old-copy", 1, "8"), await send("old-copy", 5, "4")],
+        [204, 200],
+      );
+      assert.equal(await send("old-copy", 4, "9"), 400);
+      assert.equal(await read("old-copy"), "[1,2,3,4]");
     },
   );
 
