@@ -58,8 +58,10 @@ export function api<Request, Response>(
     call.readHeader(reader, isFlexible);
     const request = reader.struct(spec.request, call.version, isFlexible) as Request;
     const described = call.refusal === undefined ? (describedItems?.(request, call) ?? 0) : 0;
-    const itemCount = Math.min(reader.itemCount + described, VALUES_MAX);
-    return { request, costBytes: itemCount * ITEM_BYTES + reader.textBytes * TEXT_GROWTH };
+    const ownBytes = reader.itemCount * ITEM_BYTES + reader.textBytes * TEXT_GROWTH;
+    // With half of the budget, it is the only request of its caller. A higher estimate would hold up other callers too.
+    const estimateMax = Math.max(ownBytes, (call.itemBudgets?.served.bytesMax ?? 0) / 2);
+    return { request, costBytes: Math.min(ownBytes + described * ITEM_BYTES, estimateMax) };
   };
   /** A request that has to wait keeps only its bytes meanwhile. */
   const admit = (bytes: Uint8Array, call: KafkaCall): Request | Promise<Request> => {

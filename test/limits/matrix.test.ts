@@ -5,7 +5,6 @@ import { after, before, test } from "node:test";
 import { ACCESS_RULES } from "../../src/service/access/rules.ts";
 import { STREAM_VERBS } from "../../src/streams/stream-server.ts";
 import { Accounting } from "./matrix/accounting.ts";
-import { MISSING_KAFKA_ROWS } from "./matrix/kafka-rows.ts";
 import { ProbedServer } from "./matrix/probed-server.ts";
 import { ROWS, SELECTED_ROWS } from "./matrix/rows.ts";
 
@@ -22,7 +21,7 @@ after(() => server.stop());
 
 test("every method, route and page of the server has a row", () => {
   // The access matrix checks that these rules cover the generated descriptors and Kafka's APIs.
-  const covered = new Set([...ROWS.flatMap(({ entrances }) => entrances), ...MISSING_KAFKA_ROWS]);
+  const covered = new Set(ROWS.flatMap(({ entrances }) => entrances));
   assert.deepEqual([...covered].toSorted(), Object.keys(ACCESS_RULES).toSorted());
   const hasRow = (verb: string) => ROWS.some(({ name }) => name.startsWith(`${verb} /streams`));
   assert.deepEqual(STREAM_VERBS.filter(hasRow), STREAM_VERBS);

@@ -59,7 +59,15 @@ export class WireClient {
     request: NoInfer<Init<Request>>,
     version = spec.last,
   ): Promise<Response> {
-    const correlationId = this.send(spec, request, version);
+    return await this.receive(spec, version, this.send(spec, request, version));
+  }
+
+  /** Decodes the next response. @throws ConnectionClosed */
+  async receive<Response>(
+    spec: ApiSpec<unknown, Response>,
+    version: number,
+    correlationId: number,
+  ): Promise<Response> {
     const reader = new MessageReader(await this.nextFrame(), Number.POSITIVE_INFINITY);
     if (reader.int32() !== correlationId) throw new Error("A response is out of order");
     const isFlexible = version >= spec.flexibleFrom;

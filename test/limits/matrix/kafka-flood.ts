@@ -7,23 +7,30 @@ import type { Caller, Outcome, Sender } from "./row.ts";
 /** A connection that reads nothing sends its request this many times, so that the responses can exceed the kernel's buffers. */
 const UNREAD_REPEATS = 4;
 
-/** Sends each request on a connection of its own, because a connection serves most requests one after the other. */
+/**
+ * Sends each request on a connection of its own, because a connection serves most requests one after the other.
+ * @param requestOf is called once for each kind of caller, whose limits differ
+ * @param waits the request is not repeated, because a server that has stopped reading cannot notice that its client has left
+ */
 export function kafkaSender<Request>(
   address: string,
   spec: ApiSpec<Request, unknown>,
-  request: NoInfer<Init<Request>>,
-  version = spec.last,
+  requestOf: (caller: Caller) => NoInfer<Init<Request>>,
+  { version = spec.last, waits = false },
 ): Sender {
-  const frame = encodeRequest(spec, request, version);
+  const frames = new Map<string, Buffer>();
   return {
     encodingCount: 1,
     async send(caller, manner, count) {
+      const frame = frames.get(caller.name) ?? encodeRequest(spec, requestOf(caller), version, 0);
+      frames.set(caller.name, frame);
       const clients = await Promise.all(Array.from({ length: count }, () => open(address, caller)));
       const sockets = clients.map(({ socket }) => socket as Socket);
       const outcomes: Outcome[] = [];
       if (manner === "at once") {
         for (const client of clients) {
-          void answerOf(client.call(spec, request, version)).then(({ outcome }) =>
+          client.socket.write(frame);
+          void answerOf(client.receive(spec, version, 0)).then(({ outcome }) =>
             outcomes.push({ kind: kindOf(outcome) }),
           );
         }
@@ -32,7 +39,7 @@ export function kafkaSender<Request>(
       } else {
         for (const socket of sockets) {
           socket.pause();
-          for (let sent = 0; sent < UNREAD_REPEATS; sent += 1) socket.write(frame);
+          for (let sent = 0; sent < (waits ? 1 : UNREAD_REPEATS); sent += 1) socket.write(frame);
         }
       }
       return {
