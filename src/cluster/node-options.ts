@@ -91,6 +91,8 @@ export interface NodeSettings {
   readonly keyBytesMax: number;
   /** Memory for the members of Kafka's groups, while this node coordinates them. */
   readonly kafkaGroupBytesMax: number;
+  /** Memory for the offsets of Kafka's groups in all replicas, and as much again for Kafka's producers. */
+  readonly kafkaStateBytesMax: number;
   /** Memory for the keys of all topics that are being compacted. Keys that do not fit are spilled to disk. */
   readonly compactionKeyBytesMax: number;
   /** Bytes and calls that wait because of these two; beyond them calls are refused (RATE_LIMITED). */
@@ -115,6 +117,7 @@ export const DEFAULT_NODE_SETTINGS: NodeSettings = {
   topicRecentBytesMax: 4 * MIB,
   keyBytesMax: 64 * MIB,
   kafkaGroupBytesMax: 128 * MIB,
+  kafkaStateBytesMax: 128 * MIB,
   compactionKeyBytesMax: 64 * MIB,
   waitingBytesMax: 64 * MIB,
   waitingCountMax: 4_096,

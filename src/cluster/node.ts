@@ -37,6 +37,7 @@ import type { ClusterView } from "./cluster-view.ts";
 import type { NodeContext, NodeListener } from "./context.ts";
 import { ControlLoop } from "./control/control-loop.ts";
 import { MemberDirectory, namingLogger } from "./control/directory.ts";
+import { KafkaStateMemory } from "./kafka/state-memory.ts";
 import { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { Retention } from "./maintenance/retention.ts";
 import { Scrubber } from "./maintenance/scrubber.ts";
@@ -187,7 +188,12 @@ export class Node implements NodeListener {
     this.#failure = failure;
     const catalogue = new CatalogueClient(state, context);
     const replicas = new Reconciler(context, catalogue);
-    const local: LocalNode = { ...context, catalogue, replicas };
+    const kafkaMemory = new KafkaStateMemory({
+      ...{ clock, logger, hasLevel },
+      bytesMax: settings.kafkaStateBytesMax,
+      replicas: () => replicas.topics(),
+    });
+    const local: LocalNode = { ...context, catalogue, replicas, kafkaMemory };
     this.#bootstrap = new Bootstrap(context, catalogue, (what) => options.onWaiting?.(what));
     this.#throttle = new Throttle(journal, proposalBudget, clock, settings.journalBytesMax);
     this.#scrubber = new Scrubber(local);

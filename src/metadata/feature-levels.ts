@@ -22,7 +22,8 @@ import { ProglogError } from "../base/errors.ts";
  *              oversubscribe a topic
  *     level 10 the catalogue: the servers' addresses for Kafka's clients, the members of Kafka's groups, state version 6
  *              topics: Kafka's idempotent producers, the committed offsets of its consumer groups
- *     level 11 topics: the settings that were given through Kafka's protocol, in their original form
+ *     level 11 topics: the settings that were given through Kafka's protocol, in their original form; the command
+ *              that forgets Kafka's idle producers
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -69,6 +70,8 @@ export const PARTITIONS_LEVEL = 9;
 export const KAFKA_LEVEL = 10;
 /** Topics store Kafka's settings as they were given. */
 export const KAFKA_SETTINGS_LEVEL = 11;
+/** Partitions forget Kafka's idle producers when memory is short. */
+export const KAFKA_IDLE_PRODUCERS_LEVEL = 11;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

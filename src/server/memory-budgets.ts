@@ -77,6 +77,7 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
       recentBytesMax: scaled(node.recentBytesMax),
       keyBytesMax: scaled(node.keyBytesMax),
       kafkaGroupBytesMax: ofState(node.kafkaGroupBytesMax),
+      kafkaStateBytesMax: ofState(node.kafkaStateBytesMax),
       compactionKeyBytesMax: ofOne(node.compactionKeyBytesMax),
     },
   };

@@ -158,6 +158,8 @@ const SINGLE_COMMANDS = {
   release: [16, struct({ seenOffset: INTEGER, lost: listOf(INTEGER), copies: listOf(BYTES) })],
   /** Commits or deletes the offset of a consumer group of Kafka's protocol. Of feature level 10. */
   "kafka-offset": [18, KAFKA_OFFSET_CHANGE],
+  /** Forgets the producers of Kafka's protocol that appended their last batch before that time. Of feature level 11. */
+  "forget-kafka-producers": [19, struct({ beforeUs: INTEGER })],
 } as const;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;

@@ -7,6 +7,11 @@ export const KAFKA_GROUPS_MAX = 4_096;
 /** Their IDs and their metadata together. */
 export const KAFKA_OFFSETS_BYTES_MAX = MIB;
 
+/** The memory of an offset beside its texts. `test/kafka/groups/memory.test.ts` measures it. */
+const KAFKA_OFFSET_BYTES = 320;
+/** A text takes two bytes for each character if any of them is beyond Latin-1. */
+const TEXT_GROWTH = 2;
+
 /** Commits an offset, or deletes it. For `term` and `sequence`, see `CommitStamp`. */
 export const KAFKA_OFFSET_CHANGE = struct({
   group: TEXT,
@@ -60,6 +65,18 @@ export class KafkaOffsetTable {
     return this.#bytes;
   }
 
+  get memoryBytes(): number {
+    return this.#offsets.size * KAFKA_OFFSET_BYTES + TEXT_GROWTH * this.#bytes;
+  }
+
+  /** How {@link memoryBytes} would change by a commit. */
+  growthBy(group: string, metadata: string): number {
+    const before = this.#offsets.get(group);
+    if (before?.metadata === metadata) return 0;
+    const textBytes = bytesOf({ group, metadata }) - bytesOf(before);
+    return (before === undefined ? KAFKA_OFFSET_BYTES : 0) + TEXT_GROWTH * textBytes;
+  }
+
   get(group: string): StoredKafkaOffset | undefined {
     return this.#offsets.get(group);
   }
@@ -82,7 +99,8 @@ export class KafkaOffsetTable {
     }
     if (before === undefined && sequence < this.#deletedSequence) return "overtaken";
     if (before === undefined && this.#offsets.size >= KAFKA_GROUPS_MAX) return "full";
-    const stored = { group, ...committed, commitTimeUs: clockUs, sequence };
+    // The map keeps its first key, so the offset shares that string.
+    const stored = { group: before?.group ?? group, ...committed, commitTimeUs: clockUs, sequence };
     if (this.#bytes - bytesOf(before) + bytesOf(stored) > KAFKA_OFFSETS_BYTES_MAX) return "full";
     this.#set(stored);
     return "done";
@@ -136,6 +154,6 @@ export function kafkaLagOf(
   return Math.max(0, nextOffset - Math.max(offset, startOffset));
 }
 
-function bytesOf(stored: StoredKafkaOffset | undefined): number {
+function bytesOf(stored: Pick<StoredKafkaOffset, "group" | "metadata"> | undefined): number {
   return stored === undefined ? 0 : encodeText(stored.group + stored.metadata).length;
 }

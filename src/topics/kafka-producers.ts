@@ -9,6 +9,9 @@ import type { KafkaProducerBatch } from "./topics.ts";
 /** Kafka's clients keep at most this many batches of a partition in flight. */
 const BATCHES_KEPT = 5;
 
+/** The memory of a producer with all its batches. `test/kafka/groups/memory.test.ts` measures it. */
+export const KAFKA_PRODUCER_BYTES = 1_088;
+
 /** Sequence numbers wrap around to 0 here. */
 const SEQUENCE_END = 2 ** 31;
 
@@ -42,6 +45,22 @@ export class KafkaProducerTable {
 
   get isEmpty(): boolean {
     return this.#slots.all.size === 0;
+  }
+
+  get count(): number {
+    return this.#slots.all.size;
+  }
+
+  /** Whether the producer that was idle for longest appended its last batch before that time. */
+  hasIdle(beforeUs: number): boolean {
+    const [first] = this.#slots.all.values();
+    return first !== undefined && isIdle(first, beforeUs);
+  }
+
+  /** Removes the producers that appended their last batch before that time. */
+  forgetIdle(beforeUs: number): void {
+    for (const [id, producer] of this.#slots.all)
+      if (isIdle(producer, beforeUs)) this.#slots.delete(id);
   }
 
   /**
@@ -127,6 +146,10 @@ export class KafkaProducerTable {
     for (const { id, producer } of PRODUCERS.read(reader)) table.#slots.use(id, producer);
     return table;
   }
+}
+
+function isIdle({ batches }: Decoded<typeof PRODUCER>, beforeUs: number): boolean {
+  return (batches.at(-1)?.appendTimeUs ?? 0) < beforeUs;
 }
 
 function answerAmong(

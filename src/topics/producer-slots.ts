@@ -20,13 +20,14 @@ export class ProducerSlots<Producer> {
   use(id: string, producer: Producer): void {
     if (!this.#producers.delete(id)) {
       const victim = this.#victimFor(id);
-      if (victim !== undefined) {
-        this.#producers.delete(victim);
-        this.#owned.change(victim, -1);
-      }
+      if (victim !== undefined) this.delete(victim);
       this.#owned.change(id, 1);
     }
     this.#producers.set(id, producer);
+  }
+
+  delete(id: string): void {
+    if (this.#producers.delete(id)) this.#owned.change(id, -1);
   }
 
   /** The producer that must make room for a new one; undefined if there is room. */

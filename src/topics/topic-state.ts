@@ -73,6 +73,7 @@ export type TopicOutcome =
   | { readonly kind: "clock" }
   | GroupOutcome
   | { readonly kind: "compacted" }
+  | { readonly kind: "forgotten" }
   | { readonly kind: "kafka-offset"; readonly verdict: KafkaOffsetVerdict }
   | RestoredOutcome
   | Refusal;
@@ -363,6 +364,9 @@ export class TopicState {
         return this.#compact(command);
       case "release":
         return this.#release(command);
+      case "forget-kafka-producers":
+        this.#kafkaProducers.forgetIdle(command.beforeUs);
+        return { kind: "forgotten" };
       case "kafka-offset":
         return { kind: command.kind, verdict: this.#kafkaOffsets.apply(command, command.clockUs) };
     }

@@ -62,6 +62,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     ...{ kind: "kafka-offset", group: "g", term: 2, sequence: 3 },
     committed: { offset: 1, metadata: "m" },
   },
+  "forget-kafka-producers": { kind: "forget-kafka-producers", beforeUs: 5 },
   "open-above": { kind: "open-above", producerId: "p", idBase: 2 ** 50 },
   "end-restore-above": {
     ...{ kind: "end-restore-above", source: "c/1", endOffset: 2, topicsBefore: 1, idBase: 2 ** 50 },

@@ -44,6 +44,7 @@ export class TopicTwin {
       case "group":
       case "release":
       case "kafka-offset":
+      case "forget-kafka-producers":
         throw new Error("The twin has no settings, no groups and no delays");
       case "clock":
         this.clocks.push({ batch: this.batches.length, clockUs: command.clockUs });

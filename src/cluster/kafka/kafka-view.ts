@@ -89,6 +89,11 @@ export class KafkaView implements KafkaCluster {
     return this.#node.settings.kafkaGroupBytesMax;
   }
 
+  admitProducer(partitionId: number, storedId: string): void {
+    const replica = this.#node.replicas.topic(partitionId);
+    if (replica !== undefined) this.#node.kafkaMemory.admitProducer(replica, storedId);
+  }
+
   get storesConfigs(): boolean {
     return this.#node.hasLevel(KAFKA_SETTINGS_LEVEL);
   }

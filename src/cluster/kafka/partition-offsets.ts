@@ -249,6 +249,10 @@ function errorOf(
       return new ProglogError("FENCED", message, { metadata: { topic } });
     }
     case "full": {
+      if (result.problem !== "") {
+        const metadata = { topic, limit: "kafka_offsets_memory" };
+        return new ProglogError("GROUP_LIMIT", `${cannot}: ${result.problem}`, { metadata });
+      }
       const message = `${cannot}: a partition keeps the offsets of at most ${KAFKA_GROUPS_MAX} of Kafka's consumer groups, with ${KAFKA_OFFSETS_BYTES_MAX} bytes of IDs and metadata; delete unused groups`;
       const metadata = { topic, limit: "kafka_groups", limitMax: KAFKA_GROUPS_MAX };
       return new ProglogError("GROUP_LIMIT", message, { metadata });

@@ -84,7 +84,11 @@ type Handlers = {
 const HANDLERS: Handlers = {
   async change(node, { changes, ...stamped }) {
     needLevel(node.hasLevel, KAFKA_LEVEL, "commit offsets of Kafka's consumer groups");
-    return await inLedPartitions(node, changes, async ({ partition }, { committed }, caller) => {
+    return await inLedPartitions(node, changes, async (topic, { committed }, caller) => {
+      const { partition } = topic;
+      const why =
+        committed && node.kafkaMemory.admitOffset(topic, stamped.group, committed.metadata);
+      if (why !== undefined) return resultOf("full", why);
       const bytes = PROPOSAL_BYTES + stamped.group.length + (committed?.metadata.length ?? 0);
       const command = { kind: "kafka-offset", ...stamped, committed } as const;
       const outcome = await partition.raft.propose(command, { bytes, caller });

@@ -23,7 +23,7 @@ const PARTITION_RESULT = struct({
     ...{ done: 1, fenced: 2, overtaken: 3, full: 4 },
     ...{ restoring: 5, unavailable: 6 },
   }),
-  /** Why it is unavailable. */
+  /** Why it is unavailable, or which memory is full. */
   problem: TEXT,
   /** What a read has found. */
   committed: optional(struct({ offset: INTEGER, metadata: TEXT, commitTimeUs: INTEGER })),

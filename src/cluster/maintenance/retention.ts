@@ -114,6 +114,7 @@ export class Retention {
   async #trimAll(): Promise<void> {
     const topics = this.#node.replicas.topics();
     this.#watchClock(topics);
+    if (this.#isClockTrusted) void this.#node.kafkaMemory.forgetIdleProducers();
     for (const topic of topics) {
       if (this.#abort.signal.aborted) return;
       if (topic.partition.machine.state.isRestoring) continue;

@@ -17,6 +17,7 @@ import { checkKnownTopicName } from "../../topics/names.ts";
 import { partitionOf, partitionRequired } from "../../topics/partitioning.ts";
 import { TopicHandle } from "../../topics/topic.ts";
 import type { NodeContext } from "../context.ts";
+import type { KafkaStateMemory } from "../kafka/state-memory.ts";
 import { orDiskFull } from "../waiting.ts";
 import type { CatalogueClient, CataloguePartition } from "./catalogue-replica.ts";
 import { removeReplica } from "./replica-files.ts";
@@ -61,6 +62,7 @@ export interface OpenTopic {
 export interface LocalNode extends NodeContext {
   readonly catalogue: CatalogueClient;
   readonly replicas: Reconciler;
+  readonly kafkaMemory: KafkaStateMemory;
 }
 
 function delayHostOf({ directory, logger }: NodeContext, topic: string): DelayHost {

@@ -1,4 +1,5 @@
 import { KafkaError } from "../../base/kafka-errors.ts";
+import { ownedId } from "../../topics/producer-owners.ts";
 import { ANY_PART } from "../access/topic-use.ts";
 import type { RequestLimits } from "../limits.ts";
 import { type AppendRequest, checkAppend, meterAppend, useOfBatch } from "../log/append.ts";
@@ -45,6 +46,8 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
     // After the append, the status could fail although the batch has been committed.
     const { firstOffset: logStartOffset } = topic.status();
     const { span, producerOwner: owner } = context;
+    if (request.kafkaProducer !== undefined)
+      node.view.kafka.admitProducer(topic.info.id, ownedId(owner, request.kafkaProducer.id));
     const options = { caller: context, span, sender: context, owner };
     const { firstOffset } = await topic.produce(request, options);
     return { firstOffset, logStartOffset };

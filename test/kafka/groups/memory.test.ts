@@ -6,6 +6,8 @@ import { test } from "node:test";
 import { MIB } from "../../../src/base/units.ts";
 import type { Joined, JoinRequest } from "../../../src/service/kafka/groups/classic-group.ts";
 import type { ConsumerHeartbeat } from "../../../src/service/kafka/groups/consumer-group.ts";
+import { KafkaOffsetTable } from "../../../src/topics/kafka-offsets.ts";
+import { KAFKA_PRODUCER_BYTES, KafkaProducerTable } from "../../../src/topics/kafka-producers.ts";
 import { retainedBytes } from "../../support/retained.ts";
 import { subscriptionOf } from "../support/groups.ts";
 import { ANYONE, beatRequest, codeOf, FakeCluster, joinRequest, NEVER } from "./fake-cluster.ts";
@@ -89,6 +91,38 @@ for (const [shape, add] of Object.entries(SHAPES)) {
     assert.match(`${cluster.warnings}`, /12 ?MiB of memory for Kafka's groups.*--memory-limit/);
   });
 }
+
+test("offsets and producers count as much memory as they take", async () => {
+  const textOf = (text: string) => Buffer.from(text).toString();
+  const offsetsWith = (metadata: string) => () => {
+    const table = new KafkaOffsetTable();
+    for (const group of namesOf(1_100, "consumers-")) {
+      const committed = { offset: 2 ** 40, metadata: textOf(metadata) };
+      table.apply({ group, term: 1, sequence: 1, committed }, 2 ** 50);
+    }
+    return { table, counted: table.memoryBytes };
+  };
+  const producers = () => {
+    const table = new KafkaProducerTable();
+    for (const id of namesOf(1_100, `${"o".repeat(22)}/${"f".repeat(12)}`)) {
+      const answer = { firstOffset: 2 ** 40, recordCount: 1, appendTimeUs: 2 ** 50 };
+      for (let sequence = 0; sequence < 6; sequence += 1)
+        table.appended({ id, epoch: 0, sequence, mayResume: false }, answer);
+    }
+    return { table, counted: table.count * KAFKA_PRODUCER_BYTES };
+  };
+  const kept: unknown[] = [];
+  for (const make of [offsetsWith(""), offsetsWith(`€${"m".repeat(200)}`), producers]) {
+    kept.push(make());
+    const before = await retainedBytes();
+    const tables = Array.from({ length: 16 }, () => make());
+    kept.push(tables);
+    const counted = tables.reduce((sum, one) => sum + one.counted, 0);
+    const share = ((await retainedBytes()) - before) / counted;
+    assert.ok(share <= 1 && share > 0.3, `${share} of ${counted}`);
+  }
+  assert.equal(kept.length, 6);
+});
 
 test("groups that have ended count nothing", async () => {
   for (const { clock, coordinator } of filled.splice(0).filter((_, at) => at % 2 === 0)) {

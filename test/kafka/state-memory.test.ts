@@ -1,0 +1,61 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { hasReason } from "../../src/base/errors.ts";
+import { KIB } from "../../src/base/units.ts";
+import { PRODUCER_IDLE_MS } from "../../src/cluster/kafka/state-memory.ts";
+import { KAFKA_PRODUCER_BYTES } from "../../src/topics/kafka-producers.ts";
+import { startNode, texts } from "../cluster/harness.ts";
+import { commit } from "./support/offsets.ts";
+
+const settings = { kafkaStateBytesMax: 64 * KIB, retentionIntervalMs: 60_000 };
+
+test("a topic's offsets cannot take the memory of other topics, and existing groups continue", async () => {
+  const { clock, node } = await startNode({ settings });
+  await node.topics.create("wide", { partitions: 4 });
+  await node.topics.create("other", {});
+  const metadata = "m".repeat(100);
+  let count = 0;
+  while ((await commit(node, `g${count}`, "wide", [1, 1, 1, 1], { metadata })).at(-1) === "ok") {
+    count += 1;
+    await clock.advance(100);
+    assert.ok(count < 32, "the topic has more than half of the budget");
+  }
+  assert.deepEqual(await commit(node, "new", "wide", [1], { metadata }), ["GROUP_LIMIT"]);
+  assert.deepEqual(await commit(node, "g0", "wide", [2], { metadata }), ["ok"]);
+  assert.deepEqual(await commit(node, "g0", "wide", [3], { metadata: "m".repeat(999) }), [
+    "GROUP_LIMIT",
+  ]);
+  await commit(node, "g1", "wide", [null, null, null, null]);
+  await clock.advance(300);
+  assert.deepEqual(await commit(node, "new", "wide", [1], { metadata }), ["ok"]);
+  assert.deepEqual(await commit(node, "new", "other", [1], { metadata }), ["ok"]);
+});
+
+test("new producers wait while memory is used up, until idle ones are forgotten", async () => {
+  const { clock, node } = await startNode({ settings });
+  await node.topics.create("busy", {});
+  await node.topics.create("other", {});
+  const append = async (id: string, sequence = 0, name = "busy") => {
+    const topic = node.topics.topic(name);
+    node.cluster.kafka.admitProducer(topic.info.id, id);
+    const kafkaProducer = { id, epoch: 0, sequence, mayResume: false };
+    return await topic.produce({ records: texts("x"), kafkaProducer });
+  };
+  const countMax = Math.floor(settings.kafkaStateBytesMax / 2 / KAFKA_PRODUCER_BYTES);
+  for (let at = 0; at < countMax; at += 1) await append(`p${at}`);
+  await assert.rejects(
+    append("new"),
+    (error) => hasReason(error, "RATE_LIMITED") && /64 ?KiB.*--memory-limit/.test(error.message),
+  );
+  await append("new", 0, "other");
+
+  await clock.advance(PRODUCER_IDLE_MS - 120_000);
+  await append("p0", 1);
+  await assert.rejects(append("new"), { reason: "RATE_LIMITED" });
+  await clock.advance(240_000);
+  await append("new");
+  assert.equal((await append("p0", 1)).duplicate, true);
+  await assert.rejects(append("p1", 1), { reason: "PRODUCER_UNKNOWN" });
+});
