@@ -4,12 +4,12 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
+import { extract } from "tar";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
-import { changesOfTopic, settingsOfNewTopic } from "../../src/kafka/admin/config-changes.ts";
 import { DESCRIBE_CONFIGS, METADATA } from "../../src/kafka/gen/messages.ts";
 import { KAFKA_SETTINGS_LEVEL } from "../../src/metadata/feature-levels.ts";
 import { KAFKA_CONFIG_NAMES } from "../../src/topics/kafka-configs.ts";
-import { DEFAULT_TOPIC_SETTINGS, levelOfSetting } from "../../src/topics/settings.ts";
+import { levelOfSetting } from "../../src/topics/settings.ts";
 import { makeFolder, removeFolder } from "../cli/support/real-server.ts";
 import {
   alter,
@@ -275,22 +275,28 @@ test("Kafka's topic settings", async (t) => {
   });
 });
 
-test("at feature level 10, settings are translated but not stored", () => {
-  const environment = {
-    defaults: DEFAULT_TOPIC_SETTINGS,
-    storesConfigs: false,
-    voterCounts: () => [1, 3] as const,
-  };
-  const given = { "cleanup.policy": "compact", "max.compaction.lag.ms": "2000", "segment.ms": "9" };
-  const created = settingsOfNewTopic(entriesOf(given), {}, environment);
-  assert.deepEqual(created, {
-    ...{ compaction: 1, compactionMaxLagMs: 2000, conflictWindowRecords: 1 },
-    ...{ retentionAgeMs: 0, retentionBytes: 0 },
+test("at feature level 10, settings are translated but not stored", async (t) => {
+  const { call, connect, server } = await startKafka(t, async (cwd) => {
+    await extract({ cwd, file: "test/released/f699abc4/crash.tar.gz" });
+    return {};
   });
-  const change = (configs: Configs) =>
-    changesOfTopic(entriesOf(configs), false, created, environment);
-  assert.deepEqual(change({ "flush.ms": "1", preallocate: null }), { changes: {}, cleared: [] });
-  assert.throws(() => change({ "retention.ms": "5000" }), /proglog cluster upgrade/);
+  const client = await connect();
+  const given = { "cleanup.policy": "compact", "max.compaction.lag.ms": "2000", "segment.ms": "9" };
+  assert.equal((await createTopic(client, "old", { configs: entriesOf(given) })).errorCode, 0);
+  assert.equal((await alter(client, "old", { "flush.ms": "1", preallocate: null })).errorCode, 0);
+  const { topic } = (await call("TopicService/GetTopic", { topic: "old" })).body;
+  const { settings, kafkaConfigs } = topic as {
+    settings: Record<string, unknown>;
+    kafkaConfigs?: unknown;
+  };
+  assert.deepEqual([settings["conflictWindowRecords"], kafkaConfigs], [1, []]);
+  const limit = { "retention.ms": "5000" };
+  assert.match(`${(await alter(client, "old", limit)).errorMessage}`, /proglog cluster upgrade/);
+
+  assert.equal((await server.run(["cluster", "upgrade", "--yes"])).code, 0);
+  assert.equal((await alter(client, "old", limit)).errorCode, 0);
+  const { own } = await describe(client, "old");
+  assert.deepEqual([own["cleanup.policy"], own["retention.ms"]], ["compact", "5000"]);
   for (const name of KAFKA_CONFIG_NAMES) assert.equal(levelOfSetting(name), KAFKA_SETTINGS_LEVEL);
 });
 
