@@ -29,12 +29,35 @@ export function meteredRequests(
   const { meter } = context;
   if (meter === undefined) return input;
   return (async function* () {
+    let isFirst = true;
     for await (const messages of input) {
+      // The first messages were admitted with the call, and the end of the stream costs nothing.
+      if (!isFirst) {
+        meter.checkFreeBy(context.giveUpMs);
+        await meter.whenFree(context);
+      }
+      isFirst = false;
       for (const body of messages) meter.use("bytes", body.length);
       yield messages;
-      await meter.whenFree(context);
     }
   })();
+}
+
+/** Counts the acknowledgements of appends, but does not delay them: the client would time out with an unknown outcome. */
+export function meteredAcknowledgements(
+  source: MessageSource,
+  { meter }: RequestContext,
+): MessageSource {
+  if (meter === undefined) return source;
+  return {
+    async next() {
+      const message = await source.next();
+      meter.use("bytes", message?.byteLength ?? 0);
+      return message;
+    },
+    pause: () => source.pause?.(),
+    close: () => source.close(),
+  };
 }
 
 /** Returns the messages of a response as fast as the caller's limits allow. */

@@ -8,7 +8,12 @@ import type { Call } from "./calls/call.ts";
 import { encodedOf } from "./calls/envelope.ts";
 import type { ForwardingClient } from "./forward/forwarding-client.ts";
 import { RequestStream } from "./forward/forwarding-client.ts";
-import { countRecords, meteredRequests, meteredResponses } from "./metering.ts";
+import {
+  countRecords,
+  meteredAcknowledgements,
+  meteredRequests,
+  meteredResponses,
+} from "./metering.ts";
 import type {
   BidiStreamingMethod,
   Encoded,
@@ -164,7 +169,7 @@ export class MethodServer {
       return new Relayed(responses);
     });
     uncounted.length = 0;
-    return meteredResponses(
+    return (method.operation.isWrite ? meteredAcknowledgements : meteredResponses)(
       outcome instanceof Relayed ? outcome.response : await method.encode(outcome, request),
       call,
     );

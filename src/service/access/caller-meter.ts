@@ -62,7 +62,8 @@ export class CallerMeters {
   }
 }
 
-type Measure = "calls" | "records" | "bytes";
+const MEASURES = ["calls", "records", "bytes"] as const;
+type Measure = (typeof MEASURES)[number];
 
 /** Limits what a caller uses. A call may exceed a limit once it has begun; then the next one waits longer. */
 export class CallerMeter {
@@ -158,6 +159,17 @@ export class CallerMeter {
     };
   }
 
+  /**
+   * Refuses a call instead of delaying it past its deadline, where a timeout would hide the limit.
+   * @param dueMs the deadline, in monotonic time
+   * @throws RATE_LIMITED
+   */
+  checkFreeBy(dueMs: number): void {
+    const { waitMs } = this;
+    if (waitMs > 0 && this.#clock.monotonicMs() + waitMs > dueMs)
+      throw this.#exceeded("continue the call before its deadline", waitMs);
+  }
+
   /** Time until the caller is at most a second's worth ahead. */
   get waitMs(): number {
     const { calls, records, bytes } = this.#freeMs;
@@ -169,10 +181,15 @@ export class CallerMeter {
   }
 
   #exceeded(what: string, waitMs: number): ProglogError {
+    const [measure = "calls"] = MEASURES.toSorted(
+      (one, other) => this.#freeMs[other] - this.#freeMs[one],
+    );
+    const limit = `${this.#limits[measure]} ${measure} per second`;
+    const retryDelayMs = Math.ceil(waitMs);
     return new ProglogError(
       "RATE_LIMITED",
-      `Cannot ${what}: ${JSON.stringify(this.#name)} has exceeded its rate limit; retry after a delay`,
-      { metadata: { retryDelayMs: Math.ceil(waitMs) } },
+      `Cannot ${what}: ${JSON.stringify(this.#name)} has exceeded its rate limit of ${limit}; retry in ${retryDelayMs} ms`,
+      { metadata: { retryDelayMs } },
     );
   }
 }
