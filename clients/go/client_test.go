@@ -603,3 +603,19 @@ func TestEnsureWarnsOfOtherSettings(t *testing.T) {
 		t.Fatalf("logged %q", text)
 	}
 }
+
+func TestTimeoutDoesNotHideLimit(t *testing.T) {
+	client, _ := newTopic(t)
+	// An error that is not retryable ends the attempts as the deadline would.
+	attempts := []*Error{
+		{Code: "resource_exhausted", Reason: ReasonRateLimited, Retryable: true},
+		{Code: "deadline_exceeded", MayBeDone: true},
+	}
+	_, err := newProducer(client, "any", 0).retry(time.Now().Add(time.Hour), func() (next *Error) {
+		next, attempts = attempts[0], attempts[1:]
+		return next
+	}, func(*Error) bool { return false })
+	if err.Reason != ReasonRateLimited || !err.MayBeDone {
+		t.Errorf("got %#v", err)
+	}
+}

@@ -70,6 +70,15 @@ func (e *Error) withOutcome(mayBeDone bool) *Error {
 	return &copied
 }
 
+// after returns the error to report for an attempt, given the one for the previous attempt, which may be nil. A timeout
+// must not hide the limit that has refused the attempts before it. The end of the caller's context is reported as it is.
+func (e *Error) after(before *Error) *Error {
+	if e.Code == "deadline_exceeded" && !errors.Is(e.cause, context.DeadlineExceeded) && before != nil && before.Code == "resource_exhausted" {
+		return before.withOutcome(e.MayBeDone)
+	}
+	return e
+}
+
 func (e *Error) inPartition(topic string, partition int) *Error {
 	copied := *e
 	copied.Message = fmt.Sprintf("%s (partition %d of topic %q)", e.Message, partition, topic)

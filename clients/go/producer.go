@@ -109,11 +109,16 @@ func (p *producer) appended(response *pb.ProduceResponse) *Error {
 // retry calls try until it succeeds, its error is final, the deadline is near, or givesUp returns true before a retry.
 func (p *producer) retry(deadline time.Time, try func() *Error, givesUp func(*Error) bool) (isGivenUp bool, _ *Error) {
 	var delays backoff
+	var reported *Error
 	for {
 		err := try()
+		if err == nil {
+			return false, nil
+		}
+		reported = err.after(reported)
 		delay := delays.next()
-		if err == nil || !err.Retryable || time.Until(deadline) < delay {
-			return false, err
+		if !err.Retryable || time.Until(deadline) < delay {
+			return false, reported
 		}
 		if !sleep(p.client.life, delay) {
 			return false, closedError()

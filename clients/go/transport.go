@@ -366,6 +366,7 @@ func (r *retrier) do(ctx context.Context, c *call) *Error {
 		c.end = start.Add(r.client.timeout)
 	}
 	var delays backoff
+	var reported *Error
 	mayBeDone := false
 	for isFirst := true; ; isFirst = false {
 		err := t.inTurn(ctx, c, len(t.urls))
@@ -374,11 +375,12 @@ func (r *retrier) do(ctx context.Context, c *call) *Error {
 			return nil
 		}
 		mayBeDone = mayBeDone || err.MayBeDone
+		reported = err.after(reported)
 		// An idle connection may be closed just when a call begins.
 		mayRetry := err.Retryable && (r.isReached || isFirst && err.MayBeDone) && !(c.isUnsafe && mayBeDone)
 		delay := delays.next()
 		if !mayRetry || !r.isPatient && time.Until(c.end) < delay {
-			return err.withOutcome(mayBeDone)
+			return reported.withOutcome(mayBeDone)
 		}
 		if r.isPatient && ctx.Err() == nil && time.Since(start) > c.wait+r.client.timeout {
 			r.client.warnOfOutage(c.method, err)

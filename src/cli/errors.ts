@@ -238,7 +238,8 @@ const FIXES: Readonly<Partial<Record<Reason, string>>> = {
   SERVER_HAS_REPLICAS:
     "Drain the server first: proglog cluster drain SERVER --wait. Use --force only if the server is permanently lost.",
   CANCELED: "When producing, set --producer-id so that retries do not append duplicates.",
-  RATE_LIMITED: "Try again later, or run fewer producers at once.",
+  RATE_LIMITED:
+    "Try again later, or send less at once. To see the limits of your token, run proglog whoami.",
 };
 
 /** Explains missing permissions, which the error reports as a failing disk. */

@@ -73,8 +73,8 @@ export class PartitionsError extends Error {
   /** In the order in which they have failed. */
   readonly failed: readonly FailedPartition[];
 
-  constructor(failed: readonly FailedPartition[]) {
-    super(failed[0]?.failure.message);
+  constructor(failed: readonly FailedPartition[], cause: unknown) {
+    super(failed[0]?.failure.message, { cause });
     this.failed = failed;
   }
 }
@@ -171,7 +171,11 @@ export class PartitionedWriter implements TopicWriter {
       await this.#sendInTurn(lane);
     await Promise.allSettled(this.#lanes.map((lane) => lane?.writer.finish()));
     if (this.#failed.size === 0) return;
-    throw new PartitionsError([...this.#failed].map(([lane, error]) => outcomeOf(lane, error)));
+    const [first] = this.#failed.values();
+    throw new PartitionsError(
+      [...this.#failed].map(([lane, error]) => outcomeOf(lane, error)),
+      first,
+    );
   }
 
   /** @throws {WrongPartitionError} */

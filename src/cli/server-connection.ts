@@ -262,10 +262,33 @@ export async function withServer<T>(
     return await work(server);
   } catch (thrown) {
     if (context.interrupted.aborted) throw new InterruptedError();
-    throw thrown instanceof ConnectError ? server.naming(thrown) : thrown;
+    const error = thrown instanceof ConnectError ? server.naming(thrown) : thrown;
+    throw error instanceof CommandError && isTimeout(error)
+      ? await withRateLimit(server, error)
+      : error;
   } finally {
     server.close();
   }
+}
+
+function isTimeout(error: unknown): boolean {
+  if (error instanceof ConnectError) return error.code === Code.DeadlineExceeded;
+  return error instanceof Error && isTimeout(error.cause);
+}
+
+/** The longest wait for the call that looks for a rate limit. */
+const RATE_LIMIT_CHECK_MS = 1_000;
+
+/** A server pauses the streams of a caller that is over its rate limit, which looks like a timeout. A new call is told why. */
+async function withRateLimit(server: ServerConnection, error: CommandError): Promise<CommandError> {
+  const timeoutMs = Math.min(
+    RATE_LIMIT_CHECK_MS,
+    server.callOptions.timeoutMs || RATE_LIMIT_CHECK_MS,
+  );
+  const refusal = await server.access.whoAmI({}, { timeoutMs }).then(() => undefined, failureOf);
+  if (refusal?.reason !== "RATE_LIMITED") return error;
+  const lines = [error.message, `The server is enforcing a limit: ${refusal.message}`];
+  return new CommandError(lines.join("\n"), { exitCode: error.exitCode, cause: error });
 }
 
 interface ServerCommand extends Omit<Command, "arguments" | "flags" | "run"> {
@@ -411,8 +434,12 @@ export function withLimits(
 export function lossReport(server: ServerConnection, context: CommandContext) {
   let { name } = server;
   return {
-    onLost: ({ message }: CallFailure) =>
-      context.say(`Lost the connection to ${server.lostAt ?? name}: ${message}; retrying`),
+    onLost: ({ message, reason }: CallFailure) =>
+      context.say(
+        reason === "RATE_LIMITED"
+          ? `Waiting for a limit: ${message}`
+          : `Lost the connection to ${server.lostAt ?? name}: ${message}; retrying`,
+      ),
     /** @param offset of the next record, for a reader */
     onResumed: (offset?: number) => {
       const again = server.name === name ? " again" : "";

@@ -16,7 +16,7 @@ import {
   PRODUCE_RESPONSE_FIRST_OFFSET_TAG,
 } from "../gen/fields.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
-import { LogError, withMore } from "./log-error.ts";
+import { LogError, toReport, withMore } from "./log-error.ts";
 import type { Partitions } from "./waiting.ts";
 
 /** Reasons for which a condition does not hold. */
@@ -157,6 +157,7 @@ export class BatchSender {
   ): Promise<AppendedBatch> {
     const { calls, producer } = this;
     const backoff = new Backoff(calls.random);
+    let error: LogError | undefined;
     for (;;) {
       try {
         await this.open(endMs);
@@ -164,7 +165,7 @@ export class BatchSender {
         const head = encodeRequestHead(this.topic.name, topicId, producer.stamp(0), conditions);
         return this.appended(await this.call("LogService/Produce", concat([head, records]), endMs));
       } catch (thrown) {
-        const error = calls.failureOf(thrown);
+        error = toReport(calls.failureOf(thrown), error);
         this.#failure = error.isRetryable ? error : undefined;
         // If the producer is not open, the error is that of OpenProducer, and the batch was not sent.
         if (producer.isOpen && error.mayBeDone) producer.markUnknown(0, 1);

@@ -13,7 +13,7 @@ import { failureReason } from "./failure-reason.ts";
 import type { GroupRecord } from "./group-calls.ts";
 import { createGroup, groupCalls } from "./group-calls.ts";
 import { invalid, toMs } from "./input.ts";
-import { withRetries } from "./retry.ts";
+import { warnOfLimit, withRetries } from "./retry.ts";
 import { addData } from "./schema.ts";
 import type { TopicCall } from "./session.ts";
 import type { Duration, Handler, RunOptions, Schema } from "./types.ts";
@@ -207,7 +207,12 @@ function memberOptions({ log, sender }: TopicCall, group: string, signal: AbortS
   const topic = sender.topic.name;
   return {
     ...{ groups: groupCalls(calls), clock, random, failureOf, topic, group, signal },
-    ...{ answerMs: ANSWER_MS, giveUpMs: Number.POSITIVE_INFINITY, waitsForServer },
+    ...{
+      answerMs: ANSWER_MS,
+      giveUpMs: Number.POSITIVE_INFINITY,
+      waitsForServer,
+      onLost: warnOfLimit,
+    },
   };
 }
 

@@ -57,6 +57,17 @@ export function withMore(error: LogError, more: Partial<Failed>): LogError {
   return new LogError(error.message, { ...error, cause: error.cause, ...more });
 }
 
+/**
+ * The error to report after an attempt has failed. A timeout, often of a last attempt with little time left, must not hide
+ * the limit that has refused the attempts before it.
+ * @param before what this function has returned for the previous attempt
+ * @internal
+ */
+export function toReport(error: LogError, before: LogError | undefined): LogError {
+  const hidesLimit = error.code === "deadline_exceeded" && before?.code === "resource_exhausted";
+  return hidesLimit ? withMore(before, { mayBeDone: error.mayBeDone }) : error;
+}
+
 /** The caller does not want to wait any more. @internal */
 export function canceled({ reason }: AbortSignal, mayBeDone: boolean): LogError {
   const why = reason instanceof Error ? reason.message : `${reason}`;

@@ -5,6 +5,7 @@ import { BatchSender } from "./batch-sender.ts";
 import type { LogError } from "./log-error.ts";
 import { logRecords } from "./log-records.ts";
 import type { Reading } from "./partitioned-read.ts";
+import { warnOfLimit } from "./retry.ts";
 import type { Session, TopicCall } from "./session.ts";
 import type {
   AnyRecord,
@@ -131,6 +132,7 @@ export class OpenTopic implements Topic {
       triesMax: TRIES_MAX,
       waitsForServer: log.waitsForServer,
       signal: stopping,
+      onLost: warnOfLimit,
     };
     // A cursor begins with "c". Such a read is not tried as a plain one.
     let isPlain = partition === undefined && (from as string)?.[0] !== "c";

@@ -1,4 +1,5 @@
 /** The reads that concern partitions or start at a cursor. This code is loaded on first use. */
+
 import { partitionIdOf, partitionName, partitionWithId } from "../base/partitions.ts";
 import { type Cursor, parseCursor } from "../client-core/cursor.ts";
 import { startAt } from "../client-core/partition-feeds.ts";
@@ -16,6 +17,7 @@ import { invalid, toCount } from "./input.ts";
 import { LogError } from "./log-error.ts";
 import { logRecords } from "./log-records.ts";
 import { inPartition, noSuchPartition, partitionRequired } from "./partition-errors.ts";
+import { warnOfLimit } from "./retry.ts";
 import type { Session } from "./session.ts";
 import type { ReadOptions } from "./types.ts";
 import { Received } from "./values.ts";
@@ -124,6 +126,7 @@ async function* merged(
     ...{ clock, random, topic, signal, triesMax, topicId, partitionCount, ...selected },
     ...(selection && { selection }),
     follows: reading.end === undefined,
+    onLost: warnOfLimit,
     calls: {
       watchesSilence: true,
       failureOf: calls.failureOf,

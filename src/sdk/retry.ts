@@ -1,7 +1,9 @@
 import { Backoff } from "../base/backoff.ts";
+import { warnOnce } from "../base/option-names.ts";
 import { pause } from "../base/pause.ts";
+import type { CallFailure } from "../client-core/servers.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
-import type { LogError } from "./log-error.ts";
+import { type LogError, toReport } from "./log-error.ts";
 
 /**
  * Makes a call until it succeeds, with backoff.
@@ -17,15 +19,24 @@ export async function withRetries<T>(
 ): Promise<T> {
   const endMs = clock.monotonicMs() + timeoutMs;
   const backoff = new Backoff(random);
+  let reported: LogError | undefined;
   for (;;) {
     try {
       return await call();
     } catch (thrown) {
       const error = failureOf(thrown);
-      if (!error.isRetryable || !mayRetry(error)) throw thrown;
+      reported = toReport(error, reported);
+      const last = reported === error ? thrown : reported;
+      if (!error.isRetryable || !mayRetry(error)) throw last;
       const delayMs = backoff.nextDelayMs();
-      if (clock.monotonicMs() + delayMs > endMs) throw thrown;
+      if (clock.monotonicMs() + delayMs > endMs) throw last;
       await pause(clock, delayMs, signal);
     }
   }
+}
+
+/** For workers and followers, which retry without end: otherwise a limit would stop them without a sign. */
+export function warnOfLimit({ reason, message }: CallFailure): void {
+  if (reason === "RATE_LIMITED" || reason === "GROUP_MEMBERS_FULL")
+    warnOnce(`a worker or a read is retrying after ${reason}. `, message);
 }

@@ -2,11 +2,12 @@
 
 import asyncio
 import itertools
+import uuid
 from typing import Any
 
 import pytest
 
-from proglog import Log, LogError, Topic, _appender, aio
+from proglog import Log, LogError, Topic, _appender, aio, connect
 from proglog._connections import Connections
 from proglog._gen.log_service_pb2 import ConsumeRequest, ConsumeResponse
 from proglog._partitions import Layout
@@ -100,3 +101,21 @@ def test_an_existing_topic_with_other_settings_causes_a_warning(
     assert caplog.messages == []
     log.create_topic(topic.name, partitions=4, compaction=True)
     assert "compaction is False, not True; partitions is 1, not 4" in caplog.text
+
+
+def test_a_timeout_does_not_hide_a_limit(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    limit = LogError("over the limit", "resource_exhausted", "RATE_LIMITED", is_retryable=True)
+    # An error that is not retryable ends the attempts as the deadline would.
+    errors = itertools.cycle([limit, LogError("late", "deadline_exceeded", may_be_done=True)])
+
+    async def refuse(*_: Any) -> object:
+        raise next(errors)
+
+    with connect(url, direct=False) as log:
+        topic = log.create_topic(uuid.uuid4().hex)
+        topic.append("first")
+        monkeypatch.setattr(Connections, "call", refuse)
+        for call in (topic.info, lambda: topic.append("second")):
+            with pytest.raises(LogError) as caught:
+                call()
+            assert (caught.value.reason, caught.value.may_be_done) == ("RATE_LIMITED", True)

@@ -6,7 +6,7 @@ import { encodeRequestHead } from "../client-core/produce-request.js";
 import { ProducerState } from "../client-core/producer-state.js";
 import { randomId } from "../client-core/random.js";
 import { numberIn, splitFields } from "../client-core/wire.js";
-import { LogError, withMore } from "./log-error.js";
+import { LogError, toReport, withMore } from "./log-error.js";
 /** Reasons for which a condition does not hold. */
 export const REFUSALS = ["OFFSET_MISMATCH", "KEY_CHANGED", "CONDITION_EXPIRED"];
 /** The topic does not have the producer's epoch and sequence: it has forgotten them, or another topic has its name. */
@@ -110,6 +110,7 @@ export class BatchSender {
     async deliver(records, conditions = {}, endMs = this.deadlineMs()) {
         const { calls, producer } = this;
         const backoff = new Backoff(calls.random);
+        let error;
         for (;;) {
             try {
                 await this.open(endMs);
@@ -118,7 +119,7 @@ export class BatchSender {
                 return this.appended(await this.call("LogService/Produce", concat([head, records]), endMs));
             }
             catch (thrown) {
-                const error = calls.failureOf(thrown);
+                error = toReport(calls.failureOf(thrown), error);
                 this.#failure = error.isRetryable ? error : undefined;
                 // If the producer is not open, the error is that of OpenProducer, and the batch was not sent.
                 if (producer.isOpen && error.mayBeDone)

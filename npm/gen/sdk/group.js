@@ -8,7 +8,7 @@ import { GROUP_SETTINGS_ADVICE, readStart } from "./arguments.js";
 import { failureReason } from "./failure-reason.js";
 import { createGroup, groupCalls } from "./group-calls.js";
 import { invalid, toMs } from "./input.js";
-import { withRetries } from "./retry.js";
+import { warnOfLimit, withRetries } from "./retry.js";
 import { addData } from "./schema.js";
 /**
  * One call waits so long for records. If its server hangs, another one gets the call after both times: within the usual
@@ -172,7 +172,12 @@ function memberOptions({ log, sender }, group, signal) {
     const topic = sender.topic.name;
     return {
         ...{ groups: groupCalls(calls), clock, random, failureOf, topic, group, signal },
-        ...{ answerMs: ANSWER_MS, giveUpMs: Number.POSITIVE_INFINITY, waitsForServer },
+        ...{
+            answerMs: ANSWER_MS,
+            giveUpMs: Number.POSITIVE_INFINITY,
+            waitsForServer,
+            onLost: warnOfLimit,
+        },
     };
 }
 /**

@@ -11,6 +11,7 @@ import { invalid, toCount } from "./input.js";
 import { LogError } from "./log-error.js";
 import { logRecords } from "./log-records.js";
 import { inPartition, noSuchPartition, partitionRequired } from "./partition-errors.js";
+import { warnOfLimit } from "./retry.js";
 import { Received } from "./values.js";
 const SHOWN_CHARACTERS_MAX = 40;
 /** @param required the refusal of the read as a plain one, if it was tried @returns the records of each message */
@@ -106,6 +107,7 @@ async function* merged({ calls }, reading, { topicId, partitionCount }, selected
         ...{ clock, random, topic, signal, triesMax, topicId, partitionCount, ...selected },
         ...(selection && { selection }),
         follows: reading.end === undefined,
+        onLost: warnOfLimit,
         calls: {
             watchesSilence: true,
             failureOf: calls.failureOf,

@@ -1,6 +1,8 @@
 // Generated from src/sdk/retry.ts by "npm run generate". Do not edit.
 import { Backoff } from "../base/backoff.js";
+import { warnOnce } from "../base/option-names.js";
 import { pause } from "../base/pause.js";
+import { toReport } from "./log-error.js";
 /**
  * Makes a call until it succeeds, with backoff.
  * @param timeoutMs no attempt begins after this time @param mayRetry decides about each retryable error
@@ -9,18 +11,26 @@ import { pause } from "../base/pause.js";
 export async function withRetries({ clock, random, failureOf }, timeoutMs, signal, mayRetry, call) {
     const endMs = clock.monotonicMs() + timeoutMs;
     const backoff = new Backoff(random);
+    let reported;
     for (;;) {
         try {
             return await call();
         }
         catch (thrown) {
             const error = failureOf(thrown);
+            reported = toReport(error, reported);
+            const last = reported === error ? thrown : reported;
             if (!error.isRetryable || !mayRetry(error))
-                throw thrown;
+                throw last;
             const delayMs = backoff.nextDelayMs();
             if (clock.monotonicMs() + delayMs > endMs)
-                throw thrown;
+                throw last;
             await pause(clock, delayMs, signal);
         }
     }
+}
+/** For workers and followers, which retry without end: otherwise a limit would stop them without a sign. */
+export function warnOfLimit({ reason, message }) {
+    if (reason === "RATE_LIMITED" || reason === "GROUP_MEMBERS_FULL")
+        warnOnce(`a worker or a read is retrying after ${reason}. `, message);
 }

@@ -57,6 +57,16 @@ def with_outcome(error: LogError, may_be_done: bool) -> LogError:
     return result
 
 
+def to_report(error: LogError, before: LogError | None) -> LogError:
+    """A timeout must not hide the limit that has refused the attempts before it.
+
+    `before` is what this function has returned for the previous attempt.
+    """
+    if error.code == "deadline_exceeded" and before and before.code == "resource_exhausted":
+        return with_outcome(before, error.may_be_done)
+    return error
+
+
 def in_partition(error: LogError, topic: str, partition: int) -> LogError:
     result = with_outcome(error, error.may_be_done)
     result.args = (f'{error} (partition {partition} of topic "{topic}")',)

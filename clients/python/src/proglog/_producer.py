@@ -14,7 +14,7 @@ import uuid
 from collections.abc import Callable
 from time import monotonic
 
-from ._errors import LogError, is_unavailable, timed_out, with_outcome
+from ._errors import LogError, is_unavailable, timed_out, to_report, with_outcome
 from ._gen.log_service_pb2 import (
     OpenProducerRequest,
     OpenProducerResponse,
@@ -93,6 +93,7 @@ class Producer:
     ) -> ProduceResponse:
         backoff = Backoff()
         is_unknown = False
+        reported: LogError | None = None
         try:
             while True:
                 try:
@@ -103,7 +104,8 @@ class Producer:
                     is_unknown = False
                     return response
                 except LogError as error:
-                    self.failure = error if error.is_retryable else None
+                    reported = to_report(error, reported)
+                    self.failure = reported if error.is_retryable else None
                     self.failed_at = monotonic()
                     # Without an epoch, the error is that of OpenProducer, and nothing was sent.
                     is_unknown |= self._epoch is not None and error.may_be_done
@@ -122,7 +124,7 @@ class Producer:
                         # The server recognizes a retry before it checks conditions, so a conflict
                         # proves that no attempt has succeeded.
                         may_be_done = is_unknown and error.reason not in IS_FAILED_CONDITION
-                        raise with_outcome(error, may_be_done) from error.__cause__
+                        raise with_outcome(reported, may_be_done) from error.__cause__
                 await asyncio.sleep(delay)
         except BaseException as error:
             if is_unknown or not isinstance(error, LogError):

@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 
 from ._arguments import check_function, to_flag
 from ._connections import HEALTH_CHECK, TLS, Connections, to_origin
-from ._errors import LogError, is_unavailable, timed_out, with_outcome
+from ._errors import LogError, is_unavailable, timed_out, to_report, with_outcome
 from ._leaders import SERVER_ID_HEADER, Leader, Leaders
 from ._reasons import ENDS_DIRECT_CALLS, ENDS_DIRECT_CALLS_LATE
 from ._tasks import Backoff, Stopped, until
@@ -129,11 +129,13 @@ class Transport:
         backoff = Backoff()
         attempts = unanswered = 0
         may_be_done = False
+        reported: LogError | None = None
         while True:
             try:
                 return await self.attempt(method, request, response, deadline)
             except LogError as error:
                 attempts += 1
+                reported = to_report(error, reported)
                 may_be_done |= error.may_be_done
                 unanswered = unanswered + 1 if error.reason is None else 0
                 # The extra attempt replaces a connection that was closed while it was idle.
@@ -146,7 +148,7 @@ class Transport:
                     or (is_absent and not (is_patient or self.waits_for_server))
                     or monotonic() + delay >= deadline
                 ):
-                    raise with_outcome(error, may_be_done) from error.__cause__
+                    raise with_outcome(reported, may_be_done) from error.__cause__
             await asyncio.sleep(delay)
 
     async def attempt(

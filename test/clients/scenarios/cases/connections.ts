@@ -81,6 +81,26 @@ export const CONNECTIONS: readonly Scenario[] = [
     ],
   },
   {
+    name: "calls that stay over a rate limit fail with its name",
+    connect: { token: null },
+    steps: [
+      { createToken: { ...MAY_USE, limits: { recordsPerSecond: 1 } }, as: "token" },
+      { op: "connect", client: "patient", token: "$token.secret" },
+      { given: MANY },
+      { op: "read", client: "patient", limit: 1 },
+      { op: "connect", client: "limited", token: "$token.secret", timeoutMs: 500 },
+      // On a busy machine, even the first attempt may time out.
+      ...[
+        { op: "append", record: { value: "a" } },
+        { op: "appendAll", records: MANY },
+        { op: "latest", keys: ["a"] },
+      ].map((call) => ({
+        ...{ ...call, client: "limited", repeats: true as const },
+        error: { reason: "RATE_LIMITED", message: { contains: "limit of 1 records per second" } },
+      })),
+    ],
+  },
+  {
     name: "appends are batched, and wait when the caller exceeds its rate limit",
     connect: { token: null },
     steps: [
