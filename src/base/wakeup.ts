@@ -29,12 +29,16 @@ export async function* untilAborted<T>(
   signal: AbortSignal,
 ): AsyncGenerator<T> {
   const items = source[Symbol.asyncIterator]();
-  const stop = Promise.withResolvers<never>();
-  stop.promise.catch(() => {}); // also when nobody waits just then
-  const unsubscribe = onAbort(signal, () => stop.reject(signal.reason));
+  // A race with one promise for all items would keep each item until the end.
+  let stop: (reason: unknown) => void = () => {};
+  const unsubscribe = onAbort(signal, () => stop(signal.reason));
   try {
     for (;;) {
-      const item = await Promise.race([items.next(), stop.promise]);
+      signal.throwIfAborted();
+      const item = await new Promise<IteratorResult<T>>((resolve, reject) => {
+        stop = reject;
+        items.next().then(resolve, reject);
+      });
       if (item.done === true) return;
       yield item.value;
     }

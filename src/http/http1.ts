@@ -8,16 +8,18 @@ import {
 } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
 import type { Clock } from "../base/environment.ts";
+import { KIB } from "../base/units.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import { ANSWERED_LINGER_MS, IDLE_LINGER_MS } from "./limits.ts";
-import type {
-  BodyReader,
-  CloseListener,
-  DrainListener,
-  FieldSection,
-  HttpHeaders,
-  HttpStream,
-  PortContext,
+import {
+  type BodyReader,
+  type CloseListener,
+  type DrainListener,
+  FIELD_BYTES,
+  type FieldSection,
+  type HttpHeaders,
+  type HttpStream,
+  type PortContext,
 } from "./stream.ts";
 
 /**
@@ -28,6 +30,9 @@ const REST_MS_MAX = 3_000;
 
 /** Longest time in which a client reads none of the waiting bytes. */
 const WRITE_MS_MAX = 300_000;
+
+/** The memory of the runtime's objects for a request and its response. */
+const REQUEST_OBJECT_BYTES = 4 * KIB;
 
 /** The state of a connection, and when it last made progress. */
 class Connection {
@@ -259,6 +264,13 @@ class Http1Stream implements HttpStream {
 
   get headers(): HttpHeaders {
     return this.#request.headers;
+  }
+
+  /** The runtime keeps each name and value twice: as they were sent, and in {@link headers}. */
+  get headerBytes(): number {
+    let bytes = REQUEST_OBJECT_BYTES + this.target.length;
+    for (const text of this.#request.rawHeaders) bytes += FIELD_BYTES + text.length;
+    return bytes;
   }
 
   whenClosed(listener: CloseListener): void {

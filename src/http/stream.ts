@@ -10,6 +10,9 @@ import type { HttpLimits } from "./limits.ts";
  */
 export type HttpHeaders = Readonly<IncomingHttpHeaders>;
 
+/** The memory of a field beside its characters: two strings, and an entry in a dictionary. */
+export const FIELD_BYTES = 96;
+
 /** The value of a field; several values are joined. */
 export function fieldText(headers: HttpHeaders, name: string): string | undefined {
   const value = headers[name];
@@ -55,6 +58,8 @@ export interface HttpStream {
   /** The request target as it was sent: a path, maybe with a query. */
   readonly target: string;
   readonly headers: HttpHeaders;
+  /** The memory of the target and the headers. Absent in simulations. */
+  readonly headerBytes?: number;
   readonly connection: HttpConnection;
 
   /** Calls `listener` once when the stream is closed, at once if it is already. */

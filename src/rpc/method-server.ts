@@ -22,9 +22,11 @@ import type {
   Method,
   ServedMethod,
   ServerStreamingMethod,
+  SingleRequestMethod,
   UnaryMethod,
 } from "./method.ts";
 import { spanOf } from "./spanning.ts";
+import { decodedBytesOf } from "./value-count.ts";
 
 /** The response to a stream without requests. */
 const NO_MESSAGES: MessageSource = { next: () => undefined, close() {} };
@@ -80,7 +82,7 @@ export class MethodServer {
       case "server_streaming": {
         const serve = async (body: Uint8Array, call: Call) => {
           call.meter?.use("bytes", body.length);
-          return await this.openStream(method, method.decode(body, call), () => body, call);
+          return await this.openStream(method, decodeCounted(method, body, call), () => body, call);
         };
         return { kind: "server_streaming", isWrite, serve };
       }
@@ -100,8 +102,14 @@ export class MethodServer {
   ): Promise<Encoded> {
     const claimed = method.releasesBody === true ? call.claim(received) : undefined;
     const body = claimed?.message ?? received;
-    call.meter?.use("bytes", body.length);
-    const request = method.decode(body, call);
+    const { meter } = call;
+    const { isWrite } = method.operation;
+    // Calls that began together have all passed the meter before it knew their sizes.
+    if (isWrite) while (meter?.isAhead === true) await meter.whenFreeOrThrow(call);
+    meter?.use("bytes", body.length);
+    const request = decodeCounted(method, body, call);
+    // The response of a change is never dropped, so a caller that reads none must be stopped before the change.
+    if (isWrite && method.releasesBody !== true) call.checkResponseRoom();
     let outcome: Result | Relayed<Encoded>;
     try {
       const forward = (attempt: Attempt) => {
@@ -119,8 +127,9 @@ export class MethodServer {
     const response = encoding instanceof Promise ? await encoding : encoding;
     // Not after a failure: the command of a canceled call may still be queued.
     claimed?.buffer.release();
-    call.meter?.use("bytes", response.byteLength);
-    call.holdResponse(response.byteLength);
+    call.holdResponse(response.byteLength, isWrite);
+    if (meter !== undefined && !isWrite) await meter.send(response.byteLength, call);
+    else meter?.use("bytes", response.byteLength);
     return response;
   }
 
@@ -174,6 +183,20 @@ export class MethodServer {
       call,
     );
   }
+}
+
+/** Decodes a request, and counts its objects until the call is over. @throws RATE_LIMITED, and as `decode` */
+function decodeCounted<Request>(
+  method: Pick<SingleRequestMethod<Request, unknown, unknown>, "decode" | "decodedBytes">,
+  body: Uint8Array,
+  call: Call,
+): Request {
+  const request = method.decode(body, call);
+  const refusal = call.retain(
+    method.decodedBytes?.(request) ?? decodedBytesOf(call.route.desc.input, body),
+  );
+  if (refusal !== undefined) throw refusal;
+  return request;
 }
 
 /** Tells the client which server has served a forwarded call, so that it can send the next one there. */

@@ -1,4 +1,4 @@
-import type { DescMethod, DescService, JsonWriteOptions, Registry } from "@bufbuild/protobuf";
+import type { DescService, JsonWriteOptions, Registry } from "@bufbuild/protobuf";
 import type { ProglogError } from "../base/errors.ts";
 import type { LeaderPlace } from "../cluster/cluster-view.ts";
 import { isPublic } from "../service/access/rules.ts";
@@ -39,6 +39,8 @@ export interface SingleRequestMethod<Request, Result, Response>
    * @throws MESSAGE_INVALID, FIELD_INVALID, FIELD_UNKNOWN
    */
   decode(body: Uint8Array, call: Call): Request;
+  /** The memory of a decoded request. By default every field of its message counts as an object. */
+  decodedBytes?(request: Request): number;
 }
 
 export interface UnaryMethod<Request, Result>
@@ -195,7 +197,6 @@ export interface ServedService {
 }
 
 export interface Route extends CallRoute {
-  readonly desc: DescMethod;
   readonly method: ServedMethod | DuplexMethod;
   /** How its errors are written in JSON. */
   readonly jsonOptions: Partial<JsonWriteOptions>;

@@ -1,4 +1,5 @@
 import { cors } from "@connectrpc/connect";
+import { encodeText } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { ProglogError, shortened } from "../base/errors.ts";
 import { type ErrorCode, REASONS } from "../base/reasons.ts";
@@ -31,23 +32,31 @@ const POLICY = [
   ...["img-src data:", "base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'"],
 ].join("; ");
 
+/** Counts the bytes of a page until its client has read them. */
+export type HoldPage = (stream: HttpStream, bytes: number) => void;
+
 /**
  * Serves the console: a static page that calls the same API as every client, with the rights of its user. Its files
  * are loaded at the first request.
  *
  * @returns false when the request is for something else, such as the help for clients that do not accept HTML
  */
-export function answerConsole(stream: HttpStream, path: string): boolean {
+export function answerConsole(stream: HttpStream, path: string, hold: HoldPage): boolean {
   const { headers, method } = stream;
   const [file, type] = FILES[path] ?? [];
   if (file === undefined || type === undefined || !isPublic(path)) return false;
   if (method !== "GET" && method !== "HEAD") return false;
   if (path === "/" && headers.accept?.includes("text/html") !== true) return false;
-  void answer(stream, file, type);
+  void answer(stream, file, type, hold);
   return true;
 }
 
-async function answer(stream: HttpStream, file: string, type: string): Promise<void> {
+async function answer(
+  stream: HttpStream,
+  file: string,
+  type: string,
+  hold: HoldPage,
+): Promise<void> {
   const { FILES: files, VERSION } = await import("../gen/console.ts");
   const isZipped = /\bgzip\b/.test(`${stream.headers["accept-encoding"]}`);
   const tag = `"${VERSION}${isZipped ? "-gzip" : ""}"`;
@@ -64,7 +73,10 @@ async function answer(stream: HttpStream, file: string, type: string): Promise<v
     reply(stream, 304, fields, new Uint8Array());
     return;
   }
-  reply(stream, 200, fields, await bytesOf(file, files[file] ?? "", isZipped));
+  const bytes = await bytesOf(file, files[file] ?? "", isZipped);
+  // The runtime's HTTP/1.1 server may copy the bytes.
+  if (!stream.isHttp2) hold(stream, bytes.length);
+  reply(stream, 200, fields, bytes);
 }
 
 const known = new Map<string, Promise<Uint8Array>>();
@@ -99,7 +111,7 @@ const STATUSES: Readonly<Partial<Record<ErrorCode, number>>> = {
 
 interface Page {
   readonly status: number;
-  readonly text: string;
+  readonly text: string | Uint8Array;
   /** Default: plain text. */
   readonly type?: string;
 }
@@ -111,7 +123,8 @@ export interface PageContext {
   readonly clock: Clock;
   readonly logger: Logger;
   /** In the text format of Prometheus; absent: there are none. */
-  readonly metrics?: (() => Promise<string>) | undefined;
+  readonly metrics?: (() => Promise<Uint8Array>) | undefined;
+  readonly hold: HoldPage;
   /** Why the server at this address, or any server, must not be stopped now; absent: this port does not tell. */
   readonly restartBlockers?: (address: string | undefined) => Promise<readonly string[]>;
   /** Absent: everybody may see every page. */
@@ -139,7 +152,9 @@ export function answerPage(
       "cache-control": "no-store",
       "x-content-type-options": "nosniff",
     };
-    reply(stream, status, fields, new TextEncoder().encode(text));
+    const bytes = typeof text === "string" ? encodeText(text) : text;
+    context.hold(stream, bytes.length);
+    reply(stream, status, fields, bytes);
   };
   const page = pageOf(stream, path, context);
   // At once if possible: what the client has sent after the request may end the connection.
@@ -169,10 +184,25 @@ function pageOf(stream: HttpStream, path: string, context: PageContext): Page | 
   return metricsPage(stream, path, metrics, context);
 }
 
+/**
+ * Prints a page once for all requests that arrive together, because printing the metrics blocks the server for
+ * milliseconds. It begins after the last of them has arrived, so none gets an outdated page.
+ */
+export function sharedPage(print: () => Promise<string>, clock: Clock): () => Promise<Uint8Array> {
+  let next: Promise<Uint8Array> | undefined;
+  return () => {
+    next ??= new Promise<void>((resolve) => clock.schedule(0, resolve)).then(async () => {
+      next = undefined;
+      return encodeText(await print());
+    });
+    return next;
+  };
+}
+
 async function metricsPage(
   stream: HttpStream,
   path: string,
-  metrics: () => Promise<string>,
+  metrics: () => Promise<Uint8Array>,
   { guard, hosts, logger }: PageContext,
 ): Promise<Page> {
   try {

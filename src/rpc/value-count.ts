@@ -1,5 +1,6 @@
 import { type DescField, type DescMessage, ScalarType } from "@bufbuild/protobuf";
 import { ProglogError } from "../base/errors.ts";
+import { NUMBER_BYTES, OBJECT_BYTES, VALUES_MAX } from "../service/limits.ts";
 import { GROUP_DEPTH_MAX, malformed, WireReader } from "./protobuf.ts";
 
 /*
@@ -21,15 +22,43 @@ export function tooManyValues(valuesMax: number): ProglogError {
  * @throws MESSAGE_INVALID when a message that is large enough for that is malformed
  */
 export function hasTooManyFields(desc: DescMessage, bytes: Uint8Array, valuesMax: number): boolean {
-  if (bytes.length <= valuesMax) return false;
+  return bytes.length > valuesMax && fieldCountOf(desc, bytes, valuesMax) > valuesMax;
+}
+
+/** Counts the fields and list items of a binary message, until there are more than `valuesMax`. @throws MESSAGE_INVALID */
+export function fieldCountOf(desc: DescMessage, bytes: Uint8Array, valuesMax: number): number {
   const reader = new WireReader();
   reader.open(bytes);
-  return countFields(desc, reader, bytes.length, valuesMax) > valuesMax;
+  return countFields(desc, reader, bytes.length, valuesMax);
+}
+
+/** A smaller message decodes into less than the call itself is counted with. */
+const COUNTED_BYTES_MIN = 128;
+
+/** The memory of the objects into which a binary message is decoded. The message must be within its limits. */
+export function decodedBytesOf(desc: DescMessage, bytes: Uint8Array): number {
+  if (bytes.length < COUNTED_BYTES_MIN) return 0;
+  const reader = new WireReader();
+  reader.open(bytes);
+  try {
+    const count = countFields(desc, reader, bytes.length, VALUES_MAX, NUMBER_BYTES / OBJECT_BYTES);
+    return count * OBJECT_BYTES;
+  } catch {
+    // The decoder has accepted a field with a wrong wire type.
+    return Math.min(bytes.length, VALUES_MAX) * OBJECT_BYTES;
+  }
 }
 
 const LENGTH_DELIMITED = 2;
 
-function countFields(desc: DescMessage, reader: WireReader, end: number, max: number): number {
+/** @param packedWeight what a number in a packed list counts */
+function countFields(
+  desc: DescMessage,
+  reader: WireReader,
+  end: number,
+  max: number,
+  packedWeight = 1,
+): number {
   let count = 0;
   while (reader.at < end && count <= max) {
     reader.readTag();
@@ -42,14 +71,14 @@ function countFields(desc: DescMessage, reader: WireReader, end: number, max: nu
     const wireType = wireTypeOf(field);
     const isPacked = field.fieldKind === "list" && wireType !== LENGTH_DELIMITED;
     if (isPacked && reader.wireType === LENGTH_DELIMITED) {
-      count += countVarints(reader.readBytes());
+      count += packedWeight * countVarints(reader.readBytes());
     } else if (reader.wireType !== wireType) {
       // The decoder goes by the type of the field, so it would read other values than those counted here.
       throw malformed(`field ${field.name} has the wire type ${reader.wireType}`);
     } else if (field.message === undefined) {
       reader.skip(0);
     } else {
-      count += countFields(field.message, reader, reader.enterSized(), max - count);
+      count += countFields(field.message, reader, reader.enterSized(), max - count, packedWeight);
     }
   }
   return count;
@@ -74,9 +103,8 @@ function countVarints(bytes: Uint8Array): number {
 
 const [QUOTE, COMMA, OPEN_ARRAY, BACKSLASH, OPEN_OBJECT] = [0x22, 0x2c, 0x5b, 0x5c, 0x7b];
 
-/** Whether a JSON text has more than `valuesMax` values. Each one follows a comma or an opening bracket. */
-export function hasTooManyJsonValues(bytes: Uint8Array, valuesMax: number): boolean {
-  if (bytes.length <= valuesMax) return false;
+/** Counts the values of a JSON text, until there are more than `valuesMax`. Each one follows a comma or an opening bracket. */
+export function jsonValueCountOf(bytes: Uint8Array, valuesMax: number): number {
   let count = 0;
   let isInString = false;
   for (let at = 0; at < bytes.length && count <= valuesMax; at += 1) {
@@ -85,5 +113,5 @@ export function hasTooManyJsonValues(bytes: Uint8Array, valuesMax: number): bool
     else if (isInString) at += byte === BACKSLASH ? 1 : 0;
     else if (byte === COMMA || byte === OPEN_ARRAY || byte === OPEN_OBJECT) count += 1;
   }
-  return count > valuesMax;
+  return count;
 }

@@ -27,7 +27,14 @@ import { GrpcRemoteTopics } from "../rpc/forward/grpc-remote-topics.ts";
 import { logService, proglogRsService } from "../rpc/log/log-service.ts";
 import type { Method, ServedService } from "../rpc/method.ts";
 import { MethodServer } from "../rpc/method-server.ts";
-import { answerConsole, answerPage, Cors, type PageContext } from "../rpc/pages.ts";
+import {
+  answerConsole,
+  answerPage,
+  Cors,
+  type HoldPage,
+  type PageContext,
+  sharedPage,
+} from "../rpc/pages.ts";
 import type { PeerServer } from "../rpc/peer/server.ts";
 import type { PeerIntroduction } from "../rpc/peer/trust.ts";
 import { accessService } from "../rpc/services/access-service.ts";
@@ -132,10 +139,13 @@ export class ApiServer {
       allowedHosts && new BrowserHosts(allowedHosts, (origin) => this.#cors.allows(origin));
     const guard = access && new AccessGuard({ ...access, clock, logger, node });
     this.#guard = guard;
-    this.#pages = { ...options, guard, hosts };
+    const hold: HoldPage = (stream, bytes) => this.#calls.admission.enterOther(stream, bytes);
+    const metrics = options.metrics && sharedPage(options.metrics, clock);
+    this.#pages = { ...options, guard, hold, hosts, metrics };
     this.#probes = {
       ...options,
-      metrics: options.probeMetrics,
+      hold,
+      metrics: options.probeMetrics && sharedPage(options.probeMetrics, clock),
       restartBlockers: (address) => restartBlockers(node.view, address),
     };
     const service = new Service(node);
@@ -193,7 +203,7 @@ export class ApiServer {
     if (this.#streams.handle(stream, path, added)) return;
     admission.enterOther(stream);
     if (answerUnknownMethod(stream, path, this.#errors, added)) return;
-    if (answerConsole(stream, path)) return;
+    if (answerConsole(stream, path, this.#pages.hold)) return;
     answerPage(stream, path, this.#pages, added);
   };
 

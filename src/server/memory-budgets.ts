@@ -60,6 +60,10 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
             receiveBufferBytes: windowBytes,
           },
     rpc: {
+      // This one has no upper end, because a large server may be set to serve very many streams.
+      callBytesMax: Math.floor(
+        (Math.max(limitBytes, SMALLEST_BYTES) / FULL_BYTES) * REQUEST_LIMITS.callBytesMax,
+      ),
       bodyBytesMax,
       intakeBytesMax: scaled(REQUEST_LIMITS.intakeBytesMax),
       // The request with the most items takes about half of the smallest size.

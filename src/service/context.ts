@@ -9,6 +9,7 @@ import type { CallerMeter } from "./access/caller-meter.ts";
 import type { AccessRule, Resource, TopicResource } from "./access/rules.ts";
 import type { TopicUse } from "./access/topic-use.ts";
 import type { BodyBudget } from "./admission/body-budget.ts";
+import type { CallAccount } from "./admission/call-budget.ts";
 import type { Deadlined, DeadlineWatch } from "./admission/deadlines.ts";
 import type { FairTurns } from "./admission/fair-turns.ts";
 import type { Reservation } from "./admission/intake.ts";
@@ -23,6 +24,10 @@ import type { MethodStats } from "./stats.ts";
 
 /** The flow control of one request, through which the service enforces its memory budgets. */
 export interface Channel {
+  /** The memory of the request's headers. Absent if the protocol has none. */
+  readonly headerBytes?: number;
+  /** The bytes of the response that wait for the client. Absent if that is not known. */
+  readonly pendingBytes?: number;
   /** Calls the listener once when the request is closed, at once if it already is. */
   whenClosed(listener: { onClosed(): void }): void;
   /** Discards the rest of the body. */
@@ -114,8 +119,6 @@ export interface Guard {
 /** A response of this size is covered by the limit on the number of calls. */
 const SMALL_RESPONSE_BYTES = 4 * KIB;
 
-const NO_ROOM = "Cannot send the response: the memory budget for unread responses";
-
 /**
  * The state of one request from its first byte to its end, without anything that depends on a protocol. A front end
  * extends this class, passes each instance to `Admission.enter`, and then to `Service.run`.
@@ -127,6 +130,8 @@ export class RequestContext implements Abortable, Deadlined {
   readonly server: ServerContext;
   /** If the admission refuses the request with RATE_LIMITED, the front end retries it, so that is not a failure. */
   waitsForLimits = false;
+  /** The memory of the front end's objects for this request, which the admission counts while the request is open. */
+  ownBytes = 0;
 
   // The admission sets the following fields.
 
@@ -136,6 +141,8 @@ export class RequestContext implements Abortable, Deadlined {
   deadlineMs: number | undefined;
   /** When the request is aborted, in monotonic time. Invariant: `giveUpMs <= startMs + deadlineMs`, up to the admission's own time. */
   giveUpMs = Number.POSITIVE_INFINITY;
+  /** Where {@link retain} counts; undefined if that is not counted. */
+  account: CallAccount | undefined;
   /** The budget for the bytes of the body; undefined if they are not counted. */
   budget: BodyBudget | undefined;
   /** Where room for large messages is reserved; undefined if they are read at once. */
@@ -144,6 +151,8 @@ export class RequestContext implements Abortable, Deadlined {
   itemBudgets: ItemBudgets | undefined;
   /** The request's share of the memory for responses. Streams and the requests of untrusted callers have one. */
   share: ResponseShare | undefined;
+  /** Gives any other request its share. That happens only in {@link responseShare}, because an append needs none. */
+  openShare: ((context: RequestContext) => ResponseShare) | undefined;
   /** Resolves when the guard has decided, and never rejects. It is undefined if the decision was immediate. */
   admission: Promise<void> | undefined;
   /** The error with which the request must fail before its body is read. */
@@ -191,6 +200,7 @@ export class RequestContext implements Abortable, Deadlined {
   isOver = false;
 
   #bodyBytes = 0;
+  #retainedBytes = 0;
   /** Created when the signal is first requested, because most requests never need one. */
   #controller: AbortController | undefined;
   /** The first listener has its own field, because most requests have only one. */
@@ -303,6 +313,28 @@ export class RequestContext implements Abortable, Deadlined {
     this.#endings.push(ending);
   }
 
+  /**
+   * Counts memory that the request keeps until {@link free}, or until it is over.
+   * @returns RATE_LIMITED if there is no room. Then the bytes are not counted, and the caller must drop them
+   */
+  retain(byteCount: number): ProglogError | undefined {
+    if (this.isOver || this.account === undefined || byteCount === 0) return undefined;
+    const refusal = this.account.add(byteCount);
+    if (refusal === undefined) this.#retainedBytes += byteCount;
+    return refusal;
+  }
+
+  free(byteCount: number): void {
+    const freed = Math.min(byteCount, this.#retainedBytes);
+    this.#retainedBytes -= freed;
+    this.account?.release(freed);
+  }
+
+  /** The share of a request that is about to read records or to send a large response. */
+  get responseShare(): ResponseShare | undefined {
+    return this.share ?? this.openShare?.(this);
+  }
+
   /** Counts a piece of the body. @returns RATE_LIMITED when more is in flight than may be */
   received(byteCount: number): ProglogError | undefined {
     if (this.isOver || this.budget === undefined) return undefined;
@@ -339,10 +371,14 @@ export class RequestContext implements Abortable, Deadlined {
    * Runs a read of records for one response, when the call's share of the memory has room for it.
    * @param holdMs for a read that may wait long: the room is given back after this time
    */
-  async reserving<T>(read: () => Promise<T>, holdMs?: number): Promise<T> {
-    const { server, share } = this;
+  async reserving<T>(
+    read: () => Promise<T>,
+    holdMs?: number,
+    bytes = STREAM_RESERVE_BYTES,
+  ): Promise<T> {
+    const { server, responseShare: share } = this;
     if (share === undefined) return await read();
-    await share.take(STREAM_RESERVE_BYTES);
+    if (!share.tryTake(bytes)) await share.take(bytes);
     const giveBack = () => share.giveBack();
     const cancel = holdMs === undefined ? undefined : server.clock.schedule(holdMs, giveBack);
     try {
@@ -359,18 +395,26 @@ export class RequestContext implements Abortable, Deadlined {
   }
 
   /**
-   * Counts the whole response of an untrusted caller until it has been read.
-   * @throws RATE_LIMITED when many responses that had no reservation, such as forwarded ones, are not read
+   * Counts a whole response until it has been read.
+   * @param isOfWrite the request has changed something, so its response is never dropped
+   * @throws RATE_LIMITED when many responses that had no reservation, such as lists and forwarded ones, are not read
    */
-  holdResponse(byteCount: number): void {
-    const { share } = this;
-    if (!this.isUntrusted || share === undefined || byteCount <= SMALL_RESPONSE_BYTES) return;
-    if (share.isOverdrawn) {
-      const whom = this.isAnonymous ? "anonymous callers" : "this user";
-      throw new ProglogError("RATE_LIMITED", `${NO_ROOM} to ${whom} is full`);
-    }
-    share.hold(byteCount);
-    share.wait();
+  holdResponse(byteCount: number, isOfWrite = false): void {
+    if (byteCount <= SMALL_RESPONSE_BYTES) return;
+    if (!isOfWrite) this.checkResponseRoom();
+    this.responseShare?.hold(byteCount);
+    this.share?.wait();
+  }
+
+  /** @throws RATE_LIMITED if far more responses are unread than a budget allows */
+  checkResponseRoom(): void {
+    const answerBytesMax = this.responseShare?.overdrawnBytesMax;
+    if (answerBytesMax === undefined) return;
+    throw new ProglogError(
+      "RATE_LIMITED",
+      `Cannot serve the request: unread responses have exceeded their memory limit of ${answerBytesMax} bytes. Read the earlier responses first`,
+      { metadata: { answerBytesMax } },
+    );
   }
 
   /** From now on more of the body must arrive in time. Call it again when some has. */
@@ -404,6 +448,7 @@ export class RequestContext implements Abortable, Deadlined {
     if (this.isOver) return;
     this.isOver = true;
     this.releaseBody();
+    this.free(this.#retainedBytes);
     if (!this.isAnswered) {
       const gone = new ProglogError("CANCELED", "The client canceled the call");
       this.failed(gone);

@@ -15,6 +15,7 @@ import type {
   StoredRecord,
   TopicGroups,
   TopicInfo,
+  TopicStatus,
 } from "../topics/topics.ts";
 import { type TopicUse, WHOLE_TOPIC } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
@@ -23,6 +24,7 @@ import {
   RECEIVE_RECORDS_DEFAULT,
   RECEIVE_RECORDS_MAX,
   SETTLED_OFFSETS_MAX,
+  STREAM_RESERVE_BYTES,
   toCount,
 } from "./limits.ts";
 import type { StartRequest } from "./log/selection.ts";
@@ -195,7 +197,8 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
       waitMs: Math.min(request.waitMs, CONSUME_WAIT_MS_MAX),
     };
     const receive = () => topic.groups.receive(call, context, context.server.draining);
-    return { result: await context.reserving(receive, RESERVED_MS), topic: topic.info };
+    const bytes = context.isUntrusted ? undefined : usualBytes(topic.status(), call);
+    return { result: await context.reserving(receive, RESERVED_MS, bytes), topic: topic.info };
   },
 
   meterResult(receipt, meter) {
@@ -203,6 +206,16 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
     return receipt;
   },
 };
+
+/** The size of a full response with records of the topic's mean size. Many members can reserve that at the same time. */
+function usualBytes(
+  { diskBytes, firstOffset, nextOffset }: TopicStatus,
+  { bytesMax, recordsMax }: Pick<ReceiveRequest, "bytesMax" | "recordsMax">,
+): number {
+  const recordCount = Math.max(1, nextOffset - firstOffset);
+  const bytes = Math.ceil(diskBytes * Math.min(1, recordsMax / recordCount));
+  return Math.min(bytes, bytesMax, STREAM_RESERVE_BYTES);
+}
 
 export const MOVE_GROUP = operation(
   TO_LEADER,

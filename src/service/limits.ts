@@ -10,6 +10,8 @@ export const REQUEST_LIMITS = {
   streamsMax: 10_000,
   /** Calls open at once, streaming or not, of all connections. */
   callsMax: 20_000,
+  /** Memory of the open calls and their subscriptions; see `admission/call-budget.ts`. */
+  callBytesMax: 384 * MIB,
   /** Calls of other servers open at once, which are counted separately. */
   peerCallsMax: 1_000,
   /** Requests open at once that are not admitted calls: pages, refused calls, and calls whose caller is not known yet. */
@@ -98,6 +100,19 @@ export const SMALL_HOLD_BYTES = 8 * KIB;
 /** Memory of a message of a stream in addition to its bytes, while it waits for its handler. */
 export const MESSAGE_COST_BYTES = 128;
 
+/*
+ * The memory of objects, as the limits matrix measures it on Node.js.
+ */
+
+/** An open call on the direct path, and a subscription. */
+export const CALL_BYTES = 6 * KIB;
+
+/** A decoded field or list item that becomes an object: a message, a text, or a view of bytes. */
+export const OBJECT_BYTES = 128;
+
+/** A number in a decoded list, or the position of a record in a batch. */
+export const NUMBER_BYTES = 16;
+
 /** Messages in JSON may be larger by this factor: it has bytes in base64, and names and quotes. */
 const JSON_GROWTH = 1.5;
 
@@ -137,6 +152,9 @@ export const STREAM_BYTES_MAX = 256 * KIB;
 
 /** Memory that is reserved before a message is read: a record may be larger than the limits above. */
 export const STREAM_RESERVE_BYTES = MIB;
+
+/** A waiting stream may keep a message of this size that it has sent. The memory of its call covers that. */
+export const KEPT_BYTES_MAX = 8 * KIB;
 
 export const HEARTBEAT_MS_DEFAULT = 10_000;
 export const HEARTBEAT_MS_MIN = 1_000;

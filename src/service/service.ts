@@ -2,6 +2,7 @@ import { unknownAccess } from "../access/access-control.ts";
 import type { Abortable } from "../base/abortable.ts";
 import { InvariantError } from "../base/errors.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
+import { KIB } from "../base/units.ts";
 import type { KafkaBroker, KafkaTopic } from "../cluster/kafka/kafka-cluster.ts";
 import { KAFKA_LEVEL, needLevel, RECORD_OPTIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { topicNotFound } from "../topics/errors.ts";
@@ -10,6 +11,7 @@ import {
   type PartitionedTopic,
   partitionRequired,
 } from "../topics/partitioning.ts";
+import { ItemHold } from "./admission/item-hold.ts";
 import type { Change, RequestContext } from "./context.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Operation, Target, TopicRequest } from "./operation.ts";
@@ -23,6 +25,9 @@ import {
   PartitionRouter,
   toPartition,
 } from "./routing/partition-router.ts";
+
+/** The memory of a request for one of many partitions, and of its decoded response. */
+const SPANNED_PARTITION_BYTES = 4 * KIB;
 
 /** One attempt to have another server serve a request. */
 export interface Attempt extends Forwarded {
@@ -270,8 +275,12 @@ export class Service {
       const waitEndMs = sharedWaitEndMs(context);
       return onAllPartitions(topic, (partition) => settle(partition, waitEndMs));
     };
-    // The trace of the request must not name the partition that was started last.
-    return span({ topic, request, serve: settle, serveAll }).finally(() => {
+    const items = new ItemHold(context);
+    const reserved = items.reserve(topic.partitionCount * SPANNED_PARTITION_BYTES);
+    const run = () => span({ topic, request, serve: settle, serveAll });
+    return (reserved?.then(run) ?? run()).finally(() => {
+      items.release();
+      // The trace of the request must not name the partition that was started last.
       context.partition = target;
     });
   }

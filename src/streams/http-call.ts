@@ -7,7 +7,7 @@ import { type BodyReader, FieldSection, type Fields, reply } from "../http/strea
 import type { Reservation } from "../service/admission/intake.ts";
 import type { Entrance } from "../service/context.ts";
 import { RequestContext } from "../service/context.ts";
-import { withSlack } from "../service/limits.ts";
+import { CALL_BYTES, withSlack } from "../service/limits.ts";
 import { fieldError, silentError } from "../service/request-errors.ts";
 
 /** A plain HTTP request. The service applies the same limits, deadline and access checks as to an RPC. */
@@ -31,6 +31,8 @@ export class HttpCall extends RequestContext implements BodyReader {
     const origin = new HttpOrigin(stream, "connect", server.hosts);
     origin.ticket = ticket;
     super(entrance, origin, stream, server);
+    // The reader and the writer keep about as much again.
+    this.ownBytes = 2 * CALL_BYTES;
     this.stream = stream;
     this.addedFields = {
       ...added,

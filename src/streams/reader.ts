@@ -4,17 +4,11 @@ import { hasReason, ProglogError } from "../base/errors.ts";
 import { Wakeup } from "../base/wakeup.ts";
 import type { RequestContext } from "../service/context.ts";
 import type { HttpCall } from "./http-call.ts";
-import {
-  isJson,
-  isJsonType,
-  looksLikeJson,
-  mediaTypeOf,
-  printOffset,
-  type ReadRequest,
-} from "./requests.ts";
+import { isJson } from "./json-syntax.ts";
+import { isJsonType, mediaTypeOf, printOffset, type ReadRequest } from "./requests.ts";
 import type { StreamPlace } from "./state.ts";
 import { isClosed, notFound, standingOf, tailOf } from "./state.ts";
-import type { PageOptions, StreamLog, StreamRecord } from "./stream-log.ts";
+import type { PageOptions, StreamLog, StreamPage, StreamRecord } from "./stream-log.ts";
 import { EventText, endsWhole, INCOMPLETE_BYTES_MAX, mayContinue } from "./text.ts";
 
 const POLL_MS = 20_000;
@@ -52,7 +46,7 @@ export class StreamReader {
     const standing = standingOf(known, call.server.clock.wallUs());
     if (standing === "missing" || standing === "ended") throw notFound(place);
     const { last, state } = known;
-    const guessed = last && looksLikeJson(last.value) ? "application/json" : undefined;
+    const guessed = last?.isJson === true ? "application/json" : undefined;
     return {
       place,
       known,
@@ -135,38 +129,52 @@ export class StreamReader {
       );
       return text.decode(body, isEnd);
     };
-    /** Resolves when the client can take more. */
-    const send = async (piece: Piece) => {
+    let nextOffset = offset;
+    let isFull = false;
+    // A suspended function keeps its variables, so only functions that return before the next wait see records.
+    const write = async (piece: Piece) => {
+      const { isEnd, isUpToDate } = piece;
       const data = await dataOf(piece);
-      if (!stream.isOpen) return;
-      const events = eventsOf(data, piece, cursorFor(clock.wallUs(), cursor));
-      if (stream.write(encodeText(events))) return;
-      share?.pend(stream.pendingBytes);
+      nextOffset = piece.nextOffset;
+      if (stream.isOpen) {
+        isFull = !stream.write(
+          encodeText(eventsOf(data, piece, cursorFor(clock.wallUs(), cursor))),
+        );
+        if (isFull) share?.pend(stream.pendingBytes);
+      }
+      return { isEnd, isUpToDate };
+    };
+    const whenRoom = async () => {
+      if (!isFull) return;
       await room.wait();
+      isFull = false;
       share?.pend(0);
     };
+    /** @returns whether the events end */
+    const writePage = async (page: StreamPage | undefined, isFirst: boolean) => {
+      if (page === undefined) return true;
+      const { highWatermark, records, resumeOffset } = page;
+      const { hasMark, ...data } = dataIn(records, nextOffset);
+      const isEnd = hasMark && (await this.open(place, call)).isClosed;
+      // The first page comes at once, and may have nothing new.
+      if (isFirst && records.length === 0) return isEnd;
+      return (await write({ ...data, isUpToDate: resumeOffset >= highWatermark, isEnd })).isEnd;
+    };
 
-    let nextOffset = offset;
-    let piece: Piece;
-    do {
-      piece = await this.read(opened, nextOffset, call);
-      await send(piece);
-      nextOffset = piece.nextOffset;
-    } while (!piece.isUpToDate);
-    if (piece.isEnd) return;
-    let isFirst = true;
-    for await (const message of this.#log.follow(place, nextOffset, call)) {
-      const { highWatermark, records, resumeOffset } = message;
-      const data = dataIn(records, nextOffset);
-      nextOffset = data.nextOffset;
-      const isEnd = data.hasMark && (await this.open(place, call)).isClosed;
-      // The first message comes at once, and may have nothing new.
-      if (!isFirst || records.length > 0) {
-        const { values } = data;
-        await send({ values, nextOffset, isUpToDate: resumeOffset >= highWatermark, isEnd });
+    for (let isUpToDate = false; !isUpToDate; await whenRoom()) {
+      const written = await this.read(opened, nextOffset, call).then(write);
+      if (written.isEnd) return;
+      isUpToDate = written.isUpToDate;
+    }
+    const pages = await this.#log.follow(place, nextOffset, call);
+    try {
+      for (let isFirst = true; ; isFirst = false) {
+        if (await pages.next().then((page) => writePage(page, isFirst))) return;
+        await whenRoom();
+        if (clock.monotonicMs() >= endMs) return;
       }
-      if (isEnd || clock.monotonicMs() >= endMs) return;
-      isFirst = false;
+    } finally {
+      pages.close();
     }
   }
 

@@ -5,6 +5,7 @@ import { idOfIdempotencyKey } from "../service/log/idempotency-key.ts";
 import { fieldError } from "../service/request-errors.ts";
 import { TOPIC_SETTINGS } from "../topics/settings.ts";
 import type { RecordOptions } from "../topics/topics.ts";
+import { isJson } from "./json-syntax.ts";
 import type { ProducerPlace, StreamPlace } from "./state.ts";
 import { STATE_PREFIX } from "./state.ts";
 import { incompleteBytes } from "./text.ts";
@@ -26,8 +27,6 @@ const SPACE = 0x20;
 /** Editors on Windows begin a file with this mark, which is no JSON. */
 const BYTE_ORDER_MARK = [0xef, 0xbb, 0xbf] as const;
 
-const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
 /** The type without its parameters, in small letters: types that differ only in these are the same. */
 export function mediaTypeOf(contentType: string): string {
   const end = contentType.indexOf(";");
@@ -41,15 +40,6 @@ export function isJsonType(contentType: string): boolean {
 
 export function isLinesType(contentType: string): boolean {
   return /^application\/(?:x-)?(?:ndjson|jsonl|jsonlines)$/.test(mediaTypeOf(contentType));
-}
-
-export function isJson(bytes: Uint8Array): boolean {
-  try {
-    JSON.parse(decoder.decode(bytes));
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 /** True for an object or an array: a text may be a number by chance. */
@@ -122,6 +112,15 @@ export function messagesOfLines(body: Uint8Array, countMax: number): Messages {
     messages.add(message);
   }
   return messages;
+}
+
+/** At least as many as the messages of a body in JSON or in lines, without parsing it. */
+export function messageCountBound(body: Uint8Array): number {
+  let count = 1;
+  for (let at = 0; at < body.length; at += 1) {
+    if (body[at] === COMMA || body[at] === LINE_FEED) count += 1;
+  }
+  return count;
 }
 
 /** Cuts between UTF-8 characters, so that each record of a text can be decoded by itself. */

@@ -73,14 +73,18 @@ export interface Known {
   readonly readOffset: number;
   /** Undefined: nobody has created the stream, though the key may have records. */
   readonly state: StreamState | undefined;
+  /** The size of the record with the state. Decoded, it takes about {@link STATE_GROWTH} times as much. */
+  readonly stateBytes?: number;
   readonly stateOffset: number;
   readonly stateTimeUs: number;
-  /** The last record with data or the mark of an end, under the key of the stream. */
+  /** The last record with data or the mark of an end, under the key of the stream. Its value is not kept, because a read may wait long. */
   readonly last:
-    | { readonly offset: number; readonly value: Uint8Array; readonly isDeletion: boolean }
+    | { readonly offset: number; readonly isDeletion: boolean; readonly isJson?: boolean }
     | undefined;
   readonly writeTimeUs: number;
 }
+
+export const STATE_GROWTH = 3;
 
 /** A read writes the state again only when this part of the time-to-live is over. Streams live longer by it. */
 const TTL_SLACK = 0.1;

@@ -28,6 +28,7 @@ import type { PartitionedTopic } from "../topics/partitioning.ts";
 import type { RecordFields } from "../topics/record.ts";
 import { encodeRecords, isTombstone, valueOfRecord } from "../topics/record.ts";
 import type { Acknowledgement, RecordOptions } from "../topics/topics.ts";
+import { looksLikeJson } from "./requests.ts";
 import type { Known, StreamPlace, StreamState } from "./state.ts";
 import {
   asCopied,
@@ -128,14 +129,20 @@ export class StreamLog {
       records.push(...rest.records);
     }
     const [stated, last] = records;
+    const state = stated && this.#stateIn(topicId, stated);
     const stateTimeUs = stated?.timeUs ?? 0;
     return {
       topicId,
       readOffset,
-      state: stated && this.#stateIn(topicId, stated),
+      state,
+      stateBytes: stated?.value.length ?? 0,
       stateOffset: stated?.offset ?? 0,
       stateTimeUs,
-      last,
+      last: last && {
+        ...{ offset: last.offset, isDeletion: last.isDeletion },
+        // Only a stream that nobody has created needs the guess.
+        isJson: state === undefined && looksLikeJson(last.value),
+      },
       writeTimeUs: Math.max(stateTimeUs, last?.timeUs ?? 0),
     };
   }
@@ -191,7 +198,7 @@ export class StreamLog {
    * Appends records, if none of the keys in `unchanged` has a record from `known.readOffset` on.
    * @throws KEY_CHANGED, CONDITION_EXPIRED, and the other errors of an append
    */
-  append(
+  async append(
     place: StreamPlace,
     records: readonly RecordFields[],
     known: Pick<Known, "topicId" | "readOffset"> | undefined,
@@ -203,10 +210,12 @@ export class StreamLog {
       topicId: known.topicId,
       unchanged: { since: known.readOffset, keys: unchanged.map(encodeText) },
     };
+    // Requests that began together have all passed the meter before it knew their sizes.
+    while (context.meter?.isAhead === true) await context.meter.whenFreeOrThrow(context);
     const request = { topic: place.topic, records: encodeRecords(records), options, ...condition };
     context.meter?.use("bytes", request.records.bytes.length);
     const append = onStream(APPEND, place, options?.some(asksForDelay));
-    return this.#service.run(append, request, context, (attempt) =>
+    return await this.#service.run(append, request, context, (attempt) =>
       this.#remote.append(attempt, request),
     );
   }
@@ -246,12 +255,8 @@ export class StreamLog {
     return toPage(slice, context);
   }
 
-  /** Yields the records from `offset` on as they are appended, and an empty page as a heartbeat. */
-  async *follow(
-    place: StreamPlace,
-    offset: number,
-    context: RequestContext,
-  ): AsyncGenerator<StreamPage, void> {
+  /** Reads the records from `offset` on as they are appended. An empty page is a heartbeat. */
+  async follow(place: StreamPlace, offset: number, context: RequestContext) {
     const request = {
       ...selectionOf(place, offset),
       ...{
@@ -259,18 +264,19 @@ export class StreamLog {
         heartbeatMs: HEARTBEAT_MS_DEFAULT,
         isShared: false,
         givesBack: false,
+        keepsLast: false,
       },
     };
     const { slices } = await this.#service.run(TAIL, request, context, (attempt) =>
       this.#remote.tail(attempt, request),
     );
-    try {
-      for (let slice = await slices.next(); slice !== undefined; slice = await slices.next()) {
-        yield toPage(slice, context);
-      }
-    } finally {
-      slices.close();
-    }
+    return {
+      async next(): Promise<StreamPage | undefined> {
+        const slice = await slices.next();
+        return slice && toPage(slice, context);
+      },
+      close: () => slices.close(),
+    };
   }
 
   async #lookUp(

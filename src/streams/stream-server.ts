@@ -29,7 +29,7 @@ import {
   STREAMS_PATH,
 } from "./requests.ts";
 import type { StreamPlace } from "./state.ts";
-import { isClosed, needsTouch, tailOf } from "./state.ts";
+import { isClosed, needsTouch, STATE_GROWTH, tailOf } from "./state.ts";
 import { deletionResource, type StreamLog, streamResource } from "./stream-log.ts";
 import { checkTicket, ticketIn } from "./tickets.ts";
 import { type Receipt, StreamWriter, type Written } from "./writer.ts";
@@ -196,6 +196,8 @@ export class StreamServer {
 
   async #read(call: HttpCall, place: StreamPlace, request: ReadRequest): Promise<void> {
     const stream = await this.#reader.open(place, call);
+    const refusal = call.retain(STATE_GROWTH * (stream.known.stateBytes ?? 0));
+    if (refusal !== undefined) throw refusal;
     const offset = this.#reader.offsetOf(stream, request.from);
     if (needsTouch(stream.known, call.server.clock.wallUs())) await this.#writer.touch(place, call);
     if (request.live === "sse") return await this.#follow(call, stream, offset, request);

@@ -1,9 +1,11 @@
-import { EMPTY_BYTES, encodeText } from "../base/bytes.ts";
+import { encodeText } from "../base/bytes.ts";
 import type { Clock } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
 import { pauseUnlessAborted } from "../base/pause.ts";
+import { MIB } from "../base/units.ts";
+import { ItemHold } from "../service/admission/item-hold.ts";
 import type { RequestContext, ServerContext } from "../service/context.ts";
-import type { RequestLimits } from "../service/limits.ts";
+import { NUMBER_BYTES, OBJECT_BYTES, type RequestLimits } from "../service/limits.ts";
 import { fieldError } from "../service/request-errors.ts";
 import { idOfRecord } from "../topics/names.ts";
 import type { RecordFields } from "../topics/record.ts";
@@ -16,6 +18,7 @@ import {
   isLinesType,
   Messages,
   mediaTypeOf,
+  messageCountBound,
   messagesOfJson,
   messagesOfLines,
   type NewStream,
@@ -33,6 +36,7 @@ import {
   mayStartAnywhere,
   notFound,
   precedesCopy,
+  STATE_GROWTH,
   STATE_PREFIX,
   standingOf,
   tailOf,
@@ -43,6 +47,7 @@ import { deletionResource, type StreamLog } from "./stream-log.ts";
 
 /** Streams that are remembered as they were after the last write, so that the next one needs no read before it. */
 const REMEMBERED_MAX = 1_000;
+const REMEMBERED_BYTES_MAX = 4 * MIB;
 
 /** Attempts at a write while others write to the same stream. */
 const ATTEMPTS_MAX = 100;
@@ -69,6 +74,9 @@ export const MESSAGES_MAX = 2 ** 20;
 
 /** Records of a batch beside its data: the mark of the end, an evicted producer and the state. */
 const OTHER_RECORDS_MAX = 3;
+
+/** A message in a batch has a view, a record and options. */
+const RECORD_OBJECTS = 3;
 
 /** The most bytes that the encoding of a record adds to its key and value. */
 const RECORD_OVERHEAD_BYTES = 8;
@@ -132,6 +140,7 @@ export class StreamWriter {
   readonly #limits: RequestLimits;
   readonly #copiedProducers: CopiedProducers;
   readonly #remembered = new Map<string, Known>();
+  #rememberedBytes = 0;
   /** Writes that change the state of one stream wait for each other. */
   readonly #turns = new Map<string, Promise<void>>();
 
@@ -143,7 +152,7 @@ export class StreamWriter {
   }
 
   /** @throws STREAM_DIFFERS, MESSAGE_INVALID */
-  create(
+  async create(
     place: StreamPlace,
     wanted: NewStream,
     body: Uint8Array,
@@ -152,10 +161,11 @@ export class StreamWriter {
     const { expires, isClosed: isMadeClosed, ttl, type } = wanted;
     const hasMessages = isJsonType(type) && body.length > 0;
     const { batchRecordsMax } = this.#limits;
+    await this.#reserve(place, type, body, call);
     const data = (
       hasMessages ? messagesOfJson(body, batchRecordsMax) : piecesOfBytes(body)
     ).slice();
-    return this.#inTurn(place, call, (known) => {
+    return await this.#inTurn(place, call, (known) => {
       const standing = this.#standing(known);
       if (standing === "created") {
         if (isAsWanted(known.state, wanted)) return undefined;
@@ -193,6 +203,7 @@ export class StreamWriter {
   ): Promise<Written> {
     const { closes, producer, seq } = request;
     if (body.length === 0 && !closes) throw fieldError("the body", "it is empty");
+    await this.#reserve(place, request.type, body, call);
     const keepsState = !closes && producer === undefined && seq === undefined;
     const parse = parserOf(place, request.type, body);
     /** The topic in which the producer was checked, and the one that needs the next check. */
@@ -246,6 +257,22 @@ export class StreamWriter {
     }
   }
 
+  /** Reserves memory for the positions of all messages, and for the records of one batch, which each repeat the key. */
+  #reserve(
+    { key }: StreamPlace,
+    type: string | undefined,
+    body: Uint8Array,
+    call: RequestContext,
+  ): Promise<void> | undefined {
+    const mayHaveMany =
+      type !== undefined &&
+      (isJsonType(type) || isLinesType(type) || mediaTypeOf(type) === CURLS_TYPE);
+    const count = mayHaveMany ? Math.min(messageCountBound(body), MESSAGES_MAX) : 1;
+    const recordBytes = RECORD_OBJECTS * OBJECT_BYTES + Buffer.byteLength(key);
+    const batchBytes = Math.min(count, this.#limits.batchRecordsMax) * recordBytes;
+    return new ItemHold(call).reserve(2 * count * NUMBER_BYTES + batchBytes);
+  }
+
   /** The options of the messages from `from` to below `to`, as one batch. */
   #optionsOf(request: AppendRequest, from: number, to: number): RecordOptions[] | undefined {
     // A cluster that does not know record options yet ignores an ID, but refuses a delay.
@@ -281,8 +308,9 @@ export class StreamWriter {
     call: RequestContext,
   ): Promise<Receipt | undefined> {
     if (body.length === 0) throw fieldError("the body", "it is empty");
-    const messages = recordsOf(request.type, body);
     const place = { topic, key: "", requestId: request.id };
+    await this.#reserve(place, request.type, body, call);
+    const messages = recordsOf(request.type, body);
     return await this.#inBatches(place, request, call, async (cut) => {
       let receipt: Receipt | undefined;
       for (let from = 0; from < messages.length; ) {
@@ -475,11 +503,11 @@ export class StreamWriter {
       try {
         const written = await this.#write(place, known, batch, call);
         // The conditions of a duplicate are not checked, so it does not show that `known` is current.
-        if (written.receipt?.isReplayed === true) this.#remembered.delete(id);
+        if (written.receipt?.isReplayed === true) this.#forget(id);
         else this.#remember(id, written.known);
         return written;
       } catch (thrown) {
-        this.#remembered.delete(id);
+        this.#forget(id);
         if (!isAmong(thrown, CONFLICTS) || attempts >= ATTEMPTS_MAX) throw thrown;
         known = undefined;
       }
@@ -511,7 +539,7 @@ export class StreamWriter {
     const { firstOffset, lastOffset, appendTimeUs: writeTimeUs } = done;
     const receipt = receiptOf(done, options);
     const dataEnd = receipt?.endOffset ?? firstOffset + skipped + data.length;
-    const last = { offset: dataEnd - 1, value: data.at(-1) ?? EMPTY_BYTES, isDeletion: false };
+    const last = { offset: dataEnd - 1, isDeletion: false };
     const written = {
       ...known,
       readOffset: lastOffset + 1,
@@ -519,20 +547,29 @@ export class StreamWriter {
       writeTimeUs,
     };
     if (stored === undefined) return { known: written, isRepeated: false, receipt };
-    const next = { state: decodeState(stored, lastOffset), stateOffset: lastOffset };
+    const next = {
+      state: decodeState(stored, lastOffset),
+      stateBytes: stored.length,
+      stateOffset: lastOffset,
+    };
     return { known: { ...written, ...next, stateTimeUs: writeTimeUs }, isRepeated: false, receipt };
   }
 
   #remember(id: string, known: Known): void {
-    this.#remembered.delete(id);
+    this.#forget(id);
     // Reads write to streams with a time-to-live, too, maybe at other servers.
     if (known.state?.ttl !== undefined) return;
-    // The values are not needed.
-    const last = known.last && { ...known.last, value: EMPTY_BYTES };
-    this.#remembered.set(id, { ...known, last });
-    if (this.#remembered.size <= REMEMBERED_MAX) return;
-    const [oldest] = this.#remembered.keys();
-    if (oldest !== undefined) this.#remembered.delete(oldest);
+    this.#remembered.set(id, known);
+    this.#rememberedBytes += STATE_GROWTH * (known.stateBytes ?? 0);
+    while (this.#remembered.size > REMEMBERED_MAX || this.#rememberedBytes > REMEMBERED_BYTES_MAX) {
+      const [oldest = id] = this.#remembered.keys();
+      this.#forget(oldest);
+    }
+  }
+
+  #forget(id: string): void {
+    this.#rememberedBytes -= STATE_GROWTH * (this.#remembered.get(id)?.stateBytes ?? 0);
+    this.#remembered.delete(id);
   }
 }
 

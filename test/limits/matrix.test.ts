@@ -27,11 +27,7 @@ test("every method, route and page of the server has a row", () => {
   assert.deepEqual(STREAM_VERBS.filter(hasRow), STREAM_VERBS);
 });
 
-/** Rows whose charges are not implemented yet. */
-const UNCOUNTED =
-  /^proglog.*Service\/(?:Consume|GetLatest|Follow|List|Receive|FindReady|Capture|ReadBlock|EndRestore)|Log\/Consume|Watch|^GET \/(?:streams|metrics)/;
-
-for (const row of SELECTED_ROWS.filter(({ name }) => !UNCOUNTED.test(name))) {
+for (const row of SELECTED_ROWS) {
   test(`${row.name} stays within the budgets`, async () => {
     assert.deepEqual(await accounting.check(row), []);
   });

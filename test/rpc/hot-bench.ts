@@ -7,6 +7,7 @@ import {
   type MessageShape,
   toBinary,
 } from "@bufbuild/protobuf";
+import { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { concat } from "../../src/base/bytes.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import {
@@ -94,6 +95,7 @@ export function encode<D extends DescMessage>(desc: D, message: MessageInitShape
 
 export class HotCall extends FakeCall {
   readonly headers = {};
+  readonly route = { desc: { input: EmptySchema } };
   share: ResponseShare | undefined;
   deadlineMs: number | undefined;
   signalCount = 0;
@@ -107,7 +109,13 @@ export class HotCall extends FakeCall {
     return bytesMax;
   }
 
+  get responseShare(): ResponseShare | undefined {
+    return this.share;
+  }
+
   holdResponse(): void {}
+
+  checkResponseRoom(): void {}
 
   get served(): Call {
     return this as unknown as Call;

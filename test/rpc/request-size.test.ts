@@ -8,7 +8,7 @@ import { KIB, MIB } from "../../src/base/units.ts";
 import { SettleRequestSchema } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { readRequest } from "../../src/rpc/check-request.ts";
 import { sizeOf } from "../../src/rpc/request-size.ts";
-import { hasTooManyJsonValues } from "../../src/rpc/value-count.ts";
+import { jsonValueCountOf } from "../../src/rpc/value-count.ts";
 import { isPublic } from "../../src/service/access/rules.ts";
 import { REQUEST_LIMITS } from "../../src/service/limits.ts";
 import { SERVICES } from "./all-services.ts";
@@ -118,8 +118,8 @@ test("nested and packed values count, and the largest valid request fits", () =>
 
 test("commas and brackets within JSON strings are not values", () => {
   const text = JSON.stringify({ a: `\\"${",[{".repeat(100)}\\`, b: [1, 2] });
-  assert.equal(hasTooManyJsonValues(Buffer.from(text), 4), false);
-  assert.equal(hasTooManyJsonValues(Buffer.from(text), 3), true);
+  assert.equal(jsonValueCountOf(Buffer.from(text), 4), 4);
+  assert.equal(jsonValueCountOf(Buffer.from(text), 2), 3);
 });
 
 test("a decompressed message is charged to the budget for requests as long as its call is open", async (t) => {

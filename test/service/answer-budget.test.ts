@@ -398,6 +398,7 @@ test("a client that reads its subscriptions slowly is not stuck", async () => {
     share: budget.open(() => {
       evictedCount += 1;
     }),
+    ...{ retain: () => undefined, free: () => {} },
     whenAborted: () => () => {},
   };
   const open: OpenTail = async (_read, { share }) => ({
@@ -416,7 +417,7 @@ test("a client that reads its subscriptions slowly is not stuck", async () => {
     () => {},
   );
   for (const id of [1n, 2n, 3n]) {
-    stream.add(create(SubscriptionSchema, { id, read: { topic: "default" } }));
+    stream.add([create(SubscriptionSchema, { id, read: { topic: "default" } })]);
   }
   await clock.advance(0);
   assert.equal(budget.bytes, 300);

@@ -29,6 +29,11 @@ export class FakeCall implements ReadingContext {
     return () => this.#listeners.delete(listener);
   }
 
+  /** No memory is counted. */
+  retain(): undefined {}
+
+  free(): void {}
+
   /** No message is in a pooled buffer. */
   claim(): undefined {}
 

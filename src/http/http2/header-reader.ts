@@ -1,5 +1,5 @@
 import { copyBytes } from "../../platform/copy-bytes.ts";
-import type { HttpHeaders } from "../stream.ts";
+import { FIELD_BYTES, type HttpHeaders } from "../stream.ts";
 import * as kind from "./hpack.ts";
 import { FORBIDDEN, HeaderDecoder, type HeaderField, kindOf } from "./hpack.ts";
 
@@ -8,6 +8,8 @@ export interface RequestHead {
   readonly method: string;
   readonly target: string;
   readonly headers: HttpHeaders;
+  /** The memory of all fields. */
+  readonly headerBytes: number;
   /** What `content-length` announces; -1 when it is not there. */
   readonly bodyBytes: number;
   /** The client waits for status 100 before it sends its body. */
@@ -113,11 +115,13 @@ export function toRequestHead(fields: readonly HeaderField[]): RequestHead | und
   let scheme = "";
   let bodyBytes = -1;
   let isPseudoOver = false;
+  let headerBytes = 0;
   for (const field of fields) {
     const { name, value } = field;
     const isPseudo = field.kind >= kind.METHOD && field.kind <= kind.PATH;
     if (isPseudo && isPseudoOver) return undefined;
     isPseudoOver = !isPseudo;
+    headerBytes += FIELD_BYTES + name.length + value.length;
     switch (field.kind) {
       case kind.METHOD:
         if (method !== "") return undefined;
@@ -157,7 +161,7 @@ export function toRequestHead(fields: readonly HeaderField[]): RequestHead | und
   const target = targetOf(method, scheme, path, headers[":authority"]);
   if (target === undefined) return undefined;
   const expectsContinue = headers["expect"] === "100-continue";
-  return { method, target, headers, bodyBytes, expectsContinue };
+  return { method, target, headers, headerBytes, bodyBytes, expectsContinue };
 }
 
 /** The value of a field, after those of the same name. */

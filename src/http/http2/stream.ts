@@ -27,6 +27,7 @@ export class Http2Stream extends StreamState implements HttpStream {
   readonly method: string;
   readonly target: string;
   readonly headers: HttpHeaders;
+  readonly headerBytes: number;
   readonly connection: HttpConnection;
   readonly #owner: StreamOwner;
   readonly #expectsContinue: boolean;
@@ -59,6 +60,7 @@ export class Http2Stream extends StreamState implements HttpStream {
     this.method = head.method;
     this.target = head.target;
     this.headers = head.headers;
+    this.headerBytes = head.headerBytes;
     this.connection = owner.socket;
     this.#expectsContinue = head.expectsContinue;
   }

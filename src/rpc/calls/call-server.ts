@@ -6,7 +6,7 @@ import type { RequestContext } from "../../service/context.ts";
 import type { ServingState } from "../../service/serving-state.ts";
 import { CallStats } from "../../service/stats.ts";
 import { ConnectHandlers } from "../connect/connect-handlers.ts";
-import { serveWithLibrary } from "../connect/connect-server.ts";
+import { libraryCallBytes, serveWithLibrary } from "../connect/connect-server.ts";
 import { type Route, routesOf, type ServedService } from "../method.ts";
 import { Call, type CallContext } from "./call.ts";
 import type { DirectCall } from "./direct-call.ts";
@@ -90,6 +90,7 @@ export class CallServer {
     const framing = isDirect ? framingOf(stream, route.method.kind) : undefined;
     if (framing === undefined) {
       const call = new Call(route, protocolOf(stream), stream, this.context, fields);
+      call.ownBytes = libraryCallBytes(stream);
       this.admission.enter(call);
       void serveWithLibrary(call, route, this.#library);
     } else {

@@ -1,3 +1,4 @@
+import type { DescMethod } from "@bufbuild/protobuf";
 import { Code, ConnectError, createContextKey, type HandlerContext } from "@connectrpc/connect";
 import type { BufferPool, PooledBuffer } from "../../base/buffer-pool.ts";
 import { assert, ProglogError } from "../../base/errors.ts";
@@ -6,8 +7,10 @@ import type { Protocol } from "../../frontend/deadline-header.ts";
 import type { HttpServerContext } from "../../frontend/http-origin.ts";
 import { HttpOrigin } from "../../frontend/http-origin.ts";
 import type { Fields, HttpConnection, HttpHeaders, HttpStream } from "../../http/stream.ts";
+import { ItemHold } from "../../service/admission/item-hold.ts";
 import type { Entrance } from "../../service/context.ts";
 import { RequestContext } from "../../service/context.ts";
+import { CALL_BYTES } from "../../service/limits.ts";
 import { ForwardedError } from "../forward/forwarded-error.ts";
 import type { RequestSize } from "../request-size.ts";
 import { decodeDetail, type ErrorMap } from "./error-map.ts";
@@ -15,6 +18,7 @@ import { PROTOCOL_FIELDS, toHeaders } from "./protocol.ts";
 
 /** An RPC method as an entrance. */
 export interface CallRoute extends Entrance {
+  readonly desc: DescMethod;
   readonly size: RequestSize;
 }
 
@@ -43,6 +47,7 @@ export class Call extends RequestContext {
   /** The encoding into which the messages of the response are copied; undefined if they are sent as they are. */
   copiedAs: "binary" | "json" | undefined;
   #requestHeader: Headers | undefined;
+  #decoding: ItemHold | undefined;
   /** Header fields that the method sets. */
   protected headerOfMethod: Headers | undefined;
   protected trailerOfMethod: Headers | undefined;
@@ -55,6 +60,7 @@ export class Call extends RequestContext {
     addedFields?: Fields,
   ) {
     super(route, new HttpOrigin(stream, protocol, server.hosts), stream, server);
+    this.ownBytes = CALL_BYTES;
     this.route = route;
     this.protocol = protocol;
     this.stream = stream;
@@ -69,6 +75,12 @@ export class Call extends RequestContext {
   /** The connection: it knows the client's address and certificate. */
   get connection(): HttpConnection {
     return this.stream.connection;
+  }
+
+  /** The memory of the message that Connect's library is decoding. */
+  get decoding(): ItemHold {
+    this.#decoding ??= new ItemHold(this);
+    return this.#decoding;
   }
 
   /** Fields of the request without those of the protocol. Made when they are first requested. */

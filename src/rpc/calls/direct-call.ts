@@ -346,10 +346,13 @@ export class StreamOutput implements DuplexOutput, DrainListener {
 export async function sendAll(output: ResponseOutput, source: MessageSource): Promise<void> {
   try {
     for (;;) {
-      const found = source.next();
-      const message = found instanceof Promise ? await found : found;
+      let message = source.next();
+      if (message instanceof Promise) message = await message;
       if (message === undefined || output.isClosed) return;
-      if (output.write(message)) continue;
+      const hasRoom = output.write(message);
+      // A suspended function keeps its variables, and the next message may be a minute away.
+      message = undefined;
+      if (hasRoom) continue;
       source.pause?.();
       await output.whenRoom();
     }

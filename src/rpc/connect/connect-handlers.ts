@@ -97,7 +97,7 @@ export class ConnectHandlers {
         return async (message: Message, context: HandlerContext) => {
           const call = callFor(context, codec);
           try {
-            return codec.write(bytesOf(await method.serve(codec.read(message), call)));
+            return codec.write(bytesOf(await method.serve(takeBytes(message, codec, call), call)));
           } catch (thrown) {
             throw toHandlerError(thrown, call);
           }
@@ -105,7 +105,7 @@ export class ConnectHandlers {
       case "server_streaming":
         return (message: Message, context: HandlerContext) => {
           const call = callFor(context, codec);
-          const open = () => method.serve(codec.read(message), call);
+          const open = () => method.serve(takeBytes(message, codec, call), call);
           return send(open, codec, call);
         };
       case "bidi_streaming": {
@@ -222,6 +222,14 @@ const RAW: Codec = {
   },
 };
 
+/** Encodes a request for its method, and empties the message, which the library keeps for the whole call. */
+function takeBytes(message: Message, codec: Codec, call: Call): Uint8Array {
+  const bytes = codec.read(message);
+  for (const name of Object.keys(message)) Reflect.set(message, name, undefined);
+  call.decoding.release();
+  return bytes;
+}
+
 function callFor(context: HandlerContext, { copiedAs }: Codec): Call {
   const call = callOf(context);
   call.handledBy(context, copiedAs);
@@ -239,7 +247,7 @@ async function* toBytes(
 ): AsyncGenerator<Messages, undefined> {
   try {
     for await (const message of messages) {
-      yield [codec.read(message)];
+      yield [takeBytes(message, codec, call)];
       call.releaseBody(); // it has been processed
     }
   } catch (thrown) {

@@ -16,6 +16,7 @@ import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { trailerFlag, trailerParse, trailerSerialize } from "@connectrpc/connect/protocol-grpc-web";
 import { ProglogError } from "../../base/errors.ts";
 import { isBase64 } from "../../base/text.ts";
+import { KIB } from "../../base/units.ts";
 import { DEADLINE_HEADERS } from "../../frontend/deadline-header.ts";
 import { FieldSection, type Fields, type HttpStream, reply } from "../../http/stream.ts";
 import { COMPRESSION_NAMES } from "../../platform/compression.ts";
@@ -50,6 +51,16 @@ const HTTP_ERROR_MIN = 400;
 const ENCODING_HEADERS = ["grpc-encoding", "connect-content-encoding", "content-encoding"];
 const ACCEPT_HEADERS = ["grpc-accept-encoding", "connect-accept-encoding", "accept-encoding"];
 
+/** The memory of the library's generators for one call, and of the handler that a compressed call has for itself. */
+const PIPELINE_BYTES = 24 * KIB;
+const HANDLER_BYTES = 24 * KIB;
+
+/** The memory of a call that the library serves. It includes the library's copy of the headers. */
+export function libraryCallBytes(stream: HttpStream): number {
+  const handlerBytes = mayBeCompressed(stream) ? HANDLER_BYTES : 0;
+  return PIPELINE_BYTES + handlerBytes + (stream.headerBytes ?? 0);
+}
+
 /**
  * Serves a call with a handler of Connect's library, which knows all legal forms: JSON, compression, GET. Converts the
  * request for it, and writes its response to the connection. Never rejects.
@@ -63,8 +74,7 @@ export async function serveWithLibrary(
     if (call.admission !== undefined) await call.admission;
     const { stream } = call;
     const check = new MessageCheck(call, route);
-    const mayBeCompressed = isCompressed(stream) || hasCompressedQuery(stream);
-    await serve(call, route, check, handlers.of(route, check, mayBeCompressed));
+    await serve(call, route, check, handlers.of(route, check, mayBeCompressed(stream)));
   } catch (thrown) {
     const { server, method, stream } = call;
     server.logger.warn("Cannot write a response", { method }, thrown);
@@ -158,10 +168,13 @@ async function respond(call: Call, response: UniversalServerResponse): Promise<v
     while (bytes !== undefined) {
       if (call.isOver) return;
       if (!stream.write(encode?.(bytes) ?? bytes)) {
+        // The method has counted its message, and this is the library's copy of it.
+        call.share?.pend(stream.pendingBytes);
         call.share?.wait();
         await new Promise<void>((resolve) => {
           wake = resolve;
         });
+        call.share?.pend(0);
         call.share?.giveBack();
         if (call.isOver) return;
       }
@@ -194,8 +207,8 @@ function isCompressed(stream: HttpStream): boolean {
   return ENCODING_HEADERS.some((name) => (stream.headers[name] ?? "identity") !== "identity");
 }
 
-function hasCompressedQuery(stream: HttpStream): boolean {
-  return stream.method === "GET" && queryOf(stream).has("compression");
+function mayBeCompressed(stream: HttpStream): boolean {
+  return isCompressed(stream) || (stream.method === "GET" && queryOf(stream).has("compression"));
 }
 
 /** The header of a response with the accepted compressions. */

@@ -1,6 +1,7 @@
 import { EmptySchema } from "@bufbuild/protobuf/wkt";
 import type { Compression } from "@connectrpc/connect/protocol";
 import { ProglogError } from "../../base/errors.ts";
+import { KIB } from "../../base/units.ts";
 import { LogService } from "../../gen/proglog/v1/log_service_pb.ts";
 import {
   COMPRESSION_NAMES,
@@ -11,6 +12,7 @@ import {
 import {
   ANONYMOUS_GROWN_BYTES_MIN,
   ANONYMOUS_GROWTH_MAX,
+  OBJECT_BYTES,
   type SizeLimit,
   VALUES_PER_RECORD,
 } from "../../service/limits.ts";
@@ -20,9 +22,15 @@ import { COMPRESSED_FLAG, ENVELOPE_HEADER_BYTES, readLength } from "../calls/env
 import { hasEnvelopes, isJson } from "../calls/protocol.ts";
 import { unreadableError } from "../fields.ts";
 import type { Route } from "../method.ts";
-import { hasTooManyFields, hasTooManyJsonValues, tooManyValues } from "../value-count.ts";
+import { fieldCountOf, jsonValueCountOf, tooManyValues } from "../value-count.ts";
 
-/** Checks the messages of one call before Connect's library decodes them into objects. */
+/** A smaller message is neither counted nor reserved for, unless its method allows fewer values than it has bytes. */
+const COUNTED_BYTES_MIN = 2 * KIB;
+
+/** While the library decodes a message, each value and each byte is in memory this many times. */
+const DECODING_COPIES = 2;
+
+/** Checks the messages of one call before Connect's library decodes them into objects, and reserves memory for those. */
 export class MessageCheck {
   readonly isJson: boolean;
   readonly size: SizeLimit;
@@ -46,33 +54,42 @@ export class MessageCheck {
     return COMPRESSION_NAMES.map((name) => ({
       name,
       compress: (bytes) => compress(name, bytes),
-      decompress: async (bytes) => this.#encoding(() => this.#decompress(name, bytes)),
+      decompress: (bytes) =>
+        this.#encoding(async () => {
+          const message = this.#decompress(name, bytes);
+          await this.#call.decoding.reserve(this.#check(message));
+          return message;
+        }),
     }));
   }
 
   /** Passes on a body whose pieces are whole messages, and checks those that are not compressed. */
   async *uncompressed(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, undefined> {
     for await (const piece of pieces) {
-      if (piece.length > this.#valuesMax) this.#encoding(() => this.#checkPiece(piece));
+      if (piece.length > Math.min(this.#valuesMax, COUNTED_BYTES_MIN))
+        await this.#encoding(async () => this.#call.decoding.reserve(this.#checkPiece(piece)));
       yield piece;
     }
   }
 
-  #checkPiece(piece: Uint8Array): void {
+  /** @returns the memory for decoding its largest message, because the library decodes one at a time */
+  #checkPiece(piece: Uint8Array): number {
     const { stream } = this.#call;
     if (!hasEnvelopes(stream)) {
       const isPlain = (stream.headers["content-encoding"] ?? "identity") === "identity";
-      if (isPlain && piece.length <= this.size.bytesMax) this.#checkValues(piece);
-      return;
+      return isPlain && piece.length <= this.size.bytesMax ? this.#check(piece) : 0;
     }
+    let bytes = 0;
     for (let at = 0; at + ENVELOPE_HEADER_BYTES <= piece.length; ) {
       const start = at + ENVELOPE_HEADER_BYTES;
       const end = start + readLength(piece, at);
       // The library refuses a message that is too large or incomplete.
-      if (end - start > this.size.bytesMax || end > piece.length) return;
-      if (((piece[at] ?? 0) & COMPRESSED_FLAG) === 0) this.#checkValues(piece.subarray(start, end));
+      if (end - start > this.size.bytesMax || end > piece.length) break;
+      if (((piece[at] ?? 0) & COMPRESSED_FLAG) === 0)
+        bytes = Math.max(bytes, this.#check(piece.subarray(start, end)));
       at = end;
     }
+    return bytes;
   }
 
   #decompress(name: CompressionName, bytes: Uint8Array): Uint8Array<ArrayBuffer> {
@@ -90,18 +107,21 @@ export class MessageCheck {
     this.#call.releaseBody(bytes.length);
     const overBudget = this.#call.received(message.length);
     if (overBudget !== undefined) throw overBudget;
-    this.#checkValues(message);
     return message;
   }
 
-  /** In a binary message the library decodes only the outermost fields. The method counts the others. */
-  #checkValues(message: Uint8Array): void {
+  /**
+   * In a binary message the library decodes only the outermost fields. The method counts the others.
+   * @returns the memory for decoding the message
+   */
+  #check(message: Uint8Array): number {
     const { batchRecordsMax } = this.#call.server.limits;
     const valuesMax = this.#valuesMax;
-    const isTooMany = this.isJson
-      ? hasTooManyJsonValues(message, valuesMax)
-      : hasTooManyFields(EmptySchema, message, valuesMax);
-    if (!isTooMany) return;
+    if (message.length <= Math.min(valuesMax, COUNTED_BYTES_MIN)) return 0;
+    const count = this.isJson
+      ? jsonValueCountOf(message, valuesMax)
+      : fieldCountOf(EmptySchema, message, valuesMax);
+    if (count <= valuesMax) return DECODING_COPIES * (count * OBJECT_BYTES + message.length);
     if (!this.#hasRecords) throw tooManyValues(valuesMax);
     throw new ProglogError(
       "BATCH_TOO_LARGE",
@@ -111,9 +131,9 @@ export class MessageCheck {
   }
 
   /** Runs `check`, and encodes its error: the library reports every other error as an internal one. */
-  #encoding<T>(check: () => T): T {
+  async #encoding<T>(check: () => Promise<T>): Promise<T> {
     try {
-      return check();
+      return await check();
     } catch (thrown) {
       if (!(thrown instanceof ProglogError)) throw thrown;
       this.#call.failed(thrown);

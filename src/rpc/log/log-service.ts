@@ -24,7 +24,7 @@ import { fieldText } from "../../http/stream.ts";
 import type { RequestLimits } from "../../service/limits.ts";
 import { CONSUME_BYTES_MAX } from "../../service/limits.ts";
 import type { AppendRequest } from "../../service/log/append.ts";
-import { APPEND, OPEN_PRODUCER } from "../../service/log/append.ts";
+import { APPEND, itemBytesOf, OPEN_PRODUCER } from "../../service/log/append.ts";
 import type { AppendPipeline, AppendStreamRequest } from "../../service/log/append-stream.ts";
 import { APPEND_STREAM, allowBatch, numbered } from "../../service/log/append-stream.ts";
 import { idOfIdempotencyKey } from "../../service/log/idempotency-key.ts";
@@ -104,6 +104,7 @@ function produce(
     kind: "unary",
     operation: APPEND,
     releasesBody: true,
+    decodedBytes: itemBytesOf,
     decode(body, call) {
       const request = toAppendRequest(scanner.scanRequest(body));
       const key = idOfIdempotencyKey(fieldText(call.headers, "idempotency-key"));
@@ -246,6 +247,7 @@ function consumeStream(): TailMethod {
       heartbeatMs: toHeartbeatMs(message.heartbeatInterval),
       isShared,
       givesBack: true,
+      keepsLast: call.copiedAs !== undefined,
     };
   };
   return {

@@ -70,8 +70,7 @@ export function followService(
     );
     if (entrance.stats.activeCount + added.length > countMax)
       throw tooMany("this server", countMax);
-    for (const subscription of added)
-      if (!stream.subscriptions.has(subscription.id)) stream.add(subscription);
+    stream.add(added);
   };
 
   /** Has another server change its stream. @throws FOLLOW_NOT_FOUND, SERVER_UNREACHABLE */

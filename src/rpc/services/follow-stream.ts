@@ -15,7 +15,7 @@ import type { ResponseShare } from "../../service/admission/response-budget.ts";
 import { ResponseBudget } from "../../service/admission/response-budget.ts";
 import type { Entrance } from "../../service/context.ts";
 import { RequestContext } from "../../service/context.ts";
-import { HEARTBEAT_MS_MAX, SUBSCRIPTIONS_BYTES_MAX } from "../../service/limits.ts";
+import { CALL_BYTES, HEARTBEAT_MS_MAX, SUBSCRIPTIONS_BYTES_MAX } from "../../service/limits.ts";
 import type { Call, CallContext } from "../calls/call.ts";
 import { encodedOf } from "../calls/envelope.ts";
 import { toDuration } from "../fields.ts";
@@ -80,8 +80,27 @@ export class FollowStream implements MessageSource {
     this.#leave = [call.whenAborted(wake), onAbort(draining, wake)];
   }
 
-  /** Begins to read. What goes wrong is said in the stream. */
-  add({ id, read = create(ConsumeStreamRequestSchema), token }: Subscription): void {
+  /** Begins all subscriptions, or none. Their errors are reported in the stream. @throws RATE_LIMITED */
+  add(subscriptions: readonly Subscription[]): void {
+    const refusal = this.call.retain(
+      subscriptions.reduce((sum, one) => sum + this.#bytesOf(one), 0),
+    );
+    if (refusal !== undefined) throw refusal;
+    for (const subscription of subscriptions) {
+      // The request may repeat an ID.
+      if (this.subscriptions.has(subscription.id)) this.call.free(this.#bytesOf(subscription));
+      else this.#begin(subscription);
+    }
+  }
+
+  /** A subscription with a token has a copy of the stream's headers. */
+  #bytesOf({ read, token }: Subscription): number {
+    const headerBytes = token === "" ? 0 : token.length + (this.call.channel.headerBytes ?? 0);
+    return CALL_BYTES + headerBytes + (read?.key.length ?? 0);
+  }
+
+  #begin(wanted: Subscription): void {
+    const { id, read = create(ConsumeStreamRequestSchema), token } = wanted;
     // Verifying a token costs time even if it is refused, so the stream's caller pays for it.
     if (token !== "") this.call.meter?.use("calls", 1);
     const share = new NestedShare(this.#budget, this.call.share?.another());
@@ -93,6 +112,7 @@ export class FollowStream implements MessageSource {
       token,
       share,
     );
+    subscription.ownBytes = this.#bytesOf(wanted);
     this.subscriptions.set(id, subscription);
     read.heartbeatInterval = durationFromMs(HEARTBEAT_MS_MAX);
     void subscription.open(this.#tails.open, read);
@@ -120,6 +140,7 @@ export class FollowStream implements MessageSource {
   forget(subscription: OpenSubscription): void {
     if (this.subscriptions.get(subscription.id) === subscription) {
       this.subscriptions.delete(subscription.id);
+      this.call.free(subscription.ownBytes);
     }
   }
 

@@ -2,11 +2,15 @@ import type { CallerLimits } from "../../access/access-state.ts";
 import { type Caller, writerOf } from "../../access/caller.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
-import { ProglogError } from "../../base/errors.ts";
+import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { pause, pauseUnlessAborted } from "../../base/pause.ts";
+import { KIB } from "../../base/units.ts";
 
 /** A caller may use so many seconds' worth at once after a pause. */
 const BURST_SECONDS = 1;
+
+/** The limit on calls is enough for smaller responses. */
+const UNDELAYED_BYTES_MAX = 4 * KIB;
 
 /** Idle meters are dropped when there are this many. */
 const IDLE_METERS_MAX = 10_000;
@@ -127,6 +131,24 @@ export class CallerMeter {
 
   exceeds(measure: Measure): boolean {
     return this.#freeMs[measure] - this.#clock.monotonicMs() > BURST_SECONDS * 1_000;
+  }
+
+  /** The caller has used more records or bytes than its limits allow by now. */
+  get isAhead(): boolean {
+    return this.exceeds("bytes") || this.exceeds("records");
+  }
+
+  /** {@link whenFree} for a call that must not continue when it is aborted. @throws the call's reason */
+  async whenFreeOrThrow(context: Abortable): Promise<void> {
+    await this.whenFree(context);
+    if (context.reason !== undefined) throw withOutcome(context.reason, "none");
+  }
+
+  /** Counts the response of a read, as soon as the earlier ones leave room for it. @throws the call's reason */
+  async send(byteCount: number, context: Abortable): Promise<void> {
+    while (byteCount > UNDELAYED_BYTES_MAX && this.exceeds("bytes"))
+      await this.whenFreeOrThrow(context);
+    this.use("bytes", byteCount);
   }
 
   /** Resolves when a stream may go on, or its call is over; undefined: at once. */

@@ -6,17 +6,21 @@ import {
   ANONYMOUS_BYTES_PART,
   ANONYMOUS_CALLS_PART,
   bodyBytesMin,
+  CALL_BYTES,
   type RequestLimits,
 } from "../limits.ts";
 import type { Connection } from "../origin.ts";
 import { BodyBudgets } from "./body-budget.ts";
 import { type BudgetUse, useOf } from "./budget-use.ts";
+import { CallBudget } from "./call-budget.ts";
 import { ConnectionHold } from "./connection-hold.ts";
 import { type Margin, marginOf } from "./deadlines.ts";
 import { type EndUser, EndUsers } from "./end-users.ts";
 import { ItemBudgets } from "./item-budget.ts";
 import { chargeQueue, PausingIntake, queueBudgets } from "./pausing-intake.ts";
 import { ResponseBudget, type ResponseShare } from "./response-budget.ts";
+import { SingleResponses } from "./single-responses.ts";
+import { UnadmittedRequests } from "./unadmitted.ts";
 
 /** A call is ended this long before its deadline, so that its client still gets the reason. */
 const MARGIN: Margin = { msMax: 50, part: 0.1 };
@@ -38,8 +42,8 @@ export class Admission {
   /** Anybody can become an end user, and many of them together must not keep other callers waiting. */
   readonly #endUserItems: ItemBudgets;
   #peerCallCount = 0;
-  /** Oldest first. */
-  readonly #unadmitted = new Set<Channel>();
+  readonly #singleResponses: SingleResponses;
+  readonly #unadmitted: UnadmittedRequests;
   readonly #unadmittedBodies: BodyBudgets;
   readonly #queued: BodyBudgets;
   #idle: PromiseWithResolvers<void> | undefined;
@@ -50,6 +54,8 @@ export class Admission {
     const anonymous = anonymousLimits(limits);
     this.#server = server;
     this.#hook = hook;
+    this.#singleResponses = new SingleResponses(limits, clock);
+    this.#unadmitted = new UnadmittedRequests(limits.unadmittedMax, anonymous.callBytesMax);
     this.#queued = queueBudgets(limits);
     this.#clients = new CallPool(limits, clock, "", this.#queued);
     this.#anonymous = new CallPool(anonymous, clock, " for anonymous callers", undefined);
@@ -97,19 +103,24 @@ export class Admission {
     channel.whenClosed(context);
   }
 
-  /** Counts a request that is answered without its body: one for a page, or a refused call. */
-  enterOther(channel: Channel): void {
+  /**
+   * Counts a request that is answered without its body: one for a page, or a refused call.
+   * @param responseBytes call it again with these when the response is known
+   */
+  enterOther(channel: Channel, responseBytes = 0): void {
     channel.read(undefined);
-    this.#addUnadmitted(channel);
+    this.#addUnadmitted(channel, responseBytes);
   }
 
   /** What each budget holds now. The limits matrix compares it with the memory that the process retains. */
   get budgets(): readonly BudgetUse[] {
     return [
       ...this.#clients.budgets(""),
+      useOf("single_responses", this.#singleResponses.all),
       useOf("queued_requests", this.#queued),
       ...itemUses("end_user_", this.#endUserItems),
       ...this.#anonymous.budgets("anonymous_"),
+      useOf("unadmitted_calls", this.#unadmitted),
       useOf("unadmitted_requests", this.#unadmittedBodies),
     ];
   }
@@ -159,6 +170,9 @@ export class Admission {
     this.#clients.checkRoom(isStreaming);
     const { endUser } = context;
     const user = endUser === undefined ? undefined : this.#endUsers.enter(context, endUser);
+    context.account = pool.calls.of(user ?? context.origin.connection, user !== undefined);
+    const refusal = context.retain(context.ownBytes + (context.channel.headerBytes ?? 0));
+    if (refusal !== undefined) throw refusal;
     this.#count(context, 1);
     context.leave = this.#leave;
     context.budget = user?.body ?? pool.bodies.of(context.origin.connection);
@@ -167,6 +181,7 @@ export class Admission {
     context.itemBudgets = user === undefined ? pool.items : this.#endUserItems;
     if (context.isAnonymous) chargeQueue(context, pool.bodies);
     if (isStreaming || context.isUntrusted) this.#share(context, pool.responses, user);
+    else context.openShare = this.#openSingleShare;
   }
 
   #admitPeer(context: RequestContext): void {
@@ -196,7 +211,7 @@ export class Admission {
   #refuse(context: RequestContext, thrown: unknown): void {
     context.refuse(this.#server.errors.toProglogError(thrown, context.method, context.reason));
     if (context.leave !== undefined) return;
-    this.enterOther(context.channel);
+    this.enterOther(context.channel, context.ownBytes);
     this.#budgetUnadmitted(context);
   }
 
@@ -206,16 +221,8 @@ export class Admission {
     context.itemBudgets = this.#anonymous.items;
   }
 
-  /** Such requests normally end at once. When too many are open, the oldest is one whose client does not read. */
-  #addUnadmitted(channel: Channel): void {
-    const channels = this.#unadmitted;
-    if (channels.has(channel)) return;
-    channels.add(channel);
-    channel.whenClosed({ onClosed: () => channels.delete(channel) });
-    if (channels.size <= this.#server.limits.unadmittedMax) return;
-    const [oldest = channel] = channels;
-    channels.delete(oldest);
-    oldest.reset();
+  #addUnadmitted(channel: Channel, bytes = 0): void {
+    this.#unadmitted.add(channel, Math.max(bytes, CALL_BYTES));
   }
 
   #count({ isAnonymous, entrance }: RequestContext, change: 1 | -1): void {
@@ -235,10 +242,17 @@ export class Admission {
     this.#idle = undefined;
   };
 
+  readonly #openSingleShare = (context: RequestContext): ResponseShare =>
+    this.#share(
+      context,
+      { open: (evict) => this.#singleResponses.open(context, evict) },
+      undefined,
+    );
+
   /** Gives a call its share of the memory for responses. */
   #share(
     context: RequestContext,
-    responses: ResponseBudget,
+    responses: Pick<ResponseBudget, "open">,
     user: EndUser | undefined,
   ): ResponseShare {
     const evict = () => {
@@ -269,6 +283,7 @@ export class Admission {
 
 /** The open calls of one kind of caller, and their memory. */
 class CallPool {
+  readonly calls: CallBudget;
   readonly bodies: BodyBudgets;
   readonly items: ItemBudgets;
   readonly responses: ResponseBudget;
@@ -292,10 +307,12 @@ class CallPool {
     this.responses = new ResponseBudget(limits.answerBytesMax, limits.stuckMs, clock);
     this.#limits = limits;
     this.#whose = whose;
+    this.calls = new CallBudget(limits.callBytesMax, whose);
   }
 
   budgets(prefix: string): readonly BudgetUse[] {
     return [
+      useOf(`${prefix}calls`, this.calls),
       useOf(`${prefix}requests`, this.bodies),
       useOf(`${prefix}large_requests`, this.intake.reserved),
       useOf(`${prefix}forwarded_large_requests`, this.forwardedIntake.reserved),
@@ -330,6 +347,7 @@ function anonymousLimits(limits: RequestLimits): RequestLimits {
     ...limits,
     callsMax: part(limits.callsMax),
     streamsMax: part(limits.streamsMax),
+    callBytesMax: ANONYMOUS_BYTES_PART * limits.callBytesMax,
     bodyBytesMax: Math.min(bodyBytesMax, limits.bodyBytesMax),
     intakeBytesMax: ANONYMOUS_BYTES_PART * limits.intakeBytesMax,
     itemBytesMax: ANONYMOUS_BYTES_PART * limits.itemBytesMax,

@@ -5,8 +5,9 @@ import type { RequestContext, RequestIntake } from "../context.ts";
 import { messageBytesMax, type RequestLimits } from "../limits.ts";
 import { BodyBudget, type BodyBudgets } from "./body-budget.ts";
 import { Reservation } from "./intake.ts";
+import { LayeredShare } from "./layered-share.ts";
 import { refuseBody } from "./pausing-intake.ts";
-import { ResponseBudget, ResponseShare } from "./response-budget.ts";
+import { ResponseBudget, type ResponseShare } from "./response-budget.ts";
 
 /** An end user may open this many calls for each stream that it may open, as the server may by default. */
 const CALLS_PER_STREAM = 2;
@@ -70,8 +71,8 @@ export class EndUser {
   }
 
   /** A call's share of this user's memory for responses, and of the memory for all. */
-  shareOf(all: ResponseBudget, evict: () => void): ResponseShare {
-    return new UserShare(this.#responses, all.open(evict), evict);
+  shareOf(all: Pick<ResponseBudget, "open">, evict: () => void): ResponseShare {
+    return new LayeredShare(this.#responses, all.open(evict), evict);
   }
 
   /** Limits the announced size of the user's messages in `all`, so that they cannot fill its queue. */
@@ -101,65 +102,4 @@ function tooManyBytes(bodyBytes: number, bodyBytesMax: number): ProglogError {
     `Cannot accept the request: this user has announced ${bodyBytes} bytes of requests, and the limit is ${bodyBytesMax}; wait for responses before sending more`,
     { metadata: { bodyBytes, bodyBytesMax } },
   );
-}
-
-/** Counts in the user's budget first, so a user whose client does not read waits there, and not among the others. */
-class UserShare extends ResponseShare {
-  readonly #own: ResponseBudget;
-  readonly #whole: ResponseShare;
-  readonly #end: () => void;
-
-  constructor(own: ResponseBudget, whole: ResponseShare, evict: () => void) {
-    super(own, evict);
-    this.#own = own;
-    this.#whole = whole;
-    this.#end = evict;
-  }
-
-  override another(): ResponseShare {
-    return new UserShare(this.#own, this.#whole.another(), this.#end);
-  }
-
-  override async take(bytes: number): Promise<void> {
-    await super.take(bytes);
-    await this.#whole.take(bytes);
-  }
-
-  override tryTake(bytes: number): boolean {
-    return super.tryTake(bytes) && this.#keepIf(this.#whole.tryTake(bytes));
-  }
-
-  override tryHold(bytes: number, shared?: object): boolean {
-    return super.tryHold(bytes, shared) && this.#keepIf(this.#whole.tryHold(bytes, shared));
-  }
-
-  override hold(bytes: number): void {
-    super.hold(bytes);
-    this.#whole.hold(bytes);
-  }
-
-  override pend(bytes: number): void {
-    super.pend(bytes);
-    this.#whole.pend(bytes);
-  }
-
-  override wait(): void {
-    super.wait();
-    this.#whole.wait();
-  }
-
-  override giveBack(): void {
-    super.giveBack();
-    this.#whole.giveBack();
-  }
-
-  override close(): void {
-    super.close();
-    this.#whole.close();
-  }
-
-  #keepIf(isHeld: boolean): boolean {
-    if (!isHeld) super.giveBack();
-    return isHeld;
-  }
 }

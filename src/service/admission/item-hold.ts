@@ -11,18 +11,20 @@ export class ItemHold {
   /** Undefined while nothing is counted. */
   #budget: ItemBudget | undefined;
   #caller = "";
+  #isWatching = false;
 
   constructor(context: RequestContext) {
     this.#context = context;
   }
 
   /**
-   * Reserves memory in order to serve the request. Call it once, and keep no decoded item while it waits.
+   * Reserves memory in order to serve the request. It replaces an earlier reservation. Keep no decoded item while it waits.
    * @returns undefined if the memory is there at once. The promise rejects with RATE_LIMITED, or the call's reason
    */
   reserve(bytes: number): Promise<void> | undefined {
     const context = this.#context;
     const budget = context.itemBudgets?.served;
+    this.release();
     if (bytes <= SMALL_HOLD_BYTES || budget === undefined) return undefined;
     this.#bytes = bytes;
     this.#caller = context.endUser ?? (context.caller ? writerOf(context.caller) : "");
@@ -57,7 +59,9 @@ export class ItemHold {
 
   #hold(budget: ItemBudget): void {
     this.#budget = budget;
-    this.#context.whenOver(this.release);
+    // A stream reserves for each of its messages.
+    if (!this.#isWatching || this.#context.isOver) this.#context.whenOver(this.release);
+    this.#isWatching = true;
   }
 
   async #wait(budget: ItemBudget): Promise<void> {

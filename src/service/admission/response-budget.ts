@@ -18,6 +18,7 @@ const OVERDRAFT = 4;
  */
 export class ResponseBudget {
   readonly bytesMax: number;
+  readonly #overdraft: number;
   readonly #stuckMs: number;
   readonly #clock: Clock;
   /** Streams whose message waits for the client, the longest wait first. */
@@ -37,7 +38,8 @@ export class ResponseBudget {
    * @param bytesMax bytes of messages that were read for streams and not yet by their clients
    * @param stuckMs when a client has read nothing for so long, its stream may be ended if others need the memory
    */
-  constructor(bytesMax: number, stuckMs: number, clock: Clock) {
+  constructor(bytesMax: number, stuckMs: number, clock: Clock, overdraft = OVERDRAFT) {
+    this.#overdraft = overdraft;
     this.bytesMax = bytesMax;
     this.#stuckMs = stuckMs;
     this.#clock = clock;
@@ -49,7 +51,7 @@ export class ResponseBudget {
   }
 
   get isOverdrawn(): boolean {
-    return this.bytes > OVERDRAFT * this.bytesMax;
+    return this.bytes > this.#overdraft * this.bytesMax;
   }
 
   /** Called by shares only, as are the following methods. */
@@ -149,8 +151,10 @@ export class ResponseBudget {
         return;
       }
       this.#stuck.delete(share);
+      // The loop reaches it again, and then sets the timer.
+      if (share.isProgressing?.() === true) this.#stuck.set(share, this.#clock.monotonicMs());
       // Its bytes are released when it is closed, which calls this method again.
-      if (share.evict()) return;
+      else if (share.evict()) return;
     }
   }
 
@@ -178,6 +182,8 @@ export class ResponseShare {
   isSlow = false;
   /** 0: its client was not slow lately. */
   slowUntilMs = 0;
+  /** For a message that may take a slow client long: whether it has read a part since the last call. */
+  isProgressing: (() => boolean) | undefined;
   readonly #budget: ResponseBudget;
   readonly #evict: () => void;
   #bytes = 0;
@@ -197,7 +203,12 @@ export class ResponseShare {
 
   /** The budget holds far more than its limit. */
   get isOverdrawn(): boolean {
-    return this.#budget.isOverdrawn;
+    return this.overdrawnBytesMax !== undefined;
+  }
+
+  /** The limit of the budget that is overdrawn; undefined if none is. */
+  get overdrawnBytesMax(): number | undefined {
+    return this.#budget.isOverdrawn ? this.#budget.bytesMax : undefined;
   }
 
   /** Another share for the same stream: for a message that it has beside the others. */

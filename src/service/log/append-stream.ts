@@ -12,12 +12,15 @@ import type { Rule, TopicRequest } from "../operation.ts";
 import { operation, TO_LEADER, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import type { AppendRequest } from "./append.ts";
-import { checkAppend, meterAppend, useOfBatch } from "./append.ts";
+import { checkAppend, itemBytesOf, meterAppend, useOfBatch } from "./append.ts";
 import { partitionOfBatch } from "./append-partition.ts";
 import { appendBatch } from "./narrow-append.ts";
 
 /** What one stream may have in flight while another caller appends. It is about as much work as single requests may be. */
 const SHARED_PIPELINE = { pipelineBatchesMax: 32, pipelineBytesMax: 256 * KIB };
+
+/** The memory of a batch in flight beside its items: its request, its proposal and their promises. */
+const ENTRY_BYTES = KIB;
 
 /** Batches of one stream that are steps of its trace: the first ones. */
 const TRACED_BATCHES_MAX = 100;
@@ -56,6 +59,8 @@ export function allowBatch(batch: AppendRequest, context: RequestContext): void 
 /** A batch whose acknowledgement has not been returned yet. */
 interface Entry {
   byteCount: number;
+  /** What the call retains for its decoded items, and later for its duplicates. */
+  readonly itemBytes: number;
   answer: Acknowledgement | undefined;
   refusal: { readonly thrown: unknown } | undefined;
 }
@@ -146,10 +151,11 @@ export class AppendPipeline {
 
   #takeDue(): Acknowledgement[] {
     const due: Acknowledgement[] = [];
-    for (const { answer, byteCount } of this.#entries) {
+    for (const { answer, byteCount, itemBytes } of this.#entries) {
       if (answer === undefined) break;
       due.push(answer);
       this.#bytes -= byteCount;
+      this.#context.free(itemBytes);
     }
     this.#entries.splice(0, due.length);
     this.#answered += due.length;
@@ -166,12 +172,18 @@ export class AppendPipeline {
   }
 
   async #take(input: AppendStreamRequest["batches"]): Promise<void> {
+    const { meter } = this.#context;
     try {
       for await (const batches of input) {
         for (const batch of batches) {
-          while (!this.#hasRoom() && !this.#isStopped) await this.#room.wait();
+          // One message can have far more records than a single request.
+          while (meter?.exceeds("records") === true && !this.#isStopped)
+            await meter.whenFree(this.#context);
+          const itemBytes = ENTRY_BYTES + itemBytesOf(batch);
+          while (!this.#isStopped && !(this.#hasRoom() && this.#retains(itemBytes)))
+            await this.#room.wait();
           if (this.#isStopped) return;
-          this.#start(batch);
+          this.#start(batch, itemBytes);
         }
         // Asking for more releases the room of these messages. While others wait for it, that must follow their use.
         while (
@@ -198,13 +210,21 @@ export class AppendPipeline {
     return server.guard?.turns.isContended(caller) !== true;
   }
 
+  /** @returns false if the batch must wait for earlier ones @throws RATE_LIMITED if there are none */
+  #retains(itemBytes: number): boolean {
+    const refusal = this.#context.retain(itemBytes);
+    if (refusal !== undefined && this.#entries.length === 0)
+      throw numbered(refusal, this.#answered);
+    return refusal === undefined;
+  }
+
   #isWithin({ pipelineBatchesMax, pipelineBytesMax }: typeof SHARED_PIPELINE): boolean {
     return this.#entries.length < pipelineBatchesMax && this.#bytes < pipelineBytesMax;
   }
 
-  #start(batch: AppendRequest): void {
+  #start(batch: AppendRequest, itemBytes: number): void {
     const { caller, meter, server } = this.#context;
-    const entry: Entry = { byteCount: 0, answer: undefined, refusal: undefined };
+    const entry: Entry = { byteCount: 0, itemBytes, answer: undefined, refusal: undefined };
     const number = this.#answered + this.#entries.length;
     this.#entries.push(entry);
     this.#pendingCount += 1;

@@ -11,8 +11,7 @@ import {
 import type { Acknowledgement, ProduceBatch, RecordOptions } from "../../topics/topics.ts";
 import type { CallerMeter } from "../access/caller-meter.ts";
 import { ANY_PART, type TopicUse } from "../access/topic-use.ts";
-import type { RequestLimits } from "../limits.ts";
-import { UNCHANGED_KEYS_MAX } from "../limits.ts";
+import { NUMBER_BYTES, OBJECT_BYTES, type RequestLimits, UNCHANGED_KEYS_MAX } from "../limits.ts";
 import type { Operation, TopicRequest } from "../operation.ts";
 import { operation, TO_LEADER, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
@@ -38,6 +37,12 @@ export interface AppendRequest extends TopicRequest, ProduceBatch {
 interface BatchSize {
   readonly byteCount: number;
   readonly recordCount: number;
+}
+
+/** The memory of a decoded batch beside its bytes. */
+export function itemBytesOf({ options, records, unchanged }: AppendRequest): number {
+  const objectCount = (options?.length ?? 0) + (unchanged?.keys.length ?? 0);
+  return records.count * NUMBER_BYTES + objectCount * OBJECT_BYTES;
 }
 
 /** Appends one batch, all of it or nothing. */

@@ -5,7 +5,7 @@ import { Wakeup } from "../../base/wakeup.ts";
 import type { RecordRun, RecordSource, WaitingReader } from "../../topics/topics.ts";
 import type { ResponseShare } from "../admission/response-budget.ts";
 import type { ReadingContext } from "../context.ts";
-import { STREAM_RESERVE_BYTES } from "../limits.ts";
+import { KEPT_BYTES_MAX, STREAM_RESERVE_BYTES } from "../limits.ts";
 import type { DeletionWatch } from "./deletion-watch.ts";
 import type { RecordSlice, SliceLimits } from "./slices.ts";
 import { emptySlice, sliceOf } from "./slices.ts";
@@ -20,6 +20,8 @@ export interface CursorOptions {
   readonly silenceMs: number;
   /** Counts the memory of records that were read and not sent yet; undefined: it is not counted. */
   readonly share?: ResponseShare | undefined;
+  /** A large slice is followed by an empty one at once if there are no more records. See `TailRequest.keepsLast`. */
+  readonly keepsLast?: boolean | undefined;
   /** Responses from memory are encoded once for all readers, and counted once. */
   readonly sharesTail: boolean;
   /** Called when records were read from disk, where some may have been removed. Absent: the caller does that. */
@@ -43,6 +45,7 @@ export class ReadCursor implements WaitingReader {
   offset: number;
   #dueMs: number;
   #isGiven = false;
+  #isLastKept = false;
   /** Bytes of the last slice if it came from disk. */
   #diskBytes: number | undefined;
   /** The read that {@link readAhead} has begun, of records from the offset on. */
@@ -75,7 +78,7 @@ export class ReadCursor implements WaitingReader {
     const { silenceMs, share } = this.#options;
     if (this.#isGiven) {
       share?.giveBack();
-      this.#dueMs = this.#clock.monotonicMs() + silenceMs;
+      this.#dueMs = this.#clock.monotonicMs() + (this.#isLastKept ? 0 : silenceMs);
       if (this.#isAtEnd()) return undefined;
     }
     this.#throwIfStopped();
@@ -183,6 +186,7 @@ export class ReadCursor implements WaitingReader {
   #give(slice: RecordSlice): RecordSlice {
     this.#topic.usage.read(slice.recordCount, slice.byteLength);
     this.#isGiven = true;
+    this.#isLastKept = this.#options.keepsLast === true && slice.byteLength > KEPT_BYTES_MAX;
     return slice;
   }
 

@@ -2,7 +2,7 @@ import { ProglogError } from "../../base/errors.ts";
 import type { KeyedRecords, Topic } from "../../topics/topics.ts";
 import { useOfKeys } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
-import { toCount } from "../limits.ts";
+import { STREAM_RESERVE_BYTES, toCount } from "../limits.ts";
 import type { ConsistentRead, Operation, Rule } from "../operation.ts";
 import { OF_END, operation, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
@@ -31,6 +31,8 @@ export interface LatestResult {
   readonly partition?: number | undefined;
 }
 
+/** The first keys show how large the records are, and so how many of the others fit into the reservation. */
+const FIRST_KEYS_AT_ONCE = 2;
 const KEYS_AT_ONCE = 16;
 
 const OF_KEYS: Rule<LatestRequest> = {
@@ -56,17 +58,22 @@ export const LOOK_UP = operation(
     const limits = { recordsMax: 1, bytesMax, measure: request.sizes.measure };
     const look = (key: Uint8Array) => readLast(topic.ofKey(key), readOffset, limits, context);
     const slices: RecordSlice[] = [];
-    let byteLength = 0;
-    for (let at = 0; at < request.keys.length && byteLength < bytesMax; at += KEYS_AT_ONCE) {
-      const keys = request.keys.slice(at, at + KEYS_AT_ONCE);
-      for (const slice of await context.reserving(() => Promise.all(keys.map(look)))) {
-        byteLength += slice.byteLength;
-        if (byteLength > bytesMax && slices.length > 0) break;
-        traceDelivery(context, slice);
-        if (slice.recordCount === 0) checkNotRemoved(topic, readOffset);
-        slices.push(slice);
+    // One reservation covers all keys. Otherwise many calls could each wait with a part of their records.
+    await context.reserving(async () => {
+      let [byteLength, largestBytes, step] = [0, 1, FIRST_KEYS_AT_ONCE];
+      while (slices.length < request.keys.length && byteLength < bytesMax) {
+        const keys = request.keys.slice(slices.length, slices.length + step);
+        for (const slice of await Promise.all(keys.map(look))) {
+          byteLength += slice.byteLength;
+          largestBytes = Math.max(largestBytes, slice.byteLength);
+          if (byteLength > bytesMax && slices.length > 0) break;
+          traceDelivery(context, slice);
+          if (slice.recordCount === 0) checkNotRemoved(topic, readOffset);
+          slices.push(slice);
+        }
+        step = Math.min(KEYS_AT_ONCE, Math.ceil(STREAM_RESERVE_BYTES / largestBytes));
       }
-    }
+    });
     return { slices, readOffset, topicId: topic.info.id, partition: topic.partition?.index };
   },
 );

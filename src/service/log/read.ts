@@ -64,7 +64,7 @@ export const READ: Operation<ReadRequest, ReadResult> = {
         limits,
         waitMs,
         context,
-        share: context.share,
+        share: context.responseShare,
         isSearch,
       });
       deletions.check(offset);

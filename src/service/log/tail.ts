@@ -19,6 +19,11 @@ export interface TailRequest extends Selection {
   readonly isShared: boolean;
   /** The front end calls `giveBack` of each run when it has sent the run. */
   readonly givesBack: boolean;
+  /**
+   * The front end sends slices through generators, which keep the last one until the next one comes. A heartbeat therefore
+   * follows a large slice at once, so that a waiting tail holds no records.
+   */
+  readonly keepsLast: boolean;
 }
 
 /** The slices of a tail, each read when it is requested. The first one comes at once, and may be empty. */
@@ -74,6 +79,7 @@ export const TAIL: Operation<TailRequest, TailResult> = {
       silenceMs: heartbeatMs,
       share: context.share,
       sharesTail: request.isShared,
+      keepsLast: request.keepsLast,
       deletions,
       context,
     });

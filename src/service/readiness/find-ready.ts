@@ -22,6 +22,9 @@ export interface ReadyPartitions extends ReadinessReport {
   readonly partitionCount: number;
 }
 
+/** The memory for each partition that a call waits for. */
+const PARTITION_BYTES = 512;
+
 /** Waits until a partition may have records for a consumer group. Each server has its own instance of the operation. */
 export function findReadyOperation(): Operation<FindReadyRequest, ReadyPartitions> {
   const polls = new SharedPolls();
@@ -31,6 +34,8 @@ export function findReadyOperation(): Operation<FindReadyRequest, ReadyPartition
     async serve(node, request, context) {
       await node.get(context);
       const query = await toQuery(node, request, context);
+      const refusal = context.retain(query.partitions.length * PARTITION_BYTES);
+      if (refusal !== undefined) throw refusal;
       const report = await new PartitionSearch(
         node,
         query,

@@ -421,7 +421,7 @@ const BACKUP_ROWS = [
     const totalBytes = BigInt(2 * piece.length);
     return { ...(await restoring(scene)), stateId: "state", totalBytes, piece };
   }),
-  rpc(backup.endRestore, restoring, { expected: /^(?:ok|RESTORE_\w+)$/ }),
+  rpc(backup.endRestore, restoring, { expected: /^OFFSET_MISMATCH$/ }),
 ];
 
 const STANDARD_ROWS = [

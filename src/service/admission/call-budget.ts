@@ -1,0 +1,79 @@
+import { ProglogError } from "../../base/errors.ts";
+import { KIB } from "../../base/units.ts";
+
+/** Any connection may fill this part of the budget. The rest is for connections that hold little. */
+const COMMON_PART = 0.75;
+const LITTLE_BYTES = 128 * KIB;
+
+/** One end user may hold this part, over all of its connections. */
+const END_USER_PART = 0.25;
+
+/**
+ * The memory that calls keep while they are open: their objects, their headers, what they have decoded, and their
+ * subscriptions. A call may stay open for days, so nothing waits for this budget.
+ */
+export class CallBudget {
+  readonly bytesMax: number;
+  bytes = 0;
+  readonly #whose: string;
+  readonly #accounts = new WeakMap<object, CallAccount>();
+
+  /** @param whose follows "calls" in errors */
+  constructor(bytesMax: number, whose: string) {
+    this.bytesMax = bytesMax;
+    this.#whose = whose;
+  }
+
+  /** @param holder a connection, or an end user */
+  of(holder: object, isEndUser: boolean): CallAccount {
+    let account = this.#accounts.get(holder);
+    if (account === undefined) {
+      account = new CallAccount(this, this.#whose, isEndUser);
+      this.#accounts.set(holder, account);
+    }
+    return account;
+  }
+}
+
+/** The part of a {@link CallBudget} that one connection or end user holds. */
+export class CallAccount {
+  readonly #all: CallBudget;
+  readonly #whose: string;
+  readonly #isEndUser: boolean;
+  #bytes = 0;
+
+  constructor(all: CallBudget, whose: string, isEndUser: boolean) {
+    this.#all = all;
+    this.#whose = whose;
+    this.#isEndUser = isEndUser;
+  }
+
+  /** @returns RATE_LIMITED if the bytes do not fit. Then they are not counted */
+  add(byteCount: number): ProglogError | undefined {
+    const all = this.#all;
+    const bytes = this.#bytes + byteCount;
+    if (this.#isEndUser && bytes > END_USER_PART * all.bytesMax)
+      return full(" of this user", END_USER_PART * all.bytesMax);
+    // Anybody can become an end user, so end users never get the rest.
+    const isLittle = bytes <= LITTLE_BYTES && !this.#isEndUser;
+    const bytesMax = isLittle ? all.bytesMax : COMMON_PART * all.bytesMax;
+    if (all.bytes + byteCount > bytesMax) return full(this.#whose, bytesMax);
+    this.#bytes = bytes;
+    all.bytes += byteCount;
+    return undefined;
+  }
+
+  release(byteCount: number): void {
+    this.#bytes -= byteCount;
+    this.#all.bytes -= byteCount;
+  }
+}
+
+function full(whose: string, bytes: number): ProglogError {
+  const callBytesMax = Math.floor(bytes);
+  return new ProglogError(
+    "RATE_LIMITED",
+    `Cannot accept the request: the open calls${whose} have reached their memory limit of ${callBytesMax} bytes. Keep fewer calls open, or raise --memory-limit`,
+    { metadata: { callBytesMax } },
+  );
+}
