@@ -49,7 +49,7 @@ export const SOURCE_STEPS: readonly Step[] = [
     count: countOptional("raft"),
     minutesMax: 5,
   },
-  ...testSteps("cluster", "storage"),
+  ...testSteps("cluster", "storage", "limits"),
 ];
 
 /**
@@ -65,6 +65,7 @@ export const RELEASE_STEPS: readonly Step[] = [
   ...testSteps(
     "e2e:upgrade-first",
     "e2e:workloads",
+    "limits:memory",
     "kubernetes",
     "clients:go-race",
     "clients:grpc-go",

@@ -49,6 +49,8 @@ const SUITES = {
     "test/clients/outbox.test.ts",
   ),
   "clients:rest": system("test/clients/"),
+  limits: system("test/limits/"),
+  "limits:memory": system("test/limits/memory.test.ts"),
   kubernetes: system("test/install/kubernetes/"),
   setup: system("test/install/setup.test.ts"),
   bundlers: system("test/install/npm-bundlers.test.ts"),
