@@ -1,5 +1,3 @@
-import { isUtf8 } from "node:buffer";
-
 /*
  * Checks the syntax of JSON (RFC 8259) without building its values. `JSON.parse` needs about fifty times the size of a
  * text such as `[[],[],[]]`, and blocks the server meanwhile.
@@ -44,6 +42,17 @@ export function isJson(bytes: Uint8Array): boolean {
     at += 1;
   }
   return false;
+}
+
+const decoder = new TextDecoder("utf-8", { fatal: true });
+
+function isUtf8(bytes: Uint8Array): boolean {
+  try {
+    decoder.decode(bytes);
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 function doubled(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
