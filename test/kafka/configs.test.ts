@@ -234,6 +234,10 @@ test("Kafka's topic settings", async (t) => {
     assert.deepEqual(await bounds(), [LONG_MAX, LONG_MAX]);
     await ownAfter("spared", { "max.compaction.lag.ms": "5000" });
     assert.deepEqual(await bounds(), ["5000", "604800000"]);
+    await ownAfter("spared", { "min.compaction.lag.ms": "9000" });
+    assert.deepEqual(await bounds(), ["9000", "604800000"]);
+    const below = await alter(client, "spared", { "max.compaction.lag.ms": "8000" });
+    assert.equal(below.errorCode, CODES.INVALID_CONFIG);
   });
 
   await t.test("are restored from a backup", async () => {

@@ -97,15 +97,20 @@ function inert(type: ConfigType, fallback: string, brokerName?: string, min = 0)
   return { type, min, show: () => fallback, ...(brokerName !== undefined && { brokerName }) };
 }
 
-/** A time after which records are compacted. It is no bound in a topic whose conflict window is spared. */
-function compactionBound(config: Config): Config {
-  const show = (scope: ConfigScope) => {
-    const { settings } = scope;
-    const isSpared = settings.conflictWindowRecords > 1 && !hasKafkaSchedule(settings);
-    return settings.compaction === 1 && isSpared ? LONG_MAX : (config.show?.(scope) ?? LONG_MAX);
-  };
-  return { ...config, show };
-}
+/** It is no bound in a topic whose conflict window is spared, and the minimum lag takes precedence. */
+const MAX_LAG: Config = {
+  ...limit("compactionMaxLagMs", LONG_MAX, "log.cleaner.max.compaction.lag.ms"),
+  refuse: (_value, { settings: { compactionMaxLagMs: maxMs, compactionMinLagMs: minMs } }) =>
+    maxMs > 0 && maxMs < minMs
+      ? `it must not be below min.compaction.lag.ms, which is ${minMs}`
+      : undefined,
+  show({ settings }) {
+    const { compaction, compactionMaxLagMs, compactionMinLagMs, conflictWindowRecords } = settings;
+    const isSpared = compaction === 1 && conflictWindowRecords > 1 && !hasKafkaSchedule(settings);
+    if (isSpared || compactionMaxLagMs === 0) return LONG_MAX;
+    return `${Math.max(compactionMaxLagMs, compactionMinLagMs)}`;
+  },
+};
 
 const ANY_TIMESTAMP: Config = {
   type: "long",
@@ -151,9 +156,7 @@ export const CONFIGS: Readonly<Record<KafkaConfigName, Config>> = {
     "compactionMinLagMs",
     "log.cleaner.min.compaction.lag.ms",
   ),
-  "max.compaction.lag.ms": compactionBound(
-    limit("compactionMaxLagMs", LONG_MAX, "log.cleaner.max.compaction.lag.ms"),
-  ),
+  "max.compaction.lag.ms": MAX_LAG,
   "delete.retention.ms": clamped("long", "deletionRetentionMs", "log.cleaner.delete.retention.ms"),
   "segment.bytes": { ...clamped("int", "maxSegmentBytes", "log.segment.bytes"), min: 1 },
   "max.message.bytes": {
