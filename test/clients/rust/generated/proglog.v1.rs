@@ -745,6 +745,8 @@ pub struct Topic {
     pub settings: ::core::option::Option<TopicSettings>,
     #[prost(message, optional, tag = "5")]
     pub effective_settings: ::core::option::Option<TopicSettings>,
+    #[prost(string, repeated, tag = "6")]
+    pub kafka_configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -845,6 +847,8 @@ pub struct CreateTopicRequest {
     pub topic: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub settings: ::core::option::Option<TopicSettings>,
+    #[prost(string, repeated, tag = "3")]
+    pub kafka_configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -899,6 +903,8 @@ pub struct UpdateTopicRequest {
     pub settings: ::core::option::Option<TopicSettings>,
     #[prost(message, optional, tag = "3")]
     pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
+    #[prost(string, repeated, tag = "4")]
+    pub kafka_configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

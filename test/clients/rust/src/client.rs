@@ -54,7 +54,8 @@ impl Client {
 
     pub async fn create_topic_with(&self, settings: TopicSettings) -> Result<String, Status> {
         let topic = format!("rust-{:016x}", RandomState::new().build_hasher().finish());
-        let request = CreateTopicRequest { topic: topic.clone(), settings: Some(settings) };
+        let settings = Some(settings);
+        let request = CreateTopicRequest { topic: topic.clone(), settings, ..Default::default() };
         TopicServiceClient::new(self.channel.clone()).create_topic(request).await?;
         Ok(topic)
     }
