@@ -22,6 +22,10 @@ import { STREAM_RESERVE_BYTES } from "./limits.ts";
 import type { Connection, Origin } from "./origin.ts";
 import type { MethodStats } from "./stats.ts";
 
+/** The part of a request's remaining time, and the most time, that is left for a refusal to reach its client. */
+const REFUSAL_PART = 0.2;
+const REFUSAL_MS_MAX = 1_000;
+
 /** The flow control of one request, through which the service enforces its memory budgets. */
 export interface Channel {
   /** The memory of the request's headers. Absent if the protocol has none. */
@@ -387,6 +391,17 @@ export class RequestContext implements Abortable, Deadlined {
       cancel?.();
       giveBack();
     }
+  }
+
+  /**
+   * How long the request may wait for a memory budget from now on. The wait ends somewhat before the deadline, so that the
+   * client gets a refusal that names the budget instead of a timeout.
+   */
+  get budgetWaitMs(): number {
+    const { clock, limits } = this.server;
+    const leftMs = Math.max(0, this.giveUpMs - clock.monotonicMs());
+    const beforeDeadlineMs = Math.max(leftMs * (1 - REFUSAL_PART), leftMs - REFUSAL_MS_MAX);
+    return Math.floor(Math.min(limits.intakeWaitMs, beforeDeadlineMs));
   }
 
   /** The most bytes of records for one response. That of an untrusted caller must fit into what was reserved. */

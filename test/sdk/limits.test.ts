@@ -36,6 +36,8 @@ test("a stream of appends is acknowledged at once, and refused if it cannot cont
   };
   await produce("one", 1);
   await assert.rejects(produce("two", 2), NAMED);
+  batches.push(...batches);
+  await assert.rejects(produce("both-in-one-message", 1), NAMED);
 });
 
 test("a timeout of the last attempt does not hide the limit that refused the earlier ones", async (t) => {

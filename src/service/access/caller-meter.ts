@@ -24,6 +24,11 @@ interface MeteredRequest {
   whenOver(ending: () => void): void;
 }
 
+interface WaitingCall extends Abortable {
+  /** Its deadline, in monotonic time. */
+  readonly giveUpMs: number;
+}
+
 /** The meters of the callers that have limits. */
 export class CallerMeters {
   readonly #clock: Clock;
@@ -138,14 +143,15 @@ export class CallerMeter {
     return this.exceeds("bytes") || this.exceeds("records");
   }
 
-  /** {@link whenFree} for a call that must not continue when it is aborted. @throws the call's reason */
-  async whenFreeOrThrow(context: Abortable): Promise<void> {
+  /** {@link whenFree} for a call that must not continue when it is aborted. @throws the call's reason, and as {@link checkFreeBy} */
+  async whenFreeOrThrow(context: WaitingCall): Promise<void> {
+    this.checkFreeBy(context.giveUpMs);
     await this.whenFree(context);
     if (context.reason !== undefined) throw withOutcome(context.reason, "none");
   }
 
   /** Counts the response of a read, as soon as the earlier ones leave room for it. @throws the call's reason */
-  async send(byteCount: number, context: Abortable): Promise<void> {
+  async send(byteCount: number, context: WaitingCall): Promise<void> {
     while (byteCount > UNDELAYED_BYTES_MAX && this.exceeds("bytes"))
       await this.whenFreeOrThrow(context);
     this.use("bytes", byteCount);

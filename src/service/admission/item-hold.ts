@@ -66,7 +66,7 @@ export class ItemHold {
 
   async #wait(budget: ItemBudget): Promise<void> {
     const context = this.#context;
-    const { clock, limits } = context.server;
+    const waitMs = context.budgetWaitMs;
     const { promise, reject, resolve } = Promise.withResolvers<void>();
     const grant = () => {
       this.#hold(budget);
@@ -77,7 +77,7 @@ export class ItemHold {
       dequeue();
       reject(error);
     };
-    const cancel = clock.schedule(limits.intakeWaitMs, () => fail(noRoom(budget, context)));
+    const cancel = context.server.clock.schedule(waitMs, () => fail(noRoom(budget, waitMs)));
     const leave = context.whenAborted(() => fail(context.reason));
     try {
       await promise;
@@ -88,9 +88,9 @@ export class ItemHold {
   }
 }
 
-function noRoom({ bytesMax }: ItemBudget, { server }: RequestContext): ProglogError {
+function noRoom({ bytesMax }: ItemBudget, waitedMs: number): ProglogError {
   return new ProglogError(
     "RATE_LIMITED",
-    `Cannot serve the request: the memory budget of ${bytesMax} bytes for the items of requests has had no room for ${server.limits.intakeWaitMs} ms. Send fewer large requests at once, or raise --memory-limit`,
+    `Cannot serve the request: the memory budget of ${bytesMax} bytes for the items of requests has had no room for ${waitedMs} ms. Send fewer large requests at once, or raise --memory-limit`,
   );
 }

@@ -55,9 +55,9 @@ export class PausingIntake implements RequestIntake {
     }
     channel.pause();
     context.leaveBody();
-    const { intakeWaitMs } = server.limits;
+    const waitMs = context.budgetWaitMs;
     const endings = [
-      server.clock.schedule(intakeWaitMs, () => refuseBody(context, noRoom(bytes, intakeWaitMs))),
+      server.clock.schedule(waitMs, () => refuseBody(context, noRoom(bytes, waitMs))),
     ];
     if (this.#queued !== undefined) endings.push(chargeQueue(context, this.#queued));
     endWait = () => {

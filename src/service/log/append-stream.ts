@@ -177,8 +177,10 @@ export class AppendPipeline {
       for await (const batches of input) {
         for (const batch of batches) {
           // One message can have far more records than a single request.
-          while (meter?.exceeds("records") === true && !this.#isStopped)
+          while (meter?.exceeds("records") === true && !this.#isStopped) {
+            meter.checkFreeBy(this.#context.giveUpMs);
             await meter.whenFree(this.#context);
+          }
           const itemBytes = ENTRY_BYTES + itemBytesOf(batch);
           while (!this.#isStopped && !(this.#hasRoom() && this.#retains(itemBytes)))
             await this.#room.wait();

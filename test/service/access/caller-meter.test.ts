@@ -53,6 +53,16 @@ test("a stream that has used much waits until that has had its time, or its call
   assert.equal(meter.whenFree(call), undefined);
 });
 
+test("a call that would wait past its deadline is refused at once, by the name of the limit", async () => {
+  const { meter } = meterOf({ callsPerSecond: 5, bytesPerSecond: 1_000 });
+  meter.use("bytes", 60_000);
+  const call = Object.assign(new AbortSource(), { giveUpMs: 30_000 });
+  await assert.rejects(
+    meter.send(100_000, call),
+    /rate limit of 1000 bytes per second; retry in 59000 ms/,
+  );
+});
+
 test("so many streams may be open as were allowed", () => {
   const { meter } = meterOf({ streams: 2 });
   const close = meter.openStream();

@@ -154,6 +154,19 @@ test("a message that finds no room in time is refused, and the room is not lost"
   assert.ifError((await callOn(session, call)).error);
 });
 
+test("a message that finds no room before its deadline is refused by the name of the budget", async (t) => {
+  ignoreStalls(t);
+  const { held, open, port } = await start(t, { intakeBytesMax: 700 * KIB });
+  const session = await connect2(t, port);
+  const call = { ...PRODUCE, body: envelope(produceRequest(VALUE.length)) };
+  const first = callOn(session, call);
+  await until(() => held.count === 1);
+  const late = await callOn(session, { ...call, headers: { "grpc-timeout": "1500m" } });
+  assertReason(late, "RATE_LIMITED", Code.ResourceExhausted);
+  open();
+  assert.ifError((await first).error);
+});
+
 /** A connection that receives `bytesPerMs`. */
 function senderAt(clock: SimClock, bytesPerMs: number) {
   return {
