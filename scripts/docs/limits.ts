@@ -3,6 +3,7 @@ import { GRANTS_PER_HOLDER_MAX, HOLDER_COUNT_MAX } from "../../src/access/access
 import { CATALOGUE_BYTES_MAX } from "../../src/cluster/topic-registry.ts";
 import { HTTP_LIMITS, HTTP2_LIMITS } from "../../src/http/limits.ts";
 import * as kafka from "../../src/kafka/api.ts";
+import { DESCRIBED_TOPICS_MAX } from "../../src/kafka/apis/topics.ts";
 import { IDLE_MS_MAX } from "../../src/kafka/connection.ts";
 import { MEMBER_COUNT_MAX } from "../../src/metadata/members.ts";
 import { TYPE_LIMITS } from "../../src/rpc/check-request.ts";
@@ -164,6 +165,7 @@ continue. \`proglog group get\` shows the limits in effect.
 | --- | --- |
 | Size of a request | ${size(kafka.REQUEST_BYTES_DEFAULT)}, and ${size(kafka.SMALL_REQUEST_BYTES)} for an anonymous caller while access control is enforced. A Produce has no limit. |
 | Topics, partitions and other list items of a request | ${calls.VALUES_MAX}, and ${kafka.ANONYMOUS_ITEMS_MAX} for such an anonymous caller, except in a Produce for which it has a grant |
+| New topics whose settings a CreateTopics response lists | ${DESCRIBED_TOPICS_MAX} |
 | Time for which a connection may be idle | ${time(IDLE_MS_MAX)} |
 
 ## Kafka's groups

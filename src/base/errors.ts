@@ -15,6 +15,21 @@ export function toMetadata(values: MetadataValues): ErrorMetadata {
 }
 
 /**
+ * One request can cause thousands of these errors, and a stack trace would be most of their time and memory. Their cause
+ * is in the request, so it would explain nothing.
+ */
+const REASONS_WITHOUT_STACK: ReadonlySet<Reason> = new Set([
+  "ACCESS_DENIED",
+  "CREDENTIALS_MISSING",
+  "FIELD_INVALID",
+  "GROUP_NOT_FOUND",
+  "NOT_LEADER",
+  "RECORD_INVALID",
+  "TOPIC_NAME_INVALID",
+  "TOPIC_NOT_FOUND",
+]);
+
+/**
  * An operating error: expected, handled, and safe to show to a client.
  * A broken invariant is not one of these: see {@link assert}.
  */
@@ -28,7 +43,11 @@ export class ProglogError extends Error {
     message: string,
     options: { readonly metadata?: MetadataValues; readonly cause?: unknown } = {},
   ) {
+    const stackTraceLimit: unknown = Reflect.get(Error, "stackTraceLimit");
+    const omitsStack =
+      REASONS_WITHOUT_STACK.has(reason) && Reflect.set(Error, "stackTraceLimit", 0);
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
+    if (omitsStack) Reflect.set(Error, "stackTraceLimit", stackTraceLimit);
     this.reason = reason;
     this.metadata = toMetadata(options.metadata ?? {});
   }

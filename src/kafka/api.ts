@@ -71,7 +71,11 @@ export function api<Request, Response>(
   return {
     spec,
     bytesMax,
-    serve: async (body, call) =>
-      (await serve(await admit(await body.readAll(), call), call)) as object | undefined,
+    async serve(body, call) {
+      const bytes = await body.readAll();
+      await call.paceDecoding(bytes.length);
+      if (call.reason !== undefined) throw call.reason;
+      return (await serve(await admit(bytes, call), call)) as object | undefined;
+    },
   };
 }

@@ -2,6 +2,7 @@ import type { Abortable } from "../base/abortable.ts";
 import type { BufferPool } from "../base/buffer-pool.ts";
 import { type ProglogError, withOutcome } from "../base/errors.ts";
 import { pause } from "../base/pause.ts";
+import { KIB } from "../base/units.ts";
 import type { Admission } from "../service/admission/admission.ts";
 import { ItemHold } from "../service/admission/item-hold.ts";
 import { type Channel, RequestContext, type ServerContext } from "../service/context.ts";
@@ -48,6 +49,9 @@ export interface Session {
 /** For requests whose timeout is absent or not positive. */
 const TIMEOUT_MS_DEFAULT = 30_000;
 export const TIMEOUT_MS_MAX = 600_000;
+
+/** Heartbeats and other small requests never wait behind large ones. */
+const UNPACED_BYTES_MAX = 2 * KIB;
 
 /** After this many partitions, a request lets other work run. */
 const TURN_ITEMS = 1_024;
@@ -217,6 +221,11 @@ export class KafkaCall extends RequestContext {
   /** An abort would release the memory of a response in the budget, although its client has not read it yet. */
   endTimeLimit(): void {
     this.server.deadlines.delete(this);
+  }
+
+  /** Await this before a body of this size is decoded. */
+  paceDecoding(byteCount: number): Promise<void> | undefined {
+    return byteCount > UNPACED_BYTES_MAX ? this.#shared.admission.pacer.take(byteCount) : undefined;
   }
 
   /** Await this before each partition. Most need no I/O, so thousands of them would stall the event loop. */

@@ -16,6 +16,9 @@ import {
 } from "./config-table.ts";
 import { parseValue } from "./config-values.ts";
 
+/** The description of one topic takes as much memory as this many items of a request. */
+export const SETTINGS_ITEMS = 32;
+
 /** Kafka's numbers for where a value comes from. Tools copy and list only the values of a topic's own. */
 const SOURCES = { topic: 1, broker: 4, default: 5 } as const;
 

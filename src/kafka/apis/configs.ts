@@ -5,7 +5,7 @@ import { requireAll } from "../../service/routing/all-partitions.ts";
 import { UPDATE_TOPIC } from "../../service/topics.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
 import { type ConfigEntry, changesOfTopic } from "../admin/config-changes.ts";
-import { describeBroker, describeTopic } from "../admin/config-descriptions.ts";
+import { describeBroker, describeTopic, SETTINGS_ITEMS } from "../admin/config-descriptions.ts";
 import {
   ADMIN_CODES,
   type AdminOptions,
@@ -26,9 +26,6 @@ import {
 const TOPIC = 2;
 const BROKER = 4;
 
-/** The settings of one topic, with their synonyms, take as much memory as this many items. */
-const RESOURCE_ITEMS = 32;
-
 interface Resource {
   readonly resourceType: number;
   readonly resourceName: string;
@@ -42,7 +39,7 @@ interface AlterRequest {
 export function configApis(options: AdminOptions): Api[] {
   return [
     api(DESCRIBE_CONFIGS, (request, call) => describeConfigs(request, call, options), {
-      describedItems: ({ resources }) => RESOURCE_ITEMS * resources.length,
+      describedItems: ({ resources }) => SETTINGS_ITEMS * resources.length,
     }),
     ...[ALTER_CONFIGS, INCREMENTAL_ALTER_CONFIGS].map((spec) =>
       api<AlterRequest, object>(spec, (request, call) =>

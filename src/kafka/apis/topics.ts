@@ -3,6 +3,7 @@ import { KafkaError } from "../../base/kafka-errors.ts";
 import { DELETE_KAFKA_RECORDS, LIST_REASSIGNMENTS } from "../../service/kafka/topics.ts";
 import { DELETE_TOPIC } from "../../service/topics.ts";
 import { resolvePartition, resolveTopic, unknownTopicId } from "../addressing.ts";
+import { SETTINGS_ITEMS } from "../admin/config-descriptions.ts";
 import { createTopic } from "../admin/creation.ts";
 import {
   ADMIN_CODES,
@@ -48,12 +49,18 @@ const CLUSTER_CODES: ErrorCodes = {
   otherwise: "REQUEST_TIMED_OUT",
 };
 
+/** The settings of a topic take a hundred times the memory of its name, so a response has them only for this many. */
+export const DESCRIBED_TOPICS_MAX = 1_000;
+
 /** The offset by which DeleteRecords names the end of a partition. */
 const HIGH_WATERMARK = -1;
 
 export function topicApis(options: AdminOptions): Api[] {
   return [
-    api(CREATE_TOPICS, (request, call) => createTopics(request, call, options)),
+    api(CREATE_TOPICS, (request, call) => createTopics(request, call, options), {
+      describedItems: ({ topics }) =>
+        SETTINGS_ITEMS * Math.min(topics.length, DESCRIBED_TOPICS_MAX),
+    }),
     api(DELETE_TOPICS, (request, call) => deleteTopics(request, call, options)),
     api(DELETE_RECORDS, deleteRecords),
     api(LIST_PARTITION_REASSIGNMENTS, listReassignments),
@@ -64,9 +71,12 @@ async function createTopics(request: CreateTopicsRequest, call: KafkaCall, optio
   call.limitTime(request.timeoutMs);
   const wanted = distinct(request.topics, ({ name }) => name);
   const items = wanted.map((topic) => ({ name: topic.name, topic }));
-  const topics = await serveItems(call, items, CATALOGUE_CODES, ({ topic }) => {
+  let createdCount = 0;
+  const topics = await serveItems(call, items, CATALOGUE_CODES, async ({ topic }) => {
     refuseRepeated(topic);
-    return createTopic(call, topic, options, request.validateOnly);
+    const fields = await createTopic(call, topic, options, request.validateOnly);
+    createdCount += 1;
+    return createdCount > DESCRIBED_TOPICS_MAX ? { ...fields, configs: null } : fields;
   });
   return { topics };
 }

@@ -16,7 +16,9 @@ import { CallBudget } from "./call-budget.ts";
 import { ConnectionHold } from "./connection-hold.ts";
 import { type Margin, marginOf } from "./deadlines.ts";
 import { type EndUser, EndUsers } from "./end-users.ts";
+import { LARGE_MESSAGE_BYTES } from "./intake.ts";
 import { ItemBudgets } from "./item-budget.ts";
+import { Pacer } from "./pacer.ts";
 import { chargeQueue, PausingIntake, queueBudgets } from "./pausing-intake.ts";
 import { ResponseBudget, type ResponseShare } from "./response-budget.ts";
 import { SingleResponses } from "./single-responses.ts";
@@ -33,6 +35,8 @@ const MARGIN: Margin = { msMax: 50, part: 0.1 };
  * the last, and neither keeps an authenticated caller out.
  */
 export class Admission {
+  /** For decoding large requests. The cost is their size. */
+  readonly pacer: Pacer;
   readonly #server: ServerContext;
   readonly #hook: ((context: RequestContext) => void) | undefined;
   /** The counts include the calls of anonymous callers; the memory budgets do not. */
@@ -54,6 +58,7 @@ export class Admission {
     const anonymous = anonymousLimits(limits);
     this.#server = server;
     this.#hook = hook;
+    this.pacer = new Pacer(clock, LARGE_MESSAGE_BYTES);
     this.#singleResponses = new SingleResponses(limits, clock);
     this.#unadmitted = new UnadmittedRequests(limits.unadmittedMax, anonymous.callBytesMax);
     this.#queued = queueBudgets(limits);
