@@ -4,7 +4,6 @@ import { type ProglogError, withOutcome } from "../base/errors.ts";
 import { pause } from "../base/pause.ts";
 import { KIB } from "../base/units.ts";
 import type { Admission } from "../service/admission/admission.ts";
-import { ItemHold } from "../service/admission/item-hold.ts";
 import { type Channel, RequestContext, type ServerContext } from "../service/context.ts";
 import { SMALL_HOLD_BYTES } from "../service/limits.ts";
 import type { Operation } from "../service/operation.ts";
@@ -97,8 +96,6 @@ class CallChannel implements Channel {
 /** One Kafka request. The service applies the same limits, budgets and access checks to it as to an RPC. */
 export class KafkaCall extends RequestContext {
   readonly session: Session;
-  /** The memory of the decoded request. */
-  readonly items = new ItemHold(this);
   /** The version of the API, the ID of the request, and the name that the client gives itself, from the request's header. */
   version = 0;
   correlationId = 0;

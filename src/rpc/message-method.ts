@@ -9,12 +9,13 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import { ByteWriter, concat } from "../base/bytes.ts";
+import { KIB } from "../base/units.ts";
 import type { LeaderPlace } from "../cluster/cluster-view.ts";
 import { CONSUME_REQUEST_MAX_BYTES_TAG } from "../gen/fields.ts";
 import { ProduceResponseSchema } from "../gen/proglog/v1/log_service_pb.ts";
 import type { LeaderHintSchema } from "../gen/proglog/v1/record_pb.ts";
 import { FORWARDED_JSON_BYTES_MAX } from "../service/limits.ts";
-import type { Operation } from "../service/operation.ts";
+import type { Operation, PageRequest } from "../service/operation.ts";
 import { AUTHORIZE } from "../service/operation.ts";
 import type { Call } from "./calls/call.ts";
 import { encodedOf } from "./calls/envelope.ts";
@@ -29,6 +30,9 @@ import type {
 } from "./method.ts";
 
 /* Methods on messages that the protobuf library decodes and encodes. They are not called often enough for that cost to matter. */
+
+/** The memory of an item of a list while it is encoded: the item, its message, and their copies for JSON. */
+const PAGE_ITEM_BYTES = 8 * KIB;
 
 /** A unary method that runs an operation of the service. */
 export function messages<
@@ -52,6 +56,7 @@ export function messages<
       return toRequest(message, call);
     },
     encode: (result, request) => encode(output, toMessage(result, request)),
+    workBytes: (request) => ((request as Partial<PageRequest>).limit ?? 0) * PAGE_ITEM_BYTES,
   };
 }
 

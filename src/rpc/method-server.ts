@@ -28,6 +28,9 @@ import type {
 import { spanOf } from "./spanning.ts";
 import { decodedBytesOf } from "./value-count.ts";
 
+/** Connect's library keeps a request as it was sent, as it was decoded or decompressed, and as the method gets it. */
+const LIBRARY_COPIES = 3;
+
 /** The response to a stream without requests. */
 const NO_MESSAGES: MessageSource = { next: () => undefined, close() {} };
 
@@ -82,7 +85,12 @@ export class MethodServer {
       case "server_streaming": {
         const serve = async (body: Uint8Array, call: Call) => {
           call.meter?.use("bytes", body.length);
-          return await this.openStream(method, decodeCounted(method, body, call), () => body, call);
+          return await this.openStream(
+            method,
+            decodeCounted(method, body, call, true),
+            () => body,
+            call,
+          );
         };
         return { kind: "server_streaming", isWrite, serve };
       }
@@ -107,9 +115,15 @@ export class MethodServer {
     // Calls that began together have all passed the meter before it knew their sizes.
     if (isWrite) while (meter?.isAhead === true) await meter.whenFreeOrThrow(call);
     meter?.use("bytes", body.length);
-    const request = decodeCounted(method, body, call);
+    const request = decodeCounted(method, body, call, !isWrite || method.isLongPoll === true);
     // The response of a change is never dropped, so a caller that reads none must be stopped before the change.
     if (isWrite && method.releasesBody !== true) call.checkResponseRoom();
+    const workBytes = method.workBytes?.(request) ?? 0;
+    const waiting = workBytes > 0 ? call.items.reserve(workBytes) : undefined;
+    if (waiting !== undefined) {
+      await waiting;
+      if (!isWrite) call.checkResponseRoom();
+    }
     let outcome: Result | Relayed<Encoded>;
     try {
       const forward = (attempt: Attempt) => {
@@ -125,6 +139,7 @@ export class MethodServer {
     const encoding =
       outcome instanceof Relayed ? outcome.response : method.encode(outcome, request);
     const response = encoding instanceof Promise ? await encoding : encoding;
+    if (workBytes > 0) call.items.release();
     // Not after a failure: the command of a canceled call may still be queued.
     claimed?.buffer.release();
     call.holdResponse(response.byteLength, isWrite);
@@ -185,17 +200,23 @@ export class MethodServer {
   }
 }
 
-/** Decodes a request, and counts its objects until the call is over. @throws RATE_LIMITED, and as `decode` */
+/**
+ * Decodes a request, and counts its objects until the call is over.
+ * @param mayWait the call may stay open for long, so its body moves from the budget for requests to that for open calls
+ * @throws RATE_LIMITED, and as `decode`
+ */
 function decodeCounted<Request>(
   method: Pick<SingleRequestMethod<Request, unknown, unknown>, "decode" | "decodedBytes">,
   body: Uint8Array,
   call: Call,
+  mayWait: boolean,
 ): Request {
   const request = method.decode(body, call);
-  const refusal = call.retain(
-    method.decodedBytes?.(request) ?? decodedBytesOf(call.route.desc.input, body),
-  );
+  const itemBytes = method.decodedBytes?.(request) ?? decodedBytesOf(call.route.desc.input, body);
+  const copies = call.copiedAs === undefined ? 1 : LIBRARY_COPIES;
+  const refusal = call.retain(itemBytes + (mayWait ? copies * body.length : 0));
   if (refusal !== undefined) throw refusal;
+  if (mayWait) call.releaseBody();
   return request;
 }
 

@@ -15,6 +15,7 @@ import type { FairTurns } from "./admission/fair-turns.ts";
 import type { Reservation } from "./admission/intake.ts";
 import { LARGE_MESSAGE_BYTES } from "./admission/intake.ts";
 import type { ItemBudgets } from "./admission/item-budget.ts";
+import { ItemHold } from "./admission/item-hold.ts";
 import type { ResponseShare } from "./admission/response-budget.ts";
 import type { Failures } from "./failures.ts";
 import type { RequestLimits } from "./limits.ts";
@@ -205,6 +206,7 @@ export class RequestContext implements Abortable, Deadlined {
 
   #bodyBytes = 0;
   #retainedBytes = 0;
+  #items: ItemHold | undefined;
   /** Created when the signal is first requested, because most requests never need one. */
   #controller: AbortController | undefined;
   /** The first listener has its own field, because most requests have only one. */
@@ -332,6 +334,12 @@ export class RequestContext implements Abortable, Deadlined {
     const freed = Math.min(byteCount, this.#retainedBytes);
     this.#retainedBytes -= freed;
     this.account?.release(freed);
+  }
+
+  /** Memory for the objects of the present step. A request has one such hold, so it never waits for itself. */
+  get items(): ItemHold {
+    this.#items ??= new ItemHold(this);
+    return this.#items;
   }
 
   /** The share of a request that is about to read records or to send a large response. */

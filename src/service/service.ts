@@ -11,7 +11,6 @@ import {
   type PartitionedTopic,
   partitionRequired,
 } from "../topics/partitioning.ts";
-import { ItemHold } from "./admission/item-hold.ts";
 import type { Change, RequestContext } from "./context.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Operation, Target, TopicRequest } from "./operation.ts";
@@ -275,7 +274,7 @@ export class Service {
       const waitEndMs = sharedWaitEndMs(context);
       return onAllPartitions(topic, (partition) => settle(partition, waitEndMs));
     };
-    const items = new ItemHold(context);
+    const { items } = context;
     const reserved = items.reserve(topic.partitionCount * SPANNED_PARTITION_BYTES);
     const run = () => span({ topic, request, serve: settle, serveAll });
     return (reserved?.then(run) ?? run()).finally(() => {

@@ -3,7 +3,6 @@ import type { Clock } from "../base/environment.ts";
 import { ProglogError } from "../base/errors.ts";
 import { pauseUnlessAborted } from "../base/pause.ts";
 import { MIB } from "../base/units.ts";
-import { ItemHold } from "../service/admission/item-hold.ts";
 import type { RequestContext, ServerContext } from "../service/context.ts";
 import { NUMBER_BYTES, OBJECT_BYTES, type RequestLimits } from "../service/limits.ts";
 import { fieldError } from "../service/request-errors.ts";
@@ -270,7 +269,7 @@ export class StreamWriter {
     const count = mayHaveMany ? Math.min(messageCountBound(body), MESSAGES_MAX) : 1;
     const recordBytes = RECORD_OBJECTS * OBJECT_BYTES + Buffer.byteLength(key);
     const batchBytes = Math.min(count, this.#limits.batchRecordsMax) * recordBytes;
-    return new ItemHold(call).reserve(2 * count * NUMBER_BYTES + batchBytes);
+    return call.items.reserve(2 * count * NUMBER_BYTES + batchBytes);
   }
 
   /** The options of the messages from `from` to below `to`, as one batch. */

@@ -9,6 +9,7 @@ import { SimClock } from "../../src/testing/sim-clock.ts";
 export class FakeCall implements ReadingContext {
   readonly server: ReadingContext["server"] & { readonly limits: RequestLimits };
   readonly origin = { isForwarded: false };
+  readonly items = { reserve: () => undefined, release() {} };
   reason: ProglogError | undefined;
   readonly #listeners = new Set<() => void>();
 
@@ -33,6 +34,8 @@ export class FakeCall implements ReadingContext {
   retain(): undefined {}
 
   free(): void {}
+
+  releaseBody(): void {}
 
   /** No message is in a pooled buffer. */
   claim(): undefined {}

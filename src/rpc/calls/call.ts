@@ -7,7 +7,6 @@ import type { Protocol } from "../../frontend/deadline-header.ts";
 import type { HttpServerContext } from "../../frontend/http-origin.ts";
 import { HttpOrigin } from "../../frontend/http-origin.ts";
 import type { Fields, HttpConnection, HttpHeaders, HttpStream } from "../../http/stream.ts";
-import { ItemHold } from "../../service/admission/item-hold.ts";
 import type { Entrance } from "../../service/context.ts";
 import { RequestContext } from "../../service/context.ts";
 import { CALL_BYTES } from "../../service/limits.ts";
@@ -47,7 +46,6 @@ export class Call extends RequestContext {
   /** The encoding into which the messages of the response are copied; undefined if they are sent as they are. */
   copiedAs: "binary" | "json" | undefined;
   #requestHeader: Headers | undefined;
-  #decoding: ItemHold | undefined;
   /** Header fields that the method sets. */
   protected headerOfMethod: Headers | undefined;
   protected trailerOfMethod: Headers | undefined;
@@ -75,12 +73,6 @@ export class Call extends RequestContext {
   /** The connection: it knows the client's address and certificate. */
   get connection(): HttpConnection {
     return this.stream.connection;
-  }
-
-  /** The memory of the message that Connect's library is decoding. */
-  get decoding(): ItemHold {
-    this.#decoding ??= new ItemHold(this);
-    return this.#decoding;
   }
 
   /** Fields of the request without those of the protocol. Made when they are first requested. */

@@ -226,7 +226,7 @@ const RAW: Codec = {
 function takeBytes(message: Message, codec: Codec, call: Call): Uint8Array {
   const bytes = codec.read(message);
   for (const name of Object.keys(message)) Reflect.set(message, name, undefined);
-  call.decoding.release();
+  call.items.release();
   return bytes;
 }
 

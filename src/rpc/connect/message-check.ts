@@ -57,7 +57,7 @@ export class MessageCheck {
       decompress: (bytes) =>
         this.#encoding(async () => {
           const message = this.#decompress(name, bytes);
-          await this.#call.decoding.reserve(this.#check(message));
+          await this.#call.items.reserve(this.#check(message));
           return message;
         }),
     }));
@@ -67,7 +67,7 @@ export class MessageCheck {
   async *uncompressed(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, undefined> {
     for await (const piece of pieces) {
       if (piece.length > Math.min(this.#valuesMax, COUNTED_BYTES_MIN))
-        await this.#encoding(async () => this.#call.decoding.reserve(this.#checkPiece(piece)));
+        await this.#encoding(async () => this.#call.items.reserve(this.#checkPiece(piece)));
       yield piece;
     }
   }

@@ -1,5 +1,6 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 import { concat, varintSize, writeVarint } from "../../base/bytes.ts";
+import { KIB } from "../../base/units.ts";
 import {
   CONSUME_RESPONSE_RECORDS_NUMBER,
   CONSUME_STREAM_RESPONSE_RECORDS_NUMBER,
@@ -95,6 +96,9 @@ export function logService(limits: RequestLimits, service: Pick<Service, "hasRec
   } satisfies Record<string, Method>;
 }
 
+/** The memory that a record with an ID or a delay takes while its headers are added and its ID is looked up. */
+const MARKED_RECORD_BYTES = 2 * KIB;
+
 function produce(
   limits: RequestLimits,
   service: Pick<Service, "hasRecordIds">,
@@ -105,6 +109,7 @@ function produce(
     operation: APPEND,
     releasesBody: true,
     decodedBytes: itemBytesOf,
+    workBytes: ({ options }) => (options?.length ?? 0) * MARKED_RECORD_BYTES,
     decode(body, call) {
       const request = toAppendRequest(scanner.scanRequest(body));
       const key = idOfIdempotencyKey(fieldText(call.headers, "idempotency-key"));

@@ -1,19 +1,32 @@
-import { writerOf } from "../../access/caller.ts";
+import { type Caller, writerOf } from "../../access/caller.ts";
+import type { Abortable } from "../../base/abortable.ts";
+import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
-import type { RequestContext } from "../context.ts";
+import { pause } from "../../base/pause.ts";
 import { SMALL_HOLD_BYTES } from "../limits.ts";
-import type { ItemBudget } from "./item-budget.ts";
+import type { ItemBudget, ItemBudgets } from "./item-budget.ts";
+
+/** The part of a request's context that its hold needs. */
+interface Holder extends Abortable {
+  readonly server: { readonly clock: Clock };
+  readonly caller: Caller | undefined;
+  readonly endUser: string | undefined;
+  readonly itemBudgets: ItemBudgets | undefined;
+  readonly budgetWaitMs: number;
+  readonly isOver: boolean;
+  whenOver(ending: () => void): void;
+}
 
 /** The memory that the items of one request hold, until {@link release} or the end of the request. */
 export class ItemHold {
-  readonly #context: RequestContext;
+  readonly #context: Holder;
   #bytes = 0;
   /** Undefined while nothing is counted. */
   #budget: ItemBudget | undefined;
   #caller = "";
   #isWatching = false;
 
-  constructor(context: RequestContext) {
+  constructor(context: Holder) {
     this.#context = context;
   }
 
@@ -85,6 +98,10 @@ export class ItemHold {
       cancel();
       leave();
     }
+    // Otherwise a queue of requests would be served in one turn of the event loop, without a garbage collection.
+    await pause(context.server.clock, 0);
+    // When a connection closes, the end of each request grants the next one.
+    if (context.reason !== undefined) throw context.reason;
   }
 }
 
