@@ -5,6 +5,7 @@ import { after, before, test } from "node:test";
 import { ACCESS_RULES } from "../../src/service/access/rules.ts";
 import { STREAM_VERBS } from "../../src/streams/stream-server.ts";
 import { Accounting } from "./matrix/accounting.ts";
+import { OMISSIONS, type Omission } from "./matrix/omissions.ts";
 import { ProbedServer } from "./matrix/probed-server.ts";
 import { ROWS, SELECTED_ROWS } from "./matrix/rows.ts";
 
@@ -30,5 +31,21 @@ test("every method, route and page of the server has a row", () => {
 for (const row of SELECTED_ROWS) {
   test(`${row.name} stays within the budgets`, async () => {
     assert.deepEqual(await accounting.check(row), []);
+  });
+}
+
+for (const [omission, { row: name, manner, fault }] of Object.entries(OMISSIONS)) {
+  const row = SELECTED_ROWS.find((one) => one.name === name);
+  if (row === undefined) continue;
+  test(`the matrix fails if the server does not count ${omission}`, async (t) => {
+    await server.omit(omission as Omission);
+    t.after(() => server.omit(null));
+    const many = { ...row, count: 3 * (row.count ?? 1) };
+    // On a busy machine, a measurement can come before the server has read the requests.
+    for (let attempt = 1; ; attempt += 1) {
+      const faults = await new Accounting(server, 100 * attempt ** 2, 0).check(many, [manner]);
+      if (faults.some((one) => fault.test(one))) return;
+      assert.ok(attempt < 10, `found only: ${faults}`);
+    }
   });
 }

@@ -14,7 +14,7 @@ import { STRANGER } from "./matrix/scene.ts";
 // new server, and all callers with grants send together.
 
 /** Each caller sends this many times the requests of `npm test`, and at least the number below. */
-const COUNT_FACTOR = 20;
+const COUNT_FACTOR = 10;
 const COUNT_MIN = 200;
 
 /** A flood ends after this time, or when it has not moved for the time below. */

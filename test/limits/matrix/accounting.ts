@@ -1,5 +1,6 @@
 import { setTimeout as pause } from "node:timers/promises";
-import { MIB, printSize } from "../../../src/base/units.ts";
+import { KIB, MIB, printSize } from "../../../src/base/units.ts";
+import { isPublic } from "../../../src/service/access/rules.ts";
 import type { BudgetUse } from "../../../src/service/admission/budget-use.ts";
 import { faultsOfOutcomes, isServed } from "./outcomes.ts";
 import type { Measurement } from "./probe.ts";
@@ -19,65 +20,115 @@ const MESSAGE_BYTES_MAX = 2 * MIB;
 /** A budget for responses refuses those that had no reservation when it is overdrawn by this factor. */
 const OVERDRAFT = 4;
 
+/** A smaller request that is sent slowly costs no more than any other call. */
+const LARGE_REQUEST_BYTES = 16 * KIB;
+
+const RETAINS = /the server retains/;
+
 /** Only a failing test waits this long. */
 const PATIENCE_MS = 30_000;
+
+/** Floods that run together: one for each caller and manner. */
+interface Cell {
+  readonly callers: readonly Caller[];
+  readonly manners: readonly Manner[];
+  readonly count: number;
+}
+
+/**
+ * A caller sends the row's full count, by itself, in the manners that make the server hold the row's cost. Otherwise all
+ * callers together send each encoding once in each manner, which is much cheaper.
+ */
+function cellsOf(
+  { count, entrances, waits }: Row,
+  { encodingCount, requestBytes = Number.POSITIVE_INFINITY }: Sender,
+  callers: readonly Caller[],
+  manners: readonly Manner[],
+): Cell[] {
+  const isCostly = (manner: Manner) =>
+    manner === "slowly"
+      ? requestBytes > LARGE_REQUEST_BYTES
+      : manner === "unread" || waits === true;
+  const cellsFor = (some: readonly Caller[], isServed: boolean): Cell[] => {
+    const costly = count !== undefined && isServed ? manners.filter(isCostly) : [];
+    const others = manners.filter((manner) => !costly.includes(manner));
+    const few = Math.min(count ?? encodingCount, encodingCount);
+    return [
+      ...(others.length > 0 ? [{ callers: some, manners: others, count: few }] : []),
+      ...costly.flatMap((manner) =>
+        some.map((caller) => ({ callers: [caller], manners: [manner], count: count ?? few })),
+      ),
+    ];
+  };
+  // Only Kafka's front end reads the body of a request that it refuses.
+  const servesStrangers = entrances.some((name) => isPublic(name) || name.startsWith("kafka/"));
+  return [...cellsFor([STRANGER], servesStrangers), ...cellsFor(callers, true)];
+}
+
+function nameOf({ callers, manners }: Cell): string {
+  return `${callers.map(({ name }) => name).join(" and ")}, ${manners.join(" and ")}`;
+}
 
 /** Compares what a server's budgets count with what the server retains. */
 export class Accounting {
   readonly #server: ProbedServer;
   readonly #patienceMs: number;
+  readonly #repeats: number;
   /** What the idle server retained when it was last measured. */
   #idleBytes = 0;
 
-  constructor(server: ProbedServer, patienceMs = PATIENCE_MS) {
+  constructor(server: ProbedServer, patienceMs = PATIENCE_MS, repeats = 2) {
+    this.#repeats = repeats;
     this.#server = server;
     this.#patienceMs = patienceMs;
   }
 
-  /** Sends the row's request in every manner. @returns the faults that were found */
-  async check(row: Row): Promise<string[]> {
+  /** Sends the row's request as every caller. @returns the faults that were found */
+  async check(row: Row, manners: readonly Manner[] = MANNERS): Promise<string[]> {
     const { scene } = this.#server;
     const sender = await row.prepare(scene);
-    const callers = await scene.callers();
-    const groups = row.count === undefined ? [callers] : callers.map((caller) => [caller]);
+    const cells = cellsOf(row, sender, await scene.callers(), manners);
+    // Rows alternate between both orders, which halves the changes of access.
+    if (scene.isAnonymousGranted) cells.reverse();
     const faults: string[] = [];
-    for (const group of [[STRANGER], ...groups]) {
-      await scene.setAnonymousAccess(!group.includes(STRANGER));
-      for (const manner of MANNERS) {
-        const cell = `${group.map(({ name }) => name).join(" and ")}, ${manner}`;
-        const found = await this.#checkCell(row, sender, group, manner, cell);
-        faults.push(...found.map((fault) => `${cell}: ${fault}`));
-      }
+    for (const cell of cells) {
+      await scene.setAnonymousAccess(!cell.callers.includes(STRANGER));
+      let found = await this.#checkCell(row, sender, cell);
+      // A cache or a buffer of the journal may be released between the two measurements. A fault would come again.
+      for (let left = this.#repeats; left > 0 && found.some((one) => RETAINS.test(one)); left -= 1)
+        found = await this.#checkCell(row, sender, cell);
+      faults.push(...found.map((fault) => `${nameOf(cell)}: ${fault}`));
     }
     return faults;
   }
 
-  async #checkCell(
-    row: Row,
-    sender: Sender,
-    callers: readonly Caller[],
-    manner: Manner,
-    cell: string,
-  ): Promise<string[]> {
+  async #checkCell(row: Row, sender: Sender, cell: Cell): Promise<string[]> {
     const server = this.#server;
-    const count = row.count ?? sender.encodingCount;
-    const floods = await Promise.all(callers.map((caller) => sender.send(caller, manner, count)));
+    const { callers, count, manners } = cell;
+    const sent = await Promise.all(
+      callers.flatMap((caller) =>
+        manners.map(async (manner) => {
+          return { caller, manner, flood: await sender.send(caller, manner, count) };
+        }),
+      ),
+    );
+    const floods = sent.map(({ flood }) => flood);
+    const read = sent.filter(({ manner }) => manner === "at once");
     const faults: string[] = [];
     const seen: Measurement[] = [];
     let held: Measurement;
     try {
-      const isAnswered = () => floods.every(({ outcomes }) => outcomes.length === count);
-      const ends = manner === "at once" && row.waits !== true;
-      if (!ends) await this.#settle(floods, seen);
-      else if (!(await this.#until(isAnswered))) faults.push("some requests got no response");
-      // A collection of the young generation is much cheaper, and nearly always enough to pass.
-      held = await server.measure(ends ? "none" : "minor");
+      const isAnswered = () => read.every(({ flood }) => flood.outcomes.length === count);
+      if (row.waits !== true && !(await this.#until(isAnswered)))
+        faults.push("some requests got no response");
+      await this.#settle(floods, seen);
+      // A collection of the young generation is much cheaper, and often enough to pass.
+      held = await server.measure("minor");
       seen.push(held);
-      if (!ends && this.#excessOf(held) > 0) held = await server.measure("major");
-      if (ends) held = { ...held, retainedBytes: 0 };
-      else await server.scene.serveBystander().catch((error) => faults.push(`bystander: ${error}`));
-      for (const [at, flood] of manner === "at once" ? floods.entries() : []) {
-        const caller = callers[at] as Caller;
+      if (this.#excessOf(held) > 0) held = await server.measure("major");
+      if (count === row.count)
+        await server.scene.serveBystander().catch((error) => faults.push(`bystander: ${error}`));
+      for (const { caller, flood } of read) {
         faults.push(...faultsOfOutcomes(row, caller, flood));
         if (caller.name === "token" && !isServed(row, flood, count))
           faults.push(`no request was served: ${JSON.stringify(flood.outcomes[0])}`);
@@ -92,7 +143,7 @@ export class Accounting {
     const summary = `retains ${printSize(Math.max(0, retained))} and counts ${printSize(counted)}`;
     if (this.#excessOf(held) > 0) faults.push(`the server ${summary}`);
     if (process.env["VERBOSE"] !== undefined)
-      process.stderr.write(`${row.name}, ${cell}: ${summary}\n`);
+      process.stderr.write(`${row.name}, ${nameOf(cell)}: ${summary}\n`);
     return faults;
   }
 
@@ -110,7 +161,7 @@ export class Accounting {
       const state = `${floods.map(({ progress }) => progress)} ${countedIn(now)}`;
       stillCount = state === last && !now.isBusy ? stillCount + 1 : 0;
       last = state;
-      return stillCount === 3;
+      return stillCount === 2;
     });
   }
 
@@ -127,8 +178,12 @@ export class Accounting {
 
   /** @returns false if the condition has not become true in time */
   async #until(isSo: () => boolean | Promise<boolean>): Promise<boolean> {
-    for (const endMs = performance.now() + this.#patienceMs; !(await isSo()); await pause(1)) {
-      if (performance.now() > endMs) return false;
+    const startMs = performance.now();
+    while (!(await isSo())) {
+      const waitedMs = performance.now() - startMs;
+      if (waitedMs > this.#patienceMs) return false;
+      // The pauses grow, so that a busy machine does not multiply the number of checks.
+      await pause(1 + waitedMs / 4);
     }
     return true;
   }

@@ -1,11 +1,10 @@
 import { type IncomingHttpHeaders, request as requestHttp1 } from "node:http";
-import { type ClientHttp2Session, connect as connectHttp2 } from "node:http2";
 import { connect, type Socket } from "node:net";
-import type { Readable } from "node:stream";
 import { KIB } from "../../../src/base/units.ts";
 import { decodeText, type HttpRequest } from "../../access/matrix/sender.ts";
 import { infoOf } from "../../rpc/api.ts";
 import { errorOf, toHeaders } from "../../rpc/raw-calls.ts";
+import { Http2Client, type ResponseReader } from "./http2-client.ts";
 import type { Caller, Flood, Manner, Outcome, Sender } from "./row.ts";
 
 const REQUESTS_PER_CONNECTION = 200;
@@ -18,14 +17,16 @@ export type RequestSource = HttpRequest | ((number: number) => HttpRequest);
 
 /** Sends RPCs, requests for streams and requests for pages. */
 export function httpSender(address: string, requests: readonly RequestSource[]): Sender {
+  const requestOf = (number: number) => {
+    const source = requests[number % requests.length] as RequestSource;
+    return typeof source === "function" ? source(number) : source;
+  };
   return {
     encodingCount: requests.length,
+    requestBytes: Math.max(...requests.map((_, at) => requestOf(at).body?.length ?? 0)),
     send(caller, manner, count) {
       const flood = new HttpFlood(address, caller, manner);
-      for (let number = 0; number < count; number += 1) {
-        const source = requests[number % requests.length] as RequestSource;
-        flood.send(typeof source === "function" ? source(number) : source);
-      }
+      for (let number = 0; number < count; number += 1) flood.send(requestOf(number));
       return flood;
     },
   };
@@ -47,7 +48,7 @@ class HttpFlood implements Flood {
   readonly #authorization: Readonly<Record<string, string>>;
   readonly #manner: Manner;
   readonly #sockets: Socket[] = [];
-  readonly #sessions: ClientHttp2Session[] = [];
+  #http2: Http2Client | undefined;
   #pipeline: Socket | undefined;
   #http2Count = 0;
   #pipelinedCount = 0;
@@ -60,8 +61,8 @@ class HttpFlood implements Flood {
   }
 
   get progress(): number {
-    const ofSocket = (socket: Socket) =>
-      socket.connecting ? Math.random() : socket.bytesRead + socket.bytesWritten;
+    const ofSocket = ({ bytesRead, bytesWritten, writableLength }: Socket) =>
+      bytesRead + bytesWritten - writableLength;
     return this.#sockets.reduce((sum, socket) => sum + ofSocket(socket), this.outcomes.length);
   }
 
@@ -69,7 +70,6 @@ class HttpFlood implements Flood {
     this.#isClosed = true;
     // A reset reaches a server that is not reading, and leaves no socket in TIME_WAIT.
     for (const socket of this.#sockets) if (!socket.destroyed) socket.resetAndDestroy();
-    for (const session of this.#sessions) session.destroy();
   }
 
   send(request: HttpRequest): void {
@@ -89,32 +89,18 @@ class HttpFlood implements Flood {
 
   #sendHttp2(request: HttpRequest): void {
     if (this.#http2Count++ % REQUESTS_PER_CONNECTION === 0) {
-      // Without a window the server can send nothing, so the kernel's buffers hide no part of a response.
-      const initialWindowSize = this.#manner === "unread" ? 0 : 1_024 * KIB;
-      const session = connectHttp2(`http://${this.#address}`, {
-        createConnection: () => this.#connect(),
-        settings: { initialWindowSize },
-        maxSessionMemory: 100_000,
-        peerMaxConcurrentStreams: REQUESTS_PER_CONNECTION,
-      });
-      this.#sessions.push(session.on("error", () => {}));
+      this.#http2 = new Http2Client(this.#connect(), this.#manner !== "unread");
     }
-    const { body, headers, path, verb } = request;
-    const isSlow = this.#manner === "slowly";
-    const stream = (this.#sessions.at(-1) as ClientHttp2Session).request(
-      { ":method": verb, ":path": path, ...headers },
-      { endStream: body === undefined && !isSlow },
-    );
-    stream.on("error", () => {});
-    if (body !== undefined && isSlow) stream.write(body.subarray(0, -1));
-    else if (body !== undefined) stream.end(body);
-    if (this.#manner !== "at once") return;
-    const response: Response = { status: 0, headers: {}, trailers: {} };
-    stream.on("response", (fields) => {
-      Object.assign(response, { status: fields[":status"], headers: fields });
-    });
-    stream.on("trailers", (trailers) => Object.assign(response, { trailers }));
-    this.#read(stream, request, response);
+    const { body = new Uint8Array(), headers, path, verb } = request;
+    const target = {
+      ":method": verb,
+      ":scheme": "http",
+      ":authority": this.#address,
+      ":path": path,
+    };
+    const ends = this.#manner !== "slowly";
+    const sent = ends ? body : body.subarray(0, -1);
+    this.#http2?.request({ ...target, ...headers }, sent, ends, this.#readerOf(request));
   }
 
   #sendHttp1(request: HttpRequest): void {
@@ -123,8 +109,10 @@ class HttpFlood implements Flood {
     const options = { method, headers: { ...headers, connection: "keep-alive" }, createConnection };
     const sent = requestHttp1(`http://${this.#address}${path}`, options, (response) => {
       sent.removeAllListeners("error").on("error", () => {});
-      const status = response.statusCode ?? 0;
-      this.#read(response, request, { status, headers: response.headers, trailers: {} });
+      const reader = this.#readerOf(request);
+      reader.onHeaders(response.statusCode ?? 0, response.headers);
+      response.on("data", reader.onData).on("close", reader.onEnd);
+      response.on("error", () => {});
     });
     sent.on("error", () => this.outcomes.push({ kind: "closed" })).end(body);
   }
@@ -147,19 +135,24 @@ class HttpFlood implements Flood {
     this.#pipeline?.write(body);
   }
 
-  #read(stream: Readable, request: HttpRequest, response: Response): void {
+  #readerOf(request: HttpRequest): ResponseReader {
+    const response: Response = { status: 0, headers: {}, trailers: {} };
     const chunks: Buffer[] = [];
     let bytes = 0;
-    stream.on("error", () => {});
-    stream.on("data", (chunk: Buffer) => {
-      bytes += chunk.length;
-      if (bytes <= KEPT_BYTES_MAX) chunks.push(chunk);
-    });
-    stream.on("close", () => {
-      if (this.#isClosed) return;
-      const isLong = bytes > KEPT_BYTES_MAX;
-      this.outcomes.push(isLong ? OK : outcomeOf(request, response, Buffer.concat(chunks)));
-    });
+    return {
+      onHeaders(status, fields) {
+        Object.assign(response, status === 0 ? { trailers: fields } : { status, headers: fields });
+      },
+      onData(chunk) {
+        bytes += chunk.length;
+        if (bytes <= KEPT_BYTES_MAX) chunks.push(chunk);
+      },
+      onEnd: () => {
+        if (this.#isClosed || this.#manner !== "at once") return;
+        const isLong = bytes > KEPT_BYTES_MAX;
+        this.outcomes.push(isLong ? OK : outcomeOf(request, response, Buffer.concat(chunks)));
+      },
+    };
   }
 }
 

@@ -41,7 +41,7 @@ function notePeaks(): void {
     return now.bytes > peak.bytes ? now : peak;
   });
 }
-setInterval(notePeaks, 5);
+setInterval(notePeaks, 20);
 
 async function measure(collect: "none" | "minor" | "major"): Promise<Measurement> {
   await nextTurn();

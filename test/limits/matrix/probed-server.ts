@@ -34,7 +34,7 @@ export class ProbedServer {
     const { flags, issuer } = await prepareServer(dir, SMALL);
     const child = fork(new URL("probe.ts", import.meta.url), [JSON.stringify(flags)], {
       // Without background threads, a collection has freed all buffers when it returns.
-      execArgv: ["--expose-gc", "--single-threaded-gc"],
+      execArgv: ["--expose-gc", "--single-threaded"],
       env: withoutTestRunner(),
     });
     const exited = once(child, "exit");

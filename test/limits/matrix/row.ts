@@ -43,6 +43,8 @@ export interface Row {
 export interface Sender {
   /** The number of encodings, which the requests of a flood use in turn. */
   readonly encodingCount: number;
+  /** The size of the largest body, if the sender knows it. */
+  readonly requestBytes?: number;
   /** Begins to send `count` requests on new connections. */
   send(caller: Caller, manner: Manner, count: number): Flood | Promise<Flood>;
 }

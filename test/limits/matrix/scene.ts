@@ -59,7 +59,7 @@ export class Scene {
   readonly #transport: Transport;
   readonly #made = new Map<string, Promise<unknown>>();
   #nameCount = 0;
-  #isAnonymousGranted = false;
+  isAnonymousGranted = false;
 
   /** @param dir the directory that {@link prepareServer} has got */
   constructor(address: string, dir: string, issuer: Issuer, scale: Scale) {
@@ -142,8 +142,8 @@ export class Scene {
 
   /** Gives callers without credentials their grants, or takes them away. */
   async setAnonymousAccess(isGranted: boolean): Promise<void> {
-    if (isGranted === this.#isAnonymousGranted) return;
-    this.#isAnonymousGranted = isGranted;
+    if (isGranted === this.isAnonymousGranted) return;
+    this.isAnonymousGranted = isGranted;
     const actions = [Action.PRODUCE, Action.CONSUME, Action.MANAGE, Action.MONITOR];
     const access = this.admin(AccessService);
     const request = { name: "anonymous", grants: [{ actions, topic: "*" }] };

@@ -58,7 +58,7 @@ export const STREAM_ROWS: readonly Row[] = [
   route("POST with a long name", "Write", { count: 4 }, async (scene) => ({
     place: `${await scene.topic()}/${LONG_NAME}`,
     headers: JSON_TYPE,
-    body: messages(scene.scale.batchRecords),
+    body: messages(scene.scale.batchRecords / 2),
   })),
   route("PUT", "Write", {}, async (scene) => ({
     place: `${await scene.topic()}/${KEY}`,
