@@ -37,6 +37,8 @@ export function meteredRequests(
         await meter.whenFree(context);
       }
       isFirst = false;
+      // Other calls of the caller may have used the limit since this one began or woke.
+      while (meter.isAhead) await meter.whenFreeOrThrow(context);
       for (const body of messages) meter.use("bytes", body.length);
       yield messages;
     }

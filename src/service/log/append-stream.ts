@@ -179,7 +179,7 @@ export class AppendPipeline {
           // One message can have far more records than a single request.
           while (meter?.exceeds("records") === true && !this.#isStopped) {
             meter.checkFreeBy(this.#context.giveUpMs);
-            await meter.whenFree(this.#context);
+            await meter.whenFreeOrThrow(this.#context);
           }
           const itemBytes = ENTRY_BYTES + itemBytesOf(batch);
           while (!this.#isStopped && !(this.#hasRoom() && this.#retains(itemBytes)))

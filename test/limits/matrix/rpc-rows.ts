@@ -123,7 +123,7 @@ const LOG_ROWS = [
       key: encodeText(KEY),
       direction: ReadDirection.NEWEST_FIRST,
     }),
-    { variant: "from the newest record" },
+    { variant: "from the newest record", count: 6 },
   ),
   rpc(log.consumeStream, async (scene) => ({ topic: await scene.empty() }), {
     variant: "that waits",
