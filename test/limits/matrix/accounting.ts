@@ -53,16 +53,25 @@ function cellsOf(
     const costly = count !== undefined && isServed ? manners.filter(isCostly) : [];
     const others = manners.filter((manner) => !costly.includes(manner));
     const few = Math.min(count ?? encodingCount, encodingCount);
+    // Large requests that are slow or unread would make the others wait for their reservations.
+    const isSmall = !isServed || requestBytes <= LARGE_REQUEST_BYTES || entrances.some(isKafka);
+    const together = isSmall ? [others] : others.map((manner) => [manner]);
     return [
-      ...(others.length > 0 ? [{ callers: some, manners: others, count: few }] : []),
+      ...together
+        .filter(({ length }) => length > 0)
+        .map((group) => ({ callers: some, manners: group, count: few })),
       ...costly.flatMap((manner) =>
         some.map((caller) => ({ callers: [caller], manners: [manner], count: count ?? few })),
       ),
     ];
   };
   // Only Kafka's front end reads the body of a request that it refuses.
-  const servesStrangers = entrances.some((name) => isPublic(name) || name.startsWith("kafka/"));
+  const servesStrangers = entrances.some((name) => isPublic(name) || isKafka(name));
   return [...cellsFor([STRANGER], servesStrangers), ...cellsFor(callers, true)];
+}
+
+function isKafka(entrance: string): boolean {
+  return entrance.startsWith("kafka/");
 }
 
 function nameOf({ callers, manners }: Cell): string {
