@@ -132,6 +132,7 @@ export class KafkaCall extends RequestContext {
       endsWithDrain: true,
       isPeer: false,
       isHandshake,
+      reservesOnce: true,
       stats,
     };
     super(entrance, origin, channel, shared.server);

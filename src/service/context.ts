@@ -59,6 +59,8 @@ export interface Entrance {
   readonly isPeer: boolean;
   /** Clients must call it before they can present credentials, so anonymous callers must not use up its calls. */
   readonly isHandshake?: boolean;
+  /** The front end reserves `items` for a whole request. Its operations reserve none, or they could wait for that request. */
+  readonly reservesOnce?: boolean;
   readonly stats: MethodStats;
 }
 

@@ -26,7 +26,7 @@ import {
 } from "./routing/partition-router.ts";
 
 /** The memory of a request for one of many partitions, and of its decoded response. */
-const SPANNED_PARTITION_BYTES = 4 * KIB;
+export const SPANNED_PARTITION_BYTES = 4 * KIB;
 
 /** One attempt to have another server serve a request. */
 export interface Attempt extends Forwarded {
@@ -274,11 +274,11 @@ export class Service {
       const waitEndMs = sharedWaitEndMs(context);
       return onAllPartitions(topic, (partition) => settle(partition, waitEndMs));
     };
-    const { items } = context;
-    const reserved = items.reserve(topic.partitionCount * SPANNED_PARTITION_BYTES);
+    const items = context.entrance.reservesOnce === true ? undefined : context.items;
+    const reserved = items?.reserve(topic.partitionCount * SPANNED_PARTITION_BYTES);
     const run = () => span({ topic, request, serve: settle, serveAll });
     return (reserved?.then(run) ?? run()).finally(() => {
-      items.release();
+      items?.release();
       // The trace of the request must not name the partition that was started last.
       context.partition = target;
     });

@@ -3,8 +3,15 @@ import { type TestContext, test } from "node:test";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { MIB } from "../../src/base/units.ts";
 import { KafkaCall } from "../../src/kafka/call.ts";
-import { API_VERSIONS, FETCH, PRODUCE } from "../../src/kafka/gen/messages.ts";
+import {
+  API_VERSIONS,
+  DESCRIBE_CONFIGS,
+  FETCH,
+  INCREMENTAL_ALTER_CONFIGS,
+  PRODUCE,
+} from "../../src/kafka/gen/messages.ts";
 import { ItemBudget } from "../../src/service/admission/item-budget.ts";
+import { TOPIC_RESOURCE } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce, readBatches } from "./support/batches.ts";
 import { startKafka, until } from "./support/server.ts";
 import { encodeRequest, type WireClient } from "./support/wire-client.ts";
@@ -155,6 +162,23 @@ test("a Fetch of many partitions", async (t) => {
     assert.equal(readBatches(records).records.length, 1);
     assert.equal(budget.bytes, 0);
   });
+});
+
+test("requests about several partitioned topics do not wait for their own memory", async (t) => {
+  const { call, connect } = await start(t);
+  const calls = watchCalls(t);
+  await call("TopicService/CreateTopic", { topic: "other", settings: { partitions: 4 } });
+  // With these names, each request needs all the memory that one caller gets.
+  const names = ["wide", "other", ...Array.from({ length: 1_100 }, (_, at) => `~${at}`)];
+  const resources = names.map((resourceName) => ({ resourceType: TOPIC_RESOURCE, resourceName }));
+  const [one, two] = [await connect(), await connect()];
+  const [altered, described] = await Promise.all([
+    one.call(INCREMENTAL_ALTER_CONFIGS, { resources }),
+    two.call(DESCRIBE_CONFIGS, { resources }),
+  ]);
+  for (const results of [altered.responses, described.results])
+    assert.deepEqual([results[0]?.errorCode, results[1]?.errorCode], [0, 0]);
+  assert.equal(calls[0]?.itemBudgets?.served.bytes, 0);
 });
 
 test("a client can authenticate while anonymous callers use all of their calls", async (t) => {

@@ -2,6 +2,7 @@ import { KafkaError } from "../../base/kafka-errors.ts";
 import { GET_ENVIRONMENT, GET_TOPIC_INFO, PREPARE_TOPIC } from "../../service/kafka/topics.ts";
 import type { ConsistentRead } from "../../service/operation.ts";
 import { requireAll } from "../../service/routing/all-partitions.ts";
+import { SPANNED_PARTITION_BYTES } from "../../service/service.ts";
 import { UPDATE_TOPIC } from "../../service/topics.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
 import { type ConfigEntry, changesOfTopic } from "../admin/config-changes.ts";
@@ -14,7 +15,7 @@ import {
   refuseRepeated,
   serveItems,
 } from "../admin/items.ts";
-import { type Api, api } from "../api.ts";
+import { type Api, api, ITEM_BYTES } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import {
   ALTER_CONFIGS,
@@ -42,11 +43,21 @@ export function configApis(options: AdminOptions): Api[] {
       describedItems: ({ resources }) => SETTINGS_ITEMS * resources.length,
     }),
     ...[ALTER_CONFIGS, INCREMENTAL_ALTER_CONFIGS].map((spec) =>
-      api<AlterRequest, object>(spec, (request, call) =>
-        alterConfigs(spec.name, request, call, options),
+      api<AlterRequest, object>(
+        spec,
+        (request, call) => alterConfigs(spec.name, request, call, options),
+        { describedItems: changedItemsOf },
       ),
     ),
   ];
+}
+
+/** A change goes to every partition of its topic. */
+function changedItemsOf({ resources }: AlterRequest, { service }: KafkaCall): number {
+  const countOf = ({ resourceName }: Resource) =>
+    service.findTopic(resourceName)?.partitionCount ?? 0;
+  const partitionCount = resources.reduce((sum, one) => sum + countOf(one), 0);
+  return (partitionCount * SPANNED_PARTITION_BYTES) / ITEM_BYTES;
 }
 
 function keyOf({ resourceName, resourceType }: Resource): string {
