@@ -2,7 +2,7 @@ import { ANONYMOUS, type Caller, writerOf } from "../access/caller.ts";
 import type { Grant } from "../access/grants.ts";
 import type { Abortable } from "../base/abortable.ts";
 import type { Clock, Logger, Span } from "../base/environment.ts";
-import { ProglogError } from "../base/errors.ts";
+import { ProglogError, withOutcome } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
 import type { PartitionAddress } from "../cluster/cluster-view.ts";
 import type { CallerMeter } from "./access/caller-meter.ts";
@@ -392,7 +392,11 @@ export class RequestContext implements Abortable, Deadlined {
   ): Promise<T> {
     const { server, responseShare: share } = this;
     if (share === undefined) return await read();
-    if (!share.tryTake(bytes)) await share.take(bytes);
+    if (!share.tryTake(bytes)) {
+      await share.take(bytes);
+      // An abort ends the wait without any room, and a closed connection aborts all of its calls together.
+      if (this.reason !== undefined) throw withOutcome(this.reason, "none");
+    }
     const giveBack = () => share.giveBack();
     const cancel = holdMs === undefined ? undefined : server.clock.schedule(holdMs, giveBack);
     try {

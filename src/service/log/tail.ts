@@ -162,9 +162,10 @@ async function* newestFirst(
       const dueMs = clock.monotonicMs() + (isFirst ? 0 : heartbeatMs);
       let slice: RecordSlice;
       do {
+        await share?.take(STREAM_RESERVE_BYTES);
+        // These also end the wait, but without any room.
         if (context.reason !== undefined) throw context.reason;
         draining.throwIfAborted();
-        await share?.take(STREAM_RESERVE_BYTES);
         slice = await readNewestFirst(records, at, limits);
         at = slice.resumeOffset;
         // While the keys of older records are not indexed yet, a read may find nothing.
