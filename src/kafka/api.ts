@@ -5,7 +5,7 @@ import type { RequestBody } from "./request-body.ts";
 import { MessageReader } from "./wire/decode.ts";
 import type { ApiSpec, Init } from "./wire/schema.ts";
 
-/** The most that a caller may send before it has shown valid credentials, except in a Produce. A large JWT fits. */
+/** The most that a caller may send before it has presented valid credentials, except in a Produce. A large JWT fits. */
 export const SMALL_REQUEST_BYTES = 64 * KIB;
 
 /** The limit of requests that carry no records. */
@@ -53,13 +53,16 @@ export function api<Request, Response>(
   { bytesMax = REQUEST_BYTES_DEFAULT, describedItems }: ApiOptions<NoInfer<Request>> = {},
 ): Api {
   const decode = (bytes: Uint8Array, call: KafkaCall) => {
-    const reader = new MessageReader(bytes, call.isStranger ? ANONYMOUS_ITEMS_MAX : VALUES_MAX);
+    const reader = new MessageReader(
+      bytes,
+      call.lacksCredentials ? ANONYMOUS_ITEMS_MAX : VALUES_MAX,
+    );
     const isFlexible = call.version >= spec.flexibleFrom;
     call.readHeader(reader, isFlexible);
     const request = reader.struct(spec.request, call.version, isFlexible) as Request;
     const described = call.refusal === undefined ? (describedItems?.(request, call) ?? 0) : 0;
     const ownBytes = reader.itemCount * ITEM_BYTES + reader.textBytes * TEXT_GROWTH;
-    // With half of the budget, it is the only request of its caller. A higher estimate would hold up other callers too.
+    // Half of the budget is enough to make the caller's other requests wait. More would hold up other callers too.
     const estimateMax = Math.max(ownBytes, (call.itemBudgets?.served.bytesMax ?? 0) / 2);
     return { request, costBytes: Math.min(ownBytes + described * ITEM_BYTES, estimateMax) };
   };

@@ -145,8 +145,8 @@ export class KafkaCall extends RequestContext {
     return this.#shared.service;
   }
 
-  /** As `isAnonymous`, which is not set for a call that was refused. */
-  get isStranger(): boolean {
+  /** Like `isAnonymous`, but also valid for a refused call, for which the guard does not set that. */
+  get lacksCredentials(): boolean {
     return this.refusal === undefined ? this.isAnonymous : this.caller?.kind === "anonymous";
   }
 

@@ -191,7 +191,7 @@ export class KafkaConnection implements Session {
     const call = await this.#enter(name, isPipelined);
     this.#hold.noteCall(call);
     // The batches of a Produce that was denied are skipped, so its size does not matter.
-    if (size <= SMALL_REQUEST_BYTES || isPipelined || !call.isStranger) return call;
+    if (size <= SMALL_REQUEST_BYTES || isPipelined || !call.lacksCredentials) return call;
     call.close(true);
     throw call.refusal ?? tooLargeError(SMALL_REQUEST_BYTES);
   }

@@ -23,7 +23,7 @@ import { STREAM_RESERVE_BYTES } from "./limits.ts";
 import type { Connection, Origin } from "./origin.ts";
 import type { MethodStats } from "./stats.ts";
 
-/** The part of a request's remaining time, and the most time, that is left for a refusal to reach its client. */
+/** A wait for memory leaves this part of the remaining time, up to the maximum, for a refusal to reach the client. */
 const REFUSAL_PART = 0.2;
 const REFUSAL_MS_MAX = 1_000;
 
@@ -156,7 +156,7 @@ export class RequestContext implements Abortable, Deadlined {
   intake: RequestIntake | undefined;
   /** Where an `ItemHold` counts the request's decoded items; undefined if they are not counted. */
   itemBudgets: ItemBudgets | undefined;
-  /** The request's share of the memory for responses. Streams and the requests of untrusted callers have one. */
+  /** The request's share of the memory for responses. Streams and the requests of untrusted callers have one from the start. */
   share: ResponseShare | undefined;
   /** Gives any other request its share. That happens only in {@link responseShare}, because an append needs none. */
   openShare: ((context: RequestContext) => ResponseShare) | undefined;

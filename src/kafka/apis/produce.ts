@@ -140,7 +140,7 @@ class Produce {
 
   async serve(): Promise<Init<ProduceResponse> | undefined> {
     const call = this.#call;
-    const isDenied = call.refusal !== undefined && call.isStranger;
+    const isDenied = call.refusal !== undefined && call.lacksCredentials;
     const reader = new ProduceReader(this.#body, call, isDenied ? ANONYMOUS_ITEMS_MAX : VALUES_MAX);
     const head = await reader.head();
     // With acks=0 the client would not learn that batches have timed out.

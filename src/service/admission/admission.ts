@@ -136,7 +136,8 @@ export class Admission {
   }
 
   /**
-   * Counts a response that waits for its client, until the call is over.
+   * Counts a response that a connection has already written and its client has not read, until the call is over. Unlike
+   * `RequestContext.holdResponse`, it also serves refused calls, and uses the budget for streams.
    * @returns RATE_LIMITED if too many responses wait. Then this one must be dropped
    */
   holdUnread(context: RequestContext, byteCount: number): ProglogError | undefined {

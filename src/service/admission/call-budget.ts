@@ -1,7 +1,7 @@
 import { ProglogError } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
 
-/** Any connection may fill this part of the budget. The rest is for connections that hold little. */
+/** Any connection may fill this part of the budget. The rest is for connections that hold at most {@link LITTLE_BYTES}. */
 const COMMON_PART = 0.75;
 const LITTLE_BYTES = 128 * KIB;
 

@@ -1,4 +1,4 @@
-import { type Caller, deniedSight, mayKnow } from "../../access/caller.ts";
+import { type Caller, deniedSight, mayKnow, writerOf } from "../../access/caller.ts";
 import { AbortSource } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { isTopicName } from "../../base/topic-names.ts";
@@ -98,7 +98,7 @@ export const DESCRIBE_TOPICS = operation(
 /** Anybody may be able to become many end users, so they count as one. */
 function ownerOf(caller: Caller | undefined): string {
   if (caller === undefined) return "";
-  return caller.isEndUser === true ? "end users" : `${caller.kind} ${caller.name}`;
+  return caller.isEndUser === true ? "end users" : writerOf(caller);
 }
 
 /** A topic that another server has just created must not be reported as missing. @returns false if that is unknown */
