@@ -112,7 +112,7 @@ const MAY_READ_THE_WORLD = new Set([
 /** Reads the variables that all tools for AWS share. */
 const READS_VARIABLES = "archive/s3-client.ts";
 /** Warns the programs that use the package, which give it no logger. */
-const WARNS_ON_CONSOLE = "base/option-names.ts";
+const WARNS_ON_CONSOLE = "base/warnings.ts";
 
 async function sources(): Promise<Map<string, string>> {
   const found = new Map<string, string>();

@@ -1,5 +1,6 @@
 /** Finds the options that a JavaScript program passes to the package by a wrong name, and suggests the right one. */
 import { didYouMean } from "./text.ts";
+import { warningOnce } from "./warnings.ts";
 
 /** Has every property of `T` and no other, so the compiler keeps such a table equal to its type. */
 export type Names<T> = { readonly [Name in keyof T]-?: unknown };
@@ -33,16 +34,7 @@ export function suggestion(name: string, known: object): string {
   return didYouMean(meant ?? name, names);
 }
 
-/** A program that passes its data as options must not fill the memory or the console. */
-const WARNINGS_MAX = 100;
-const warned = new Set<string>();
-
-/** Writes a warning to the console, once for each `subject`. */
-export function warnOnce(subject: string, details = ""): void {
-  if (warned.has(subject) || warned.size === WARNINGS_MAX) return;
-  warned.add(subject);
-  console.warn(`proglog: ${subject}${details}`);
-}
+const warnOnce = /* @__PURE__ */ warningOnce();
 
 /**
  * Warns of each option that is not `known`. It does not throw, because released versions have ignored such options.
@@ -55,16 +47,18 @@ export function warnUnknown<T extends object>(
   known: Names<NoInfer<T>>,
   advice?: string,
 ): void {
-  if (options === undefined) return;
-  if (typeof options !== "object") {
-    warnOnce(`${method} ignores a ${typeof options} in place of its options. Pass an object.`);
+  if (options === undefined || options === null) return;
+  const type =
+    typeof options === "object" && Symbol.iterator in options ? "collection" : typeof options;
+  if (type !== "object") {
+    warnOnce(`${method} ignores a ${type} in place of its options. Pass an object.`);
     return;
   }
   for (const name in options) {
     if (Object.hasOwn(known, name) || !Object.hasOwn(options, name)) continue;
     if (options[name] === undefined) continue;
     warnOnce(
-      `${method} ignores the unknown option "${name}"`,
+      `${method} ignores the unknown option ${JSON.stringify(name)}`,
       suggestion(name, known) ||
         `. ${advice ?? `Its options are ${Object.keys(known).join(", ")}`}.`,
     );

@@ -17,9 +17,10 @@ export async function ensureTopic(
   options: CreateTopicOptions | undefined,
 ): Promise<void> {
   warnUnknown("createTopic", options, OPTIONS);
-  const given = Object.entries(options ?? {}).filter(
-    ([option, value]) => Object.hasOwn(OPTIONS, option) && value !== undefined,
-  );
+  // As in the other methods, an option may be inherited or be a getter of a class.
+  const given = Object.keys(OPTIONS)
+    .map((option) => [option, options?.[option as keyof CreateTopicOptions]])
+    .filter(([, value]) => value !== undefined);
   if (given.length === 0) return await createPlain(log, name);
   await createTopic(new AdminCalls(log), name, { ifExists: "keep", ...Object.fromEntries(given) });
 }

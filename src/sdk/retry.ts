@@ -1,6 +1,6 @@
 import { Backoff } from "../base/backoff.ts";
-import { warnOnce } from "../base/option-names.ts";
 import { pause } from "../base/pause.ts";
+import { warningOnce } from "../base/warnings.ts";
 import type { CallFailure } from "../client-core/servers.ts";
 import type { FetchCalls } from "./fetch-calls.ts";
 import { type LogError, toReport } from "./log-error.ts";
@@ -35,7 +35,9 @@ export async function withRetries<T>(
   }
 }
 
-/** For workers and followers, which retry without end: otherwise a limit would stop them without a sign. */
+const warnOnce = /* @__PURE__ */ warningOnce();
+
+/** Workers and followers retry indefinitely, so a limit would otherwise stall them silently. */
 export function warnOfLimit({ reason, message }: CallFailure): void {
   if (reason === "RATE_LIMITED" || reason === "GROUP_MEMBERS_FULL")
     warnOnce(`a worker or a read is retrying after ${reason}. `, message);

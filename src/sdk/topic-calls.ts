@@ -1,5 +1,5 @@
 /** Creates topics and changes their settings, for `Log.createTopic` and for `proglog/admin`. */
-import { warnOnce } from "../base/option-names.ts";
+import { warningOnce } from "../base/warnings.ts";
 import type { AdminCalls } from "./admin-calls.ts";
 import {
   decodeFields,
@@ -59,6 +59,8 @@ export async function createTopic(
     ...(count > 1 && partitioning !== kind && { partitioning }),
   });
 }
+
+const warnOnce = /* @__PURE__ */ warningOnce();
 
 function warnOfDifferences(
   topic: string,

@@ -523,7 +523,9 @@ export interface Log {
    * @throws {LogError} if the name is invalid or the request fails
    * @throws {TypeError} if the value of a setting is invalid
    */
-  createTopic(name: string, options?: CreateTopicOptions): Promise<Topic>;
+  createTopic(name: string, options: CreateTopicOptions | undefined): Promise<Topic>;
+  /** Creates a topic with the server's default settings, unless it exists. @throws {LogError} */
+  createTopic(name: string): Promise<Topic>;
   /**
    * Closes the client, so that it no longer keeps the process alive. It waits for pending `append` calls and for
    * handlers in progress. `run` and reads with `follow: true` finish normally; other reads and `appendAll` fail with an

@@ -68,6 +68,20 @@ test("createTopic applies its settings, and says when an existing topic has othe
   await assert.rejects(log.createTopic("other", { retentionAge: "soon" }), TypeError);
 });
 
+test("createTopic reads inherited settings, and can be the callback of Array.map", async () => {
+  class Settings {
+    get partitions() {
+      return 3;
+    }
+  }
+  const warnings = await warningsOf(async () => {
+    await log.createTopic("inherited", new Settings());
+    await Promise.all(["first", "second"].map(log.createTopic, log));
+  });
+  assert.deepEqual(warnings, []);
+  assert.equal((await createAdmin(log).getTopic("inherited")).settings.partitions, 3);
+});
+
 test("every entry names an unknown option once, with the nearest right name", async () => {
   const topic = await log.createTopic("jobs");
   const signal = AbortSignal.abort();
@@ -132,6 +146,8 @@ test("an option without a near name gets advice, also where a function has no op
     ["g"].map(group, topic);
     await admin.listTokens({ prefix: "a" });
     await textsOf(topic.read(untyped("end")));
+    await topic.append("key", untyped(new Uint8Array(3)));
+    await log.createTopic("advice", untyped(new Map([["partitions", 4]])));
   });
   assert.deepEqual(warnings, [
     'append ignores the unknown option "priority". Its options are id, delay, notBefore, ifNextOffset, partition, signal.',
@@ -139,6 +155,8 @@ test("an option without a near name gets advice, also where a function has no op
     'group ignores the unknown option "lease". To configure the group, use createGroup of proglog/admin.',
     'listTokens ignores the unknown option "prefix". It has no options.',
     "read ignores a string in place of its options. Pass an object.",
+    "append ignores a collection in place of its options. Pass an object.",
+    "createTopic ignores a collection in place of its options. Pass an object.",
   ]);
 });
 
@@ -151,4 +169,13 @@ test("the errors for unknown names suggest the right one too", async () => {
     createAdmin(log).createGroup("jobs", "g", untyped({ attempts: 3 })),
     /Did you mean "maxAttempts"\?/,
   );
+});
+
+// This test is the last one, because it uses up the warnings of unknown options.
+test("a flood of unknown options is cut short, and does not silence other warnings", async () => {
+  const topic = await log.createTopic("flooded");
+  const data = Object.fromEntries(Array.from({ length: 200 }, (_, at) => [`field${at}`, at]));
+  assert.ok((await warningsOf(() => topic.append("a", untyped(data)))).length <= 100);
+  const [warning] = await warningsOf(() => log.createTopic("flooded", { partitions: 2 }));
+  assert.match(`${warning}`, /partitions is 1, not 2/);
 });

@@ -1,6 +1,7 @@
 // Generated from src/base/option-names.ts by "npm run generate". Do not edit.
 /** Finds the options that a JavaScript program passes to the package by a wrong name, and suggests the right one. */
 import { didYouMean } from "./text.js";
+import { warningOnce } from "./warnings.js";
 /** For each of our names, those of other libraries and of the API, in lower case and without separators. */
 const SYNONYMS = {
     id: /^(job|message|msg|record|task|dedup\w*|idempotency)(id|key)$/,
@@ -27,26 +28,18 @@ export function suggestion(name, known) {
         Object.entries(SYNONYMS).find(([one, others]) => one in known && others.test(plain))?.[0];
     return didYouMean(meant ?? name, names);
 }
-/** A program that passes its data as options must not fill the memory or the console. */
-const WARNINGS_MAX = 100;
-const warned = new Set();
-/** Writes a warning to the console, once for each `subject`. */
-export function warnOnce(subject, details = "") {
-    if (warned.has(subject) || warned.size === WARNINGS_MAX)
-        return;
-    warned.add(subject);
-    console.warn(`proglog: ${subject}${details}`);
-}
+const warnOnce = /* @__PURE__ */ warningOnce();
 /**
  * Warns of each option that is not `known`. It does not throw, because released versions have ignored such options.
  * @param method the name of the function that got them
  * @param advice what to say if no known name is near; by default, the known names
  */
 export function warnUnknown(method, options, known, advice) {
-    if (options === undefined)
+    if (options === undefined || options === null)
         return;
-    if (typeof options !== "object") {
-        warnOnce(`${method} ignores a ${typeof options} in place of its options. Pass an object.`);
+    const type = typeof options === "object" && Symbol.iterator in options ? "collection" : typeof options;
+    if (type !== "object") {
+        warnOnce(`${method} ignores a ${type} in place of its options. Pass an object.`);
         return;
     }
     for (const name in options) {
@@ -54,7 +47,7 @@ export function warnUnknown(method, options, known, advice) {
             continue;
         if (options[name] === undefined)
             continue;
-        warnOnce(`${method} ignores the unknown option "${name}"`, suggestion(name, known) ||
+        warnOnce(`${method} ignores the unknown option ${JSON.stringify(name)}`, suggestion(name, known) ||
             `. ${advice ?? `Its options are ${Object.keys(known).join(", ")}`}.`);
     }
 }

@@ -41,9 +41,10 @@ export class Connected {
         this.#following ??= followCalls(this.calls, this.#worker);
         return this.#following;
     }
-    async createTopic(name, options) {
+    /** @param list `Array.map` passes it, after an index in place of the options */
+    async createTopic(name, options, list) {
         const topic = this.topic(name);
-        await (await import("./create-topic.js")).ensureTopic(this, name, options);
+        await (await import("./create-topic.js")).ensureTopic(this, name, list ? undefined : options);
         return topic;
     }
     async close(extra) {

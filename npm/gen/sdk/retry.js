@@ -1,7 +1,7 @@
 // Generated from src/sdk/retry.ts by "npm run generate". Do not edit.
 import { Backoff } from "../base/backoff.js";
-import { warnOnce } from "../base/option-names.js";
 import { pause } from "../base/pause.js";
+import { warningOnce } from "../base/warnings.js";
 import { toReport } from "./log-error.js";
 /**
  * Makes a call until it succeeds, with backoff.
@@ -29,7 +29,8 @@ export async function withRetries({ clock, random, failureOf }, timeoutMs, signa
         }
     }
 }
-/** For workers and followers, which retry without end: otherwise a limit would stop them without a sign. */
+const warnOnce = /* @__PURE__ */ warningOnce();
+/** Workers and followers retry indefinitely, so a limit would otherwise stall them silently. */
 export function warnOfLimit({ reason, message }) {
     if (reason === "RATE_LIMITED" || reason === "GROUP_MEMBERS_FULL")
         warnOnce(`a worker or a read is retrying after ${reason}. `, message);

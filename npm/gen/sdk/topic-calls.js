@@ -1,6 +1,6 @@
 // Generated from src/sdk/topic-calls.ts by "npm run generate". Do not edit.
 /** Creates topics and changes their settings, for `Log.createTopic` and for `proglog/admin`. */
-import { warnOnce } from "../base/option-names.js";
+import { warningOnce } from "../base/warnings.js";
 import { decodeFields, decodeTopic, encodeChanges, encodeFields, TOPIC_FIELDS, } from "./admin-json.js";
 import { toName } from "./input.js";
 export function topicOf(topic) {
@@ -40,6 +40,7 @@ export async function createTopic(calls, name, options) {
         ...(count > 1 && partitioning !== kind && { partitioning }),
     });
 }
+const warnOnce = /* @__PURE__ */ warningOnce();
 function warnOfDifferences(topic, wanted, present) {
     const differences = Object.entries(wanted).flatMap(([name, value]) => {
         // A topic with one partition reports no partitioning.

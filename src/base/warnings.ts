@@ -1,0 +1,15 @@
+/** A program that passes its data as options must not fill the memory or the console. */
+const SUBJECTS_MAX = 100;
+
+/**
+ * Returns a function that writes a warning to the console, once for each `subject`. Each kind of warning has its own
+ * function, so that a flood of one kind does not silence the others.
+ */
+export function warningOnce(): (subject: string, details?: string) => void {
+  const warned = new Set<string>();
+  return (subject, details = "") => {
+    if (warned.has(subject) || warned.size === SUBJECTS_MAX) return;
+    warned.add(subject);
+    console.warn(`proglog: ${subject}${details}`);
+  };
+}
