@@ -65,7 +65,7 @@ export const EXIT_MEANINGS: readonly (readonly [number, string])[] = [
   ],
   [
     EXIT.unavailable,
-    "The server is unreachable, shutting down or out of capacity, or the request timed out.",
+    "The server is unreachable, shutting down or out of capacity, a rate limit was exceeded, or the request timed out.",
   ],
   [
     EXIT.notAllowed,
@@ -238,8 +238,7 @@ const FIXES: Readonly<Partial<Record<Reason, string>>> = {
   SERVER_HAS_REPLICAS:
     "Drain the server first: proglog cluster drain SERVER --wait. Use --force only if the server is permanently lost.",
   CANCELED: "When producing, set --producer-id so that retries do not append duplicates.",
-  RATE_LIMITED:
-    "Try again later, or send less at once. To see the limits of your token, run proglog whoami.",
+  RATE_LIMITED: "Try again later, or send less at once.",
 };
 
 /** Explains missing permissions, which the error reports as a failing disk. */
