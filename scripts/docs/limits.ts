@@ -161,7 +161,7 @@ continue. \`proglog group get\` shows the limits in effect.
 
 ## Kafka's requests
 
-| what | limit |
+| Limit | Value |
 | --- | --- |
 | Size of a request | ${size(kafka.REQUEST_BYTES_DEFAULT)}, and ${size(kafka.SMALL_REQUEST_BYTES)} for an anonymous caller while access control is enforced. A Produce has no limit. |
 | Topics, partitions and other list items of a request | ${calls.VALUES_MAX}, and ${kafka.ANONYMOUS_ITEMS_MAX} for such an anonymous caller, except in a Produce for which it has a grant |
