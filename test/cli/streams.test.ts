@@ -100,6 +100,18 @@ test("input that breaks off ends it, after the good lines before it were appende
   assert.deepEqual(values(), ["one"]);
 });
 
+test("a producer that retries after a limit names the limit, and reports no lost connection", async () => {
+  server.onBatch = () => {
+    server.onBatch = () => {};
+    throw refusal("RATE_LIMITED", "Cannot append: too much");
+  };
+  const args = ["produce", "orders", "--producer-id", "p"];
+  const { code, stderr } = await runCli(args, { env, input: "a\n" });
+  assert.equal(code, 0, stderr);
+  assert.match(stderr, /^proglog: Waiting for a limit: Cannot append: too much\n/);
+  assert.deepEqual(values(), ["a"]);
+});
+
 test("a bad line and a server that refuses those before it are no defect", async () => {
   server.onBatch = () => {
     throw refusal("RATE_LIMITED", "Cannot append: too much");

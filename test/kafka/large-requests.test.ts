@@ -8,9 +8,11 @@ import {
   DESCRIBE_CONFIGS,
   FETCH,
   INCREMENTAL_ALTER_CONFIGS,
+  METADATA,
   PRODUCE,
 } from "../../src/kafka/gen/messages.ts";
 import { ItemBudget } from "../../src/service/admission/item-budget.ts";
+import { Pacer } from "../../src/service/admission/pacer.ts";
 import { TOPIC_RESOURCE } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce, readBatches } from "./support/batches.ts";
 import { startKafka, until } from "./support/server.ts";
@@ -179,6 +181,32 @@ test("requests about several partitioned topics do not wait for their own memory
   for (const results of [altered.responses, described.results])
     assert.deepEqual([results[0]?.errorCode, results[1]?.errorCode], [0, 0]);
   assert.equal(calls[0]?.itemBudgets?.served.bytes, 0);
+});
+
+test("only large requests wait for their turn to be decoded", async (t) => {
+  const { connect } = await startKafka(t);
+  const take = t.mock.method(Pacer.prototype, "take");
+  const client = await connect();
+  await client.call(METADATA, { topics: [{ name: "default" }] }, 12);
+  assert.equal(take.mock.callCount(), 0);
+  await client.call(METADATA, { topics: Array(1_000).fill({ name: "default" }) }, 12);
+  assert.equal(take.mock.callCount(), 1);
+});
+
+test("requests that wait behind another one count in a budget until their connection ends", async (t) => {
+  const { connect, url } = await startKafka(t);
+  const queuedBytes = async () => {
+    const metrics = await (await fetch(`${url}/metrics`)).text();
+    return Number(/used_bytes\{budget="queued_requests"\} (\d+)/.exec(metrics)?.[1]);
+  };
+  const client = await connect();
+  const topics = [{ topic: "default", partitions: [{ partitionMaxBytes: MIB }] }];
+  client.send(FETCH, { maxWaitMs: 60_000, minBytes: 1, topics }, 12);
+  // The server reads a socket only up to 16 KiB ahead, and would not notice its end beyond that.
+  client.send(METADATA, { topics: [{ name: "x".repeat(10_000) }] }, 12);
+  await until(async () => (await queuedBytes()) > 10_000);
+  client.close();
+  await until(async () => (await queuedBytes()) === 0);
 });
 
 test("a client can authenticate while anonymous callers use all of their calls", async (t) => {

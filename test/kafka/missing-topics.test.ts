@@ -86,6 +86,18 @@ test("only a client with a grant that expects creation is reported, and only to 
   assert.deepEqual(await missing(), []);
 });
 
+test("each token has its own part of the list", async (t) => {
+  const { call, connect, token } = await startKafka(t);
+  await ask(await connect(await token("shop")), ["orders"]);
+  const scanner = await connect(await token("scanner"));
+  for (let number = 0; number < MISSING_TOPICS_MAX; number += 1)
+    await ask(scanner, [`guess-${number}`]);
+  const missing = async () =>
+    `${(await call("ClusterService/GetStatus", {})).body["missingTopics"]}`;
+  await until(async () => (await missing()).includes(`guess-${MISSING_TOPICS_MAX - 1}`));
+  assert.match(await missing(), /orders/);
+});
+
 test("doctor names a topic that a client has requested from another server", async (t) => {
   const dir = makeFolder();
   const first = await LocalServer.start(join(dir, "1"));
