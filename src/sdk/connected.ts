@@ -52,10 +52,9 @@ export class Connected implements Log, Session {
     return this.#following;
   }
 
-  /** @param list `Array.map` passes it, after an index in place of the options */
   async createTopic(name: string, options?: CreateTopicOptions, list?: unknown): Promise<Topic> {
     const topic = this.topic(name);
-    await (await import("./create-topic.ts")).ensureTopic(this, name, list ? undefined : options);
+    await (await import("./create-topic.ts")).ensureTopic(this, name, options, list);
     return topic;
   }
 

@@ -10,13 +10,18 @@ import type { CreateTopicOptions } from "./types.ts";
 
 const OPTIONS = { ...TOPIC_FIELDS, ifExists: 1 };
 
-/** `Log.createTopic`. @throws {LogError} @throws {TypeError} */
+/**
+ * `Log.createTopic`.
+ * @param list `Array.map` passes it, after an index in place of the options
+ * @throws {LogError} @throws {TypeError}
+ */
 export async function ensureTopic(
   log: Session,
   name: string,
   options: CreateTopicOptions | undefined,
+  list: unknown,
 ): Promise<void> {
-  warnUnknown("createTopic", options, OPTIONS);
+  if (!Array.isArray(list)) warnUnknown("createTopic", options, OPTIONS);
   // As in the other methods, an option may be inherited or be a getter of a class.
   const given = Object.keys(OPTIONS)
     .map((option) => [option, options?.[option as keyof CreateTopicOptions]])

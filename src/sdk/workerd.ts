@@ -136,9 +136,9 @@ class WorkerdLog implements Log, Session {
     };
   }) as Log["topic"];
 
-  async createTopic(name: string, options?: CreateTopicOptions): Promise<Topic> {
+  async createTopic(name: string, options?: CreateTopicOptions, list?: unknown): Promise<Topic> {
     const topic = this.topic(name);
-    await ensureTopic(this, name, options);
+    await ensureTopic(this, name, options, list);
     return topic;
   }
 

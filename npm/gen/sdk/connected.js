@@ -41,10 +41,9 @@ export class Connected {
         this.#following ??= followCalls(this.calls, this.#worker);
         return this.#following;
     }
-    /** @param list `Array.map` passes it, after an index in place of the options */
     async createTopic(name, options, list) {
         const topic = this.topic(name);
-        await (await import("./create-topic.js")).ensureTopic(this, name, list ? undefined : options);
+        await (await import("./create-topic.js")).ensureTopic(this, name, options, list);
         return topic;
     }
     async close(extra) {

@@ -6,9 +6,14 @@ import { TOPIC_FIELDS } from "./admin-json.js";
 import { withRetries } from "./retry.js";
 import { createTopic } from "./topic-calls.js";
 const OPTIONS = { ...TOPIC_FIELDS, ifExists: 1 };
-/** `Log.createTopic`. @throws {LogError} @throws {TypeError} */
-export async function ensureTopic(log, name, options) {
-    warnUnknown("createTopic", options, OPTIONS);
+/**
+ * `Log.createTopic`.
+ * @param list `Array.map` passes it, after an index in place of the options
+ * @throws {LogError} @throws {TypeError}
+ */
+export async function ensureTopic(log, name, options, list) {
+    if (!Array.isArray(list))
+        warnUnknown("createTopic", options, OPTIONS);
     // As in the other methods, an option may be inherited or be a getter of a class.
     const given = Object.keys(OPTIONS)
         .map((option) => [option, options?.[option]])

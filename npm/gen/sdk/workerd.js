@@ -118,9 +118,9 @@ class WorkerdLog {
             },
         };
     });
-    async createTopic(name, options) {
+    async createTopic(name, options, list) {
         const topic = this.topic(name);
-        await ensureTopic(this, name, options);
+        await ensureTopic(this, name, options, list);
         return topic;
     }
     /** Refuses all later calls, but stops and waits for only those of the current request. */
