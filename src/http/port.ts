@@ -88,7 +88,7 @@ const REFUSALS_PER_LINE = 1000;
 /** Between two lines in the log about TLS connections that failed. */
 const HANDSHAKE_LINE_MS = 60_000;
 const FIRST_BYTES_OF_HTTP2 = "PRI ";
-/** That of a request below 160 MiB. The next one is a line feed, which may precede a request of HTTP/1.1. */
+/** The length of a Kafka request below 160 MiB begins with at most this. 0x0a is a line feed, which may precede HTTP/1.1. */
 const KAFKA_FIRST_BYTE_MAX = 0x09;
 /** For a client that speaks plain HTTP/1.1 to a port with TLS. */
 const TLS_WANTED =
@@ -124,7 +124,7 @@ export class Port {
   readonly #candidates = new Set<Socket>();
   /** Connections that may be anonymous, oldest first: the accepted socket, and the one that carries its requests. */
   readonly #unverified = new Map<Socket, Socket>();
-  /** The same for those that were not anonymous. Their credentials can end, so they are looked at again. */
+  /** The connections that had valid credentials. Those can expire or be revoked, so they are checked again. */
   readonly #verified = new Map<Socket, Socket>();
   #verifiedMs = Number.NEGATIVE_INFINITY;
   /** Sockets with a TLS handshake in progress, by peer: a secure socket does not tell which plain one it uses. */

@@ -55,9 +55,9 @@ export type KafkaConfigName = (typeof KAFKA_CONFIG_NAMES)[number];
 export type KafkaConfigs = Readonly<Partial<Record<KafkaConfigName, string>>>;
 
 /** The longest value of a config, in ASCII characters. */
-export const KAFKA_CONFIG_LENGTH_MAX = 32;
+const KAFKA_CONFIG_LENGTH_MAX = 32;
 /** The same for the two lists of throttled replicas. */
-export const KAFKA_REPLICA_LIST_LENGTH_MAX = 960;
+const KAFKA_REPLICA_LIST_LENGTH_MAX = 960;
 
 /** Kafka's defaults of `segment.ms` and `min.cleanable.dirty.ratio`. */
 export const SEGMENT_MS_DEFAULT = 7 * DAY_MS;

@@ -32,7 +32,7 @@ export interface Config {
   readonly setting?: { readonly name: TopicSettingName; convert(value: string): number };
   /** Says why a valid value cannot be honoured, or returns undefined if it can. */
   readonly refuse?: (value: string, scope: ConfigScope) => string | undefined;
-  /** The value that applies unless the config was set. Without this, DescribeConfigs omits it then, as Kafka 4 does. */
+  /** The value that applies unless the config was set. If this is absent, DescribeConfigs omits an unset config, as Kafka 4 does. */
   readonly show?: (scope: ConfigScope) => string;
   /** The broker's config that is the default of this one. */
   readonly brokerName?: string;
@@ -97,7 +97,7 @@ function inert(type: ConfigType, fallback: string, brokerName?: string, min = 0)
   return { type, min, show: () => fallback, ...(brokerName !== undefined && { brokerName }) };
 }
 
-/** It is no bound in a topic whose conflict window is spared, and the minimum lag takes precedence. */
+/** The maximum lag does not apply to a conflict window that compaction skips, and the minimum lag takes precedence. */
 const MAX_LAG: Config = {
   ...limit("compactionMaxLagMs", LONG_MAX, "log.cleaner.max.compaction.lag.ms"),
   refuse: (_value, { settings: { compactionMaxLagMs: maxMs, compactionMinLagMs: minMs } }) =>

@@ -80,7 +80,7 @@ interface Member extends MemberName, Profile {
   readonly owner: string;
   assignment: Uint8Array;
   expireMs: number;
-  /** It is removed then, unless a request has shown that its caller may consume the group's new topics. */
+  /** The member is removed at this time, unless a request has shown that its caller may consume the group's new topics. */
   reauthorizeByMs?: number | undefined;
   /** It has not been in any generation, so it owns nothing. */
   isNew: boolean;
