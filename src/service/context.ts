@@ -150,6 +150,8 @@ export class RequestContext implements Abortable, Deadlined {
   giveUpMs = Number.POSITIVE_INFINITY;
   /** Where {@link retain} counts; undefined if that is not counted. */
   account: CallAccount | undefined;
+  /** The request is a stream of responses, which may not use all of that account's budget. */
+  isLasting = false;
   /** The budget for the bytes of the body; undefined if they are not counted. */
   budget: BodyBudget | undefined;
   /** Where room for large messages is reserved; undefined if they are read at once. */
@@ -327,7 +329,7 @@ export class RequestContext implements Abortable, Deadlined {
    */
   retain(byteCount: number): ProglogError | undefined {
     if (this.isOver || this.account === undefined || byteCount === 0) return undefined;
-    const refusal = this.account.add(byteCount);
+    const refusal = this.account.add(byteCount, this.isLasting);
     if (refusal === undefined) this.#retainedBytes += byteCount;
     return refusal;
   }

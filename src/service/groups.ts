@@ -196,7 +196,14 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
       bytesMax: toCount(request.bytesMax, { fallback: max, max }),
       waitMs: Math.min(request.waitMs, CONSUME_WAIT_MS_MAX),
     };
-    const receive = () => topic.groups.receive(call, context, context.server.draining);
+    const { groups } = topic;
+    const receive = () => {
+      // The group may have run dry while the call waited for memory.
+      if (groups.hasNothingFor(call)) context.share?.giveBack();
+      return groups.receive(call, context, context.server.draining);
+    };
+    // The reservations of idle members would keep all other reads of their caller waiting.
+    if (groups.hasNothingFor(call)) return { result: await receive(), topic: topic.info };
     const bytes = context.isUntrusted ? undefined : usualBytes(topic.status(), call);
     return { result: await context.reserving(receive, RESERVED_MS, bytes), topic: topic.info };
   },

@@ -586,6 +586,8 @@ export interface TopicGroups {
    * @throws CALL_SUPERSEDED, GROUP_ASIDE_FULL, GROUP_MEMBERS_FULL
    */
   receive(call: ReceiveCall, caller: Abortable, draining: AbortSignal): Promise<ReceiveResult>;
+  /** Whether {@link receive} has no records for this call now. @throws CALL_SUPERSEDED */
+  hasNothingFor(call: ReceiveCall): boolean;
   /** Whether a call of {@link receive} may get records now, or would report that the consumer group has stopped. */
   isReady(group: string): boolean;
   /**

@@ -31,6 +31,7 @@ import {
   ACCESS_RULES,
   type AccessRule,
   isAboutTopic,
+  isAppend,
   isAudited,
   KAFKA_SESSION_METHODS,
   PEER,
@@ -271,8 +272,7 @@ export class AccessGuard implements Guard {
     const isSaslCheck = context.method === "kafka/Authenticate";
     if (caller.limits !== NO_LIMITS && !isSaslCheck) this.#metersOf(context).begin(context, caller);
     this.#open.add(context);
-    const isAppend = needs.needs === "topic" && needs.action === "produce";
-    return isAppend && !context.entrance.isStreaming
+    return isAppend(needs) && !context.entrance.isStreaming
       ? this.turns.enter(context, caller)
       : undefined;
   }

@@ -258,3 +258,8 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "/readyz": NOTHING,
   "/metrics": MONITOR,
 };
+
+/** Whether an entrance with this rule is one for producers. */
+export function isAppend(rule: AccessRule | undefined): boolean {
+  return rule?.needs === "topic" && rule.action === "produce";
+}

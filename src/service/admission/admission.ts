@@ -1,6 +1,7 @@
 import { onAbort } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { ACCESS_RULES, isAppend } from "../access/rules.ts";
 import type { Channel, RequestContext, ServerContext } from "../context.ts";
 import {
   ANONYMOUS_BYTES_PART,
@@ -177,6 +178,7 @@ export class Admission {
     const { endUser } = context;
     const user = endUser === undefined ? undefined : this.#endUsers.enter(context, endUser);
     context.account = pool.calls.of(user ?? context.origin.connection, user !== undefined);
+    context.isLasting = isStreaming && !isAppend(ACCESS_RULES[context.method]);
     const refusal = context.retain(context.ownBytes + (context.channel.headerBytes ?? 0));
     if (refusal !== undefined) throw refusal;
     this.#count(context, 1);
@@ -342,8 +344,12 @@ class CallPool {
   }
 }
 
-function itemUses(prefix: string, { served, waiting }: ItemBudgets): BudgetUse[] {
-  return [useOf(`${prefix}items`, served), useOf(`${prefix}waiting_reads`, waiting)];
+function itemUses(prefix: string, { forwarded, served, waiting }: ItemBudgets): BudgetUse[] {
+  return [
+    useOf(`${prefix}items`, served),
+    useOf(`${prefix}forwarded_items`, forwarded),
+    useOf(`${prefix}waiting_reads`, waiting),
+  ];
 }
 
 function anonymousLimits(limits: RequestLimits): RequestLimits {

@@ -1,8 +1,14 @@
 import { ProglogError } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
 
-/** Any connection may fill this part of the budget. The rest is for connections that hold at most {@link LITTLE_BYTES}. */
+/** Any call may fill this part of the budget. */
 const COMMON_PART = 0.75;
+
+/** Calls other than streams of responses may fill this much more, so that tails cannot keep appends out. */
+const BRIEF_PART = 3 / 16;
+
+/** So may connections that hold at most {@link LITTLE_BYTES}. */
+const LITTLE_PART = 1 - COMMON_PART - BRIEF_PART;
 const LITTLE_BYTES = 128 * KIB;
 
 /** One end user may hold this part, over all of its connections. */
@@ -48,15 +54,19 @@ export class CallAccount {
     this.#isEndUser = isEndUser;
   }
 
-  /** @returns RATE_LIMITED if the bytes do not fit. Then they are not counted */
-  add(byteCount: number): ProglogError | undefined {
+  /**
+   * @param isLasting the bytes belong to a stream of responses, which may stay open for days
+   * @returns RATE_LIMITED if the bytes do not fit. Then they are not counted
+   */
+  add(byteCount: number, isLasting: boolean): ProglogError | undefined {
     const all = this.#all;
     const bytes = this.#bytes + byteCount;
     if (this.#isEndUser && bytes > END_USER_PART * all.bytesMax)
       return full(" of this user", END_USER_PART * all.bytesMax);
-    // Anybody can become an end user, so end users never get the rest.
+    // Anybody can become an end user, so end users never get the last part.
     const isLittle = bytes <= LITTLE_BYTES && !this.#isEndUser;
-    const bytesMax = isLittle ? all.bytesMax : COMMON_PART * all.bytesMax;
+    const part = COMMON_PART + (isLasting ? 0 : BRIEF_PART) + (isLittle ? LITTLE_PART : 0);
+    const bytesMax = part * all.bytesMax;
     if (all.bytes + byteCount > bytesMax) return full(this.#whose, bytesMax);
     this.#bytes = bytes;
     all.bytes += byteCount;

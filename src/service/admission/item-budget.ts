@@ -95,11 +95,14 @@ export class ItemBudget {
 export class ItemBudgets {
   /** For requests that are being served. */
   readonly served: ItemBudget;
+  /** For forwarded requests. Two servers that forward to each other would otherwise wait for each other. */
+  readonly forwarded: ItemBudget;
   /** For reads that wait for records. They can wait for a minute, so they must not hold up the others. */
   readonly waiting: ItemBudget;
 
   constructor(bytesMax: number) {
     this.served = new ItemBudget(bytesMax);
+    this.forwarded = new ItemBudget(bytesMax);
     this.waiting = new ItemBudget(bytesMax);
   }
 }

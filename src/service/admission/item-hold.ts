@@ -4,11 +4,13 @@ import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { SMALL_HOLD_BYTES } from "../limits.ts";
+import type { Origin } from "../origin.ts";
 import type { ItemBudget, ItemBudgets } from "./item-budget.ts";
 
 /** The part of a request's context that its hold needs. */
 interface Holder extends Abortable {
   readonly server: { readonly clock: Clock };
+  readonly origin: Pick<Origin, "isForwarded" | "forwardedWriter">;
   readonly caller: Caller | undefined;
   readonly endUser: string | undefined;
   readonly itemBudgets: ItemBudgets | undefined;
@@ -36,11 +38,12 @@ export class ItemHold {
    */
   reserve(bytes: number): Promise<void> | undefined {
     const context = this.#context;
-    const budget = context.itemBudgets?.served;
+    const { caller, endUser, itemBudgets, origin } = context;
     this.release();
-    if (bytes <= SMALL_HOLD_BYTES || budget === undefined) return undefined;
+    if (bytes <= SMALL_HOLD_BYTES || itemBudgets === undefined) return undefined;
+    const budget = origin.isForwarded ? itemBudgets.forwarded : itemBudgets.served;
     this.#bytes = bytes;
-    this.#caller = context.endUser ?? (context.caller ? writerOf(context.caller) : "");
+    this.#caller = endUser ?? (caller ? writerOf(caller) : (origin.forwardedWriter ?? ""));
     if (!budget.tryTake(this.#caller, bytes)) return this.#wait(budget);
     this.#hold(budget);
     return undefined;

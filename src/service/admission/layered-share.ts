@@ -17,6 +17,10 @@ export class LayeredShare extends ResponseShare {
     return super.overdrawnBytesMax ?? this.#whole.overdrawnBytesMax;
   }
 
+  override get spareBytes(): number {
+    return Math.min(super.spareBytes, this.#whole.spareBytes);
+  }
+
   override another(): ResponseShare {
     return new LayeredShare(this.#own, this.#whole.another(), this.#end);
   }

@@ -54,6 +54,12 @@ export class ResponseBudget {
     return this.bytes > this.#overdraft * this.bytesMax;
   }
 
+  /** The bytes that are free, and for which no stream waits. */
+  get spareBytes(): number {
+    const hasWaiting = this.#queue.length > 0 || this.#slowQueue.length > 0;
+    return hasWaiting ? 0 : Math.max(0, this.bytesMax - this.bytes);
+  }
+
   /** Called by shares only, as are the following methods. */
   add(bytes: number, isSlow: boolean): void {
     this.bytes += bytes;
@@ -209,6 +215,22 @@ export class ResponseShare {
   /** The limit of the budget that is overdrawn; undefined if none is. */
   get overdrawnBytesMax(): number | undefined {
     return this.#budget.isOverdrawn ? this.#budget.bytesMax : undefined;
+  }
+
+  /** See {@link ResponseBudget.spareBytes}. */
+  get spareBytes(): number {
+    return this.#budget.spareBytes;
+  }
+
+  /**
+   * Enlarges what it holds toward `bytes` without waiting. It takes at most half of the spare bytes, so that one slow client
+   * leaves room for the other reads of its caller.
+   * @returns the bytes that it holds now
+   */
+  grow(bytes: number): number {
+    if (bytes > this.#bytes)
+      this.hold(Math.min(bytes, this.#bytes + Math.floor(this.spareBytes / 2)));
+    return this.#bytes;
   }
 
   /** Another share for the same stream: for a message that it has beside the others. */

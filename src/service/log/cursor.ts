@@ -43,6 +43,8 @@ export class ReadCursor implements WaitingReader {
   readonly #unsubscribe: readonly (() => void)[];
   /** Where the next slice begins. */
   offset: number;
+  /** The limits of the last read from disk. They are lower than those of the options while memory is short. */
+  reservedLimits: SliceLimits;
   #dueMs: number;
   #isGiven = false;
   #isLastKept = false;
@@ -60,6 +62,7 @@ export class ReadCursor implements WaitingReader {
     this.#topic = topic;
     this.#options = options;
     this.offset = options.offset;
+    this.reservedLimits = options.limits;
     const { context } = options;
     const { clock, draining } = context.server;
     this.#clock = clock;
@@ -156,7 +159,8 @@ export class ReadCursor implements WaitingReader {
       await share.take(STREAM_RESERVE_BYTES);
     }
     this.#throwIfStopped();
-    const reading = this.#ahead ?? this.#topic.readRun(this.offset, limits);
+    this.reservedLimits = reserve(limits, share);
+    const reading = this.#ahead ?? this.#topic.readRun(this.offset, this.reservedLimits);
     this.#ahead = undefined;
     const slice = this.#toSlice(await reading);
     this.#options.deletions?.check(this.offset);
@@ -223,4 +227,11 @@ export class ReadCursor implements WaitingReader {
   #throwIfStopped(): void {
     if (this.#failure !== undefined) throw this.#failure;
   }
+}
+
+/** Lowers limits that exceed the usual reservation to what the share can get now. A short response is better than a refusal. */
+function reserve(limits: SliceLimits, share: ResponseShare | undefined): SliceLimits {
+  if (share === undefined || limits.bytesMax <= STREAM_RESERVE_BYTES) return limits;
+  const bytesMax = Math.max(STREAM_RESERVE_BYTES, share.grow(limits.bytesMax));
+  return bytesMax < limits.bytesMax ? { ...limits, bytesMax } : limits;
 }

@@ -33,7 +33,7 @@ export async function longPoll(
       found = await tail.next();
     }
     if (found === undefined) return emptySlice(tail.offset, topic.status().nextOffset);
-    return await readMore(topic, found, options.limits);
+    return await readMore(topic, found, tail.reservedLimits);
   } catch (thrown) {
     if (!hasReason(thrown, "DRAINING")) throw thrown;
     // No records came before the server stopped: the response is empty.

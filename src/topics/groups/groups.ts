@@ -289,6 +289,10 @@ export class GroupsHandle implements TopicGroups {
     this.#watched.set(draining, onAbort(draining, drain));
   }
 
+  hasNothingFor(call: ReceiveCall): boolean {
+    return !this.isReady(call.group) && !this.#isRepeated(call);
+  }
+
   isReady(group: string): boolean {
     const dispatcher = this.#dispatcherOf(group);
     return dispatcher.readiness.isReady || dispatcher.isFailed;

@@ -10,10 +10,10 @@ import type { Channel } from "../../../src/service/context.ts";
 test("a connection that fills the budget for open calls leaves room for others", () => {
   const budget = new CallBudget(4 * MIB, "");
   const greedy = budget.of({}, false);
-  assert.equal(greedy.add(3 * MIB), undefined);
-  assert.match(greedy.add(1)?.message ?? "", /memory limit of 3145728 bytes/);
-  assert.equal(budget.of({}, false).add(100 * KIB), undefined);
-  assert.equal(budget.of({}, true).add(1)?.reason, "RATE_LIMITED");
+  assert.equal(greedy.add(3 * MIB, true), undefined);
+  assert.match(greedy.add(1, true)?.message ?? "", /memory limit of 3145728 bytes/);
+  assert.equal(budget.of({}, false).add(100 * KIB, true), undefined);
+  assert.equal(budget.of({}, true).add(1, true)?.reason, "RATE_LIMITED");
   greedy.release(3 * MIB);
   assert.equal(budget.bytes, 100 * KIB);
 });
@@ -21,9 +21,9 @@ test("a connection that fills the budget for open calls leaves room for others",
 test("one end user holds at most a quarter of the budget for open calls", () => {
   const budget = new CallBudget(4 * MIB, "");
   const user = {};
-  assert.equal(budget.of(user, true).add(MIB), undefined);
-  assert.match(budget.of(user, true).add(1)?.message ?? "", /of this user/);
-  assert.equal(budget.of({}, true).add(MIB), undefined);
+  assert.equal(budget.of(user, true).add(MIB, false), undefined);
+  assert.match(budget.of(user, true).add(1, false)?.message ?? "", /of this user/);
+  assert.equal(budget.of({}, true).add(MIB, false), undefined);
 });
 
 test("a page that exceeds the budget resets the oldest requests, but never its own", () => {

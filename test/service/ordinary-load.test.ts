@@ -1,0 +1,88 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type TestContext, test } from "node:test";
+import { create, toBinary } from "@bufbuild/protobuf";
+import { createClient } from "@connectrpc/connect";
+import { KIB, MIB } from "../../src/base/units.ts";
+import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
+import { ConsumeStreamRequestSchema, LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
+import type { RequestContext } from "../../src/service/context.ts";
+import type { RequestLimits } from "../../src/service/limits.ts";
+import { GRPC, until } from "../rpc/api.ts";
+import { connect2 } from "../rpc/ports.ts";
+import { callOn, envelope, produceRequest } from "../rpc/raw-calls.ts";
+import { startNode } from "../rpc/real-node.ts";
+import { startServer } from "../rpc/servers.ts";
+
+// The budgets must not stop clients that behave well.
+
+const topic = "default";
+
+/** The budget for responses of a server with 256 MiB. */
+const SMALLEST = { answerBytesMax: 8 * MIB };
+
+async function start(t: TestContext, limits: Partial<RequestLimits>) {
+  const calls: RequestContext[] = [];
+  const hook = (call: RequestContext) => void calls.push(call);
+  const { port } = await startNode(t, { limits, hook }, { recentBytesMax: 64 * KIB });
+  const transport = GRPC.open(port);
+  const log = createClient(LogService, transport);
+  return { calls, port, log, groups: createClient(GroupService, transport) };
+}
+
+function recordsOf(count: number, bytes: number) {
+  return Array.from({ length: count }, () => ({ value: new Uint8Array(bytes) }));
+}
+
+test("a forwarded request does not wait for the items of one that its server forwards", async (t) => {
+  const calls: RequestContext[] = [];
+  const hook = (call: RequestContext) => void calls.push(call);
+  const options = { limits: { itemBytesMax: 64 * KIB, intakeWaitMs: 0 } };
+  const leader = await startServer(t, "leader", { ...options, hook });
+  const other = await startServer(t, "other", options);
+  other.cluster.lead(topic, leader.route());
+  const recordOptions = [0, 1, 2, 3, 4].map((index) => ({ index, id: `${index}` }));
+  const batch = { topic, records: recordsOf(5, 1), recordOptions };
+  await leader.clients().log.produce(batch);
+  assert.ok(calls[0]?.itemBudgets?.served.tryTake("another", 64 * KIB));
+  await assert.rejects(leader.clients().log.produce(batch), /items of requests/);
+  await other.clients().log.produce(batch);
+  assert.ok(calls.at(-1)?.origin.isForwarded);
+});
+
+test("tails that fill the budget for open calls leave room for appends", async (t) => {
+  const { calls, port } = await start(t, { callBytesMax: 512 * KIB });
+  const session = await connect2(t, port);
+  const type = "application/grpc";
+  const tail = toBinary(ConsumeStreamRequestSchema, create(ConsumeStreamRequestSchema, { topic }));
+  while (calls.at(-1)?.refusal === undefined) {
+    const path = "/proglog.v1.LogService/ConsumeStream";
+    const stream = session.request({ ":method": "POST", ":path": path, "content-type": type });
+    await once(stream.on("error", () => {}).end(envelope(tail)), "response");
+  }
+  const path = "/proglog.v1.LogService/Produce";
+  assert.ifError((await callOn(session, { path, type, body: envelope(produceRequest(9)) })).error);
+  const log = createClient(LogService, GRPC.open(port));
+  await log.produce({ topic, records: recordsOf(1, 1) });
+});
+
+test("members that wait for records reserve no memory for responses", async (t) => {
+  const { calls, groups, log } = await start(t, SMALLEST);
+  await log.produce({ topic, records: recordsOf(1, 100 * KIB) });
+  await groups.createGroup({ topic, group: "g", start: { case: "offset", value: 1n } });
+  const request = { topic, group: "g", member: "m", wait: { seconds: 60n } };
+  const receiving = groups.receive(request);
+  await until(() => calls[2]?.share !== undefined);
+  assert.equal(calls[2]?.share?.spareBytes, 4 * MIB);
+  await log.produce({ topic, records: recordsOf(1, 1) });
+  assert.equal((await receiving).records.length, 1);
+});
+
+test("a large read leaves room for the next one of its caller", async (t) => {
+  const { log } = await start(t, SMALLEST);
+  await log.produce({ topic, records: recordsOf(50, 100 * KIB) });
+  const { records } = await log.consume({ topic });
+  assert.equal(records.length, 25);
+});
