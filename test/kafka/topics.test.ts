@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
+import { DESCRIBED_TOPICS_MAX } from "../../src/kafka/apis/topics.ts";
 import {
   CREATE_ACLS,
   CREATE_PARTITIONS,
@@ -49,6 +50,23 @@ test("topics are administered on one server", async (t) => {
         );
       const plain = await createTopic(client, "plain");
       assert.deepEqual([plain.numPartitions, plain.replicationFactor], [1, 3]);
+    },
+  );
+
+  await t.test(
+    "a topic whose settings are omitted has no number of partitions either",
+    async () => {
+      const topics = Array.from({ length: DESCRIBED_TOPICS_MAX + 1 }, (_, at) => ({
+        name: `many-${at}`,
+        numPartitions: 1,
+        replicationFactor: 1,
+      }));
+      const response = await client.call(CREATE_TOPICS, { topics, validateOnly: true });
+      const omitted = response.topics.filter(({ configs }) => configs === null);
+      assert.deepEqual(
+        omitted.map(({ errorCode, numPartitions }) => [errorCode, numPartitions]),
+        [[0, -1]],
+      );
     },
   );
 

@@ -52,6 +52,9 @@ const CLUSTER_CODES: ErrorCodes = {
 /** The settings of a topic take a hundred times the memory of its name, so a response has them only for this many. */
 export const DESCRIBED_TOPICS_MAX = 1_000;
 
+/** Java's client expects settings whenever it gets the number of partitions, and fails the whole call otherwise. */
+const UNDESCRIBED = { numPartitions: -1, replicationFactor: -1, configs: null };
+
 /** The offset by which DeleteRecords names the end of a partition. */
 const HIGH_WATERMARK = -1;
 
@@ -76,7 +79,7 @@ async function createTopics(request: CreateTopicsRequest, call: KafkaCall, optio
     refuseRepeated(topic);
     const fields = await createTopic(call, topic, options, request.validateOnly);
     createdCount += 1;
-    return createdCount > DESCRIBED_TOPICS_MAX ? { ...fields, configs: null } : fields;
+    return createdCount > DESCRIBED_TOPICS_MAX ? { ...fields, ...UNDESCRIBED } : fields;
   });
   return { topics };
 }
