@@ -61,6 +61,8 @@ export class BatchAppender {
   readonly #call: KafkaCall;
   readonly #shared: AppendState;
   #turnBytes = 0;
+  /** What the batches have counted against the caller's rate limit. */
+  meteredBytes = 0;
 
   constructor(call: KafkaCall, shared: AppendState) {
     this.#call = call;
@@ -72,7 +74,7 @@ export class BatchAppender {
     address: Required<Pick<TopicRequest, "topic" | "topicId">>,
     bytes: Uint8Array | null,
   ): Promise<Appending> {
-    this.#call.meter?.use("bytes", bytes?.length ?? 0);
+    this.#meter(bytes?.length ?? 0);
     const batch = readBatch(bytes);
     const attempt = batch.producer && this.#shared.firstBatches.begin(address, batch.producer);
     try {
@@ -92,7 +94,7 @@ export class BatchAppender {
     let converted: Converted | undefined = await this.#convert(batch);
     const addedBytes = Math.max(0, converted.records.bytes.length - batch.body.length);
     const grownBytes = addedBytes + batch.count * RECORD_COST_BYTES;
-    call.meter?.use("bytes", addedBytes);
+    this.#meter(addedBytes);
     if (!this.#tryGrow(grownBytes)) {
       // A refusal would let later batches overtake this one. So it waits, and holds no more than its own size meanwhile.
       converted.buffers.release();
@@ -119,14 +121,14 @@ export class BatchAppender {
     try {
       return { ...convertRecords(batch, body, batchBytesMax, buffers.allocate), buffers };
     } catch (thrown) {
-      call.meter?.use("bytes", Math.max(0, body.length - batch.body.length));
+      this.#meter(Math.max(0, body.length - batch.body.length));
       throw thrown;
     }
   }
 
   /** @throws BATCH_TOO_LARGE; as {@link Decompressor.decompress} */
   async #decompress(codec: number, compressed: Uint8Array): Promise<Uint8Array> {
-    const { isAnonymous, meter, server } = this.#call;
+    const { isAnonymous, server } = this.#call;
     const { batchBytesMax } = server.limits;
     if (this.#turnBytes > TURN_BYTES) {
       await pause(server.clock, 0);
@@ -143,7 +145,7 @@ export class BatchAppender {
     } finally {
       // A batch that fails can have cost as much as one of the largest size.
       this.#turnBytes += body?.length ?? bytesMax;
-      if (body === undefined) meter?.use("bytes", bytesMax);
+      if (body === undefined) this.#meter(bytesMax);
     }
     if (body !== undefined) return body;
     throw new ProglogError(
@@ -151,6 +153,11 @@ export class BatchAppender {
       `Cannot append a batch: it has more than ${bytesMax} bytes when it is decompressed`,
       { metadata: { batchBytesMax: bytesMax } },
     );
+  }
+
+  #meter(bytes: number): void {
+    this.meteredBytes += bytes;
+    this.#call.meter?.use("bytes", bytes);
   }
 
   #grow(bytes: number): ProglogError | undefined {

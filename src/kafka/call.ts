@@ -106,6 +106,8 @@ export class KafkaCall extends RequestContext {
   onOrdered = (): void => {};
   /** Some of the request's batches have been passed on, so the rest must be read for the client to learn their outcome. */
   hasEffects = false;
+  /** How long the caller's rate limit has kept the request from being read. */
+  delayedMs = 0;
   /** The response is not sent before this time has passed. */
   responseDelayMs = 0;
   /** Released when the response has been sent. */

@@ -198,10 +198,13 @@ export class KafkaConnection implements Session {
 
   /** Kafka's clients expect a quota to delay their requests, and not to refuse them. */
   async #enter(name: string, outlivesClient: boolean): Promise<KafkaCall> {
-    for (;;) {
+    const { clock } = this.#host.server;
+    const arrivedMs = clock.monotonicMs();
+    for (let isRetry = false; ; isRetry = true) {
       const throttled = this.#meter?.whenFree(this.ending);
       if (throttled !== undefined) await throttled;
       const call = new KafkaCall(name, this, this.#host);
+      if (isRetry || throttled !== undefined) call.delayedMs = clock.monotonicMs() - arrivedMs;
       call.waitsForLimits = this.ending.reason === undefined;
       const entering = call.enter();
       if (!outlivesClient) call.whenOver(this.#closed.whenAborted(() => call.close(false)));
@@ -213,7 +216,7 @@ export class KafkaConnection implements Session {
       if (refusal.reason !== "RATE_LIMITED" || !call.waitsForLimits) throw refusal;
       this.logDelay(refusal);
       const delayMs = Number(refusal.metadata["retryDelayMs"] ?? READMISSION_MS);
-      await pauseUnlessAborted(this.#host.server.clock, delayMs, this.ending);
+      await pauseUnlessAborted(clock, delayMs, this.ending);
     }
   }
 

@@ -39,7 +39,8 @@ test("a caller that has exceeded its quota", async (t) => {
 });
 
 test("one Produce cannot outrun a rate limit", async (t) => {
-  const { admin: headers, connect, lines, token, url } = await startKafka(t);
+  const flags = () => ({ "batch-bytes-max": "2MiB" });
+  const { admin: headers, connect, lines, token, url } = await startKafka(t, flags);
   const metrics = async () => (await fetch(`${url}/metrics`, { headers })).text();
   const admin = await connect((await token("unlimited")) as { authorization: string });
   const storedCount = async () => (await fetchFrom(admin, "default", 0)).highWatermark;
@@ -60,27 +61,47 @@ test("one Produce cannot outrun a rate limit", async (t) => {
     "the batches beyond it get a retriable error, and nothing overtakes them",
     async () => {
       const client = await connect(await limited("bytes"));
-      const sending = send(client, [growing, growing, growing]);
+      const sending = send(client, Array(5).fill(growing));
       const later = assert.rejects(send(client, [batchOf(["later"])]), ConnectionClosed);
       const results = await sending;
-      assert.deepEqual(codesOf(results), [0, CODES.REQUEST_TIMED_OUT, CODES.REQUEST_TIMED_OUT]);
-      assert.match(results[2]?.errorMessage ?? "", /"bytes" has exceeded its rate limit/);
+      assert.deepEqual(codesOf(results), [
+        0,
+        0,
+        0,
+        CODES.REQUEST_TIMED_OUT,
+        CODES.REQUEST_TIMED_OUT,
+      ]);
+      assert.match(results[4]?.errorMessage ?? "", /"bytes" has exceeded its rate limit/);
       await later;
-      assert.equal(await storedCount(), 1);
+      assert.equal(await storedCount(), 3);
       assert.ok(lines.some(({ message }) => message === "Delayed a Kafka request"));
     },
   );
 
   await t.test("the limit on records counts too", async () => {
     const client = await connect(await limited("records", { recordsPerSecond: 1 }));
-    const batch = batchOf(Array(3_600).fill("x"));
-    assert.deepEqual(codesOf(await send(client, [batch, batch])), [0, CODES.REQUEST_TIMED_OUT]);
+    const batch = batchOf(Array(3_600).fill("x".repeat(500)), gzipped);
+    assert.deepEqual(codesOf(await send(client, [batch, batch, batch])), [
+      0,
+      0,
+      CODES.REQUEST_TIMED_OUT,
+    ]);
+  });
+
+  await t.test("a request that does not grow passes whole, and delays the next one", async () => {
+    const client = await connect(await limited("burst"));
+    const partitionData = Array(4).fill({ records: batchOf(["x".repeat(900_000)]) });
+    const request = { acks: -1, topicData: [{ name: "default", partitionData }] };
+    const { responses, throttleTimeMs } = await client.call(PRODUCE, request, 12);
+    assert.deepEqual(codesOf(responses[0]?.partitionResponses ?? []), [0, 0, 0, 0]);
+    assert.ok(throttleTimeMs > 3 * 3_600_000);
   });
 
   await t.test("a batch that fails counts with what it has cost", async () => {
-    const tooLarge = batchOf(Array(9).fill("x".repeat(1_000_000)), gzipped);
+    const tooLarge = batchOf(Array(3).fill("x".repeat(1_000_000)), gzipped);
     const client = await connect(await limited("failing", { bytesPerSecond: 20_000 }));
-    assert.deepEqual(codesOf(await send(client, [tooLarge, tooLarge])), [
+    assert.deepEqual(codesOf(await send(client, [tooLarge, tooLarge, tooLarge])), [
+      CODES.MESSAGE_TOO_LARGE,
       CODES.MESSAGE_TOO_LARGE,
       CODES.REQUEST_TIMED_OUT,
     ]);
@@ -103,10 +124,23 @@ test("one Produce cannot outrun a rate limit", async (t) => {
     assert.equal(await storedCount(), before + 1);
   });
 
+  await t.test("a request that was delayed beyond its timeout is not stored", async () => {
+    const client = await connect(await limited("late", { recordsPerSecond: 1_000 }));
+    const before = await storedCount();
+    const topicData = [{ name: "default", partitionData: [{ records: batchOf(["late"]) }] }];
+    const sending = send(client, [batchOf(Array(2_000).fill("x"))]);
+    const { responses } = await client.call(PRODUCE, { acks: -1, timeoutMs: 50, topicData }, 12);
+    assert.deepEqual(codesOf(await sending), [0]);
+    const [late] = responses[0]?.partitionResponses ?? [];
+    assert.equal(late?.errorCode, CODES.REQUEST_TIMED_OUT);
+    assert.match(late?.errorMessage ?? "", /longer than its timeout of 50 ms/);
+    assert.equal(await storedCount(), before + 2_000);
+  });
+
   await t.test("a short wait between batches fails none", async () => {
-    const client = await connect(await limited("patient", { recordsPerSecond: 1_000 }));
-    const batch = batchOf(Array(1_100).fill("x"));
-    assert.deepEqual(codesOf(await send(client, [batch, batchOf(["x"])])), [0, 0]);
+    const client = await connect(await limited("patient", { recordsPerSecond: 2_000 }));
+    const batch = batchOf(Array(1_100).fill("x".repeat(1_500)), gzipped);
+    assert.deepEqual(codesOf(await send(client, [batch, batch, batchOf(["x"])])), [0, 0, 0]);
   });
 });
 

@@ -2,8 +2,9 @@ import type { LogFields, Random } from "../../base/environment.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { KAFKA_CODES, KafkaError } from "../../base/kafka-errors.ts";
 import type { Reason } from "../../base/reasons.ts";
-import { KIB } from "../../base/units.ts";
+import { KIB, MIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
+import type { TurnTaker } from "../../service/access/caller-meter.ts";
 import type { Reservation } from "../../service/admission/intake.ts";
 import type { ServerContext } from "../../service/context.ts";
 import { messageBytesMax, VALUES_MAX } from "../../service/limits.ts";
@@ -68,6 +69,9 @@ const IN_FLIGHT_BYTES = 2 * KIB;
 /** A request waits for a rate limit for this part of its timeout, so that its client still reads the response. */
 const LIMIT_WAIT_PART = 0.5;
 
+/** Kafka's largest request, which its quotas let pass whole. */
+const OVERDRAFT_BYTES_MAX = 100 * MIB;
+
 export function produceApis({ clock }: ServerContext, random: Random, warn: Warn): Api[] {
   const state = {
     decompressor: new Decompressor(),
@@ -121,6 +125,12 @@ class Produce {
   readonly #warn: Warn;
   /** Woken when a batch in flight has its result. */
   readonly #settled = new Wakeup();
+  readonly #taker: TurnTaker = { mayOverdraw: true };
+  /**
+   * Once the request has begun, this much passes the rate limit, and the caller's next request waits for it. Stopping
+   * earlier would fail a part of the request, after which kafkajs sends all of it again, and so never gets to its end.
+   */
+  readonly #overdraftBytes: number;
   #inFlightCount = 0;
   #errorCount = 0;
   /** The bytes of the request that the caller's meter has yet to count. */
@@ -136,6 +146,8 @@ class Produce {
     this.#appender = new BatchAppender(call, state);
     this.#warn = warn;
     this.#unmeteredBytes = body.bytesLeft;
+    const sentBytes = call.isUntrusted ? 0 : Math.min(body.bytesLeft, OVERDRAFT_BYTES_MAX);
+    this.#overdraftBytes = sentBytes + call.server.limits.batchBytesMax;
   }
 
   async serve(): Promise<Init<ProduceResponse> | undefined> {
@@ -146,6 +158,9 @@ class Produce {
     // With acks=0 the client would not learn that batches have timed out.
     call.limitTime(head.acks === 0 ? TIMEOUT_MS_MAX : head.timeoutMs);
     this.#stop = faultOf(head) ?? call.refusal;
+    // Its client has probably left, which a paused socket does not show. The request would use up the limit of its retry.
+    if (this.#stop === undefined && head.acks !== 0 && call.delayedMs > (call.deadlineMs ?? 0))
+      this.#giveUp(overdueError(call));
     let responses: Init<ProduceResponse["responses"]>;
     try {
       responses = await this.#beginAll(reader);
@@ -263,9 +278,12 @@ class Produce {
     const { deadlineMs = 0, giveUpMs, meter, session } = this.#call;
     if (meter === undefined) return await count();
     const dueMs = giveUpMs - (1 - LIMIT_WAIT_PART) * deadlineMs;
-    const endTurn = await meter.takeTurn(session.ending, dueMs).catch((thrown: unknown) => {
-      throw this.#giveUp(thrown);
-    });
+    this.#taker.mayOverdraw = this.#appender.meteredBytes < this.#overdraftBytes;
+    const endTurn = await meter
+      .takeTurn(this.#taker, session.ending, dueMs)
+      .catch((thrown: unknown) => {
+        throw this.#giveUp(thrown);
+      });
     return await count().finally(endTurn);
   }
 
@@ -300,6 +318,13 @@ function faultOf({ acks, transactionalId }: ProduceHead): ProglogError | undefin
   if (transactionalId !== null && transactionalId !== "") return noTransactions();
   if (acks >= -1 && acks <= 1) return undefined;
   return new KafkaError("INVALID_REQUIRED_ACKS", "FIELD_INVALID", "acks must be -1, 0 or 1");
+}
+
+function overdueError({ deadlineMs }: KafkaCall): ProglogError {
+  return new ProglogError(
+    "RATE_LIMITED",
+    `Cannot append the batch: a rate limit has delayed the request for longer than its timeout of ${deadlineMs} ms`,
+  );
 }
 
 /** A batch is read whole, so it has the limit of a request message of our own API. @throws BATCH_TOO_LARGE */

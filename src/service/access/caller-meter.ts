@@ -29,6 +29,12 @@ interface WaitingCall extends Abortable {
   readonly giveUpMs: number;
 }
 
+/** A request whose batches take turns. The meter keeps the last one, so it should refer to nothing else. */
+export interface TurnTaker {
+  /** Its next batch need not wait for the limits, unless another request has had a turn since its last one. */
+  mayOverdraw: boolean;
+}
+
 /** The meters of the callers that have limits. */
 export class CallerMeters {
   readonly #clock: Clock;
@@ -84,6 +90,7 @@ export class CallerMeter {
   readonly #freeMs: Record<Measure, number> = { calls: 0, records: 0, bytes: 0 };
   #streams = 0;
   #isTurnTaken = false;
+  #lastTaker: TurnTaker | undefined;
 
   constructor(name: string, clock: Clock) {
     this.#name = name;
@@ -170,10 +177,11 @@ export class CallerMeter {
    * @returns a function to call when the batch has been counted
    * @throws RATE_LIMITED if the wait would be longer, or if `waiter` is aborted during it
    */
-  async takeTurn(waiter: Abortable, dueMs: number): Promise<() => void> {
+  async takeTurn(taker: TurnTaker, waiter: Abortable, dueMs: number): Promise<() => void> {
     for (;;) {
       const { bytes, records } = this.#freeMs;
-      const waitMs = this.#waitMsFor(Math.max(bytes, records));
+      const isExempt = taker.mayOverdraw && taker === this.#lastTaker;
+      const waitMs = isExempt ? 0 : this.#waitMsFor(Math.max(bytes, records));
       if (waitMs === 0 && !this.#isTurnTaken) break;
       const isTooLong = this.#clock.monotonicMs() + waitMs > dueMs;
       if (isTooLong || (waitMs > 0 && waiter.reason !== undefined))
@@ -182,6 +190,7 @@ export class CallerMeter {
       else await pause(this.#clock, TURN_CHECK_MS);
     }
     this.#isTurnTaken = true;
+    this.#lastTaker = taker;
     return () => {
       this.#isTurnTaken = false;
     };
