@@ -24,6 +24,7 @@ import {
   type RestoreOptions,
   type RestoreSteps,
   sendRecords,
+  underSameName,
 } from "./restore.ts";
 import { type RestorePlan, RestorePlanner } from "./restore-plan.ts";
 import { type AlignedState, SharedState } from "./shared-state.ts";
@@ -92,7 +93,8 @@ export async function restorePartitions(
     );
     const plan = { ...own, source: partitionSourcePrefix(source, partition) + own.source };
     const newestTimeUs = planner?.newestUs ?? state.timeUs;
-    const steps = stepsOf(partition);
+    const steps =
+      name === topic.name ? underSameName(stepsOf(partition), state) : stepsOf(partition);
     const planned = { name: partitionName(name, partition), archive, plan, newestTimeUs };
     const sent = await sendRecords(planned, steps, onProgress);
     restored.push({

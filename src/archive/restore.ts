@@ -1,6 +1,7 @@
 import { EMPTY_BYTES, MalformedBytesError } from "../base/bytes.ts";
-import { ProglogError } from "../base/errors.ts";
+import { hasReason, ProglogError } from "../base/errors.ts";
 import { encodeBlock, sliceBlock } from "../storage/record-block.ts";
+import { hasArchivedName, SAME_NAME_SUFFIX } from "../topics/restore.ts";
 import { TopicState } from "../topics/topic-state.ts";
 import type { ArchivedState } from "./heads.ts";
 import { type RestorePlan, RestorePlanner, readSlices, type SlicedBlock } from "./restore-plan.ts";
@@ -133,9 +134,35 @@ export async function restoreTopic(
   if (flaw !== undefined && !mayBeInexact) throw await planner.refusal(flaw, untilUs);
   await target.begin(name, state);
   const planned = { name, archive, plan, newestTimeUs: planner.newestUs };
-  const restored = await sendRecords(planned, target, onProgress);
-  if (!restored.wasRestored) await target.end(source, endOffset, state);
+  const steps = name === topic.name ? underSameName(target, state) : target;
+  const restored = await sendRecords(planned, steps, onProgress);
+  if (!restored.wasRestored) await steps.end(source, endOffset, state);
   return restored;
+}
+
+/**
+ * The steps of a restore that keeps the topic's name. They record this in the source, unless the archived topic may itself
+ * be a copy under another name. A restore that an earlier version has begun continues with the source that it has.
+ */
+export function underSameName(steps: RestoreSteps, archived: ArchivedState): RestoreSteps {
+  const point = decodeIfKnown(archived)?.restore;
+  if (point !== undefined && !hasArchivedName(point)) return steps;
+  let suffix: string | undefined;
+  return {
+    async restore(source, block) {
+      if (suffix !== undefined) return await steps.restore(source + suffix, block);
+      try {
+        const progress = await steps.restore(source + SAME_NAME_SUFFIX, block);
+        suffix = SAME_NAME_SUFFIX;
+        return progress;
+      } catch (thrown) {
+        if (!hasReason(thrown, "TOPIC_NOT_EMPTY")) throw thrown;
+        suffix = "";
+        return await steps.restore(source, block);
+      }
+    },
+    end: (source, endOffset, state) => steps.end(source + (suffix ?? ""), endOffset, state),
+  };
 }
 
 /**
@@ -143,14 +170,18 @@ export async function restoreTopic(
  * batch that they send to it repeats an archived one, even if it has the same records.
  */
 export function forAnotherName(archived: ArchivedState): ArchivedState {
+  const state = decodeIfKnown(archived);
+  if (state === undefined || state.kafkaProducers.isEmpty) return archived;
+  state.forgetKafkaProducers();
+  return { ...archived, bytes: state.encode() };
+}
+
+/** Undefined for a state of a newer version. A newer server may be able to read it, and an older one refuses it. */
+function decodeIfKnown({ bytes }: ArchivedState): TopicState | undefined {
   try {
-    const state = TopicState.decode(archived.bytes);
-    if (state.kafkaProducers.isEmpty) return archived;
-    state.forgetKafkaProducers();
-    return { ...archived, bytes: state.encode() };
+    return TopicState.decode(bytes);
   } catch (error) {
-    // A newer server may be able to read it, and an older one refuses it.
-    if (error instanceof MalformedBytesError) return archived;
+    if (error instanceof MalformedBytesError) return undefined;
     throw error;
   }
 }

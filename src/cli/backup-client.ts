@@ -10,6 +10,7 @@ import { EMPTY_BYTES } from "../base/bytes.ts";
 import { assert, ProglogError } from "../base/errors.ts";
 import { partitionName } from "../base/partitions.ts";
 import { pauseUnlessAborted } from "../base/pause.ts";
+import type { Reason } from "../base/reasons.ts";
 import { WEB_RANDOM } from "../client-core/random.ts";
 import { BackupService, type BeginRestoreResponse } from "../gen/proglog/v1/backup_service_pb.ts";
 import { SystemClock } from "../platform/runtime.ts";
@@ -41,6 +42,14 @@ export function repeating(transport: Transport, limits: CallLimits) {
   };
 }
 
+/** Throws a failure with this reason as the archive's code expects it, and any other one unchanged. */
+function rethrow(expected: Reason) {
+  return (cause: unknown): never => {
+    const { reason, message, metadata } = failureOf(cause);
+    throw reason === expected ? new ProglogError(reason, message, { cause, metadata }) : cause;
+  };
+}
+
 /**
  * A topic or a partition of a cluster, to be saved.
  * @param expectedId accepts only the topic with this ID, or one of its partitions
@@ -58,11 +67,9 @@ export function remoteTopic(
   const ask = async (firstOffset: number, endOffset: number): Promise<ArchivedBlock> => {
     const range = { firstOffset: BigInt(firstOffset), endOffset: BigInt(endOffset) };
     const request = { topic, topicId, ...range };
-    const read = await repeat((client) => client.readBlock(request)).catch((cause) => {
-      const { reason, message } = failureOf(cause);
-      if (reason !== "OFFSET_OUT_OF_RANGE") throw cause;
-      throw new ProglogError(reason, message, { cause });
-    });
+    const read = await repeat((client) => client.readBlock(request)).catch(
+      rethrow("OFFSET_OUT_OF_RANGE"),
+    );
     const { block, endOffset: next, marksBefore } = read;
     const cleanOffset = read.cleanOffset === undefined ? undefined : Number(read.cleanOffset);
     return { block, endOffset: Number(next), marksBefore: Number(marksBefore), cleanOffset };
@@ -193,7 +200,9 @@ function remoteSteps(
   return {
     async restore(source, block) {
       const request = { ...topic, source, block };
-      const { nextOffset, isDone } = await repeat((client) => client.restoreBlock(request));
+      const { nextOffset, isDone } = await repeat((client) => client.restoreBlock(request)).catch(
+        rethrow("TOPIC_NOT_EMPTY"),
+      );
       return { nextOffset: Number(nextOffset), isDone };
     },
     async end(source, endOffset, { bytes }) {

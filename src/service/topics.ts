@@ -31,6 +31,7 @@ export const GET_TOPIC = operation(OF_END, async (node, request: ConsistentRead,
     info,
     compaction,
     deduplication,
+    hasArchivedName: topic.hasArchivedName === true,
     status: topic.status(),
     route: node.view.routePartition({ topic: request.topic }, "leader"),
   };
@@ -43,13 +44,16 @@ export interface TopicBounds {
   readonly firstOffset: number;
   /** The setting `maxRecordBytes`. */
   readonly recordBytesMax: number;
+  /** The topic is known to have been restored under the name that it had in the backup. */
+  readonly hasArchivedName: boolean;
 }
 
 export const GET_BOUNDS = operation(
   OF_END,
   async (node, request: ConsistentRead, context, need): Promise<TopicBounds> => {
-    const { info, status } = await GET_TOPIC.serve(node, request, context, need);
+    const { hasArchivedName, info, status } = await GET_TOPIC.serve(node, request, context, need);
     return {
+      hasArchivedName,
       firstOffset: status.firstOffset,
       isStamped: info.effectiveSettings.stampWriter === 1,
       recordBytesMax: info.effectiveSettings.maxRecordBytes,

@@ -88,9 +88,10 @@ export class CopiedProducers {
   ): Promise<boolean> {
     const stateOffset = await this.#findState(place, state, producer, call);
     if (stateOffset === undefined) return false;
-    // Versions before 0.7.0 promise that the numbers alone identify a repeat after a restore, so that holds for their states.
+    // For the states of versions before 0.7.0, the numbers alone identify a repeat after a restore under the same name.
     const copied = await unlessRemoved(this.#log.look(place, call, (state.copiedOffset ?? 0) + 1));
-    if (copied?.state !== undefined && copied.state.topicId === undefined) return true;
+    const isOfEarlierVersion = copied?.state !== undefined && copied.state.topicId === undefined;
+    if (isOfEarlierVersion && (await this.#log.describe(place, call)).hasArchivedName) return true;
     for (let [left, before] = [messages.length, stateOffset]; left > 0; ) {
       if (before <= state.start) return false;
       const options = { isNewestFirst: true, recordsMax: left, consistency: "leader" } as const;

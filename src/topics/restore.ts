@@ -82,6 +82,14 @@ export function restoredMarksBefore(point: RestorePoint | undefined): number {
   return Math.min(Number(/~(\d+)/.exec(point.source)?.[1] ?? 0), point.gapEnd);
 }
 
+/** Ends the source of a restore that keeps the topic's name. Versions before 0.7.0 do not add it. */
+export const SAME_NAME_SUFFIX = "=";
+
+/** Whether the topic is known to have had its present name when it was archived. */
+export function hasArchivedName(point: RestorePoint | undefined): boolean {
+  return point?.source.endsWith(SAME_NAME_SUFFIX) === true;
+}
+
 /** What the source of every step begins with when a partition is restored. @param source that of the whole topic */
 export function partitionSourcePrefix(source: string, partition: number): string {
   return `${source}#${partition}/`;

@@ -28,6 +28,7 @@ import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers.ts";
 import type { TopicReader } from "./reader.ts";
 import { clientTimeBytesOf } from "./record.ts";
 import type { TopicReplica } from "./replica.ts";
+import { hasArchivedName } from "./restore.ts";
 import { confirmRetry, repeatsArchived } from "./restored-retries.ts";
 import { type MarkedBatch, markBatch } from "./server-headers.ts";
 import type { StoredSettingName, TopicSettings } from "./settings.ts";
@@ -155,6 +156,10 @@ export class TopicHandle implements Topic {
   status(): TopicStatus {
     this.#checkReadable();
     return this.#replica.status;
+  }
+
+  get hasArchivedName(): boolean {
+    return hasArchivedName(this.#replica.state.restore);
   }
 
   produce(batch: ProduceBatch, options: Appending = {}): Promise<Acknowledgement> {

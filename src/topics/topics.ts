@@ -414,6 +414,8 @@ export interface RecordSource {
   /** Counts what is appended; readers count what they give to clients. */
   readonly usage: TopicUsage;
   status(): TopicStatus;
+  /** True if it is known to have been restored under the name that it had in the backup. */
+  readonly hasArchivedName?: boolean;
   /**
    * Resolves when everything that was acknowledged before the call is applied here. Later reads are linearizable, and
    * an offset that is out of range then is out of range on every replica.

@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { emptyBlock } from "../../src/archive/restore.ts";
 import { KAFKA_CODES } from "../../src/base/kafka-errors.ts";
 import { makeFolder, removeFolder } from "../cli/support/real-server.ts";
 import { batchOf, produce } from "../kafka/support/batches.ts";
@@ -30,6 +31,7 @@ async function start(t: TestContext) {
     create: (topic: string, ...flags: string[]) => run("topic", "create", topic, ...flags),
     backUp: (topic: string) => run("backup", archive, topic),
     copy: (topic: string, name: string) => run("restore", archive, topic, "--as", name),
+    restore: (topic: string) => run("restore", archive, topic),
     async replace(topic: string) {
       await run("topic", "delete", topic, "--yes");
       await run("restore", archive, topic);
@@ -125,7 +127,8 @@ test("Kafka's idempotent producers", async (t) => {
 });
 
 test("the producers of HTTP streams, and record IDs", async (t) => {
-  const { backUp, call, copy, create, dataDir, replace, run, server, url } = await start(t);
+  const { backUp, call, copy, create, dataDir, replace, restore, run, server, url } =
+    await start(t);
   const request = async (
     topic: string,
     method: string,
@@ -154,6 +157,19 @@ test("the producers of HTTP streams, and record IDs", async (t) => {
     assert.deepEqual(statuses, [200, 200, 204, 409]);
     assert.equal(await read(topic), "[1,2,3,7,2,3]");
   };
+  const importTo = async (topic: string, name: string) => {
+    await create(name);
+    const dir = join(dataDir, "topics", (await server.topicIds()).get(topic) ?? "");
+    const { stdout } = await server.run(["consume", topic, "--format", "json"]);
+    const count = stdout.toString().trimEnd().split("\n").length;
+    // The server writes the files of a topic some time after its acknowledgement.
+    await until(async () => {
+      await run("topic", "delete", name, "--yes");
+      await create(name);
+      await server.run(["log", "import", dir, name]);
+      return (await server.nextOffset(name)) === count;
+    });
+  };
   await prepare("source", "[1,2]", "3");
   await backUp("source");
 
@@ -169,45 +185,67 @@ test("the producers of HTTP streams, and record IDs", async (t) => {
   });
 
   await t.test("a client counts from 0 in an imported topic", async () => {
-    await create("imported");
-    const dir = join(dataDir, "topics", (await server.topicIds()).get("source") ?? "");
-    const { stdout } = await server.run(["consume", "source", "--format", "json"]);
-    const count = stdout.toString().trimEnd().split("\n").length;
-    // The server writes the files of a topic some time after its acknowledgement.
-    await until(async () => {
-      await run("topic", "delete", "imported", "--yes");
-      await create("imported");
-      await server.run(["log", "import", dir, "imported"]);
-      return (await server.nextOffset("imported")) === count;
-    });
+    await importTo("source", "imported");
     await checkNewClient("imported");
   });
 
-  await t.test(
-    "a producer continues after lost appends in a stream that 0.6.0 has written",
-    async () => {
-      await create("old");
-      const state = (seq: number) =>
-        JSON.stringify({ type: "application/json", start: 0, producers: [["p", 0, seq]] });
-      const records = [
-        ["s", "1"],
-        ["s", "2"],
-        ["$stream/s", state(0)],
-        ["s", "3"],
-        ["$stream/s", state(1)],
-      ].map(([key = "", value = ""]) => ({ key: btoa(key), value: btoa(value) }));
-      await call("LogService/Produce", { topic: "old", records });
-      assert.equal(await send("old", 0, "8"), 204);
-      await backUp("old");
+  await t.test("a stream that 0.6.0 has written", async (t) => {
+    await create("old");
+    const state = (seq: number) =>
+      JSON.stringify({ type: "application/json", start: 0, producers: [["p", 0, seq]] });
+    const records = [
+      ["s", "1"],
+      ["s", "2"],
+      ["$stream/s", state(0)],
+      ["s", "3"],
+      ["$stream/s", state(1)],
+    ].map(([key = "", value = ""]) => ({ key: btoa(key), value: btoa(value) }));
+    await call("LogService/Produce", { topic: "old", records });
+    assert.equal(await send("old", 0, "8"), 204);
+    await backUp("old");
+
+    await t.test("a client counts from 0 under another name", async () => {
       await copy("old", "old-copy");
-      assert.deepEqual(
-        [await send("old-copy", 1, "8"), await send("old-copy", 5, "4")],
-        [204, 200],
-      );
-      assert.equal(await send("old-copy", 4, "9"), 400);
-      assert.equal(await read("old-copy"), "[1,2,3,4]");
-    },
-  );
+      assert.equal(await send("old-copy", 1, "3"), 204);
+      await backUp("old-copy");
+      await checkNewClient("old-copy");
+    });
+
+    await t.test("and after that copy was restored under its own name", async () => {
+      await replace("old-copy");
+      await checkNewClient("old-copy");
+    });
+
+    await t.test("a client counts from 0 in an imported topic", async () => {
+      await importTo("old", "old-imported");
+      await checkNewClient("old-imported");
+    });
+
+    await t.test("under the same name, the numbers identify a repeat", async () => {
+      await replace("old");
+      assert.deepEqual([await send("old", 1, "8"), await send("old", 5, "4")], [204, 200]);
+      assert.equal(await send("old", 4, "9"), 400);
+      assert.equal(await read("old"), "[1,2,3,4]");
+    });
+  });
+
+  await t.test("a restore under the same name that 0.6.0 has begun is finished", async () => {
+    const topic = "begun";
+    await prepare(topic, "[1,2]", "3");
+    await backUp(topic);
+    const { clusterId, state, topicId } = (await call("BackupService/CaptureTopic", { topic }))
+      .body;
+    await run("topic", "delete", topic, "--yes");
+    const begun = await call("BackupService/BeginRestore", { topic, state });
+    const step = {
+      source: `${clusterId}/${topicId}`,
+      block: Buffer.from(emptyBlock(0)).toString("base64"),
+    };
+    const request = { topic, topicId: begun.body["topicId"], ...step };
+    assert.equal((await call("BackupService/RestoreBlock", request)).outcome, "ok");
+    await restore(topic);
+    await checkNewClient(topic);
+  });
 
   await t.test("a first append that arrives after its successors is refused", async () => {
     await copy("source", "overtaken");

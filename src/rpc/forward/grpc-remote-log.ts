@@ -144,6 +144,7 @@ export class GrpcRemoteLog implements RemoteLog {
     const { topic, status } = fromBinary(method.output, await this.#call(attempt, method, message));
     return {
       firstOffset: Number(status?.firstOffset ?? 0n),
+      hasArchivedName: status?.hasArchivedName === true,
       isStamped: topic?.effectiveSettings?.stampWriter === true,
       recordBytesMax: topic?.effectiveSettings?.maxRecordBytes ?? Number.POSITIVE_INFINITY,
     };

@@ -81,7 +81,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
           consistency: toConsistency(consistency),
           includesPartitions: includePartitions,
         }),
-        ({ info, status, compaction, deduplication, route }) => {
+        ({ info, status, compaction, deduplication, hasArchivedName, route }) => {
           const { firstOffset, nextOffset, diskBytes, lastAppendTimeUs } = status;
           const leader = leaderOf(route, self());
           return {
@@ -90,6 +90,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
               firstOffset: BigInt(firstOffset),
               nextOffset: BigInt(nextOffset),
               diskBytes: BigInt(diskBytes),
+              hasArchivedName,
               ...(lastAppendTimeUs !== undefined && {
                 lastAppendTimeUnixUs: BigInt(lastAppendTimeUs),
               }),

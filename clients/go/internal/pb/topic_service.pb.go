@@ -398,6 +398,7 @@ type TopicStatus struct {
 	Leader               *LeaderHint            `protobuf:"bytes,5,opt,name=leader,proto3" json:"leader,omitempty"`
 	Compaction           *CompactionStatus      `protobuf:"bytes,6,opt,name=compaction,proto3" json:"compaction,omitempty"`
 	Deduplication        *DeduplicationStatus   `protobuf:"bytes,7,opt,name=deduplication,proto3" json:"deduplication,omitempty"`
+	HasArchivedName      bool                   `protobuf:"varint,8,opt,name=has_archived_name,json=hasArchivedName,proto3" json:"has_archived_name,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -479,6 +480,13 @@ func (x *TopicStatus) GetDeduplication() *DeduplicationStatus {
 		return x.Deduplication
 	}
 	return nil
+}
+
+func (x *TopicStatus) GetHasArchivedName() bool {
+	if x != nil {
+		return x.HasArchivedName
+	}
+	return false
 }
 
 type DeduplicationStatus struct {
@@ -1488,7 +1496,7 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12/\n" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.TopicStatusR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12'\n" +
-	"\x0fsettings_differ\x18\x04 \x01(\bR\x0esettingsDiffer\"\xff\x02\n" +
+	"\x0fsettings_differ\x18\x04 \x01(\bR\x0esettingsDiffer\"\xab\x03\n" +
 	"\vTopicStatus\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -1500,7 +1508,8 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\n" +
 	"compaction\x18\x06 \x01(\v2\x1c.proglog_go.CompactionStatusR\n" +
 	"compaction\x12E\n" +
-	"\rdeduplication\x18\a \x01(\v2\x1f.proglog_go.DeduplicationStatusR\rdeduplicationB\x1b\n" +
+	"\rdeduplication\x18\a \x01(\v2\x1f.proglog_go.DeduplicationStatusR\rdeduplication\x12*\n" +
+	"\x11has_archived_name\x18\b \x01(\bR\x0fhasArchivedNameB\x1b\n" +
 	"\x19_last_append_time_unix_us\"\xa7\x01\n" +
 	"\x13DeduplicationStatus\x12\x10\n" +
 	"\x03ids\x18\x01 \x01(\x04R\x03ids\x12\x17\n" +

@@ -813,6 +813,8 @@ pub struct TopicStatus {
     pub compaction: ::core::option::Option<CompactionStatus>,
     #[prost(message, optional, tag = "7")]
     pub deduplication: ::core::option::Option<DeduplicationStatus>,
+    #[prost(bool, tag = "8")]
+    pub has_archived_name: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

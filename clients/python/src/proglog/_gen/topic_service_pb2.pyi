@@ -84,7 +84,7 @@ class PartitionStatus(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[TopicStatus, _Mapping]] = ..., error: _Optional[str] = ..., settings_differ: bool = ...) -> None: ...
 
 class TopicStatus(_message.Message):
-    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication")
+    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication", "has_archived_name")
     FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
     DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -92,6 +92,7 @@ class TopicStatus(_message.Message):
     LEADER_FIELD_NUMBER: _ClassVar[int]
     COMPACTION_FIELD_NUMBER: _ClassVar[int]
     DEDUPLICATION_FIELD_NUMBER: _ClassVar[int]
+    HAS_ARCHIVED_NAME_FIELD_NUMBER: _ClassVar[int]
     first_offset: int
     next_offset: int
     disk_bytes: int
@@ -99,7 +100,8 @@ class TopicStatus(_message.Message):
     leader: _record_pb2.LeaderHint
     compaction: CompactionStatus
     deduplication: DeduplicationStatus
-    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ...) -> None: ...
+    has_archived_name: bool
+    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: bool = ...) -> None: ...
 
 class DeduplicationStatus(_message.Message):
     __slots__ = ("ids", "max_ids", "evicted_ids", "shortened_window")
