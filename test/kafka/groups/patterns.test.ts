@@ -75,24 +75,24 @@ test("the estimate of a pattern's length bounds the size of its program", () => 
 
 test("matching many topics is spread over heartbeats, and a member keeps its topics meanwhile", async (t) => {
   const cluster = new FakeCluster();
-  for (let at = 0; at < 30; at += 1) cluster.createTopic(`log-${at}`, 1);
-  // Each name takes a millisecond.
+  for (let at = 0; at < 30; at += 1) cluster.createTopic(`log-${at}`.padEnd(249, "x"), 1);
+  // With such long names, two use up the steps of a heartbeat.
+  const pattern = "a{0,505}log-.*";
   const { matches } = RE2JS.prototype;
   const tested = t.mock.method(RE2JS.prototype, "matches", function (this: RE2JS, name: string) {
     return matches.call(this, name);
   });
-  t.mock.method(cluster.clock, "monotonicMs", () => tested.mock.callCount());
   let epoch = 0;
   const beat = async () => {
     const before = tested.mock.callCount();
-    const request = beatRequest("a", { epoch, topicNames: [], pattern: "log-.*" });
+    const request = beatRequest("a", { epoch, topicNames: [], pattern });
     const response = await cluster.coordinator.consumerHeartbeat("g", request, ANYONE);
     epoch = response.epoch;
     assert.ok(tested.mock.callCount() - before <= 3);
     return [cluster.coordinator.group("g")?.topics().size, response.heartbeatIntervalMs];
   };
   assert.deepEqual(await beat(), [2, 500]);
-  for (let count = 0; count < 12; count += 1) await beat();
+  for (let count = 0; count < 13; count += 1) await beat();
   assert.deepEqual([await beat(), tested.mock.callCount()], [[30, 3_000], 31]);
   cluster.failOver();
   assert.deepEqual(await beat(), [30, 500]);

@@ -81,7 +81,7 @@ export class Coordinator {
     const { clock, offsets, term } = options;
     this.#options = options;
     this.keeper = new OffsetKeeper(offsets, term.term, clock, options.memoryBytesMax / 4);
-    this.#patterns = new TopicPatterns(clock, options.topicNames);
+    this.#patterns = new TopicPatterns(options.topicNames);
     this.#room = new Room(options.memoryBytesMax);
     for (const [id, parts] of term.groups()) {
       const header = parts.get(HEADER_KEY);

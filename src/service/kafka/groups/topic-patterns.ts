@@ -1,9 +1,11 @@
-import type { Clock } from "../../../base/environment.ts";
 import { compilePattern } from "./pattern-compiler.ts";
 import { isSameList } from "./subscription.ts";
 
-/** One heartbeat matches names for this long. The next one continues. */
-const TURN_MS = 2;
+/**
+ * One heartbeat matches names until it has taken this many steps, which are about two milliseconds. The next one continues.
+ * A name takes at most one step for each of its characters and each instruction of the pattern.
+ */
+const TURN_STEPS = 500_000;
 
 /** How far a pattern has been matched. Members keep it, so it counts towards their memory, and nobody can evict it. */
 export interface PatternMatch {
@@ -17,15 +19,13 @@ export interface PatternMatch {
 
 /** Matches topic names against the regular expressions of subscriptions. As in Kafka, these have RE2's syntax. */
 export class TopicPatterns {
-  readonly #clock: Pick<Clock, "monotonicMs">;
   readonly #topicNames: () => readonly string[];
   #names: readonly string[] = [];
   /** Each name gets the next number when it is first seen, so the numbers rise in the order of this map. */
   readonly #numbers = new Map<string, number>();
   #lastNumber = 0;
 
-  constructor(clock: Pick<Clock, "monotonicMs">, topicNames: () => readonly string[]) {
-    this.#clock = clock;
+  constructor(topicNames: () => readonly string[]) {
     this.#topicNames = topicNames;
   }
 
@@ -44,12 +44,11 @@ export class TopicPatterns {
     if (before?.isComplete && testedTo === this.#lastNumber)
       return names.length === before.names.length ? before : { ...before, names };
     const expression = compilePattern(pattern);
-    let endMs: number | undefined;
+    let stepsLeft = TURN_STEPS;
     for (const [name, number] of this.#numbers) {
       if (number <= testedTo) continue;
-      const nowMs = this.#clock.monotonicMs();
-      endMs ??= nowMs + TURN_MS;
-      if (nowMs > endMs) return { pattern, testedTo, names, isComplete: false };
+      if (stepsLeft <= 0) return { pattern, testedTo, names, isComplete: false };
+      stepsLeft -= name.length * expression.programSize();
       if (expression.matches(name)) names.push(name);
       testedTo = number;
     }
