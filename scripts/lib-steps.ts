@@ -62,10 +62,11 @@ export const RELEASE_STEPS: readonly Step[] = [
     count: countOptional("kafka-comparison"),
     minutesMax: 20,
   },
+  // Each of about 150 rows starts a server, and floods it for several seconds.
+  ...testSteps("limits:memory").map((step) => ({ ...step, minutesMax: 90 })),
   ...testSteps(
     "e2e:upgrade-first",
     "e2e:workloads",
-    "limits:memory",
     "kubernetes",
     "clients:go-race",
     "clients:grpc-go",
