@@ -210,6 +210,9 @@ export class RequestContext implements Abortable, Deadlined {
 
   #bodyBytes = 0;
   #retainedBytes = 0;
+  /** The reads of {@link reserving} that are in progress. */
+  #readCount = 0;
+  #closesShare = false;
   #items: ItemHold | undefined;
   /** Created when the signal is first requested, because most requests never need one. */
   #controller: AbortController | undefined;
@@ -383,30 +386,32 @@ export class RequestContext implements Abortable, Deadlined {
     return reservation;
   }
 
-  /**
-   * Runs a read of records for one response, when the call's share of the memory has room for it.
-   * @param holdMs for a read that may wait long: the room is given back after this time
-   */
-  async reserving<T>(
-    read: () => Promise<T>,
-    holdMs?: number,
-    bytes = STREAM_RESERVE_BYTES,
-  ): Promise<T> {
-    const { server, responseShare: share } = this;
+  /** Runs a read of records for one response, when the call's share of the memory has room for it. */
+  async reserving<T>(read: () => Promise<T>, bytes = STREAM_RESERVE_BYTES): Promise<T> {
+    const share = this.responseShare;
     if (share === undefined) return await read();
     if (!share.tryTake(bytes)) {
       await share.take(bytes);
       // An abort ends the wait without any room, and a closed connection aborts all of its calls together.
       if (this.reason !== undefined) throw withOutcome(this.reason, "none");
     }
-    const giveBack = () => share.giveBack();
-    const cancel = holdMs === undefined ? undefined : server.clock.schedule(holdMs, giveBack);
+    this.#readCount += 1;
     try {
       return await read();
     } finally {
-      cancel?.();
-      giveBack();
+      this.#readCount -= 1;
+      share.giveBack();
+      if (this.#closesShare) this.closeShare();
     }
+  }
+
+  /**
+   * Closes the share for responses, but not before a read in progress has ended. An abort does not stop that read, so
+   * connections that close one after the other would otherwise start the reads of all their waiting calls.
+   */
+  closeShare(): void {
+    this.#closesShare = true;
+    if (this.#readCount === 0) this.share?.close();
   }
 
   /**

@@ -197,15 +197,22 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
       waitMs: Math.min(request.waitMs, CONSUME_WAIT_MS_MAX),
     };
     const { groups } = topic;
-    const receive = () => {
+    const receive = async () => {
       // The group may have run dry while the call waited for memory.
       if (groups.hasNothingFor(call)) context.share?.giveBack();
-      return groups.receive(call, context, context.server.draining);
+      return await groups.receive(call, context, context.server.draining);
+    };
+    const receiveReserved = () => {
+      // Records that take long to read still need their memory.
+      const cancel = context.server.clock.schedule(RESERVED_MS, () => {
+        if (!groups.hasDelivered(call)) context.share?.giveBack();
+      });
+      return receive().finally(cancel);
     };
     // The reservations of idle members would keep all other reads of their caller waiting.
     if (groups.hasNothingFor(call)) return { result: await receive(), topic: topic.info };
     const bytes = context.isUntrusted ? undefined : usualBytes(topic.status(), call);
-    return { result: await context.reserving(receive, RESERVED_MS, bytes), topic: topic.info };
+    return { result: await context.reserving(receiveReserved, bytes), topic: topic.info };
   },
 
   meterResult(receipt, meter) {

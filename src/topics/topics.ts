@@ -590,6 +590,8 @@ export interface TopicGroups {
   receive(call: ReceiveCall, caller: Abortable, draining: AbortSignal): Promise<ReceiveResult>;
   /** Whether {@link receive} has no records for this call now. @throws CALL_SUPERSEDED */
   hasNothingFor(call: ReceiveCall): boolean;
+  /** Whether records have been delivered to this call, or to the one that it repeats. */
+  hasDelivered(call: ReceiveCall): boolean;
   /** Whether a call of {@link receive} may get records now, or would report that the consumer group has stopped. */
   isReady(group: string): boolean;
   /**

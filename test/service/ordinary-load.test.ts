@@ -3,13 +3,16 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type TestContext, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
+import { ProglogError } from "../../src/base/errors.ts";
 import { KIB, MIB } from "../../src/base/units.ts";
 import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { ConsumeStreamRequestSchema, LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import type { RequestContext } from "../../src/service/context.ts";
 import type { RequestLimits } from "../../src/service/limits.ts";
+import { Responder } from "../../src/topics/groups/responder.ts";
 import { GRPC, until } from "../rpc/api.ts";
 import { connect2 } from "../rpc/ports.ts";
 import { callOn, envelope, produceRequest } from "../rpc/raw-calls.ts";
@@ -85,4 +88,24 @@ test("a large read leaves room for the next one of its caller", async (t) => {
   await log.produce({ topic, records: recordsOf(50, 100 * KIB) });
   const { records } = await log.consume({ topic });
   assert.equal(records.length, 25);
+});
+
+test("a Receive keeps its reservation until its records have been read, also if it is aborted", async (t) => {
+  const { calls, groups, log } = await start(t, SMALLEST);
+  await groups.createGroup({ topic, group: "g" });
+  await log.produce({ topic, records: recordsOf(1, 100 * KIB) });
+  const request = { topic, group: "g", member: "m", sequence: 1n, wait: { seconds: 60n } };
+  await groups.receive(request);
+  const { readAgain } = Responder.prototype;
+  let spareBytes = 4 * MIB;
+  Responder.prototype.readAgain = async function (...args) {
+    // The reservation of a call that waits for records ends earlier than this.
+    await sleep(200);
+    calls.at(-1)?.abort(new ProglogError("CANCELED", "Canceled"));
+    spareBytes = calls.at(-1)?.share?.spareBytes ?? spareBytes;
+    return await readAgain.apply(this, args);
+  };
+  await Promise.allSettled([groups.receive(request)]);
+  Responder.prototype.readAgain = readAgain;
+  assert.ok(spareBytes < 4 * MIB);
 });

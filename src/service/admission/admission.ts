@@ -270,7 +270,7 @@ export class Admission {
       context.channel.reset();
     };
     const share = user?.shareOf(responses, evict) ?? responses.open(evict);
-    const close = () => share.close();
+    const close = () => context.closeShare();
     context.share = share;
     context.whenOver(close);
     // A call that waits for memory must notice that it has to end.

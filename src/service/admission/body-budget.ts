@@ -43,12 +43,16 @@ export class BodyBudget {
     this.#bytesMax = bytesMax;
   }
 
-  /** @returns RATE_LIMITED when there are too many; they are counted anyway */
-  add(byteCount: number): ProglogError | undefined {
+  /**
+   * @param part of the budget for all connections, beyond which these bytes are too many
+   * @returns RATE_LIMITED when there are too many; they are counted anyway
+   */
+  add(byteCount: number, part = 1): ProglogError | undefined {
     const all = this.#all;
     all.bytes += byteCount;
     this.#bytes += byteCount;
-    if (all.bytes > all.bytesMax) return tooMany(all.bytes, "to this server", all.bytesMax);
+    const allBytesMax = part * all.bytesMax;
+    if (all.bytes > allBytesMax) return tooMany(all.bytes, "to this server", allBytesMax);
     const partBytes = Math.floor(all.connectionPart * (all.bytesMax - all.bytes));
     const bytesMax = Math.min(partBytes, this.#bytesMax);
     if (this.#bytes <= bytesMax) return undefined;

@@ -4,6 +4,12 @@ import { SMALL_HOLD_BYTES } from "../limits.ts";
 import type { Connection } from "../origin.ts";
 import type { BodyBudget, BodyBudgets } from "./body-budget.ts";
 
+/**
+ * Thousands of connections can each hold this memory beside the body of a request, and both budgets together would exceed
+ * the memory limit. So they may fill only this part of theirs.
+ */
+const BUDGET_PART = 0.5;
+
 /** The memory of a connection that belongs to none of its calls, such as bytes that have arrived for later requests. */
 export class ConnectionHold {
   readonly #ofClients: BodyBudget;
@@ -32,7 +38,7 @@ export class ConnectionHold {
     const addedBytes = bytes - this.#bytes;
     this.#bytes = bytes;
     if (addedBytes <= 0) return void this.#budget.release(-addedBytes);
-    const error = this.#budget.add(addedBytes);
+    const error = this.#budget.add(addedBytes, BUDGET_PART);
     return bytes > SMALL_HOLD_BYTES ? error : undefined;
   }
 

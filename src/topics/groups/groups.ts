@@ -293,6 +293,11 @@ export class GroupsHandle implements TopicGroups {
     return !this.isReady(call.group) && !this.#isRepeated(call);
   }
 
+  hasDelivered({ group, member, sequence }: ReceiveCall): boolean {
+    const last = this.#led.table.get(group)?.state.members.receivedSequence(member);
+    return sequence !== 0 && sequence === last;
+  }
+
   isReady(group: string): boolean {
     const dispatcher = this.#dispatcherOf(group);
     return dispatcher.readiness.isReady || dispatcher.isFailed;
