@@ -188,5 +188,7 @@ function errorIn(
   }
   if (status < 400) return undefined;
   const isJson = headers["content-type"] === "application/json" && body.length > 0;
-  return isJson ? JSON.parse(`${body}`) : { reason: `HTTP ${status}`, message: `${body}` };
+  if (isJson) return JSON.parse(`${body}`);
+  // The response to HEAD has no body.
+  return { reason: `HTTP ${status}`, ...(body.length > 0 && { message: `${body}` }) };
 }

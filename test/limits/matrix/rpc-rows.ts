@@ -381,6 +381,7 @@ const ACCESS_ROWS = [
   rpc(access.listAccess, (scene) => manyHolders(scene).then(() => PAGE)),
   rpc(access.captureAccess, (scene) => manyHolders(scene).then(() => ({}))),
   rpc(access.restoreAccess, async (scene) => {
+    await scene.callers();
     const { state } = await scene.admin(AccessService).captureAccess({});
     return { state };
   }),

@@ -1,4 +1,5 @@
 import { encodeText } from "../../../src/base/bytes.ts";
+import { MIB } from "../../../src/base/units.ts";
 import { httpSender, overBothVersions } from "./http-flood.ts";
 import type { Row } from "./row.ts";
 import { KEY, type Scene } from "./scene.ts";
@@ -48,7 +49,7 @@ function idle(scene: Scene): Promise<string> {
 export const STREAM_ROWS: readonly Row[] = [
   route("POST with bytes", "Write", { count: 16 }, async (scene) => ({
     place: `${await scene.topic()}/${KEY}`,
-    body: new Uint8Array(scene.scale.requestBytes - 1_000),
+    body: new Uint8Array(Math.min(scene.scale.requestBytes, MIB) - 1_000),
   })),
   route("POST with many messages", "Write", { count: 4 }, async (scene) => ({
     place: await scene.topic(),
