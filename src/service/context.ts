@@ -82,6 +82,8 @@ export interface ServerContext {
 /** The part of a request's context that a waiting read needs. */
 export interface ReadingContext extends Abortable {
   readonly server: Pick<ServerContext, "clock" | "draining">;
+  /** See {@link RequestContext.keepingShare}. */
+  keepingShare?<T>(read: () => Promise<T>): Promise<T>;
 }
 
 /** The memory for large request messages of one kind of caller. */
@@ -210,7 +212,7 @@ export class RequestContext implements Abortable, Deadlined {
 
   #bodyBytes = 0;
   #retainedBytes = 0;
-  /** The reads of {@link reserving} that are in progress. */
+  /** The reads of {@link keepingShare} that are in progress. */
   #readCount = 0;
   #closesShare = false;
   #items: ItemHold | undefined;
@@ -395,12 +397,20 @@ export class RequestContext implements Abortable, Deadlined {
       // An abort ends the wait without any room, and a closed connection aborts all of its calls together.
       if (this.reason !== undefined) throw withOutcome(this.reason, "none");
     }
+    try {
+      return await this.keepingShare(read);
+    } finally {
+      share.giveBack();
+    }
+  }
+
+  /** Runs a read for which the share has room already. See {@link closeShare}. */
+  async keepingShare<T>(read: () => Promise<T>): Promise<T> {
     this.#readCount += 1;
     try {
       return await read();
     } finally {
       this.#readCount -= 1;
-      share.giveBack();
       if (this.#closesShare) this.closeShare();
     }
   }

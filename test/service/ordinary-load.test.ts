@@ -13,7 +13,8 @@ import { ConsumeStreamRequestSchema, LogService } from "../../src/gen/proglog/v1
 import type { RequestContext } from "../../src/service/context.ts";
 import type { RequestLimits } from "../../src/service/limits.ts";
 import { Responder } from "../../src/topics/groups/responder.ts";
-import { GRPC, until } from "../rpc/api.ts";
+import { TopicHandle } from "../../src/topics/topic.ts";
+import { collect, GRPC, until } from "../rpc/api.ts";
 import { connect2 } from "../rpc/ports.ts";
 import { callOn, envelope, produceRequest } from "../rpc/raw-calls.ts";
 import { startNode } from "../rpc/real-node.ts";
@@ -108,4 +109,21 @@ test("a Receive keeps its reservation until its records have been read, also if 
   await Promise.allSettled([groups.receive(request)]);
   Responder.prototype.readAgain = readAgain;
   assert.ok(spareBytes < 4 * MIB);
+});
+
+test("a tail that is aborted keeps its reservation until its read has ended", async (t) => {
+  const { calls, log } = await start(t, SMALLEST);
+  await log.produce({ topic, records: recordsOf(5, 100 * KIB) });
+  const { readRun } = TopicHandle.prototype;
+  let spareBytes = SMALLEST.answerBytesMax;
+  TopicHandle.prototype.readRun = async function (...args) {
+    const run = await readRun.apply(this, args);
+    calls.at(-1)?.abort(new ProglogError("CANCELED", "Canceled"));
+    spareBytes = Math.min(spareBytes, calls.at(-1)?.share?.spareBytes ?? spareBytes);
+    return run;
+  };
+  await Promise.allSettled([collect(log.consumeStream({ topic }))]);
+  TopicHandle.prototype.readRun = readRun;
+  assert.ok(spareBytes < SMALLEST.answerBytesMax);
+  await until(() => calls.at(-1)?.share?.spareBytes === SMALLEST.answerBytesMax);
 });

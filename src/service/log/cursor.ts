@@ -152,7 +152,7 @@ export class ReadCursor implements WaitingReader {
 
   /** From disk; undefined when there are no records. */
   async #read(): Promise<RecordSlice | undefined> {
-    const { limits, share } = this.#options;
+    const { context, limits, share } = this.#options;
     if (this.offset >= this.#topic.status().nextOffset || this.#isAtEnd()) return undefined;
     if (share?.tryTake(STREAM_RESERVE_BYTES) === false) {
       this.#dropAhead(); // it would not be counted while this waits
@@ -162,7 +162,7 @@ export class ReadCursor implements WaitingReader {
     this.reservedLimits = reserve(limits, share);
     const reading = this.#ahead ?? this.#topic.readRun(this.offset, this.reservedLimits);
     this.#ahead = undefined;
-    const slice = this.#toSlice(await reading);
+    const slice = this.#toSlice(await (context.keepingShare?.(() => reading) ?? reading));
     this.#options.deletions?.check(this.offset);
     share?.hold(slice.byteLength);
     this.#diskBytes = slice.byteLength;
