@@ -49,7 +49,8 @@ test("a child is alive until it ends", async () => {
 test("a process that ended is not alive, although its parent has not asked yet", {
   skip: !isLinux,
 }, async () => {
-  const script = "sleep 0 & echo $!; exec sleep 60";
+  // The child ends only when the shell has been replaced, because the shell could collect its status.
+  const script = "until grep -qx sleep /proc/$$/comm; do sleep 0.01; done & echo $!; exec sleep 60";
   const parent = spawn("sh", ["-c", script], { stdio: ["ignore", "pipe", "ignore"] });
   try {
     const [line] = await once(parent.stdout, "data");
