@@ -24,6 +24,7 @@ import { ProglogError } from "../base/errors.ts";
  *              topics: Kafka's idempotent producers, the committed offsets of its consumer groups
  *     level 11 topics: the settings that were given through Kafka's protocol, in their original form; the command
  *              that forgets Kafka's idle producers
+ *     level 12 archives: the state of a topic in shared objects
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -38,7 +39,7 @@ import { ProglogError } from "../base/errors.ts";
  * when an entry is applied: that depends on the entry and the state alone. Only `raise` comes before its
  * level is in force: it is proposed when every member knows that.
  */
-export const FEATURE_LEVEL = 11;
+export const FEATURE_LEVEL = 12;
 
 /** Clusters below this level admit servers of every version. */
 export const FIRST_GUARDED_LEVEL = 2;
@@ -72,6 +73,8 @@ export const KAFKA_LEVEL = 10;
 export const KAFKA_SETTINGS_LEVEL = 11;
 /** Partitions forget Kafka's idle producers when memory is short. */
 export const KAFKA_IDLE_PRODUCERS_LEVEL = 11;
+/** A head of an archive contains only the changed part of a large topic state. */
+export const SHARED_STATE_LEVEL = 12;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

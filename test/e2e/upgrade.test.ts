@@ -3,4 +3,4 @@
 import { testUpgrade } from "./upgrade.ts";
 
 // The last release.
-testUpgrade({ revision: "f699abc4", featureLevel: 10, refusal: /written by a newer version/ });
+testUpgrade({ revision: "68f01d7e", featureLevel: 11, refusal: /written by a newer version/ });

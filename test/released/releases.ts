@@ -26,6 +26,7 @@ export const RELEASES = [
   { version: "0.4.0", revision: "b42701d4", featureLevel: 8 },
   { version: "0.5.0", revision: "e9e6049c", featureLevel: 9 },
   { version: "0.6.0", revision: "f699abc4", featureLevel: 10 },
+  { version: "0.7.0", revision: "68f01d7e", featureLevel: 11 },
 ] as const;
 
 /**
