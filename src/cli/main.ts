@@ -10,7 +10,7 @@ import {
   wordsOf,
 } from "./command.ts";
 import { ACCESS_COMMANDS } from "./commands/access.ts";
-import { backupCommand, restoreCommand } from "./commands/backup.ts";
+import { backupCommand } from "./commands/backup.ts";
 import { benchCommand } from "./commands/bench.ts";
 import { certCommand } from "./commands/cert.ts";
 import { CLUSTER_COMMANDS, healthCommand } from "./commands/cluster.ts";
@@ -22,6 +22,7 @@ import { logImportCommand } from "./commands/log-import.ts";
 import { logInspectCommand } from "./commands/log-inspect.ts";
 import { logRepairCommand, logVerifyCommand } from "./commands/log-verify.ts";
 import { produceCommand } from "./commands/produce.ts";
+import { restoreCommand } from "./commands/restore.ts";
 import { configShowCommand, logLevelCommand, serveCommand } from "./commands/serve.ts";
 import { topCommand } from "./commands/top.ts";
 import { TOPIC_COMMANDS } from "./commands/topic.ts";

@@ -1,0 +1,43 @@
+/* What the commands that work on an archive share. */
+
+import type { ArchiveStore } from "../archive/store.ts";
+import { openStore } from "../archive/target.ts";
+import type { CommandContext } from "./context.ts";
+import { EXIT, endingOf, UsageError } from "./errors.ts";
+
+export const ARCHIVE_HELP = "A local directory, or an S3 bucket as s3://BUCKET/PREFIX.";
+
+/** @throws {UsageError} when `target` names no place for an archive */
+export async function withStore<T>(
+  target: string,
+  { interrupted }: CommandContext,
+  work: (store: ArchiveStore) => Promise<T>,
+): Promise<T> {
+  const store = await openStore(target, interrupted).catch((cause) => {
+    throw cause instanceof RangeError ? new UsageError(cause.message) : cause;
+  });
+  try {
+    return await work(store);
+  } finally {
+    await store.close();
+  }
+}
+
+/** Runs `work` for one topic after the other. A failure does not keep it from the next ones. */
+export async function each(
+  topics: readonly string[],
+  context: CommandContext,
+  work: (topic: string) => Promise<void>,
+): Promise<void> {
+  for (const topic of topics) {
+    try {
+      await work(topic);
+      await context.stdout.flush();
+    } catch (thrown) {
+      if (topics.length === 1 || context.interrupted.aborted) throw thrown;
+      const ending = endingOf(thrown);
+      context.say([`Topic ${topic} failed`, ...ending.lines].join("\n"));
+      context.exitCode = context.exitCode === EXIT.fine ? ending.exitCode : EXIT.failed;
+    }
+  }
+}
