@@ -55,7 +55,7 @@ export async function backUpCluster(
     const isSaved = newest !== undefined && isSame(newest, cluster);
     if (isSaved && (damage === undefined || attempt > 1)) return;
     if (!(await heads.commit(cluster))) continue;
-    await heads.thin(cluster.timeUs / 1_000, keepMs);
+    await heads.thin(cluster.timeUs / 1_000, keepMs, ({ timeUs }) => timeUs);
     return;
   }
   throw new ProglogError(

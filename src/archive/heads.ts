@@ -4,6 +4,7 @@ import { hasReason, madeByNewer, ProglogError } from "../base/errors.ts";
 import { HOUR_MS, MIB } from "../base/units.ts";
 import type { CompactedRange } from "./compacted-ranges.ts";
 import { hashInSteps } from "./hashing.ts";
+import type { StateLayout } from "./state-layout.ts";
 import type { ArchiveStore, StoredObject } from "./store.ts";
 
 /**
@@ -57,8 +58,18 @@ export interface ArchivedState {
   /** The records before it belong to this state. */
   readonly nextOffset: number;
   readonly topicsMade: number;
-  /** As `TopicState.encode` gives it. */
+  /** As `TopicState.encode` gives it. With {@link large} it is only `TopicState.outline`. */
   readonly bytes: Uint8Array;
+  /** Where the complete state is. `StateObjects.load` reads it. */
+  readonly large?: LargeState | undefined;
+}
+
+/** A state whose bytes are mostly in objects that several heads share. */
+export interface LargeState extends StateLayout {
+  /** The bytes that no object holds, in base64. */
+  readonly inHead: string;
+  /** Of the complete state. */
+  readonly sha256: string;
 }
 
 /** A consistent set of a topic's records. */
@@ -153,9 +164,12 @@ export function endOf({ parts }: ArchivedRecords): number | undefined {
 
 /**
  * Format 2 has lists of parts (`topic-archive.ts`). Format 3 is that of a partition, which earlier versions would take
- * for a whole topic. A head is of the first one that can express it.
+ * for a whole topic. Format 4 has a {@link LargeState}. A head is of the first one that can express it.
  */
-const FORMAT_MAX = 3;
+const FORMAT_MAX = 4;
+
+/** An object's time that is further from the time in its head may be that of a copy. */
+const CREDIBLE_MS = 600_000;
 
 /** Heads that are always kept: writers that are slow must not find a sequence free again. */
 const KEPT_MIN = 32;
@@ -252,19 +266,59 @@ export class Heads<T extends object> {
   }
 
   /**
-   * Deletes heads, but for the newest ones, and the last one of each hour if it was still valid `keepMs` ago.
+   * Deletes heads, but for the newest ones, and the last one of each hour if it was still valid `keepMs` ago. A copy of an
+   * archive resets the times of its objects, so a head is deleted only if the times in the heads agree.
+   *
    * @param nowMs by the clock here, which may be wrong
+   * @param timeUsOf when a head was captured; undefined: it describes no point in time
    * @returns the time by the store's clock, or an earlier one
    */
-  async thin(nowMs: number, keepMs: number): Promise<number> {
+  async thin(
+    nowMs: number,
+    keepMs: number,
+    timeUsOf: (head: T) => number | undefined,
+  ): Promise<number> {
     const found = await this.#objects();
     const storeMs = Math.min(nowMs, this.storeMs);
-    for (const [at, { key, modifiedMs }] of found.slice(0, -KEPT_MIN).entries()) {
-      const next = found[at + 1]?.modifiedMs ?? 0;
-      const isLastOfHour = hourOf(modifiedMs) !== hourOf(next);
-      if (!isLastOfHour || next < storeMs - keepMs) await this.#store.delete(key);
+    const timeOf = this.#captureTimes(timeUsOf);
+    /** The hour of the objects whose first one has a credible time. The others of that hour need not be read. */
+    let credibleHour: number | undefined;
+    for (const [at, object] of found.slice(0, -KEPT_MIN).entries()) {
+      const next = found[at + 1];
+      if (next === undefined) break;
+      const hour = hourOf(object.modifiedMs);
+      if (next.modifiedMs < storeMs - keepMs) {
+        const replacedMs = (await timeOf(next)) ?? 0;
+        // A time in the future comes from a wrong clock, and must not keep a head forever.
+        if (replacedMs < storeMs - keepMs || replacedMs > storeMs + CREDIBLE_MS) {
+          await this.#store.delete(object.key);
+          continue;
+        }
+      }
+      if (hour !== hourOf(next.modifiedMs)) continue;
+      if (hour !== credibleHour) {
+        const timeMs = await timeOf(object);
+        const isCredible = Math.abs((timeMs ?? Number.NaN) - object.modifiedMs) <= CREDIBLE_MS;
+        if (isCredible) credibleHour = hour;
+        else if (timeMs !== undefined && hourOf(timeMs) !== hourOf((await timeOf(next)) ?? 0))
+          continue;
+      }
+      await this.#store.delete(object.key);
     }
     return storeMs;
+  }
+
+  /** Reads the time in a head, in milliseconds. It is undefined if the head has none, is damaged or is gone. */
+  #captureTimes(timeUsOf: (head: T) => number | undefined) {
+    let last: { key: string; timeMs: number | undefined } | undefined;
+    return async (object: StoredObject): Promise<number | undefined> => {
+      if (last?.key !== object.key) {
+        const head = await unlessDamaged(this.find(sequenceOf(object)));
+        const timeUs = head && timeUsOf(head);
+        last = { key: object.key, timeMs: timeUs === undefined ? undefined : timeUs / 1_000 };
+      }
+      return last.timeMs;
+    };
   }
 
   /** Sequences of the heads that were the newest one at some time since then, by the store's clock. */
@@ -320,6 +374,16 @@ export class Heads<T extends object> {
 
   #keyOf(sequence: number): string {
     return `${this.#folder}${padded(sequence)}`;
+  }
+}
+
+/** Undefined if what is read is damaged. */
+export async function unlessDamaged<T>(reading: Promise<T>): Promise<T | undefined> {
+  try {
+    return await reading;
+  } catch (error) {
+    if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+    return undefined;
   }
 }
 

@@ -8,6 +8,7 @@ import { UNUSED_MS } from "./topic-archive.ts";
 /** The objects of a topic's archive, below its directory. Others are never deleted. */
 const HEAD = /^\d{16}$/;
 const PART = /^\d{16}-\d{16}-[0-9a-f]{64}$/;
+const STATE = /^[0-9a-f]{64}$/;
 const MARKER = /^(recorded|expired|clock)-\d{16}$/;
 
 /**
@@ -64,6 +65,7 @@ class DeletedTopic {
       if (!(await this.#isOlder(expired, UNUSED_MS, 0))) return false;
       await this.#deleteAll("heads/", HEAD);
       await this.#deleteAll("parts/", PART);
+      await this.#deleteAll("states/", STATE);
       await this.#deleteAll("deleted/", MARKER);
     } else if (recorded.length === 0) {
       // A directory that has only the objects of others is left alone.

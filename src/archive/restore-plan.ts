@@ -106,6 +106,22 @@ export class RestorePlanner {
    * @throws ARCHIVE_DAMAGED, and what the store throws, as all methods
    */
   async plan(untilUs: number | undefined): Promise<RestorePlan> {
+    return await this.#withWholeState(await this.#planRecords(untilUs));
+  }
+
+  /** If the objects of a large state are damaged, the records can still be restored with its outline. */
+  async #withWholeState(plan: RestorePlan): Promise<RestorePlan> {
+    try {
+      return { ...plan, state: await this.#archive.states.load(plan.state) };
+    } catch (error) {
+      if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+      const lost = `its consumer groups, producers and fencing tokens are lost, because "${error.metadata["key"]}" is corrupt`;
+      if (plan.flaw !== undefined) return { ...plan, flaw: `${plan.flaw}, and ${lost}` };
+      return { ...plan, source: `${plan.source}?`, flaw: lost };
+    }
+  }
+
+  async #planRecords(untilUs: number | undefined): Promise<RestorePlan> {
     const neighbours = await this.#neighbours(untilUs ?? Number.POSITIVE_INFINITY);
     let nearest: RestorePlan | undefined;
     let damage: unknown;

@@ -18,7 +18,9 @@ import {
   type StoredPart,
   type StoredRecords,
   stateOf,
+  unlessDamaged,
 } from "./heads.ts";
+import { StateObjects } from "./state-objects.ts";
 import type { ArchiveStore } from "./store.ts";
 
 /** How long parts and lists stay after the last head that lists them was replaced: a restore may be reading them. */
@@ -56,6 +58,7 @@ export class TopicArchive {
   readonly #store: ArchiveStore;
   readonly #folder: string;
   readonly heads: Heads<StoredHead>;
+  readonly states: StateObjects;
   readonly #lists: PartLists;
   #hasLists = false;
 
@@ -63,6 +66,7 @@ export class TopicArchive {
     this.#store = store;
     this.#folder = `${clusterId}/topics/${topicId}/`;
     this.heads = new Heads(store, `${this.#folder}heads/`);
+    this.states = new StateObjects(store, `${this.#folder}states/`);
     this.#lists = new PartLists(store, (part) => this.#keyOf(part));
   }
 
@@ -150,7 +154,8 @@ export class TopicArchive {
     };
     const hasLists = recordsIn(stored).some(({ lists }) => lists !== undefined);
     const plainFormat = hasLists ? 2 : 1;
-    const isFirst = await this.heads.commit(stored, partitionCount === undefined ? plainFormat : 3);
+    const smallFormat = partitionCount === undefined ? plainFormat : 3;
+    const isFirst = await this.heads.commit(stored, state?.large === undefined ? smallFormat : 4);
     if (isFirst) this.head = { ...head, earlier };
     else await this.#load();
     return isFirst;
@@ -223,7 +228,9 @@ export class TopicArchive {
    * @returns true when parts are left that the newest head does not list: a later call deletes them
    */
   async tidy(nowMs: number, keepMs: number): Promise<boolean> {
-    const usedMs = (await this.heads.thin(nowMs, Math.max(keepMs, UNUSED_MS))) - UNUSED_MS;
+    const keptMs = Math.max(keepMs, UNUSED_MS);
+    const usedMs = (await this.heads.thin(nowMs, keptMs, ({ state }) => state?.timeUs)) - UNUSED_MS;
+    const hasUnusedStates = await this.states.tidy(this.heads, usedMs);
     const modifiedMs = new Map<string, number>();
     for await (const object of this.#store.list(`${this.#folder}parts/`)) {
       if (PART_NAME.test(object.key)) modifiedMs.set(object.key, object.modifiedMs);
@@ -241,7 +248,7 @@ export class TopicArchive {
       for (const head of heads) await this.#spare(unused, head);
     }
     for (const key of unused) await this.#store.delete(key);
-    return unlisted.size > unused.size;
+    return unlisted.size > unused.size || hasUnusedStates;
   }
 
   async #refresh(): Promise<void> {
@@ -287,16 +294,6 @@ export class TopicArchive {
 function describe(head: StoredHead): ArchivedTopic {
   const { clusterId, topicId, name, createTimeUs, partitionCount, life = 0 } = head;
   return { clusterId, topicId, name, createTimeUs, partitionCount, state: stateOf(head), life };
-}
-
-/** What a damaged head or list names cannot be restored from it anyway. */
-async function unlessDamaged<T>(reading: Promise<T>): Promise<T | undefined> {
-  try {
-    return await reading;
-  } catch (error) {
-    if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
-    return undefined;
-  }
 }
 
 function compactedTo(head: StoredHead): number {

@@ -15,6 +15,7 @@ import {
   type ArchivedRecords,
   type ArchiveHead,
   endOf,
+  hashOf,
   PART_BYTES,
 } from "./heads.ts";
 import type { ArchiveStore } from "./store.ts";
@@ -206,7 +207,9 @@ export class Upload {
     if (this.#isSaved(records)) return true;
     const parts = await mergedParts(this.#archive, records.parts);
     const { timeUs, topicsMade, state: bytes } = this.#captured;
-    const state = { timeUs, startOffset, nextOffset, topicsMade, bytes };
+    const whole = { timeUs, startOffset, nextOffset, topicsMade, bytes };
+    const { states } = this.#archive;
+    const state = this.#captured.hasStateObjects ? await states.save(whole, head.state) : whole;
     const origin = head.state === undefined ? { timeUs, startOffset } : head.origin;
     const present = { ...onlyRecords(records), parts, state, origin, renewal: undefined };
     return await this.#archive.commit({ ...head, ...present }, isNew);
@@ -218,7 +221,9 @@ export class Upload {
     const { state, nextOffset, timeUs } = this.#captured;
     const isComplete = head?.state?.nextOffset === nextOffset && head.renewal === undefined;
     if (!isComplete || endOf(records) !== endOf(head)) return false;
-    return head.state.timeUs >= timeUs && bytesEqual(head.state.bytes, state);
+    const { large, bytes } = head.state;
+    if (head.state.timeUs < timeUs) return false;
+    return large === undefined ? bytesEqual(bytes, state) : large.sha256 === hashOf([state]);
   }
 
   /** The present head, without what was removed from the topic long ago. */

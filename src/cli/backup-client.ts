@@ -91,6 +91,7 @@ export function remoteTopic(
         topicsMade: Number(captured.topicsMade),
         state: captured.state,
         hasPartLists: captured.partLists,
+        hasStateObjects: captured.stateObjects,
       };
     },
     async read(firstOffset, endOffset) {

@@ -74,7 +74,7 @@ export const KAFKA_SETTINGS_LEVEL = 11;
 /** Partitions forget Kafka's idle producers when memory is short. */
 export const KAFKA_IDLE_PRODUCERS_LEVEL = 11;
 /** A head of an archive contains only the changed part of a large topic state. */
-export const SHARED_STATE_LEVEL = 12;
+export const STATE_OBJECTS_LEVEL = 12;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

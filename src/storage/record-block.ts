@@ -34,6 +34,8 @@ export interface CapturedTopic {
   readonly state: Uint8Array;
   /** All servers of the cluster can read archives with lists of parts. */
   readonly hasPartLists: boolean;
+  /** All servers of the cluster can read archives with state objects. */
+  readonly hasStateObjects?: boolean;
 }
 
 /** Records of a topic as backups read them. */

@@ -125,6 +125,16 @@ const SECTION_DELAYS = 7;
 const SECTION_KAFKA_PRODUCERS = 8;
 const SECTION_KAFKA_OFFSETS = 9;
 
+/** The sections that grow with the use of a topic. */
+const LARGE_SECTIONS: ReadonlySet<number> = new Set([
+  SECTION_FENCING_SCOPES,
+  SECTION_GROUPS,
+  SECTION_RECORD_IDS,
+  SECTION_DELAYS,
+  SECTION_KAFKA_PRODUCERS,
+  SECTION_KAFKA_OFFSETS,
+]);
+
 const TOO_MANY_DELAYED = refuse("DELAYED_RECORDS_FULL", { recordCountMax: WAITING_RECORDS_MAX });
 
 /** With more resets, append times stay ahead of the clock: one more would not repair so many wrong clocks. */
@@ -851,8 +861,21 @@ export class TopicState {
     }
   }
 
+  /**
+   * An encoded state without its producers and its large sections. It covers no offsets, so a restore with it takes all
+   * record IDs and delays from the records.
+   * @throws as {@link decode}
+   */
+  static outline(bytes: Uint8Array): Uint8Array {
+    const state = TopicState.decode(bytes, LARGE_SECTIONS);
+    state.#producers = new ProducerTable();
+    state.#startOffset = 0;
+    state.#nextOffset = 0;
+    return state.encode();
+  }
+
   /** Reads what {@link encode} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version */
-  static decode(bytes: Uint8Array): TopicState {
+  static decode(bytes: Uint8Array, skippedSections?: ReadonlySet<number>): TopicState {
     const reader = new ByteReader(bytes);
     const version = reader.u8();
     if (version < SNAPSHOT_VERSION || version > SNAPSHOT_VERSION_SECTIONS) {
@@ -870,7 +893,7 @@ export class TopicState {
     if (version >= SNAPSHOT_VERSION_RESETS) state.#timeResets = TIME_RESETS.read(reader);
     if (version >= SNAPSHOT_VERSION_SECTIONS) {
       for (const { tag, bytes: section } of SECTIONS.read(reader)) {
-        state.#decodeSection(tag, section);
+        if (!skippedSections?.has(tag)) state.#decodeSection(tag, section);
       }
     }
     if (reader.remaining > 0) {

@@ -24,6 +24,7 @@ import {
   PART_LISTS_LEVEL,
   RECORD_OPTIONS_LEVEL,
   RESTORE_LEVEL,
+  STATE_OBJECTS_LEVEL,
   STATE_PIECES_LEVEL,
 } from "../../metadata/feature-levels.ts";
 import {
@@ -314,6 +315,7 @@ export function captureTopic(
     topicsMade: catalogue.topicsMade,
     state: state.encode(),
     hasPartLists: hasLevel(PART_LISTS_LEVEL),
+    hasStateObjects: hasLevel(STATE_OBJECTS_LEVEL),
   };
 }
 

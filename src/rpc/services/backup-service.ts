@@ -28,6 +28,7 @@ export function backupService(): Readonly<Record<string, Method>> {
       topicsMade: BigInt(captured.topicsMade),
       state: captured.state,
       partLists: captured.hasPartLists,
+      stateObjects: captured.hasStateObjects === true,
       createTimeUnixUs: BigInt(captured.createTimeUs ?? 0),
       partitionCount: captured.partitionCount ?? 0,
     })),
