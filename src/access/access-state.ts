@@ -217,10 +217,11 @@ export class AccessState {
     return this.#ticketKeys;
   }
 
-  apply(command: AccessCommand, clockUs: number): AccessOutcome {
-    const outcome = this.#carryOut(command, clockUs);
+  /** @param earliestUs the time by which expired tokens are forgotten, if `clockUs` may be ahead */
+  apply(command: AccessCommand, clockUs: number, earliestUs = clockUs): AccessOutcome {
+    const outcome = this.#carryOut(command, clockUs, earliestUs);
     if (outcome.kind === "refused") return outcome;
-    for (const name of this.#forgotten(clockUs)) this.#tokens.delete(name);
+    for (const name of this.#forgotten(earliestUs)) this.#tokens.delete(name);
     this.#changed();
     return outcome;
   }
@@ -236,11 +237,11 @@ export class AccessState {
     this.#byHash = undefined;
   }
 
-  #carryOut(command: AccessCommand, clockUs: number): AccessOutcome {
+  #carryOut(command: AccessCommand, clockUs: number, earliestUs: number): AccessOutcome {
     const { kind } = command;
     switch (kind) {
       case "createToken":
-        return this.#createToken(command, clockUs);
+        return this.#createToken(command, clockUs, earliestUs);
       case "replaceToken":
         return this.#replaceToken(command, clockUs);
       case "revokeToken":
@@ -259,14 +260,18 @@ export class AccessState {
     }
   }
 
-  #createToken(command: CommandOf<"createToken">, clockUs: number): AccessOutcome {
+  #createToken(
+    command: CommandOf<"createToken">,
+    clockUs: number,
+    earliestUs: number,
+  ): AccessOutcome {
     const { name, grants, limits, hash, expireTimeUs } = command;
     const known = this.#tokens.get(name);
     if (known !== undefined && !isOver(known, clockUs)) {
       return refuse("TOKEN_EXISTS", { token: name });
     }
     if (known === undefined && this.#tokens.size >= HOLDER_COUNT_MAX) {
-      if (this.#forgotten(clockUs).length === 0) return full("tokens");
+      if (this.#forgotten(earliestUs).length === 0) return full("tokens");
     }
     const joined = joinGrants(grants);
     if (joined.length > GRANTS_PER_HOLDER_MAX) return tooManyGrants();

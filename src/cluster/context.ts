@@ -8,6 +8,7 @@ import type { OpenSegments } from "../storage/open-segments.ts";
 import type { KeyMemory } from "../topics/keys/memory.ts";
 import type { RecentRecordsMemory } from "../topics/recent-records.ts";
 import type { TopicUsage } from "../topics/usage.ts";
+import type { ClockWatch } from "./clock-watch.ts";
 import type { MemberDirectory } from "./control/directory.ts";
 import type { LocalServer } from "./control/local-server.ts";
 import type { NodeSettings } from "./node-options.ts";
@@ -20,6 +21,7 @@ import type { ChangeNotifier } from "./waiting.ts";
 export interface NodeContext {
   readonly fs: FileSystem;
   readonly clock: Clock;
+  readonly clockWatch: ClockWatch;
   readonly random: Random;
   readonly logger: Logger;
   readonly settings: NodeSettings;

@@ -33,6 +33,7 @@ import { RecentRecordsMemory } from "../topics/recent-records.ts";
 import type { Topics } from "../topics/topics.ts";
 import { TopicUsage } from "../topics/usage.ts";
 import { Archiver } from "./backup/archiver.ts";
+import { ClockWatch } from "./clock-watch.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import type { NodeContext, NodeListener } from "./context.ts";
 import { ControlLoop } from "./control/control-loop.ts";
@@ -170,9 +171,15 @@ export class Node implements NodeListener {
       listener: this,
       sendsLargeStates: () => hasLevel(2),
     });
+    const clockWatch: ClockWatch = new ClockWatch({
+      ...{ clock, logger },
+      peerOffsetsUs: () => directory.clockOffsetsUs(),
+      appendTimesUs: () =>
+        replicas.topics().map(({ partition }) => partition.machine.state.lastAppendTimeUs ?? 0),
+    });
     const context: NodeContext = {
       ...{ fs, clock, logger, settings, server, journal, unsynced, reserve },
-      ...{ network, peers, directory, raft, buffers, hasLevel },
+      ...{ network, peers, directory, raft, buffers, hasLevel, clockWatch },
       random: options.random,
       openSegments: new OpenSegments(settings.openSegmentsMax),
       recentMemory: new RecentRecordsMemory(settings.recentBytesMax),

@@ -128,6 +128,8 @@ const COMMANDS = {
   kafkaAddress: [15, KAFKA_ADDRESS],
   /** Changes the stored membership of one of Kafka's consumer groups. Of level 10. */
   kafkaGroup: [16, KAFKA_GROUP_CHANGE],
+  /** As `access`, from a leader whose clock is in doubt. Expired tokens are forgotten by `earliestUs`. Of level 12. */
+  accessInDoubt: [24, struct({ earliestUs: INTEGER, change: ACCESS_COMMAND })],
 } as const;
 
 /** A command before it has its entry, and with that the leader's clock. */
@@ -449,6 +451,8 @@ export class CatalogueState {
         return this.#raise(command);
       case "access":
         return this.#changeAccess(command.change, command.clockUs);
+      case "accessInDoubt":
+        return this.#changeAccess(command.change, command.clockUs, command.earliestUs);
       case "skip":
         return this.#skip(command);
       case "kafkaAddress":
@@ -678,10 +682,10 @@ export class CatalogueState {
     return { kind: "raised", featureLevel: this.#featureLevel };
   }
 
-  #changeAccess(change: AccessCommand, clockUs: number): CatalogueOutcome {
+  #changeAccess(change: AccessCommand, clockUs: number, earliestUs = clockUs): CatalogueOutcome {
     const { featureLevel } = this;
     const featureLevelMin = change.kind === "ticketKey" ? TICKETS_LEVEL : ACCESS_LEVEL;
-    if (featureLevel >= featureLevelMin) return this.access.apply(change, clockUs);
+    if (featureLevel >= featureLevelMin) return this.access.apply(change, clockUs, earliestUs);
     return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin });
   }
 

@@ -25,6 +25,7 @@ import { ProglogError } from "../base/errors.ts";
  *     level 11 topics: the settings that were given through Kafka's protocol, in their original form; the command
  *              that forgets Kafka's idle producers
  *     level 12 archives: the state of a topic in shared objects
+ *              topics and the catalogue: entries of a leader whose clock is in doubt; the command `reset-id-times`
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -75,6 +76,8 @@ export const KAFKA_SETTINGS_LEVEL = 11;
 export const KAFKA_IDLE_PRODUCERS_LEVEL = 11;
 /** A head of an archive contains only the changed part of a large topic state. */
 export const STATE_OBJECTS_LEVEL = 12;
+/** An entry can say that its leader's clock is in doubt, so that record IDs and tokens do not expire by it. */
+export const DOUBTED_CLOCK_LEVEL = 12;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

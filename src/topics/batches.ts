@@ -85,6 +85,8 @@ export interface AppendBatch extends AppendConditions {
 export interface AppendCommand extends AppendConditions {
   readonly kind: "append";
   readonly clockUs: number;
+  /** Set if the leader's clock was in doubt: see `IdClock`. */
+  readonly otherTimesUs?: readonly number[];
   /** 1 or more. */
   readonly recordCount: number;
 }

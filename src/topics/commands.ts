@@ -53,6 +53,8 @@ import { type StoredSettingName, TOPIC_SETTING_TABLE } from "./settings.ts";
  *                 [entry of kind 1, 5, 7, 15 or 17]? with the appends, if there are any
  *    15 appends   as kind 7, and with marks (32), from feature level 9 on
  *    17 appends   as kind 15, and with Kafka's producers (64), from feature level 10 on
+ *    24 in doubt  [count varint][time varint] per other time that it may be: see `IdClock`
+ *                 [entry of another kind], from feature level 12 on
  *
  * Kinds 5 and 7 are several commands of kind 1 that came while an entry was being journalled: each is
  * judged by itself, one after the other, as if it had an entry of its own. Kind 7 is used only when a batch
@@ -71,6 +73,9 @@ const KIND_CONDITIONAL_APPENDS = 7;
 const KIND_GROUPS = 8;
 const KIND_MARKED_APPENDS = 15;
 const KIND_KAFKA_APPENDS = 17;
+const KIND_CLOCK_IN_DOUBT = 24;
+
+const OTHER_TIMES = listOf(INTEGER);
 
 /** The conditions that the batches of an entry may have, by its kind. */
 const CONDITIONS_BY_KIND: Readonly<Record<number, number>> = {
@@ -160,6 +165,8 @@ const SINGLE_COMMANDS = {
   "kafka-offset": [18, KAFKA_OFFSET_CHANGE],
   /** Forgets the producers of Kafka's protocol that appended their last batch before that time. Of feature level 11. */
   "forget-kafka-producers": [19, struct({ beforeUs: INTEGER })],
+  /** Lowers the times of record IDs that are ahead of the leader's clock. Of feature level 12. */
+  "reset-id-times": [25, struct({})],
 } as const;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;
@@ -186,13 +193,13 @@ type SharingCommand = ProposedAppend | GroupsCommand;
 /** A command before it has its entry, and with that the leader's clock. */
 export type ProposedCommand = SharingCommand | SingleCommand;
 
+type EntryClocks = Pick<AppendCommand, "clockUs" | "otherTimesUs">;
+
 export type TopicCommand =
   | AppendCommand
   /** `atMs`: the leader's monotonic clock. */
-  | (GroupsCommand & { readonly clockUs: number; readonly atMs: number })
-  | ((Exclude<SingleCommand, { readonly kind: "restore" }> | RestoreCommand) & {
-      readonly clockUs: number;
-    });
+  | (GroupsCommand & EntryClocks & { readonly atMs: number })
+  | ((Exclude<SingleCommand, { readonly kind: "restore" }> | RestoreCommand) & EntryClocks);
 
 export type CommandOf<K extends TopicCommand["kind"]> = Extract<TopicCommand, { readonly kind: K }>;
 
@@ -209,23 +216,45 @@ export interface DecodedEntry {
  * @param commands one at least
  * @param atMs the leader's monotonic clock
  * @param allocate is used only for entries that have nothing but appends, because no view of those outlives `apply`
+ * @param otherTimesUs what the time may be if `clockUs` is wrong
  */
 export function encodeEntry(
   commands: readonly ProposedCommand[],
   clockUs: number,
   atMs = 0,
   allocate?: Allocate,
+  otherTimesUs?: readonly number[],
 ): Uint8Array {
+  const before = doubtOf(clockUs, otherTimesUs);
   const [first] = commands;
   if (first !== undefined && !canShare(first)) {
     const [tag, fields]: readonly [number, Codec<object>] = SINGLE_COMMANDS[first.kind];
-    const writer = head(tag, clockUs);
+    const writer = head(tag, clockUs, new ByteWriter().raw(before));
     fields.write(writer, first);
     return writer.finish();
   }
   const appends = commands.filter(isAppend);
-  if (appends.length < commands.length) return encodeGroups(commands, appends, clockUs, atMs);
-  return encodeAppends(EMPTY_BYTES, appends, clockUs, allocate);
+  if (appends.length < commands.length)
+    return encodeGroups(before, commands, appends, clockUs, atMs);
+  return encodeAppends(before, appends, clockUs, allocate);
+}
+
+/** The bytes that precede an entry if its leader's clock is in doubt. */
+function doubtOf(clockUs: number, otherTimesUs: readonly number[] | undefined): Uint8Array {
+  if (otherTimesUs === undefined || otherTimesUs.length === 0) return EMPTY_BYTES;
+  const writer = head(KIND_CLOCK_IN_DOUBT, clockUs);
+  OTHER_TIMES.write(writer, otherTimesUs);
+  return writer.finish();
+}
+
+function decodeInDoubt(reader: ByteReader): DecodedEntry {
+  const otherTimesUs = OTHER_TIMES.read(reader);
+  const inner = reader.raw(reader.remaining);
+  if (inner[1] === KIND_CLOCK_IN_DOUBT) {
+    throw new MalformedBytesError("An entry has two lists of other times");
+  }
+  const { commands, records } = decodeEntry(inner);
+  return { commands: commands.map((command) => ({ ...command, otherTimesUs })), records };
 }
 
 /** True for commands that may stand in one entry. */
@@ -242,12 +271,15 @@ const groupsWriter = new ByteWriter();
 const commandWriter = new ByteWriter();
 
 function encodeGroups(
+  doubt: Uint8Array,
   commands: readonly ProposedCommand[],
   appends: readonly ProposedAppend[],
   clockUs: number,
   atMs: number,
 ): Uint8Array {
-  const writer = head(KIND_GROUPS, clockUs, groupsWriter.reset()).varint(Math.floor(atMs));
+  const writer = head(KIND_GROUPS, clockUs, groupsWriter.reset().raw(doubt)).varint(
+    Math.floor(atMs),
+  );
   writer.varint(commands.length - appends.length);
   let before = 0;
   for (const command of commands) {
@@ -319,7 +351,8 @@ function kindOfAppends(batches: readonly ProposedAppend[]): number {
 /** True for entries whose outcome may depend on the keys of earlier records: see `UnchangedKeys`. */
 export function mayNeedKeys(payload: Uint8Array): boolean {
   const kind = payload[1] ?? 0;
-  return kind === KIND_GROUPS || (CONDITIONS_BY_KIND[kind] ?? 0) >= CONDITIONS_OF_KEYS;
+  if (kind === KIND_GROUPS || kind === KIND_CLOCK_IN_DOUBT) return true;
+  return (CONDITIONS_BY_KIND[kind] ?? 0) >= CONDITIONS_OF_KEYS;
 }
 
 /** Decodes an entry's payload. @throws MalformedBytesError when it is not exactly what is known */
@@ -370,6 +403,7 @@ function decodeOther(payload: Uint8Array): DecodedEntry {
   const tag = reader.u8();
   const clockUs = reader.varint();
   if (tag === KIND_GROUPS) return decodeGroups(reader, clockUs, payload);
+  if (tag === KIND_CLOCK_IN_DOUBT) return decodeInDoubt(reader);
   const kind = kindOfTag(SINGLE_COMMANDS, tag, "A topic command");
   const fields = SINGLE_COMMANDS[kind][1].read(reader);
   refuseRest(reader.remaining);

@@ -8,6 +8,7 @@ import {
 } from "../base/bytes.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { sha256 } from "../platform/sha256.ts";
+import { earliestTimeUs, type IdClock } from "./id-clock.ts";
 import { findKey, type RecordKey } from "./keys/hash.ts";
 import { type BatchMarks, ID_HASH_BYTES } from "./marks.ts";
 import type { DeduplicationStatus, DuplicateRecord } from "./topics.ts";
@@ -79,6 +80,11 @@ export class RecordIdTable {
     return this.#end - this.#first;
   }
 
+  /** 0 if the table is empty. */
+  get newestTimeUs(): number {
+    return this.count === 0 ? 0 : (this.#timesUs[this.#end - 1] ?? 0);
+  }
+
   get isUnused(): boolean {
     return this.count === 0 && this.#evictedCount === 0;
   }
@@ -105,12 +111,18 @@ export class RecordIdTable {
   /**
    * The records of a batch that repeat an ID from before `firstOffset`, or one of the same batch. It changes nothing. IDs
    * from `firstOffset` on are ignored, so the result is the same after the batch has been appended there.
+   * @param isExpired tells by its time whether an ID that {@link expire} has kept is ignored too
    */
-  duplicatesIn(ids: BatchMarks["ids"], firstOffset: number): DuplicateRecord[] {
+  duplicatesIn(
+    ids: BatchMarks["ids"],
+    firstOffset: number,
+    isExpired?: (timeUs: number) => boolean,
+  ): DuplicateRecord[] {
     const duplicates: DuplicateRecord[] = [];
     const inBatch = new Map<string, number>();
     for (const { index, hash } of ids) {
-      const known = this.find(hash)?.offset ?? firstOffset;
+      const found = this.find(hash);
+      const known = found === undefined || isExpired?.(found.timeUs) ? firstOffset : found.offset;
       const name = ids.length === 1 ? "" : String.fromCharCode(...hash);
       const offset = known < firstOffset ? known : inBatch.get(name);
       if (offset === undefined) inBatch.set(name, firstOffset + index - duplicates.length);
@@ -134,8 +146,9 @@ export class RecordIdTable {
     this.#end += 1;
   }
 
-  /** Forgets the IDs that were appended before `sinceUs`. */
-  expire(sinceUs: number): void {
+  /** Forgets the IDs that are older than the window, whichever time is right. */
+  expire(clock: IdClock, windowMs: number): void {
+    const sinceUs = earliestTimeUs(clock) - windowMs * 1_000;
     if (this.count === 0 || (this.#timesUs[this.#first] ?? 0) >= sinceUs) return;
     this.#first = this.#firstSince(sinceUs);
     if (8 * this.count < this.#offsets.length) this.#rebuild(() => true);

@@ -52,6 +52,8 @@ interface ReplicaOptions extends StoredTopic {
   readonly keyFiles: KeyFiles;
   /** The pool for the frames of applied entries. */
   readonly buffers: BufferPool;
+  /** What the time may be if the wall clock is wrong, for something that expires after `lifetimeMs`. */
+  readonly otherTimesUs?: (lifetimeMs: number) => readonly number[];
   /** The gap that an unfinished copy has left in the log. */
   readonly gap?: LogGap | undefined;
   /** Called before copied records are cut off. Afterwards nothing on disk refers to them. */
@@ -156,7 +158,9 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   }
 
   encode(commands: readonly ProposedCommand[], clockUs: number, allocate?: Allocate): Uint8Array {
-    return encodeEntry(commands, clockUs, this.#options.clock.monotonicMs(), allocate);
+    const { clock, otherTimesUs } = this.#options;
+    const timesUs = otherTimesUs?.(this.effectiveSettings.deduplicationWindowMs);
+    return encodeEntry(commands, clockUs, clock.monotonicMs(), allocate, timesUs);
   }
 
   canShare(command: ProposedCommand): boolean {

@@ -9,6 +9,7 @@ import { ScopedTokens } from "./fencing.ts";
 import type { GroupCommand } from "./groups/commands.ts";
 import { type GroupOutcome, GroupTable, type LeaderClock } from "./groups/table.ts";
 import { idBaseAfter } from "./id-base.ts";
+import { expiryInDoubt, latestTimeUs } from "./id-clock.ts";
 import { hasKafkaSchedule } from "./kafka-configs.ts";
 import { KafkaOffsetTable, type KafkaOffsetVerdict } from "./kafka-offsets.ts";
 import { KafkaProducerTable } from "./kafka-producers.ts";
@@ -270,6 +271,11 @@ export class TopicState {
     return this.#ids.isUnused ? undefined : this.#ids.status(nowUs, idWindowMsOf(this.#settings));
   }
 
+  /** 0 if the topic has no record IDs. */
+  get newestIdTimeUs(): number {
+    return this.#ids.newestTimeUs;
+  }
+
   get groups(): GroupTable {
     return this.#groups;
   }
@@ -343,7 +349,7 @@ export class TopicState {
     if (command.kind === "restore-state") return this.#restoreState(command, raftIndex);
     if ("source" in command) return this.#endRestore(command);
     if (this.isRestoring) return refuse("TOPIC_RESTORING", {});
-    if (this.#ids.count > 0) this.#ids.expire(this.#idWindowStartAt(command.clockUs));
+    if (this.#ids.count > 0) this.#ids.expire(command, idWindowMsOf(this.#settings));
     switch (command.kind) {
       case "append":
         return this.#append(command, keys);
@@ -360,6 +366,9 @@ export class TopicState {
         return { kind: "settings", settings: this.#settings };
       case "clock":
         this.#resetTime(command.clockUs);
+        return { kind: "clock" };
+      case "reset-id-times":
+        this.#ids.resetTime(command.clockUs);
         return { kind: "clock" };
       case "group": {
         const { atMs, clockUs, command: change } = command;
@@ -447,9 +456,11 @@ export class TopicState {
     return count > WAITING_RECORDS_MAX ? TOO_MANY_DELAYED : undefined;
   }
 
-  #duplicatesIn({ marks }: AppendCommand, firstOffset: number): DuplicateRecord[] | undefined {
+  #duplicatesIn(command: AppendCommand, firstOffset: number): DuplicateRecord[] | undefined {
+    const { marks } = command;
     if (marks === undefined) return undefined;
-    const duplicates = this.#ids.duplicatesIn(marks.ids, firstOffset);
+    const isExpired = expiryInDoubt(command, idWindowMsOf(this.#settings));
+    const duplicates = this.#ids.duplicatesIn(marks.ids, firstOffset, isExpired);
     return duplicates.length === 0 ? undefined : duplicates;
   }
 
@@ -461,10 +472,6 @@ export class TopicState {
     const duplicates = this.#duplicatesIn(command, answer.firstOffset);
     if (duplicates?.length === duplicateCount) return { ...outcome, duplicates };
     return refuse("SEQUENCE_TOO_OLD", { producerId: clientIdOf(id), sequence });
-  }
-
-  #idWindowStartAt(clockUs: number): number {
-    return clockUs - idWindowMsOf(this.#settings) * 1_000;
   }
 
   #fenced({ fencingToken, fencingScope }: AppendCommand): Refusal | undefined {
@@ -532,8 +539,9 @@ export class TopicState {
       duplicate: false,
     };
     if (marks === undefined) return outcome;
+    const timeUs = Math.max(appendTimeUs, latestTimeUs(command));
     forEachAppended(marks.ids, firstOffset, duplicates, ({ hash }, offset) =>
-      this.#ids.add(hash, { offset, timeUs: appendTimeUs, owner: marks.owner }),
+      this.#ids.add(hash, { offset, timeUs, owner: marks.owner }),
     );
     forEachAppended(marks.dueTimes, firstOffset, duplicates, ({ dueUs }, offset) =>
       this.#delays.add(offset, dueUs),

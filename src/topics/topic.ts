@@ -396,6 +396,11 @@ export class TopicHandle implements Topic {
     await this.#propose({ kind: "clock" }, "clock");
   }
 
+  /** As {@link resetTime}, for the times of record IDs alone. Needs feature level 12. */
+  async resetIdTimes(): Promise<void> {
+    await this.#propose({ kind: "reset-id-times" }, "clock");
+  }
+
   /** Raises the point up to which all replicas compact their files. Needs feature level 4. */
   async compact(point: Omit<CommandOf<"compact">, "kind" | "clockUs">): Promise<void> {
     await this.#propose({ kind: "compact", ...point }, "compacted");

@@ -37,6 +37,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     ...{ kind: "settings", changes: { maxSegmentBytes: 2_048 }, cleared: ["retentionBytes"] },
   },
   clock: { kind: "clock" },
+  "reset-id-times": { kind: "reset-id-times" },
   group: {
     kind: "group",
     command: {
@@ -108,6 +109,10 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
   raise: { kind: "raise", clockUs: 11, featureLevel: 1 },
   access: {
     ...{ kind: "access", clockUs: 12 },
+    change: { kind: "grant", name: "n", grants: [{ actions: 1, topic: "t" }] },
+  },
+  accessInDoubt: {
+    ...{ kind: "accessInDoubt", clockUs: 12, earliestUs: 3 },
     change: { kind: "grant", name: "n", grants: [{ actions: 1, topic: "t" }] },
   },
   skip: { kind: "skip", clockUs: 13, topicsBefore: 9 },

@@ -227,7 +227,7 @@ test("the table agrees with a map, whenever it is saved and loaded", () => {
     const timeUs = known.get(number);
     const isKnown = timeUs !== undefined && timeUs >= nowUs - 200;
     for (const table of [steady, reloaded]) {
-      table.expire(nowUs - 200);
+      table.expire({ clockUs: nowUs }, 0.2);
       assert.equal(table.find(sha(number))?.timeUs, isKnown ? timeUs : undefined);
       if (!isKnown) table.add(sha(number), { offset, timeUs: nowUs, owner: number % 3 });
     }

@@ -45,6 +45,7 @@ export class TopicTwin {
       case "release":
       case "kafka-offset":
       case "forget-kafka-producers":
+      case "reset-id-times":
         throw new Error("The twin has no settings, no groups and no delays");
       case "clock":
         this.clocks.push({ batch: this.batches.length, clockUs: command.clockUs });

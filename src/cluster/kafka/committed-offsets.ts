@@ -56,4 +56,6 @@ export interface CommittedOffsets {
   groups(): Promise<
     Map<string, { readonly topics: readonly string[]; readonly commitTimeUs: number }>
   >;
+  /** The time by which offsets expire. It is before the wall clock while that is in doubt: see `ClockWatch`. */
+  earliestNowUs(lifetimeMs: number): number;
 }

@@ -59,6 +59,10 @@ export class PartitionOffsets implements CommittedOffsets {
     this.#leaders = leaders;
   }
 
+  earliestNowUs(lifetimeMs: number): number {
+    return this.#node.clockWatch.earliestUs(lifetimeMs);
+  }
+
   async change(
     group: string,
     { term, sequence }: CommitStamp,

@@ -17,13 +17,14 @@ import { hasReason, InvariantError, ProglogError } from "../../base/errors.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
 import { Serial } from "../../base/serial.ts";
 import { MIB } from "../../base/units.ts";
-import { KEYS_LEVEL } from "../../metadata/feature-levels.ts";
+import { DOUBTED_CLOCK_LEVEL, KEYS_LEVEL } from "../../metadata/feature-levels.ts";
 import { membersOf } from "../../raft/core.ts";
 import { joinPath, SPILL_NAME, topicDir } from "../../storage/layout.ts";
 import { isClockSet, TIME_AHEAD_US_MAX } from "../../topics/append-times.ts";
 import { type CompactionHost, nextEnd } from "../../topics/compactor.ts";
 import { segmentBytesOf, trimByAge, trimBySize } from "../../topics/retention.ts";
 import type { Archiver } from "../backup/archiver.ts";
+import { isClockFar } from "../clock-watch.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import { repeat } from "../waiting.ts";
 
@@ -40,13 +41,6 @@ const WORKER_SIZE_FACTORS = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY,
 const PAUSE_MS_MIN = 10;
 
 const ANSWER_MS = 2_000;
-
-/** A clock that differs by more from what most peers say is not to be trusted with the age of records. */
-const CLOCK_FAR_US = 60_000_000;
-/** How long nothing is removed by age after the clock has jumped ahead, so that it can be corrected. */
-const DOUBT_MS = 3_600_000;
-/** After a start the clock may have jumped ahead if the last append is longer ago than this. */
-const IDLE_US_MAX = 600_000_000;
 
 /** What the other servers say of their replicas, asked once in a round. */
 type Reports = Map<string, Promise<ReadonlyMap<number, number>>>;
@@ -81,9 +75,6 @@ export class Retention {
   #running: Promise<unknown> | undefined;
   /** Time that compaction has not paused yet, since it was too short. */
   #owedMs = 0;
-  /** The wall clock less the monotonic one, at the last look. */
-  #differenceUs: number | undefined;
-  #doubtedUntilMs = 0;
 
   constructor(node: LocalNode, archiver: Archiver, random: Random) {
     this.#node = node;
@@ -113,8 +104,7 @@ export class Retention {
 
   async #trimAll(): Promise<void> {
     const topics = this.#node.replicas.topics();
-    this.#watchClock(topics);
-    if (this.#isClockTrusted) void this.#node.kafkaMemory.forgetIdleProducers();
+    if (this.#node.clockWatch.isTrusted) void this.#node.kafkaMemory.forgetIdleProducers();
     for (const topic of topics) {
       if (this.#abort.signal.aborted) return;
       if (topic.partition.machine.state.isRestoring) continue;
@@ -145,7 +135,7 @@ export class Retention {
       ...{ segments: replica.segments(), startOffset, lastAppendTimeUs, nowUs },
       ...{ retentionAgeMs, retentionBytes },
     };
-    const byAge = this.#isClockTrusted
+    const byAge = this.#node.clockWatch.isTrusted
       ? await trimByAge(input, ({ nextOffset }) => replica.timeAt(nextOffset - 1))
       : startOffset;
     const expired = Math.min(byAge, replica.state.delays.waiting.oldestOffset);
@@ -189,43 +179,18 @@ export class Retention {
 
   // --- The clock ---
 
-  /** False while nothing may be removed by age. */
-  get #isClockTrusted(): boolean {
-    const { clock, directory } = this.#node;
-    return !isClockFar(directory.clockOffsetsUs()) && clock.monotonicMs() >= this.#doubtedUntilMs;
-  }
-
-  /**
-   * Detects that the wall clock has jumped ahead, as without a battery or with a wrong time service: all records would
-   * seem to be old.
-   */
-  #watchClock(topics: readonly OpenTopic[]): void {
-    const { clock, logger } = this.#node;
-    const [nowUs, nowMs] = [clock.wallUs(), clock.monotonicMs()];
-    const before = this.#differenceUs;
-    this.#differenceUs = nowUs - nowMs * 1_000;
-    const times = topics.map(({ partition }) => partition.machine.state.lastAppendTimeUs ?? 0);
-    const past = times.filter((timeUs) => timeUs <= nowUs);
-    const newestUs = past.reduce((newest, timeUs) => Math.max(newest, timeUs), 0) || nowUs;
-    const aheadUs = before === undefined ? nowUs - newestUs : this.#differenceUs - before;
-    if (aheadUs <= (before === undefined ? IDLE_US_MAX : CLOCK_FAR_US)) return;
-    this.#doubtedUntilMs = nowMs + DOUBT_MS;
-    logger.warn(
-      "The clock is far ahead of the last known time; retention by age is paused for an hour",
-      {
-        aheadSeconds: Math.round(aheadUs / 1e6),
-      },
-    );
-  }
-
   /** Sees to it that append times are not much ahead of the clock, as they are after it was. */
   async #keepTime({ entry, partition, handle }: OpenTopic): Promise<void> {
     const { clock, logger, hasLevel, directory } = this.#node;
     if (!partition.raft.isLeaderReady) return;
     const nowUs = clock.wallUs();
-    const aheadUs = (partition.machine.state.lastAppendTimeUs ?? 0) - nowUs;
+    const { lastAppendTimeUs = 0, newestIdTimeUs } = partition.machine.state;
+    const aheadUs = lastAppendTimeUs - nowUs;
+    const isRight = () => isClockSet(nowUs) && !isClockFar(directory.clockOffsetsUs());
     if (aheadUs <= TIME_AHEAD_US_MAX) {
       this.#ahead.delete(entry.id);
+      const hasIdsAhead = newestIdTimeUs - nowUs > TIME_AHEAD_US_MAX;
+      if (hasIdsAhead && hasLevel(DOUBTED_CLOCK_LEVEL) && isRight()) await handle.resetIdTimes();
       return;
     }
     if (!this.#ahead.has(entry.id)) {
@@ -236,8 +201,7 @@ export class Retention {
         fields,
       );
     }
-    const isRight = isClockSet(nowUs) && !isClockFar(directory.clockOffsetsUs());
-    if (hasLevel(2) && isRight) await handle.resetTime();
+    if (hasLevel(2) && isRight()) await handle.resetTime();
   }
 
   // --- Compaction: the leader's part ---
@@ -257,7 +221,7 @@ export class Retention {
     const { machine: replica } = topic.partition;
     const { compaction: point } = replica.state;
     const nowUs = this.#node.clock.wallUs();
-    const dueOffset = await nextEnd(replica, nowUs, this.#isClockTrusted);
+    const dueOffset = await nextEnd(replica, nowUs, this.#node.clockWatch.isTrusted);
     // If a record is removed before it is archived, the times at which it was the latest one cannot be restored.
     const isDiskFull = replica.isDiskFull || this.#node.journal.isDiskFull;
     const heldFrom = isDiskFull ? dueOffset : this.#archiver.heldFrom(topic.entry.id);
@@ -283,7 +247,7 @@ export class Retention {
     if (marksBefore < cleanOffset) {
       const isSeen = nowUs - cleanTimeUs >= effectiveSettings.deletionRetentionMs * 1_000;
       const { finishedTo = cleanOffset } = replica.state.groups;
-      const mayGo = isSeen && finishedTo >= cleanOffset && this.#isClockTrusted;
+      const mayGo = isSeen && finishedTo >= cleanOffset && this.#node.clockWatch.isTrusted;
       const isClean = mayGo && (await this.#isCleanEverywhere(topic, cleanOffset, reports));
       return { cleanOffset, marksBefore: isClean ? cleanOffset : marksBefore };
     }
@@ -459,15 +423,4 @@ function largestSegmentBytes({ partition }: OpenTopic): number {
  */
 function isFree({ raft }: OpenTopic["partition"]): boolean {
   return raft.sentSnapshots.isIdle;
-}
-
-/**
- * True when this node's clock is far from those of most peers that it has heard of: which of them is right is not
- * known, but records that are removed do not come back.
- *
- * @param offsetsUs what peers' clocks are ahead of ours, in microseconds
- */
-export function isClockFar(offsetsUs: readonly number[]): boolean {
-  const far = offsetsUs.filter((offsetUs) => Math.abs(offsetUs) > CLOCK_FAR_US);
-  return far.length > offsetsUs.length / 2;
 }

@@ -1,6 +1,7 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { NewerFormatError } from "../../base/bytes.ts";
 import { assertShared, ProglogError } from "../../base/errors.ts";
+import { DAY_MS } from "../../base/units.ts";
 import {
   CATALOGUE_PARTITION_ID,
   CATALOGUE_REPLICA_ID,
@@ -11,11 +12,12 @@ import {
   encodeCatalogueCommand,
   type ProposedCatalogueCommand,
 } from "../../metadata/catalogue-state.ts";
-import { FEATURE_LEVEL } from "../../metadata/feature-levels.ts";
+import { DOUBTED_CLOCK_LEVEL, FEATURE_LEVEL } from "../../metadata/feature-levels.ts";
 import type { Captured, DurableStateMachine } from "../../raft/state-machine.ts";
 import { topicDir } from "../../storage/layout.ts";
 import { refusalError } from "../../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
+import type { ClockWatch } from "../clock-watch.ts";
 import type { NodeContext, NodeListener } from "../context.ts";
 import { Checkpointer, type FoundReplica } from "./checkpointer.ts";
 import {
@@ -99,7 +101,7 @@ export class CatalogueClient {
   }
 
   #open(found: FoundReplica): void {
-    const machine = new Catalogue(this.state, this.#context.listener);
+    const machine = new Catalogue(this.state, this.#context);
     this.#replica = new Checkpointer(this.#context, machine, {
       ...found,
       // What was acknowledged about topics and servers is soon known wherever it is asked for.
@@ -174,10 +176,12 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
   readonly isDiskFull = false;
   readonly canCapture = true;
   readonly #listener: Pick<NodeListener, "catalogueChanged">;
+  readonly #clockWatch: ClockWatch;
 
-  constructor(state: CatalogueState, listener: Pick<NodeListener, "catalogueChanged">) {
+  constructor(state: CatalogueState, { listener, clockWatch }: NodeContext) {
     this.state = state;
     this.#listener = listener;
+    this.#clockWatch = clockWatch;
   }
 
   encode(commands: readonly ProposedCatalogueCommand[], clockUs: number): Uint8Array {
@@ -186,6 +190,11 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
       command !== undefined && commands.length === 1,
       "A catalogue entry has one command",
     );
+    if (command.kind === "access" && this.state.featureLevel >= DOUBTED_CLOCK_LEVEL) {
+      const earliestUs = Math.min(...this.#clockWatch.otherTimesUs(DAY_MS));
+      if (earliestUs < clockUs)
+        return encodeCatalogueCommand({ ...command, kind: "accessInDoubt", earliestUs, clockUs });
+    }
     return encodeCatalogueCommand({ ...command, clockUs });
   }
 
@@ -253,6 +262,7 @@ function changedPartitions(
   if ("entry" in outcome) return [outcome.entry.id];
   if ("partitionId" in command) return [command.partitionId];
   if ("topicId" in command) return [command.topicId];
+  if (command.kind === "accessInDoubt") return [];
   return command.kind === "access" || outcome.kind === "kafkaChanged" ? [] : undefined;
 }
 

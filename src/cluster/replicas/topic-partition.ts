@@ -2,7 +2,7 @@ import { isMalformed } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { toOffset } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { KEYS_LEVEL } from "../../metadata/feature-levels.ts";
+import { DOUBTED_CLOCK_LEVEL, KEYS_LEVEL } from "../../metadata/feature-levels.ts";
 import { placeOn, type ReplicaRole } from "../../metadata/members.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { isOnlyVoter } from "../../raft/core.ts";
@@ -254,6 +254,8 @@ async function openFound(
   const machine = new TopicReplica({
     ...{ name, log, gap, state, recent, keyFiles, repair, clock, onTrimmedFiles, onCutOff },
     buffers: context.buffers,
+    otherTimesUs: (lifetimeMs) =>
+      context.hasLevel(DOUBTED_CLOCK_LEVEL) ? context.clockWatch.otherTimesUs(lifetimeMs) : [],
     defaults: settings.topicDefaults,
   });
   const partition: TopicPartition = new Checkpointer(context, machine, {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isClockFar } from "../../../src/cluster/maintenance/retention.ts";
+import { isClockFar } from "../../../src/cluster/clock-watch.ts";
 import { nodeMetrics } from "../../../src/cluster/status/metrics.ts";
 import { readAll, startNode, texts } from "../harness.ts";
 import { stop } from "../refusals.ts";

@@ -72,6 +72,8 @@ export class FakeOffsets implements CommittedOffsets {
     this.#clock = clock;
   }
 
+  earliestNowUs = (_lifetimeMs: number) => this.#clock.wallUs();
+
   change: CommittedOffsets["change"] = async (group, _stamp, changes) =>
     changes.map(({ committed, ...partition }) => {
       this.changeCount += 1;

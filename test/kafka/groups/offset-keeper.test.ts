@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { SILENT_LOGGER } from "../../../src/base/environment.ts";
+import { ClockWatch } from "../../../src/cluster/clock-watch.ts";
 import { OffsetKeeper } from "../../../src/service/kafka/groups/offset-keeper.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { FakeCluster, FakeOffsets } from "./fake-cluster.ts";
@@ -54,4 +56,24 @@ test("the coordinator expires offsets by itself, and a renewal never overwrites 
   offsets.afterFind = async () => {};
   await clock.advance(9 * DAY_MS);
   assert.equal(offsets.stored.size, 0);
+});
+
+test("a clock that has jumped ahead does not expire the offsets of a group that was idle for a day", async () => {
+  const clock = new SimClock();
+  const offsets = new FakeOffsets(clock);
+  const watch = new ClockWatch({
+    ...{ clock, logger: SILENT_LOGGER },
+    ...{ peerOffsetsUs: () => [], appendTimesUs: () => [] },
+  });
+  offsets.earliestNowUs = (lifetimeMs) => watch.earliestUs(lifetimeMs);
+  const keeper = new OffsetKeeper(offsets, 1, clock, 100_000);
+  await keeper.change("g", commitOf(1));
+  const pass = async (days: number) => {
+    await clock.advance(days * DAY_MS);
+    await keeper.expire(() => false);
+    return offsets.stored.size;
+  };
+  await pass(0);
+  clock.jumpWall(30 * DAY_MS * 1_000);
+  assert.deepEqual([await pass(2), await pass(5), await pass(2)], [1, 1, 0]);
 });

@@ -10,6 +10,7 @@ const DAY_MS = 24 * 3_600_000;
 const OFFSET_RETENTION_MS = 7 * DAY_MS;
 /** A group's latest commit is at most this much older than its last use. */
 const RENEWAL_MS = DAY_MS;
+const LIFETIME_MS = OFFSET_RETENTION_MS + RENEWAL_MS;
 /** A coordinator must itself have seen a group unused for this long, so that members can return after a long outage. */
 const IDLE_MS_MIN = DAY_MS;
 
@@ -130,12 +131,13 @@ export class OffsetKeeper {
     const idle = [...groups.keys()].filter((group) => !hasMembers(group));
     const idleSinceMs = new Map(idle.map((group) => [group, before?.get(group) ?? nowMs]));
     this.#idleSinceMs = idleSinceMs;
+    const expiredBeforeUs = this.#offsets.earliestNowUs(LIFETIME_MS) - LIFETIME_MS * 1_000;
     for (const [group, { commitTimeUs, topics }] of groups) {
       const ageMs = (this.#clock.wallUs() - commitTimeUs) / 1_000;
       const isIdle = () => nowMs - (idleSinceMs.get(group) ?? nowMs) >= IDLE_MS_MIN;
       if (hasMembers(group) || before?.has(group) === false) {
         if (ageMs >= RENEWAL_MS) await this.#rewrite(group, topics, renewalOf, () => true);
-      } else if (ageMs >= OFFSET_RETENTION_MS + RENEWAL_MS && isIdle()) {
+      } else if (commitTimeUs <= expiredBeforeUs && isIdle()) {
         await this.#rewrite(group, topics, deletionOf, isIdle);
       }
     }
