@@ -17,6 +17,8 @@ export interface ArchivedCluster {
   readonly topics: readonly ListedTopic[];
   /** As AccessService.CaptureAccess gives it, in base64; absent: who made the backup might not see it. */
   readonly access?: string | undefined;
+  /** The last entry of the catalogue that the list includes. Only the servers of version 0.8.0 and later write it. */
+  readonly raftIndex?: number | undefined;
 }
 
 /** The topic that a partition belongs to. Any other topic stands for itself. */
@@ -39,6 +41,7 @@ const ATTEMPTS_MAX = 10;
  *
  * @param capture is called after the newest one was read, so that nothing older takes its place
  * @param keepMs how long old ones are kept
+ * @returns the sequence of the head that has the list
  * @throws ARCHIVE_DAMAGED, and what the store throws
  */
 export async function backUpCluster(
@@ -46,22 +49,27 @@ export async function backUpCluster(
   clusterId: string,
   keepMs: number,
   capture: (newest: ArchivedCluster | undefined) => Promise<ArchivedCluster>,
-): Promise<void> {
+): Promise<number> {
   const heads = headsOf(store, clusterId);
   const damage = await heads.refreshWhole();
   for (let attempt = 1; attempt <= ATTEMPTS_MAX; attempt += 1) {
     const { newest } = heads;
     const cluster = await capture(newest);
     const isSaved = newest !== undefined && isSame(newest, cluster);
-    if (isSaved && (damage === undefined || attempt > 1)) return;
+    if (isSaved && (damage === undefined || attempt > 1)) return heads.sequence;
     if (!(await heads.commit(cluster))) continue;
     await heads.thin(cluster.timeUs / 1_000, keepMs, ({ timeUs }) => timeUs);
-    return;
+    return heads.sequence;
   }
   throw new ProglogError(
     "ARCHIVE_UNAVAILABLE",
     `Cannot save the list of topics in ${store.name}: every attempt conflicted with another writer`,
   );
+}
+
+/** The sequence of the newest list; 0 if there is none. */
+export async function lastClusterSequence(store: ArchiveStore, clusterId: string): Promise<number> {
+  return (await headsOf(store, clusterId).sequences()).at(-1) ?? 0;
 }
 
 /** The last one up to that time; undefined when only single topics were saved. */
@@ -84,5 +92,7 @@ function headsOf(store: ArchiveStore, clusterId: string): Heads<ArchivedCluster>
 }
 
 function isSame(left: ArchivedCluster, right: ArchivedCluster): boolean {
-  return JSON.stringify({ ...left, timeUs: 0 }) === JSON.stringify({ ...right, timeUs: 0 });
+  const textOf = ({ clusterId, topics, access }: ArchivedCluster) =>
+    JSON.stringify([clusterId, topics, access]);
+  return textOf(left) === textOf(right);
 }

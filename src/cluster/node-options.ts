@@ -27,8 +27,8 @@ export interface NodeOptions {
   readonly buffers?: BufferPool;
   /** Where ids of topics begin in a cluster that this node founds. Default: at a random number, so that the ids of two clusters differ. */
   readonly firstTopicId?: number | undefined;
-  /** Where topics are archived as they grow; absent: nowhere. */
-  readonly archive?: ArchiveOptions | undefined;
+  /** Where topics are archived as they grow; absent: nowhere. With "off" the node also asks the cluster to give up its archive. */
+  readonly archive?: ArchiveOptions | "off" | undefined;
   /** Records the steps of appends that are part of traces; absent: there are no traces. */
   readonly tracer?: Tracer | undefined;
   /** This process, as others see it in the folder's lock. */

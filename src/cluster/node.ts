@@ -215,14 +215,14 @@ export class Node implements NodeListener {
     const retention = new Retention(local, archiver, options.random);
     this.work = { ...local, survey, checkpoints, archiver, retention };
     this.cluster = view;
-    this.topics = new TopicRegistry(local, view);
+    this.topics = new TopicRegistry(local, view, archiver);
     // No append is acknowledged any more.
     failure.onFirst = (reason) => {
       for (const replica of replicas.all()) replica.stop(reason);
       for (const { handle } of replicas.topics()) handle.end(reason);
     };
     network.attach({
-      host: new PeerRequestHandler(local, this.#bootstrap, survey),
+      host: new PeerRequestHandler(local, this.#bootstrap, survey, archiver),
       addressOf: (nodeId) => directory.addressOf(nodeId),
     });
   }
@@ -282,9 +282,10 @@ export class Node implements NodeListener {
 
   /**
    * Transfers all leaderships of this node to other voters at the same time. Call it before calls are refused. Partitions
-   * whose transfer fails elect a leader.
+   * whose transfer fails elect a leader. Before that, the servers upload their last changes to the archive.
    */
   async handOver(): Promise<void> {
+    await this.work.archiver.flushCluster();
     this.#loop.leave();
     const led = this.work.replicas
       .all()
@@ -317,6 +318,7 @@ export class Node implements NodeListener {
   }
 
   async #finish(): Promise<void> {
+    await this.work.archiver.flushAtStop();
     this.#throttle.close();
     const draining = this.work.replicas.all().map(({ raft }) => raft.drain());
     for (const part of this.#background) await part.close();

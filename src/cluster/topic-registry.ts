@@ -26,6 +26,7 @@ import type {
   TopicPage,
   Topics,
 } from "../topics/topics.ts";
+import type { Archiver } from "./backup/archiver.ts";
 import { ClusterBackups } from "./backup/backups.ts";
 import type { NodeView } from "./node-view.ts";
 import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
@@ -50,8 +51,10 @@ export class TopicRegistry implements Topics {
   readonly backups: TopicBackups;
   readonly #node: LocalNode;
   readonly #view: NodeView;
+  readonly #archiver: Archiver;
 
-  constructor(node: LocalNode, view: NodeView) {
+  constructor(node: LocalNode, view: NodeView, archiver: Archiver) {
+    this.#archiver = archiver;
     this.#node = node;
     this.#view = view;
     this.backups = new ClusterBackups(node, (name, settings, source) =>
@@ -103,8 +106,11 @@ export class TopicRegistry implements Topics {
     return info;
   }
 
-  async delete(name: string, topicId = 0): Promise<void> {
+  async delete(name: string, topicId = 0, uploadMsMax = Number.POSITIVE_INFINITY): Promise<void> {
     checkKnownTopicName(name);
+    const { state } = this.#node.catalogue;
+    const isNamed = topicId === 0 || topicId === (state.partitioned(name) ?? state.get(name))?.id;
+    if (isNamed) await this.#archiver.flushBeforeDeletion(state.partitionsOf(name), uploadMsMax);
     const command = { kind: "delete", name, topicId } as const;
     const outcome = await this.#node.catalogue.propose(command, { topic: name, makesRoom: true });
     const entries = entriesOf(outcome);

@@ -23,9 +23,11 @@ import { CLUSTER_TOPIC_NAME, DEFAULT_TOPIC_NAME } from "../topics/names.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
 import { TOPIC_SETTING_TABLE, TOPIC_SETTINGS, type TopicSettings } from "../topics/settings.ts";
 import type { TopicFilter } from "../topics/topics.ts";
+import { ArchiveState, SERVER_ARCHIVE } from "./archive-state.ts";
 import { type CatalogueEntry, TOPIC_ENTRY, TopicTable } from "./catalogue-topics.ts";
 import {
   ACCESS_LEVEL,
+  ARCHIVE_STATE_LEVEL,
   FIRST_GUARDED_LEVEL,
   KAFKA_LEVEL,
   SKIPPED_IDS_LEVEL,
@@ -130,6 +132,8 @@ const COMMANDS = {
   kafkaGroup: [16, KAFKA_GROUP_CHANGE],
   /** As `access`, from a leader whose clock is in doubt. Expired tokens are forgotten by `earliestUs`. Of level 12. */
   accessInDoubt: [24, struct({ earliestUs: INTEGER, change: ACCESS_COMMAND })],
+  /** Says which continuous archive a member has. Of level 12. */
+  archive: [17, SERVER_ARCHIVE],
 } as const;
 
 /** A command before it has its entry, and with that the leader's clock. */
@@ -155,6 +159,7 @@ export type CatalogueOutcome =
   | { readonly kind: "raised"; readonly featureLevel: number }
   | { readonly kind: "skipped" }
   | { readonly kind: "kafkaChanged" }
+  | { readonly kind: "archiveAnnounced" }
   | AccessOutcome
   | Refusal;
 
@@ -223,7 +228,8 @@ const SNAPSHOT_VERSION_FIRST = 2;
 const SNAPSHOT_VERSION_BEFORE_ACCESS = 3;
 const SNAPSHOT_VERSION_BEFORE_TICKETS = 4;
 const SNAPSHOT_VERSION_BEFORE_KAFKA = 5;
-const SNAPSHOT_VERSION = 6;
+const SNAPSHOT_VERSION_BEFORE_ARCHIVE = 6;
+const SNAPSHOT_VERSION = 7;
 const FIRST_REPLICA_ID = CATALOGUE_REPLICA_ID + 1;
 /** Of a topic: no other replication factor can be set. */
 const REPLICA_COUNT_MAX = TOPIC_SETTINGS.replicationFactor.max;
@@ -257,6 +263,7 @@ export class CatalogueState {
   /** Who may do what. Empty below {@link ACCESS_LEVEL}. */
   readonly access = new AccessState();
   #kafka = new KafkaState();
+  #archive = new ArchiveState();
   #nextTopicId: number;
   #skippedIds: SkippedIds = [];
   #nextReplicaId = FIRST_REPLICA_ID;
@@ -293,6 +300,10 @@ export class CatalogueState {
 
   get kafka(): KafkaState {
     return this.#kafka;
+  }
+
+  get archive(): ArchiveState {
+    return this.#archive;
   }
 
   /** In id order. */
@@ -459,6 +470,8 @@ export class CatalogueState {
         return this.#setKafkaAddress(command);
       case "kafkaGroup":
         return this.#changeKafkaGroup(command);
+      case "archive":
+        return this.#announceArchive(command);
       default:
         return never(command);
     }
@@ -544,6 +557,7 @@ export class CatalogueState {
     this.#members.delete(nodeId);
     this.access.forgetServer(nodeId);
     this.#kafka.setAddress(nodeId, "");
+    this.#archive.forgetServer(nodeId, this.#members.size);
     this.#membersInOrder = undefined;
     this.#removed.add(nodeId);
     return { kind: "serverRemoved" };
@@ -714,6 +728,16 @@ export class CatalogueState {
     return refuse("GROUP_LIMIT", { limit: `kafka ${limit}`, limitMax: STORED_GROUP_LIMITS[limit] });
   }
 
+  #announceArchive(server: CommandOf<"archive">): CatalogueOutcome {
+    const { featureLevel } = this;
+    if (featureLevel < ARCHIVE_STATE_LEVEL)
+      return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin: ARCHIVE_STATE_LEVEL });
+    if (!this.#members.has(server.nodeId))
+      return refuse("SERVER_NOT_FOUND", { serverId: server.nodeId });
+    this.#archive.announce(server, this.#members.size);
+    return { kind: "archiveAnnounced" };
+  }
+
   /** True when a topic can be at these places; `_cluster` is on every member. */
   #canHold(places: readonly WantedPlace[], partitionId?: number): boolean {
     const isCluster = partitionId === CATALOGUE_PARTITION_ID;
@@ -750,6 +774,7 @@ export class CatalogueState {
     this.#topics = other.#topics;
     this.access.become(other.access);
     this.#kafka = other.#kafka;
+    this.#archive = other.#archive;
     this.#nextTopicId = other.#nextTopicId;
     this.#skippedIds = other.#skippedIds;
     this.#nextReplicaId = other.#nextReplicaId;
@@ -759,7 +784,7 @@ export class CatalogueState {
   /**
    * The state as a checkpoint holds it:
    *
-   *     [version u8 = 6][feature level varint][next topic id varint][next replica id varint]
+   *     [version u8 = 7][feature level varint][next topic id varint][next replica id varint]
    *     [last time varint]
    *     [cluster id: length varint, UTF-8][placement of _cluster: see PARTITION]
    *     [member count varint] and per member, by id: [server: see SERVER][state u8]
@@ -767,10 +792,12 @@ export class CatalogueState {
    *     [access: see AccessState.write]
    *     [keys for tickets: see AccessState.writeTicketKeys]
    *     [Kafka's state: see KafkaState.write]
+   *     [the continuous archive: see ArchiveState.write]
    *     [topic count varint] and the topics by name: see TOPIC_ENTRY
    *     [skipped topic ids, from feature level 8 on: see writeSkipped]
    *
-   * At feature level 9 the version is 5, and Kafka's state is left out. At levels 3 to 8 the version is 4, and the keys
+   * At feature levels 10 and 11 the version is 6, and the archive is left out.
+   * At level 9 the version is 5, and Kafka's state is left out too. At levels 3 to 8 the version is 4, and the keys
    * for tickets are left out too. At level 2 the version is 3, and access is left out too.
    * At level 1 the version is 2, and the level is left out as well.
    */
@@ -802,6 +829,7 @@ export class CatalogueState {
     if (featureLevel >= ACCESS_LEVEL) this.access.write(writer);
     if (featureLevel >= TICKETS_LEVEL) this.access.writeTicketKeys(writer);
     if (featureLevel >= KAFKA_LEVEL) this.#kafka.write(writer);
+    if (featureLevel >= ARCHIVE_STATE_LEVEL) this.#archive.write(writer);
     return writer.varint(this.#topics.size);
   }
 
@@ -821,6 +849,7 @@ export class CatalogueState {
     if (version > SNAPSHOT_VERSION_BEFORE_ACCESS) state.access.become(AccessState.read(reader));
     if (version > SNAPSHOT_VERSION_BEFORE_TICKETS) state.access.readTicketKeys(reader);
     if (version > SNAPSHOT_VERSION_BEFORE_KAFKA) state.#kafka = KafkaState.read(reader);
+    if (version > SNAPSHOT_VERSION_BEFORE_ARCHIVE) state.#archive = ArchiveState.read(reader);
     for (let left = reader.varint(); left > 0; left -= 1) {
       state.#topics.set(TOPIC_ENTRY.read(reader));
     }
@@ -869,5 +898,6 @@ function versionOf(featureLevel: number): number {
   if (featureLevel < FIRST_GUARDED_LEVEL) return SNAPSHOT_VERSION_FIRST;
   if (featureLevel < ACCESS_LEVEL) return SNAPSHOT_VERSION_BEFORE_ACCESS;
   if (featureLevel < TICKETS_LEVEL) return SNAPSHOT_VERSION_BEFORE_TICKETS;
-  return featureLevel < KAFKA_LEVEL ? SNAPSHOT_VERSION_BEFORE_KAFKA : SNAPSHOT_VERSION;
+  if (featureLevel < KAFKA_LEVEL) return SNAPSHOT_VERSION_BEFORE_KAFKA;
+  return featureLevel < ARCHIVE_STATE_LEVEL ? SNAPSHOT_VERSION_BEFORE_ARCHIVE : SNAPSHOT_VERSION;
 }

@@ -26,6 +26,7 @@ import { ProglogError } from "../base/errors.ts";
  *              that forgets Kafka's idle producers
  *     level 12 archives: the state of a topic in shared objects
  *              topics and the catalogue: entries of a leader whose clock is in doubt; the command `reset-id-times`
+ *              the catalogue: command `archive`, state version 7. Topics: command `archived` and its section
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -78,6 +79,8 @@ export const KAFKA_IDLE_PRODUCERS_LEVEL = 11;
 export const STATE_OBJECTS_LEVEL = 12;
 /** An entry can say that its leader's clock is in doubt, so that record IDs and tokens do not expire by it. */
 export const DOUBTED_CLOCK_LEVEL = 12;
+/** The cluster knows its continuous archive, and each topic how far it is archived. */
+export const ARCHIVE_STATE_LEVEL = 12;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

@@ -19,7 +19,7 @@ type Leaders = ReadonlyMap<number, string>;
  * fro for ever.
  *
  * The active servers lead equally many partitions of each partitioned topic, and equally many of the other topics, as
- * far as their votes allow.
+ * far as their votes allow. A server without the cluster's archive leads only where no voter has it.
  */
 export class PreferredLeaders {
   readonly #state: CatalogueState;
@@ -75,7 +75,9 @@ export class PreferredLeaders {
     const able = replicas
       .filter(({ role, nodeId }) => role === "voter" && this.#isActive(nodeId))
       .map(({ nodeId }) => nodeId);
-    return { partitionId: id, able };
+    // Only a leader uploads to the archive.
+    const archiving = able.filter((nodeId) => this.#state.archive.isUsedBy(nodeId));
+    return { partitionId: id, able: archiving.length > 0 ? archiving : able };
   }
 
   #isActive(nodeId: string): boolean {

@@ -419,7 +419,8 @@ function allowedHostsOf(settings: Settings): readonly string[] | undefined {
   return [...settings["allowed-hosts"], (advertise ?? listen).host];
 }
 
-function archiveOf(settings: Settings): ArchiveOptions | undefined {
+function archiveOf(settings: Settings): ArchiveOptions | "off" | undefined {
+  if (!settings.archiving) return "off";
   const name = settings.archive;
   if (name === "") return undefined;
   const open = (signal: AbortSignal) => openStore(name, signal);

@@ -304,6 +304,10 @@ const SETTINGS = {
     "Where to archive topics continuously: `s3://BUCKET/PREFIX`, or a directory that all servers share.",
     "`proglog restore` restores topics from there. Bucket credentials come from the standard AWS environment variables and files.",
   ]),
+  archiving: setting("Storage", ON_OFF, true, [
+    "Whether the cluster keeps its continuous archive. Turn it off on all servers to stop archiving.",
+    "A cluster that has had an archive keeps unarchived records until then, even if no server has `--archive`.",
+  ]),
   "archive-interval": setting("Storage", duration({ min: 1_000, max: HOUR_MS }), 10_000, [
     "How often new records are archived.",
     "If all servers are lost, you lose roughly the records of the last interval.",

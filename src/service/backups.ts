@@ -53,8 +53,10 @@ interface DeletedRequest {
 
 export const FIND_DELETED_TOPICS = operation(
   FROM_CATALOGUE,
-  async (node, { clusterId, topicIds }: DeletedRequest) =>
-    node.present.backups.findDeleted(clusterId, topicIds),
+  async (node, { clusterId, topicIds }: DeletedRequest, caller) => {
+    await node.view.confirmCatalogue({ caller });
+    return node.present.backups.findDeleted(clusterId, topicIds);
+  },
 );
 
 interface BeginRequest extends TopicRequest {

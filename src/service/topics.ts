@@ -89,7 +89,11 @@ export const UPDATE_TOPIC = operation(
 
 export const DELETE_TOPIC = operation(
   { ...TOPIC_TO_CATALOGUE, isForWholeTopic: true },
-  (node, { topic, topicId }: TopicRequest) => node.present.delete(topic, topicId || undefined),
+  (node, { topic, topicId }: TopicRequest, { giveUpMs, server }) => {
+    // The other half of the time is for the deletion itself.
+    const uploadMsMax = Math.max(0, giveUpMs - server.clock.monotonicMs()) / 2;
+    return node.present.delete(topic, topicId || undefined, uploadMsMax);
+  },
 );
 
 interface TrimRequest extends TopicRequest {

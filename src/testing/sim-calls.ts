@@ -66,6 +66,12 @@ export class SimCalls implements PeerCalls {
   readonly callKafka: PeerCalls["callKafka"] = (nodeId, request, options) =>
     this.#ask(this.#addressOf(nodeId), request, options, (host, sent) => host.callKafka(sent));
 
+  readonly flushArchive: PeerCalls["flushArchive"] = (nodeId, request, options) =>
+    this.#ask(this.#addressOf(nodeId), request, options, (host, sent) => host.flushArchive(sent));
+
+  readonly confirmArchived: PeerCalls["confirmArchived"] = (nodeId, range, options) =>
+    this.#ask(this.#addressOf(nodeId), range, options, (host, sent) => host.confirmArchived(sent));
+
   /** Request and answer are copied: machines share no memory. */
   #ask<Q, A>(
     address: string,

@@ -167,6 +167,8 @@ const SINGLE_COMMANDS = {
   "forget-kafka-producers": [19, struct({ beforeUs: INTEGER })],
   /** Lowers the times of record IDs that are ahead of the leader's clock. Of feature level 12. */
   "reset-id-times": [25, struct({})],
+  /** Sets the topic's `ArchivedPoint`. Of feature level 12. */
+  archived: [22, struct({ generation: INTEGER, endOffset: INTEGER })],
 } as const;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;

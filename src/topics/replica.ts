@@ -85,6 +85,8 @@ interface OffsetRange {
  */
 export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedCommand> {
   readonly state: TopicState;
+  /** The last entry since the start that may have changed what a backup contains; 0: none. */
+  changedIndex = 0;
   effectiveSettings: EffectiveSettings;
   readonly waitingReaders: WaitingReaders;
   /** Called while a trim is applied, whoever has proposed it. The topic's consumer groups set it. */
@@ -169,6 +171,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
 
   apply(payload: Uint8Array, index: number, term = 0): readonly TopicOutcome[] {
     const { commands, records } = this.#decoder.take(payload);
+    if (commands[0]?.kind !== "archived") this.changedIndex = index;
     const outcomes: TopicOutcome[] = [];
     const accepted = new AcceptedRecords(records);
     const conflicts = this.conflicts;

@@ -63,6 +63,16 @@ const NOT_COMPACTED: CompactionPoint = {
   marksBefore: 0,
 };
 
+/**
+ * The cluster's continuous archive has the records below `endOffset`, if it still is of that generation
+ * (`metadata/archive-state.ts`). The offset falls when the archive has lost records.
+ */
+const ARCHIVED_POINT = struct({ generation: INTEGER, endOffset: INTEGER });
+
+type ArchivedPoint = Decoded<typeof ARCHIVED_POINT>;
+
+const NOT_ARCHIVED: ArchivedPoint = { generation: 0, endOffset: 0 };
+
 /** The outcome of a command: for its proposer, and for the `TopicReplica` that changes the files. */
 export type TopicOutcome =
   | AppendedOutcome
@@ -75,6 +85,7 @@ export type TopicOutcome =
   | GroupOutcome
   | { readonly kind: "compacted" }
   | { readonly kind: "forgotten" }
+  | { readonly kind: "archived" }
   | { readonly kind: "kafka-offset"; readonly verdict: KafkaOffsetVerdict }
   | RestoredOutcome
   | Refusal;
@@ -125,6 +136,8 @@ const SECTION_DELAYS = 7;
 /** Since feature level 10. */
 const SECTION_KAFKA_PRODUCERS = 8;
 const SECTION_KAFKA_OFFSETS = 9;
+/** Since feature level 12. */
+const SECTION_ARCHIVED = 10;
 
 /** The sections that grow with the use of a topic. */
 const LARGE_SECTIONS: ReadonlySet<number> = new Set([
@@ -186,6 +199,7 @@ export class TopicState {
   #conflictFloor: number;
   /** Invariant: `marksBefore <= cleanOffset <= endOffset <= #nextOffset`. */
   #compaction = NOT_COMPACTED;
+  #archived = NOT_ARCHIVED;
   #producers = new ProducerTable();
   #kafkaProducers = new KafkaProducerTable();
   #kafkaOffsets = new KafkaOffsetTable();
@@ -255,6 +269,10 @@ export class TopicState {
 
   get compaction(): CompactionPoint {
     return this.#compaction;
+  }
+
+  get archived(): ArchivedPoint {
+    return this.#archived;
   }
 
   get producerCount(): number {
@@ -349,6 +367,8 @@ export class TopicState {
     if (command.kind === "restore-state") return this.#restoreState(command, raftIndex);
     if ("source" in command) return this.#endRestore(command);
     if (this.isRestoring) return refuse("TOPIC_RESTORING", {});
+    // It changes nothing else, because no upload follows it.
+    if (command.kind === "archived") return this.#setArchived(command);
     if (this.#ids.count > 0) this.#ids.expire(command, idWindowMsOf(this.#settings));
     switch (command.kind) {
       case "append":
@@ -389,6 +409,11 @@ export class TopicState {
       case "kafka-offset":
         return { kind: command.kind, verdict: this.#kafkaOffsets.apply(command, command.clockUs) };
     }
+  }
+
+  #setArchived({ generation, endOffset }: ArchivedPoint): TopicOutcome {
+    this.#archived = { generation, endOffset: Math.min(endOffset, this.#nextOffset) };
+    return { kind: "archived" };
   }
 
   #changeGroups(change: GroupCommand, clock: LeaderClock, clockUs: number): GroupOutcome {
@@ -761,6 +786,7 @@ export class TopicState {
     this.#scopedTokens = other.#scopedTokens;
     this.#conflictFloor = other.#conflictFloor;
     this.#compaction = other.#compaction;
+    this.#archived = other.#archived;
     this.#producers = other.#producers;
     this.#kafkaProducers = other.#kafkaProducers;
     this.#kafkaOffsets = other.#kafkaOffsets;
@@ -781,13 +807,17 @@ export class TopicState {
    *     [section count varint][tag varint][length varint][bytes] per section, by rising tag, with version 3 only
    *
    * The same state gives the same bytes on every replica.
+   *
+   * @param purpose a backup leaves out how far the topic is archived, which is not true of a restored copy
    */
-  encode(): Uint8Array {
+  encode(purpose: "replica" | "backup" = "replica"): Uint8Array {
     const present =
       (this.#lastAppendTimeUs === undefined ? 0 : HAS_APPEND_TIME) |
       (this.#fencingToken === undefined ? 0 : HAS_FENCING_TOKEN);
     const resets = this.#timeResets;
-    const sections = this.#encodeSections();
+    const sections = this.#encodeSections().filter(
+      ({ tag }) => purpose === "replica" || tag !== SECTION_ARCHIVED,
+    );
     const olderVersion = resets.length > 0 ? SNAPSHOT_VERSION_RESETS : SNAPSHOT_VERSION;
     const version = sections.length > 0 ? SNAPSHOT_VERSION_SECTIONS : olderVersion;
     const writer = new ByteWriter().u8(version).u8(present);
@@ -828,6 +858,8 @@ export class TopicState {
       add(SECTION_KAFKA_PRODUCERS, (writer) => this.#kafkaProducers.encode(writer));
     if (!this.#kafkaOffsets.isUnused)
       add(SECTION_KAFKA_OFFSETS, (writer) => this.#kafkaOffsets.encode(writer));
+    if (this.#archived !== NOT_ARCHIVED)
+      add(SECTION_ARCHIVED, (writer) => ARCHIVED_POINT.write(writer, this.#archived));
     return sections;
   }
 
@@ -860,6 +892,9 @@ export class TopicState {
         break;
       case SECTION_KAFKA_OFFSETS:
         this.#kafkaOffsets = KafkaOffsetTable.decode(reader);
+        break;
+      case SECTION_ARCHIVED:
+        this.#archived = ARCHIVED_POINT.read(reader);
         break;
       default:
         throw new NewerFormatError(`A topic's state has the unknown section ${tag}`);

@@ -254,9 +254,10 @@ export interface Topics {
   ): Promise<TopicInfo>;
   /**
    * Deletes a topic with its records; resolves when that is durable and the name is free.
+   * @param uploadMsMax the longest wait for the topic's last upload to the continuous archive
    * @throws TOPIC_NAME_INVALID, TOPIC_NOT_FOUND, TOPIC_REPLACED, TOPIC_RESERVED, DRAINING
    */
-  delete(name: string, topicId?: number): Promise<void>;
+  delete(name: string, topicId?: number, uploadMsMax?: number): Promise<void>;
   /** Topics in name order, at most `limit`. */
   list(options: TopicFilter): TopicPage;
   /** What backups and restores need of topics. */

@@ -224,7 +224,10 @@ test("a topic that is deleted during its upload is no failure of the archive", a
   const list = store.list.bind(store);
   store.list = async function* (prefix, isShallow) {
     if (prefix.includes(`/topics/${info.id}/`)) {
-      await node.topics.delete("short", info.id).catch(() => {});
+      // Without the last upload, which would wait for this one.
+      const command = { kind: "delete", name: "short", topicId: info.id } as const;
+      await node.work.catalogue.propose(command).catch(() => {});
+      await node.work.replicas.settle(info.id);
     }
     yield* list(prefix, isShallow);
   };

@@ -3,8 +3,10 @@ import { writeU32, writeU64 } from "../../src/base/bytes.ts";
 import { type Logger, SILENT_LOGGER } from "../../src/base/environment.ts";
 import type { History, Rates, ServerReport } from "../../src/cluster/cluster-view.ts";
 import type {
+  ArchivedRange,
   CopyPiece,
   CopyRequest,
+  FlushRequest,
   GenesisAnswer,
   GenesisRequest,
   InviteAnswer,
@@ -112,6 +114,14 @@ export class FakeHost implements PeerHost {
 
   async callKafka(request: Uint8Array): Promise<Uint8Array> {
     return request.toReversed();
+  }
+
+  async flushArchive({ topicIds }: FlushRequest): Promise<readonly number[]> {
+    return topicIds.slice(1);
+  }
+
+  async confirmArchived({ topicId, firstOffset, endOffset }: ArchivedRange): Promise<boolean> {
+    return topicId + firstOffset === endOffset;
   }
 
   promiseGenesis(request: GenesisRequest): Promise<GenesisAnswer> {

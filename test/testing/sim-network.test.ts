@@ -64,6 +64,14 @@ class Host implements PeerHost {
     return this.report();
   }
 
+  flushArchive(): Promise<never> {
+    return this.report();
+  }
+
+  confirmArchived(): Promise<never> {
+    return this.report();
+  }
+
   reportHistory(): Promise<never> {
     return this.report();
   }

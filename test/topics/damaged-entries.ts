@@ -63,6 +63,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     ...{ kind: "kafka-offset", group: "g", term: 2, sequence: 3 },
     committed: { offset: 1, metadata: "m" },
   },
+  archived: { kind: "archived", generation: 2, endOffset: 5 },
   "forget-kafka-producers": { kind: "forget-kafka-producers", beforeUs: 5 },
   "open-above": { kind: "open-above", producerId: "p", idBase: 2 ** 50 },
   "end-restore-above": {
@@ -123,6 +124,7 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
     replaces: false,
     parts: [{ key: "member", value: Uint8Array.of(1, 2) }],
   },
+  archive: { kind: "archive", clockUs: 1, nodeId: "a", archiveId: "b", location: "/c", visit: 1 },
   kafkaAddress: { kind: "kafkaAddress", clockUs: 1, nodeId: "a", address: "localhost:9092" },
   createPartitioned: {
     ...{ kind: "createPartitioned", clockUs: 14, name: "p", topicCountMax: 9, restoreSource: "" },

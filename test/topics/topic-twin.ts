@@ -50,12 +50,13 @@ export class TopicTwin {
       case "clock":
         this.clocks.push({ batch: this.batches.length, clockUs: command.clockUs });
         return { kind: "clock" };
+      case "archived":
       case "compact":
       case "restore":
       case "restore-state":
       case "end-restore":
       case "end-restore-above":
-        throw new Error("The twin is not compacted, and not restored");
+        throw new Error("The twin is not archived, not compacted, and not restored");
     }
   }
 

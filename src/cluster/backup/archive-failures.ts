@@ -1,7 +1,7 @@
 import { messageOf, shortened } from "../../base/errors.ts";
 
-/** What the archiver does: save new data, delete expired objects, or read a compacted topic again. */
-export type ArchiveTask = "upload" | "tidy" | "renew";
+/** What the archiver does: identify the archive, save new data, delete expired objects, or read a compacted topic again. */
+export type ArchiveTask = "identify" | "upload" | "tidy" | "renew";
 
 interface Failure {
   readonly task: ArchiveTask;
@@ -30,9 +30,9 @@ export class ArchiveFailures {
   }
 
   /** Forgets the failures of tasks that another server has taken over. */
-  retain(isLedHere: (topicId: number | undefined) => boolean): void {
-    for (const [key, { topicId }] of this.#failures) {
-      if (!isLedHere(topicId)) this.#failures.delete(key);
+  retain(isDoneHere: (task: ArchiveTask, topicId: number | undefined) => boolean): void {
+    for (const [key, { task, topicId }] of this.#failures) {
+      if (!isDoneHere(task, topicId)) this.#failures.delete(key);
     }
   }
 
@@ -45,13 +45,17 @@ export class ArchiveFailures {
     return this.#oldest(task) !== undefined;
   }
 
+  get isUploadFailing(): boolean {
+    return this.has("identify") || this.has("upload");
+  }
+
   /**
    * The most serious failure, as the end of a sentence about the server; undefined: there is none.
    * @param stalledMs since when an upload has made no progress, if one has stalled
    */
   describe(nowMs: number, stalledMs: number | undefined): string | undefined {
     const lasting = (sinceMs: number) => `${Math.round((nowMs - sinceMs) / 1_000)} s`;
-    const upload = this.#oldest("upload");
+    const upload = this.#oldest("identify") ?? this.#oldest("upload");
     if (upload !== undefined) {
       return `has been failing to upload to the archive for ${lasting(upload.sinceMs)}, so new records are not backed up: ${upload.message}`;
     }

@@ -313,7 +313,7 @@ export function captureTopic(
     timeUs: Math.max(clock.wallUs(), lastAppendTimeUs),
     ...{ startOffset, nextOffset, diskBytes: partition.machine.status.diskBytes },
     topicsMade: catalogue.topicsMade,
-    state: state.encode(),
+    state: state.encode("backup"),
     hasPartLists: hasLevel(PART_LISTS_LEVEL),
     hasStateObjects: hasLevel(STATE_OBJECTS_LEVEL),
   };

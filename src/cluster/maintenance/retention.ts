@@ -141,8 +141,9 @@ export class Retention {
     const expired = Math.min(byAge, replica.state.delays.waiting.oldestOffset);
     const beforeOffset = Math.min(Math.max(expired, trimBySize(input)), this.#heldFrom(topic));
     if (beforeOffset <= startOffset) return;
+    if (!(await this.#mayRemove(topic, startOffset, beforeOffset))) return;
     await handle.trim(beforeOffset);
-    this.#archiver.removed(entry, startOffset, beforeOffset);
+    this.#archiver.removed(topic, startOffset, beforeOffset);
     const fields = { topic: entry.name, beforeOffset };
     this.#node.logger.debug("Applied retention to a topic", fields);
   }
@@ -165,16 +166,26 @@ export class Retention {
   }
 
   /** Records from here on stay, because consumer groups have not finished them or the archive does not have them. Not on a full disk. */
-  #heldFrom({ entry, partition }: OpenTopic): number {
-    const { isDiskFull, state } = partition.machine;
-    if (isDiskFull || this.#node.journal.isDiskFull) return Number.POSITIVE_INFINITY;
+  #heldFrom(topic: OpenTopic): number {
+    const { state } = topic.partition.machine;
+    if (this.#isDiskFull(topic)) return Number.POSITIVE_INFINITY;
     const { retainedFrom } = state.groups;
     // No consumer group has finished the records that are not due.
     const byGroups =
       retainedFrom === undefined
         ? Number.POSITIVE_INFINITY
         : Math.min(retainedFrom, state.delays.waiting.oldestOffset);
-    return Math.min(byGroups, this.#archiver.heldFrom(entry.id));
+    return Math.min(byGroups, this.#archiver.offsets.of(topic));
+  }
+
+  /** False if the archive should have these records, but has lost them or does not respond. A full disk overrides that. */
+  async #mayRemove(topic: OpenTopic, firstOffset: number, endOffset: number): Promise<boolean> {
+    if (this.#isDiskFull(topic)) return true;
+    return await this.#archiver.offsets.confirm(topic, firstOffset, endOffset);
+  }
+
+  #isDiskFull({ partition }: OpenTopic): boolean {
+    return partition.machine.isDiskFull || this.#node.journal.isDiskFull;
   }
 
   // --- The clock ---
@@ -223,10 +234,12 @@ export class Retention {
     const nowUs = this.#node.clock.wallUs();
     const dueOffset = await nextEnd(replica, nowUs, this.#node.clockWatch.isTrusted);
     // If a record is removed before it is archived, the times at which it was the latest one cannot be restored.
-    const isDiskFull = replica.isDiskFull || this.#node.journal.isDiskFull;
-    const heldFrom = isDiskFull ? dueOffset : this.#archiver.heldFrom(topic.entry.id);
+    const heldFrom = this.#isDiskFull(topic) ? dueOffset : this.#archiver.offsets.of(topic);
     const { oldestOffset: waitingFrom } = replica.state.delays.waiting;
-    const endOffset = Math.max(point.endOffset, Math.min(dueOffset, heldFrom, waitingFrom));
+    const wanted = Math.min(dueOffset, heldFrom, waitingFrom);
+    const mayAdvance =
+      wanted > point.endOffset && (await this.#mayRemove(topic, replica.state.startOffset, wanted));
+    const endOffset = mayAdvance ? wanted : point.endOffset;
     const marks = await this.#nextMarks(topic, reports, nowUs);
     const isRaised =
       endOffset > point.endOffset ||

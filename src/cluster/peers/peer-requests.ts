@@ -8,6 +8,7 @@ import {
 } from "../../metadata/catalogue-state.ts";
 import type { Member } from "../../metadata/members.ts";
 import type { RaftEnvelope } from "../../raft/state-machine.ts";
+import type { Archiver } from "../backup/archiver.ts";
 import type { History, Rates, ServerReport } from "../cluster-view.ts";
 import { serveCall } from "../kafka/peer-calls.ts";
 import { type AcceptedOutcome, foreignOutcome } from "../replicas/catalogue-replica.ts";
@@ -15,8 +16,10 @@ import type { LocalNode } from "../replicas/reconciler.ts";
 import { type Bootstrap, isRefusedInvitation } from "../startup/bootstrap.ts";
 import type { Survey } from "../status/survey.ts";
 import type {
+  ArchivedRange,
   CopyPiece,
   CopyRequest,
+  FlushRequest,
   GenesisAnswer,
   GenesisRequest,
   InviteAnswer,
@@ -39,8 +42,10 @@ export class PeerRequestHandler implements PeerHost {
   readonly #node: LocalNode;
   readonly #bootstrap: Bootstrap;
   readonly #survey: Survey;
+  readonly #archiver: Archiver;
 
-  constructor(node: LocalNode, bootstrap: Bootstrap, survey: Survey) {
+  constructor(node: LocalNode, bootstrap: Bootstrap, survey: Survey, archiver: Archiver) {
+    this.#archiver = archiver;
     this.#survey = survey;
     this.#node = node;
     this.#bootstrap = bootstrap;
@@ -121,6 +126,14 @@ export class PeerRequestHandler implements PeerHost {
 
   callKafka(request: Uint8Array): Promise<Uint8Array> {
     return serveCall(this.#node, request);
+  }
+
+  flushArchive(request: FlushRequest): Promise<readonly number[]> {
+    return this.#archiver.flush(request);
+  }
+
+  confirmArchived(range: ArchivedRange): Promise<boolean> {
+    return this.#archiver.offsets.confirmForPeer(range);
   }
 
   promiseGenesis(request: GenesisRequest): Promise<GenesisAnswer> {

@@ -65,6 +65,20 @@ export interface CopyPiece {
   readonly frames: readonly Uint8Array[];
 }
 
+/** Asks a server to upload topics to the archive now. */
+export interface FlushRequest {
+  /** Empty selects all topics and the list of topics. A server uploads only those that it leads. */
+  readonly topicIds: readonly number[];
+  readonly timeoutMs: number;
+}
+
+/** Offsets of a topic, from `firstOffset` to before `endOffset`. */
+export interface ArchivedRange {
+  readonly topicId: number;
+  readonly firstOffset: number;
+  readonly endOffset: number;
+}
+
 /** How a server names itself to peers. */
 export interface PeerSelf {
   readonly nodeId: string;
@@ -98,6 +112,10 @@ export interface PeerHost extends RaftReceiver {
   reportHistory(topicId: number): Promise<History<Rates>>;
   /** `cluster/kafka/peer-messages.ts` has the bytes of both. @throws FIELD_INVALID, FEATURE_LEVEL_LOW */
   callKafka(request: Uint8Array): Promise<Uint8Array>;
+  /** Uploads topics that this server leads. @returns the IDs of those that are completely in the archive */
+  flushArchive(request: FlushRequest): Promise<readonly number[]>;
+  /** True if this server finds these records in the cluster's archive. */
+  confirmArchived(range: ArchivedRange): Promise<boolean>;
   /** Its vote is synced before it answers. */
   promiseGenesis(request: GenesisRequest, caller: Abortable): Promise<GenesisAnswer>;
   /** @throws SERVER_EXISTS, CLUSTER_FOREIGN when it belongs to a cluster */
@@ -131,6 +149,18 @@ export interface PeerCalls {
   ): Promise<History<Rates>>;
   /** See {@link PeerHost.callKafka}. */
   callKafka(nodeId: string, request: Uint8Array, options?: PeerCallOptions): Promise<Uint8Array>;
+  /** See {@link PeerHost.flushArchive}. @throws as {@link report} */
+  flushArchive(
+    nodeId: string,
+    request: FlushRequest,
+    options?: PeerCallOptions,
+  ): Promise<readonly number[]>;
+  /** See {@link PeerHost.confirmArchived}. */
+  confirmArchived(
+    nodeId: string,
+    range: ArchivedRange,
+    options?: PeerCallOptions,
+  ): Promise<boolean>;
   /**
    * Frames as they come: their checksums are the caller's to verify. Leaving the loop ends the call. The next
    * piece is asked for when the last one is dealt with.
@@ -182,6 +212,8 @@ export function offlineNetwork(): NodeNetwork {
       report: (nodeId) => unreachable(nodeId),
       reportHistory: (nodeId) => unreachable(nodeId),
       callKafka: (nodeId) => unreachable(nodeId),
+      flushArchive: (nodeId) => unreachable(nodeId),
+      confirmArchived: (nodeId) => unreachable(nodeId),
       async *copyRange(nodeId) {
         yield await unreachable(nodeId);
       },

@@ -165,6 +165,10 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "Largest number of records not yet archived in any one topic that this server leads.",
     ({ archiver }) => archiver.lag.records,
   ),
+  proglog_archive_mismatch: gauge(
+    "1 if this server has no archive or a different one than the cluster, and otherwise 0.",
+    ({ archiver }) => Number(archiver.isMismatched),
+  ),
   proglog_archive_uploaded_bytes_total: counter(
     "Bytes of records that this server has uploaded to the archive.",
     ({ archiver }) => archiver.uploadedBytes,
@@ -174,7 +178,7 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     ({ archiver }) => archiver.failureCount,
   ),
   proglog_archive_skipped_records_total: counter(
-    "Records that were removed before they were archived because the disk was full.",
+    "Records that were removed before they were archived, because the disk was full or their topic was deleted.",
     ({ archiver }) => archiver.skippedRecords,
   ),
   proglog_raft_entries_applied_total: counter(

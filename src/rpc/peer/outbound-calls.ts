@@ -36,6 +36,8 @@ const SHARING: readonly DescMethod[] = [
   METHODS.report,
   METHODS.reportHistory,
   METHODS.callKafka,
+  METHODS.flushArchive,
+  METHODS.confirmArchived,
 ];
 
 /** Longest silence while a call waits. */
@@ -92,6 +94,24 @@ export class OutboundCalls implements PeerCalls {
     const { address, hello } = this.#memberOf(nodeId);
     const message = { hello, request: Uint8Array.from(request) };
     return (await this.#ask(METHODS.callKafka, address, message, options)).response;
+  };
+
+  readonly flushArchive: PeerCalls["flushArchive"] = async (nodeId, request, options) => {
+    const { address, hello } = this.#memberOf(nodeId);
+    const message = { hello, topicIds: request.topicIds.map(BigInt), timeoutMs: request.timeoutMs };
+    const { topicIds } = await this.#ask(METHODS.flushArchive, address, message, options);
+    return topicIds.map(Number);
+  };
+
+  readonly confirmArchived: PeerCalls["confirmArchived"] = async (nodeId, range, options) => {
+    const { address, hello } = this.#memberOf(nodeId);
+    const message = {
+      hello,
+      topicId: BigInt(range.topicId),
+      firstOffset: BigInt(range.firstOffset),
+      endOffset: BigInt(range.endOffset),
+    };
+    return (await this.#ask(METHODS.confirmArchived, address, message, options)).isArchived;
   };
 
   async *copyRange(

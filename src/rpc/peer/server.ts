@@ -122,6 +122,20 @@ export class PeerServer {
         response: await this.#callerOf(hello, call).host.callKafka(request),
       })),
 
+      flushArchive: unary(method.flushArchive, async ({ hello, topicIds, timeoutMs }, call) => {
+        const { host } = this.#callerOf(hello, call);
+        const saved = await host.flushArchive({ topicIds: topicIds.map(Number), timeoutMs });
+        return { topicIds: saved.map(BigInt) };
+      }),
+
+      confirmArchived: unary(method.confirmArchived, async (request, call) => ({
+        isArchived: await this.#callerOf(request.hello, call).host.confirmArchived({
+          topicId: Number(request.topicId),
+          firstOffset: Number(request.firstOffset),
+          endOffset: Number(request.endOffset),
+        }),
+      })),
+
       join: unary(method.join, async (request, call) => {
         const { address, processNonce, serverId } = request;
         const host = this.#host();

@@ -206,6 +206,8 @@ export function accessOperations(
     /** Returns no bytes while access control is off. */
     capture: operation(FROM_CATALOGUE, async (node, _request: unknown, caller) => {
       const state = await stateOf(node, caller);
+      // A former leader would return tokens that have been revoked, and a backup would save them.
+      await node.view.confirmCatalogue({ caller });
       const writer = new ByteWriter();
       if (state.isGuarded) state.write(writer);
       return writer.finish();

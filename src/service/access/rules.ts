@@ -246,6 +246,8 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.internal.v1.PeerService/Join": PEER,
   "proglog.internal.v1.PeerService/Propose": PEER,
   "proglog.internal.v1.PeerService/CallKafka": PEER,
+  "proglog.internal.v1.PeerService/FlushArchive": PEER,
+  "proglog.internal.v1.PeerService/ConfirmArchived": PEER,
   "proglog.internal.v1.PeerService/Report": PEER,
   "proglog.internal.v1.PeerService/ReportHistory": PEER,
   "proglog.internal.v1.PeerService/PromiseGenesis": PEER,

@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/internal/v1/peer_service.proto.
  */
 export const file_proglog_internal_v1_peer_service: GenFile = /*@__PURE__*/
-  fileDesc("CiZwcm9nbG9nL2ludGVybmFsL3YxL3BlZXJfc2VydmljZS5wcm90bxITcHJvZ2xvZy5pbnRlcm5hbC52MSIzChNBdXRoZW50aWNhdGVSZXF1ZXN0Eg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIjQKFEF1dGhlbnRpY2F0ZVJlc3BvbnNlEg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIqQBCgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEhgKEHNvdXJjZV9zZXJ2ZXJfaWQYAiABKAkSGAoQdGFyZ2V0X3NlcnZlcl9pZBgDIAEoCRIQCghwcm90b2NvbBgEIAEoDRIVCg1wcm9jZXNzX25vbmNlGAUgASgGEhQKDHByb3RvY29sX21pbhgGIAEoDRIUCgxwcm90b2NvbF9tYXgYByABKA0iTwoFUm91dGUSEAoIdG9waWNfaWQYASABKAQSGQoRc291cmNlX3JlcGxpY2FfaWQYAiABKAQSGQoRdGFyZ2V0X3JlcGxpY2FfaWQYAyABKAQimwEKC1JhZnRNZXNzYWdlEikKBXJvdXRlGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZRIPCgdtZXNzYWdlGAIgASgMEhQKDHBheWxvYWRfY3JjcxgDIAMoBxIQCghwYXlsb2FkcxgEIAMoDBISCgppc19xdWllc2NlGAUgASgIEhQKDHRyYWNlcGFyZW50cxgGIAMoCSKGAQoOQ29udHJvbFJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEjIKCG1lc3NhZ2VzGAIgAygLMiAucHJvZ2xvZy5pbnRlcm5hbC52MS5SYWZ0TWVzc2FnZRIVCg1jbG9ja191bml4X3VzGAMgASgDIosBCg9Db250cm9sUmVzcG9uc2USFgoOcmVjZWl2ZWRfYnl0ZXMYASABKAQSKwoHcmVmdXNlZBgCIAMoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuUm91dGUSHAoUZWNob2VkX2Nsb2NrX3VuaXhfdXMYAyABKAMSFQoNY2xvY2tfdW5peF91cxgEIAEoAyJvCg5QYXlsb2FkUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SMgoIbWVzc2FnZXMYAiADKAsyIC5wcm9nbG9nLmludGVybmFsLnYxLlJhZnRNZXNzYWdlIlYKD1BheWxvYWRSZXNwb25zZRIWCg5yZWNlaXZlZF9ieXRlcxgBIAEoBBIrCgdyZWZ1c2VkGAIgAygLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZSKSAQoQQ29weVJhbmdlUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SKQoFcm91dGUYAiABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLlJvdXRlEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEIjkKEUNvcHlSYW5nZVJlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBIOCgZmcmFtZXMYAiADKAwiqAEKC0pvaW5SZXF1ZXN0EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHpvbmUYAyABKAkSDwoHdmVyc2lvbhgEIAEoCRIVCg1mZWF0dXJlX2xldmVsGAUgASgNEhIKCmNsdXN0ZXJfaWQYBiABKAkSFAoMZm9sZGVyX25vbmNlGAcgASgMEhUKDXByb2Nlc3Nfbm9uY2UYCCABKAYiRgoEUGVlchIRCglzZXJ2ZXJfaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIaChJjbHVzdGVyX3JlcGxpY2FfaWQYAyABKAQiagoMSm9pblJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSGgoSY2x1c3Rlcl9yZXBsaWNhX2lkGAIgASgEEioKB21lbWJlcnMYAyADKAsyGS5wcm9nbG9nLmludGVybmFsLnYxLlBlZXIiTAoOUHJvcG9zZVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB2NvbW1hbmQYAiABKAwiIgoPUHJvcG9zZVJlc3BvbnNlEg8KB291dGNvbWUYASABKAwiOgoNUmVwb3J0UmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8i0wQKDlJlcG9ydFJlc3BvbnNlEhAKCGlzX3JlYWR5GAEgASgIEiQKBGRpc2sYAiABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSHQoVY2VydGlmaWNhdGVfZXhwaXJlX21zGAMgASgDEhcKD2Rvd25fc2VydmVyX2lkcxgEIAMoCRIxCgpsZWFkZXJsZXNzGAUgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBI3ChB1bmRlcl9yZXBsaWNhdGVkGAYgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBIrCgZiZWhpbmQYByADKAsyGy5wcm9nbG9nLmludGVybmFsLnYxLkJlaGluZBIkCgRsb2FkGAggASgLMhYucHJvZ2xvZy52MS5TZXJ2ZXJMb2FkEjgKCWNvbXBhY3RlZBgJIAMoCzIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ29tcGFjdGVkUmVwbGljYRI5Cg5zdG9wcGVkX2dyb3VwcxgKIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhcKD2FyY2hpdmVfZmFpbHVyZRgLIAEoCRIyCgtxdWFyYW50aW5lZBgMIAEoCzIdLnByb2dsb2cuaW50ZXJuYWwudjEuVG9waWNTZXQSOAoNZmFpbGVkX2dyb3VwcxgNIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhYKDm1pc3NpbmdfdG9waWNzGA4gAygJIlMKFFJlcG9ydEhpc3RvcnlSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIQCgh0b3BpY19pZBgCIAEoBCJAChVSZXBvcnRIaXN0b3J5UmVzcG9uc2USJwoHc2FtcGxlcxgBIAMoCzIWLnByb2dsb2cudjEuTG9hZFNhbXBsZSJOChBDYWxsS2Fma2FSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIPCgdyZXF1ZXN0GAIgASgMIiUKEUNhbGxLYWZrYVJlc3BvbnNlEhAKCHJlc3BvbnNlGAEgASgMIiwKDFN0b3BwZWRHcm91cBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCSI8ChBDb21wYWN0ZWRSZXBsaWNhEhIKCnJlcGxpY2FfaWQYASABKAQSFAoMY2xlYW5fb2Zmc2V0GAIgASgEIiwKCFRvcGljU2V0EhEKCXRvcGljX2lkcxgBIAMoBBINCgVjb3VudBgCIAEoDSJRCgZCZWhpbmQSEQoJc2VydmVyX2lkGAEgASgJEhAKCHJlcGxpY2FzGAIgASgNEg8KB2VudHJpZXMYAyABKAQSEQoJdG9waWNfaWRzGAQgAygEIk4KFVByb21pc2VHZW5lc2lzUmVxdWVzdBISCgpmb3VuZGVyX2lkGAEgASgJEhIKCmNsdXN0ZXJfaWQYAiABKAkSDQoFc2VlZHMYAyADKAkiWwoWUHJvbWlzZUdlbmVzaXNSZXNwb25zZRIRCglzZXJ2ZXJfaWQYASABKAkSGgoScHJvbWlzZWRfc2VydmVyX2lkGAIgASgJEhIKCmNsdXN0ZXJfaWQYAyABKAkiNgoNSW52aXRlUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhEKCWFkZHJlc3NlcxgCIAMoCSIjCg5JbnZpdGVSZXNwb25zZRIRCglzZXJ2ZXJfaWQYASABKAky/AcKC1BlZXJTZXJ2aWNlEmMKDEF1dGhlbnRpY2F0ZRIoLnByb2dsb2cuaW50ZXJuYWwudjEuQXV0aGVudGljYXRlUmVxdWVzdBopLnByb2dsb2cuaW50ZXJuYWwudjEuQXV0aGVudGljYXRlUmVzcG9uc2USWAoHQ29udHJvbBIjLnByb2dsb2cuaW50ZXJuYWwudjEuQ29udHJvbFJlcXVlc3QaJC5wcm9nbG9nLmludGVybmFsLnYxLkNvbnRyb2xSZXNwb25zZSgBMAESWAoHUGF5bG9hZBIjLnByb2dsb2cuaW50ZXJuYWwudjEuUGF5bG9hZFJlcXVlc3QaJC5wcm9nbG9nLmludGVybmFsLnYxLlBheWxvYWRSZXNwb25zZSgBMAESXAoJQ29weVJhbmdlEiUucHJvZ2xvZy5pbnRlcm5hbC52MS5Db3B5UmFuZ2VSZXF1ZXN0GiYucHJvZ2xvZy5pbnRlcm5hbC52MS5Db3B5UmFuZ2VSZXNwb25zZTABEksKBEpvaW4SIC5wcm9nbG9nLmludGVybmFsLnYxLkpvaW5SZXF1ZXN0GiEucHJvZ2xvZy5pbnRlcm5hbC52MS5Kb2luUmVzcG9uc2USVAoHUHJvcG9zZRIjLnByb2dsb2cuaW50ZXJuYWwudjEuUHJvcG9zZVJlcXVlc3QaJC5wcm9nbG9nLmludGVybmFsLnYxLlByb3Bvc2VSZXNwb25zZRJRCgZSZXBvcnQSIi5wcm9nbG9nLmludGVybmFsLnYxLlJlcG9ydFJlcXVlc3QaIy5wcm9nbG9nLmludGVybmFsLnYxLlJlcG9ydFJlc3BvbnNlEmYKDVJlcG9ydEhpc3RvcnkSKS5wcm9nbG9nLmludGVybmFsLnYxLlJlcG9ydEhpc3RvcnlSZXF1ZXN0GioucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRIaXN0b3J5UmVzcG9uc2USWgoJQ2FsbEthZmthEiUucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsS2Fma2FSZXF1ZXN0GiYucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsS2Fma2FSZXNwb25zZRJpCg5Qcm9taXNlR2VuZXNpcxIqLnByb2dsb2cuaW50ZXJuYWwudjEuUHJvbWlzZUdlbmVzaXNSZXF1ZXN0GisucHJvZ2xvZy5pbnRlcm5hbC52MS5Qcm9taXNlR2VuZXNpc1Jlc3BvbnNlElEKBkludml0ZRIiLnByb2dsb2cuaW50ZXJuYWwudjEuSW52aXRlUmVxdWVzdBojLnByb2dsb2cuaW50ZXJuYWwudjEuSW52aXRlUmVzcG9uc2ViBnByb3RvMw", [file_proglog_v1_cluster_service]);
+  fileDesc("CiZwcm9nbG9nL2ludGVybmFsL3YxL3BlZXJfc2VydmljZS5wcm90bxITcHJvZ2xvZy5pbnRlcm5hbC52MSIzChNBdXRoZW50aWNhdGVSZXF1ZXN0Eg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIjQKFEF1dGhlbnRpY2F0ZVJlc3BvbnNlEg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIqQBCgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEhgKEHNvdXJjZV9zZXJ2ZXJfaWQYAiABKAkSGAoQdGFyZ2V0X3NlcnZlcl9pZBgDIAEoCRIQCghwcm90b2NvbBgEIAEoDRIVCg1wcm9jZXNzX25vbmNlGAUgASgGEhQKDHByb3RvY29sX21pbhgGIAEoDRIUCgxwcm90b2NvbF9tYXgYByABKA0iTwoFUm91dGUSEAoIdG9waWNfaWQYASABKAQSGQoRc291cmNlX3JlcGxpY2FfaWQYAiABKAQSGQoRdGFyZ2V0X3JlcGxpY2FfaWQYAyABKAQimwEKC1JhZnRNZXNzYWdlEikKBXJvdXRlGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZRIPCgdtZXNzYWdlGAIgASgMEhQKDHBheWxvYWRfY3JjcxgDIAMoBxIQCghwYXlsb2FkcxgEIAMoDBISCgppc19xdWllc2NlGAUgASgIEhQKDHRyYWNlcGFyZW50cxgGIAMoCSKGAQoOQ29udHJvbFJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEjIKCG1lc3NhZ2VzGAIgAygLMiAucHJvZ2xvZy5pbnRlcm5hbC52MS5SYWZ0TWVzc2FnZRIVCg1jbG9ja191bml4X3VzGAMgASgDIosBCg9Db250cm9sUmVzcG9uc2USFgoOcmVjZWl2ZWRfYnl0ZXMYASABKAQSKwoHcmVmdXNlZBgCIAMoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuUm91dGUSHAoUZWNob2VkX2Nsb2NrX3VuaXhfdXMYAyABKAMSFQoNY2xvY2tfdW5peF91cxgEIAEoAyJvCg5QYXlsb2FkUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SMgoIbWVzc2FnZXMYAiADKAsyIC5wcm9nbG9nLmludGVybmFsLnYxLlJhZnRNZXNzYWdlIlYKD1BheWxvYWRSZXNwb25zZRIWCg5yZWNlaXZlZF9ieXRlcxgBIAEoBBIrCgdyZWZ1c2VkGAIgAygLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZSKSAQoQQ29weVJhbmdlUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SKQoFcm91dGUYAiABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLlJvdXRlEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEIjkKEUNvcHlSYW5nZVJlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBIOCgZmcmFtZXMYAiADKAwiqAEKC0pvaW5SZXF1ZXN0EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHpvbmUYAyABKAkSDwoHdmVyc2lvbhgEIAEoCRIVCg1mZWF0dXJlX2xldmVsGAUgASgNEhIKCmNsdXN0ZXJfaWQYBiABKAkSFAoMZm9sZGVyX25vbmNlGAcgASgMEhUKDXByb2Nlc3Nfbm9uY2UYCCABKAYiRgoEUGVlchIRCglzZXJ2ZXJfaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIaChJjbHVzdGVyX3JlcGxpY2FfaWQYAyABKAQiagoMSm9pblJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSGgoSY2x1c3Rlcl9yZXBsaWNhX2lkGAIgASgEEioKB21lbWJlcnMYAyADKAsyGS5wcm9nbG9nLmludGVybmFsLnYxLlBlZXIiTAoOUHJvcG9zZVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB2NvbW1hbmQYAiABKAwiIgoPUHJvcG9zZVJlc3BvbnNlEg8KB291dGNvbWUYASABKAwiOgoNUmVwb3J0UmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8i0wQKDlJlcG9ydFJlc3BvbnNlEhAKCGlzX3JlYWR5GAEgASgIEiQKBGRpc2sYAiABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSHQoVY2VydGlmaWNhdGVfZXhwaXJlX21zGAMgASgDEhcKD2Rvd25fc2VydmVyX2lkcxgEIAMoCRIxCgpsZWFkZXJsZXNzGAUgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBI3ChB1bmRlcl9yZXBsaWNhdGVkGAYgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBIrCgZiZWhpbmQYByADKAsyGy5wcm9nbG9nLmludGVybmFsLnYxLkJlaGluZBIkCgRsb2FkGAggASgLMhYucHJvZ2xvZy52MS5TZXJ2ZXJMb2FkEjgKCWNvbXBhY3RlZBgJIAMoCzIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ29tcGFjdGVkUmVwbGljYRI5Cg5zdG9wcGVkX2dyb3VwcxgKIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhcKD2FyY2hpdmVfZmFpbHVyZRgLIAEoCRIyCgtxdWFyYW50aW5lZBgMIAEoCzIdLnByb2dsb2cuaW50ZXJuYWwudjEuVG9waWNTZXQSOAoNZmFpbGVkX2dyb3VwcxgNIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhYKDm1pc3NpbmdfdG9waWNzGA4gAygJIlMKFFJlcG9ydEhpc3RvcnlSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIQCgh0b3BpY19pZBgCIAEoBCJAChVSZXBvcnRIaXN0b3J5UmVzcG9uc2USJwoHc2FtcGxlcxgBIAMoCzIWLnByb2dsb2cudjEuTG9hZFNhbXBsZSJOChBDYWxsS2Fma2FSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIPCgdyZXF1ZXN0GAIgASgMIiUKEUNhbGxLYWZrYVJlc3BvbnNlEhAKCHJlc3BvbnNlGAEgASgMImcKE0ZsdXNoQXJjaGl2ZVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEhEKCXRvcGljX2lkcxgCIAMoBBISCgp0aW1lb3V0X21zGAMgASgNIikKFEZsdXNoQXJjaGl2ZVJlc3BvbnNlEhEKCXRvcGljX2lkcxgBIAMoBCJ/ChZDb25maXJtQXJjaGl2ZWRSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIQCgh0b3BpY19pZBgCIAEoBBIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBCIuChdDb25maXJtQXJjaGl2ZWRSZXNwb25zZRITCgtpc19hcmNoaXZlZBgBIAEoCCIsCgxTdG9wcGVkR3JvdXASDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkiPAoQQ29tcGFjdGVkUmVwbGljYRISCgpyZXBsaWNhX2lkGAEgASgEEhQKDGNsZWFuX29mZnNldBgCIAEoBCIsCghUb3BpY1NldBIRCgl0b3BpY19pZHMYASADKAQSDQoFY291bnQYAiABKA0iUQoGQmVoaW5kEhEKCXNlcnZlcl9pZBgBIAEoCRIQCghyZXBsaWNhcxgCIAEoDRIPCgdlbnRyaWVzGAMgASgEEhEKCXRvcGljX2lkcxgEIAMoBCJOChVQcm9taXNlR2VuZXNpc1JlcXVlc3QSEgoKZm91bmRlcl9pZBgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEg0KBXNlZWRzGAMgAygJIlsKFlByb21pc2VHZW5lc2lzUmVzcG9uc2USEQoJc2VydmVyX2lkGAEgASgJEhoKEnByb21pc2VkX3NlcnZlcl9pZBgCIAEoCRISCgpjbHVzdGVyX2lkGAMgASgJIjYKDUludml0ZVJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIRCglhZGRyZXNzZXMYAiADKAkiIwoOSW52aXRlUmVzcG9uc2USEQoJc2VydmVyX2lkGAEgASgJMs8JCgtQZWVyU2VydmljZRJjCgxBdXRoZW50aWNhdGUSKC5wcm9nbG9nLmludGVybmFsLnYxLkF1dGhlbnRpY2F0ZVJlcXVlc3QaKS5wcm9nbG9nLmludGVybmFsLnYxLkF1dGhlbnRpY2F0ZVJlc3BvbnNlElgKB0NvbnRyb2wSIy5wcm9nbG9nLmludGVybmFsLnYxLkNvbnRyb2xSZXF1ZXN0GiQucHJvZ2xvZy5pbnRlcm5hbC52MS5Db250cm9sUmVzcG9uc2UoATABElgKB1BheWxvYWQSIy5wcm9nbG9nLmludGVybmFsLnYxLlBheWxvYWRSZXF1ZXN0GiQucHJvZ2xvZy5pbnRlcm5hbC52MS5QYXlsb2FkUmVzcG9uc2UoATABElwKCUNvcHlSYW5nZRIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ29weVJhbmdlUmVxdWVzdBomLnByb2dsb2cuaW50ZXJuYWwudjEuQ29weVJhbmdlUmVzcG9uc2UwARJLCgRKb2luEiAucHJvZ2xvZy5pbnRlcm5hbC52MS5Kb2luUmVxdWVzdBohLnByb2dsb2cuaW50ZXJuYWwudjEuSm9pblJlc3BvbnNlElQKB1Byb3Bvc2USIy5wcm9nbG9nLmludGVybmFsLnYxLlByb3Bvc2VSZXF1ZXN0GiQucHJvZ2xvZy5pbnRlcm5hbC52MS5Qcm9wb3NlUmVzcG9uc2USUQoGUmVwb3J0EiIucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRSZXF1ZXN0GiMucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRSZXNwb25zZRJmCg1SZXBvcnRIaXN0b3J5EikucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRIaXN0b3J5UmVxdWVzdBoqLnByb2dsb2cuaW50ZXJuYWwudjEuUmVwb3J0SGlzdG9yeVJlc3BvbnNlEloKCUNhbGxLYWZrYRIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbEthZmthUmVxdWVzdBomLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbEthZmthUmVzcG9uc2USYwoMRmx1c2hBcmNoaXZlEigucHJvZ2xvZy5pbnRlcm5hbC52MS5GbHVzaEFyY2hpdmVSZXF1ZXN0GikucHJvZ2xvZy5pbnRlcm5hbC52MS5GbHVzaEFyY2hpdmVSZXNwb25zZRJsCg9Db25maXJtQXJjaGl2ZWQSKy5wcm9nbG9nLmludGVybmFsLnYxLkNvbmZpcm1BcmNoaXZlZFJlcXVlc3QaLC5wcm9nbG9nLmludGVybmFsLnYxLkNvbmZpcm1BcmNoaXZlZFJlc3BvbnNlEmkKDlByb21pc2VHZW5lc2lzEioucHJvZ2xvZy5pbnRlcm5hbC52MS5Qcm9taXNlR2VuZXNpc1JlcXVlc3QaKy5wcm9nbG9nLmludGVybmFsLnYxLlByb21pc2VHZW5lc2lzUmVzcG9uc2USUQoGSW52aXRlEiIucHJvZ2xvZy5pbnRlcm5hbC52MS5JbnZpdGVSZXF1ZXN0GiMucHJvZ2xvZy5pbnRlcm5hbC52MS5JbnZpdGVSZXNwb25zZWIGcHJvdG8z", [file_proglog_v1_cluster_service]);
 
 /**
  * AuthenticateRequest is the request of PeerService.Authenticate.
@@ -869,6 +869,125 @@ export const CallKafkaResponseSchema: GenMessage<CallKafkaResponse> = /*@__PURE_
   messageDesc(file_proglog_internal_v1_peer_service, 21);
 
 /**
+ * FlushArchiveRequest is the request of PeerService.FlushArchive.
+ *
+ * @generated from message proglog.internal.v1.FlushArchiveRequest
+ */
+export type FlushArchiveRequest = Message<"proglog.internal.v1.FlushArchiveRequest"> & {
+  /**
+   * Caller and server asked.
+   *
+   * @generated from field: proglog.internal.v1.Hello hello = 1;
+   */
+  hello?: Hello | undefined;
+
+  /**
+   * The topics to upload. Empty selects all topics, and the list of topics and tokens.
+   *
+   * @generated from field: repeated uint64 topic_ids = 2;
+   */
+  topicIds: bigint[];
+
+  /**
+   * The server responds after this time at the latest, and never later than after 5 seconds.
+   *
+   * @generated from field: uint32 timeout_ms = 3;
+   */
+  timeoutMs: number;
+};
+
+/**
+ * Describes the message proglog.internal.v1.FlushArchiveRequest.
+ * Use `create(FlushArchiveRequestSchema)` to create a new message.
+ */
+export const FlushArchiveRequestSchema: GenMessage<FlushArchiveRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_internal_v1_peer_service, 22);
+
+/**
+ * FlushArchiveResponse is the response of PeerService.FlushArchive.
+ *
+ * @generated from message proglog.internal.v1.FlushArchiveResponse
+ */
+export type FlushArchiveResponse = Message<"proglog.internal.v1.FlushArchiveResponse"> & {
+  /**
+   * The topics that this server leads and that are now completely in the archive.
+   *
+   * @generated from field: repeated uint64 topic_ids = 1;
+   */
+  topicIds: bigint[];
+};
+
+/**
+ * Describes the message proglog.internal.v1.FlushArchiveResponse.
+ * Use `create(FlushArchiveResponseSchema)` to create a new message.
+ */
+export const FlushArchiveResponseSchema: GenMessage<FlushArchiveResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_internal_v1_peer_service, 23);
+
+/**
+ * ConfirmArchivedRequest is the request of PeerService.ConfirmArchived.
+ *
+ * @generated from message proglog.internal.v1.ConfirmArchivedRequest
+ */
+export type ConfirmArchivedRequest = Message<"proglog.internal.v1.ConfirmArchivedRequest"> & {
+  /**
+   * Caller and server asked.
+   *
+   * @generated from field: proglog.internal.v1.Hello hello = 1;
+   */
+  hello?: Hello | undefined;
+
+  /**
+   * The topic or partition.
+   *
+   * @generated from field: uint64 topic_id = 2;
+   */
+  topicId: bigint;
+
+  /**
+   * Offset of the first record.
+   *
+   * @generated from field: uint64 first_offset = 3;
+   */
+  firstOffset: bigint;
+
+  /**
+   * Offset after the last record.
+   *
+   * @generated from field: uint64 end_offset = 4;
+   */
+  endOffset: bigint;
+};
+
+/**
+ * Describes the message proglog.internal.v1.ConfirmArchivedRequest.
+ * Use `create(ConfirmArchivedRequestSchema)` to create a new message.
+ */
+export const ConfirmArchivedRequestSchema: GenMessage<ConfirmArchivedRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_internal_v1_peer_service, 24);
+
+/**
+ * ConfirmArchivedResponse is the response of PeerService.ConfirmArchived.
+ *
+ * @generated from message proglog.internal.v1.ConfirmArchivedResponse
+ */
+export type ConfirmArchivedResponse = Message<"proglog.internal.v1.ConfirmArchivedResponse"> & {
+  /**
+   * True if the objects with these records exist and have their full size.
+   *
+   * @generated from field: bool is_archived = 1;
+   */
+  isArchived: boolean;
+};
+
+/**
+ * Describes the message proglog.internal.v1.ConfirmArchivedResponse.
+ * Use `create(ConfirmArchivedResponseSchema)` to create a new message.
+ */
+export const ConfirmArchivedResponseSchema: GenMessage<ConfirmArchivedResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_internal_v1_peer_service, 25);
+
+/**
  * StoppedGroup is a group that needs somebody to look at its records.
  *
  * @generated from message proglog.internal.v1.StoppedGroup
@@ -894,7 +1013,7 @@ export type StoppedGroup = Message<"proglog.internal.v1.StoppedGroup"> & {
  * Use `create(StoppedGroupSchema)` to create a new message.
  */
 export const StoppedGroupSchema: GenMessage<StoppedGroup> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 22);
+  messageDesc(file_proglog_internal_v1_peer_service, 26);
 
 /**
  * CompactedReplica says how far a replica is compacted.
@@ -923,7 +1042,7 @@ export type CompactedReplica = Message<"proglog.internal.v1.CompactedReplica"> &
  * Use `create(CompactedReplicaSchema)` to create a new message.
  */
 export const CompactedReplicaSchema: GenMessage<CompactedReplica> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 23);
+  messageDesc(file_proglog_internal_v1_peer_service, 27);
 
 /**
  * TopicSet names topics as far as there is room.
@@ -951,7 +1070,7 @@ export type TopicSet = Message<"proglog.internal.v1.TopicSet"> & {
  * Use `create(TopicSetSchema)` to create a new message.
  */
 export const TopicSetSchema: GenMessage<TopicSet> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 24);
+  messageDesc(file_proglog_internal_v1_peer_service, 28);
 
 /**
  * Behind says how far the replicas on a server are behind their leader.
@@ -993,7 +1112,7 @@ export type Behind = Message<"proglog.internal.v1.Behind"> & {
  * Use `create(BehindSchema)` to create a new message.
  */
 export const BehindSchema: GenMessage<Behind> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 25);
+  messageDesc(file_proglog_internal_v1_peer_service, 29);
 
 /**
  * PromiseGenesisRequest is the request of PeerService.PromiseGenesis.
@@ -1028,7 +1147,7 @@ export type PromiseGenesisRequest = Message<"proglog.internal.v1.PromiseGenesisR
  * Use `create(PromiseGenesisRequestSchema)` to create a new message.
  */
 export const PromiseGenesisRequestSchema: GenMessage<PromiseGenesisRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 26);
+  messageDesc(file_proglog_internal_v1_peer_service, 30);
 
 /**
  * PromiseGenesisResponse is the response of PeerService.PromiseGenesis.
@@ -1063,7 +1182,7 @@ export type PromiseGenesisResponse = Message<"proglog.internal.v1.PromiseGenesis
  * Use `create(PromiseGenesisResponseSchema)` to create a new message.
  */
 export const PromiseGenesisResponseSchema: GenMessage<PromiseGenesisResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 27);
+  messageDesc(file_proglog_internal_v1_peer_service, 31);
 
 /**
  * InviteRequest is the request of PeerService.Invite.
@@ -1091,7 +1210,7 @@ export type InviteRequest = Message<"proglog.internal.v1.InviteRequest"> & {
  * Use `create(InviteRequestSchema)` to create a new message.
  */
 export const InviteRequestSchema: GenMessage<InviteRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 28);
+  messageDesc(file_proglog_internal_v1_peer_service, 32);
 
 /**
  * InviteResponse is the response of PeerService.Invite.
@@ -1112,7 +1231,7 @@ export type InviteResponse = Message<"proglog.internal.v1.InviteResponse"> & {
  * Use `create(InviteResponseSchema)` to create a new message.
  */
 export const InviteResponseSchema: GenMessage<InviteResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 29);
+  messageDesc(file_proglog_internal_v1_peer_service, 33);
 
 /**
  * PeerService carries Raft between servers. Callers must show that they are servers
@@ -1267,6 +1386,32 @@ export const PeerService: GenService<{
     methodKind: "unary";
     input: typeof CallKafkaRequestSchema;
     output: typeof CallKafkaResponseSchema;
+  },
+  /**
+   * FlushArchive uploads topics that this server leads to the continuous archive, before
+   * a server stops or a topic is deleted. Servers before version 0.8.0 do not have it.
+   *
+   * Errors: as of Report.
+   *
+   * @generated from rpc proglog.internal.v1.PeerService.FlushArchive
+   */
+  flushArchive: {
+    methodKind: "unary";
+    input: typeof FlushArchiveRequestSchema;
+    output: typeof FlushArchiveResponseSchema;
+  },
+  /**
+   * ConfirmArchived looks for records in the cluster's archive, for a leader that cannot
+   * reach it and is about to remove them. It is used from feature level 12 on.
+   *
+   * Errors: as of Report, and those of the archive.
+   *
+   * @generated from rpc proglog.internal.v1.PeerService.ConfirmArchived
+   */
+  confirmArchived: {
+    methodKind: "unary";
+    input: typeof ConfirmArchivedRequestSchema;
+    output: typeof ConfirmArchivedResponseSchema;
   },
   /**
    * PromiseGenesis asks a seed for its one promise to let the caller found the

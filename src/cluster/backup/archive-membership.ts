@@ -1,0 +1,200 @@
+import { identifyArchive, readVisit, writeVisit } from "../../archive/identity.ts";
+import { ARCHIVING_OFF, type ArchiveState } from "../../metadata/archive-state.ts";
+import { ARCHIVE_STATE_LEVEL } from "../../metadata/feature-levels.ts";
+import type { ArchiveSession } from "./archive-session.ts";
+
+/** For so long the status reports that the archive had vanished, although the uploads have begun again. */
+const LOSS_REPORTED_MS = 3_600_000;
+
+const HELD = "Retention and compaction keep the records that are not archived";
+const TO_MOVE = "To move the archive, restart all servers with the new location";
+const TO_STOP = "To stop archiving, restart all servers with --archiving off";
+
+/** Finds out which archive this server really has, tells the catalogue, and compares it with the cluster's (ADR 65). */
+export class ArchiveMembership {
+  readonly #session: ArchiveSession;
+  readonly #onReplaced: () => void;
+  /** See `ServerArchive`. Undefined until the archive has been read. */
+  #archiveId: string | undefined;
+  /** This server's visit to the archive with that ID; 0: not written yet. */
+  #visit = 0;
+  /** By node ID: the visits of other servers that were found in the archive. */
+  readonly #foundVisits = new Map<string, number>();
+  /** A server that has an archive with the same ID, but whose visit is missing here. */
+  #unseenNodeId: string | undefined;
+  #checking: { readonly sinceMs: number; readonly done: Promise<boolean> } | undefined;
+  /** The announcements of all servers when the last check began. */
+  #checkedFor: string | undefined;
+  #lostMs = Number.NEGATIVE_INFINITY;
+  #loggedMismatch: string | undefined;
+
+  /**
+   * @param isOff the operator has turned archiving off on this server
+   * @param onReplaced is called when the location has another archive than before, or an empty one
+   */
+  constructor(session: ArchiveSession, isOff: boolean, onReplaced: () => void) {
+    this.#session = session;
+    this.#onReplaced = onReplaced;
+    if (!session.isConfigured) this.#archiveId = isOff ? ARCHIVING_OFF : "";
+  }
+
+  get #cluster(): ArchiveState {
+    return this.#session.node.catalogue.state.archive;
+  }
+
+  /** True if the cluster has an archive, and this server has found it at its own location. */
+  get hasClusterArchive(): boolean {
+    return this.#archiveId !== "" && this.#archiveId === this.#cluster.archiveId;
+  }
+
+  /** Since when a check waits for the store; undefined: none does. */
+  get activeMs(): number | undefined {
+    return this.#checking?.sinceMs;
+  }
+
+  /** The other members that use the cluster's archive and are not known to be down. */
+  others(): string[] {
+    const { server, directory } = this.#session.node;
+    return this.#cluster
+      .servers()
+      .map(({ nodeId }) => nodeId)
+      .filter((id) => id !== server.nodeId && this.#cluster.isUsedBy(id))
+      .filter((id) => directory.isUp(id) !== false);
+  }
+
+  /** True for the server that saves the list of topics: the catalogue's leader, or another one if that lacks the archive. */
+  get isListWriter(): boolean {
+    const { catalogue, directory, server } = this.#session.node;
+    if (catalogue.isLedHere) return true;
+    const leader = directory.leaderOf(catalogue.replica)?.nodeId;
+    if (leader === undefined || !this.hasClusterArchive || this.#cluster.isUsedBy(leader))
+      return false;
+    return this.others().every((nodeId) => nodeId > server.nodeId);
+  }
+
+  /** How this server's archive differs from the cluster's, as the end of a sentence about the server. */
+  get mismatch(): string | undefined {
+    const { archiveId, location, generation } = this.#cluster;
+    const own = this.#archiveId;
+    if (own === undefined) return undefined;
+    if (!this.#session.isConfigured) {
+      if (archiveId === "") return undefined;
+      const how = own === ARCHIVING_OFF ? "with --archiving off" : "without --archive";
+      return `runs ${how}, but the cluster archives to ${location}, so the topics that it leads are not backed up. ${HELD}. Restart it with --archive. ${TO_STOP}`;
+    }
+    const { name } = this.#session.options;
+    if (archiveId === "") {
+      const isAnnounced = this.#cluster.of(this.#session.node.server.nodeId)?.archiveId === own;
+      if (generation === 0 && !isAnnounced) return undefined;
+      return `archives only the topics that it leads to ${name}, because most servers run with --archiving off. Give all servers the same settings`;
+    }
+    if (own !== archiveId) {
+      return `finds a different archive in ${name} than the cluster has in ${location}. ${HELD}. Check its --archive, and that the directory is shared and mounted. ${TO_MOVE}`;
+    }
+    if (this.#unseenNodeId === undefined) return undefined;
+    return `does not find in ${name} what server ${this.#unseenNodeId} has written to the archive, so they use different copies of it. Give all servers the same location`;
+  }
+
+  /** Says that the archive has vanished recently, as the end of a sentence about the server. */
+  get loss(): string | undefined {
+    const agoMs = this.#session.node.clock.monotonicMs() - this.#lostMs;
+    if (agoMs >= LOSS_REPORTED_MS) return undefined;
+    return `found ${Math.round(agoMs / 1_000)} s ago that the archive in ${this.#session.options.name} was emptied or replaced. All topics are uploaded again, but earlier backups may be lost. Check that the directory is mounted, and what else deletes objects there`;
+  }
+
+  /** Reads the archive's ID, or joins a check in progress. @returns false if it has failed */
+  check(): Promise<boolean> {
+    if (this.#checking !== undefined) return this.#checking.done;
+    const sinceMs = this.#session.node.clock.monotonicMs();
+    this.#checkedFor = JSON.stringify(this.#cluster.servers());
+    const done = this.#session
+      .attempt("identify", undefined, () => this.#check())
+      .finally(() => {
+        this.#checking = undefined;
+      });
+    this.#checking = { sinceMs, done };
+    return done;
+  }
+
+  /** To be called often. Tells the catalogue what has changed, and logs a mismatch. */
+  async announce(): Promise<void> {
+    const { node, isConfigured } = this.#session;
+    const { catalogue, server, hasLevel } = node;
+    if (!hasLevel(ARCHIVE_STATE_LEVEL)) return;
+    // What another server has noticed may be true here too.
+    if (isConfigured && this.#checkedFor !== JSON.stringify(this.#cluster.servers()))
+      await this.check();
+    const [archiveId, visit, { nodeId }] = [this.#archiveId, this.#visit, server];
+    if (archiveId === undefined) return;
+    const location = isConfigured ? this.#session.options.name : "";
+    const known = this.#cluster.of(nodeId) ?? { archiveId: "", location: "", visit: 0 };
+    const isKnown =
+      known.archiveId === archiveId && known.location === location && known.visit >= visit;
+    if (isKnown) return this.#logMismatch();
+    if (catalogue.replica.raft.leaderReplicaId === undefined) return;
+    await catalogue.submit({ kind: "archive", nodeId, archiveId, location, visit });
+  }
+
+  #logMismatch(): void {
+    const { mismatch } = this;
+    if (mismatch === this.#loggedMismatch) return;
+    this.#loggedMismatch = mismatch;
+    const { logger } = this.#session.node;
+    if (mismatch === undefined)
+      logger.info("This server and the cluster agree on the archive again");
+    else
+      logger.warn("This server and the cluster disagree on the archive", { why: `It ${mismatch}` });
+  }
+
+  async #check(): Promise<void> {
+    const { node, options } = this.#session;
+    const { clusterId } = node.catalogue.state;
+    const archiveId = await identifyArchive(await this.#session.store(), clusterId, node.random);
+    const announced = this.#cluster.of(node.server.nodeId);
+    const before =
+      this.#archiveId ?? (announced?.location === options.name ? announced.archiveId : archiveId);
+    this.#archiveId = archiveId;
+    if (archiveId !== before) {
+      this.#visit = 0;
+      this.#foundVisits.clear();
+      this.#onReplaced();
+    }
+    // A server that returns to the cluster's archive has lost nothing.
+    if (archiveId !== before && before === (this.#cluster.archiveId || before)) {
+      this.#lostMs = node.clock.monotonicMs();
+      node.logger.error("The archive was emptied or replaced; uploading all topics again", {
+        archive: options.name,
+      });
+    }
+    if (node.hasLevel(ARCHIVE_STATE_LEVEL)) await this.#compareVisits();
+  }
+
+  async #compareVisits(): Promise<void> {
+    const { catalogue, server } = this.#session.node;
+    const { clusterId } = catalogue.state;
+    const store = await this.#session.store();
+    let unseenNodeId: string | undefined;
+    for (const { nodeId, archiveId, visit } of this.#cluster.servers()) {
+      if (nodeId === server.nodeId || archiveId !== this.#archiveId) continue;
+      if ((this.#foundVisits.get(nodeId) ?? 0) >= visit) continue;
+      const found = await readVisit(store, clusterId, nodeId);
+      this.#foundVisits.set(nodeId, found);
+      if (found < visit) unseenNodeId = nodeId;
+    }
+    this.#unseenNodeId = unseenNodeId;
+    const announced = this.#cluster.of(server.nodeId)?.visit ?? 0;
+    if (this.#visit > 0 && this.#visit >= announced && !(await this.#isOwnVisitLost())) return;
+    const visit = Math.max(announced, this.#visit) + 1;
+    await writeVisit(store, clusterId, server.nodeId, visit);
+    this.#visit = visit;
+  }
+
+  /** True if the object was deleted, or the archive was replaced with an earlier copy of itself. */
+  async #isOwnVisitLost(): Promise<boolean> {
+    const { catalogue, server } = this.#session.node;
+    const store = await this.#session.store();
+    const isLost = (await readVisit(store, catalogue.state.clusterId, server.nodeId)) < this.#visit;
+    if (isLost) this.#onReplaced();
+    return isLost;
+  }
+}

@@ -1,0 +1,141 @@
+import type { TopicArchive } from "../../archive/topic-archive.ts";
+import { hasReason } from "../../base/errors.ts";
+import type { ArchivedRange } from "../peers/peers.ts";
+import type { OpenTopic } from "../replicas/reconciler.ts";
+import { atMost } from "../waiting.ts";
+import type { ArchiveMembership } from "./archive-membership.ts";
+import type { ArchiveSession } from "./archive-session.ts";
+import { archivedEndOf, type LedArchive } from "./led-archive.ts";
+
+const PROPOSAL_BYTES = 256;
+
+/** Retention waits no longer for the store, because a full disk may need it for other topics. */
+const CONFIRM_MS = 5_000;
+
+/** How far each topic is archived: records it in the topic's replicated state, and tells retention what it may remove. */
+export class ArchivedOffsets {
+  readonly #session: ArchiveSession;
+  readonly #membership: ArchiveMembership;
+  readonly #led: ReadonlyMap<number, LedArchive>;
+  /** Topics for which a proposal is in flight. */
+  readonly #recording = new Set<number>();
+  /** Confirmations that have timed out, and still wait for the store. */
+  #overdueCount = 0;
+
+  constructor(
+    session: ArchiveSession,
+    membership: ArchiveMembership,
+    led: ReadonlyMap<number, LedArchive>,
+  ) {
+    this.#session = session;
+    this.#membership = membership;
+    this.#led = led;
+  }
+
+  /** The archive has the records below this offset. Infinite if neither the cluster nor this server has an archive. */
+  of({ entry, partition }: OpenTopic): number {
+    const { archiveId, generation } = this.#session.node.catalogue.state.archive;
+    const { archived } = partition.machine.state;
+    const own = this.#led.get(entry.id)?.endOffset;
+    // The catalogue on this server may be behind the topic.
+    if (archiveId === "" && archived.generation <= generation)
+      return this.#session.isConfigured ? (own ?? 0) : Number.POSITIVE_INFINITY;
+    const recorded = archived.generation === generation ? archived.endOffset : 0;
+    return this.#membership.hasClusterArchive ? Math.min(recorded, own ?? recorded) : recorded;
+  }
+
+  /** Proposes what this leader knows, if the topic's state says something else. A failure is left to the next call. */
+  record(led: LedArchive): void {
+    const { entry, partition } = led.open;
+    if (led.endOffset === undefined || !led.isLed || !this.#membership.hasClusterArchive) return;
+    const { generation } = this.#session.node.catalogue.state.archive;
+    const { archived, nextOffset } = partition.machine.state;
+    const endOffset = Math.min(led.endOffset, nextOffset);
+    const recorded = archived.generation === generation ? archived.endOffset : 0;
+    if (endOffset === recorded || this.#recording.has(entry.id)) return;
+    this.#recording.add(entry.id);
+    const options = { bytes: PROPOSAL_BYTES, makesRoom: true };
+    void partition.raft.propose({ kind: "archived", generation, endOffset }, options).then(
+      ({ kind }) => {
+        this.#recording.delete(entry.id);
+        if (kind === "archived") this.record(led);
+      },
+      () => this.#recording.delete(entry.id),
+    );
+  }
+
+  /**
+   * Looks whether the archive still has these records, immediately before they are removed from their topic. A server
+   * without the cluster's archive asks one that has it.
+   *
+   * @returns false if it lacks some of them, or if that cannot be found out now
+   */
+  async confirm(topic: OpenTopic, firstOffset: number, endOffset: number): Promise<boolean> {
+    if (this.of(topic) === Number.POSITIVE_INFINITY) return true;
+    if (this.#overdueCount > 0) return false;
+    let isConfirmed: boolean | undefined;
+    const asking = this.#ask({ topicId: topic.entry.id, firstOffset, endOffset })
+      // The uploads report a store that fails, and the status a server that is down.
+      .catch(() => false)
+      .then((answer) => {
+        isConfirmed = answer;
+      });
+    await atMost(this.#session.node.clock, CONFIRM_MS, asking);
+    if (isConfirmed !== undefined) return isConfirmed && this.of(topic) >= endOffset;
+    this.#overdueCount += 1;
+    void asking.then(() => {
+      this.#overdueCount -= 1;
+    });
+    return false;
+  }
+
+  /** Answers {@link confirm} of another server. */
+  async confirmForPeer(range: ArchivedRange): Promise<boolean> {
+    if (!this.#session.isConfigured || !(await this.#membership.check())) return false;
+    if (!this.#membership.hasClusterArchive) return false;
+    return await hasRange(await this.#session.openArchive(range.topicId), range);
+  }
+
+  async #ask(range: ArchivedRange): Promise<boolean> {
+    const { node, signal } = this.#session;
+    if (node.catalogue.state.archive.archiveId !== "" && !this.#membership.hasClusterArchive) {
+      const [nodeId] = this.#membership.others();
+      if (nodeId === undefined) return false;
+      return await node.peers.confirmArchived(nodeId, range, { timeoutMs: CONFIRM_MS, signal });
+    }
+    const led = this.#led.get(range.topicId);
+    const archive = led?.archive;
+    // A new leader first compares the archive with the topic.
+    if (led === undefined || archive === undefined || !led.isLed) return false;
+    if (archivedEndOf(archive.head) < range.endOffset) return false;
+    if (await hasRange(archive, range)) return true;
+    node.logger.error("The archive has lost records of a topic; they are kept and uploaded again", {
+      topic: led.open.entry.name,
+    });
+    led.distrust();
+    return false;
+  }
+}
+
+/** True if the head that is known here, and the parts with these offsets, are still in the store. */
+async function hasRange(
+  archive: TopicArchive,
+  { firstOffset, endOffset }: ArchivedRange,
+): Promise<boolean> {
+  const { head, heads } = archive;
+  const { sequence } = heads;
+  if (head === undefined || archivedEndOf(head) < endOffset) return false;
+  const isListed = ((await heads.sequences()).at(-1) ?? 0) >= sequence;
+  const { parts } = head.renewal ?? head;
+  try {
+    // A listing may be older than the head.
+    if (!isListed) await heads.at(sequence);
+    await archive.checkParts(
+      parts.filter(({ first, end }) => first < endOffset && end > firstOffset),
+    );
+    return true;
+  } catch (error) {
+    if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+    return false;
+  }
+}

@@ -1,0 +1,236 @@
+import { type ArchivedRecords, type ArchiveHead, endOf } from "../../archive/heads.ts";
+import type { TopicArchive } from "../../archive/topic-archive.ts";
+import { beginRenewal, findFault, type TopicSource, Upload } from "../../archive/upload.ts";
+import type { CapturedTopic } from "../../storage/record-block.ts";
+import type { OpenTopic } from "../replicas/reconciler.ts";
+import type { ArchiveSession } from "./archive-session.ts";
+import { captureTopic, readBlock } from "./backups.ts";
+import type { NextTurn, UploadTurns } from "./upload-turns.ts";
+
+/** Attempts while other writers change the archive at the same time. After that the next round continues. */
+const ATTEMPTS_MAX = 3;
+
+/** The archive has the records below this offset. While all records are uploaded again, only the new ones count. */
+export function archivedEndOf(head: ArchiveHead | undefined): number {
+  const endOffset = head?.state?.nextOffset ?? 0;
+  return head?.renewal === undefined ? endOffset : Math.min(endOffset, endOf(head.renewal) ?? 0);
+}
+
+/** The uploads of one topic, for one term in which this node leads it. */
+export class LedArchive {
+  readonly open: OpenTopic;
+  /** This node's archive has the records below this offset; undefined: not known yet. */
+  endOffset: number | undefined;
+  /** Since when something may wait for the archive. */
+  savedMs: number;
+  /** The next round uploads even if the topic has not changed. */
+  isDue = false;
+  /** All records, read again in the background. The next upload replaces the archived ones with them. */
+  renewal: ArchivedRecords | "reading" | undefined;
+  tidiedMs: number;
+  /** Nothing was uploaded since a clean-up that left nothing to expire. */
+  isTidy = false;
+  readonly #session: ArchiveSession;
+  readonly #turns: UploadTurns;
+  readonly #onEnd: () => void;
+  readonly #term: number;
+  #archive: TopicArchive | undefined;
+  /** The next upload opens the archive again, and compares it with the topic. */
+  #isStale = false;
+  /** Counts the calls of {@link distrust}. An upload that began before one proves nothing. */
+  #doubts = 0;
+  /** Entry of the last change that is in the archive; -1: not known yet. */
+  #savedIndex = -1;
+  #saving: Promise<boolean> | undefined;
+  /** When the upload in progress began, or last completed a part. */
+  #activeMs = 0;
+  /** The offset from whose append time {@link savedMs} was taken. */
+  #datedOffset = -1;
+
+  /** @param onEnd is called when {@link endOffset} has been set */
+  constructor(session: ArchiveSession, turns: UploadTurns, open: OpenTopic, onEnd: () => void) {
+    this.#session = session;
+    this.#turns = turns;
+    this.#onEnd = onEnd;
+    this.open = open;
+    this.#term = open.partition.raft.hardState.term;
+    this.tidiedMs = session.node.clock.monotonicMs();
+    this.savedMs = session.failingMs ?? this.tidiedMs;
+  }
+
+  /** False once this node has lost the leadership, even if it has it again: another leader may have written meanwhile. */
+  get isLed(): boolean {
+    const { isStopped, raft } = this.open.partition;
+    return !isStopped && raft.isLeaderReady && raft.hardState.term === this.#term;
+  }
+
+  /** True if the topic may have changed since its last upload. */
+  get isChanged(): boolean {
+    return this.open.partition.machine.changedIndex > this.#savedIndex;
+  }
+
+  /** True if this leader has completed an upload, and the topic has changed since. */
+  get isKnownChanged(): boolean {
+    return this.#savedIndex >= 0 && this.isChanged;
+  }
+
+  /** Since when the upload in progress has not completed a part; undefined: there is none. */
+  get activeMs(): number | undefined {
+    return this.#saving && this.#activeMs;
+  }
+
+  /** As the last upload has left it. */
+  get archive(): TopicArchive | undefined {
+    return this.#archive;
+  }
+
+  /** Has the next upload compare the archive with the topic, because objects may have been deleted. */
+  reopen(): void {
+    this.#isStale = true;
+  }
+
+  /** The archive lacks something. Nothing counts as archived until the next round has compared and uploaded the topic. */
+  distrust(): void {
+    this.#doubts += 1;
+    this.#isStale = true;
+    if (!this.isChanged) this.savedMs = this.#session.node.clock.monotonicMs();
+    this.#savedIndex = -1;
+    if (typeof this.renewal === "object") this.renewal = undefined;
+    this.#setEnd(0);
+  }
+
+  /** Starts an upload, or joins the one in progress. @returns false if it has failed */
+  save(): Promise<boolean> {
+    if (this.#saving !== undefined) return this.#saving;
+    this.#activeMs = this.#session.node.clock.monotonicMs();
+    const upload = () => this.#turns.run((nextTurn) => this.#upload(nextTurn));
+    this.#saving = this.#session.attempt("upload", this.open, upload).finally(() => {
+      this.#saving = undefined;
+    });
+    return this.#saving;
+  }
+
+  /** Uploads everything that the topic has now. @returns false if it could not */
+  async flush(): Promise<boolean> {
+    const { changedIndex } = this.open.partition.machine;
+    // An upload in progress may have captured the topic earlier.
+    if (this.#savedIndex < changedIndex) await this.#saving;
+    if (this.#savedIndex < changedIndex) await this.save();
+    return this.#savedIndex >= changedIndex;
+  }
+
+  /** Reads all records again, without writing a head. */
+  readAll(): Promise<ArchivedRecords | undefined> {
+    return this.#turns.run(async (nextTurn) => {
+      const archive = await this.#session.openArchive(this.open.entry.id);
+      const captured = await this.#source.capture();
+      const upload = this.#uploadOf(archive, captured, nextTurn);
+      const records = await upload.readAll();
+      this.#session.uploadedBytes += upload.uploadedBytes;
+      return records;
+    });
+  }
+
+  /** Takes {@link savedMs} from the append time of the first record that the archive lacks, if there is one. */
+  async dateFrom(archivedOffset: number): Promise<void> {
+    const { clock } = this.#session.node;
+    const { state, reader } = this.open.partition.machine;
+    const { startOffset, nextOffset: endOffset } = state;
+    const oldest = Math.max(archivedOffset, startOffset);
+    if (oldest >= endOffset || oldest === this.#datedOffset) return;
+    const limits = { recordsMax: 1, bytesMax: 1, endOffset };
+    const { appendTimesUs, count } = await reader.readRun(oldest, limits);
+    const ageMs = count === 0 ? 0 : (clock.wallUs() - (appendTimesUs[0] ?? 0)) / 1_000;
+    this.savedMs = clock.monotonicMs() - Math.max(0, ageMs);
+    this.#datedOffset = oldest;
+  }
+
+  get #source(): TopicSource {
+    const { node, caller } = this.#session;
+    return {
+      capture: async () => {
+        await this.open.partition.raft.readIndex(caller);
+        return captureTopic(node, this.open);
+      },
+      read: (first, end) => readBlock(this.open.handle, first, end),
+    };
+  }
+
+  async #upload(nextTurn: NextTurn): Promise<void> {
+    const { node, caller } = this.#session;
+    const { raft, machine } = this.open.partition;
+    // It may have waited long for its turn.
+    if (!this.isLed || caller.reason !== undefined) return;
+    const doubts = this.#doubts;
+    const archive = await this.#openArchive();
+    if (doubts === this.#doubts) this.#setEnd(archivedEndOf(archive.head));
+    if (typeof this.renewal === "object") {
+      const records = this.renewal;
+      this.renewal = undefined;
+      await beginRenewal(archive, records);
+    }
+    for (let attempt = 1; attempt <= ATTEMPTS_MAX; attempt += 1) {
+      // After the head was read: what another leader has saved is not older than this.
+      await raft.readIndex(caller);
+      // Both in one turn of the event loop: what comes later is for the next round.
+      const { changedIndex } = machine;
+      const captured = captureTopic(node, this.open);
+      const savedMs = node.clock.monotonicMs();
+      const upload = this.#uploadOf(archive, captured, nextTurn);
+      const isDone = await upload.run().finally(() => {
+        this.#session.uploadedBytes += upload.uploadedBytes;
+      });
+      if (doubts !== this.#doubts) return;
+      this.#setEnd(archivedEndOf(archive.head));
+      if (!isDone) continue;
+      this.#savedIndex = changedIndex;
+      this.savedMs = savedMs;
+      this.isTidy = false;
+      this.isDue = typeof this.renewal === "object";
+      return;
+    }
+  }
+
+  async #openArchive(): Promise<TopicArchive> {
+    if (this.#isStale) this.#archive = undefined;
+    this.#isStale = false;
+    if (this.#archive !== undefined) return this.#archive;
+    const { entry } = this.open;
+    const archive = await this.#session.openArchive(entry.id);
+    if (this.#savedIndex < 0) await this.dateFrom(archivedEndOf(archive.head));
+    const why = await findFault(archive, this.#source);
+    if (why !== undefined) {
+      this.#session.node.logger.error(
+        "The archive does not match the topic; uploading all records again",
+        { topic: entry.name, why },
+      );
+    }
+    this.#archive = archive;
+    return archive;
+  }
+
+  /** An upload that takes a turn for each of its parts. */
+  #uploadOf(archive: TopicArchive, captured: CapturedTopic, nextTurn: NextTurn): Upload {
+    const { node, options, signal } = this.#session;
+    const { machine } = this.open.partition;
+    const source = this.#source;
+    const bytesFrom = (offset: number) =>
+      machine.bytesFrom(Math.max(offset, machine.state.startOffset));
+    let hasTurn = false;
+    const read: TopicSource["read"] = async (first, end) => {
+      if (!hasTurn) await nextTurn(bytesFrom(first) - bytesFrom(end));
+      hasTurn = true;
+      signal.throwIfAborted();
+      return await source.read(first, end);
+    };
+    return new Upload(archive, captured, { ...source, read }, options.retentionMs, () => {
+      hasTurn = false;
+      this.#activeMs = node.clock.monotonicMs();
+    });
+  }
+
+  #setEnd(endOffset: number): void {
+    this.endOffset = endOffset;
+    this.#onEnd();
+  }
+}
