@@ -68,6 +68,9 @@ const ReasonArchiveIncomplete Reason = "ARCHIVE_INCOMPLETE"
 // ReasonArchiveInexact: The archive cannot reproduce the topic exactly as it was at the requested time. Some records were removed before a backup read them, or have expired from the archive. Nothing was restored.
 const ReasonArchiveInexact Reason = "ARCHIVE_INEXACT"
 
+// ReasonRestoreMismatch: `proglog restore` compared the target topic with the archive, and found other records, or too few.
+const ReasonRestoreMismatch Reason = "RESTORE_MISMATCH"
+
 // ReasonTopicLimit: The maximum number of topics has been reached.
 const ReasonTopicLimit Reason = "TOPIC_LIMIT"
 
@@ -377,6 +380,7 @@ func (r Reason) code() string {
 		ReasonDiskFailed:
 		return "unavailable"
 	case ReasonArchiveDamaged,
+		ReasonRestoreMismatch,
 		ReasonStoreCorrupt,
 		ReasonJournalCorrupt:
 		return "data_loss"
@@ -442,6 +446,7 @@ func (r Reason) retry() string {
 		ReasonArchiveDamaged,
 		ReasonArchiveIncomplete,
 		ReasonArchiveInexact,
+		ReasonRestoreMismatch,
 		ReasonTopicLimit,
 		ReasonGroupNotFound,
 		ReasonGroupExists,

@@ -52,16 +52,34 @@ interface RecordOrder {
   readonly timeResets: readonly number[];
   /** The topic was restored: its records may be older than the topic itself. */
   readonly isRestored: boolean;
+  /** Its settings turn compaction on. */
+  readonly isCompacting: boolean;
+  /** Until the next reset, no later record has an earlier time. Undefined: the state cannot be read. */
+  readonly lastAppendTimeUs: number | undefined;
 }
 
 /** Assumes the worst for a state that only a newer version can read, so that its topic can still be backed up. */
 export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
   try {
-    const { compaction, timeResets, restore } = TopicState.decode(state);
+    const {
+      compaction,
+      timeResets,
+      restore,
+      settings,
+      lastAppendTimeUs = 0,
+    } = TopicState.decode(state);
     const { endOffset: compactedTo, marksBefore } = compaction;
-    return { compactedTo, marksBefore, timeResets, isRestored: restore !== undefined };
+    const [isRestored, isCompacting] = [restore !== undefined, settings.compaction === 1];
+    return { compactedTo, marksBefore, timeResets, isRestored, isCompacting, lastAppendTimeUs };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
-    return { compactedTo: nextOffset, marksBefore: undefined, timeResets: [], isRestored: true };
+    const unknown = { marksBefore: undefined, lastAppendTimeUs: undefined };
+    return {
+      compactedTo: nextOffset,
+      timeResets: [],
+      isRestored: true,
+      isCompacting: true,
+      ...unknown,
+    };
   }
 }

@@ -34,6 +34,11 @@ export function wholeTopics(archived: readonly ArchivedTopic[]): WholeTopic[] {
   });
 }
 
+/** The archived partitions of a topic, or the topic itself if it is not partitioned. */
+export function membersOf(topic: WholeTopic): ArchivedTopic[] {
+  return topic.partitions?.filter((partition) => partition !== undefined) ?? [topic];
+}
+
 /** The partitions that have no complete backup. */
 export function missingPartitions({ partitions = [] }: WholeTopic): number[] {
   return partitions.flatMap((partition, at) => (partition?.state === undefined ? [at] : []));

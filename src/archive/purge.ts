@@ -42,6 +42,16 @@ export async function purgeDeletedTopics(
   return expired;
 }
 
+/** Records that a topic was deleted, so that a restore of everything leaves it out. */
+export async function markDeleted(
+  store: ArchiveStore,
+  clusterId: string,
+  topicId: number,
+  nowMs: number,
+): Promise<void> {
+  await new DeletedTopic(store, `${clusterId}/topics/${topicId}/`, nowMs).mark("recorded");
+}
+
 class DeletedTopic {
   readonly #store: ArchiveStore;
   readonly #directory: string;
@@ -60,7 +70,7 @@ class DeletedTopic {
     const [recorded, expired] = [named("recorded"), named("expired")];
     if (await this.#hasHeadAfter([...recorded, ...expired])) {
       await this.#deleteAll("deleted/", MARKER);
-      await this.#mark("recorded");
+      await this.mark("recorded");
     } else if (expired.length > 0) {
       if (!(await this.#isOlder(expired, UNUSED_MS, 0))) return false;
       await this.#deleteAll("heads/", HEAD);
@@ -72,10 +82,10 @@ class DeletedTopic {
       const isEmpty =
         (await this.#list("heads/", HEAD)).length === 0 &&
         (await this.#list("parts/", PART)).length === 0;
-      if (!isEmpty) await this.#mark("recorded");
+      if (!isEmpty) await this.mark("recorded");
     } else if (await this.#isOlder(recorded, Math.max(retentionMs, HOUR_MS), retentionMs)) {
       await this.#deleteAll("heads/", HEAD);
-      await this.#mark("expired");
+      await this.mark("expired");
       return true;
     }
     return false;
@@ -98,14 +108,14 @@ class DeletedTopic {
     const writtenMs = Math.max(...markers.map(({ modifiedMs }) => modifiedMs));
     if (this.#nowMs - writtenMs < storeAgeMs) return false;
     // A store shows its clock only in the time of a new object.
-    const key = await this.#mark("clock");
+    const key = await this.mark("clock");
     const probe = (await this.#list("deleted/", MARKER)).find((marker) => marker.key === key);
     await this.#store.delete(key);
     return probe !== undefined && probe.modifiedMs - writtenMs >= storeAgeMs;
   }
 
   /** @returns the key, which ends with the time by the clock here */
-  async #mark(name: string): Promise<string> {
+  async mark(name: string): Promise<string> {
     const key = `${this.#directory}deleted/${name}-${padded(this.#nowMs)}`;
     await this.#store.put(key, encodeText("\n"));
     return key;

@@ -3,7 +3,7 @@
  *
  * 1. Every partition is planned. If one is missing or inexact, nothing is created.
  * 2. One command creates all partitions, unavailable.
- * 3. Each partition gets its records.
+ * 3. Each partition gets its records, which are then compared with the archive.
  * 4. Only then does each get its state (`shared-state.ts`), which makes it available.
  */
 
@@ -18,15 +18,15 @@ import {
   printPartitions,
   type WholeTopic,
 } from "./partitioned-topics.ts";
+import { RecordTransfer } from "./record-transfer.ts";
 import {
   forAnotherName,
   type RestoredTopic,
   type RestoreOptions,
   type RestoreSteps,
-  sendRecords,
   underSameName,
 } from "./restore.ts";
-import { type RestorePlan, RestorePlanner } from "./restore-plan.ts";
+import { headDamageOf, type RestorePlan, RestorePlanner } from "./restore-plan.ts";
 import { type AlignedState, SharedState } from "./shared-state.ts";
 import type { ArchiveStore } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
@@ -77,7 +77,7 @@ export async function restorePartitions(
   target: PartitionedTarget,
   options: PartitionOptions = {},
 ): Promise<RestoredPartition[]> {
-  const { name = topic.name, untilUs, onProgress } = options;
+  const { name = topic.name, untilUs } = options;
   const found = await planPartitions(store, topic, options);
   const states = found.flatMap(({ plan }) => plan?.state ?? []);
   const shared = new SharedState(topic.name, states.length > 0 ? states : [stateOf(store, topic)]);
@@ -86,6 +86,7 @@ export async function restorePartitions(
   const stepsOf = await target.begin(name, shared.empty, source);
   const restored: RestoredPartition[] = [];
   const endings: (() => Promise<void>)[] = [];
+  const finishings: (() => Promise<void>)[] = [];
   await forEachOf(found, CONCURRENT_PARTITIONS_MAX, async (one) => {
     const { partition, archive, planner, plan: own = emptyPlan(shared.empty) } = one;
     const { state, ...changes } = shared.align(
@@ -96,17 +97,21 @@ export async function restorePartitions(
     const steps =
       name === topic.name ? underSameName(stepsOf(partition), state) : stepsOf(partition);
     const planned = { name: partitionName(name, partition), archive, plan, newestTimeUs };
-    const sent = await sendRecords(planned, steps, onProgress);
-    restored.push({
-      ...sent,
-      ...changes,
+    const transfer = new RecordTransfer(planned, steps, options);
+    await transfer.send();
+    const origin = {
       partition,
       isMissing: planner === undefined,
       isEarlier: own.isEarlier === true,
+    };
+    endings.push(() => transfer.end(state));
+    finishings.push(async () => {
+      restored.push({ ...(await transfer.finish()), ...changes, ...origin });
     });
-    if (!sent.wasRestored) endings.push(() => steps.end(plan.source, plan.endOffset, state));
   });
-  await forEachOf(endings, CONCURRENT_PARTITIONS_MAX, (end) => end());
+  for (const steps of [endings, finishings]) {
+    await forEachOf(steps, CONCURRENT_PARTITIONS_MAX, (step) => step());
+  }
   return restored.sort((left, right) => left.partition - right.partition);
 }
 
@@ -118,12 +123,15 @@ async function planPartitions(
   const wanted = only ?? [...(topic.partitions?.keys() ?? [])];
   const opened: Omit<FoundPartition, "plan">[] = [];
   for (const partition of wanted) {
-    const archive = await TopicArchive.open(
+    const archive = await TopicArchive.openToRestore(
       store,
       topic.clusterId,
       partitionIdOf(topic.topicId, partition),
     );
-    opened.push({ partition, archive, planner: RestorePlanner.of(archive) });
+    const planner = RestorePlanner.of(archive);
+    const damage = planner === undefined && !allowsMissing && (await headDamageOf(archive));
+    if (damage) throw damage;
+    opened.push({ partition, archive, planner });
   }
   const missing = opened
     .filter(({ planner }) => planner === undefined)
@@ -134,7 +142,10 @@ async function planPartitions(
   const last = planners.at(-1);
   const found: FoundPartition[] = [];
   for (const one of opened)
-    found.push({ ...one, plan: last && (await one.planner?.planPartition(untilUs, last)) });
+    found.push({
+      ...one,
+      plan: last && (await one.planner?.planPartition(untilUs, last, mayBeInexact)),
+    });
   for (const { planner, plan } of mayBeInexact ? [] : found) {
     if (planner !== undefined && plan?.flaw !== undefined)
       throw await planner.refusal(plan.flaw, untilUs, planners);
@@ -150,7 +161,15 @@ function stateOf(store: ArchiveStore, topic: WholeTopic): ArchivedState {
 
 function emptyPlan(state: ArchivedState): RestorePlan {
   const offsets = { savedStartOffset: 0, startOffset: 0, endOffset: 0 };
-  return { source: "missing", slices: [], state, ...offsets, flaw: undefined };
+  return {
+    source: "missing",
+    slices: [],
+    state,
+    ...offsets,
+    flaw: undefined,
+    isAtEnd: true,
+    notes: [],
+  };
 }
 
 function incomplete(

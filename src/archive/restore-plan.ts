@@ -1,23 +1,15 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
 import { printTime } from "../base/units.ts";
-import { decodeBlock, type RecordBlock } from "../storage/record-block.ts";
 import { type CompactedRange, firstRemoved, orderOf } from "./compacted-ranges.ts";
 import {
-  type ArchivedPart,
   type ArchivedRecords,
   type ArchivedState,
   type ArchiveHead,
   type StoredHead,
   stateOf,
 } from "./heads.ts";
+import { type LostRange, readSlices, type Slice, within } from "./slices.ts";
 import type { TopicArchive } from "./topic-archive.ts";
-
-/** The offsets from `first` to before `end` of a part. */
-interface Slice {
-  readonly part: ArchivedPart;
-  readonly first: number;
-  readonly end: number;
-}
 
 /** Which records and which state a restore gives to the new topic. */
 export interface RestorePlan {
@@ -31,6 +23,10 @@ export interface RestorePlan {
   readonly endOffset: number;
   /** Why the result may differ from the topic at that time; undefined: it is exact. */
   readonly flaw: string | undefined;
+  /** It ends with the last backup. The archive does not show whether more records had been appended by that time. */
+  readonly isAtEnd: boolean;
+  /** See `RestoredTopic`. */
+  readonly notes: readonly string[];
   /** See {@link RestorePlanner.planPartition}: it ends at the time of {@link state}. */
   readonly isEarlier?: true;
 }
@@ -57,6 +53,11 @@ interface Backup {
   readonly head: StoredHead;
   readonly state: ArchivedState;
   readonly life: number;
+  /** The time of its capture, or that of its last record if that is later. */
+  readonly timeUs: number;
+  /** See `orderOf`. */
+  readonly lastAppendTimeUs: number | undefined;
+  readonly timeResets: readonly number[];
 }
 
 /** The backups next to a time, as far as their heads are still there. */
@@ -67,6 +68,8 @@ interface Neighbours {
   readonly before: Backup | undefined;
   /** The first later one of that life. */
   readonly after: Backup | undefined;
+  /** Set if a head between the two is damaged. */
+  readonly damage?: ProglogError | undefined;
 }
 
 /**
@@ -76,11 +79,16 @@ interface Neighbours {
  * to the last one that was appended by then, except for records that other restored ones supersede. That is impossible
  * when retention, a trim or compaction removed such records before a backup read them, or when they have expired in the
  * archive.
+ *
+ * The end is found by the append times of the records alone. The time of a head only selects the state: a record that is
+ * not in a head may have an earlier time than the head, because it was in flight, or because a clock was ahead.
  */
 export class RestorePlanner {
   readonly #archive: TopicArchive;
   readonly #head: ArchiveHead;
   readonly #newest: Backup;
+  /** The damaged parts that the present attempt of {@link plan} has met. */
+  #lost: LostRange[] = [];
 
   private constructor(archive: TopicArchive, head: ArchiveHead, newest: Backup) {
     this.#archive = archive;
@@ -103,10 +111,11 @@ export class RestorePlanner {
   /**
    * An exact plan if there is one, otherwise the nearest one, with its flaw.
    * @param untilUs undefined: the last backup
+   * @param passesDamage returns a plan although it needs a damaged head or part
    * @throws ARCHIVE_DAMAGED, and what the store throws, as all methods
    */
-  async plan(untilUs: number | undefined): Promise<RestorePlan> {
-    return await this.#withWholeState(await this.#planRecords(untilUs));
+  async plan(untilUs: number | undefined, passesDamage = false): Promise<RestorePlan> {
+    return await this.#withWholeState(await this.#planRecords(untilUs, passesDamage, false));
   }
 
   /** If the objects of a large state are damaged, the records can still be restored with its outline. */
@@ -121,24 +130,53 @@ export class RestorePlanner {
     }
   }
 
-  async #planRecords(untilUs: number | undefined): Promise<RestorePlan> {
+  /** @param isSnapshot ends with the backup at that time, also if records were in flight at its capture */
+  async #planRecords(
+    untilUs: number | undefined,
+    passesDamage: boolean,
+    isSnapshot: boolean,
+  ): Promise<RestorePlan> {
     const neighbours = await this.#neighbours(untilUs ?? Number.POSITIVE_INFINITY);
     let nearest: RestorePlan | undefined;
-    let damage: unknown;
+    let damage: ProglogError | undefined;
     for (const load of this.#views(neighbours)) {
       try {
         const view = await load();
         if (view === undefined) continue;
-        const plan = await this.#planWith(view, neighbours, untilUs);
-        if (plan.flaw === undefined) return plan;
+        this.#lost = [];
+        const plan = await this.#planWith(view, neighbours, untilUs, isSnapshot);
         if (nearest === undefined || offsetsOf(plan) > offsetsOf(nearest)) nearest = plan;
+        const { slices, startOffset, endOffset, flaw } = plan;
+        const lost = this.#lost.find(
+          ({ first, end }) => flaw !== undefined || (first < endOffset && end > startOffset),
+        );
+        if (lost !== undefined) throw lost.damage;
+        if (flaw !== undefined) continue;
+        await this.#archive.checkParts(
+          within(slices, startOffset, endOffset).map(({ part }) => part),
+        );
+        return plan;
       } catch (error) {
         if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
         damage ??= error;
       }
     }
-    if (nearest === undefined || damage !== undefined) throw damage;
+    if (nearest === undefined) throw damage;
+    if (passesDamage) return nearest;
+    if (this.#needsDamagedHead(nearest.isAtEnd, untilUs)) throw await this.#headRefusal();
+    if (damage !== undefined) throw damage;
     return nearest;
+  }
+
+  /** Whether the newest head is damaged, and may have had more records of that time than the last intact one. */
+  #needsDamagedHead(isAtEnd: boolean, untilUs: number | undefined): boolean {
+    return this.#archive.damage !== undefined && isAtEnd && untilUs !== this.newestUs;
+  }
+
+  async #headRefusal(): Promise<ProglogError> {
+    const { metadata = {} } = (await headDamageOf(this.#archive)) ?? {};
+    const offer = `The last intact backup of topic "${this.#head.name}" can be restored with --until ${printTime(this.newestUs)}, or with --inexact`;
+    return new ProglogError("ARCHIVE_DAMAGED", `${this.#archive.damage}. ${offer}`, { metadata });
   }
 
   /**
@@ -146,12 +184,18 @@ export class RestorePlanner {
    * for the whole backup. If this partition is not exact at such a time, the plan is that of its own, earlier snapshot.
    * Otherwise no backup of a compacted topic but the newest could be restored.
    */
-  async planPartition(untilUs: number | undefined, last: RestorePlanner): Promise<RestorePlan> {
-    const plan = await this.plan(untilUs);
+  async planPartition(
+    untilUs: number | undefined,
+    last: RestorePlanner,
+    passesDamage = false,
+  ): Promise<RestorePlan> {
+    const plan = await this.plan(untilUs, passesDamage);
     if (plan.flaw === undefined || untilUs === undefined) return plan;
     if ((await last.#neighbours(untilUs)).before?.state.timeUs !== untilUs) return plan;
     const { before } = await this.#neighbours(untilUs);
-    const earlier = before && (await this.plan(before.state.timeUs));
+    const earlier =
+      before &&
+      (await this.#withWholeState(await this.#planRecords(before.timeUs, passesDamage, true)));
     return earlier === undefined || earlier.flaw !== undefined
       ? plan
       : { ...earlier, isEarlier: true };
@@ -229,11 +273,11 @@ export class RestorePlanner {
   /** The time of the nearest backup in that direction that can be restored exactly. */
   async #nearestExact(atUs: number, direction: -1 | 1): Promise<number | undefined> {
     const sequences = await this.#sequences();
-    const { later } = await this.#bisect(sequences, ({ state }) => state.timeUs <= atUs);
+    const { later } = await this.#bisect(sequences, ({ timeUs }) => timeUs <= atUs);
     const found = direction < 0 ? sequences.slice(0, later).reverse() : sequences.slice(later);
     // Every step doubles the distance: each attempt may have to read parts.
     for (let at = 0; at < found.length; at = 2 * at + 1) {
-      const timeUs = (await this.#archive.heads.find(found[at] ?? 0))?.state?.timeUs;
+      const timeUs = (await this.#find(found[at] ?? 0)).head?.state?.timeUs;
       if (timeUs !== undefined && (await this.#isExact(timeUs))) return timeUs;
     }
     const isLeft = direction > 0 && this.newestUs > atUs;
@@ -252,14 +296,14 @@ export class RestorePlanner {
 
   async #neighbours(untilUs: number): Promise<Neighbours> {
     const newest = this.#newest;
-    if (newest.state.timeUs <= untilUs) {
+    if (newest.timeUs <= untilUs) {
       return { life: newest.life, before: newest, after: undefined };
     }
     const { life = 0 } = this.#head.earlier.find(({ timeUs }) => untilUs <= timeUs) ?? newest;
-    const { before, after } = await this.#bisect(await this.#sequences(), (backup) => {
-      return backup.life < life || (backup.life === life && backup.state.timeUs <= untilUs);
+    const { before, after, damage } = await this.#bisect(await this.#sequences(), (backup) => {
+      return backup.life < life || (backup.life === life && backup.timeUs <= untilUs);
     });
-    return { life, before, after: [after, newest].find((backup) => backup?.life === life) };
+    return { life, before, damage, after: [after, newest].find((backup) => backup?.life === life) };
   }
 
   /** Without the heads that were written since the archive was opened: their records are unknown here. */
@@ -268,17 +312,29 @@ export class RestorePlanner {
     return (await heads.sequences()).filter((sequence) => sequence <= heads.sequence);
   }
 
+  async #find(sequence: number): Promise<{ head?: StoredHead | undefined; damage?: ProglogError }> {
+    try {
+      return { head: await this.#archive.heads.find(sequence) };
+    } catch (damage) {
+      if (!hasReason(damage, "ARCHIVE_DAMAGED")) throw damage;
+      return { damage };
+    }
+  }
+
   /**
    * Finds the last early backup and the first other one, which is at the index `later`.
-   * @param sequences those of heads that were deleted meanwhile are removed from it
+   * @param sequences those of heads that are damaged, or were deleted meanwhile, are removed from it
    */
   async #bisect(sequences: number[], isEarly: (backup: Backup) => boolean) {
     let before: Backup | undefined;
     let after: Backup | undefined;
+    const damaged = new Map<number, ProglogError>();
     let [low, high] = [0, sequences.length];
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
-      const head = await this.#archive.heads.find(sequences[middle] ?? 0);
+      const sequence = sequences[middle] ?? 0;
+      const { head, damage } = await this.#find(sequence);
+      if (damage !== undefined) damaged.set(sequence, damage);
       const backup = head && backupOf(head);
       if (head === undefined) {
         sequences.splice(middle, 1);
@@ -291,7 +347,9 @@ export class RestorePlanner {
         high = middle;
       }
     }
-    return { before, after, later: low };
+    const [from = 0, to = 0] = [sequences[low - 1], sequences[low]];
+    const [, damage] = [...damaged].find(([sequence]) => from < sequence && sequence < to) ?? [];
+    return { before, after, damage, later: low };
   }
 
   /** The views that may have the records of that time, the most promising one first. */
@@ -309,9 +367,7 @@ export class RestorePlanner {
     const generations = head.life === life ? [...replaced, present] : replaced;
     const views = generations.map((load, at) => async () => {
       if (load === present) return await load();
-      const view = continued(await load(), await generations[at + 1]?.());
-      await archive.checkParts(view.slices.map(({ part }) => part));
-      return view;
+      return continued(await load(), await generations[at + 1]?.());
     });
     // Nothing but a trim can be missing from records that were not compacted.
     if (head.life === life && head.compacted.length === 0) views.unshift(...views.splice(-1));
@@ -339,30 +395,94 @@ export class RestorePlanner {
     view: RecordView,
     neighbours: Neighbours,
     untilUs: number | undefined,
+    isSnapshot: boolean,
   ): Promise<RestorePlan> {
-    const { life, before, after } = neighbours;
+    const { life, before, after, damage } = neighbours;
     const known = before?.life === life ? before.state : undefined;
     const { state } = (known === undefined ? (after ?? before) : before) ?? this.#newest;
     const { origin } = this.#head;
     const isAfterOrigin = origin !== undefined && origin.timeUs <= (untilUs ?? origin.timeUs);
     const began = before?.state ?? (isAfterOrigin ? origin : undefined);
+    const resets = untilUs === undefined ? [] : await this.#resetsOf(neighbours);
     const planUpTo = async (endOffset: number, doubt?: string): Promise<RestorePlan> => {
       const savedStartOffset = Math.min(began?.startOffset ?? 0, endOffset);
       const startOffset = Math.max(savedStartOffset, wholeFrom(view.slices, endOffset));
+      const isAtEnd = life === this.#newest.life && endOffset === this.#newest.state.nextOffset;
+      const lostHead = this.#needsDamagedHead(isAtEnd, untilUs)
+        ? `its newest backup is damaged, so it has the records of the one at ${printTime(this.newestUs)}`
+        : undefined;
       const flaw =
         startOffset > savedStartOffset
           ? `the archive lacks the records before offset ${startOffset}, and the topic may have begun at offset ${savedStartOffset}`
-          : (doubt ?? (await this.#findCompacted(view, startOffset, endOffset)));
+          : (doubt ?? (await this.#findCompacted(view, startOffset, endOffset)) ?? lostHead);
       const source = sourceOf(this.#head, view.marksBefore, life, untilUs, flaw);
       const { slices } = view;
-      return { source, slices, state, savedStartOffset, startOffset, endOffset, flaw };
+      const notes = await this.#findLateRecords(slices, resets, startOffset, endOffset, untilUs);
+      if (damage !== undefined) {
+        notes.push(
+          `has its first offset, settings and consumer groups as of ${printTime(state.timeUs)}, because a backup near that time is damaged: ${damage.metadata["key"]}`,
+        );
+      }
+      return {
+        source,
+        slices,
+        state,
+        savedStartOffset,
+        startOffset,
+        endOffset,
+        flaw,
+        isAtEnd,
+        notes,
+      };
     };
     if (untilUs === undefined || before === this.#newest) return await planUpTo(state.nextOffset);
-    const { endOffset, doubt } = await this.#findEnd(view, neighbours, untilUs);
+    const { endOffset, doubt } = await this.#findEnd(view, neighbours, resets, untilUs);
     const plan = await planUpTo(endOffset, this.#findLostEnd(neighbours, untilUs) ?? doubt);
-    // At the very time of a backup its end is known, whatever happened to the records after it.
+    // At the very time of a backup its end is known, whatever happened to the records after it, unless the archive shows
+    // that one of those is of that time too.
     const isBackup = plan.flaw !== undefined && known?.timeUs === untilUs;
-    return isBackup ? await planUpTo(known.nextOffset) : plan;
+    const endsThere = isBackup && (isSnapshot || endOffset === known.nextOffset);
+    return endsThere ? await planUpTo(known.nextOffset) : plan;
+  }
+
+  /** The offsets at which append times were set back, rising, as far as the backups from `before` on know them. */
+  async #resetsOf({ life, before, after }: Neighbours): Promise<number[]> {
+    const newest = this.#newest;
+    const backups = [before, after, newest].flatMap((one) => (one?.life === life ? [one] : []));
+    // A state forgets the resets before its first offset, so each next backup must begin where the previous one ends.
+    for (let known = after; known !== undefined; ) {
+      const { nextOffset } = known.state;
+      if (newest.life === life && newest.state.startOffset < nextOffset) break;
+      const found = await this.#bisect(await this.#sequences(), (one) => {
+        const isTouching = one.state.startOffset < nextOffset || one.state.nextOffset <= nextOffset;
+        return one.life < life || (one.life === life && isTouching);
+      });
+      known = [found.before, found.after].find(
+        (one) => one?.life === life && one.state.nextOffset > nextOffset,
+      );
+      if (known !== undefined) backups.push(known);
+    }
+    const resets = new Set(backups.flatMap(({ timeResets }) => timeResets));
+    return [...resets].sort((left, right) => left - right);
+  }
+
+  /** Reports restored records whose times are after the requested one. A reset shows that their clock was ahead. */
+  async #findLateRecords(
+    slices: readonly Slice[],
+    resets: readonly number[],
+    startOffset: number,
+    endOffset: number,
+    untilUs = Number.POSITIVE_INFINITY,
+  ): Promise<string[]> {
+    for (const reset of resets.toReversed()) {
+      if (reset <= startOffset || reset > endOffset) continue;
+      const { timeUs = 0 } = (await this.#firstRecord(slices, reset - 1, reset)) ?? {};
+      if (timeUs <= untilUs) continue;
+      return [
+        `has records before offset ${reset} whose append times are after the requested time. A clock was ahead when they were appended`,
+      ];
+    }
+    return [];
   }
 
   /** Between the last backup of one life and the first one of the next, the topic may have had the records of either. */
@@ -375,24 +495,37 @@ export class RestorePlanner {
   }
 
   /** The offset after the last record that was appended by then, and why there may have been more. */
-  async #findEnd(view: RecordView, { life, before, after }: Neighbours, untilUs: number) {
-    const { slices } = view;
-    // The records of a backup were appended by the time of its capture, whatever their times say.
+  async #findEnd(
+    { slices }: RecordView,
+    { life, before, after }: Neighbours,
+    resets: readonly number[],
+    untilUs: number,
+  ) {
+    const lifeEnd = this.#endOfLife(life);
+    const { lastAppendTimeUs } = after ?? {};
+    const afterEnd = after?.state.nextOffset ?? lifeEnd;
+    // The records of a backup precede its last one, even if a clock that was ahead gave them later times.
     let from = before?.life === life ? before.state.nextOffset : 0;
-    let limit = after?.state.nextOffset ?? view.endOffset;
-    // Records before a reset have times in the future. They were appended before those that follow it.
-    const states = [after, this.#newest].flatMap((one) => (one?.life === life ? [one.state] : []));
-    const resets = states.flatMap(({ bytes, nextOffset }) => orderOf(bytes, nextOffset).timeResets);
-    for (const reset of new Set(resets)) {
-      if (reset <= from || (await this.#firstTime(slices, reset, view.endOffset)) > untilUs)
-        continue;
-      from = reset;
-      if (reset >= limit) limit = view.endOffset;
+    if (lastAppendTimeUs !== undefined && lastAppendTimeUs <= untilUs) from = afterEnd;
+    // Likewise, the records before a reset precede those that follow it.
+    let unknownReset: number | undefined;
+    for (const reset of resets.filter((offset) => offset >= from && offset < lifeEnd).reverse()) {
+      const first =
+        (await this.#firstRecord(slices, reset, lifeEnd)) ??
+        (await this.#firstRecord(this.#presentSlices(life), reset, lifeEnd));
+      if (first !== undefined && first.timeUs <= untilUs) {
+        from = reset;
+        break;
+      }
+      if (first?.offset !== reset) unknownReset ??= reset;
     }
+    const isBounded = from < afterEnd && (lastAppendTimeUs ?? 0) > untilUs;
+    const nextReset = resets.find((reset) => reset > from) ?? lifeEnd;
+    const limit = Math.min(isBounded ? afterEnd : lifeEnd, nextReset);
     let endOffset = from;
     let lateOffset = limit;
     const skipped = await this.#skipEarly(slices, from, limit, untilUs);
-    for await (const { block, first, end } of readSlices(this.#archive, slices, skipped, limit)) {
+    for await (const { block, first, end } of this.#read(slices, skipped, limit)) {
       for (const [at, offset] of block.offsets.entries()) {
         if (offset < first || offset >= Math.min(end, lateOffset)) continue;
         if ((block.appendTimesUs[at] ?? 0) > untilUs) lateOffset = offset;
@@ -400,9 +533,25 @@ export class RestorePlanner {
       }
       if (lateOffset < limit) break;
     }
-    if (endOffset >= lateOffset) return { endOffset, doubt: undefined };
-    const doubt = `the records at offsets ${endOffset} to ${lateOffset - 1} may have been appended by then, but are not in the archive`;
+    const unknown =
+      endOffset < lateOffset
+        ? `at offsets ${endOffset} to ${lateOffset - 1}`
+        : unknownReset !== undefined &&
+          `from offset ${unknownReset} on, where append times were set back,`;
+    if (!unknown) return { endOffset, doubt: undefined };
+    const doubt = `the records ${unknown} may have been appended by then, but are not in the archive`;
     return { endOffset, doubt };
+  }
+
+  /** The next offset of the last backup of a life. */
+  #endOfLife(life: number): number {
+    if (life === this.#newest.life) return this.#newest.state.nextOffset;
+    const replaced = this.#head.earlier.filter((records) => (records.life ?? 0) === life);
+    return Math.max(0, ...replaced.map(({ nextOffset }) => nextOffset));
+  }
+
+  #presentSlices(life: number): readonly Slice[] {
+    return this.#head.life === life ? viewOf(this.#head, this.#endOfLife(life)).slices : [];
   }
 
   /** Where the search for the end can begin: at the last slice whose first record was appended by then. */
@@ -420,11 +569,20 @@ export class RestorePlanner {
 
   /** The append time of the first record between two offsets; infinity if there is none. */
   async #firstTime(slices: readonly Slice[], from: number, to: number): Promise<number> {
-    for await (const { block, first, end } of readSlices(this.#archive, slices, from, to)) {
+    return (await this.#firstRecord(slices, from, to))?.timeUs ?? Number.POSITIVE_INFINITY;
+  }
+
+  async #firstRecord(slices: readonly Slice[], from: number, to: number) {
+    for await (const { block, first, end } of this.#read(slices, from, to)) {
       const at = block.offsets.findIndex((offset) => offset >= first && offset < end);
-      if (at >= 0) return block.appendTimesUs[at] ?? 0;
+      if (at >= 0) return { offset: block.offsets[at] ?? 0, timeUs: block.appendTimesUs[at] ?? 0 };
     }
-    return Number.POSITIVE_INFINITY;
+    return undefined;
+  }
+
+  /** A damaged part counts as a gap, so it matters only if the plan needs its records or their times. */
+  #read(slices: readonly Slice[], from: number, to: number) {
+    return readSlices(this.#archive, slices, from, to, (lost) => this.#lost.push(lost));
   }
 
   /** Looks for a removed record that a record from `endOffset` on may have superseded. */
@@ -432,7 +590,7 @@ export class RestorePlanner {
     for (const [rangeFirst, rangeEnd] of view.compacted) {
       if (endOffset >= rangeEnd) continue;
       const from = Math.max(rangeFirst, startOffset);
-      const blocks = readSlices(this.#archive, view.slices, from, endOffset);
+      const blocks = this.#read(view.slices, from, endOffset);
       for await (const { block, first, end } of blocks) {
         const offset = firstRemoved(block, first);
         if (offset >= end) continue;
@@ -443,9 +601,26 @@ export class RestorePlanner {
   }
 }
 
+/** The error for the newest head of an archive that was opened with an older one. */
+export async function headDamageOf({
+  damage,
+  heads,
+}: TopicArchive): Promise<ProglogError | undefined> {
+  try {
+    if (damage !== undefined) await heads.at(heads.sequence);
+    return undefined;
+  } catch (error) {
+    if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+    return error;
+  }
+}
+
 function backupOf(head: StoredHead): Backup | undefined {
   const state = stateOf(head);
-  return state && { head, state, life: head.life ?? 0 };
+  if (state === undefined) return undefined;
+  const { lastAppendTimeUs, timeResets } = orderOf(state.bytes, state.nextOffset);
+  const timeUs = Math.max(state.timeUs, lastAppendTimeUs ?? 0);
+  return { head, state, life: head.life ?? 0, timeUs, lastAppendTimeUs, timeResets };
 }
 
 function offsetsOf({ startOffset, endOffset }: RestorePlan): number {
@@ -487,12 +662,6 @@ function continued(older: RecordView, newer: RecordView | undefined): RecordView
   };
 }
 
-function within(slices: readonly Slice[], from: number, to: number): Slice[] {
-  return slices
-    .map(({ part, first, end }) => ({ part, first: Math.max(first, from), end: Math.min(end, to) }))
-    .filter(({ first, end }) => first < end);
-}
-
 /** The slices have no gap from the returned offset to `endOffset`. */
 function wholeFrom(slices: readonly Slice[], endOffset: number): number {
   let from = endOffset;
@@ -501,39 +670,4 @@ function wholeFrom(slices: readonly Slice[], endOffset: number): number {
     from = Math.min(from, first);
   }
   return from;
-}
-
-/** A block, of which the offsets from `first` to before `end` were asked for. */
-export interface SlicedBlock {
-  readonly bytes: Uint8Array;
-  readonly block: RecordBlock;
-  readonly first: number;
-  readonly end: number;
-}
-
-/** The blocks with the offsets from `from` to before `to`. The next part is read while the blocks of one are used. */
-export async function* readSlices(
-  archive: TopicArchive,
-  slices: readonly Slice[],
-  from: number,
-  to: number,
-): AsyncGenerator<SlicedBlock, void, void> {
-  const needed = within(slices, from, to);
-  const read = ({ part }: Slice) => {
-    const blocks = archive.readPart(part);
-    blocks.catch(() => {}); // the error is thrown where the blocks are awaited
-    return blocks;
-  };
-  let ahead: ReturnType<typeof read> | undefined;
-  for (const [at, slice] of needed.entries()) {
-    const blocks = await (ahead ?? read(slice));
-    const next = needed[at + 1];
-    ahead = next && read(next);
-    for (const bytes of blocks) {
-      const block = decodeBlock(bytes);
-      const first = Math.max(slice.first, block.firstOffset);
-      const end = Math.min(slice.end, block.endOffset);
-      if (first < end) yield { bytes, block, first, end };
-    }
-  }
 }

@@ -47,11 +47,13 @@ export interface ArchivedTopic {
   readonly state: ArchivedState | undefined;
   /** See {@link ArchivedRecords}. */
   readonly life: number;
+  /** Set if the newest head is damaged. The other fields then come from the last intact one. */
+  readonly damage?: string | undefined;
 }
 
 /** The archive of one topic: heads, and the parts that they list. A part is named by its hash. */
 export class TopicArchive {
-  /** Damage that was found when the archive was opened to write. */
+  /** Damage that was found when the archive was opened to write or to restore. */
   damage: string | undefined;
   /** The newest one that is known here; undefined: there is no archive yet. */
   head: ArchiveHead | undefined;
@@ -105,15 +107,31 @@ export class TopicArchive {
     return archive;
   }
 
-  /** What the newest head says of a topic; undefined: there is no archive of it. */
+  /**
+   * Opens an archive with the newest undamaged head. A damaged list takes the place of the parts that it lists, so it
+   * affects only a reader that needs their offsets, as a damaged part does.
+   */
+  static async openToRestore(
+    store: ArchiveStore,
+    clusterId: string,
+    topicId: number,
+  ): Promise<TopicArchive> {
+    const archive = new TopicArchive(store, clusterId, topicId);
+    archive.damage = await archive.heads.refreshWhole();
+    archive.#lists.keepsDamaged = true;
+    await archive.#load();
+    return archive;
+  }
+
+  /** What the newest undamaged head says of a topic; undefined: there is no such head. */
   static async describe(
     store: ArchiveStore,
     clusterId: string,
     topicId: number,
   ): Promise<ArchivedTopic | undefined> {
     const heads = new Heads<StoredHead>(store, `${clusterId}/topics/${topicId}/heads/`);
-    await heads.refresh();
-    return heads.newest && describe(heads.newest);
+    const damage = await heads.refreshWhole();
+    return heads.newest && { ...describe(heads.newest), ...(damage !== undefined && { damage }) };
   }
 
   /** The records that a head of this topic lists. */
@@ -327,6 +345,8 @@ const READS_MAX = 8;
  * at the end, or goes at the start, leaves those in between as they are.
  */
 class PartLists {
+  /** Makes {@link load} return a damaged list in place of its parts. Never set for an archive that is written. */
+  keepsDamaged = false;
   readonly #store: ArchiveStore;
   readonly #keyOf: (part: ArchivedPart) => string;
   /** Contents of the lists that were read or written here, by their hashes. */
@@ -364,13 +384,15 @@ class PartLists {
     { parts, lists = [] }: StoredRecords,
     onList: (list: ArchivedPart) => void = () => {},
   ): Promise<readonly ArchivedPart[]> {
+    const read = async (list: ArchivedPart) =>
+      this.keepsDamaged ? ((await unlessDamaged(this.#read(list))) ?? [list]) : this.#read(list);
     let items: ArchivedPart[] = [];
     for (const level of [parts, ...lists].toReversed()) {
       const found: ArchivedPart[] = [];
       for (let at = 0; at < items.length; at += READS_MAX) {
         const some = items.slice(at, at + READS_MAX);
         some.forEach(onList);
-        found.push(...(await Promise.all(some.map((list) => this.#read(list)))).flat());
+        found.push(...(await Promise.all(some.map(read))).flat());
       }
       items = [...found, ...level.map(fromStored)];
     }

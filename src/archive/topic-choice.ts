@@ -2,6 +2,7 @@ import { ProglogError } from "../base/errors.ts";
 import { printTime } from "../base/units.ts";
 import { DEFAULT_TOPIC_NAME } from "../topics/names.ts";
 import type { ArchivedCluster } from "./cluster-archive.ts";
+import { clusterLists } from "./cluster-lists.ts";
 import type { WholeTopic } from "./partitioned-topics.ts";
 import { type Creation, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";
@@ -10,6 +11,11 @@ import { TopicArchive } from "./topic-archive.ts";
 export interface ChosenTopic extends WholeTopic {
   /** Why it may be the wrong one; only with `mayBeInexact`. */
   readonly doubt?: string;
+}
+
+/** An archived topic that a restore of everything leaves out. */
+export interface OmittedTopic extends WholeTopic {
+  readonly why: "deleted" | "created later";
 }
 
 /** From here on the count of topics in a backup wraps around. */
@@ -32,6 +38,7 @@ export class TopicChoice {
   readonly #cluster: ArchivedCluster | undefined;
   readonly #untilUs: number | undefined;
   readonly #evidence = new Map<number, Evidence>();
+  #onceListed: Promise<ReadonlySet<number>> | undefined;
 
   /**
    * @param topics of one cluster, by rising id
@@ -55,19 +62,37 @@ export class TopicChoice {
    */
   async names(): Promise<readonly string[]> {
     const untilUs = this.#untilUs;
-    const listed = this.#cluster?.topics ?? (untilUs === undefined ? this.#topics : []);
-    const names = new Set(listed.map(({ name }) => name));
-    if (untilUs === undefined) return [...names];
+    const names = new Set(this.#cluster?.topics.map(({ name }) => name));
     for (const topic of this.#topics) {
-      if (names.has(topic.name) || !this.#isAfterList(topic)) continue;
-      if ((await this.#creationOf(topic, untilUs)) !== "later") names.add(topic.name);
+      if (names.has(topic.name) || (await this.#wasDeleted(topic))) continue;
+      const isLater = untilUs !== undefined && (await this.#creationOf(topic, untilUs)) === "later";
+      if (!isLater) names.add(topic.name);
     }
     return [...names];
   }
 
+  /** The archived topics that have none of these {@link names}. */
+  async omitted(names: readonly string[]): Promise<readonly OmittedTopic[]> {
+    const restored = new Set(names);
+    const omitted: OmittedTopic[] = [];
+    for (const topic of this.#topics.filter(({ name }) => !restored.has(name))) {
+      omitted.push({
+        ...topic,
+        why: (await this.#wasDeleted(topic)) ? "deleted" : "created later",
+      });
+    }
+    return omitted;
+  }
+
+  /** The ID that the cluster's list has for a name. */
+  listedId(name: string): number | undefined {
+    return this.#cluster?.topics.find((topic) => topic.name === name)?.topicId;
+  }
+
   /**
-   * The topic that had the name at that time. Without a time: the listed one when all are restored, else the last.
+   * The topic that had the name at that time. Without a time, it is the last one.
    * @param mayBeInexact chooses the oldest topic that is possible when the archive does not decide it
+   * @returns undefined if the archive lacks that topic
    * @throws ARCHIVE_INEXACT
    */
   async topicNamed(
@@ -75,16 +100,34 @@ export class TopicChoice {
     isOneOfAll: boolean,
     mayBeInexact = false,
   ): Promise<ChosenTopic | undefined> {
+    const chosen = await this.#choose(name, isOneOfAll, mayBeInexact);
+    const id = this.listedId(name);
+    if (chosen === undefined || id === undefined) return chosen;
+    if (this.#topics.some(({ topicId }) => topicId === id)) return chosen;
+    // Another topic of that name can take the place of the listed one only if it has replaced it by then.
+    const untilUs = this.#untilUs;
+    const isLater = untilUs !== undefined && (await this.isCreatedAfter(chosen, untilUs));
+    if (chosen.topicId > id && !isLater) return chosen;
+    const doubt = `the topic that had this name, with ID ${id}, is not in the archive`;
+    return mayBeInexact && !isLater ? { ...chosen, doubt } : undefined;
+  }
+
+  async #choose(
+    name: string,
+    isOneOfAll: boolean,
+    mayBeInexact: boolean,
+  ): Promise<ChosenTopic | undefined> {
     const untilUs = this.#untilUs;
     const named = this.#topics.filter((topic) => topic.name === name);
-    const id = this.#cluster?.topics.find((topic) => topic.name === name)?.topicId;
+    const id = this.listedId(name);
     const listed = named.find(({ topicId }) => topicId === id);
-    if (untilUs === undefined) return (isOneOfAll ? listed : undefined) ?? named.at(-1);
+    if (untilUs === undefined) return named.at(-1);
     // No topic after this one had the name by then.
     const surviving = named.find(({ state }) => state !== undefined && state.timeUs >= untilUs);
-    const possible = named
-      .filter(({ topicId }) => topicId <= (surviving?.topicId ?? topicId))
-      .filter((topic) => !isOneOfAll || id !== undefined || this.#isAfterList(topic));
+    const possible: WholeTopic[] = [];
+    for (const topic of named.filter(({ topicId }) => topicId <= (surviving?.topicId ?? topicId))) {
+      if (!isOneOfAll || id !== undefined || !(await this.#wasDeleted(topic))) possible.push(topic);
+    }
     if (possible.length === 1 && !isOneOfAll) return possible[0];
     let chosen: WholeTopic | undefined;
     let uncertain: WholeTopic | undefined;
@@ -116,11 +159,24 @@ export class TopicChoice {
     return (await this.#evidenceOf(topic, untilUs)).creation === "later";
   }
 
-  /** True for a topic that is too new for the list of topics, and for all when there is no list. */
-  #isAfterList({ topicId, state, createTimeUs = 0 }: WholeTopic): boolean {
-    if (this.#cluster === undefined) return true;
-    const isLater = (state?.timeUs ?? createTimeUs) > this.#cluster.timeUs;
-    return isLater && this.#cluster.topics.every((listed) => listed.topicId < topicId);
+  /**
+   * Whether the archive shows that a topic which is not in the cluster's list had been deleted by that time. Its absence is
+   * no proof: the list may be older than the topic, or may have been collected before the topic's first backup.
+   */
+  async #wasDeleted(topic: WholeTopic): Promise<boolean> {
+    const { clusterId, topicId, state, createTimeUs = 0, newestPartition = topic } = topic;
+    const savedUs = state?.timeUs ?? createTimeUs;
+    const cluster = this.#cluster;
+    if (cluster !== undefined && savedUs <= cluster.timeUs) {
+      if (cluster.topics.some((listed) => listed.topicId > topicId)) return true;
+      this.#onceListed ??= listedBefore(this.#store, cluster);
+      if ((await this.#onceListed).has(topicId)) return true;
+    }
+    const deletedUs = await deletionTimeUs(this.#store, clusterId, newestPartition.topicId);
+    // A topic that was saved later has returned, as with a snapshot of a server's disk.
+    return (
+      deletedUs !== undefined && savedUs <= deletedUs && deletedUs <= (this.#untilUs ?? deletedUs)
+    );
   }
 
   /** Where a topic's own archive does not decide it, those of the others may: ids count up from that of `default`. */
@@ -156,6 +212,34 @@ export class TopicChoice {
 
   async #plannerOf(topic: WholeTopic): Promise<RestorePlanner | undefined> {
     const { clusterId, topicId } = topic.newestPartition ?? topic;
-    return RestorePlanner.of(await TopicArchive.open(this.#store, clusterId, topicId));
+    return RestorePlanner.of(await TopicArchive.openToRestore(this.#store, clusterId, topicId));
   }
+}
+
+/** The IDs in the intact lists that precede this one. */
+async function listedBefore(
+  store: ArchiveStore,
+  { clusterId, timeUs }: ArchivedCluster,
+): Promise<ReadonlySet<number>> {
+  const ids = new Set<number>();
+  for await (const list of clusterLists(store, clusterId)) {
+    if (list instanceof Error || list.timeUs > timeUs) continue;
+    for (const { topicId } of list.topics) ids.add(topicId);
+  }
+  return ids;
+}
+
+/** When the cluster last confirmed the deletion of a topic, by the names of the markers of `purge.ts`. */
+export async function deletionTimeUs(
+  store: ArchiveStore,
+  clusterId: string,
+  topicId: number,
+): Promise<number | undefined> {
+  let timeUs: number | undefined;
+  for await (const { key } of store.list(`${clusterId}/topics/${topicId}/deleted/`)) {
+    const [, timeMs] = /\/(?:recorded|expired)-(\d{16})$/.exec(key) ?? [];
+    // The name has whole milliseconds.
+    if (timeMs !== undefined) timeUs = Math.max(timeUs ?? 0, Number(timeMs) * 1_000 + 999);
+  }
+  return timeUs;
 }

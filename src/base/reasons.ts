@@ -147,7 +147,7 @@ const TABLE = {
   ARCHIVE_DAMAGED: {
     code: "data_loss",
     when: "An object in the archive is missing, truncated or corrupt. No partly restored topic is made available.",
-    fix: "Copy the archive again, or use another archive. Restoring to an earlier time with `--until` may avoid the object.",
+    fix: "Copy the archive again, or use another archive. Restoring to an earlier time with `--until` may avoid the object, and `--inexact` restores everything else.",
     metadata: ["key"],
   },
   ARCHIVE_INCOMPLETE: {
@@ -161,6 +161,12 @@ const TABLE = {
     when: "The archive cannot reproduce the topic exactly as it was at the requested time. Some records were removed before a backup read them, or have expired from the archive. Nothing was restored.",
     fix: "Use one of the times in the message, or pass `--inexact` to restore the records that are available.",
     metadata: ["topic", "earlierTime", "laterTime"],
+  },
+  RESTORE_MISMATCH: {
+    code: "data_loss",
+    when: "`proglog restore` compared the target topic with the archive, and found other records, or too few.",
+    fix: "Delete the topic and restore it again, or restore it under another name with `--as`.",
+    metadata: ["topic"],
   },
   TOPIC_LIMIT: {
     code: "resource_exhausted",

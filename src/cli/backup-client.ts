@@ -1,6 +1,6 @@
 /* The sources and targets of `archive/` for a running cluster, made of calls of BackupService. */
 
-import { createClient, type Transport } from "@connectrpc/connect";
+import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
 import { type ArchivedState, hashOf } from "../archive/heads.ts";
 import type { RestoreSteps, RestoreTarget } from "../archive/restore.ts";
 import type { PartitionedTarget } from "../archive/restore-partitions.ts";
@@ -126,7 +126,7 @@ export function remoteTarget(
   lostIds = 0,
 ): RestoreTarget {
   const repeat = repeating(transport, limits);
-  let begun: RestoreSteps | undefined;
+  let begun: Required<RestoreSteps> | undefined;
   const steps = () => {
     assert(begun !== undefined, "A restore has not begun");
     return begun;
@@ -134,14 +134,17 @@ export function remoteTarget(
   return {
     async begin(name, state) {
       begun = remoteSteps(
-        repeat,
+        transport,
+        limits,
         name,
         await beginRestore(repeat, name, state, lostIds),
         keepRecords,
       );
     },
     restore: (source, block) => steps().restore(source, block),
-    end: (source, endOffset, state) => steps().end(source, endOffset, state),
+    check: (source, range) => steps().check(source, range),
+    end: (...parts) => steps().end(...parts),
+    open: () => steps().open(),
   };
 }
 
@@ -156,7 +159,8 @@ export function remotePartitions(
   return {
     async begin(name, state, source) {
       const begun = await beginRestore(repeat, name, state, lostIds, source);
-      return (partition) => remoteSteps(repeat, partitionName(name, partition), begun, keepRecords);
+      return (partition) =>
+        remoteSteps(transport, limits, partitionName(name, partition), begun, keepRecords);
     },
   };
 }
@@ -176,11 +180,13 @@ function beginRestore(
 }
 
 function remoteSteps(
-  repeat: Repeat,
+  transport: Transport,
+  limits: CallLimits,
   name: string,
   { topicId, statePieces }: BeginRestoreResponse,
   keepRecords: boolean,
-): RestoreSteps {
+): Required<RestoreSteps> {
+  const repeat = repeating(transport, limits);
   const topic = { topic: name, topicId };
   const sendState = async (source: string, state: Uint8Array) => {
     const stateId = hashOf([state]);
@@ -206,11 +212,40 @@ function remoteSteps(
       );
       return { nextOffset: Number(nextOffset), isDone };
     },
-    async end(source, endOffset, { bytes }) {
+    async check(source, { firstOffset, endOffset, checksum, ignored }) {
+      const range = { firstOffset: BigInt(firstOffset), endOffset: BigInt(endOffset) };
+      const request = { ...topic, source, ...range, checksum, ignored };
+      try {
+        const answer = await repeat((client) => client.checkRestore(request));
+        const { isDone, isEqual, recordCount, exactEnd: hasExactEnd } = answer;
+        return {
+          isDone,
+          isEqual,
+          recordCount,
+          hasExactEnd,
+          startOffset: Number(answer.firstOffset),
+        };
+      } catch (thrown) {
+        if (ConnectError.from(thrown).code !== Code.Unimplemented) throw thrown;
+        return undefined;
+      }
+    },
+    async open() {
+      const stored = remoteTopic(transport, name, limits, topicId);
+      try {
+        await stored.capture();
+        return stored;
+      } catch (thrown) {
+        if (ConnectError.from(thrown).code !== Code.PermissionDenied) throw thrown;
+        return undefined;
+      }
+    },
+    async end(source, endOffset, { bytes }, startOffset = 0) {
       const isInPieces = statePieces && bytes.length > PIECE_BYTES;
       if (isInPieces) await sendState(source, bytes);
       const state = isInPieces ? EMPTY_BYTES : bytes;
-      const request = { ...topic, source, endOffset: BigInt(endOffset), state, keepRecords };
+      const range = { firstOffset: BigInt(startOffset), endOffset: BigInt(endOffset) };
+      const request = { ...topic, source, ...range, state, keepRecords };
       await repeat((client) => client.endRestore(request));
     },
   };

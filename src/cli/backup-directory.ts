@@ -1,6 +1,7 @@
 import { realpath } from "node:fs/promises";
 import { dirname, isAbsolute, relative, resolve, sep } from "node:path";
 import { backUpCluster, listedTopics, topicOf } from "../archive/cluster-archive.ts";
+import { markDeleted } from "../archive/purge.ts";
 import { archivedTopics } from "../archive/restore.ts";
 import type { ArchiveStore } from "../archive/store.ts";
 import type { BackedUpTopic, TopicSource } from "../archive/upload.ts";
@@ -102,8 +103,11 @@ async function backUpServer(
       saved.set(done.topicId, done.nextOffset);
   }
   if (names.length === 0) {
-    // A restore of everything takes the listed topics, so those that are missing here do not make it fail. A topic
-    // that lacks only some partitions is listed, so that the restore names them.
+    for (const { topicId, isDeleted } of server.topics) {
+      if (isDeleted && saved.has(topicId)) await markDeleted(store, clusterId, topicId, Date.now());
+    }
+    // A listed topic without a backup would make a restore of everything fail. A topic that lacks only some partitions is
+    // listed, so that the restore names them.
     await backUpCluster(store, clusterId, retentionMs, async (newest) => {
       const listed = new Set(newest?.topics.map(({ topicId }) => topicId));
       const topics = server.topics.filter(

@@ -1,11 +1,13 @@
-/* What `proglog backup` and `proglog restore` print. A partitioned topic has one line of text, and JSON for each partition. */
+/* What `proglog backup` and `proglog restore` print. JSON has a line for each partition. */
 
 import {
+  membersOf,
   missingPartitions,
   printPartitions,
   type WholeTopic,
 } from "../archive/partitioned-topics.ts";
 import type { RestoredTopic } from "../archive/restore.ts";
+import type { RecordCheck } from "../archive/restore-check.ts";
 import type { RestoredPartition } from "../archive/restore-partitions.ts";
 import type { ArchivedTopic } from "../archive/topic-archive.ts";
 import type { BackedUpTopic } from "../archive/upload.ts";
@@ -87,23 +89,37 @@ export function printRestored(
   partitionCount: number | undefined,
   context: CommandContext,
 ): void {
-  const lines = restored.map(
-    ({ name, startOffset, nextOffset, restoredRecords, restoredBytes }) => {
-      return toJson({
-        ...nameFields(name),
-        startOffset,
-        nextOffset,
-        restoredRecords,
-        restoredBytes,
-      });
-    },
-  );
-  const extent =
-    partitionCount === undefined
-      ? `offsets ${restored[0]?.startOffset} to ${restored[0]?.nextOffset}`
-      : `${printShare(restored.length, partitionCount)} partitions`;
-  const records = countRecords(sum(restored.map(({ restoredRecords }) => restoredRecords)));
-  context.print(lines.join("\n"), `${topic}  ${extent}  ${records} restored\n`);
+  const lines = restored.map((one) => {
+    const { name, startOffset, nextOffset, restoredRecords, restoredBytes, check, lost } = one;
+    const lostOffsets = lost.map(({ first, end }) => `${first}-${end - 1}`).join(",");
+    return toJson({
+      ...nameFields(name),
+      ...{ startOffset, nextOffset, restoredRecords, restoredBytes },
+      verified: check === undefined ? "offsets" : "records",
+      ...(check && { verifiedRecords: check.count, checksum: printChecksum(check) }),
+      ...(check && { removedRecords: check.removedCount }),
+      ...(lostOffsets !== "" && { lostOffsets }),
+    });
+  });
+  const rows = restored.map(({ name, startOffset, nextOffset, restoredRecords, check }) => {
+    const verified =
+      check === undefined
+        ? "not verified"
+        : `${check.count} verified  checksum ${printChecksum(check)}`;
+    const row = `${name}  offsets ${startOffset} to ${nextOffset}  ${countRecords(restoredRecords)} restored  ${verified}\n`;
+    return partitionCount === undefined ? row : `  ${row}`;
+  });
+  if (partitionCount !== undefined) {
+    const records = countRecords(sum(restored.map(({ restoredRecords }) => restoredRecords)));
+    rows.unshift(
+      `${topic}  ${printShare(restored.length, partitionCount)} partitions  ${records} restored\n`,
+    );
+  }
+  context.print(lines.join("\n"), rows.join(""));
+}
+
+function printChecksum({ checksum }: RecordCheck): string {
+  return checksum.toString(16).padStart(8, "0");
 }
 
 /** How the restored partitions differ from the archived ones, and from each other. */
@@ -169,15 +185,28 @@ export function printArchive(topics: readonly WholeTopic[], context: CommandCont
     "ID",
     ...(hasPartitions ? ["PARTITIONS"] : []),
   ];
-  const rows = topics.map((topic) => rowOf(topic).slice(0, head.length));
+  const hasDamage = topics.some(isDamaged);
+  const rows = topics.map((topic) => {
+    const row = rowOf(topic).slice(0, head.length);
+    return hasDamage ? [...row, isDamaged(topic) ? "yes" : "no"] : row;
+  });
+  if (hasDamage) head.push("DAMAGED");
   context.print(topics.flatMap(linesOf).join("\n"), table(head, rows));
   for (const topic of topics) {
+    for (const { name, topicId, damage } of membersOf(topic)) {
+      if (damage !== undefined)
+        context.say(`Topic ${name} with ID ${topicId} is damaged. ${damage}`);
+    }
     const missing = missingPartitions(topic);
     if (missing.length === 0) continue;
     context.say(
       `Topic ${topic.name} with ID ${topic.topicId} in cluster ${topic.clusterId} lacks ${printPartitions(missing)}`,
     );
   }
+}
+
+function isDamaged(topic: WholeTopic): boolean {
+  return membersOf(topic).some(({ damage }) => damage !== undefined);
 }
 
 function rowOf({
@@ -209,7 +238,8 @@ function linesOf(whole: WholeTopic): string[] {
 }
 
 function placeOf(archived: ArchivedTopic | undefined) {
-  if (archived?.state === undefined) return {};
+  const damage = archived?.damage === undefined ? {} : { damage: archived.damage };
+  if (archived?.state === undefined) return damage;
   const { startOffset, nextOffset, timeUs } = archived.state;
-  return { startOffset, nextOffset, timeUs };
+  return { startOffset, nextOffset, timeUs, ...damage };
 }

@@ -1,21 +1,45 @@
 /* The last step of a restore of everything: tokens and grants. */
 
 import { AccessState } from "../access/access-state.ts";
+import type { FoundList } from "../archive/cluster-lists.ts";
 import { ByteReader, MalformedBytesError } from "../base/bytes.ts";
 import type { CommandContext } from "./context.ts";
+import { CommandError } from "./errors.ts";
 import { plural } from "./results.ts";
 import type { ServerConnection } from "./server-connection.ts";
+import { printTime } from "./time.ts";
+
+interface AccessOptions {
+  /** `--access` */
+  readonly isAdded: boolean;
+  /** `--inexact` */
+  readonly mayBeInexact: boolean;
+}
 
 /**
  * Tokens and grants are only restored to a cluster without any. With --access the missing ones are added, also after a
  * restore that was interrupted.
+ * @param newest the newest list of the cluster, whatever --until says: what was revoked since stays revoked
  */
 export async function restoreAccess(
-  archived: string | undefined,
+  { cluster, damage }: FoundList,
   { access }: ServerConnection,
-  isAdded: boolean,
+  { isAdded, mayBeInexact }: AccessOptions,
   context: CommandContext,
 ): Promise<void> {
+  const archived = cluster?.access;
+  if (damage !== undefined) {
+    const older =
+      cluster === undefined || archived === undefined
+        ? "The archive has no older tokens and grants. To accept this, use --inexact"
+        : `The list of ${printTime(cluster.timeUs)} may contain tokens and grants that were revoked later. To restore them, use --inexact --access`;
+    const isAccepted = mayBeInexact && isAdded && archived !== undefined;
+    const outcome = isAccepted ? "come from an older list" : "were not restored";
+    const message = `Tokens and grants ${outcome}, because the cluster's newest list is damaged. ${damage.message}`;
+    if (!mayBeInexact) throw new CommandError(`${message}. ${older}`);
+    context.say(isAccepted || archived === undefined ? message : `${message}. ${older}`);
+    if (!isAccepted) return;
+  }
   if (archived === undefined) return;
   const { unguarded } = await access.whoAmI({});
   if (!unguarded && !isAdded) {

@@ -77,6 +77,8 @@ export const KAFKA_SETTINGS_LEVEL = 11;
 export const KAFKA_IDLE_PRODUCERS_LEVEL = 11;
 /** A head of an archive contains only the changed part of a large topic state. */
 export const STATE_OBJECTS_LEVEL = 12;
+/** A restored topic gets the first offset and the compaction point of its original. */
+export const EXACT_RESTORE_LEVEL = 12;
 /** An entry can say that its leader's clock is in doubt, so that record IDs and tokens do not expire by it. */
 export const DOUBTED_CLOCK_LEVEL = 12;
 /** The cluster knows its continuous archive, and each topic how far it is archived. */

@@ -240,6 +240,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
     ...{ topic: TOPIC, source: RESTORE_SOURCE, state_id: RESTORE_SOURCE },
     piece: ANY,
   },
+  "proglog.v1.CheckRestoreRequest": { topic: TOPIC, source: RESTORE_SOURCE, ignored: ANY },
   "proglog.v1.EndRestoreRequest": { topic: TOPIC, source: RESTORE_SOURCE, state: ANY },
 
   "log.v1.ProduceRequest": { record: ANY },

@@ -1,5 +1,6 @@
 import type { ArchivedBlock } from "../storage/record-block.ts";
 import { blockRecordCount } from "../storage/record-block.ts";
+import type { SummedRange } from "../storage/record-checksum.ts";
 import type { RestoreEnd, RestoreProgress, StatePiece } from "../topics/topics.ts";
 import type { Operation, TopicRequest } from "./operation.ts";
 import {
@@ -88,6 +89,12 @@ export const RESTORE_STATE = operation(
   TO_LEADER,
   (node, { topic, topicId, source, part }: RestoreStep<StatePiece>, caller) =>
     node.present.backups.restoreState(topic, topicId, source, part, { caller }),
+);
+
+export const CHECK_RESTORE = operation(
+  FROM_LEADER,
+  (node, { topic, topicId, source, part }: RestoreStep<SummedRange>, caller) =>
+    caller.reserving(() => node.present.backups.check(topic, topicId, source, part, { caller })),
 );
 
 export const END_RESTORE = operation(

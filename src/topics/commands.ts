@@ -128,6 +128,13 @@ const END_RESTORE_ABOVE: Codec<Decoded<typeof END_RESTORE> & { readonly idBase: 
   read: (reader) => ({ idBase: reader.varint(), ...END_RESTORE.read(reader) }),
 };
 
+const END_RESTORE_EXACT: Codec<
+  Decoded<typeof END_RESTORE_ABOVE> & { readonly startOffset: number }
+> = {
+  write: (writer, end) => END_RESTORE_ABOVE.write(writer.varint(end.startOffset), end),
+  read: (reader) => ({ startOffset: reader.varint(), ...END_RESTORE_ABOVE.read(reader) }),
+};
+
 /** Commands that have an entry of their own: the tag of each, and its fields. */
 const SINGLE_COMMANDS = {
   open: [2, struct({ producerId: TEXT })],
@@ -165,6 +172,11 @@ const SINGLE_COMMANDS = {
   "kafka-offset": [18, KAFKA_OFFSET_CHANGE],
   /** Forgets the producers of Kafka's protocol that appended their last batch before that time. Of feature level 11. */
   "forget-kafka-producers": [19, struct({ beforeUs: INTEGER })],
+  /**
+   * As `end-restore-above`. The topic is trimmed to `startOffset`, and gaps in its records do not raise its compaction
+   * point. Of feature level 12.
+   */
+  "end-restore-exact": [20, END_RESTORE_EXACT],
   /** Lowers the times of record IDs that are ahead of the leader's clock. Of feature level 12. */
   "reset-id-times": [25, struct({})],
   /** Sets the topic's `ArchivedPoint`. Of feature level 12. */

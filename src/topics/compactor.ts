@@ -83,7 +83,7 @@ export class Compactor {
   get isDue(): boolean {
     const { compaction, restore, settings } = this.#topic.state;
     const { endOffset, endTimeUs, marksBefore } = compaction;
-    // A restore sets the point after the last gap, also if that is a quarantined record of a topic without compaction.
+    // Below feature level 12, a restore sets the point after the last gap, also if that is a quarantined record of a topic without compaction.
     const isUnwanted = restore !== undefined && endTimeUs === 0 && settings.compaction !== 1;
     const isBehind = this.done.cleanOffset < endOffset || this.done.marksBefore < marksBefore;
     return isBehind && !isUnwanted && this.#mayReplace();

@@ -76,10 +76,10 @@ export class TopicReader {
 
   /** The offset of the last but `count` record. Those that compaction has removed do not count, nor do copies. */
   async #lastRecords(count: number): Promise<number> {
-    const { startOffset, nextOffset, compaction, delays } = this.#state;
+    const { startOffset, nextOffset, gapEnd, delays } = this.#state;
     const from = nextOffset - count;
     if (from <= startOffset) return startOffset;
-    let end = Math.max(compaction.endOffset, delays.copies.end);
+    let end = Math.max(gapEnd, delays.copies.end);
     if (from >= end) return from;
     let left = count - (nextOffset - end);
     for (let size = SEARCHED_MIN; ; size = Math.min(2 * size, SEARCHED_MAX)) {
@@ -155,7 +155,7 @@ export class TopicReader {
 
   /** The first offset from `offset` on that compaction has left, or one before it. */
   async firstKeptFrom(offset: number): Promise<number> {
-    if (offset >= this.#state.compaction.endOffset) return offset;
+    if (offset >= this.#state.gapEnd) return offset;
     const run = await this.readKept(offset, { recordsMax: 1, bytesMax: KIB });
     if (run === undefined) return offset;
     return run.count > 0 ? (run.offsets[0] ?? offset) : run.resumeOffset;
@@ -197,7 +197,7 @@ export class TopicReader {
   async #timeBetween(offset: number, end: number): Promise<number | undefined> {
     const limits = { recordsMax: 1, bytesMax: KIB, endOffset: end };
     for (let next = offset; next < end; ) {
-      if (next >= this.#state.compaction.endOffset) return await this.appendTimeAt(toOffset(next));
+      if (next >= this.#state.gapEnd) return await this.appendTimeAt(toOffset(next));
       // Trimmed meanwhile: it counts as older than any other.
       if (next < this.#state.startOffset) return 0;
       const run = await this.readRun(next, limits);

@@ -107,7 +107,7 @@ interface DueOutcome {
   readonly lostCount: number;
 }
 
-type EndRestoreCommand = CommandOf<"end-restore" | "end-restore-above">;
+type EndRestoreCommand = CommandOf<"end-restore" | "end-restore-above" | "end-restore-exact">;
 
 const SNAPSHOT_VERSION = 1;
 /** Version of states with time resets, which exist since feature level 2. */
@@ -273,6 +273,11 @@ export class TopicState {
 
   get archived(): ArchivedPoint {
     return this.#archived;
+  }
+
+  /** Offsets below this one may lack a record, because of compaction or because the archive of a restore lacked it. */
+  get gapEnd(): number {
+    return Math.max(this.#compaction.endOffset, this.#restore?.gapEnd ?? 0);
   }
 
   get producerCount(): number {
@@ -729,11 +734,8 @@ export class TopicState {
    * Takes from an archived state what is not in the records. It may be older than the last ones, or newer when the
    * restore ends at an earlier time: then what it knows of later records is left out.
    */
-  #takeOver(
-    archived: TopicState,
-    { topicsBefore, keepsRecords, clockUs }: EndRestoreCommand,
-    idBase: number | undefined,
-  ): void {
+  #takeOver(archived: TopicState, command: EndRestoreCommand, idBase: number | undefined): void {
+    const { topicsBefore, keepsRecords, clockUs } = command;
     const nextOffset = this.#nextOffset;
     this.#settings = keepsRecords
       ? { ...archived.#settings, retentionAgeMs: 0, retentionBytes: 0 }
@@ -753,9 +755,18 @@ export class TopicState {
     // Compaction may have removed records that conditions would look at.
     this.#conflictFloor = nextOffset;
     if (!isNewer) this.#delays.restored(archived.#delays, archived.#nextOffset);
-    // Each replica compacts again, since older records of a key may be in the archive.
+    const isExact = command.kind === "end-restore-exact";
+    if (isExact && command.startOffset > this.#startOffset) {
+      // The original was trimmed while the restore was interrupted.
+      this.trimTo(Math.min(command.startOffset, nextOffset));
+      this.#delays.trim(this.#startOffset);
+    }
+    // Each replica compacts again, since the archive may have records that the original had removed.
     const { endOffset, endTimeUs } = archived.#compaction;
-    const compactable = Math.max(Math.min(endOffset, nextOffset), this.#restore?.gapEnd ?? 0);
+    const reached = Math.min(endOffset, nextOffset);
+    // A newer state may have been compacted after the time of the restore.
+    const exact = isNewer ? 0 : reached;
+    const compactable = isExact ? exact : Math.max(reached, this.#restore?.gapEnd ?? 0);
     // `gapEnd` is the end of a block, which may have waiting records after its last gap.
     const compactedTo = Math.min(compactable, this.#delays.waiting.oldestOffset);
     if (compactedTo > 0) {

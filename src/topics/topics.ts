@@ -4,6 +4,7 @@ import type { Span } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
 import type { CompactedExtent } from "../storage/log-types.ts";
 import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
+import type { SummedRange } from "../storage/record-checksum.ts";
 import type { Settlement } from "./groups/commands.ts";
 import type { Lag } from "./groups/lag.ts";
 import type { Delivered, Halt } from "./groups/state.ts";
@@ -274,10 +275,25 @@ export interface RestoreProgress {
 
 /** How a restore ends; see `topics/commands.ts`. */
 export interface RestoreEnd {
+  /** From feature level 12 on, earlier records are trimmed. */
+  readonly startOffset?: number | undefined;
   readonly endOffset: number;
   readonly keepsRecords: boolean;
   /** Empty: it has come in pieces. */
   readonly state: Uint8Array;
+}
+
+/** See {@link TopicBackups.check}. */
+export interface RangeVerdict {
+  /** The restore has ended, so nothing was compared. */
+  readonly isDone: boolean;
+  readonly isEqual: boolean;
+  /** The stored records of the range that are not ignored. */
+  readonly recordCount: number;
+  /** The first offset of the topic. */
+  readonly startOffset: number;
+  /** The cluster has the feature level at which the topic gets the first offset and compaction point of its original. */
+  readonly hasExactEnd: boolean;
 }
 
 /** A topic that takes a restore. */
@@ -351,6 +367,17 @@ export interface TopicBackups {
     piece: StatePiece,
     waiting: Waiting,
   ): Promise<number>;
+  /**
+   * Reads restored records from the log, and compares their checksum with the expected one.
+   * @throws TOPIC_NOT_EMPTY for another source; OFFSET_OUT_OF_RANGE; FIELD_INVALID; as {@link capture}
+   */
+  check(
+    topic: string,
+    topicId: number,
+    source: string,
+    range: SummedRange,
+    waiting: Waiting,
+  ): Promise<RangeVerdict>;
   /** Ends the restore: the topic can be used. Safe to repeat. @throws OFFSET_MISMATCH while records are missing */
   end(
     topic: string,

@@ -2,16 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  type RestoreTarget,
-  restoreTopic,
-  type TargetProgress,
-} from "../../src/archive/restore.ts";
+import { type RestoreTarget, restoreTopic } from "../../src/archive/restore.ts";
 import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { decodeBlock } from "../../src/storage/record-block.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
+import type { RestoreProgress } from "../../src/topics/topics.ts";
 import { startNode, texts } from "../cluster/harness.ts";
 import { liveThrough, tryToStart } from "../cluster/lives.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
@@ -121,7 +118,7 @@ class KeptRestore implements RestoreTarget {
 
   async begin(): Promise<void> {}
 
-  async restore(_source: string, bytes: Uint8Array): Promise<TargetProgress> {
+  async restore(_source: string, bytes: Uint8Array): Promise<RestoreProgress> {
     const block = decodeBlock(bytes);
     if (this.#nextOffset < 0) this.#nextOffset = block.firstOffset;
     if (block.firstOffset === this.#nextOffset) {

@@ -21,7 +21,8 @@ export function sourceOf({ topics }: Node, name: string): TopicSource {
 }
 
 /** A node in this process, as the place of a restored topic. */
-export function targetOf({ topics }: Node, keepsRecords = false): RestoreTarget {
+export function targetOf(node: Node, keepsRecords = false): Required<RestoreTarget> {
+  const { topics } = node;
   let topic = "";
   let id = 0;
   return {
@@ -30,9 +31,12 @@ export function targetOf({ topics }: Node, keepsRecords = false): RestoreTarget 
       id = (await topics.backups.begin(name, bytes, topicsMade, {})).topicId;
     },
     restore: (source, block) => topics.backups.restore(topic, id, source, block, {}),
-    async end(source, endOffset, { bytes: state }) {
-      await topics.backups.end(topic, id, source, { endOffset, keepsRecords, state }, {});
+    check: (source, range) => topics.backups.check(topic, id, source, range, {}),
+    async end(source, endOffset, { bytes: state }, startOffset) {
+      const end = { startOffset, endOffset, keepsRecords, state };
+      await topics.backups.end(topic, id, source, end, {});
     },
+    open: async () => sourceOf(node, topic),
   };
 }
 
@@ -47,9 +51,11 @@ export function partitionsOf({ topics: { backups } }: Node, onCall = () => {}): 
           onCall();
           return await backups.restore(partitionName(name, partition), topicId, source, block, {});
         },
-        async end(source, endOffset, { bytes: state }) {
+        check: (source, range) =>
+          backups.check(partitionName(name, partition), topicId, source, range, {}),
+        async end(source, endOffset, { bytes: state }, startOffset) {
           onCall();
-          const end = { endOffset, keepsRecords: false, state };
+          const end = { startOffset, endOffset, keepsRecords: false, state };
           await backups.end(partitionName(name, partition), topicId, source, end, {});
         },
       });

@@ -57,7 +57,10 @@ describe("a backup in a bucket", { skip: Garage.whyNot() ?? false }, () => {
       /^default {2}offsets 0 to 3005 .* copied\n$/,
     );
     const restored = await printed(other, "restore", archive);
-    assert.equal(restored, "default  offsets 0 to 3005  3005 records restored\n");
+    assert.match(
+      restored,
+      /^default {2}offsets 0 to 3005 {2}3005 records restored {2}3005 verified /,
+    );
     const content = async (on: LocalServer) => {
       const flags = ["--offset", "start", "--format", "json"];
       return (await on.run(["consume", "default", ...flags])).stdout.toString();

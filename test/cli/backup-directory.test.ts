@@ -129,7 +129,11 @@ test("an old copy changes nothing of a newer archive, and a damaged topic does n
 
   server = await LocalServer.start(join(dir, "restored"), SMALL_JOURNAL);
   try {
-    await run(server, /To restore this backup: proglog (.*)/.exec(stderr)?.[1] ?? "");
+    const line = /To restore this backup: proglog (.*)/.exec(stderr)?.[1] ?? "";
+    const partial = await server.run(line.split(" "));
+    assert.equal(partial.code, 4);
+    assert.match(partial.stderr, /Topic broken failed/);
+    await run(server, `${line} --allow-missing`);
     assert.equal(await run(server, "consume default"), "one\n");
     assert.deepEqual([...(await server.topicIds()).keys()], ["default"]);
   } finally {

@@ -75,8 +75,8 @@ test("a backup of all topics is restored elsewhere, and its groups go on where t
     /^default .* 0B copied\norders .* 0B copied\n$/,
   );
   assert.equal(
-    await run(other, "restore", archive),
-    "default  offsets 0 to 2  2 records restored\norders  offsets 0 to 50  50 records restored\n",
+    (await run(other, "restore", archive)).replaceAll(/ {2}checksum [0-9a-f]{8}/g, ""),
+    "default  offsets 0 to 2  2 records restored  2 verified\norders  offsets 0 to 50  50 records restored  50 verified\n",
   );
   for (const topic of ["default", "orders"]) {
     assert.equal(await contentOf(other, topic), await contentOf(server, topic));

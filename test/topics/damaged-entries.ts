@@ -66,6 +66,10 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
   archived: { kind: "archived", generation: 2, endOffset: 5 },
   "forget-kafka-producers": { kind: "forget-kafka-producers", beforeUs: 5 },
   "open-above": { kind: "open-above", producerId: "p", idBase: 2 ** 50 },
+  "end-restore-exact": {
+    ...{ kind: "end-restore-exact", source: "c/1", endOffset: 2, topicsBefore: 1, idBase: 2 ** 50 },
+    ...{ startOffset: 1, keepsRecords: false, state: TopicState.empty({}).encode() },
+  },
   "end-restore-above": {
     ...{ kind: "end-restore-above", source: "c/1", endOffset: 2, topicsBefore: 1, idBase: 2 ** 50 },
     keepsRecords: false,

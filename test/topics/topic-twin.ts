@@ -56,6 +56,7 @@ export class TopicTwin {
       case "restore-state":
       case "end-restore":
       case "end-restore-above":
+      case "end-restore-exact":
         throw new Error("The twin is not archived, not compacted, and not restored");
     }
   }

@@ -1,6 +1,7 @@
-import { archivedCluster } from "../../archive/cluster-archive.ts";
+import { type FoundList, findList } from "../../archive/cluster-lists.ts";
 import {
   lostPartitionIds,
+  membersOf,
   printPartitions,
   type WholeTopic,
   wholeTopics,
@@ -15,7 +16,14 @@ import {
 } from "../../archive/restore.ts";
 import { restorePartitions } from "../../archive/restore-partitions.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
+import type { ArchivedTopic } from "../../archive/topic-archive.ts";
 import { type ChosenTopic, TopicChoice } from "../../archive/topic-choice.ts";
+import {
+  findListedDamage,
+  type UnreadableTopic,
+  unlistedEnd,
+  unreadableTopics,
+} from "../../archive/unreadable-topics.ts";
 import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
 import { ARCHIVE_HELP, each, withStore } from "../archive-commands.ts";
@@ -25,6 +33,7 @@ import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, endingOf, UsageError } from "../errors.ts";
 import { restoreAccess } from "../restore-access.ts";
+import { describeDifferences, describeRetention } from "../restore-report.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
 import { printTime, time } from "../time.ts";
 
@@ -49,11 +58,11 @@ export const restoreCommand: Command = {
     flag("--until TIME", "Restore only the records appended up to this time."),
     flag(
       "--inexact",
-      "If a topic cannot be restored exactly as it was, restore what the archive has instead of failing.",
+      "If a topic cannot be restored exactly as it was, restore what the archive has instead of failing. This also skips damaged objects, and names the lost offsets.",
     ),
     flag(
       "--allow-missing",
-      "If the archive lacks partitions of a topic, restore the others and leave these empty, instead of failing.",
+      "If the archive lacks partitions of a topic, restore the others and leave these empty, instead of failing. A restore of all topics then also succeeds without the topics that the archive lacks.",
     ),
     flag(
       "--as NAME",
@@ -77,6 +86,7 @@ export const restoreCommand: Command = {
   ],
   details: [
     "A restored topic has the same records, offsets and append times as the original, but a new ID. Consumer groups resume from their saved positions. Idempotent producers must be opened again.",
+    "Before a topic becomes available, the server reads its records back, and their offsets, count and checksum are compared with the archive. The command prints the result for each topic and partition, and fails if they differ.",
     "If the archive lacks records that a topic had at the --until time, the topic is not restored, and the error gives the nearest times that can be restored exactly.",
     "A partitioned topic is restored only if the archive has all of its partitions, and the topic must not exist yet. If you name single partitions, the others stay unavailable until you restore them too, for example from the backup of another stopped server.",
     "A topic cannot be used until it is completely restored. To resume an interrupted restore, run the command again. To abandon it, run `proglog topic delete`.",
@@ -96,34 +106,67 @@ export const restoreCommand: Command = {
       const clusterId = await chosenCluster(store, wanted, () => {
         return withServer(input, context, clusterIdOf);
       });
-      const cluster = await archivedCluster(store, clusterId, untilUs);
+      const found = await findList(store, clusterId, untilUs);
       const topics = wholeTopics(await archivedTopics(store, clusterId));
-      const choice = new TopicChoice(store, topics, cluster, untilUs);
-      const names = given.length > 0 ? given.map(topicOfName) : await choice.names();
-      if (names.length === 0 && untilUs !== undefined) throw noTopicYet(untilUs, store);
+      const unreadable = await unreadableTopics(store, clusterId, topics);
+      const choice = new TopicChoice(store, topics, found.cluster, untilUs);
+      const isAll = given.length === 0;
+      const names = isAll ? await choice.names() : given.map(topicOfName);
+      const unknown = unknownTopics(unreadable, found);
+      if (names.length === 0 && unknown.length === 0 && untilUs !== undefined)
+        throw noTopicYet(untilUs, store);
+      const acceptsLoss = isAll && (allowsMissing || mayBeInexact);
       await withServer(input, context, async (server) => {
+        if (found.damage !== undefined) {
+          context.say(
+            `A list of the cluster's topics is damaged, so the choice of topics may be out of date. ${found.damage.message}`,
+          );
+        }
+        for (const { topicId, damage } of unknown) {
+          context.say(
+            `The topic with ID ${topicId} cannot be restored, and its name is unknown. ${damage}`,
+          );
+          if (isAll && !acceptsLoss) context.exitCode = EXIT.failed;
+        }
+        for (const { name: left, topicId, why } of isAll ? await choice.omitted(names) : []) {
+          const reason =
+            why === "deleted" ? "it had been deleted" : "it was created after the requested time";
+          context.say(
+            `Topic ${left} with ID ${topicId} is left out, because ${reason}. To restore it, name it`,
+          );
+        }
         const lostIds = lostPartitionIds(topics);
         const options = { name, untilUs, mayBeInexact, allowsMissing, keepsRecords, lostIds };
         await each([...new Set(names)], context, async (named) => {
-          const topic = await choice.topicNamed(named, given.length === 0, mayBeInexact);
-          if (topic === undefined) throw notArchived(named, store);
+          const topic = await choice.topicNamed(named, isAll, mayBeInexact);
+          if (topic === undefined) {
+            const error = notArchived(named, choice.listedId(named), unreadable, store);
+            if (acceptsLoss) return context.say(error.message);
+            throw error;
+          }
+          if (topic.state === undefined && acceptsLoss)
+            return context.say(`Topic ${named} is left out, because it has no complete backup`);
           for (const line of await describeChoice(topic, choice, untilUs)) context.say(line);
-          const restore = { ...options, store, server, only: namedPartitions(topic, given) };
-          await (topic.partitions === undefined ? restorePlain : restorePartitioned)(
-            topic,
-            restore,
-            context,
-          );
-          if (!keepsRecords) await warnOfRetention(name ?? named, server, context);
+          const only = namedPartitions(topic, given);
+          await restoreChosen(topic, { ...options, store, server, only }, context);
         });
-        // Last, since the caller may not exist in the restored access. Always the newest one, whatever --until
-        // says: what was revoked since stays revoked.
-        const latest = given.length === 0 ? await archivedCluster(store, clusterId) : undefined;
-        await restoreAccess(latest?.access, server, input.has("access"), context);
+        if (!isAll) return;
+        // Last, since the caller may not exist in the restored access.
+        const access = { isAdded: input.has("access"), mayBeInexact };
+        await restoreAccess(await findList(store, clusterId), server, access, context);
       });
     });
   },
 };
+
+/** The unreadable topics that are newer than the cluster's list. The others are in it, or had been deleted. */
+function unknownTopics(
+  unreadable: readonly UnreadableTopic[],
+  { cluster }: FoundList,
+): UnreadableTopic[] {
+  const listed = cluster?.topics ?? [];
+  return unreadable.filter(({ topicId }) => listed.every((topic) => topic.topicId < topicId));
+}
 
 interface Restore extends RestoreOptions {
   readonly store: ArchiveStore;
@@ -153,28 +196,49 @@ function namedPartitions(
   });
 }
 
-async function restorePlain(
+async function restoreChosen(
   topic: ChosenTopic,
   restore: Restore,
   context: CommandContext,
 ): Promise<void> {
-  const { store, server, keepsRecords, lostIds, untilUs } = restore;
+  const { store, server, keepsRecords, untilUs, name = topic.name } = restore;
+  const work = topic.partitions === undefined ? restorePlain : restorePartitioned;
+  const restored = await work(topic, restore, context);
+  for (const line of describeDifferences(name, restored, topic.doubt, untilUs)) context.say(line);
+  for (const archived of membersOf(topic)) {
+    const number = parsePartitionName(archived.name)?.partition;
+    const own = restored.find((one) => parsePartitionName(one.name)?.partition === number);
+    const end = own?.isAtEnd ? await unlistedEnd(store, archived) : undefined;
+    if (end === undefined) continue;
+    context.say(
+      `The archive has records of topic ${archived.name} up to offset ${end - 1} that belong to no complete backup, and were not restored. Either an upload has not finished, or the newest head is missing`,
+    );
+  }
+  const isNew = restored.some(({ wasRestored }) => !wasRestored);
+  const warning = isNew && !keepsRecords && (await describeRetention(name, restored, server));
+  if (warning) context.say(warning);
+  printRestored(name, restored, topic.partitions && topic.partitionCount, context);
+}
+
+async function restorePlain(
+  topic: ChosenTopic,
+  restore: Restore,
+  context: CommandContext,
+): Promise<RestoredTopic[]> {
+  const { store, server, keepsRecords, lostIds } = restore;
   const target = remoteTarget(server.transport, keepsRecords, server.callOptions, lostIds);
-  const done = await withProgress(topic.name, "records restored", context, (show) => {
+  return await withProgress(topic.name, "records restored", context, async (show) => {
     const onProgress = (progress: RestoredTopic) => show(progress.restoredRecords);
-    return restoreTopic(store, topic, target, { ...restore, onProgress });
+    return [await restoreTopic(store, topic, target, { ...restore, onProgress })];
   });
-  const flaws = [topic.doubt, done.flaw].filter((flaw) => flaw !== undefined);
-  sayDifferences({ ...done, flaw: flaws.join("; ") || undefined }, untilUs, context);
-  printRestored(done.name, [done], undefined, context);
 }
 
 async function restorePartitioned(
   topic: ChosenTopic,
   restore: Restore,
   context: CommandContext,
-): Promise<void> {
-  const { store, server, keepsRecords, lostIds, untilUs, only, name = topic.name } = restore;
+): Promise<RestoredTopic[]> {
+  const { store, server, keepsRecords, lostIds, only, name = topic.name } = restore;
   const target = remotePartitions(server.transport, keepsRecords, server.callOptions, lostIds);
   const partitions = await withProgress(topic.name, "records restored", context, (show) => {
     const counts = new Map<string, number>();
@@ -186,75 +250,13 @@ async function restorePartitioned(
     };
     return restorePartitions(store, topic, target, { ...restore, onProgress });
   });
-  const latestOf = (timeOf: (partition: RestoredTopic) => number) =>
-    Math.max(...partitions.map(timeOf));
-  const flaws = partitions.flatMap(({ partition, flaw }) =>
-    flaw === undefined ? [] : `in partition ${partition}, ${flaw}`,
-  );
-  const whole = {
-    name,
-    wasRestored: partitions.every(({ wasRestored }) => wasRestored),
-    flaw: [...(topic.doubt === undefined ? [] : [topic.doubt]), ...flaws].join("; ") || undefined,
-    stateTimeUs: latestOf(({ stateTimeUs }) => stateTimeUs),
-    newestTimeUs: latestOf(({ newestTimeUs }) => newestTimeUs),
-  };
-  sayDifferences(whole, untilUs, context);
   for (const line of describePartitions(name, partitions)) context.say(line);
   if (only !== undefined && only.length !== topic.partitionCount) {
     context.say(
       `Topic ${name}: this command has restored only ${printPartitions(only)}. Any other partition is unavailable until it is restored too`,
     );
   }
-  printRestored(name, partitions, topic.partitionCount, context);
-}
-
-/** Says how a restored topic differs, or may differ, from what was asked for. */
-function sayDifferences(
-  {
-    name,
-    wasRestored,
-    flaw,
-    stateTimeUs,
-    newestTimeUs,
-  }: Pick<RestoredTopic, "name" | "wasRestored" | "flaw" | "stateTimeUs" | "newestTimeUs">,
-  untilUs: number | undefined,
-  context: CommandContext,
-): void {
-  if (wasRestored) {
-    context.say(
-      `Topic ${name} was already restored from this archive and was left unchanged. To restore it again under another name, use --as`,
-    );
-    return;
-  }
-  if (flaw !== undefined) context.say(`Topic ${name} may differ from the original: ${flaw}`);
-  if (untilUs === undefined) return;
-  if (untilUs > newestTimeUs) {
-    context.say(
-      `Topic ${name} was restored to its last backup, at ${printTime(newestTimeUs)}: the archive has no later changes`,
-    );
-  } else if (untilUs < stateTimeUs) {
-    context.say(
-      `Topic ${name} has its settings and consumer groups as of ${printTime(stateTimeUs)}: the archive has no earlier ones`,
-    );
-  }
-}
-
-/** Warns when retention is about to remove all records of a topic. */
-async function warnOfRetention(
-  topic: string,
-  { topics }: ServerConnection,
-  context: CommandContext,
-): Promise<void> {
-  // The restore is complete even when the caller may not ask for the topic.
-  const found = await topics.getTopic({ topic, includePartitions: true }).catch(() => undefined);
-  const retentionMs = Number(found?.topic?.effectiveSettings?.retentionAge?.seconds ?? 0) * 1_000;
-  const statuses = [found?.status, ...(found?.partitions ?? []).map(({ status }) => status)];
-  const lastMs =
-    Math.max(...statuses.map((status) => Number(status?.lastAppendTimeUnixUs ?? 0))) / 1_000;
-  if (retentionMs === 0 || lastMs === 0 || Date.now() - lastMs < retentionMs) return;
-  context.say(
-    `All records of topic ${topic} are older than its retention age and will be removed. To keep them, delete the topic and restore it with --keep-records`,
-  );
+  return partitions;
 }
 
 /** @param targetId the id of the cluster that is restored to, if the caller may know it */
@@ -329,7 +331,20 @@ async function describeChoice(
   return lines;
 }
 
-function notArchived(topic: string, { name }: ArchiveStore): CommandError {
+/** @param listedId its ID in the cluster's list, if it is there */
+function notArchived(
+  topic: string,
+  listedId: number | undefined,
+  unreadable: readonly UnreadableTopic[],
+  { name }: ArchiveStore,
+): CommandError {
+  const { damage } = unreadable.find(({ topicId }) => topicId === listedId) ?? {};
+  if (damage !== undefined)
+    return new CommandError(`Topic "${topic}" with ID ${listedId} has no intact backup. ${damage}`);
+  if (listedId !== undefined) {
+    const message = `The cluster had a topic "${topic}" with ID ${listedId}, but there is no backup of it in ${name}`;
+    return new CommandError(message, { exitCode: EXIT.notFound });
+  }
   const message = `There is no topic "${topic}" in ${name}. Use --list to see the archived topics`;
   return new CommandError(message, { exitCode: EXIT.notFound });
 }
@@ -345,9 +360,34 @@ async function list(
   context: CommandContext,
 ): Promise<void> {
   const clusters: WholeTopic[][] = [];
+  const problems: string[] = [];
   for (const clusterId of await archivedClusters(store)) {
     if (wanted !== undefined && clusterId !== wanted) continue;
-    clusters.push(wholeTopics(await archivedTopics(store, clusterId)));
+    const archived: ArchivedTopic[] = [];
+    for (const topic of await archivedTopics(store, clusterId)) {
+      archived.push({ ...topic, damage: await findListedDamage(store, topic) });
+    }
+    const topics = wholeTopics(archived);
+    clusters.push(topics);
+    const { cluster, damage } = await findList(store, clusterId);
+    if (damage !== undefined)
+      problems.push(
+        `The newest list of topics, tokens and grants of cluster ${clusterId} is damaged. ${damage.message}`,
+      );
+    const unreadable = await unreadableTopics(store, clusterId, topics);
+    const readable = new Set(topics.map(({ topicId }) => topicId));
+    for (const { name, topicId } of cluster?.topics ?? []) {
+      if (!readable.has(topicId))
+        problems.push(notArchived(name, topicId, unreadable, store).message);
+      readable.add(topicId);
+    }
+    for (const { topicId, damage: why } of unreadable) {
+      if (!readable.has(topicId))
+        problems.push(
+          `The topic with ID ${topicId} in cluster ${clusterId} has no intact backup. ${why}`,
+        );
+    }
   }
   printArchive(clusters.flat(), context);
+  for (const problem of problems) context.say(problem);
 }

@@ -7,7 +7,7 @@
  * | 2 | this file | The topic's state is captured, and its records are read as blocks (`storage/record-block.ts`). |
  * | 3 | `archive/upload.ts` | The blocks are written as parts. A head, written last, names the parts and contains the state. |
  * | 4 | `archive/restore-plan.ts` | The plan selects the records of the chosen topic and time, and checks that the archive has all of them. |
- * | 5 | `archive/restore.ts` | The blocks, and then the state, are sent to a topic that was created for the restore. |
+ * | 5 | `archive/record-transfer.ts` | The blocks are sent to a topic that was created for the restore, and are read back (`restored-records.ts`). Then the state is sent. |
  * | 6 | this file | The leader checks them (`topics/restore-limits.ts`), and proposes them as entries of the topic's partition. |
  * | 7 | `topics/topic-state.ts` | Every replica applies the blocks in order, and refuses all other commands until the restore is complete. |
  *
@@ -17,6 +17,7 @@
 import { MalformedBytesError } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import {
+  EXACT_RESTORE_LEVEL,
   ID_BASE_LEVEL,
   KAFKA_LEVEL,
   MANY_GROUPS_LEVEL,
@@ -35,6 +36,7 @@ import {
   decodeBlock,
   encodeBlock,
 } from "../../storage/record-block.ts";
+import type { SummedRange } from "../../storage/record-checksum.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
 import { hasDelayed } from "../../topics/delays/copies.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/errors.ts";
@@ -50,6 +52,7 @@ import {
 import { TopicState } from "../../topics/topic-state.ts";
 import type {
   BegunRestore,
+  RangeVerdict,
   RestoreEnd,
   RestoreProgress,
   StatePiece,
@@ -64,6 +67,7 @@ import {
   checkStepSource,
   checkTopicSource,
 } from "./restored-partitions.ts";
+import { compareRestored } from "./restored-records.ts";
 
 type BlockSource = Parameters<TopicBackups["read"]>[0];
 type CreateTopic = (
@@ -179,6 +183,18 @@ export class ClusterBackups implements TopicBackups {
     return (await this.#propose(topic, topicId, command, waiting)).stateBytes ?? 0;
   }
 
+  async check(
+    topic: string,
+    topicId: number,
+    source: string,
+    range: SummedRange,
+    waiting: Waiting,
+  ): Promise<RangeVerdict> {
+    const open = this.#node.replicas.find(topic, topicId);
+    const verdict = await compareRestored(open, source, range, waiting);
+    return { ...verdict, hasExactEnd: this.#node.hasLevel(EXACT_RESTORE_LEVEL) };
+  }
+
   async end(
     topic: string,
     topicId: number,
@@ -216,9 +232,13 @@ export class ClusterBackups implements TopicBackups {
     const topicsBefore = this.#node.catalogue.state.topicsBefore(open.entry.id);
     const stateIndex = isInPieces ? point.partialState?.index : undefined;
     const fields = { source, topicsBefore, ...end, stateIndex };
-    const command: RestoringCommand = this.#node.hasLevel(ID_BASE_LEVEL)
-      ? { kind: "end-restore-above", ...fields, idBase: open.handle.idBase }
-      : { kind: "end-restore", ...fields };
+    const { hasLevel } = this.#node;
+    const above = { ...fields, idBase: open.handle.idBase };
+    let command: RestoringCommand = { kind: "end-restore", ...fields };
+    if (hasLevel(EXACT_RESTORE_LEVEL)) {
+      const startOffset = Math.min(end.startOffset ?? 0, end.endOffset);
+      command = { kind: "end-restore-exact", ...above, startOffset };
+    } else if (hasLevel(ID_BASE_LEVEL)) command = { kind: "end-restore-above", ...above };
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);
     // Leases may run in its consumer groups.
     open.handle.leaderChanged();

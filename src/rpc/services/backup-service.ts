@@ -3,6 +3,7 @@ import { BackupService } from "../../gen/proglog/v1/backup_service_pb.ts";
 import {
   BEGIN_RESTORE,
   CAPTURE_TOPIC,
+  CHECK_RESTORE,
   END_RESTORE,
   FIND_DELETED_TOPICS,
   READ_BLOCK,
@@ -92,6 +93,24 @@ export function backupService(): Readonly<Record<string, Method>> {
       (next) => ({ nextPosition: BigInt(next) }),
     ),
 
+    checkRestore: messages(
+      method.checkRestore,
+      CHECK_RESTORE,
+      (message) => {
+        const { source, checksum, ignored } = message;
+        const [firstOffset, endOffset] = [Number(message.firstOffset), Number(message.endOffset)];
+        return {
+          ...toTopicRequest(message),
+          source,
+          part: { firstOffset, endOffset, checksum, ignored },
+        };
+      },
+      ({ isDone, isEqual, recordCount, startOffset, hasExactEnd }) => ({
+        ...{ isDone, isEqual, recordCount },
+        ...{ firstOffset: BigInt(startOffset), exactEnd: hasExactEnd },
+      }),
+    ),
+
     endRestore: messages(
       method.endRestore,
       END_RESTORE,
@@ -100,7 +119,12 @@ export function backupService(): Readonly<Record<string, Method>> {
         return {
           ...toTopicRequest(message),
           source,
-          part: { endOffset: Number(message.endOffset), keepsRecords, state },
+          part: {
+            endOffset: Number(message.endOffset),
+            startOffset: Number(message.firstOffset),
+            keepsRecords,
+            state,
+          },
         };
       },
       () => ({}),

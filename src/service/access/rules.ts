@@ -179,6 +179,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.BackupService/BeginRestore": MANAGE,
   "proglog.v1.BackupService/RestoreBlock": RESTORE_STEP,
   "proglog.v1.BackupService/RestoreState": RESTORE_STEP,
+  "proglog.v1.BackupService/CheckRestore": RESTORE_STEP,
   "proglog.v1.BackupService/EndRestore": MANAGE,
 
   // Requests for streams, whose topic is in their path.

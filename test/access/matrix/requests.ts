@@ -222,6 +222,10 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
     const { target, state } = await scene.restoring(true);
     return { ...target, stateId: "state", totalBytes: BigInt(state.length), piece: state };
   },
+  CheckRestore: async (scene) => {
+    const { target, endOffset } = await scene.restoring(true);
+    return { ...target, endOffset };
+  },
   EndRestore: async (scene) => {
     const { target, state, endOffset } = await scene.restoring(true);
     return { ...target, state, endOffset };

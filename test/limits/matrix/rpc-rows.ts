@@ -422,6 +422,11 @@ const BACKUP_ROWS = [
     const totalBytes = BigInt(2 * piece.length);
     return { ...(await restoring(scene)), stateId: "state", totalBytes, piece };
   }),
+  rpc(backup.checkRestore, async (scene) => ({
+    ...(await restoring(scene)),
+    endOffset: 1n,
+    ignored: new Uint8Array(scene.scale.requestBytes / 4),
+  })),
   rpc(backup.endRestore, restoring, { expected: /^OFFSET_MISMATCH$/ }),
 ];
 

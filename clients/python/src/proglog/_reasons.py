@@ -26,6 +26,7 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
     "ARCHIVE_DAMAGED": ("data_loss", "no"),
     "ARCHIVE_INCOMPLETE": ("failed_precondition", "no"),
     "ARCHIVE_INEXACT": ("failed_precondition", "no"),
+    "RESTORE_MISMATCH": ("data_loss", "no"),
     "TOPIC_LIMIT": ("resource_exhausted", "no"),
     "GROUP_NOT_FOUND": ("not_found", "no"),
     "GROUP_EXISTS": ("already_exists", "no"),

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/backup_service.proto.
  */
 export const file_proglog_v1_backup_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIjYKE0NhcHR1cmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQingIKFENhcHR1cmVUb3BpY1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEAoIdG9waWNfaWQYAiABKAQSHAoUY2FwdHVyZV90aW1lX3VuaXhfdXMYAyABKAMSFAoMZmlyc3Rfb2Zmc2V0GAQgASgEEhMKC25leHRfb2Zmc2V0GAUgASgEEhMKC3RvcGljc19tYWRlGAYgASgEEg0KBXN0YXRlGAcgASgMEhIKCmRpc2tfYnl0ZXMYCCABKAQSEgoKcGFydF9saXN0cxgJIAEoCBIbChNjcmVhdGVfdGltZV91bml4X3VzGAogASgDEhcKD3BhcnRpdGlvbl9jb3VudBgLIAEoDRIVCg1zdGF0ZV9vYmplY3RzGAwgASgIIl0KEFJlYWRCbG9ja1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSFAoMZmlyc3Rfb2Zmc2V0GAMgASgEEhIKCmVuZF9vZmZzZXQYBCABKAQieAoRUmVhZEJsb2NrUmVzcG9uc2USDQoFYmxvY2sYASABKAwSEgoKZW5kX29mZnNldBgCIAEoBBIUCgxtYXJrc19iZWZvcmUYAyABKAQSGQoMY2xlYW5fb2Zmc2V0GAQgASgESACIAQFCDwoNX2NsZWFuX29mZnNldCJBChhGaW5kRGVsZXRlZFRvcGljc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIRCgl0b3BpY19pZHMYAiADKAQiLgoZRmluZERlbGV0ZWRUb3BpY3NSZXNwb25zZRIRCgl0b3BpY19pZHMYASADKAQiWAoTQmVnaW5SZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVzdGF0ZRgCIAEoDBITCgt0b3BpY3NfbWFkZRgDIAEoBBIOCgZzb3VyY2UYBCABKAkiPgoUQmVnaW5SZXN0b3JlUmVzcG9uc2USEAoIdG9waWNfaWQYASABKAQSFAoMc3RhdGVfcGllY2VzGAIgASgIIlUKE1Jlc3RvcmVCbG9ja1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEg0KBWJsb2NrGAQgASgMIjwKFFJlc3RvcmVCbG9ja1Jlc3BvbnNlEhMKC25leHRfb2Zmc2V0GAEgASgEEg8KB2lzX2RvbmUYAiABKAgijgEKE1Jlc3RvcmVTdGF0ZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhAKCHN0YXRlX2lkGAQgASgJEhMKC3RvdGFsX2J5dGVzGAUgASgEEhAKCHBvc2l0aW9uGAYgASgEEg0KBXBpZWNlGAcgASgMIi0KFFJlc3RvcmVTdGF0ZVJlc3BvbnNlEhUKDW5leHRfcG9zaXRpb24YASABKAQifQoRRW5kUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhIKCmVuZF9vZmZzZXQYBCABKAQSDQoFc3RhdGUYBSABKAwSFAoMa2VlcF9yZWNvcmRzGAYgASgIIhQKEkVuZFJlc3RvcmVSZXNwb25zZTL3BAoNQmFja3VwU2VydmljZRJWCgxDYXB0dXJlVG9waWMSHy5wcm9nbG9nLnYxLkNhcHR1cmVUb3BpY1JlcXVlc3QaIC5wcm9nbG9nLnYxLkNhcHR1cmVUb3BpY1Jlc3BvbnNlIgOQAgESTQoJUmVhZEJsb2NrEhwucHJvZ2xvZy52MS5SZWFkQmxvY2tSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5SZWFkQmxvY2tSZXNwb25zZSIDkAIBEmUKEUZpbmREZWxldGVkVG9waWNzEiQucHJvZ2xvZy52MS5GaW5kRGVsZXRlZFRvcGljc1JlcXVlc3QaJS5wcm9nbG9nLnYxLkZpbmREZWxldGVkVG9waWNzUmVzcG9uc2UiA5ACARJWCgxCZWdpblJlc3RvcmUSHy5wcm9nbG9nLnYxLkJlZ2luUmVzdG9yZVJlcXVlc3QaIC5wcm9nbG9nLnYxLkJlZ2luUmVzdG9yZVJlc3BvbnNlIgOQAgISVgoMUmVzdG9yZUJsb2NrEh8ucHJvZ2xvZy52MS5SZXN0b3JlQmxvY2tSZXF1ZXN0GiAucHJvZ2xvZy52MS5SZXN0b3JlQmxvY2tSZXNwb25zZSIDkAICElYKDFJlc3RvcmVTdGF0ZRIfLnByb2dsb2cudjEuUmVzdG9yZVN0YXRlUmVxdWVzdBogLnByb2dsb2cudjEuUmVzdG9yZVN0YXRlUmVzcG9uc2UiA5ACAhJQCgpFbmRSZXN0b3JlEh0ucHJvZ2xvZy52MS5FbmRSZXN0b3JlUmVxdWVzdBoeLnByb2dsb2cudjEuRW5kUmVzdG9yZVJlc3BvbnNlIgOQAgJCAlABYgZwcm90bzM");
+  fileDesc("Ch9wcm9nbG9nL3YxL2JhY2t1cF9zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIjYKE0NhcHR1cmVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQingIKFENhcHR1cmVUb3BpY1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEAoIdG9waWNfaWQYAiABKAQSHAoUY2FwdHVyZV90aW1lX3VuaXhfdXMYAyABKAMSFAoMZmlyc3Rfb2Zmc2V0GAQgASgEEhMKC25leHRfb2Zmc2V0GAUgASgEEhMKC3RvcGljc19tYWRlGAYgASgEEg0KBXN0YXRlGAcgASgMEhIKCmRpc2tfYnl0ZXMYCCABKAQSEgoKcGFydF9saXN0cxgJIAEoCBIbChNjcmVhdGVfdGltZV91bml4X3VzGAogASgDEhcKD3BhcnRpdGlvbl9jb3VudBgLIAEoDRIVCg1zdGF0ZV9vYmplY3RzGAwgASgIIl0KEFJlYWRCbG9ja1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSFAoMZmlyc3Rfb2Zmc2V0GAMgASgEEhIKCmVuZF9vZmZzZXQYBCABKAQieAoRUmVhZEJsb2NrUmVzcG9uc2USDQoFYmxvY2sYASABKAwSEgoKZW5kX29mZnNldBgCIAEoBBIUCgxtYXJrc19iZWZvcmUYAyABKAQSGQoMY2xlYW5fb2Zmc2V0GAQgASgESACIAQFCDwoNX2NsZWFuX29mZnNldCJBChhGaW5kRGVsZXRlZFRvcGljc1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIRCgl0b3BpY19pZHMYAiADKAQiLgoZRmluZERlbGV0ZWRUb3BpY3NSZXNwb25zZRIRCgl0b3BpY19pZHMYASADKAQiWAoTQmVnaW5SZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVzdGF0ZRgCIAEoDBITCgt0b3BpY3NfbWFkZRgDIAEoBBIOCgZzb3VyY2UYBCABKAkiPgoUQmVnaW5SZXN0b3JlUmVzcG9uc2USEAoIdG9waWNfaWQYASABKAQSFAoMc3RhdGVfcGllY2VzGAIgASgIIlUKE1Jlc3RvcmVCbG9ja1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEg0KBWJsb2NrGAQgASgMIjwKFFJlc3RvcmVCbG9ja1Jlc3BvbnNlEhMKC25leHRfb2Zmc2V0GAEgASgEEg8KB2lzX2RvbmUYAiABKAgijgEKE1Jlc3RvcmVTdGF0ZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhAKCHN0YXRlX2lkGAQgASgJEhMKC3RvdGFsX2J5dGVzGAUgASgEEhAKCHBvc2l0aW9uGAYgASgEEg0KBXBpZWNlGAcgASgMIi0KFFJlc3RvcmVTdGF0ZVJlc3BvbnNlEhUKDW5leHRfcG9zaXRpb24YASABKAQikwEKE0NoZWNrUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhQKDGZpcnN0X29mZnNldBgEIAEoBBISCgplbmRfb2Zmc2V0GAUgASgEEhAKCGNoZWNrc3VtGAYgASgHEg8KB2lnbm9yZWQYByABKAwieAoUQ2hlY2tSZXN0b3JlUmVzcG9uc2USDwoHaXNfZG9uZRgBIAEoCBIQCghpc19lcXVhbBgCIAEoCBIUCgxyZWNvcmRfY291bnQYAyABKA0SFAoMZmlyc3Rfb2Zmc2V0GAQgASgEEhEKCWV4YWN0X2VuZBgFIAEoCCKTAQoRRW5kUmVzdG9yZVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDgoGc291cmNlGAMgASgJEhIKCmVuZF9vZmZzZXQYBCABKAQSDQoFc3RhdGUYBSABKAwSFAoMa2VlcF9yZWNvcmRzGAYgASgIEhQKDGZpcnN0X29mZnNldBgHIAEoBCIUChJFbmRSZXN0b3JlUmVzcG9uc2UyzwUKDUJhY2t1cFNlcnZpY2USVgoMQ2FwdHVyZVRvcGljEh8ucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXF1ZXN0GiAucHJvZ2xvZy52MS5DYXB0dXJlVG9waWNSZXNwb25zZSIDkAIBEk0KCVJlYWRCbG9jaxIcLnByb2dsb2cudjEuUmVhZEJsb2NrUmVxdWVzdBodLnByb2dsb2cudjEuUmVhZEJsb2NrUmVzcG9uc2UiA5ACARJlChFGaW5kRGVsZXRlZFRvcGljcxIkLnByb2dsb2cudjEuRmluZERlbGV0ZWRUb3BpY3NSZXF1ZXN0GiUucHJvZ2xvZy52MS5GaW5kRGVsZXRlZFRvcGljc1Jlc3BvbnNlIgOQAgESVgoMQmVnaW5SZXN0b3JlEh8ucHJvZ2xvZy52MS5CZWdpblJlc3RvcmVSZXF1ZXN0GiAucHJvZ2xvZy52MS5CZWdpblJlc3RvcmVSZXNwb25zZSIDkAICElYKDFJlc3RvcmVCbG9jaxIfLnByb2dsb2cudjEuUmVzdG9yZUJsb2NrUmVxdWVzdBogLnByb2dsb2cudjEuUmVzdG9yZUJsb2NrUmVzcG9uc2UiA5ACAhJWCgxSZXN0b3JlU3RhdGUSHy5wcm9nbG9nLnYxLlJlc3RvcmVTdGF0ZVJlcXVlc3QaIC5wcm9nbG9nLnYxLlJlc3RvcmVTdGF0ZVJlc3BvbnNlIgOQAgISVgoMQ2hlY2tSZXN0b3JlEh8ucHJvZ2xvZy52MS5DaGVja1Jlc3RvcmVSZXF1ZXN0GiAucHJvZ2xvZy52MS5DaGVja1Jlc3RvcmVSZXNwb25zZSIDkAICElAKCkVuZFJlc3RvcmUSHS5wcm9nbG9nLnYxLkVuZFJlc3RvcmVSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5FbmRSZXN0b3JlUmVzcG9uc2UiA5ACAkICUAFiBnByb3RvMw");
 
 /**
  * Request message for BackupService.CaptureTopic.
@@ -508,6 +508,120 @@ export const RestoreStateResponseSchema: GenMessage<RestoreStateResponse> = /*@_
   messageDesc(file_proglog_v1_backup_service, 11);
 
 /**
+ * Request message for BackupService.CheckRestore.
+ *
+ * @generated from message proglog.v1.CheckRestoreRequest
+ */
+export type CheckRestoreRequest = Message<"proglog.v1.CheckRestoreRequest"> & {
+  /**
+   * Name of the topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * ID of the topic, as returned by BeginRestore.
+   *
+   * @generated from field: uint64 topic_id = 2;
+   */
+  topicId: bigint;
+
+  /**
+   * The same value as RestoreBlockRequest.source: 1 to 200 characters.
+   *
+   * @generated from field: string source = 3;
+   */
+  source: string;
+
+  /**
+   * First offset of the range.
+   *
+   * @generated from field: uint64 first_offset = 4;
+   */
+  firstOffset: bigint;
+
+  /**
+   * Exclusive upper bound of the range, which has 0 to 65,536 offsets.
+   *
+   * @generated from field: uint64 end_offset = 5;
+   */
+  endOffset: bigint;
+
+  /**
+   * Expected checksum of the records in the range, as docs/reference/formats.md defines it.
+   *
+   * @generated from field: fixed32 checksum = 6;
+   */
+  checksum: number;
+
+  /**
+   * One bit for each offset of the range, starting with the lowest bit of the first byte.
+   * A record whose bit is set is left out of the comparison. Missing bits count as 0.
+   *
+   * @generated from field: bytes ignored = 7;
+   */
+  ignored: Uint8Array;
+};
+
+/**
+ * Describes the message proglog.v1.CheckRestoreRequest.
+ * Use `create(CheckRestoreRequestSchema)` to create a new message.
+ */
+export const CheckRestoreRequestSchema: GenMessage<CheckRestoreRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_backup_service, 12);
+
+/**
+ * Response message for BackupService.CheckRestore.
+ *
+ * @generated from message proglog.v1.CheckRestoreResponse
+ */
+export type CheckRestoreResponse = Message<"proglog.v1.CheckRestoreResponse"> & {
+  /**
+   * True if the restore has already finished. Nothing was compared in that case.
+   *
+   * @generated from field: bool is_done = 1;
+   */
+  isDone: boolean;
+
+  /**
+   * True if the stored records have the expected checksum.
+   *
+   * @generated from field: bool is_equal = 2;
+   */
+  isEqual: boolean;
+
+  /**
+   * Number of stored records in the range, without the ignored ones.
+   *
+   * @generated from field: uint32 record_count = 3;
+   */
+  recordCount: number;
+
+  /**
+   * First offset of the topic.
+   *
+   * @generated from field: uint64 first_offset = 4;
+   */
+  firstOffset: bigint;
+
+  /**
+   * True from feature level 12 on. Below it, EndRestore ignores `first_offset`, and the topic
+   * is compacted up to the end of the last block that lacks a record.
+   *
+   * @generated from field: bool exact_end = 5;
+   */
+  exactEnd: boolean;
+};
+
+/**
+ * Describes the message proglog.v1.CheckRestoreResponse.
+ * Use `create(CheckRestoreResponseSchema)` to create a new message.
+ */
+export const CheckRestoreResponseSchema: GenMessage<CheckRestoreResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_backup_service, 13);
+
+/**
  * Request message for BackupService.EndRestore.
  *
  * @generated from message proglog.v1.EndRestoreRequest
@@ -555,6 +669,14 @@ export type EndRestoreRequest = Message<"proglog.v1.EndRestoreRequest"> & {
    * @generated from field: bool keep_records = 6;
    */
   keepRecords: boolean;
+
+  /**
+   * Records before this offset are trimmed. A resumed restore has such records if the archived
+   * topic was trimmed in the meantime. It is ignored below feature level 12.
+   *
+   * @generated from field: uint64 first_offset = 7;
+   */
+  firstOffset: bigint;
 };
 
 /**
@@ -562,7 +684,7 @@ export type EndRestoreRequest = Message<"proglog.v1.EndRestoreRequest"> & {
  * Use `create(EndRestoreRequestSchema)` to create a new message.
  */
 export const EndRestoreRequestSchema: GenMessage<EndRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 12);
+  messageDesc(file_proglog_v1_backup_service, 14);
 
 /**
  * Response message for BackupService.EndRestore.
@@ -577,7 +699,7 @@ export type EndRestoreResponse = Message<"proglog.v1.EndRestoreResponse"> & {
  * Use `create(EndRestoreResponseSchema)` to create a new message.
  */
 export const EndRestoreResponseSchema: GenMessage<EndRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_backup_service, 13);
+  messageDesc(file_proglog_v1_backup_service, 15);
 
 /**
  * BackupService is the API behind `proglog backup` and `proglog restore`. Applications that
@@ -635,7 +757,7 @@ export const BackupService: GenService<{
   },
   /**
    * BeginRestore creates the topic to restore into, or returns it if it already exists. It
-   * is safe to retry. All four restore methods require the MANAGE permission on the topic.
+   * is safe to retry. All five restore methods require the MANAGE permission on the topic.
    *
    * It creates all partitions of a partitioned topic at once. Each of them is unavailable
    * until its EndRestore.
@@ -684,6 +806,22 @@ export const BackupService: GenService<{
     methodKind: "unary";
     input: typeof RestoreStateRequestSchema;
     output: typeof RestoreStateResponseSchema;
+  },
+  /**
+   * CheckRestore reads restored records from the leader's log, and reports whether they have
+   * the expected checksum. Call it before EndRestore, while neither retention nor compaction
+   * can remove a record. It returns no records and no checksums.
+   *
+   * Errors:
+   * - FAILED_PRECONDITION (TOPIC_NOT_EMPTY): the topic is not restored from `source`.
+   * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): the topic lacks a part of the range.
+   *
+   * @generated from rpc proglog.v1.BackupService.CheckRestore
+   */
+  checkRestore: {
+    methodKind: "unary";
+    input: typeof CheckRestoreRequestSchema;
+    output: typeof CheckRestoreResponseSchema;
   },
   /**
    * EndRestore applies the rest of the archived state (settings, consumer groups, producers

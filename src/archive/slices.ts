@@ -1,0 +1,99 @@
+/* Reads ranges of offsets from the parts of an archived topic. */
+
+import { EMPTY_BYTES } from "../base/bytes.ts";
+import { hasReason, type ProglogError } from "../base/errors.ts";
+import {
+  BLOCK_OFFSETS_MAX,
+  decodeBlock,
+  encodeBlock,
+  type RecordBlock,
+} from "../storage/record-block.ts";
+import type { ArchivedPart } from "./heads.ts";
+import type { TopicArchive } from "./topic-archive.ts";
+
+/** The offsets from `first` to before `end` of a part. */
+export interface Slice {
+  readonly part: ArchivedPart;
+  readonly first: number;
+  readonly end: number;
+}
+
+/** A block, of which the offsets from `first` to before `end` were asked for. */
+export interface SlicedBlock {
+  readonly bytes: Uint8Array;
+  readonly block: RecordBlock;
+  readonly first: number;
+  readonly end: number;
+}
+
+/** Offsets whose part is damaged. */
+export interface LostRange {
+  readonly first: number;
+  readonly end: number;
+  readonly damage: ProglogError;
+}
+
+export function within(slices: readonly Slice[], from: number, to: number): Slice[] {
+  return slices
+    .map(({ part, first, end }) => ({ part, first: Math.max(first, from), end: Math.min(end, to) }))
+    .filter(({ first, end }) => first < end);
+}
+
+/**
+ * The blocks with the offsets from `from` to before `to`. The next part is read while the blocks of one are used.
+ * @param onLost if given, it is told of each damaged part, and blocks without records take the part's place
+ */
+export async function* readSlices(
+  archive: TopicArchive,
+  slices: readonly Slice[],
+  from: number,
+  to: number,
+  onLost?: (lost: LostRange) => void,
+): AsyncGenerator<SlicedBlock, void, void> {
+  const needed = within(slices, from, to);
+  const read = ({ part }: Slice) => {
+    const blocks = archive.readPart(part);
+    blocks.catch(() => {}); // the error is thrown where the blocks are awaited
+    return blocks;
+  };
+  let ahead: ReturnType<typeof read> | undefined;
+  for (const [at, slice] of needed.entries()) {
+    const blocks = await (ahead ?? read(slice)).catch((damage) => {
+      if (onLost === undefined || !hasReason(damage, "ARCHIVE_DAMAGED")) throw damage;
+      onLost({ first: slice.first, end: slice.end, damage });
+      return emptyBlocks(slice);
+    });
+    const next = needed[at + 1];
+    ahead = next && read(next);
+    for (const bytes of blocks) {
+      const block = decodeBlock(bytes);
+      const first = Math.max(slice.first, block.firstOffset);
+      const end = Math.min(slice.end, block.endOffset);
+      if (first < end) yield { bytes, block, first, end };
+    }
+  }
+}
+
+function* emptyBlocks({ first, end }: Slice): Generator<Uint8Array, void, void> {
+  for (let offset = first; offset < end; offset += BLOCK_OFFSETS_MAX) {
+    yield emptyBlock(offset, Math.min(end, offset + BLOCK_OFFSETS_MAX));
+  }
+}
+
+export function emptyBlock(firstOffset: number, endOffset = firstOffset): Uint8Array {
+  const [places, numbers] = [new Uint32Array(0), new Float64Array(0)];
+  const records = { starts: places, ends: places, offsets: numbers, appendTimesUs: numbers };
+  return encodeBlock({ bytes: EMPTY_BYTES, ...records, count: 0, firstOffset, endOffset });
+}
+
+/** The offset after the last one of a sliced block that has no record; 0 if all have one. */
+export function gapEndOf({ block, first, end }: SlicedBlock): number {
+  if (block.count === block.endOffset - block.firstOffset) return 0;
+  let next = end;
+  for (let at = block.count - 1; at >= 0 && next > first; at -= 1) {
+    const offset = block.offsets[at] ?? 0;
+    if (offset < next - 1) break;
+    if (offset < end) next = offset;
+  }
+  return next > first ? next : 0;
+}

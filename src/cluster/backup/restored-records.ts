@@ -1,0 +1,55 @@
+/* Reads the records of an unfinished restore back from this server's log (ADR 63). */
+
+import { ProglogError } from "../../base/errors.ts";
+import { BLOCK_BYTES_MAX, BLOCK_OFFSETS_MAX } from "../../storage/record-block.ts";
+import {
+  checksumOfRecord,
+  isIgnored,
+  RecordSum,
+  SUMMED_OFFSETS_MAX,
+  type SummedRange,
+} from "../../storage/record-checksum.ts";
+import { outOfRange, refusalError, refuse } from "../../topics/errors.ts";
+import type { RangeVerdict, Waiting } from "../../topics/topics.ts";
+import type { OpenTopic } from "../replicas/reconciler.ts";
+
+/**
+ * See `TopicBackups.check`. The caller may lack the permission to read, so it learns no checksum, and nothing about a
+ * topic that is available.
+ */
+export async function compareRestored(
+  { entry, partition }: OpenTopic,
+  source: string,
+  range: SummedRange,
+  { caller }: Waiting,
+): Promise<Omit<RangeVerdict, "hasExactEnd">> {
+  const { firstOffset, endOffset } = range;
+  if (endOffset < firstOffset || endOffset - firstOffset > SUMMED_OFFSETS_MAX) {
+    const problem = `expected 0 to ${SUMMED_OFFSETS_MAX} more than first_offset ${firstOffset}, got ${endOffset}`;
+    throw new ProglogError("FIELD_INVALID", `Cannot use end_offset: ${problem}`, {
+      metadata: { field: "end_offset" },
+    });
+  }
+  await partition.raft.readIndex(caller);
+  const { state, reader } = partition.machine;
+  if (state.restore?.source !== source)
+    throw refusalError(refuse("TOPIC_NOT_EMPTY", {}), entry.name);
+  const sum = new RecordSum();
+  const limits = { recordsMax: BLOCK_OFFSETS_MAX, bytesMax: BLOCK_BYTES_MAX, endOffset };
+  for (let next = firstOffset; next < endOffset && state.isRestoring; ) {
+    if (caller?.reason !== undefined) throw caller.reason;
+    const { startOffset, nextOffset } = state;
+    if (endOffset > nextOffset)
+      throw outOfRange(entry.name, endOffset, { firstOffset: startOffset, nextOffset });
+    const run = await reader.readRun(next, { ...limits, givesBack: true });
+    for (let at = 0; at < run.count; at += 1) {
+      if (!isIgnored(range, run.offsets[at] ?? 0)) sum.add(checksumOfRecord(run, at));
+    }
+    next = run.resumeOffset;
+    run.giveBack?.();
+  }
+  // From the end of the restore on, compaction and retention may remove records.
+  if (!state.isRestoring) return { isDone: true, isEqual: false, recordCount: 0, startOffset: 0 };
+  const isEqual = sum.checksum === range.checksum;
+  return { isDone: false, isEqual, recordCount: sum.count, startOffset: state.startOffset };
+}
