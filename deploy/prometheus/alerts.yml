@@ -133,12 +133,19 @@ groups:
         annotations:
           summary: "The archive is {{ $value | humanizeDuration }} behind on {{ $labels.instance }}. Newer records would be lost if all servers were lost."
           description: "The server log gives the cause. Check that the archive is reachable, accepts the credentials and has free space. Retention waits for the archive, so also watch the server's disk space."
+      - alert: ProglogArchiveMismatch
+        expr: proglog_archive_mismatch > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not use the cluster's archive, so the topics that it leads are not backed up there."
+          description: "`proglog cluster status` says what differs. Give all servers the same --archive, or --archiving off. Retention waits for the archive, so also watch the server's disk space."
       - alert: ProglogArchiveSkipped
         expr: increase(proglog_archive_skipped_records_total[1h]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} removed {{ $value }} records before they were archived, because its disk was full."
-          description: "Free space on the disk, and find out why the archive is behind. The server log names the affected topics."
+          summary: "{{ $labels.instance }} removed {{ $value }} records before they were archived, because its disk was full or their topic was deleted."
+          description: "The server log names the affected topics and the cause. Free space on the disk if it is full, and find out why the archive is behind."
       - alert: ProglogCertificateExpires
         expr: proglog_tls_certificate_expiry_seconds - time() < 14 * 86400
         labels: { severity: warning }

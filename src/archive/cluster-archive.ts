@@ -33,6 +33,23 @@ export function listedTopics(entries: readonly ListedTopic[]): ListedTopic[] {
   return [...new Map(entries.map(topicOf).map((topic) => [topic.topicId, topic])).values()];
 }
 
+/**
+ * The topics of a list that `proglog backup` saves. The server that has listed the topics may be behind, so a topic
+ * leaves the list only if its deletion is confirmed, or if another topic has its name.
+ *
+ * @param before the topics of the newest list
+ * @param present the topics that the server has listed, and that have a backup
+ */
+export function nextListedTopics(
+  before: readonly ListedTopic[],
+  present: readonly ListedTopic[],
+  deletedIds: ReadonlySet<number>,
+): ListedTopic[] {
+  const topics = [...before, ...present].filter(({ topicId }) => !deletedIds.has(topicId));
+  const byName = new Map(topics.map((topic) => [topic.name, topic]));
+  return [...byName.values()].sort((left, right) => (left.name < right.name ? -1 : 1));
+}
+
 /** Attempts in a row that may fail because of other writers. */
 const ATTEMPTS_MAX = 10;
 

@@ -2,7 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { archivedCluster, backUpCluster } from "../../src/archive/cluster-archive.ts";
+import {
+  archivedCluster,
+  backUpCluster,
+  nextListedTopics,
+} from "../../src/archive/cluster-archive.ts";
 import { MemoryStore } from "./memory-store.ts";
 
 function clusterOf(timeUs: number, ...names: string[]) {
@@ -23,6 +27,14 @@ test("a list of topics that is older than the saved one does not take its place"
     return captured;
   });
   assert.deepEqual(await archivedCluster(store, "c"), present);
+});
+
+test("a backup through a server that is behind neither drops new topics nor lists deleted ones", () => {
+  const topic = (name: string, topicId: number) => ({ name, topicId });
+  const before = [topic("kept", 1), topic("new", 5), topic("replaced", 6)];
+  const stale = [topic("deleted", 2), topic("kept", 1), topic("replaced", 3)];
+  assert.deepEqual(nextListedTopics(before, stale, new Set([2, 3])), before);
+  assert.deepEqual(nextListedTopics(before, [], new Set([1, 5])), [topic("replaced", 6)]);
 });
 
 test("lists of topics do not grow without end", async () => {

@@ -3,7 +3,7 @@ import type { Logger } from "../../src/base/environment.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { toPosition } from "../../src/base/units.ts";
 import { Node } from "../../src/cluster/node.ts";
-import type { ClusterOptions, NodeSettings } from "../../src/cluster/node-options.ts";
+import type { ClusterOptions, NodeOptions, NodeSettings } from "../../src/cluster/node-options.ts";
 import { SimClock, SimLifeClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { SimNetwork } from "../../src/testing/sim-network.ts";
@@ -23,6 +23,7 @@ export interface StartOptions {
   readonly bootstrapExpect?: number;
   readonly settings?: Partial<NodeSettings>;
   readonly zone?: string;
+  readonly archive?: NodeOptions["archive"];
   readonly onBrokenInvariant?: "quarantine";
   /** Where it is from now on; default: where it was. */
   readonly address?: string;
@@ -130,6 +131,7 @@ export class Several {
     const node = Node.open({
       ...{ clock, cluster, core: testCore(), network: port, signal: abort.signal },
       fs: server.fs,
+      archive: options.archive,
       random: new SeededRandom(seed),
       logger: loggerOf(server.lines),
       settings: { ...SMALL, ...options.settings },

@@ -132,6 +132,11 @@ test("the promise of genesis and a proposal take their ways", async (t) => {
   assert.deepEqual([...outcome], [3, 7, 8]);
   const large = Uint8Array.from({ length: 5_000 }, (_, at) => at);
   assert.deepEqual([...(await one.network.peers.callKafka("two", large))], [...large].reverse());
+  const topicIds = Array.from({ length: 2_000 }, (_, at) => 2 ** 40 + at);
+  const saved = await one.network.peers.flushArchive("two", { topicIds, timeoutMs: 1 });
+  assert.deepEqual(saved, topicIds.slice(1));
+  const range = { topicId: 2 ** 40, firstOffset: 3, endOffset: 2 ** 40 + 3 };
+  assert.equal(await one.network.peers.confirmArchived("two", range), true);
   two.host.admits = () => false;
   await assert.rejects(one.network.peers.propose("two", Uint8Array.of(7)), reason("PEER_UNKNOWN"));
   await assert.rejects(

@@ -1,5 +1,5 @@
 import { Code, ConnectError } from "@connectrpc/connect";
-import { backUpCluster } from "../../archive/cluster-archive.ts";
+import { backUpCluster, nextListedTopics } from "../../archive/cluster-archive.ts";
 import { CONCURRENT_PARTITIONS_MAX, printPartitions } from "../../archive/partitioned-topics.ts";
 import { purgeDeletedTopics } from "../../archive/purge.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
@@ -207,9 +207,16 @@ async function backUpList(
         ...saved.map(({ id }) => Number(id)),
         ...(newest?.topics ?? []).map(({ topicId }) => topicId),
       ]);
-      const topics = (await server.listTopics())
+      const present = (await server.listTopics())
         .map(({ name, id }) => ({ name, topicId: Number(id) }))
         .filter(({ topicId }) => known.has(topicId));
+      const deleted = await findDeletedTopics(server, clusterId, [...known]).catch((thrown) => {
+        if (!isUnimplemented(thrown)) throw thrown;
+        return undefined;
+      });
+      const topics = deleted
+        ? nextListedTopics(newest?.topics ?? [], present, new Set(deleted))
+        : present;
       const text = Buffer.from(state).toString("base64");
       const timeUs = Date.now() * 1_000;
       return { clusterId, timeUs, topics, ...(text !== "" && { access: text }) };
@@ -225,32 +232,47 @@ async function backUpList(
 /** Most topics in one call of FindDeletedTopics. */
 const FOUND_TOPICS_MAX = 1_000;
 
+/** The IDs among `ids` whose deletion the cluster confirms. */
+async function findDeletedTopics(
+  { transport, callOptions }: ServerConnection,
+  clusterId: string,
+  ids: readonly number[],
+): Promise<readonly number[]> {
+  const repeat = repeating(transport, callOptions);
+  const deleted: number[] = [];
+  for (let at = 0; at < ids.length; at += FOUND_TOPICS_MAX) {
+    const topicIds = ids.slice(at, at + FOUND_TOPICS_MAX).map(BigInt);
+    const found = await repeat((client) => client.findDeletedTopics({ clusterId, topicIds }));
+    deleted.push(...found.topicIds.map(Number));
+  }
+  return deleted;
+}
+
+/** Servers before version 0.3.0 cannot confirm deletions. */
+function isUnimplemented(thrown: unknown): boolean {
+  return ConnectError.from(thrown).code === Code.Unimplemented;
+}
+
 /** Removes the topics from the archive whose deletion the cluster confirms, when their retention has passed. */
 async function purge(
   clusterId: string,
   store: ArchiveStore,
-  { transport, callOptions }: ServerConnection,
+  server: ServerConnection,
   retentionMs: number,
   context: CommandContext,
 ): Promise<void> {
-  const repeat = repeating(transport, callOptions);
   const findDeleted = async (ids: readonly number[]) => {
-    const deleted: number[] = [];
     try {
-      for (let at = 0; at < ids.length; at += FOUND_TOPICS_MAX) {
-        const topicIds = ids.slice(at, at + FOUND_TOPICS_MAX).map(BigInt);
-        const found = await repeat((client) => client.findDeletedTopics({ clusterId, topicIds }));
-        deleted.push(...found.topicIds.map(Number));
-      }
+      return await findDeletedTopics(server, clusterId, ids);
     } catch (thrown) {
-      const isOld = ConnectError.from(thrown).code === Code.Unimplemented;
+      const isOld = isUnimplemented(thrown);
       if (!isOld && endingOf(thrown).exitCode !== EXIT.notAllowed) throw thrown;
       const needed = isOld ? "servers of release 0.3.0 or later" : "the admin permission";
       context.say(
         `Deleted topics were not removed from the archive: removing them requires ${needed}`,
       );
+      return [];
     }
-    return deleted;
   };
   for (const id of await purgeDeletedTopics(
     store,

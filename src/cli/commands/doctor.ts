@@ -290,7 +290,7 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
   [ProblemKind.CERTIFICATE_EXPIRES]: ["certificates", "Replace the certificate."],
   [ProblemKind.ARCHIVE_FAILING]: [
     "archive",
-    "Check the directory or bucket given by --archive, and its credentials. The server retries automatically.",
+    "Check that all servers have the same directory or bucket in --archive, and valid credentials. Failed uploads are retried automatically.",
   ],
   [ProblemKind.GROUP_STOPPED]: [
     "groups",

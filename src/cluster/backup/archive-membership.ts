@@ -74,7 +74,7 @@ export class ArchiveMembership {
 
   /** How this server's archive differs from the cluster's, as the end of a sentence about the server. */
   get mismatch(): string | undefined {
-    const { archiveId, location, generation } = this.#cluster;
+    const { archiveId, location } = this.#cluster;
     const own = this.#archiveId;
     if (own === undefined) return undefined;
     if (!this.#session.isConfigured) {
@@ -85,7 +85,7 @@ export class ArchiveMembership {
     const { name } = this.#session.options;
     if (archiveId === "") {
       const isAnnounced = this.#cluster.of(this.#session.node.server.nodeId)?.archiveId === own;
-      if (generation === 0 && !isAnnounced) return undefined;
+      if (!isAnnounced) return undefined;
       return `archives only the topics that it leads to ${name}, because most servers run with --archiving off. Give all servers the same settings`;
     }
     if (own !== archiveId) {

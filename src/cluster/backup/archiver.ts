@@ -204,13 +204,17 @@ export class Archiver {
 
   /** Starts the uploads and clean-ups that are due. It waits for none, so a slow topic does not delay the next round. */
   async #round(): Promise<void> {
-    if (this.#node.catalogue.state.clusterId === "" || !(await this.#membership.check())) return;
+    if (this.#node.catalogue.state.clusterId === "") return;
+    const isIdentified = await this.#membership.check();
     const topics = this.#refresh();
-    for (const led of topics) if (led.isDue || led.isChanged) void led.save();
+    const { isListWriter } = this.#membership;
+    if (isIdentified) {
+      for (const led of topics) if (led.isDue || led.isChanged) void led.save();
+      if (isListWriter) void this.#list.save();
+    }
+    // Also if the check has failed: it writes, and the archive's disk may be full.
     this.#cleanup.tidy(topics);
-    if (!this.#membership.isListWriter) return;
-    void this.#list.save();
-    this.#cleanup.purge();
+    if (isListWriter) this.#cleanup.purge();
   }
 
   // --- The last uploads ---

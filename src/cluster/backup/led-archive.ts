@@ -162,7 +162,7 @@ export class LedArchive {
     // It may have waited long for its turn.
     if (!this.isLed || caller.reason !== undefined) return;
     const doubts = this.#doubts;
-    const archive = await this.#openArchive();
+    const archive = await this.#openArchive(nextTurn);
     if (doubts === this.#doubts) this.#setEnd(archivedEndOf(archive.head));
     if (typeof this.renewal === "object") {
       const records = this.renewal;
@@ -191,13 +191,15 @@ export class LedArchive {
     }
   }
 
-  async #openArchive(): Promise<TopicArchive> {
+  async #openArchive(nextTurn: NextTurn): Promise<TopicArchive> {
     if (this.#isStale) this.#archive = undefined;
     this.#isStale = false;
     if (this.#archive !== undefined) return this.#archive;
     const { entry } = this.open;
     const archive = await this.#session.openArchive(entry.id);
     if (this.#savedIndex < 0) await this.dateFrom(archivedEndOf(archive.head));
+    // The comparison reads the last part.
+    await nextTurn((archive.head?.renewal ?? archive.head)?.parts.at(-1)?.bytes ?? 0);
     const why = await findFault(archive, this.#source);
     if (why !== undefined) {
       this.#session.node.logger.error(

@@ -55,6 +55,8 @@ tests:
         values: 0+60x180
       - series: 'proglog_archive_lag_seconds{instance="a"}'
         values: 900x180
+      - series: 'proglog_archive_mismatch{instance="a"}'
+        values: 1x180
       - series: 'proglog_archive_skipped_records_total{instance="a"}'
         values: 0+1x180
       - series: 'proglog_connections_refused_total{instance="a"}'
@@ -88,6 +90,8 @@ tests:
           - labels: '{alertname="ProglogApplyBehind"}'
             value: 1
           - labels: '{alertname="ProglogArchiveBehind"}'
+            value: 1
+          - labels: '{alertname="ProglogArchiveMismatch"}'
             value: 1
           - labels: '{alertname="ProglogArchiveSkipped"}'
             value: 1
@@ -163,6 +167,8 @@ tests:
     input_series:
       - series: 'proglog_archive_lag_seconds{instance="a"}'
         values: 12x180
+      - series: 'proglog_archive_mismatch{instance="a"}'
+        values: 0x180
       - series: 'proglog_archive_skipped_records_total{instance="a"}'
         values: 7x180
       - series: 'proglog_cluster_topics_leaderless{instance="a"}'

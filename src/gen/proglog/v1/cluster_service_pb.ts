@@ -1226,8 +1226,8 @@ export const ProblemKind = {
   GROUP_STOPPED: 10,
 
   /**
-   * The server cannot upload to the continuous archive, or cannot delete expired data from
-   * it. It does not block restarts.
+   * The server cannot upload to the continuous archive, cannot delete expired data from it,
+   * has found it emptied, or does not use the cluster's archive. It does not block restarts.
    *
    * @generated from enum value: PROBLEM_KIND_ARCHIVE_FAILING = 11;
    */
