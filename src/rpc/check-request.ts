@@ -261,6 +261,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.internal.v1.Hello": { process_nonce: ANY },
   "proglog.internal.v1.ProposeRequest": { command: ANY },
   "proglog.internal.v1.CallKafkaRequest": { request: ANY },
+  "proglog.internal.v1.FlushArchiveRequest": { topic_ids: { min: 0, max: PARTITION_COUNT_MAX } },
 };
 
 /** A message, or an object with the same names, and with numbers or bigints for integers. */

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import net from "node:net";
 import { type TestContext, test } from "node:test";
 import { ProglogError } from "../../src/base/errors.ts";
+import { PARTITION_COUNT_MAX } from "../../src/base/partitions.ts";
 import { MIB } from "../../src/base/units.ts";
 import type { ServerReport } from "../../src/cluster/cluster-view.ts";
 import type { CopyPiece, CopyRequest, JoinRequest } from "../../src/cluster/peers/peers.ts";
@@ -132,7 +133,7 @@ test("the promise of genesis and a proposal take their ways", async (t) => {
   assert.deepEqual([...outcome], [3, 7, 8]);
   const large = Uint8Array.from({ length: 5_000 }, (_, at) => at);
   assert.deepEqual([...(await one.network.peers.callKafka("two", large))], [...large].reverse());
-  const topicIds = Array.from({ length: 2_000 }, (_, at) => 2 ** 40 + at);
+  const topicIds = Array.from({ length: PARTITION_COUNT_MAX }, (_, at) => 2 ** 40 + at);
   const saved = await one.network.peers.flushArchive("two", { topicIds, timeoutMs: 1 });
   assert.deepEqual(saved, topicIds.slice(1));
   const range = { topicId: 2 ** 40, firstOffset: 3, endOffset: 2 ** 40 + 3 };
