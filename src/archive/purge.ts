@@ -1,6 +1,7 @@
 import { encodeText } from "../base/bytes.ts";
 import { HOUR_MS } from "../base/units.ts";
 import { padded } from "./heads.ts";
+import { VERIFIED_NAME } from "./read-back.ts";
 import { archivedTopicIds } from "./restore.ts";
 import type { ArchiveStore, StoredObject } from "./store.ts";
 import { UNUSED_MS } from "./topic-archive.ts";
@@ -75,6 +76,7 @@ class DeletedTopic {
       if (!(await this.#isOlder(expired, UNUSED_MS, 0))) return false;
       await this.#deleteAll("heads/", HEAD);
       await this.#deleteAll("parts/", PART);
+      await this.#store.delete(`${this.#directory}${VERIFIED_NAME}`);
       await this.#deleteAll("states/", STATE);
       await this.#deleteAll("deleted/", MARKER);
     } else if (recorded.length === 0) {
@@ -82,7 +84,9 @@ class DeletedTopic {
       const isEmpty =
         (await this.#list("heads/", HEAD)).length === 0 &&
         (await this.#list("parts/", PART)).length === 0;
-      if (!isEmpty) await this.mark("recorded");
+      // An earlier version has removed everything else.
+      if (isEmpty) await this.#store.delete(`${this.#directory}${VERIFIED_NAME}`);
+      else await this.mark("recorded");
     } else if (await this.#isOlder(recorded, Math.max(retentionMs, HOUR_MS), retentionMs)) {
       await this.#deleteAll("heads/", HEAD);
       await this.mark("expired");

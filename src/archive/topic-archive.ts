@@ -1,5 +1,5 @@
 import { MalformedBytesError } from "../base/bytes.ts";
-import { hasReason } from "../base/errors.ts";
+import { hasReason, type ProglogError } from "../base/errors.ts";
 import { DAY_MS, HOUR_MS } from "../base/units.ts";
 import { assumedRanges, orderOf } from "./compacted-ranges.ts";
 import { hashInSteps } from "./hashing.ts";
@@ -20,6 +20,7 @@ import {
   stateOf,
   unlessDamaged,
 } from "./heads.ts";
+import { encodeList, endsList, findEntries, fromStored, toStored } from "./part-lists.ts";
 import { StateObjects } from "./state-objects.ts";
 import type { ArchiveStore } from "./store.ts";
 
@@ -33,7 +34,7 @@ export const UNUSED_MS = DAY_MS;
 const THINNED_MS = 2 * HOUR_MS;
 
 /** Others may have put something among the parts. */
-const PART_NAME = /\/parts\/\d{16}-\d{16}-[0-9a-f]{64}$/;
+const PART_NAME = /\/parts\/(\d{16})-(\d{16})-([0-9a-f]{64})$/;
 
 /** A topic in an archive, without its records. */
 export interface ArchivedTopic {
@@ -53,23 +54,35 @@ export interface ArchivedTopic {
 
 /** The archive of one topic: heads, and the parts that they list. A part is named by its hash. */
 export class TopicArchive {
-  /** Damage that was found when the archive was opened to write or to restore. */
+  /** Damage that was found since the archive was opened, whether or not it was repaired. */
   damage: string | undefined;
+  /** The size of the parts that repairs have uploaded. */
+  repairedBytes = 0;
+  /** The keys of damaged parts that a repair has left for a later one. */
+  readonly postponed = new Set<string>();
   /** The newest one that is known here; undefined: there is no archive yet. */
   head: ArchiveHead | undefined;
-  readonly #store: ArchiveStore;
-  readonly #folder: string;
+  readonly store: ArchiveStore;
+  readonly clusterId: string;
+  readonly topicId: number;
+  /** Ends with "/". */
+  readonly folder: string;
   readonly heads: Heads<StoredHead>;
   readonly states: StateObjects;
   readonly #lists: PartLists;
   #hasLists = false;
+  #isWriter = false;
+  /** The sequence of the newest head, if that was damaged. */
+  #damagedSequence: number | undefined;
 
   private constructor(store: ArchiveStore, clusterId: string, topicId: number) {
-    this.#store = store;
-    this.#folder = `${clusterId}/topics/${topicId}/`;
-    this.heads = new Heads(store, `${this.#folder}heads/`);
-    this.states = new StateObjects(store, `${this.#folder}states/`);
-    this.#lists = new PartLists(store, (part) => this.#keyOf(part));
+    this.store = store;
+    this.clusterId = clusterId;
+    this.topicId = topicId;
+    this.folder = `${clusterId}/topics/${topicId}/`;
+    this.heads = new Heads(store, `${this.folder}heads/`);
+    this.states = new StateObjects(store, `${this.folder}states/`);
+    this.#lists = new PartLists(store, (part) => this.keyOf(part));
   }
 
   /** @throws ARCHIVE_DAMAGED, and what the store throws, as all methods */
@@ -84,7 +97,7 @@ export class TopicArchive {
   }
 
   /**
-   * Opens an archive for writing, with the newest undamaged head.
+   * Opens an archive for writing, with the newest undamaged head. Damaged lists are rebuilt if possible.
    * @param hasLists false: the cluster has servers that do not know lists of parts
    */
   static async openToWrite(
@@ -93,17 +106,22 @@ export class TopicArchive {
     topicId: number,
     hasLists: boolean,
   ): Promise<TopicArchive> {
+    const archive = await TopicArchive.openToVerify(store, clusterId, topicId);
+    archive.#hasLists = hasLists;
+    archive.#isWriter = true;
+    await archive.#load();
+    return archive;
+  }
+
+  /** Reads only the newest undamaged head, as `heads.newest`. {@link head} stays undefined. */
+  static async openToVerify(
+    store: ArchiveStore,
+    clusterId: string,
+    topicId: number,
+  ): Promise<TopicArchive> {
     const archive = new TopicArchive(store, clusterId, topicId);
     archive.damage = await archive.heads.refreshWhole();
-    archive.#hasLists = hasLists;
-    try {
-      await archive.#load();
-    } catch (error) {
-      if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
-      // Without a list the archive is incomplete: all records are uploaded again, and it cannot be restored until
-      // then.
-      archive.damage ??= error.message;
-    }
+    if (archive.damage !== undefined) archive.#damagedSequence = archive.heads.sequence;
     return archive;
   }
 
@@ -134,6 +152,11 @@ export class TopicArchive {
     return heads.newest && { ...describe(heads.newest), ...(damage !== undefined && { damage }) };
   }
 
+  /** True until a new head has superseded a damaged one. {@link head} is an older one until then. */
+  get isHeadDamaged(): boolean {
+    return this.#damagedSequence === this.heads.sequence;
+  }
+
   /** The records that a head of this topic lists. */
   recordsOf(head: StoredHead): Promise<ArchivedRecords> {
     return this.partsOf(head, () => compactedTo(head));
@@ -143,6 +166,37 @@ export class TopicArchive {
   async partsOf(records: StoredRecords, compactedTo: () => number): Promise<ArchivedRecords> {
     const { marksBefore, life = 0, read, compacted = assumedRanges(compactedTo()) } = records;
     return { parts: await this.#lists.load(records), marksBefore, life, compacted, read };
+  }
+
+  /** The parts of `records`, without those of damaged lists. */
+  readLists(
+    records: StoredRecords,
+    onDamaged: (list: ArchivedPart, error: ProglogError) => void,
+  ): Promise<readonly ArchivedPart[]> {
+    return this.#lists.load(records, undefined, async (list, error) => {
+      onDamaged(list, error);
+      return [];
+    });
+  }
+
+  /** For a writer: the parts of `records`. A list that cannot be rebuilt stands for its parts, as one damaged part. */
+  listedBy(records: StoredRecords, onLost = () => {}): Promise<readonly ArchivedPart[]> {
+    let objects: Promise<readonly ArchivedPart[]> | undefined;
+    return this.#lists.load(records, undefined, async (list, error) => {
+      this.damage ??= error.message;
+      objects ??= this.listParts();
+      const entries = findEntries(list, await objects);
+      if (entries === undefined) onLost();
+      else await this.#lists.put(entries);
+      return entries ?? [list];
+    });
+  }
+
+  /** `stored` with other parts. It writes the lists for them. */
+  async withParts<T extends StoredRecords>(stored: T, parts: readonly ArchivedPart[]): Promise<T> {
+    const records = { parts, marksBefore: 0, life: 0, compacted: [] };
+    const saved = await this.#lists.save(records, this.#hasLists);
+    return { ...stored, parts: saved.parts, lists: saved.lists };
   }
 
   /**
@@ -198,43 +252,68 @@ export class TopicArchive {
     const pieces = encodePart(blocks);
     const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
     const part = { first, end, bytes, sha256: await hashInSteps(pieces) };
-    await this.#store.put(this.#keyOf(part), each(pieces));
+    await this.store.put(this.keyOf(part), each(pieces));
     return part;
   }
 
+  /** The hash that {@link putPart} would give. */
+  hashOfPart(blocks: readonly Uint8Array[]): Promise<string> {
+    return hashInSteps(encodePart(blocks));
+  }
+
   async readPart(part: ArchivedPart): Promise<readonly Uint8Array[]> {
-    const key = this.#keyOf(part);
-    const bytes = await this.#store.get(key);
-    if (bytes === undefined) throw damagedObject(this.#store, key);
+    const key = this.keyOf(part);
+    const bytes = await this.store.get(key);
+    if (bytes === undefined) throw damagedObject(this.store, key);
     if (bytes.length !== part.bytes) {
       const why = `it has ${bytes.length} bytes, expected ${part.bytes}`;
-      throw damagedObject(this.#store, key, why);
+      throw damagedObject(this.store, key, why);
     }
     if ((await hashInSteps([bytes])) !== part.sha256) {
-      throw damagedObject(this.#store, key, "checksum mismatch");
+      throw damagedObject(this.store, key, "checksum mismatch");
     }
     try {
       return decodePart(bytes);
     } catch (cause) {
       if (!(cause instanceof MalformedBytesError)) throw cause;
-      throw damagedObject(this.#store, key, cause.message);
+      throw damagedObject(this.store, key, cause.message);
     }
   }
 
   /** Throws ARCHIVE_DAMAGED when one of the parts is missing or cut off. Their bytes are not read. */
   async checkParts(parts: readonly ArchivedPart[]): Promise<void> {
-    const sizes = new Map<string, number>();
-    for await (const { key, bytes } of this.#store.list(`${this.#folder}parts/`)) {
-      sizes.set(key, bytes);
-    }
+    const [missing] = await this.findMissing(parts);
+    if (missing !== undefined) throw this.missingPart(missing);
+  }
+
+  missingPart(part: ArchivedPart): ProglogError {
+    return damagedObject(this.store, this.keyOf(part), "it is missing or truncated");
+  }
+
+  /** Those of the parts that are missing or have another size. Their bytes are not read. */
+  async findMissing(parts: readonly ArchivedPart[]): Promise<readonly ArchivedPart[]> {
+    if (parts.length === 0) return [];
+    const sizes = new Map((await this.listParts()).map((part) => [this.keyOf(part), part.bytes]));
+    const missing: ArchivedPart[] = [];
     for (const part of parts) {
-      const key = this.#keyOf(part);
+      const key = this.keyOf(part);
       if (sizes.get(key) === part.bytes) continue;
       // The list may be older than the part.
-      const last = await this.#store.get(key, { start: part.bytes - 1, end: part.bytes + 1 });
-      if (last?.length === 1) continue;
-      throw damagedObject(this.#store, key, "it is missing or truncated");
+      const last = await this.store.get(key, { start: part.bytes - 1, end: part.bytes + 1 });
+      if (last?.length !== 1) missing.push(part);
     }
+    return missing;
+  }
+
+  /** The objects that are named like parts, whether or not a head lists them, with their present sizes. */
+  async listParts(): Promise<readonly ArchivedPart[]> {
+    const found: ArchivedPart[] = [];
+    for await (const { key, bytes } of this.store.list(`${this.folder}parts/`)) {
+      const [, first, end, sha256] = PART_NAME.exec(key) ?? [];
+      if (sha256 !== undefined)
+        found.push({ first: Number(first), end: Number(end), bytes, sha256 });
+    }
+    return found;
   }
 
   /**
@@ -246,11 +325,13 @@ export class TopicArchive {
    * @returns true when parts are left that the newest head does not list: a later call deletes them
    */
   async tidy(nowMs: number, keepMs: number): Promise<boolean> {
+    // The parts that only the damaged head lists may be the last copy of their records.
+    if (this.isHeadDamaged) return true;
     const keptMs = Math.max(keepMs, UNUSED_MS);
     const usedMs = (await this.heads.thin(nowMs, keptMs, ({ state }) => state?.timeUs)) - UNUSED_MS;
     const hasUnusedStates = await this.states.tidy(this.heads, usedMs);
     const modifiedMs = new Map<string, number>();
-    for await (const object of this.#store.list(`${this.#folder}parts/`)) {
+    for await (const object of this.store.list(`${this.folder}parts/`)) {
       if (PART_NAME.test(object.key)) modifiedMs.set(object.key, object.modifiedMs);
     }
     // After the parts were listed: this writer may have slept while another one has used them.
@@ -265,7 +346,7 @@ export class TopicArchive {
       const heads = await Promise.all(some.map((one) => unlessDamaged(this.heads.find(one))));
       for (const head of heads) await this.#spare(unused, head);
     }
-    for (const key of unused) await this.#store.delete(key);
+    for (const key of unused) await this.store.delete(key);
     return unlisted.size > unused.size || hasUnusedStates;
   }
 
@@ -279,11 +360,26 @@ export class TopicArchive {
     if (newest === undefined) return;
     const { clusterId, topicId, name, createTimeUs, trims, origin, earlier = [] } = newest;
     const renewal = newest.renewal && (await this.#renewalOf(newest.renewal, newest));
-    const records = await this.recordsOf(newest);
+    let isListLost = false;
+    const onLost = () => {
+      isListLost = true;
+    };
+    const records = this.#isWriter
+      ? {
+          ...(await this.recordsOf({ ...newest, parts: [], lists: [] })),
+          parts: await this.listedBy(newest, onLost),
+        }
+      : await this.recordsOf(newest);
     this.#hasLists ||= recordsIn(newest).some(({ lists }) => lists !== undefined);
     const state = stateOf(newest);
     const topic = { clusterId, topicId, name, createTimeUs, partitionCount: newest.partitionCount };
     this.head = { ...topic, trims, origin, ...records, state, renewal, earlier };
+    // The parts of a lost list stay, in case it is put back: the topic may not have their records.
+    if (!isListLost) return;
+    const kept = this.#replacedBy(this.head).map((entry) => {
+      return { ...entry, timeUs: entry.timeUs - 1, replacedUs: this.heads.storeMs * 1_000 };
+    });
+    this.head = { ...this.head, earlier: [...earlier, ...kept] };
   }
 
   /** Starts anew when one of its lists is lost: the present records are complete without it. */
@@ -298,14 +394,22 @@ export class TopicArchive {
 
   /** Removes from `keys` those of the parts and lists of a head. */
   async #spare(keys: Set<string>, head: StoredHead | undefined): Promise<void> {
-    const spare = (part: ArchivedPart) => keys.delete(this.#keyOf(part));
+    const spare = (part: ArchivedPart) => keys.delete(this.keyOf(part));
+    // Any object with its offsets may be an entry of a damaged list.
+    const spareRange = async (list: ArchivedPart) => {
+      for (const key of keys) {
+        const [, first, end] = PART_NAME.exec(key) ?? [];
+        if (Number(first) >= list.first && Number(end) <= list.end) keys.delete(key);
+      }
+      return [];
+    };
     for (const records of head === undefined ? [] : recordsIn(head)) {
-      (await unlessDamaged(this.#lists.load(records, spare)))?.forEach(spare);
+      (await this.#lists.load(records, spare, spareRange)).forEach(spare);
     }
   }
 
-  #keyOf({ first, end, sha256 }: ArchivedPart): string {
-    return `${this.#folder}parts/${padded(first)}-${padded(end)}-${sha256}`;
+  keyOf({ first, end, sha256 }: ArchivedPart): string {
+    return `${this.folder}parts/${padded(first)}-${padded(end)}-${sha256}`;
   }
 }
 
@@ -367,7 +471,7 @@ class PartLists {
       const listed = lists.reduce((count, list) => count + list.length, 0);
       levels.push(items.slice(listed).map(toStored));
       const made: ArchivedPart[] = [];
-      for (const list of lists) made.push(await this.#put(list));
+      for (const list of lists) made.push(await this.put(list));
       items = made;
     }
     const [parts = [], ...lists] = levels;
@@ -378,14 +482,21 @@ class PartLists {
 
   /**
    * @param onList is called with each list
+   * @param onDamaged gives what stands for the entries of a damaged list
    * @throws ARCHIVE_DAMAGED, and what the store throws
    */
   async load(
     { parts, lists = [] }: StoredRecords,
     onList: (list: ArchivedPart) => void = () => {},
+    onDamaged?: (list: ArchivedPart, error: ProglogError) => Promise<readonly ArchivedPart[]>,
   ): Promise<readonly ArchivedPart[]> {
-    const read = async (list: ArchivedPart) =>
-      this.keepsDamaged ? ((await unlessDamaged(this.#read(list))) ?? [list]) : this.#read(list);
+    const read = (list: ArchivedPart) =>
+      this.#read(list).catch((error) => {
+        if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+        if (onDamaged !== undefined) return onDamaged(list, error);
+        if (this.keepsDamaged) return [list];
+        throw error;
+      });
     let items: ArchivedPart[] = [];
     for (const level of [parts, ...lists].toReversed()) {
       const found: ArchivedPart[] = [];
@@ -399,12 +510,12 @@ class PartLists {
     return items;
   }
 
-  async #put(parts: readonly ArchivedPart[]): Promise<ArchivedPart> {
+  async put(parts: readonly ArchivedPart[]): Promise<ArchivedPart> {
     const last = parts.at(-1)?.sha256 ?? "";
     const known = this.#byEnd.get(last);
     const isKnown = known?.parts.length === parts.length;
     if (isKnown && parts.every((part, at) => part === known.parts[at])) return known.list;
-    const body = new TextEncoder().encode(`${JSON.stringify(parts.map(toStored))}\n`);
+    const body = encodeList(parts);
     const [first, end] = [parts[0]?.first ?? 0, parts.at(-1)?.end ?? 0];
     const list = { first, end, bytes: body.length, sha256: hashOf([body]) };
     await this.#store.put(this.#keyOf(list), body);
@@ -438,18 +549,10 @@ function listsOf(items: readonly ArchivedPart[]): ArchivedPart[][] {
   const lists: ArchivedPart[][] = [];
   if (items.length <= LISTED_MAX) return lists;
   let from = 0;
-  for (let at = 0; at < items.length - OPEN_MIN; at += 1) {
-    if (!/^0[0-3]/.test(items[at]?.sha256 ?? "")) continue;
+  for (const [at, item] of items.slice(0, -OPEN_MIN).entries()) {
+    if (!endsList(item)) continue;
     lists.push(items.slice(from, at + 1));
     from = at + 1;
   }
   return lists;
-}
-
-function toStored({ first, end, bytes, sha256 }: ArchivedPart): StoredPart {
-  return [first, end, bytes, sha256];
-}
-
-function fromStored([first, end, bytes, sha256]: StoredPart): ArchivedPart {
-  return { first, end, bytes, sha256 };
 }

@@ -1,7 +1,7 @@
 import { bytesEqual } from "../base/bytes.ts";
-import { hasReason, ProglogError } from "../base/errors.ts";
+import { hasReason, messageOf, ProglogError } from "../base/errors.ts";
+import { DAY_MS } from "../base/units.ts";
 import {
-  type ArchivedBlock,
   BLOCK_BYTES_MAX,
   type CapturedTopic,
   decodeBlock,
@@ -14,19 +14,20 @@ import {
   type ArchivedPart,
   type ArchivedRecords,
   type ArchiveHead,
+  damagedObject,
   endOf,
   hashOf,
   PART_BYTES,
 } from "./heads.ts";
+import { readBackTopic } from "./read-back.ts";
+import { findUnlisted, noRecords, type RepairLimits, repairParts } from "./repair.ts";
+import { salvage } from "./salvage.ts";
 import type { ArchiveStore } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
+import type { TopicSource } from "./topic-source.ts";
+import type { Damage } from "./verify.ts";
 
-/** Where a topic is read from: a replica here, or a server that is called. */
-export interface TopicSource {
-  capture(): Promise<CapturedTopic>;
-  /** Some of the records from `firstOffset` on, all below `endOffset`. */
-  read(firstOffset: number, endOffset: number): Promise<ArchivedBlock>;
-}
+export type { TopicSource };
 
 interface UploadProgress {
   /** Offsets that there are to upload, and those that are done. */
@@ -44,16 +45,31 @@ export interface BackedUpTopic {
   /** The archive has everything below this offset. */
   readonly nextOffset: number;
   readonly uploadedBytes: number;
-  /** Why all records were uploaded again: the archive did not fit the topic. */
+  /** Why records were uploaded again: the archive was damaged, or did not fit the topic. */
   readonly fault?: string | undefined;
+  /** What could not be repaired. */
+  readonly damage: readonly Damage[];
 }
+
+interface BackupOptions {
+  /** Reads all of the archive back, instead of the share that is due. */
+  readonly verifiesAll?: boolean;
+  readonly onReadBack?: (doneBytes: number, bytes: number) => void;
+}
+
+/** Backups read the whole archive back within this time, and at least the size of one part in each run. */
+const READ_BACK_MS = 30 * DAY_MS;
+
+const READS_MAX = 4;
+
+const UNLIMITED: RepairLimits = { bytesMax: Number.POSITIVE_INFINITY };
 
 /** Attempts in a row that may fail because of other writers, or of records that are removed meanwhile. */
 const ATTEMPTS_MAX = 10;
 
 /**
  * Brings the archive of a topic to its present state. What is there already is not uploaded again, also when an earlier
- * run was interrupted.
+ * run was interrupted. First it reads a share of the archive back, and repairs what is damaged.
  *
  * @param retentionMs how long records stay in the archive that the topic has removed
  * @throws ARCHIVE_DAMAGED; ARCHIVE_UNAVAILABLE when others write it all the time; what store and source throw
@@ -63,16 +79,37 @@ export async function backUpTopic(
   source: TopicSource,
   retentionMs: number,
   onProgress: (progress: UploadProgress) => void = () => {},
+  { verifiesAll = false, onReadBack = () => {} }: BackupOptions = {},
 ): Promise<BackedUpTopic> {
   let uploadedBytes = 0;
-  const { clusterId, topicId, name, partitionCount, hasPartLists } = await source.capture();
-  const archive = await TopicArchive.openToWrite(store, clusterId, topicId, hasPartLists);
+  const { clusterId, topicId, name, partitionCount, hasPartLists, timeUs } = await source.capture();
+  const open = () => TopicArchive.openToWrite(store, clusterId, topicId, hasPartLists);
   let fault: string | undefined;
+  const readBack = (mode: "continue" | "restart" | "recheck") =>
+    readBackTopic(store, clusterId, topicId, {
+      ...{ nowUs: timeUs, retentionMs, mode, concurrency: READS_MAX, onProgress: onReadBack },
+      bytesMax(totalBytes, last) {
+        const elapsedMs = last === undefined ? DAY_MS : (timeUs - last.timeUs) / 1_000;
+        const dueBytes = Math.max(PART_BYTES, (totalBytes * elapsedMs) / READ_BACK_MS);
+        return verifiesAll ? Number.POSITIVE_INFINITY : dueBytes;
+      },
+      async repair(damage) {
+        const repaired = await open();
+        const why = await findFault(repaired, source, damage);
+        fault ??= why;
+        uploadedBytes += repaired.repairedBytes;
+      },
+    });
+  let verification = await readBack(verifiesAll ? "restart" : "continue");
+  const archive = await open();
   let isRenewed = false;
   for (let attempt = 1; ; attempt += 1) {
     let upload: Upload | undefined;
     try {
-      if (attempt === 1) fault = await findFault(archive, source);
+      if (attempt === 1) {
+        const why = await findFault(archive, source);
+        fault ??= why;
+      }
       // After the head was read: what another writer has saved is not older than this.
       const captured = await source.capture();
       upload = new Upload(archive, captured, source, retentionMs, onProgress);
@@ -83,10 +120,13 @@ export async function backUpTopic(
       // After the new records are saved. The next attempt is the renewal, which an interrupted backup continues.
       if (!isRenewed && needsRenewal(archive, retentionMs) && !upload.isBehind) {
         isRenewed = true;
-        await beginRenewal(archive, { ...NO_RECORDS, life: archive.head?.life ?? 0 });
+        await beginRenewal(archive, noRecords(archive.head?.life ?? 0));
         continue;
       }
       await archive.tidy(captured.timeUs / 1_000, retentionMs);
+      if (archive.damage !== undefined || verification?.damage.length) {
+        verification = await readBack("recheck");
+      }
       const nextOffset = archive.head?.state?.nextOffset ?? 0;
       const { startOffset } = captured;
       return {
@@ -96,8 +136,9 @@ export async function backUpTopic(
         topicId,
         startOffset,
         nextOffset,
-        uploadedBytes,
-        fault,
+        uploadedBytes: uploadedBytes + archive.repairedBytes,
+        fault: fault ?? archive.damage,
+        damage: verification?.damage ?? [],
       };
     } catch (error) {
       // The topic has removed records before they were read: it begins later now.
@@ -112,7 +153,7 @@ function alwaysChanged({ name }: ArchiveStore, topic: string): ProglogError {
   return new ProglogError("ARCHIVE_UNAVAILABLE", message, { metadata: { topic } });
 }
 
-/** An archive is made anew when it is so many times larger than its topic, which was compacted or trimmed. */
+/** An archive is made anew when it is so many times larger than its topic, which was compacted. */
 const SIZE_RATIO_MAX = 4;
 const RENEWED_BYTES_MIN = 4 * PART_BYTES;
 
@@ -127,7 +168,7 @@ const MERGED_MIN = 8;
  */
 const SIZES = [PART_BYTES / 512, PART_BYTES / 64, PART_BYTES / 8, PART_BYTES];
 
-const NO_RECORDS: ArchivedRecords = { parts: [], marksBefore: 0, life: 0, compacted: [] };
+const NO_RECORDS = noRecords(0);
 
 /** Brings an archive from its end to what was captured. */
 export class Upload {
@@ -205,14 +246,19 @@ export class Upload {
     // The captured state lacks the records that superseded some of its own: a later one has to be saved.
     if (isCompactedPast(records, nextOffset)) return false;
     if (this.#isSaved(records)) return true;
-    const parts = await mergedParts(this.#archive, records.parts);
+    const { parts, damaged } = await mergedParts(this.#archive, records.parts);
     const { timeUs, topicsMade, state: bytes } = this.#captured;
     const whole = { timeUs, startOffset, nextOffset, topicsMade, bytes };
     const { states } = this.#archive;
     const state = this.#captured.hasStateObjects ? await states.save(whole, head.state) : whole;
     const origin = head.state === undefined ? { timeUs, startOffset } : head.origin;
     const present = { ...onlyRecords(records), parts, state, origin, renewal: undefined };
-    return await this.#archive.commit({ ...head, ...present }, isNew);
+    if (!(await this.#archive.commit({ ...head, ...present }, isNew))) return false;
+    if (damaged === undefined) return true;
+    await tryToRepair(this.#archive, this.#source, [damaged], UNLIMITED);
+    // The repair may have needed a renewal, or have read records that later ones supersede.
+    const repaired = this.#archive.head ?? head;
+    return repaired.renewal === undefined && !isCompactedPast(repaired, nextOffset);
   }
 
   /** True when the newest head says the same. A later time is news: it proves that nothing was appended until then. */
@@ -240,12 +286,14 @@ export class Upload {
   }
 
   #isTooLarge({ parts, earlier }: ArchiveHead): boolean {
-    const { startOffset, diskBytes, timeUs } = this.#captured;
+    const { startOffset, nextOffset, diskBytes, timeUs, state } = this.#captured;
     const renewedUs = earlier.at(-1)?.replacedUs ?? Number.NEGATIVE_INFINITY;
     if (timeUs - renewedUs < (this.#retentionMs * 1_000) / RENEWALS_MAX) return false;
     const kept = parts.filter(({ end }) => end > startOffset);
     const bytes = kept.reduce((sum, part) => sum + part.bytes, 0);
-    return bytes > RENEWED_BYTES_MIN && bytes > SIZE_RATIO_MAX * diskBytes;
+    if (bytes <= RENEWED_BYTES_MIN || bytes <= SIZE_RATIO_MAX * diskBytes) return false;
+    // Without compaction the topic has lost records, and the archive has their only copy.
+    return orderOf(state, nextOffset).compactedTo > 0;
   }
 
   /**
@@ -315,25 +363,33 @@ function isCompactedPast({ compacted }: ArchivedRecords, offset: number): boolea
 /**
  * Merges the last parts when there are many small ones, as continuous archiving makes them. It uses the archived
  * blocks, since compaction may have removed deletion marks from the topic meanwhile.
+ *
+ * @returns the same parts, and the `damaged` one, when one cannot be read
  */
 async function mergedParts(
   archive: TopicArchive,
   parts: readonly ArchivedPart[],
-): Promise<readonly ArchivedPart[]> {
+): Promise<{ readonly parts: readonly ArchivedPart[]; readonly damaged?: ArchivedPart }> {
   const from = firstToMerge(parts);
-  if (from === undefined) return parts;
+  if (from === undefined) return { parts };
   const blocks: Uint8Array[] = [];
   let bytes = 0;
   let after = from;
   for (; after < parts.length && bytes < PART_BYTES; after += 1) {
     const part = parts[after];
     if (part === undefined) break;
-    blocks.push(...(await archive.readPart(part)));
+    try {
+      blocks.push(...(await archive.readPart(part)));
+    } catch (error) {
+      if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+      archive.damage ??= error.message;
+      return { parts, damaged: part };
+    }
     bytes += part.bytes;
   }
   const [first, last] = [parts[from]?.first ?? 0, parts[after - 1]?.end ?? 0];
   const merged = await archive.putPart(blocks, { first, end: last });
-  return [...parts.slice(0, from), merged, ...parts.slice(after)];
+  return { parts: [...parts.slice(0, from), merged, ...parts.slice(after)] };
 }
 
 function firstToMerge(parts: readonly ArchivedPart[]): number | undefined {
@@ -353,59 +409,108 @@ function isSmall(parts: readonly ArchivedPart[], at: number, size: number): bool
 }
 
 /**
- * Compares an archive with its topic, and starts a renewal, which uploads all records again, when they do not fit:
+ * Compares an archive with its topic, and repairs it where they do not fit:
  *
- * - Parts are missing or damaged, as in a folder that was copied half.
+ * - The newest head is damaged. The one before it counts again, with the parts that were uploaded since.
  * - The topic has lost its end and has other records there, as after a power cut with `--sync none`, or with an old
- *   data folder. The archived records stay for restores of an earlier time.
+ *   data folder. A renewal uploads all records again. The archived ones stay for restores of an earlier time.
+ * - Parts are missing or damaged, as in a folder that was copied half. See `repair.ts`.
  *
- * @returns why; undefined when all is well
+ * @param found damage that a verification has found: this function reads only the last part
+ * @returns what was wrong; undefined when all is well
  */
 export async function findFault(
   archive: TopicArchive,
   source: TopicSource,
+  found: readonly Damage[] = [],
+  limits = UNLIMITED,
 ): Promise<string | undefined> {
   const { head } = archive;
   if (head === undefined) return archive.damage;
-  const records = head.renewal ?? head;
-  let why = archive.damage;
-  let { life } = records;
-  try {
-    if (why === undefined) {
-      await archive.checkParts(records.parts);
-      why = await findLostEnd(archive, records, source);
-      if (why !== undefined) life = head.life + 1;
-    }
-  } catch (error) {
-    if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
-    why = error.message;
+  const unlisted = await findUnlisted(archive, source);
+  const parts = [...head.parts, ...unlisted];
+  const records = head.renewal ?? { ...head, parts };
+  const missing = await archive.findMissing([...head.parts, ...(head.renewal?.parts ?? [])]);
+  const { lostOffset, unread } = await findLostEnd(archive, records, source);
+  const damaged = [...missing, ...unread, ...found.flatMap(({ part }) => part ?? [])];
+  if (missing[0] !== undefined) archive.damage ??= archive.missingPart(missing[0]).message;
+  const worst = found.find(({ isCurrent }) => isCurrent);
+  if (worst) archive.damage ??= damagedObject(archive.store, worst.key, worst.why).message;
+  const hashes = new Set(damaged.map(({ sha256 }) => sha256));
+  let { renewal } = head;
+  if (lostOffset !== undefined) renewal = noRecords(head.life + 1);
+  // Nothing can be restored from a renewal yet, so it simply begins again.
+  else if (renewal?.parts.some(({ sha256 }) => hashes.has(sha256)))
+    renewal = noRecords(renewal.life);
+  if (renewal !== head.renewal || unlisted.length > 0 || archive.isHeadDamaged) {
+    // Otherwise another writer was faster, and has compared them too.
+    if (!(await archive.commit({ ...head, parts, renewal }))) return archive.damage;
   }
-  if (why === undefined) return undefined;
-  const renewal = { ...NO_RECORDS, life };
-  // Otherwise another writer was faster, and has compared them too.
-  return (await archive.commit({ ...head, renewal })) ? why : undefined;
+  if (damaged.length > 0) await tryToRepair(archive, source, damaged, limits);
+  if (lostOffset === undefined) return archive.damage;
+  return `The archive contains records that the topic has lost, such as the one at offset ${lostOffset}`;
 }
 
-async function findLostEnd(
+/** A repair that fails must not stop the upload of new records. The next verification finds the damage again. */
+async function tryToRepair(
   archive: TopicArchive,
-  { parts }: ArchivedRecords,
   source: TopicSource,
-): Promise<string | undefined> {
-  const part = parts.at(-1);
-  if (part === undefined) return undefined;
-  const bytes = (await archive.readPart(part)).at(-1);
+  damaged: readonly ArchivedPart[],
+  limits: RepairLimits,
+): Promise<void> {
+  try {
+    await repairParts(archive, source, damaged, limits);
+  } catch (error) {
+    if (!(error instanceof ProglogError)) throw error;
+    archive.damage = `${archive.damage ?? "A part is damaged"}. Its repair failed: ${messageOf(error)}`;
+  }
+}
+
+/** Damaged parts at the end that are passed in the search for the last archived record. */
+const UNREAD_MAX = 2;
+
+/** Looks for an archived record that the topic has lost. `unread` are the damaged parts that it has met. */
+async function findLostEnd(archive: TopicArchive, { parts }: ArchivedRecords, source: TopicSource) {
+  const unread: ArchivedPart[] = [];
+  let bytes: Uint8Array | undefined;
+  for (const part of parts.slice(-UNREAD_MAX).reverse()) {
+    try {
+      bytes = (await archive.readPart(part)).at(-1);
+      break;
+    } catch (error) {
+      if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+      archive.damage ??= error.message;
+      unread.push(part);
+      bytes = (await salvage(archive, part)).at(-1)?.bytes;
+      if (bytes !== undefined) break;
+    }
+  }
   const archived = bytes && decodeBlock(bytes);
   const offset = archived?.offsets.at(-1);
-  if (archived === undefined || offset === undefined) return undefined;
+  if (offset === undefined && unread.length === 0) return { lostOffset: undefined, unread };
   // After the head was read: the topic has everything that another writer may have seen.
   const { startOffset, nextOffset } = await source.capture();
-  if (offset < startOffset) return undefined;
-  if (offset < nextOffset) {
-    const present = decodeBlock((await source.read(offset, offset + 1)).block);
+  const isLost = async (at: number, fits: (present: RecordBlock) => boolean) => {
+    if (at < startOffset) return false;
+    if (at >= nextOffset) return true;
+    const present = decodeBlock((await source.read(at, at + 1)).block);
     // Compaction may have removed it.
-    if (present.count === 0 || isSameEnd(present, archived)) return undefined;
+    return present.count > 0 && !fits(present);
+  };
+  if (archived !== undefined && offset !== undefined) {
+    if (await isLost(offset, (present) => isSameEnd(present, archived))) {
+      return { lostOffset: offset, unread };
+    }
   }
-  return `The archive contains records that the topic has lost, such as the one at offset ${offset}`;
+  const [last] = unread;
+  if (last === undefined) return { lostOffset: undefined, unread };
+  if (last.end > nextOffset) return { lostOffset: last.end - 1, unread };
+  // The last record cannot be compared. One that took its place was appended after the last backup.
+  const { nextOffset: savedOffset = 0, timeUs = 0 } = archive.head?.state ?? {};
+  const isComparable = archive.head?.renewal === undefined && savedOffset > 0;
+  const isOld = ({ appendTimesUs }: RecordBlock) => (appendTimesUs[0] ?? 0) <= timeUs;
+  const isReplaced = isComparable && (await isLost(savedOffset - 1, isOld));
+  return { lostOffset: isReplaced ? savedOffset - 1 : undefined, unread };
 }
 
 function isSameEnd(left: RecordBlock, right: RecordBlock): boolean {

@@ -10,6 +10,7 @@ import {
   wordsOf,
 } from "./command.ts";
 import { ACCESS_COMMANDS } from "./commands/access.ts";
+import { archiveVerifyCommand } from "./commands/archive-verify.ts";
 import { backupCommand } from "./commands/backup.ts";
 import { benchCommand } from "./commands/bench.ts";
 import { certCommand } from "./commands/cert.ts";
@@ -199,6 +200,7 @@ export const COMMANDS: readonly Command[] = [
   ...GROUP_COMMANDS,
   backupCommand,
   restoreCommand,
+  archiveVerifyCommand,
   ...ACCESS_COMMANDS,
   healthCommand,
   topCommand,

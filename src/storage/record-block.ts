@@ -136,6 +136,18 @@ export function blockRecordCount(bytes: Uint8Array): number {
   return varint.next < 0 ? 0 : Math.min(varint.value, bytes.length);
 }
 
+/** A cheap test of whether a block with a first offset from `from` to before `to` may begin at `position`. */
+export function startsLikeBlock(
+  bytes: Uint8Array,
+  from: number,
+  to: number,
+  position = 0,
+): boolean {
+  if (bytes[position + CRC_BYTES] !== VERSION) return false;
+  readVarint(bytes, position + CRC_BYTES + 1, varint);
+  return varint.next >= 0 && varint.value >= from && varint.value < to;
+}
+
 /**
  * Reads a block; the records are places in `bytes`, not copies.
  * @throws MalformedBytesError when it is damaged; NewerFormatError for an unknown version

@@ -4,14 +4,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ArchivedPart, type ArchiveHead, hashOf } from "../../src/archive/heads.ts";
 import { TopicArchive } from "../../src/archive/topic-archive.ts";
-import { findFault, type TopicSource } from "../../src/archive/upload.ts";
 import { DAY_MS, MIB } from "../../src/base/units.ts";
 import { MemoryStore } from "./memory-store.ts";
 
-const NOT_CALLED: TopicSource = {
-  capture: () => assert.fail("captured"),
-  read: () => assert.fail("read"),
-};
+const STATE = { timeUs: 1, startOffset: 0, topicsMade: 1, bytes: new Uint8Array() };
 
 /** Parts of a topic, 32 MiB each. */
 function partsUpTo(count: number, from = 0): ArchivedPart[] {
@@ -111,17 +107,44 @@ test("old lists stay for a day after the last head that names them", async () =>
   assert.equal(parts.length, 2_000);
 });
 
-test("an archive that has lost a list is made anew, and cannot be restored until then", async () => {
+/** An archive whose parts exist with their sizes, and the keys of its lists. */
+async function longArchive(count: number) {
   const store = new MemoryStore();
-  await (await openToWrite(store)).commit(headOf(partsUpTo(2_000)));
-  const [list = ""] = [...store.objects.keys()].filter((key) => key.includes("/parts/"));
-  store.objects.delete(list);
-  await assert.rejects(TopicArchive.open(store, "c", 1), { reason: "ARCHIVE_DAMAGED" });
   const archive = await openToWrite(store);
-  assert.equal(archive.head, undefined);
-  assert.ok((await findFault(archive, NOT_CALLED))?.includes(list));
-  assert.ok(await archive.commit(headOf([])));
-  assert.equal((await TopicArchive.open(store, "c", 1)).head?.state, undefined);
+  const parts = partsUpTo(count).map((part) => ({ ...part, bytes: 1 }));
+  await archive.commit({ ...headOf(parts), state: { ...STATE, nextOffset: 1_000 * count } });
+  const lists = [...store.objects.keys()].filter((key) => key.includes("/parts/"));
+  for (const part of parts) await store.put(archive.keyOf(part), Uint8Array.of(0));
+  return { store, archive, parts, lists };
+}
+
+test("lost lists of all levels are rebuilt from the names of the parts", async () => {
+  const { store, archive, parts, lists } = await longArchive(20_000);
+  assert.equal(archive.heads.newest?.lists?.length, 2);
+  // Parts that were merged, or belong to another generation.
+  for (const { first, end } of parts.slice(0, 5)) {
+    await archive.putPart([], { first, end: first + 500 });
+    await archive.putPart([], { first: first + 500, end });
+  }
+  for (const key of [lists[0], lists[7], lists.at(-1)]) store.objects.delete(key ?? "");
+  await assert.rejects(TopicArchive.open(store, "c", 1), { reason: "ARCHIVE_DAMAGED" });
+  assert.match((await openToWrite(store)).damage ?? "", /missing/);
+  assert.deepEqual((await TopicArchive.open(store, "c", 1)).head?.parts, parts);
+});
+
+test("the parts of a list that cannot be rebuilt are not deleted", async () => {
+  const { store, archive, parts, lists } = await longArchive(600);
+  const [lost, intact] = parts.map((part) => archive.keyOf(part));
+  for (const key of [lists[0], lost]) store.objects.delete(key ?? "");
+  const writer = await openToWrite(store);
+  const head = writer.head ?? assert.fail();
+  assert.deepEqual(head.parts.at(-1), parts.at(-1));
+  for (const day of [3, 6]) {
+    store.nowMs = day * DAY_MS;
+    await writer.commit({ ...head, parts: head.parts.slice(1) });
+    await writer.tidy(store.nowMs, 0);
+  }
+  assert.ok(store.objects.has(intact ?? ""));
 });
 
 test("an archive that has lost a list of its renewal is whole without it", async () => {

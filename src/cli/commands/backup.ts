@@ -2,8 +2,10 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { backUpCluster, nextListedTopics } from "../../archive/cluster-archive.ts";
 import { CONCURRENT_PARTITIONS_MAX, printPartitions } from "../../archive/partitioned-topics.ts";
 import { purgeDeletedTopics } from "../../archive/purge.ts";
+import { readBackCluster } from "../../archive/read-back.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import { type BackedUpTopic, backUpTopic, type TopicSource } from "../../archive/upload.ts";
+import { describeDamage } from "../../archive/verify.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { DAY_MS } from "../../base/units.ts";
@@ -17,6 +19,7 @@ import { failureOf } from "../client/failure.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, endingOf, UsageError } from "../errors.ts";
+import { plural } from "../results.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
 
 const RETENTION = duration({ min: 0, max: 100_000 * DAY_MS });
@@ -51,6 +54,10 @@ export const backupCommand: Command = {
       { fallback: "7d" },
     ),
     flag(
+      "--verify",
+      "Read everything that the archive already has of these topics, and repair what is damaged. Otherwise each run reads only a share, so that everything is read within 30 days.",
+    ),
+    flag(
       "--from-dir DATA-DIR",
       "Read the data directory of a stopped server instead of connecting to a server. The directory is not modified.",
     ),
@@ -65,11 +72,12 @@ export const backupCommand: Command = {
   async run(input, context) {
     const given = [...new Set(input.repeatedArgument("TOPIC"))];
     const retentionMs = input.read("retention", RETENTION) ?? RETENTION_MS;
+    const options = { retentionMs, verifiesAll: input.has("verify") };
     const [target, dir] = [input.argument("TARGET"), input.value("from-dir")];
     if (dir === undefined) {
       return await withServer(input, context, (server) =>
         withStore(target, context, (store) =>
-          backUpRunning(server, store, given, retentionMs, context),
+          backUpRunning(server, store, given, options, context),
         ),
       );
     }
@@ -79,18 +87,23 @@ export const backupCommand: Command = {
     const folder = await openBackupSource(dir, target);
     await withStore(target, context, (store) => {
       const save = (topic: string, source: TopicSource) =>
-        saveTopic(store, topic, source, retentionMs, context);
+        saveTopic(store, topic, source, options, context);
       return backUpDirectory(folder, { store, names: given, retentionMs, save }, context);
     });
   },
 };
+
+interface SaveOptions {
+  readonly retentionMs: number;
+  readonly verifiesAll: boolean;
+}
 
 /** @param given empty: all topics */
 async function backUpRunning(
   server: ServerConnection,
   store: ArchiveStore,
   given: readonly string[],
-  retentionMs: number,
+  options: SaveOptions,
   context: CommandContext,
 ): Promise<void> {
   const topics = given.length === 0 ? await server.listTopics() : [];
@@ -101,7 +114,7 @@ async function backUpRunning(
     try {
       await withPartitions(topic, server, context, async (name, topicId) => {
         const source = remoteTopic(server.transport, name, server.callOptions, topicId);
-        saved.push(await saveTopic(store, name, source, retentionMs, context));
+        saved.push(await saveTopic(store, name, source, options, context));
       });
     } catch (thrown) {
       if (given.length > 0 || !isGone(thrown)) throw thrown;
@@ -113,8 +126,8 @@ async function backUpRunning(
     }
   });
   if (given.length === 0 && clusterId !== "") {
-    await backUpList(topics, clusterId, store, server, retentionMs, context);
-    await purge(clusterId, store, server, retentionMs, context);
+    await backUpList(topics, clusterId, store, server, options.retentionMs, context);
+    await purge(clusterId, store, server, options.retentionMs, context);
   }
 }
 
@@ -174,16 +187,27 @@ async function saveTopic(
   store: ArchiveStore,
   name: string,
   source: TopicSource,
-  retentionMs: number,
+  { retentionMs, verifiesAll }: SaveOptions,
   context: CommandContext,
 ): Promise<BackedUpTopic> {
   const done = await withProgress(name, "records copied", context, (show) =>
-    backUpTopic(store, source, retentionMs, ({ doneOffsets, offsets }) => {
-      show(doneOffsets, doneOffsets / Math.max(1, offsets));
-    }),
+    backUpTopic(
+      store,
+      source,
+      retentionMs,
+      ({ doneOffsets, offsets }) => show(doneOffsets, doneOffsets / Math.max(1, offsets)),
+      { verifiesAll, onReadBack: (doneBytes, bytes) => show(0, doneBytes / Math.max(1, bytes)) },
+    ),
   );
-  if (done.fault !== undefined)
-    context.say(`All records of topic ${name} were copied again. ${done.fault}`);
+  if (done.fault !== undefined) {
+    context.say(`Topic ${name} was copied again where its archive did not match it. ${done.fault}`);
+  }
+  const worst = done.damage.find(({ isCurrent }) => isCurrent) ?? done.damage[0];
+  if (worst !== undefined) {
+    const count = plural(done.damage.length, "object");
+    context.say(`Topic ${name} has ${count} that cannot be repaired: ${describeDamage(worst)}`);
+    if (worst.isCurrent) context.exitCode = EXIT.failed;
+  }
   return done;
 }
 
@@ -221,6 +245,10 @@ async function backUpList(
       const timeUs = Date.now() * 1_000;
       return { clusterId, timeUs, topics, ...(text !== "" && { access: text }) };
     });
+    // The newest list is intact now.
+    const options = { nowUs: Date.now() * 1_000, retentionMs, repair: async () => {} };
+    const [damage] = (await readBackCluster(store, clusterId, options)).damage;
+    if (damage) context.say(`An earlier list of topics is lost: ${describeDamage(damage)}`);
   } catch (thrown) {
     if (endingOf(thrown).exitCode !== EXIT.notAllowed) throw thrown;
     context.say(

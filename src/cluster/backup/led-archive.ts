@@ -1,6 +1,7 @@
-import { type ArchivedRecords, type ArchiveHead, endOf } from "../../archive/heads.ts";
+import { type ArchivedRecords, type ArchiveHead, endOf, PART_BYTES } from "../../archive/heads.ts";
 import type { TopicArchive } from "../../archive/topic-archive.ts";
 import { beginRenewal, findFault, type TopicSource, Upload } from "../../archive/upload.ts";
+import type { Damage } from "../../archive/verify.ts";
 import type { CapturedTopic } from "../../storage/record-block.ts";
 import type { OpenTopic } from "../replicas/reconciler.ts";
 import type { ArchiveSession } from "./archive-session.ts";
@@ -9,6 +10,9 @@ import type { NextTurn, UploadTurns } from "./upload-turns.ts";
 
 /** Attempts while other writers change the archive at the same time. After that the next round continues. */
 const ATTEMPTS_MAX = 3;
+
+/** What one round uploads to repair a topic, while its new records wait. */
+const REPAIR_BYTES_MAX = 4 * PART_BYTES;
 
 /** The archive has the records below this offset. While all records are uploaded again, only the new ones count. */
 export function archivedEndOf(head: ArchiveHead | undefined): number {
@@ -30,6 +34,10 @@ export class LedArchive {
   tidiedMs: number;
   /** Nothing was uploaded since a clean-up that left nothing to expire. */
   isTidy = false;
+  /** An upload has met damage. The verifier finds out what is left of it. */
+  isSuspect = false;
+  /** What the next comparison with the topic repairs. */
+  #damage: readonly Damage[] = [];
   readonly #session: ArchiveSession;
   readonly #turns: UploadTurns;
   readonly #onEnd: () => void;
@@ -119,6 +127,16 @@ export class LedArchive {
     return this.#savedIndex >= changedIndex;
   }
 
+  /** Compares the archive with the topic now, repairs what it can, and writes a new head. */
+  async repair(damage: readonly Damage[]): Promise<void> {
+    await this.#saving;
+    this.#damage = damage;
+    this.#isStale = true;
+    this.isDue = true;
+    while (this.#isStale && this.isLed && (await this.save()))
+      this.#session.signal.throwIfAborted();
+  }
+
   /** Reads all records again, without writing a head. */
   readAll(): Promise<ArchivedRecords | undefined> {
     return this.#turns.run(async (nextTurn) => {
@@ -180,13 +198,14 @@ export class LedArchive {
       const isDone = await upload.run().finally(() => {
         this.#session.uploadedBytes += upload.uploadedBytes;
       });
+      this.#logDamage(archive);
       if (doubts !== this.#doubts) return;
       this.#setEnd(archivedEndOf(archive.head));
       if (!isDone) continue;
       this.#savedIndex = changedIndex;
       this.savedMs = savedMs;
       this.isTidy = false;
-      this.isDue = typeof this.renewal === "object";
+      this.isDue = typeof this.renewal === "object" || archive.postponed.size > 0;
       return;
     }
   }
@@ -200,15 +219,29 @@ export class LedArchive {
     if (this.#savedIndex < 0) await this.dateFrom(archivedEndOf(archive.head));
     // The comparison reads the last part.
     await nextTurn((archive.head?.renewal ?? archive.head)?.parts.at(-1)?.bytes ?? 0);
-    const why = await findFault(archive, this.#source);
-    if (why !== undefined) {
-      this.#session.node.logger.error(
-        "The archive does not match the topic; uploading all records again",
-        { topic: entry.name, why },
-      );
-    }
+    const beforePart = async (bytes: number) => {
+      await nextTurn(bytes);
+      this.#activeMs = this.#session.node.clock.monotonicMs();
+    };
+    const [damage, limits] = [this.#damage, { bytesMax: REPAIR_BYTES_MAX, beforePart }];
+    archive.damage = await findFault(archive, this.#source, damage, limits);
+    this.#session.uploadedBytes += archive.repairedBytes;
+    if (this.#damage === damage)
+      this.#damage = damage.filter(({ key }) => archive.postponed.has(key));
+    this.#isStale ||= archive.postponed.size > 0;
+    this.#logDamage(archive);
     this.#archive = archive;
     return archive;
+  }
+
+  #logDamage(archive: TopicArchive): void {
+    if (archive.damage === undefined) return;
+    this.#session.node.logger.error(
+      "The archive is damaged or does not match the topic; uploading the affected records again",
+      { topic: this.open.entry.name, why: archive.damage },
+    );
+    archive.damage = undefined;
+    this.isSuspect = true;
   }
 
   /** An upload that takes a turn for each of its parts. */

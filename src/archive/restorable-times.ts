@@ -1,0 +1,110 @@
+/* Finds the backups of a topic that can be restored exactly, without reading a part. */
+
+import { MIB } from "../base/units.ts";
+import { type ArchivedPart, unlessDamaged } from "./heads.ts";
+import { type RestorePlan, RestorePlanner } from "./restore-plan.ts";
+import { emptyBlock } from "./slices.ts";
+import type { ArchiveStore, StoredObject } from "./store.ts";
+import { TopicArchive } from "./topic-archive.ts";
+
+/** Heads that are kept in memory: each plan searches them. */
+const CACHED_BYTES_MAX = 16 * MIB;
+
+/** Consecutive backups that can all be restored exactly. */
+export interface RestorableSpan {
+  readonly fromUs: number;
+  readonly toUs: number;
+  readonly backups: number;
+}
+
+export interface RestorableTimes {
+  /** The oldest first. */
+  readonly spans: readonly RestorableSpan[];
+  /** A restore without a time is exact. */
+  readonly isLatestExact: boolean;
+}
+
+/** @param damaged keys of objects */
+export async function findRestorableTimes(
+  store: ArchiveStore,
+  clusterId: string,
+  topicId: number,
+  damaged: ReadonlySet<string>,
+): Promise<RestorableTimes> {
+  const archive = await TopicArchive.openToRestore(cached(store), clusterId, topicId);
+  const planner = RestorePlanner.of(withoutRecords(archive, damaged));
+  if (planner === undefined) return { spans: [], isLatestExact: false };
+  const isIntact = ({ slices, state, startOffset, endOffset }: RestorePlan) => {
+    const needed = slices.filter(({ first, end }) => first < endOffset && end > startOffset);
+    return (
+      needed.every(({ part }) => !damaged.has(archive.keyOf(part))) &&
+      (state.large?.objects ?? []).every((object) => !damaged.has(archive.states.keyOf(object)))
+    );
+  };
+  const isExact = async (untilUs: number | undefined) => {
+    const plan = await unlessDamaged(planner.plan(untilUs));
+    return plan !== undefined && plan.flaw === undefined && isIntact(plan);
+  };
+  const times = new Set<number>();
+  for (const sequence of await archive.heads.sequences()) {
+    const timeUs = (await unlessDamaged(archive.heads.find(sequence)))?.state?.timeUs;
+    if (timeUs !== undefined) times.add(timeUs);
+  }
+  const spans: RestorableSpan[] = [];
+  let open: RestorableSpan | undefined;
+  for (const timeUs of [...times].sort((left, right) => left - right)) {
+    if (await isExact(timeUs)) {
+      if (open !== undefined) spans.pop();
+      open = { fromUs: open?.fromUs ?? timeUs, toUs: timeUs, backups: (open?.backups ?? 0) + 1 };
+      spans.push(open);
+    } else open = undefined;
+  }
+  return { spans, isLatestExact: await isExact(undefined) };
+}
+
+/**
+ * Makes every part look as if all of its records were removed. The planner reads records only to find where a restore
+ * ends, and whether compaction has removed any that it needs. At the time of a backup the end is known, and for the
+ * rest it now assumes the worst.
+ */
+function withoutRecords(archive: TopicArchive, damaged: ReadonlySet<string>): TopicArchive {
+  return Object.assign(archive, {
+    async readPart({ first, end }: ArchivedPart) {
+      return [emptyBlock(first, end)];
+    },
+    async findMissing(parts: readonly ArchivedPart[]) {
+      return parts.filter((part) => damaged.has(archive.keyOf(part)));
+    },
+  } satisfies Partial<TopicArchive>);
+}
+
+/** A view of a store for reading, which repeats no listing, and no recent read. */
+function cached(store: ArchiveStore): ArchiveStore {
+  const listings = new Map<string, StoredObject[]>();
+  const objects = new Map<string, Uint8Array>();
+  let cachedBytes = 0;
+  const refuse = () => Promise.reject(new Error("A verification must not write"));
+  return {
+    ...{ name: store.name, put: refuse, putIfAbsent: refuse, delete: refuse, close: refuse },
+    async get(key, range) {
+      if (range !== undefined) return await store.get(key, range);
+      const bytes = objects.get(key) ?? (await store.get(key));
+      if (bytes === undefined) return undefined;
+      if (!objects.delete(key)) cachedBytes += bytes.length;
+      objects.set(key, bytes);
+      for (const [oldest, { length }] of objects) {
+        if (cachedBytes <= CACHED_BYTES_MAX) break;
+        objects.delete(oldest);
+        cachedBytes -= length;
+      }
+      return bytes;
+    },
+    async *list(prefix) {
+      const listing = listings.get(prefix) ?? [];
+      if (!listings.has(prefix))
+        for await (const object of store.list(prefix)) listing.push(object);
+      listings.set(prefix, listing);
+      yield* listing;
+    },
+  };
+}

@@ -1,0 +1,8 @@
+import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
+
+/** Where a topic is read from: a replica here, or a server that is called. */
+export interface TopicSource {
+  capture(): Promise<CapturedTopic>;
+  /** Some of the records from `firstOffset` on, all below `endOffset`. */
+  read(firstOffset: number, endOffset: number): Promise<ArchivedBlock>;
+}

@@ -1,0 +1,319 @@
+/* Finds damage in the archive of a topic or a cluster. Nothing here writes. */
+
+import { createHash } from "node:crypto";
+import { bytesEqual, concat, MalformedBytesError, readVarint } from "../base/bytes.ts";
+import { hasReason } from "../base/errors.ts";
+import { forEachOf } from "../base/for-each.ts";
+import { MIB } from "../base/units.ts";
+import { decodeBlock } from "../storage/record-block.ts";
+import { type ArchivedPart, encodePart, Heads, padded, type StoredHead } from "./heads.ts";
+import type { StateObject } from "./state-layout.ts";
+import type { ArchiveStore } from "./store.ts";
+import { TopicArchive } from "./topic-archive.ts";
+
+/** A part is read in ranges of this size, so that a verification needs little memory. */
+const READ_BYTES = 4 * MIB;
+
+/** The longest varint. */
+const LENGTH_BYTES_MAX = 10;
+
+export interface Damage {
+  readonly kind: "head" | "state" | "list" | "part";
+  readonly key: string;
+  /** Such as "it is missing". */
+  readonly why: string;
+  /** For a part or a list: its offsets, size and hash. */
+  readonly part?: ArchivedPart | undefined;
+  /** The last backup needs the object. Otherwise only restores of an earlier time do. */
+  readonly isCurrent: boolean;
+}
+
+export interface CheckOptions {
+  /** Objects that are read at the same time; default: 1. */
+  readonly concurrency?: number;
+  /** Is awaited after each read, so it can limit the rate. `bytes` is 0 for a head. */
+  readonly onRead?: (bytes: number) => Promise<void> | void;
+}
+
+/** For people, to follow the name of a topic and a colon. */
+export function describeDamage({ kind, key, why, part, isCurrent }: Damage): string {
+  const offsets = part === undefined ? "" : ` with offsets ${part.first} to ${part.end - 1}`;
+  const affected = isCurrent ? "The last backup needs it" : "The last backup does not need it";
+  return `the ${kind} "${key}"${offsets} is damaged: ${why}. ${affected}`;
+}
+
+/**
+ * The objects that the newest intact head of a topic refers to. A writer may merge and delete objects meanwhile, so what
+ * the methods find is only a suspicion until {@link confirm} has seen it again under a newer head.
+ */
+export class TopicCheck {
+  readonly archive: TopicArchive;
+  /** Of all generations, each once, by their keys. That is the order of their offsets. */
+  readonly parts: readonly ArchivedPart[];
+  /** Of the lists, which were read to find the parts. */
+  readonly #listDamage: readonly Damage[];
+  readonly #current: ReadonlySet<string>;
+  readonly #options: CheckOptions;
+  /** What the heads that were read need for their states, by keys. */
+  readonly #states = new Map<string, { readonly object: StateObject; isCurrent: boolean }>();
+
+  private constructor(
+    archive: TopicArchive,
+    parts: readonly ArchivedPart[],
+    current: ReadonlySet<string>,
+    listDamage: readonly Damage[],
+    options: CheckOptions,
+  ) {
+    this.archive = archive;
+    this.parts = parts;
+    this.#current = current;
+    this.#listDamage = listDamage;
+    this.#options = options;
+  }
+
+  /** @throws what the store throws, and never ARCHIVE_DAMAGED, as all methods */
+  static async open(
+    store: ArchiveStore,
+    clusterId: string,
+    topicId: number,
+    options: CheckOptions = {},
+  ): Promise<TopicCheck> {
+    const archive = await TopicArchive.openToVerify(store, clusterId, topicId);
+    const head = archive.heads.newest;
+    const parts = new Map<string, ArchivedPart>();
+    const current = new Set<string>();
+    const damage = new Map<string, Damage>();
+    for (const records of [...(head?.earlier ?? []), head?.renewal, head]) {
+      if (records === undefined) continue;
+      const listed = await archive.readLists(records, (part, error) => {
+        const key = archive.keyOf(part);
+        const isCurrent = records === head;
+        damage.set(key, { kind: "list", key, why: whyOf(error), part, isCurrent });
+      });
+      for (const part of listed) {
+        const key = archive.keyOf(part);
+        parts.set(key, part);
+        if (records === head && part.end > (head.state?.startOffset ?? 0)) current.add(key);
+      }
+    }
+    const sorted = [...parts].sort(([left], [right]) => (left < right ? -1 : 1));
+    const ordered = sorted.map(([, part]) => part);
+    return new TopicCheck(archive, ordered, current, [...damage.values()], options);
+  }
+
+  /** The newest intact one. */
+  get head(): StoredHead | undefined {
+    return this.archive.heads.newest;
+  }
+
+  /** Reads the heads that `isWanted` selects by their keys and the number of newer ones. */
+  checkHeads(isWanted: (key: string, age: number) => boolean): Promise<readonly Damage[]> {
+    const { store, folder, states } = this.archive;
+    return checkHeads<StoredHead>(
+      store,
+      `${folder}heads/`,
+      this.#options,
+      isWanted,
+      (head, age) => {
+        for (const object of head.state?.large?.objects ?? []) {
+          const key = states.keyOf(object);
+          const isCurrent = age === 0 || this.#states.get(key)?.isCurrent === true;
+          this.#states.set(key, { object, isCurrent });
+        }
+      },
+    );
+  }
+
+  /** Checks the state objects of the heads that {@link checkHeads} has read. @param isFull false: only their sizes */
+  async checkStates(
+    isFull: boolean,
+    isWanted = (_key: string) => true,
+  ): Promise<readonly Damage[]> {
+    const { states } = this.archive;
+    const wanted = [...this.#states].filter(([key]) => isWanted(key));
+    const listed = isFull || wanted.length === 0 ? [] : await states.list();
+    const sizes = new Map(listed.map(({ key, bytes }) => [key, bytes]));
+    const found: Damage[] = [];
+    await forEachOf(
+      wanted,
+      this.#options.concurrency ?? 1,
+      async ([key, { object, isCurrent }]) => {
+        const [, bytes] = object;
+        if (sizes.get(key) === bytes) return;
+        await states.read(object).catch((error) => {
+          if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+          found.push({ kind: "state", key, why: whyOf(error), isCurrent });
+        });
+        await this.#options.onRead?.(bytes);
+      },
+    );
+    return found;
+  }
+
+  /** Finds damaged lists, and parts that are missing or have another size. It reads no part. */
+  async checkListing(): Promise<readonly Damage[]> {
+    const missing = await this.archive.findMissing(this.parts);
+    const why = "it is missing or has the wrong size";
+    return [...this.#listDamage, ...missing.map((part) => this.#damageOf(part, why))];
+  }
+
+  /** Reads every byte of the parts. */
+  async checkParts(parts: readonly ArchivedPart[]): Promise<readonly Damage[]> {
+    const found: Damage[] = [];
+    await forEachOf(parts, this.#options.concurrency ?? 1, async (part) => {
+      const why = await this.#read(part);
+      if (why !== undefined) found.push(this.#damageOf(part, why));
+    });
+    return found;
+  }
+
+  /** Those of the suspects that the newest head still refers to, and that are still damaged, by their keys. */
+  async confirm(suspects: readonly Damage[]): Promise<readonly Damage[]> {
+    if (suspects.length === 0) return [];
+    const { store, clusterId, topicId } = this.archive;
+    const now = await TopicCheck.open(store, clusterId, topicId, this.#options);
+    const keys = new Set(suspects.map(({ key }) => key));
+    const isSuspect = (key: string) => keys.has(key);
+    const parts = now.parts.filter((part) => isSuspect(now.archive.keyOf(part)));
+    const missing = new Set(await now.archive.findMissing(parts));
+    const hasStates = suspects.some(({ kind }) => kind === "state");
+    const found = [
+      ...(await now.checkHeads((key) => hasStates || isSuspect(key))),
+      ...(await now.checkStates(true, isSuspect)),
+      ...now.#listDamage.filter(({ key }) => isSuspect(key)),
+      ...[...missing].map((part) => now.#damageOf(part, "it is missing or has the wrong size")),
+      ...(await now.checkParts(parts.filter((part) => !missing.has(part)))),
+    ];
+    return found.sort((left, right) => (left.key < right.key ? -1 : 1));
+  }
+
+  #damageOf(part: ArchivedPart, why: string): Damage {
+    const key = this.archive.keyOf(part);
+    return { kind: "part", key, why, part, isCurrent: this.#current.has(key) };
+  }
+
+  /** @returns what is wrong with the part */
+  async #read(part: ArchivedPart): Promise<string | undefined> {
+    const key = this.archive.keyOf(part);
+    const hash = createHash("sha256");
+    const blocks = new BlockCheck(part);
+    let flaw: string | undefined;
+    for (let start = 0; start < part.bytes; start += READ_BYTES) {
+      const wanted = Math.min(READ_BYTES, part.bytes - start);
+      // One more byte at the end shows an object that is too long.
+      const end = start + wanted + Number(start + wanted === part.bytes);
+      const bytes = await this.archive.store.get(key, { start, end });
+      await this.#options.onRead?.(wanted);
+      if (bytes?.length !== wanted) return "it is missing or has the wrong size";
+      hash.update(bytes);
+      flaw ??= blocks.add(bytes);
+    }
+    return hash.digest("hex") === part.sha256 ? (flaw ?? blocks.end()) : "checksum mismatch";
+  }
+}
+
+/** Checks that the bytes of a part are blocks that decode, and that cover its offsets without a gap. */
+class BlockCheck {
+  readonly #part: ArchivedPart;
+  #nextOffset: number;
+  #rest: Uint8Array | undefined;
+
+  constructor(part: ArchivedPart) {
+    this.#part = part;
+    this.#nextOffset = part.first;
+  }
+
+  /** @returns what is wrong */
+  add(piece: Uint8Array): string | undefined {
+    const [header = piece] = encodePart([]);
+    if (this.#rest === undefined && !bytesEqual(piece.subarray(0, header.length), header)) {
+      return "it is not a part of an archived topic";
+    }
+    let bytes = this.#rest ? concat([this.#rest, piece]) : piece.subarray(header.length);
+    const length = { value: 0, next: -1 };
+    for (;;) {
+      readVarint(bytes, 0, length);
+      const isCut = length.next < 0 || length.next + length.value > bytes.length;
+      if (length.next < 0 ? bytes.length > LENGTH_BYTES_MAX : length.value > this.#part.bytes) {
+        return `the block at offset ${this.#nextOffset} has an impossible length`;
+      }
+      if (isCut) break;
+      const flaw = this.#check(bytes.subarray(length.next, length.next + length.value));
+      if (flaw !== undefined) return flaw;
+      bytes = bytes.subarray(length.next + length.value);
+    }
+    this.#rest = bytes;
+    return undefined;
+  }
+
+  end(): string | undefined {
+    const isComplete = this.#rest?.length === 0 && this.#nextOffset === this.#part.end;
+    return isComplete ? undefined : `its blocks end at offset ${this.#nextOffset}`;
+  }
+
+  #check(bytes: Uint8Array): string | undefined {
+    try {
+      const { firstOffset, endOffset } = decodeBlock(bytes);
+      if (firstOffset !== this.#nextOffset) {
+        return `a block begins at offset ${firstOffset}, expected ${this.#nextOffset}`;
+      }
+      this.#nextOffset = endOffset;
+      return undefined;
+    } catch (error) {
+      if (!(error instanceof MalformedBytesError)) throw error;
+      return `the block at offset ${this.#nextOffset} cannot be decoded (${error.message})`;
+    }
+  }
+}
+
+/**
+ * Reads the heads in a folder. One that a writer deletes meanwhile is not damage.
+ * @param isWanted gets the key of a head, and the number of newer ones
+ */
+async function checkHeads<T extends { readonly clusterId: string; readonly topicId?: number }>(
+  store: ArchiveStore,
+  folder: string,
+  { concurrency = 1, onRead }: CheckOptions,
+  isWanted: (key: string, age: number) => boolean = () => true,
+  onHead: (head: T, age: number) => void = () => {},
+): Promise<readonly Damage[]> {
+  const heads = new Heads<T>(store, folder);
+  const found: Damage[] = [];
+  const sequences = (await heads.sequences()).toReversed();
+  await forEachOf([...sequences.entries()], concurrency, async ([age, sequence]) => {
+    const key = `${folder}${padded(sequence)}`;
+    if (!isWanted(key, age)) return;
+    const why = await heads.find(sequence).then(
+      (head) => {
+        const owner = head?.topicId === undefined ? "cluster" : `topics/${head.topicId}`;
+        const isForeign = head !== undefined && !folder.endsWith(`/${owner}/heads/`);
+        if (head !== undefined && !isForeign) onHead(head, age);
+        return isForeign ? "it belongs in another directory" : undefined;
+      },
+      (error) => {
+        if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+        return whyOf(error);
+      },
+    );
+    await onRead?.(0);
+    if (why !== undefined) found.push({ kind: "head", key, why, isCurrent: age === 0 });
+  });
+  return found.sort((left, right) => (left.key < right.key ? -1 : 1));
+}
+
+/** Reads all lists of topics that a cluster has saved. */
+export async function checkClusterLists(
+  store: ArchiveStore,
+  clusterId: string,
+  options: CheckOptions = {},
+): Promise<readonly Damage[]> {
+  const folder = `${clusterId}/cluster/heads/`;
+  const suspects = new Set((await checkHeads(store, folder, options)).map(({ key }) => key));
+  if (suspects.size === 0) return [];
+  return await checkHeads(store, folder, options, (key) => suspects.has(key));
+}
+
+/** The end of the message of `damagedObject`. */
+function whyOf({ message }: Error): string {
+  return message.replace(/^.* is corrupt: /s, "");
+}

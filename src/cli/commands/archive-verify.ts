@@ -1,0 +1,179 @@
+import { archivedClusters } from "../../archive/restore.ts";
+import type { ArchiveStore } from "../../archive/store.ts";
+import { type Damage, describeDamage } from "../../archive/verify.ts";
+import {
+  type VerifiedTopic,
+  type VerifyOptions,
+  verifyLists,
+  verifyTopics,
+} from "../../archive/verify-archive.ts";
+import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
+import { ARCHIVE_HELP, withStore } from "../archive-commands.ts";
+import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
+import type { CommandContext } from "../context.ts";
+import { CommandError, EXIT } from "../errors.ts";
+import { type Cell, plural, printSizeRoughly, table } from "../results.ts";
+import { printTime } from "../time.ts";
+
+/** Damaged objects of one topic that are named in the text. JSON has all of them. */
+const NAMED_MAX = 10;
+
+const HEAD = ["TOPIC", "ID", "STATUS", "SIZE", "LAST VERIFIED", "RESTORABLE BACKUPS"];
+
+export const archiveVerifyCommand: Command = {
+  words: ["archive", "verify"],
+  summary: "Check an archive for damage, and show the times to which its topics can be restored.",
+  examples: {
+    "proglog archive verify /mnt/backup": "Check that every object exists and has the right size.",
+    "proglog archive verify s3://backups/cluster-a orders --full":
+      "Read every byte of one topic, and verify its checksums.",
+  },
+  arguments: [
+    { name: "ARCHIVE", help: ARCHIVE_HELP },
+    {
+      name: "TOPIC",
+      help: "Topics to verify, or single partitions such as events~3. Default: all topics, and the lists of topics.",
+      isOptional: true,
+      isRepeatable: true,
+    },
+  ],
+  flags: [
+    flag(
+      "--full",
+      "Read every object, and verify its hash and its records. Otherwise the objects that contain records are only listed.",
+    ),
+    flag("--cluster ID", "Verify only this cluster. Default: all clusters in the archive."),
+    OUTPUT_FLAG,
+  ],
+  details: [
+    "The command needs no server, and never writes to the archive. Backups and servers can write to it meanwhile.",
+    "It exits with code 1 if an object is damaged or missing, or if a topic has no complete backup. To repair the archive, run `proglog backup --verify`. A server with --archive repairs its archive by itself.",
+  ],
+  async run(input, context) {
+    const names = [...new Set(input.repeatedArgument("TOPIC"))];
+    const wanted = input.value("cluster");
+    await withStore(input.argument("ARCHIVE"), context, async (store) => {
+      const clusters = (await archivedClusters(store)).filter((id) => id === (wanted ?? id));
+      if (clusters.length === 0) {
+        const of = wanted === undefined ? "" : ` of cluster ${wanted}`;
+        const message = `There is no archive${of} in ${store.name}`;
+        throw new CommandError(message, { exitCode: EXIT.notFound });
+      }
+      const found = new Set<string>();
+      for (const clusterId of clusters) {
+        const options = { isFull: input.has("full"), names };
+        for (const name of await verifyCluster(store, clusterId, options, context)) {
+          found.add(name).add(topicOfName(name));
+        }
+      }
+      const absent = names.filter((name) => !found.has(name)).map((name) => `"${name}"`);
+      if (absent.length === 0) return;
+      const exitCode = context.exitCode === EXIT.fine ? EXIT.notFound : EXIT.failed;
+      throw new CommandError(`There is no topic ${absent.join(", ")} in ${store.name}`, {
+        exitCode,
+      });
+    });
+  },
+};
+
+/** @returns the names of the topics and partitions that it has verified */
+async function verifyCluster(
+  store: ArchiveStore,
+  clusterId: string,
+  options: VerifyOptions,
+  context: CommandContext,
+): Promise<readonly string[]> {
+  const mode = options.isFull ? "full" : "quick";
+  const [rows, names, problems]: [Cell[][], string[], string[]] = [[], [], []];
+  let progress = `Listing cluster ${clusterId}`;
+  const endProgress = context.showProgress("none", () => progress);
+  const onProgress = (name: string, doneBytes: number, bytes: number) => {
+    const read = `: ${printSizeRoughly(doneBytes)} of ${printSizeRoughly(bytes)} read`;
+    progress = `${rows.length} verified; ${name}${options.isFull ? read : ""}`;
+  };
+  try {
+    for await (const topic of verifyTopics(store, clusterId, { ...options, onProgress })) {
+      rows.push(rowOf(topic));
+      if (topic.name !== undefined) names.push(topic.name);
+      problems.push(...problemsOf(topic));
+      if (!context.isJson) continue;
+      context.print(JSON.stringify({ kind: "topic", clusterId, mode, ...jsonOf(topic) }), "");
+      await context.stdout.flush();
+    }
+  } finally {
+    endProgress();
+  }
+  let lists = "";
+  if (options.names.length === 0) {
+    const { count, damage, verifiedUs } = await verifyLists(store, clusterId);
+    const status = damage.length > 0 ? "damaged" : "ok";
+    const fields = { lists: count, status, verifiedTimeUs: verifiedUs?.toString() };
+    const line = { kind: "cluster", clusterId, mode, ...fields, damage: damage.map(damageJson) };
+    if (context.isJson) context.print(JSON.stringify(line), "");
+    lists = `Lists of topics: ${count === 0 ? "none" : `${count}, ${status}`}\n`;
+    problems.push(...describeAll(`Cluster ${clusterId}`, damage));
+  }
+  if (!context.isJson && (rows.length > 0 || lists !== "")) {
+    const how = options.isFull ? "every byte was read" : "records were not read; use --full";
+    context.print("", `Cluster ${clusterId} (${how})\n${table(HEAD, rows)}${lists}`);
+  }
+  await context.stdout.flush();
+  for (const problem of problems) context.say(problem);
+  if (problems.length > 0) context.exitCode = EXIT.failed;
+  return names;
+}
+
+function rowOf({ name, topicId, condition, bytes, verifiedUs, spans }: VerifiedTopic): Cell[] {
+  const times = spans.map(({ fromUs, toUs, backups }) => {
+    return backups === 1
+      ? printTime(toUs)
+      : `${printTime(fromUs)} to ${printTime(toUs)} (${backups})`;
+  });
+  const verified = verifiedUs === undefined ? "never" : printTime(verifiedUs);
+  return [name, topicId, condition, printSizeRoughly(bytes), verified, times.join(", ") || "none"];
+}
+
+function problemsOf({ name, topicId, condition, damage, isLatestExact }: VerifiedTopic): string[] {
+  const subject = name === undefined ? `The topic with ID ${topicId}` : `Topic ${name}`;
+  if (condition === "missing") {
+    return [
+      `${subject} cannot be restored: its heads are missing, or its first backup has not begun`,
+    ];
+  }
+  if (condition === "incomplete") {
+    return [`${subject} cannot be restored: its first backup has not finished`];
+  }
+  if (condition === "ok" && !isLatestExact) {
+    return [`${subject}: its last backup cannot be restored exactly. Run another backup`];
+  }
+  return describeAll(subject, damage);
+}
+
+function describeAll(subject: string, damage: readonly Damage[]): string[] {
+  const lines = damage.slice(0, NAMED_MAX).map((one) => `${subject}: ${describeDamage(one)}`);
+  const more = damage.length - lines.length;
+  return more === 0 ? lines : [...lines, `${subject}: ${plural(more, "more damaged object")}`];
+}
+
+/** As the API writes JSON: numbers of 64 bits are strings. */
+function jsonOf(topic: VerifiedTopic) {
+  const { name, topicId, condition, partCount, bytes, verifiedUs, spans, damage } = topic;
+  return {
+    ...(name !== undefined && (parsePartitionName(name) ?? { topic: name })),
+    topicId: `${topicId}`,
+    status: condition,
+    parts: partCount,
+    bytes: `${bytes}`,
+    verifiedTimeUs: verifiedUs?.toString(),
+    latestRestorable: topic.isLatestExact,
+    restorable: spans.map(({ fromUs, toUs, backups }) => {
+      return { fromTimeUs: `${fromUs}`, toTimeUs: `${toUs}`, backups };
+    }),
+    damage: damage.map(damageJson),
+  };
+}
+
+function damageJson({ kind, key, why, part, isCurrent }: Damage) {
+  const offsets = part && { firstOffset: `${part.first}`, endOffset: `${part.end}` };
+  return { kind, key, problem: why, ...offsets, affectsLatest: isCurrent };
+}

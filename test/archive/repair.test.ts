@@ -1,0 +1,340 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { type ArchivedPart, decodePart } from "../../src/archive/heads.ts";
+import { readBackTopic } from "../../src/archive/read-back.ts";
+import { restoreTopic } from "../../src/archive/restore.ts";
+import { salvage } from "../../src/archive/salvage.ts";
+import { TopicArchive } from "../../src/archive/topic-archive.ts";
+import { backUpTopic, findFault, type TopicSource, Upload } from "../../src/archive/upload.ts";
+import { verifyTopics } from "../../src/archive/verify-archive.ts";
+import { DAY_MS, MIB } from "../../src/base/units.ts";
+import type { TopicSettings } from "../../src/topics/settings.ts";
+import { startNode, texts } from "../cluster/harness.ts";
+import { toBody } from "../topics/compaction/mirror.ts";
+import { contentOf, sourceOf, targetOf } from "./local-topics.ts";
+import { MemoryStore } from "./memory-store.ts";
+
+// Goal: damage is found, what the topic still has is uploaded again, and nothing intact is discarded.
+// Method: a topic on a simulated clock whose blocks have two offsets, and an archive in memory.
+
+const WEEK_MS = 7 * DAY_MS;
+const COMPACTED = { compaction: 1, compactionMaxLagMs: 1_000, conflictWindowRecords: 1 };
+const REFUSED = { reason: /^ARCHIVE_(DAMAGED|INEXACT)$/ };
+
+async function start(t: TestContext, settings: TopicSettings = {}) {
+  const { node, clock } = await startNode({ seed: 1, settings: { retentionIntervalMs: 1_000 } });
+  t.after(() => node.close());
+  await node.topics.create("t", settings);
+  const topic = node.topics.topic("t");
+  const store = new MemoryStore();
+  const whole = sourceOf(node, "t");
+  const reads: number[] = [];
+  const source: TopicSource = {
+    capture: whole.capture,
+    read(first, end) {
+      reads.push(first);
+      return whole.read(first, Math.min(end, first + 2));
+    },
+  };
+  const { clusterId, topicId } = await source.capture();
+  const open = () => TopicArchive.openToWrite(store, clusterId, topicId, true);
+  /** @returns also the time of the backup, and what the topic had then */
+  const backUp = async () => {
+    await clock.advance(10);
+    store.nowMs = clock.wallUs() / 1_000;
+    reads.length = 0;
+    const done = await backUpTopic(store, source, WEEK_MS);
+    const [timeUs, content] = [clock.wallUs(), await contentOf(node, "t")];
+    await clock.advance(10);
+    return { ...done, timeUs, content };
+  };
+  const append = async (count: number) => {
+    for (let at = 0; at < count; at += 1) await topic.produce({ records: texts("some value") });
+  };
+  const restored = async (untilUs?: number) => {
+    const { node: other } = await startNode({ seed: 2 });
+    try {
+      await restoreTopic(store, { clusterId, topicId, name: "t" }, targetOf(other), { untilUs });
+      return await contentOf(other, "t");
+    } finally {
+      await other.close();
+    }
+  };
+  const verify = async (isFull = true) => {
+    for await (const found of verifyTopics(store, clusterId, { isFull, names: [] })) return found;
+    return assert.fail("no topic");
+  };
+  const keys = (directory: string) =>
+    [...store.objects.keys()].filter((key) => key.includes(`/${directory}/`)).sort();
+  /** @param share of the object's size: where a byte is changed */
+  const flip = (key = "", share = 0.5) => {
+    const bytes = store.objects.get(key) ?? assert.fail(key);
+    const at = Math.floor(bytes.length * share);
+    store.objects.set(key, bytes.with(at, (bytes[at] ?? 0) ^ 1));
+  };
+  const leap = (ms: number) => clock.jumpWall(ms * 1_000);
+  const tools = { open, backUp, append, restored, verify, keys, flip, leap };
+  return { node, clock, topic, store, source, reads, clusterId, topicId, ...tools };
+}
+
+test("a backup finds a modified part, and reads only the damaged block from the topic", async (t) => {
+  const { store, reads, append, backUp, restored, verify, keys, flip } = await start(t);
+  await append(10);
+  await backUp();
+  await append(2);
+  await backUp();
+  const [key = ""] = keys("parts");
+  const intact = store.objects.get(key);
+  flip(key);
+  assert.equal((await verify(false)).condition, "ok");
+  const { damage: found, isLatestExact, spans } = await verify();
+  assert.deepEqual([found.map((one) => one.key), isLatestExact, spans], [[key], false, []]);
+  const { fault, damage, content } = await backUp();
+  assert.ok(fault?.includes(key), fault);
+  assert.deepEqual(damage, []);
+  // The others compare the last record.
+  assert.deepEqual(
+    reads.filter((offset) => offset !== 11),
+    [4],
+  );
+  assert.deepEqual(store.objects.get(key), intact);
+  assert.deepEqual(await restored(), content);
+  assert.equal((await verify()).spans[0]?.backups, 3);
+});
+
+test("a changed byte costs the block that has it and no other, wherever it is", async (t) => {
+  const { store, open, append, backUp, keys, flip } = await start(t);
+  await append(8);
+  await backUp();
+  const archive = await open();
+  const part = archive.head?.parts[0] ?? assert.fail();
+  const [key = ""] = keys("parts");
+  const intact = store.objects.get(key) ?? assert.fail();
+  const blocks = decodePart(intact).map((bytes) => bytes.join());
+  for (let at = 0; at < intact.length; at += 1) {
+    flip(key, (at + 0.5) / intact.length);
+    const found = (await salvage(archive, part)).map(({ bytes }) => bytes.join());
+    assert.ok(found.length >= 3 && found.every((one) => blocks.includes(one)), `byte ${at}`);
+    store.objects.set(key, intact);
+  }
+  const other = await archive.putPart(decodePart(intact).slice(0, 2), { first: 0, end: 4 });
+  store.objects.set(key, store.objects.get(archive.keyOf(other)) ?? assert.fail());
+  assert.deepEqual(await salvage(archive, part), [], "another part under this name");
+});
+
+test("a damaged part that is to be merged does not stop uploads, also if it cannot be repaired", async (t) => {
+  for (const isTrimmed of [false, true]) {
+    const { node, topic, source, open, append, restored, verify, keys, flip } = await start(t);
+    const archive = await open();
+    for (let round = 0; round < 20; round += 1) {
+      await append(1);
+      assert.ok(await new Upload(archive, await source.capture(), source, WEEK_MS).run());
+      if (round === 2) flip(keys("parts")[1]);
+      if (round === 2 && isTrimmed) await topic.trim(2);
+    }
+    assert.ok((archive.head?.parts.length ?? 0) < 10);
+    assert.deepEqual(await restored(), await contentOf(node, "t"));
+    assert.equal((await verify()).damage.length, Number(isTrimmed));
+  }
+});
+
+test("what only the archive has survives a repair, and what is lost is reported until it expires", async (t) => {
+  const { topic, store, append, backUp, restored, verify, keys, leap } = await start(t);
+  await append(4);
+  const first = await backUp();
+  await append(4);
+  const second = await backUp();
+  await append(2);
+  await topic.trim(6);
+  const third = await backUp();
+  const key = keys("parts")[1] ?? "";
+  const lost = store.objects.get(key) ?? assert.fail();
+  store.objects.delete(key);
+  const { damage, content } = await backUp();
+  const offsets = damage.map(({ part, isCurrent }) => [part?.first, part?.end, isCurrent]);
+  assert.deepEqual(offsets, [[4, 8, false]]);
+  assert.deepEqual(await restored(), content);
+  for (const days of [2, 2]) {
+    leap(days * DAY_MS);
+    assert.equal((await backUp()).damage.length, 1);
+  }
+  assert.deepEqual(await restored(first.timeUs), first.content);
+  assert.deepEqual(await restored(third.timeUs), third.content);
+  await assert.rejects(restored(second.timeUs), REFUSED);
+  const spans = (await verify(false)).spans.map(({ fromUs }) => fromUs);
+  assert.deepEqual(spans, [first.timeUs, third.timeUs]);
+
+  store.objects.set(key, lost);
+  assert.deepEqual(await restored(second.timeUs), second.content);
+  assert.equal((await verify()).condition, "ok");
+  store.objects.delete(key);
+  leap(4 * DAY_MS);
+  await backUp();
+  assert.deepEqual((await backUp()).damage, []);
+});
+
+test("the intact blocks of a damaged part are kept when the topic no longer has them", async (t) => {
+  const { topic, append, backUp, restored, keys, flip } = await start(t);
+  await append(10);
+  await backUp();
+  await topic.trim(4);
+  const between = await backUp();
+  await topic.trim(10);
+  await backUp();
+  flip(keys("parts")[0], 0.1);
+  await backUp();
+  assert.deepEqual(await restored(between.timeUs), between.content);
+});
+
+test("the records of a damaged or missing newest head stay restorable after a trim", async (t) => {
+  for (const isMissing of [false, true]) {
+    const { node, topic, store, append, backUp, restored, keys, flip, leap } = await start(t);
+    await append(2);
+    await backUp();
+    await append(4);
+    const { timeUs } = await backUp();
+    const content = await contentOf(node, "t");
+    if (isMissing) store.objects.delete(keys("heads").at(-1) ?? "");
+    else flip(keys("heads").at(-1));
+    await append(1);
+    await topic.trim(6);
+    for (const days of [0, 2, 2]) {
+      leap(days * DAY_MS);
+      assert.equal((await backUp()).damage.length, Number(!isMissing));
+    }
+    assert.deepEqual(await restored(timeUs), content);
+    leap(4 * DAY_MS);
+    await backUp();
+    assert.deepEqual((await backUp()).damage, []);
+  }
+});
+
+test("a repair of a compacted topic revives no deleted key, and claims no time that it has lost", async (t) => {
+  for (const deletionRetentionMs of [1_000, DAY_MS]) {
+    const world = await start(t, { ...COMPACTED, deletionRetentionMs });
+    const { clock, topic, store, open, backUp, restored, keys } = world;
+    const write = (key: string, value?: string) => {
+      return topic.produce({ records: [toBody({ key, value })] });
+    };
+    await write("gone", "secret");
+    const first = await backUp();
+    await write("gone");
+    await write("a", "1");
+    const second = await backUp();
+    for (const value of ["2", "3", "4"]) await write("a", value);
+    await backUp();
+    for (let round = 0; round < 20; round += 1) await clock.advance(1_000);
+    const isRemoved = deletionRetentionMs === 1_000;
+    assert.equal(topic.marks.marksBefore > 1, isRemoved);
+    store.objects.delete(keys("parts")[1] ?? "");
+    const { damage } = await backUp();
+    assert.equal(damage.length, 1);
+    const offsets = (await restored()).map((line) => Number.parseInt(line, 10));
+    // The value is absent, or its tombstone follows it.
+    assert.deepEqual(
+      offsets.filter((offset) => offset < 2),
+      isRemoved ? [] : [0, 1],
+    );
+    assert.equal((await open()).head?.marksBefore, topic.marks.marksBefore);
+    assert.deepEqual(await restored(first.timeUs), first.content);
+    await assert.rejects(restored(second.timeUs), REFUSED);
+  }
+});
+
+test("a missing last part is not filled with the records that replaced a lost end", async (t) => {
+  const { store, clusterId, topicId, open, append, backUp, restored, keys } = await start(t);
+  await append(2);
+  const { timeUs } = await backUp();
+  store.objects.delete(keys("parts")[0] ?? "");
+  const other = await start(t);
+  await other.clock.advance(60_000);
+  await other.append(3);
+  const capture = async () => ({ ...(await other.source.capture()), clusterId, topicId });
+  await backUpTopic(store, { capture, read: other.source.read }, WEEK_MS);
+  assert.equal((await open()).head?.life, 1);
+  assert.deepEqual(await restored(), await contentOf(other.node, "t"));
+  await assert.rejects(restored(timeUs), REFUSED);
+});
+
+test("an archive is not replaced by a topic that is small because it has lost records", async (t) => {
+  const { source, open, append, backUp } = await start(t);
+  await append(2);
+  await backUp();
+  const archive = await open();
+  const head = archive.head ?? assert.fail();
+  const parts = head.parts.map((part) => ({ ...part, bytes: 500 * MIB }));
+  await archive.commit({ ...head, parts });
+  await append(1);
+  await new Upload(archive, await source.capture(), source, WEEK_MS).run();
+  assert.deepEqual([archive.head?.parts[0], archive.head?.earlier], [parts[0], []]);
+});
+
+test("a pass continues where the last step ended, and only a complete one counts", async (t) => {
+  const { store, source, clusterId, topicId, open, append, backUp, keys, flip } = await start(t);
+  for (let round = 0; round < 3; round += 1) {
+    await append(2);
+    await backUp();
+  }
+  store.objects.delete(`${clusterId}/topics/${topicId}/verified`);
+  flip(keys("parts")[1]);
+  const steps: unknown[] = [];
+  for (const nowUs of [1, 2, 3, 4]) {
+    let repairs = 0;
+    const step = await readBackTopic(store, clusterId, topicId, {
+      ...{ nowUs, retentionMs: WEEK_MS, mode: "continue", bytesMax: () => 1 },
+      async repair(damage) {
+        repairs += 1;
+        await findFault(await open(), source, damage);
+      },
+    });
+    steps.push([step?.verifiedUs, repairs, step?.damage.length]);
+  }
+  const expected = [undefined, undefined, 1, 1].map((timeUs, at) => [timeUs, Number(at === 1), 0]);
+  assert.deepEqual(steps, expected);
+});
+
+test("a verification writes nothing, and does not take a writer's clean-up for damage", async (t) => {
+  const { store, append, backUp, verify, keys, leap } = await start(t);
+  for (let round = 0; round < 7; round += 1) {
+    await append(1);
+    await backUp();
+  }
+  const [oldest = ""] = keys("parts");
+  const get = store.get.bind(store);
+  store.onWrite = () => assert.fail("written");
+  store.get = async (key, range) => {
+    if (key !== oldest) return await get(key, range);
+    store.get = get;
+    store.onWrite = () => {};
+    await append(1);
+    for (const days of [0, 2, 2]) {
+      leap(days * DAY_MS);
+      await backUp();
+    }
+    store.onWrite = () => assert.fail("written");
+    return await get(key, range);
+  };
+  assert.deepEqual((await verify()).damage, []);
+  assert.ok(!store.objects.has(oldest));
+});
+
+test("a part with the right hash is damaged if its blocks do not fit its offsets", async (t) => {
+  const { open, append, backUp, verify } = await start(t);
+  await append(4);
+  await backUp();
+  const archive = await open();
+  const head = archive.head ?? assert.fail();
+  const blocks = await archive.readPart(head.parts[0] ?? assert.fail());
+  const cases: [readonly Uint8Array[], RegExp][] = [
+    [blocks.slice(1), /begins at offset 2, expected 0/],
+    [blocks.slice(0, 1), /end at offset 2/],
+    [[new Uint8Array(9)], /cannot be decoded/],
+  ];
+  for (const [wrong, why] of cases) {
+    const part: ArchivedPart = await archive.putPart(wrong, { first: 0, end: 4 });
+    await archive.commit({ ...head, parts: [part] });
+    assert.match((await verify()).damage[0]?.why ?? "", why);
+  }
+});
