@@ -285,7 +285,7 @@ export class Node implements NodeListener {
    * whose transfer fails elect a leader. Before that, the servers upload their last changes to the archive.
    */
   async handOver(): Promise<void> {
-    await this.work.archiver.flushCluster();
+    await this.work.archiver.lastUploads.beforeHandOver();
     this.#loop.leave();
     const led = this.work.replicas
       .all()
@@ -318,7 +318,7 @@ export class Node implements NodeListener {
   }
 
   async #finish(): Promise<void> {
-    await this.work.archiver.flushAtStop();
+    await this.work.archiver.lastUploads.atStop();
     this.#throttle.close();
     const draining = this.work.replicas.all().map(({ raft }) => raft.drain());
     for (const part of this.#background) await part.close();

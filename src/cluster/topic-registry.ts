@@ -110,7 +110,8 @@ export class TopicRegistry implements Topics {
     checkKnownTopicName(name);
     const { state } = this.#node.catalogue;
     const isNamed = topicId === 0 || topicId === (state.partitioned(name) ?? state.get(name))?.id;
-    if (isNamed) await this.#archiver.flushBeforeDeletion(state.partitionsOf(name), uploadMsMax);
+    if (isNamed)
+      await this.#archiver.lastUploads.beforeDeletion(state.partitionsOf(name), uploadMsMax);
     const command = { kind: "delete", name, topicId } as const;
     const outcome = await this.#node.catalogue.propose(command, { topic: name, makesRoom: true });
     const entries = entriesOf(outcome);

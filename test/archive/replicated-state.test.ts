@@ -115,7 +115,6 @@ test("a leader without the archive removes only archived records, is reported, a
 test("forgetting the flag on the only server holds retention, and turning archiving off releases it", async () => {
   const cluster = await alone(using(new MemoryStore()));
   await cluster.create("t", SHORT);
-  await cluster.clock.advance(INTERVAL_MS);
   await restart(cluster, "a", FORGOTTEN);
   await fill(cluster, "t");
   await cluster.clock.advance(3 * INTERVAL_MS);
@@ -350,6 +349,20 @@ test("a deletion uploads every partition first, and stopping all servers uploads
   );
   for (const name of ["a", "b", "c"])
     assert.ok(!hasLogged(cluster, name, /^(warn|error) .*archive/), name);
+});
+
+test("servers that stop at the same time upload everything, and report no loss", async () => {
+  const store = new MemoryStore();
+  const cluster = await Several.three(1, using(store, NEVER_MS));
+  await cluster.clock.advance(INTERVAL_MS);
+  await fill(cluster, "default");
+  const [clusterId, topicId] = [clusterIdOf(cluster), cluster.topicId("default")];
+  const stops = cluster.running().map(({ node }) => node.handOver().then(() => node.close()));
+  await cluster.run(Promise.all(stops));
+  assert.equal((await headOf(store, clusterId, topicId))?.state?.nextOffset, 10);
+  for (const name of ["a", "b", "c"])
+    assert.ok(!hasLogged(cluster, name, /^(warn|error) .*archive/), name);
+  await cluster.closeAll();
 });
 
 test("a topic is deleted although the archive does not respond, and its last records are counted", async () => {

@@ -47,6 +47,16 @@ export class ArchiveMembership {
     return this.#archiveId !== "" && this.#archiveId === this.#cluster.archiveId;
   }
 
+  /** True if the cluster or this server has an archive. */
+  get isArchived(): boolean {
+    return this.#session.isConfigured || this.#cluster.archiveId !== "";
+  }
+
+  /** True if the cluster has an archive, and this server's uploads, if there are any, do not go there. */
+  get isOutsider(): boolean {
+    return this.#cluster.archiveId !== "" && !this.hasClusterArchive;
+  }
+
   /** Since when a check waits for the store; undefined: none does. */
   get activeMs(): number | undefined {
     return this.#checking?.sinceMs;

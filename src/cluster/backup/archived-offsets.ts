@@ -1,5 +1,6 @@
 import type { TopicArchive } from "../../archive/topic-archive.ts";
 import { hasReason } from "../../base/errors.ts";
+import type { ProposedCommand } from "../../topics/commands.ts";
 import type { ArchivedRange } from "../peers/peers.ts";
 import type { OpenTopic } from "../replicas/reconciler.ts";
 import { atMost } from "../waiting.ts";
@@ -17,8 +18,8 @@ export class ArchivedOffsets {
   readonly #session: ArchiveSession;
   readonly #membership: ArchiveMembership;
   readonly #led: ReadonlyMap<number, LedArchive>;
-  /** Topics for which a proposal is in flight. */
-  readonly #recording = new Set<number>();
+  /** By topic: the proposal in flight. */
+  readonly #recording = new Map<number, Promise<void>>();
   /** Confirmations that have timed out, and still wait for the store. */
   #overdueCount = 0;
 
@@ -44,24 +45,45 @@ export class ArchivedOffsets {
     return this.#membership.hasClusterArchive ? Math.min(recorded, own ?? recorded) : recorded;
   }
 
+  /** As {@link of}, but with an upload that has not been recorded yet. */
+  knownTo(led: LedArchive): number {
+    const recorded = this.of(led.open);
+    return this.#membership.isOutsider ? recorded : (led.endOffset ?? recorded);
+  }
+
+  unarchivedCount(led: LedArchive): number {
+    const { startOffset, nextOffset } = led.open.partition.machine.state;
+    return Math.max(0, nextOffset - Math.max(startOffset, this.knownTo(led)));
+  }
+
   /** Proposes what this leader knows, if the topic's state says something else. A failure is left to the next call. */
-  record(led: LedArchive): void {
-    const { entry, partition } = led.open;
-    if (led.endOffset === undefined || !led.isLed || !this.#membership.hasClusterArchive) return;
-    const { generation } = this.#session.node.catalogue.state.archive;
-    const { archived, nextOffset } = partition.machine.state;
-    const endOffset = Math.min(led.endOffset, nextOffset);
-    const recorded = archived.generation === generation ? archived.endOffset : 0;
-    if (endOffset === recorded || this.#recording.has(entry.id)) return;
-    this.#recording.add(entry.id);
+  record(led: LedArchive): Promise<void> | undefined {
+    const { id } = led.open.entry;
+    if (!this.#recording.has(id) && this.#commandFor(led) !== undefined) {
+      const recording = this.#record(led).catch(() => {});
+      this.#recording.set(
+        id,
+        recording.finally(() => this.#recording.delete(id)),
+      );
+    }
+    return this.#recording.get(id);
+  }
+
+  async #record(led: LedArchive): Promise<void> {
     const options = { bytes: PROPOSAL_BYTES, makesRoom: true };
-    void partition.raft.propose({ kind: "archived", generation, endOffset }, options).then(
-      ({ kind }) => {
-        this.#recording.delete(entry.id);
-        if (kind === "archived") this.record(led);
-      },
-      () => this.#recording.delete(entry.id),
-    );
+    for (let command = this.#commandFor(led); command; command = this.#commandFor(led)) {
+      const { kind } = await led.open.partition.raft.propose(command, options);
+      if (kind !== "archived") return;
+    }
+  }
+
+  #commandFor({ open, endOffset: own, isLed }: LedArchive): ProposedCommand | undefined {
+    if (own === undefined || !isLed || !this.#membership.hasClusterArchive) return undefined;
+    const { generation } = this.#session.node.catalogue.state.archive;
+    const { archived, nextOffset } = open.partition.machine.state;
+    const endOffset = Math.min(own, nextOffset);
+    const recorded = archived.generation === generation ? archived.endOffset : 0;
+    return endOffset === recorded ? undefined : { kind: "archived", generation, endOffset };
   }
 
   /**
@@ -98,7 +120,7 @@ export class ArchivedOffsets {
 
   async #ask(range: ArchivedRange): Promise<boolean> {
     const { node, signal } = this.#session;
-    if (node.catalogue.state.archive.archiveId !== "" && !this.#membership.hasClusterArchive) {
+    if (this.#membership.isOutsider) {
       const [nodeId] = this.#membership.others();
       if (nodeId === undefined) return false;
       return await node.peers.confirmArchived(nodeId, range, { timeoutMs: CONFIRM_MS, signal });

@@ -14,6 +14,8 @@ export class ClusterList {
   #saved: { readonly text: string; readonly sequence: number } | undefined;
   /** The list when this server started. */
   #startText = "";
+  /** The list when this server began to stop, if another one had to save it then. */
+  #leftText: string | undefined;
   #isLossLogged = false;
   #saving: Promise<boolean> | undefined;
 
@@ -41,14 +43,24 @@ export class ClusterList {
     return this.#saving;
   }
 
-  get isChanged(): boolean {
+  /** This server stops, and has asked the writer of the list to save it. */
+  leaveToOthers(): void {
+    this.#leftText = JSON.stringify(this.#list());
+  }
+
+  /** True if this server has neither saved the present list, nor left that to another one. */
+  get isUnsaved(): boolean {
+    return this.#isChanged && this.#leftText !== JSON.stringify(this.#list());
+  }
+
+  get #isChanged(): boolean {
     return this.#saved?.text !== JSON.stringify(this.#list());
   }
 
   /** Saves the list as it is now. @returns false if it could not */
   async flush(): Promise<boolean> {
     await this.#saving;
-    return !this.isChanged || (await this.save());
+    return !this.#isChanged || (await this.save());
   }
 
   async #save(): Promise<void> {
@@ -57,7 +69,7 @@ export class ClusterList {
     const store = await this.#session.store();
     // Another writer, such as a former leader of version 0.7.0, may have put an old list after this server's.
     const isSaved =
-      !this.isChanged &&
+      !this.#isChanged &&
       (await lastClusterSequence(store, state.clusterId)) === this.#saved?.sequence;
     if (isSaved) return;
     let text = "";

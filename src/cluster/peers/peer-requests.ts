@@ -129,7 +129,7 @@ export class PeerRequestHandler implements PeerHost {
   }
 
   flushArchive(request: FlushRequest): Promise<readonly number[]> {
-    return this.#archiver.flush(request);
+    return this.#archiver.lastUploads.flush(request);
   }
 
   confirmArchived(range: ArchivedRange): Promise<boolean> {

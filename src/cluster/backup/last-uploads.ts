@@ -1,0 +1,170 @@
+import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
+import type { FlushRequest } from "../peers/peers.ts";
+import type { OpenTopic } from "../replicas/reconciler.ts";
+import { atMost } from "../waiting.ts";
+import type { ArchiveMembership } from "./archive-membership.ts";
+import type { ArchiveSession } from "./archive-session.ts";
+import type { ArchivedOffsets } from "./archived-offsets.ts";
+import type { ClusterList } from "./cluster-list.ts";
+import type { LedArchive } from "./led-archive.ts";
+
+/** The longest wait for the last uploads. A stop waits twice: before it transfers its leaderships, and at its end. */
+const FLUSH_MS_MAX = 5_000;
+
+/** The part of a flush's time that another server may use, so that its response arrives in time. */
+const PEER_SHARE = 0.9;
+
+const TOPICS_NAMED_MAX = 10;
+
+interface ArchiverParts {
+  readonly session: ArchiveSession;
+  readonly membership: ArchiveMembership;
+  readonly offsets: ArchivedOffsets;
+  readonly list: ClusterList;
+  /** The topics that this node leads now. */
+  readonly ledTopics: () => readonly LedArchive[];
+}
+
+/** Uploads the last interval before a server stops or a topic is deleted. Neither is refused if that fails. */
+export class LastUploads {
+  readonly #parts: ArchiverParts;
+
+  constructor(parts: ArchiverParts) {
+    this.#parts = parts;
+  }
+
+  /**
+   * Uploads now what this server leads, as far as the time allows.
+   * @returns the IDs of the topics that are completely in the cluster's archive
+   */
+  flush({ topicIds, timeoutMs }: FlushRequest): Promise<readonly number[]> {
+    const { ledTopics, membership } = this.#parts;
+    const wanted = new Set(topicIds);
+    const isAll = wanted.size === 0;
+    const topics = ledTopics().filter(({ open }) => isAll || wanted.has(open.entry.id));
+    return this.#upload(topics, isAll && membership.isListWriter, timeoutMs);
+  }
+
+  /**
+   * Has all servers upload, before this one transfers its leaderships. Its stop may end the quorum, without which the
+   * others cannot upload any more.
+   */
+  async beforeHandOver(): Promise<void> {
+    const { session, membership, list } = this.#parts;
+    const { clock, catalogue } = session.node;
+    if (!membership.isArchived) return;
+    // A server that has only just started may not have told the cluster about its archive yet.
+    const announcing = membership.announce().catch(() => {});
+    if (!membership.isListWriter) list.leaveToOthers();
+    const nodeIds = catalogue.state.members().map(({ nodeId }) => nodeId);
+    await Promise.all([
+      atMost(clock, FLUSH_MS_MAX, announcing),
+      this.#flushOn(nodeIds, { topicIds: [], timeoutMs: FLUSH_MS_MAX }),
+    ]);
+  }
+
+  /** Uploads what has changed since {@link beforeHandOver}, and logs what the archive lacks. */
+  async atStop(): Promise<void> {
+    const { session, membership, list, ledTopics } = this.#parts;
+    if (!membership.isArchived) return;
+    const { logger, replicas } = session.node;
+    const isListUnsaved = () => session.isConfigured && membership.isListWriter && list.isUnsaved;
+    const changed = ledTopics().filter((led) => this.#unsavedOfLed(led) !== undefined);
+    await this.#upload(changed, isListUnsaved(), FLUSH_MS_MAX);
+    if (isListUnsaved())
+      logger.warn("The server stops before the archive has the last list of topics and tokens");
+    const byTopic = new Map(ledTopics().map((led) => [led.open.entry.id, led]));
+    const unsaved = replicas.topics().flatMap((open) => {
+      const led = byTopic.get(open.entry.id);
+      const count = led === undefined ? this.#unsavedOfOther(open) : this.#unsavedOfLed(led);
+      return count === undefined ? [] : [{ name: open.entry.name, count }];
+    });
+    if (unsaved.length === 0) return;
+    logger.warn("The server stops before the archive has the last changes of some topics", {
+      topics: namesOf(unsaved),
+      topicCount: unsaved.length,
+      recordCount: unsaved.reduce((sum, { count }) => sum + count, 0),
+    });
+  }
+
+  /** Has the leaders of a topic's partitions upload them. */
+  async beforeDeletion(entries: readonly CatalogueEntry[], timeoutMs: number): Promise<void> {
+    const { session, membership } = this.#parts;
+    const { replicas, logger } = session.node;
+    if (!membership.isArchived || entries.length === 0) return;
+    const places = entries.flatMap((entry) => [...entry.replicas, ...entry.leaving]);
+    const nodeIds = new Set(places.map(({ nodeId }) => nodeId));
+    const topicIds = entries.map(({ id }) => id);
+    const saved = await this.#flushOn([...nodeIds], { topicIds, timeoutMs });
+    const isRestoring = (id: number) => replicas.topic(id)?.partition.machine.state.isRestoring;
+    const unsaved = entries.filter(({ id }) => !saved.has(id) && !isRestoring(id));
+    if (unsaved.length === 0) return;
+    session.failureCount += unsaved.length;
+    logger.warn("Failed to upload a topic to the archive before its deletion", {
+      topics: namesOf(unsaved),
+    });
+  }
+
+  async #upload(
+    topics: readonly LedArchive[],
+    withList: boolean,
+    timeoutMs: number,
+  ): Promise<readonly number[]> {
+    const { session, membership, offsets, list } = this.#parts;
+    const { clock, catalogue } = session.node;
+    if (!session.isConfigured || catalogue.state.clusterId === "") return [];
+    if (topics.length === 0 && !withList) return [];
+    const saved: number[] = [];
+    const save = async (led: LedArchive) => {
+      if (await led.flush()) saved.push(led.open.entry.id);
+      // So that the next leader knows it, also if that one cannot upload.
+      await offsets.record(led);
+    };
+    const upload = async () => {
+      if (!(await membership.check())) return;
+      // A new leader compares all its topics with the archive. Those with new records come first.
+      const isUrgent = (led: LedArchive) => Number(offsets.unarchivedCount(led) > 0);
+      const sorted = topics.toSorted((left, right) => isUrgent(right) - isUrgent(left));
+      await Promise.all([...sorted.map(save), withList && list.flush()]);
+    };
+    await atMost(clock, Math.min(timeoutMs, FLUSH_MS_MAX), upload());
+    return membership.isOutsider ? [] : [...saved];
+  }
+
+  /** @returns the IDs of the topics that one of these servers has saved */
+  async #flushOn(nodeIds: readonly string[], request: FlushRequest): Promise<Set<number>> {
+    const { node, signal } = this.#parts.session;
+    const timeoutMs = Math.min(request.timeoutMs, FLUSH_MS_MAX);
+    const shorter = { ...request, timeoutMs: Math.floor(timeoutMs * PEER_SHARE) };
+    const ask = async (nodeId: string) => {
+      if (nodeId === node.server.nodeId) return await this.flush(request);
+      if (node.directory.isUp(nodeId) === false) return [];
+      // A server that cannot be reached, or is older than version 0.8.0, has saved nothing.
+      return await node.peers.flushArchive(nodeId, shorter, { timeoutMs, signal }).catch(() => []);
+    };
+    return new Set((await Promise.all(nodeIds.map(ask))).flat());
+  }
+
+  /** The number of records that the archive lacks; undefined if it is not known to lack any change. */
+  #unsavedOfLed(led: LedArchive): number | undefined {
+    const count = this.#parts.offsets.unarchivedCount(led);
+    return count > 0 || led.isKnownChanged ? count : undefined;
+  }
+
+  /** The same for a topic that this server does not lead; undefined also if it has a leader, which will upload it. */
+  #unsavedOfOther(open: OpenTopic): number | undefined {
+    const { session, offsets } = this.#parts;
+    const { raft, machine } = open.partition;
+    const { startOffset, nextOffset, isRestoring } = machine.state;
+    const isRecorded = session.node.catalogue.state.archive.archiveId !== "";
+    if (raft.leaderReplicaId !== undefined || isRestoring || !isRecorded) return undefined;
+    const count = nextOffset - Math.max(startOffset, offsets.of(open));
+    return count > 0 ? count : undefined;
+  }
+}
+
+function namesOf(topics: readonly { readonly name: string }[]): string {
+  const names = topics.slice(0, TOPICS_NAMED_MAX).map(({ name }) => name);
+  const more = topics.length - names.length;
+  return `${names.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+}
