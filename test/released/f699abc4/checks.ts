@@ -1,12 +1,12 @@
-import { KAFKA_CODES } from "../../../src/base/kafka-errors.ts";
 import {
   CONSUMER_GROUP_DESCRIBE,
   DESCRIBE_CONFIGS,
   OFFSET_FETCH,
 } from "../../../src/kafka/gen/messages.ts";
-import { batchOf, fetchFrom, produce } from "../../kafka/support/batches.ts";
+import { fetchFrom } from "../../kafka/support/batches.ts";
 import { heartbeat } from "../../kafka/support/groups.ts";
-import { type Checks, pick, print, type Session } from "../session.ts";
+import { send } from "../kafka-producer.ts";
+import { type Checks, pick, print } from "../session.ts";
 
 /*
  * Release 0.6.0, revision f699abc4, wrote these fixtures at feature level 10. `crash.tar.gz` is a data directory after
@@ -91,16 +91,3 @@ export const OPENED_CHECKS: Checks = {
 };
 
 export const RESTORED_CHECKS: Checks = {};
-
-/** Sends a batch, and once more after the retriable error with which a partition meets an unknown producer. */
-async function send(
-  session: Session,
-  topic: string,
-  producer: { readonly id: number; readonly epoch?: number; readonly sequence: number },
-  ...values: string[]
-): Promise<string> {
-  const attempt = async () => produce(await session.kafka(), topic, batchOf(values, { producer }));
-  const first = await attempt();
-  const result = first.errorCode === KAFKA_CODES.NOT_LEADER_OR_FOLLOWER ? await attempt() : first;
-  return print(pick(result, "errorCode", "baseOffset"));
-}
