@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { archivedCluster, backUpCluster } from "../../src/archive/cluster-archive.ts";
+import { markDeleted } from "../../src/archive/purge.ts";
 import { restoreTopic } from "../../src/archive/restore.ts";
 import { TopicChoice } from "../../src/archive/topic-choice.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
@@ -45,12 +46,12 @@ async function start(t: TestContext) {
     await moment();
     return timeUs;
   };
-  const choiceAt = async (timeUs: number) => {
+  const choiceAt = async (timeUs: number | undefined) => {
     const cluster = await archivedCluster(store, clusterId, timeUs);
     return new TopicChoice(store, await topicsIn(store), cluster, timeUs);
   };
   /** The ids of the topics that a restore of everything chooses, without `default`. */
-  const idsAt = async (timeUs: number) => {
+  const idsAt = async (timeUs: number | undefined) => {
     const choice = await choiceAt(timeUs);
     const ids: Record<string, number | undefined> = {};
     for (const name of await choice.names()) {
@@ -143,4 +144,43 @@ test("a creation time in the future does not leave a topic out", async (t) => {
   const untilUs = await moment();
   await backUp();
   await assert.rejects(idsAt(untilUs), { reason: "ARCHIVE_INEXACT" });
+});
+
+test("a restore of everything leaves out only the topics that are known to be deleted", async (t) => {
+  const { topics, store, create, backUp, choiceAt, idsAt } = await start(t);
+  await create("early");
+  const kept = await create("kept");
+  await create("last");
+  await backUp();
+  await topics.delete("early");
+  await topics.delete("last");
+  await backUp();
+  const [unlisted, marked] = [await create("unlisted"), await create("marked")];
+  const timeUs = await backUp({ hasList: false });
+  const [{ clusterId } = assert.fail()] = await topicsIn(store);
+  await markDeleted(store, clusterId, marked, timeUs / 1_000 + 1);
+  assert.deepEqual(await idsAt(undefined), { kept, unlisted });
+  assert.deepEqual(await idsAt(timeUs), { kept, unlisted, marked });
+  const choice = await choiceAt(undefined);
+  const omitted = (await choice.omitted(await choice.names())).map(
+    ({ name, why }) => `${name} ${why}`,
+  );
+  assert.deepEqual(omitted, ["early deleted", "last deleted", "marked deleted"]);
+});
+
+test("a deleted topic never takes the place of a listed one that has no archive, unless that is accepted", async (t) => {
+  const { topics, store, create, backUp, choiceAt, moment } = await start(t);
+  const oldId = await create("again", "old");
+  await backUp();
+  await topics.delete("again");
+  const newId = await create("again", "new");
+  await backUp();
+  for (const key of store.objects.keys()) if (key.includes(`/${newId}/`)) store.objects.delete(key);
+  for (const choice of [await choiceAt(undefined), await choiceAt(await moment())]) {
+    assert.equal(await choice.topicNamed("again", true), undefined);
+    assert.equal(await choice.topicNamed("again", false), undefined);
+    const guess = await choice.topicNamed("again", false, true);
+    assert.equal(guess?.topicId, oldId);
+    assert.match(guess.doubt ?? "", /is not in the archive/);
+  }
 });

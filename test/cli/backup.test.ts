@@ -1,6 +1,7 @@
 // @runtimes bun
 
 import assert from "node:assert/strict";
+import { readdirSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { createGrpcTransport } from "@connectrpc/connect-node";
@@ -256,4 +257,81 @@ test("restore ignores the empty archive of the cluster that it restores to, and 
   } finally {
     await fresh.stop();
   }
+});
+
+test("a restore of everything names what is damaged or missing, and revives no token unasked", async () => {
+  const archive = join(dir, "damaged");
+  const source = await LocalServer.start(join(dir, "damaged-source"));
+  const target = await LocalServer.start(join(dir, "damaged-target"));
+  try {
+    for (const topic of ["gone", "cut", "headless", "whole"])
+      await run(source, "topic", "create", topic);
+    await run(source, "token", "create", "leaked", "--may", "consume", "--topic", "whole");
+    await run(source, "backup", archive);
+    await run(source, "token", "revoke", "leaked");
+    for (const topic of ["cut", "headless", "whole"])
+      await run(source, "produce", topic, "-m", "x");
+    await run(source, "backup", archive);
+    const ids = await source.topicIds();
+    const cluster = join(archive, readdirSync(archive).find((name) => !name.startsWith(".")) ?? "");
+    const directoryOf = (topic: string) => join(cluster, "topics", ids.get(topic) ?? "");
+    const newestIn = (heads: string) => join(heads, readdirSync(heads).toSorted().at(-1) ?? "");
+    rmSync(directoryOf("gone"), { recursive: true });
+    rmSync(newestIn(join(directoryOf("headless"), "heads")));
+    truncateSync(newestIn(join(directoryOf("cut"), "heads")), 0);
+    truncateSync(newestIn(join(cluster, "cluster/heads")), 100);
+
+    const listed = await target.run(["restore", archive, "--list"]);
+    assert.match(listed.stdout.toString(), /^cut .* yes\n.*\nwhole .* no\n/m);
+    assert.match(listed.stderr, /newest list .* is damaged.*\n.*"gone" .* there is no backup/);
+    const strict = await target.run(["restore", archive, "-o", "json"]);
+    assert.equal(strict.code, 1);
+    assert.match(
+      strict.stdout.toString(),
+      /"topic":"whole".*"verified":"records","verifiedRecords":"1"/,
+    );
+    for (const problem of [
+      /Topic gone failed/,
+      /Topic cut failed/,
+      /grants were not restored/,
+      /topic headless up to offset 0/,
+    ])
+      assert.match(strict.stderr, problem);
+    assert.match(await run(target, "restore", archive, "--inexact"), /^cut {2}offsets 0 to 0/m);
+    assert.doesNotMatch(await run(target, "token", "list"), /leaked/);
+    const accepted = await target.run(["restore", archive, "--inexact", "--access"]);
+    assert.match(accepted.stderr, /come from an older list.*\n.*Restoring tokens "leaked"/);
+  } finally {
+    await source.stop();
+    await target.stop();
+  }
+});
+
+test("manage is enough for a verified restore, which warns if retention will remove some records", async () => {
+  const archive = join(dir, "managed");
+  await run(server, "topic", "create", "sized");
+  await run(server, "produce", "sized", "-m", "x".repeat(2 * KIB));
+  await run(server, "topic", "update", "sized", "--retention-bytes", "1KiB");
+  await run(server, "backup", archive, "sized");
+  const secret = await run(
+    server,
+    "token",
+    "create",
+    "manager",
+    "--may",
+    "manage",
+    "--topic",
+    "managed",
+  );
+  const restore = () =>
+    server.run(["restore", archive, "sized", "--as", "managed"], "", {
+      PROGLOG_TOKEN: secret.trim(),
+    });
+  const first = await restore();
+  assert.match(first.stdout.toString(), /1 record restored {2}1 verified/);
+  assert.match(first.stderr, /exceeds its retention size/);
+  const again = await restore();
+  assert.equal(again.code, 0);
+  assert.match(again.stdout.toString(), /not verified/);
+  assert.match(again.stderr, /Only the last offset of topic managed was checked/);
 });
