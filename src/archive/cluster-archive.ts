@@ -1,4 +1,4 @@
-import { ProglogError } from "../base/errors.ts";
+import { hasReason, ProglogError } from "../base/errors.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import { topicIdOf } from "../topics/partitioning.ts";
 import { Heads } from "./heads.ts";
@@ -89,19 +89,54 @@ export async function lastClusterSequence(store: ArchiveStore, clusterId: string
   return (await headsOf(store, clusterId).sequences()).at(-1) ?? 0;
 }
 
-/** The last one up to that time; undefined when only single topics were saved. */
-export async function archivedCluster(
+export interface FoundList {
+  /** The last intact list up to the requested time, if there is one. */
+  readonly cluster: ArchivedCluster | undefined;
+  /** Set if a damaged list may have been the one to use. */
+  readonly damage: ProglogError | undefined;
+}
+
+/** The cluster's lists from the newest to the oldest, with an error in place of each damaged one. */
+export async function* clusterLists(
   store: ArchiveStore,
   clusterId: string,
-  untilUs = Number.POSITIVE_INFINITY,
-): Promise<ArchivedCluster | undefined> {
+): AsyncGenerator<ArchivedCluster | ProglogError, void, void> {
   const heads = headsOf(store, clusterId);
   for (const [age, sequence] of (await heads.sequences()).toReversed().entries()) {
     // A backup may delete old heads meanwhile, but never the newest one.
-    const cluster = await (age === 0 ? heads.at(sequence) : heads.find(sequence));
-    if (cluster !== undefined && cluster.timeUs <= untilUs) return cluster;
+    const found = await (age === 0 ? heads.at(sequence) : heads.find(sequence)).catch((error) => {
+      if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+      return error;
+    });
+    if (found !== undefined) yield found;
   }
-  return undefined;
+}
+
+/** The list that a restore up to that time uses. */
+export async function findList(
+  store: ArchiveStore,
+  clusterId: string,
+  untilUs = Number.POSITIVE_INFINITY,
+): Promise<FoundList> {
+  let damage: ProglogError | undefined;
+  for await (const found of clusterLists(store, clusterId)) {
+    if (found instanceof Error) damage ??= found;
+    else if (found.timeUs <= untilUs) return { cluster: found, damage };
+    // The damaged lists so far are newer than this one, which is already too late.
+    else damage = undefined;
+  }
+  return { cluster: undefined, damage };
+}
+
+/** As {@link findList}; undefined when only single topics were saved. @throws ARCHIVE_DAMAGED */
+export async function archivedCluster(
+  store: ArchiveStore,
+  clusterId: string,
+  untilUs?: number,
+): Promise<ArchivedCluster | undefined> {
+  const { cluster, damage } = await findList(store, clusterId, untilUs);
+  if (damage !== undefined) throw damage;
+  return cluster;
 }
 
 function headsOf(store: ArchiveStore, clusterId: string): Heads<ArchivedCluster> {

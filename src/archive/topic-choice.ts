@@ -2,7 +2,7 @@ import { ProglogError } from "../base/errors.ts";
 import { printTime } from "../base/units.ts";
 import { DEFAULT_TOPIC_NAME } from "../topics/names.ts";
 import type { ArchivedCluster } from "./cluster-archive.ts";
-import { clusterLists } from "./cluster-lists.ts";
+import { clusterLists } from "./cluster-archive.ts";
 import type { WholeTopic } from "./partitioned-topics.ts";
 import { type Creation, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";

@@ -1,7 +1,7 @@
 /* The last step of a restore of everything: tokens and grants. */
 
 import { AccessState } from "../access/access-state.ts";
-import type { FoundList } from "../archive/cluster-lists.ts";
+import type { FoundList } from "../archive/cluster-archive.ts";
 import { ByteReader, MalformedBytesError } from "../base/bytes.ts";
 import type { CommandContext } from "./context.ts";
 import { CommandError } from "./errors.ts";

@@ -11,7 +11,7 @@ import { emptyBlock } from "../../src/archive/slices.ts";
 import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { EMPTY_BYTES } from "../../src/base/bytes.ts";
-import { DAY_MS, HOUR_MS, printTime } from "../../src/base/units.ts";
+import { DAY_MS, HOUR_MS, MIB, printTime } from "../../src/base/units.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { decodeBlock, encodeBlock, type RecordBlock } from "../../src/storage/record-block.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
@@ -28,7 +28,12 @@ const COMPACTED = { compaction: 1, compactionMaxLagMs: 1_000, conflictWindowReco
 const DAMAGED = { reason: "ARCHIVE_DAMAGED" };
 
 async function start(t: TestContext, settings: TopicSettings = {}) {
-  const { node, clock } = await startNode({ seed: 1, settings: { retentionIntervalMs: 1_000 } });
+  // Large enough that no restore waits for a checkpoint, which would need the clock.
+  const journal = { journalFileBytes: MIB, checkpointBytes: 8 * MIB, journalBytesMax: 16 * MIB };
+  const { node, clock } = await startNode({
+    seed: 1,
+    settings: { retentionIntervalMs: 1_000, ...journal },
+  });
   t.after(() => node.close());
   await node.topics.create("t", settings);
   const topic = node.topics.topic("t");

@@ -1,4 +1,4 @@
-import { type FoundList, findList } from "../../archive/cluster-lists.ts";
+import { type FoundList, findList } from "../../archive/cluster-archive.ts";
 import {
   lostPartitionIds,
   membersOf,
