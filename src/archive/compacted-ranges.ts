@@ -48,6 +48,8 @@ interface RecordOrder {
   readonly compactedTo: number;
   /** Tombstones below this offset are removed. Undefined: the state cannot be read. */
   readonly marksBefore: number | undefined;
+  /** Identifies the last erasure of copies of delayed records. Absent if there was none. */
+  readonly erasureId?: number;
   /** Offsets at which append times were set back. Between them they never fall. */
   readonly timeResets: readonly number[];
   /** The topic was restored: its records may be older than the topic itself. */
@@ -66,11 +68,21 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       timeResets,
       restore,
       settings,
+      erasure,
       lastAppendTimeUs = 0,
     } = TopicState.decode(state);
     const { endOffset: compactedTo, marksBefore } = compaction;
     const [isRestored, isCompacting] = [restore !== undefined, settings.compaction === 1];
-    return { compactedTo, marksBefore, timeResets, isRestored, isCompacting, lastAppendTimeUs };
+    const erased = erasure.id > 0 && { erasureId: erasure.id };
+    return {
+      ...erased,
+      compactedTo,
+      marksBefore,
+      timeResets,
+      isRestored,
+      isCompacting,
+      lastAppendTimeUs,
+    };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
     const unknown = { marksBefore: undefined, lastAppendTimeUs: undefined };

@@ -82,6 +82,7 @@ function hasCompactedRecords({ state, parts, marksBefore, read }: ArchiveHead): 
   const order = orderOf(state.bytes, state.nextOffset);
   // A state of a newer release does not show whether the topic is compacted at all.
   if (order.compactedTo === 0 || order.marksBefore === undefined) return false;
+  if (order.erasureId !== read?.erasureId) return true;
   // Trimmed records count too: a later renewal would keep them for a whole retention from then on.
   const isTrimmed = first.first < state.startOffset;
   return (

@@ -95,6 +95,8 @@ interface RecordsRead {
   readonly timeUs: number;
   /** No part has a record that one below this offset supersedes. */
   readonly cleanOffset: number;
+  /** The last erasure of copies of delayed records before that capture; absent if there was none. */
+  readonly erasureId?: number | undefined;
 }
 
 /** The complete description of a topic's archive. */

@@ -308,7 +308,10 @@ export class Upload {
     const { timeUs, state } = this.#captured;
     const isFirst = records.parts.length === 0;
     let { read } = records;
-    if (isFirst) read = { timeUs, cleanOffset: orderOf(state, nextOffset).compactedTo };
+    if (isFirst) {
+      const { compactedTo, erasureId } = orderOf(state, nextOffset);
+      read = { timeUs, cleanOffset: compactedTo, ...(erasureId !== undefined && { erasureId }) };
+    }
     let bytes = 0;
     let end = first;
     while (end < nextOffset && bytes <= PART_BYTES - BLOCK_BYTES_MAX) {

@@ -27,6 +27,7 @@ import { ProglogError } from "../base/errors.ts";
  *     level 12 archives: the state of a topic in shared objects
  *              topics and the catalogue: entries of a leader whose clock is in doubt; the command `reset-id-times`
  *              the catalogue: command `archive`, state version 7. Topics: command `archived` and its section
+ *              topics: the command `erase-copies` and its section; checkpoints of version 3
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -83,6 +84,8 @@ export const EXACT_RESTORE_LEVEL = 12;
 export const DOUBTED_CLOCK_LEVEL = 12;
 /** The cluster knows its continuous archive, and each topic how far it is archived. */
 export const ARCHIVE_STATE_LEVEL = 12;
+/** Compaction erases the copies of delayed records whose originals are gone. */
+export const ERASURE_LEVEL = 12;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

@@ -65,6 +65,8 @@ const MAGIC = new TextEncoder().encode("plogckpt");
 const VERSION = 1;
 /** Of checkpoints of compacted logs, which exist since feature level 4. */
 const VERSION_COMPACTED = 2;
+/** Of checkpoints with the ID of an erasure, which exist since feature level 12. */
+const VERSION_ERASED = 3;
 const CRC_BYTES = 4;
 
 /** A larger file is no checkpoint: states are bounded far below. */
@@ -199,7 +201,11 @@ async function syncDir(fs: FileSystem, dir: string): Promise<void> {
 export function encodeCheckpoint(checkpoint: Checkpoint): Uint8Array {
   const { segments, compacted } = checkpoint.extent;
   const isCompacted = compacted !== undefined || segments.some(({ generation }) => generation);
-  const writer = new ByteWriter().raw(MAGIC).u32(isCompacted ? VERSION_COMPACTED : VERSION);
+  const erasureId = compacted?.erasureId;
+  const olderVersion = isCompacted ? VERSION_COMPACTED : VERSION;
+  const writer = new ByteWriter()
+    .raw(MAGIC)
+    .u32(erasureId === undefined ? olderVersion : VERSION_ERASED);
   HEAD.write(writer, checkpoint);
   writer.varint(segments.length);
   for (const { base, records, storeBytes, generation = 0 } of segments) {
@@ -208,6 +214,7 @@ export function encodeCheckpoint(checkpoint: Checkpoint): Uint8Array {
   }
   // Of one that was copied in part, the generations alone are known.
   if (isCompacted) COMPACTED.write(writer, compacted ?? NOT_COMPACTED);
+  if (erasureId !== undefined) writer.varint(erasureId);
   const body = writer.sized(checkpoint.state).finish();
   // A checkpoint that is too large to be read must not replace the one before.
   checkFits(body.length + CRC_BYTES, CHECKPOINT_BYTES_MAX);
@@ -223,18 +230,19 @@ export function decodeCheckpoint(bytes: Uint8Array, path: string): Checkpoint | 
   try {
     const reader = new ByteReader(body.subarray(MAGIC.length));
     const version = reader.u32();
-    if (version > VERSION_COMPACTED) {
+    if (version > VERSION_ERASED) {
       throw madeByNewer(`"${path}"`, { metadata: { file: path, version } });
     }
     if (version < VERSION) return "damaged";
-    return decodeFields(reader, version === VERSION_COMPACTED);
+    return decodeFields(reader, version);
   } catch (error) {
     if (error instanceof MalformedBytesError) return "damaged";
     throw error;
   }
 }
 
-function decodeFields(reader: ByteReader, isCompacted: boolean): Checkpoint {
+function decodeFields(reader: ByteReader, version: number): Checkpoint {
+  const isCompacted = version >= VERSION_COMPACTED;
   const head = HEAD.read(reader);
   const segments: SegmentExtent[] = [];
   for (let left = reader.varint(); left > 0; left -= 1) {
@@ -242,7 +250,10 @@ function decodeFields(reader: ByteReader, isCompacted: boolean): Checkpoint {
     const generation = isCompacted ? reader.varint() : 0;
     segments.push({ base, records, storeBytes, ...(generation > 0 && { generation }) });
   }
-  const compacted = isCompacted ? COMPACTED.read(reader) : undefined;
+  const compacted = isCompacted && {
+    ...COMPACTED.read(reader),
+    ...(version >= VERSION_ERASED && { erasureId: reader.varint() }),
+  };
   const state = BYTES.read(reader);
   if (reader.remaining > 0) throw new MalformedBytesError("The checkpoint has trailing bytes");
   return { ...head, extent: { segments, ...(compacted && { compacted }) }, state };

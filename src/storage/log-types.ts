@@ -80,6 +80,8 @@ export interface CompactedExtent {
   readonly markCount: number;
   readonly removedRecords: number;
   readonly freedBytes: number;
+  /** The last erasure of copies of delayed records that was carried out; absent: none. */
+  readonly erasureId?: number;
 }
 
 export const NOT_COMPACTED: CompactedExtent = {

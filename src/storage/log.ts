@@ -406,7 +406,8 @@ export class Log {
     const { compacted } = this;
     if (compacted === undefined || compacted.cleanOffset <= offset) return;
     const marksBefore = Math.min(compacted.marksBefore, offset);
-    this.compacted = { ...compacted, cleanOffset: offset, marksBefore };
+    const { erasureId: _, ...rest } = compacted;
+    this.compacted = { ...rest, cleanOffset: offset, marksBefore };
   }
 
   /** Segments whose files only the checkpoint before the next one needs. */

@@ -33,6 +33,7 @@ import {
   encodeBatches,
   NO_RECORDS,
 } from "./batches.ts";
+import { ERASURE_RANGE } from "./delays/erasure.ts";
 import { type GroupCommand, readGroupCommand, writeGroupCommand } from "./groups/commands.ts";
 import { KAFKA_OFFSET_CHANGE } from "./kafka-offsets.ts";
 import { type StoredSettingName, TOPIC_SETTING_TABLE } from "./settings.ts";
@@ -181,6 +182,8 @@ const SINGLE_COMMANDS = {
   "reset-id-times": [25, struct({})],
   /** Sets the topic's `ArchivedPoint`. Of feature level 12. */
   archived: [22, struct({ generation: INTEGER, endOffset: INTEGER })],
+  /** Erases copies of delayed records (`delays/erasure.ts`). Of feature level 12. */
+  "erase-copies": [26, ERASURE_RANGE],
 } as const;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;

@@ -9,6 +9,7 @@ import { LatestOffsets } from "./compaction/latest-offsets.ts";
 import { SpillFile, type SpillTarget } from "./compaction/spill-file.ts";
 import { SpilledKeys } from "./compaction/spilled-keys.ts";
 import { type FoundCopy, findCopy } from "./delays/copies.ts";
+import { OrphanFinder } from "./delays/erasure.ts";
 import { dirtyRatioOf, hasKafkaSchedule, segmentMsOf } from "./kafka-configs.ts";
 import { findKey, type RecordKey } from "./keys/hash.ts";
 import type { StoredTopic, TopicReader } from "./reader.ts";
@@ -79,14 +80,24 @@ export class Compactor {
     return this.#log.compacted ?? NOT_COMPACTED;
   }
 
+  /** True while the files may have copies of delayed records that the topic's last erasure removes. */
+  get isErasing(): boolean {
+    const { id } = this.#topic.state.erasure;
+    return id > 0 && id !== this.done.erasureId;
+  }
+
+  get #isBehind(): boolean {
+    const { endOffset, marksBefore } = this.#topic.state.compaction;
+    return this.done.cleanOffset < endOffset || this.done.marksBefore < marksBefore;
+  }
+
   /** True when {@link run} has something to do. */
   get isDue(): boolean {
     const { compaction, restore, settings } = this.#topic.state;
-    const { endOffset, endTimeUs, marksBefore } = compaction;
+    const { endTimeUs } = compaction;
     // Below feature level 12, a restore sets the point after the last gap, also if that is a quarantined record of a topic without compaction.
     const isUnwanted = restore !== undefined && endTimeUs === 0 && settings.compaction !== 1;
-    const isBehind = this.done.cleanOffset < endOffset || this.done.marksBefore < marksBefore;
-    return isBehind && !isUnwanted && this.#mayReplace();
+    return (this.#isBehind || this.isErasing) && !isUnwanted && this.#mayReplace();
   }
 
   /**
@@ -100,6 +111,10 @@ export class Compactor {
     if (hasGap(this.#log.segments())) await host.save();
     let maySpill = true;
     while (this.isDue) {
+      if (!this.#isBehind) {
+        await this.#eraseCopies(host);
+        continue;
+      }
       const { endOffset, marksBefore } = this.#topic.state.compaction;
       // The open segment takes appends. Others can be written anew.
       if ((this.#log.segments().at(-1)?.base ?? endOffset) < endOffset) this.#log.roll();
@@ -123,6 +138,28 @@ export class Compactor {
       };
       await host.save();
     }
+  }
+
+  /** Carries out the topic's last erasure. The files are compacted, so they lack the originals that are superseded. */
+  async #eraseCopies(host: CompactionHost): Promise<void> {
+    const { erasure, startOffset } = this.#topic.state;
+    const { id: erasureId, endOffset: end } = erasure;
+    this.#log.repairedFrom = Number.POSITIVE_INFINITY;
+    const finder = new OrphanFinder(erasure, startOffset);
+    let offsets: number[] = [];
+    let next = 0;
+    // After a trim, the remaining segments of a group are passed again. They are not read again.
+    await this.#remove(end, host, async (group) => {
+      offsets = offsets.filter((offset) => offset >= group.base);
+      const groupEnd = Math.min(group.end, end);
+      const visit = (run: FrameRun) => finder.visit(run, groupEnd, offsets);
+      while (next < groupEnd) next = (await this.#readWith(next, groupEnd, host, visit)).next;
+      return { offsets, goneBefore: 0 };
+    });
+    this.#topic.recent.dropBefore(end);
+    // A repair may have brought back a copy.
+    if (this.#log.repairedFrom >= end) this.#log.compacted = { ...this.done, erasureId };
+    await host.save();
   }
 
   /**
@@ -253,11 +290,21 @@ export class Compactor {
   }
 
   /** Reads some records from `from` on, and calls `visit` for each that has a key. */
-  async #read(from: number, end: number, pacer: Pacer, visit: VisitKey): Promise<ReadProgress> {
+  #read(from: number, end: number, pacer: Pacer, visit: VisitKey): Promise<ReadProgress> {
+    return this.#readWith(from, end, pacer, (run) => visitKeys(run, end, visit));
+  }
+
+  /** @param visit returns the number of records below `end` */
+  async #readWith(
+    from: number,
+    end: number,
+    pacer: Pacer,
+    visit: (run: FrameRun) => number,
+  ): Promise<ReadProgress> {
     const start = Math.max(from, this.#log.firstOffset);
     if (start >= end) return { next: end, goneCount: 0 };
     const run = await this.#readRun(start, end);
-    const recordCount = visitKeys(run, end, visit);
+    const recordCount = visit(run);
     await pacer.pace(run.endAt);
     const next = Math.min(run.resumeOffset, end);
     return { next, goneCount: next - start - recordCount };
@@ -399,11 +446,13 @@ interface CompactedReplica {
  * with the topic, or when the oldest new record has waited long enough.
  *
  * @param isClockTrusted false: ages say nothing now
+ * @param mayErase copies of delayed records can be erased, also if they are the last records of the topic
  */
 export async function nextEnd(
   replica: CompactedReplica,
   nowUs: number,
   isClockTrusted: boolean,
+  mayErase = false,
 ): Promise<number> {
   const { state, effectiveSettings: settings, reader } = replica;
   const { endOffset: last } = state.compaction;
@@ -411,9 +460,11 @@ export async function nextEnd(
   const from = Math.max(last, state.startOffset);
   // Conditions over keys look back on the last records, which all replicas must have. Where Kafka's schedule includes
   // those, the window begins after the compaction.
-  const windowStart = state.nextOffset - Math.max(1, conflictWindowRecords);
+  // No condition looks at a copy.
+  const pastCopies = (offset: number) => (mayErase ? state.delays.copies.skip(offset) : offset);
+  const windowStart = pastCopies(state.nextOffset - Math.max(1, conflictWindowRecords));
   const isScheduled = hasKafkaSchedule(settings);
-  let end = isScheduled ? state.nextOffset - 1 : windowStart;
+  let end = isScheduled ? pastCopies(state.nextOffset - 1) : windowStart;
   if (end <= from || replica.compactor.isDue) return last;
   if (compactionMinLagMs > 0) {
     if (!isClockTrusted) return last;

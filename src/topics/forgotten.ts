@@ -8,6 +8,7 @@ type Forgotten =
   | "conflict window"
   | "record IDs"
   | "settings"
+  | "offsets of erased copies"
   | "restore";
 
 /**
@@ -19,10 +20,15 @@ export class ForgottenState {
   readonly #appliedIndex: number;
   /** The topic was created with `stampWriter`, which a forgotten update may have turned off. */
   readonly #wasStamping: boolean;
+  readonly #erasedEnd: number;
   readonly #opened = new Set<string>();
 
-  /** @param appliedIndex last entry whose part of the state is forgotten */
-  constructor(appliedIndex: number, wasStamping = false) {
+  /**
+   * @param appliedIndex last entry whose part of the state is forgotten
+   * @param erasedEnd below it, the last records may be erased copies of delayed records, which `expectedNextOffset` ignores
+   */
+  constructor(appliedIndex: number, wasStamping = false, erasedEnd = 0) {
+    this.#erasedEnd = erasedEnd;
     this.#wasStamping = wasStamping;
     this.#appliedIndex = appliedIndex;
   }
@@ -40,6 +46,8 @@ export class ForgottenState {
     const { producer, fencingToken, unchanged, marks } = command;
     if (marks !== undefined && marks.ids.length > 0) return "record IDs";
     if (this.#wasStamping && !marks?.isStamped) return "settings";
+    const { expectedNextOffset = this.#erasedEnd } = command;
+    if (expectedNextOffset < this.#erasedEnd) return "offsets of erased copies";
     if (fencingToken !== undefined) return "fencing token";
     if (unchanged !== undefined) return "conflict window";
     if (command.kafkaProducer !== undefined) return "producers";

@@ -5,7 +5,7 @@ import { checkFrame, type DecodedRecord, decodeRecord, isGuessed } from "../stor
 import { Log } from "../storage/log.ts";
 import type { LogExtent, SegmentExtent, SegmentInfo } from "../storage/log-types.ts";
 import { HEADER_BYTES } from "../storage/scan.ts";
-import { isDelayed } from "./delays/copies.ts";
+import { isCopy, isDelayed } from "./delays/copies.ts";
 import { DelayTable } from "./delays/table.ts";
 
 /** What a topic's files say without a checkpoint. */
@@ -24,6 +24,8 @@ interface Rebuilt {
   /** Offsets whose append time is before that of the record in front. */
   readonly timeResets: readonly number[];
   readonly delays: DelayTable;
+  /** The end of the removed records that only copies follow; 0 if there are none. They may have been copies too. */
+  readonly erasedEnd: number;
   /** Why the frames end there, when they end in damage, or do not say what they are of. */
   readonly damage: ProglogError | undefined;
 }
@@ -48,6 +50,7 @@ export async function rebuildExtent(
   /** The last record whose entry a repair has only guessed. */
   let guessed: DecodedRecord | undefined;
   let damage: ProglogError | undefined;
+  let [keptEnd, removedEnd] = [0, 0];
   try {
     for await (const { offset, data } of log.scan(log.firstOffset)) {
       const record = decodeRecord(data, offset);
@@ -57,6 +60,8 @@ export async function rebuildExtent(
         break;
       }
       sum.add(record, data.length);
+      if (record.kind === "record" && !isCopy(record.body)) keptEnd = offset + 1;
+      else if (record.kind === "removed") removedEnd = offset + 1;
       if (isDelayed(record.body)) unfinished.set(offset, record.body.slice());
       if (!record.lastOfEntry) continue;
       for (const [at, bytes] of unfinished) delays.note(bytes, 0, bytes.length, at);
@@ -84,6 +89,7 @@ export async function rebuildExtent(
     lastAppendTimeUs: (lastWhole ?? next)?.appendTimeUs,
     timeResets: sum.timeResets,
     delays,
+    erasedEnd: removedEnd > keptEnd ? removedEnd : 0,
     damage,
   };
 }

@@ -147,7 +147,8 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   get compaction(): CompactionProgress | undefined {
     const { endOffset } = this.state.compaction;
     if (this.effectiveSettings.compaction === 0 && endOffset === 0) return undefined;
-    return { ...this.compactor.done, endOffset, pendingBytes: newBytesOf(this) };
+    const { done, isErasing } = this.compactor;
+    return { ...done, endOffset, pendingBytes: newBytesOf(this), isErasing };
   }
 
   /** Name of the file that takes the appends, when it was deleted or moved. */

@@ -1,5 +1,6 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import { BLOCK_OFFSETS_MAX, type RecordBlock } from "../storage/record-block.ts";
+import { KEPT_COPIES_MAX } from "./delays/erasure.ts";
 import { IN_FLIGHT, type OpenRecord } from "./groups/open-record.ts";
 import type { GroupState } from "./groups/state.ts";
 import type { Group } from "./groups/table.ts";
@@ -43,6 +44,7 @@ export function checkRestoredState(state: TopicState): void {
   checkRange("last fencing token", lastFencingToken);
   checkRange("number of Kafka's groups", state.kafkaOffsets.count, KAFKA_GROUPS_MAX);
   checkRange("size of Kafka's offsets", state.kafkaOffsets.bytes, KAFKA_OFFSETS_BYTES_MAX);
+  checkRange("number of kept copies", state.erasure.kept.length, KEPT_COPIES_MAX);
   for (const group of state.groups.all()) checkGroup(group, lastDeliveryId);
 }
 

@@ -3,6 +3,13 @@ import { BYTES, type Decoded, INTEGER, listOf, struct } from "../base/codec.ts";
 import { assert } from "../base/errors.ts";
 import type { AppendCommand, UnchangedHashes } from "./batches.ts";
 import type { CommandOf, TopicCommand } from "./commands.ts";
+import {
+  ERASURE,
+  type Erasure,
+  erasureAfter,
+  NO_ERASURE,
+  restoredErasure,
+} from "./delays/erasure.ts";
 import { DelayTable, WAITING_RECORDS_MAX } from "./delays/table.ts";
 import { type Refusal, refuse } from "./errors.ts";
 import { ScopedTokens } from "./fencing.ts";
@@ -148,6 +155,8 @@ const LARGE_SECTIONS: ReadonlySet<number> = new Set([
   SECTION_KAFKA_PRODUCERS,
   SECTION_KAFKA_OFFSETS,
 ]);
+/** Since feature level 12. */
+const SECTION_ERASURE = 11;
 
 const TOO_MANY_DELAYED = refuse("DELAYED_RECORDS_FULL", { recordCountMax: WAITING_RECORDS_MAX });
 
@@ -200,6 +209,7 @@ export class TopicState {
   /** Invariant: `marksBefore <= cleanOffset <= endOffset <= #nextOffset`. */
   #compaction = NOT_COMPACTED;
   #archived = NOT_ARCHIVED;
+  #erasure = NO_ERASURE;
   #producers = new ProducerTable();
   #kafkaProducers = new KafkaProducerTable();
   #kafkaOffsets = new KafkaOffsetTable();
@@ -278,6 +288,10 @@ export class TopicState {
   /** Offsets below this one may lack a record, because of compaction or because the archive of a restore lacked it. */
   get gapEnd(): number {
     return Math.max(this.#compaction.endOffset, this.#restore?.gapEnd ?? 0);
+  }
+
+  get erasure(): Erasure {
+    return this.#erasure;
   }
 
   get producerCount(): number {
@@ -406,6 +420,9 @@ export class TopicState {
       }
       case "compact":
         return this.#compact(command);
+      case "erase-copies":
+        this.#erasure = erasureAfter(this, command, raftIndex);
+        return { kind: "compacted" };
       case "release":
         return this.#release(command);
       case "forget-kafka-producers":
@@ -772,6 +789,7 @@ export class TopicState {
     if (compactedTo > 0) {
       this.#compaction = { ...NOT_COMPACTED, endOffset: compactedTo, endTimeUs };
     }
+    if (!isNewer) this.#erasure = restoredErasure(archived.#erasure, this.#compaction.endOffset);
     this.#groups = archived.#groups;
     this.#groups.restored(topicsBefore, nextOffset, idBase);
     this.#groups.trim(this.#startOffset);
@@ -798,6 +816,7 @@ export class TopicState {
     this.#conflictFloor = other.#conflictFloor;
     this.#compaction = other.#compaction;
     this.#archived = other.#archived;
+    this.#erasure = other.#erasure;
     this.#producers = other.#producers;
     this.#kafkaProducers = other.#kafkaProducers;
     this.#kafkaOffsets = other.#kafkaOffsets;
@@ -871,6 +890,8 @@ export class TopicState {
       add(SECTION_KAFKA_OFFSETS, (writer) => this.#kafkaOffsets.encode(writer));
     if (this.#archived !== NOT_ARCHIVED)
       add(SECTION_ARCHIVED, (writer) => ARCHIVED_POINT.write(writer, this.#archived));
+    if (this.#erasure.id > 0)
+      add(SECTION_ERASURE, (writer) => ERASURE.write(writer, this.#erasure));
     return sections;
   }
 
@@ -906,6 +927,9 @@ export class TopicState {
         break;
       case SECTION_ARCHIVED:
         this.#archived = ARCHIVED_POINT.read(reader);
+        break;
+      case SECTION_ERASURE:
+        this.#erasure = ERASURE.read(reader);
         break;
       default:
         throw new NewerFormatError(`A topic's state has the unknown section ${tag}`);

@@ -8,6 +8,7 @@ import { RECORD_BYTES_MAX } from "../storage/scan.ts";
 import type { UnchangedHashes } from "./batches.ts";
 import type { CommandOf, ProposedCommand } from "./commands.ts";
 import { checkRoomForCopies, DueTimes } from "./delays/due-times.ts";
+import type { ErasureRange } from "./delays/erasure.ts";
 import { type DelayHost, Releaser } from "./delays/releaser.ts";
 import { withoutCopies } from "./delays/views.ts";
 import { cannotLookBack, refusalError, refuse, topicRestoring } from "./errors.ts";
@@ -404,6 +405,11 @@ export class TopicHandle implements Topic {
   /** Raises the point up to which all replicas compact their files. Needs feature level 4. */
   async compact(point: Omit<CommandOf<"compact">, "kind" | "clockUs">): Promise<void> {
     await this.#propose({ kind: "compact", ...point }, "compacted");
+  }
+
+  /** Makes all replicas erase copies of delayed records. Needs feature level 12. */
+  async eraseCopies(range: ErasureRange): Promise<void> {
+    await this.#propose({ kind: "erase-copies", ...range }, "compacted");
   }
 
   /** Changes settings, which the caller has checked; see `Topics.update`. */

@@ -66,6 +66,8 @@ export interface CompactionProgress extends CompactedExtent {
   readonly endOffset: number;
   /** Bytes of the records that are not compacted yet. */
   readonly pendingBytes: number;
+  /** The replica may still have copies of delayed records that are to be erased. */
+  readonly isErasing?: boolean;
 }
 
 /** Which batch of which producer this is, so that a retry is appended once. */

@@ -37,6 +37,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     ...{ kind: "settings", changes: { maxSegmentBytes: 2_048 }, cleared: ["retentionBytes"] },
   },
   clock: { kind: "clock" },
+  "erase-copies": { kind: "erase-copies", endOffset: 0, kept: [1] },
   "reset-id-times": { kind: "reset-id-times" },
   group: {
     kind: "group",

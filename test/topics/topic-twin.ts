@@ -46,6 +46,7 @@ export class TopicTwin {
       case "kafka-offset":
       case "forget-kafka-producers":
       case "reset-id-times":
+      case "erase-copies":
         throw new Error("The twin has no settings, no groups and no delays");
       case "clock":
         this.clocks.push({ batch: this.batches.length, clockUs: command.clockUs });

@@ -17,6 +17,7 @@
 import { MalformedBytesError } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import {
+  ERASURE_LEVEL,
   EXACT_RESTORE_LEVEL,
   ID_BASE_LEVEL,
   KAFKA_LEVEL,
@@ -214,6 +215,13 @@ export class ClusterBackups implements TopicBackups {
       if (!archived.delays.isUnused) {
         needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore delayed records");
       }
+      if (archived.erasure.id > 0) {
+        needLevel(
+          this.#node.hasLevel,
+          ERASURE_LEVEL,
+          "restore a topic with erased delayed records",
+        );
+      }
       if (archived.usesKafka) {
         needLevel(
           this.#node.hasLevel,
@@ -313,7 +321,7 @@ function cleanOffsetOf({ compaction, marks }: BlockSource): number {
   const { cleanOffset, endOffset, marksBefore } = compaction;
   // A restored topic may lack tombstones that its own compaction has not reached: then `marks` says more than it will do.
   const hasTombstones = compaction.markCount > 0 && marksBefore < marks.marksBefore;
-  return cleanOffset < endOffset || hasTombstones ? 0 : endOffset;
+  return cleanOffset < endOffset || hasTombstones || compaction.isErasing ? 0 : endOffset;
 }
 
 /** The state as it is now. @throws TOPIC_RESTORING */

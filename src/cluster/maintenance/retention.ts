@@ -17,11 +17,12 @@ import { hasReason, InvariantError, ProglogError } from "../../base/errors.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
 import { Serial } from "../../base/serial.ts";
 import { MIB } from "../../base/units.ts";
-import { DOUBTED_CLOCK_LEVEL, KEYS_LEVEL } from "../../metadata/feature-levels.ts";
+import { DOUBTED_CLOCK_LEVEL, ERASURE_LEVEL, KEYS_LEVEL } from "../../metadata/feature-levels.ts";
 import { membersOf } from "../../raft/core.ts";
 import { joinPath, SPILL_NAME, topicDir } from "../../storage/layout.ts";
 import { isClockSet, TIME_AHEAD_US_MAX } from "../../topics/append-times.ts";
 import { type CompactionHost, nextEnd } from "../../topics/compactor.ts";
+import { nextErasure } from "../../topics/delays/erasure.ts";
 import { segmentBytesOf, trimByAge, trimBySize } from "../../topics/retention.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import { isClockFar } from "../clock-watch.ts";
@@ -232,7 +233,8 @@ export class Retention {
     const { machine: replica } = topic.partition;
     const { compaction: point } = replica.state;
     const nowUs = this.#node.clock.wallUs();
-    const dueOffset = await nextEnd(replica, nowUs, this.#node.clockWatch.isTrusted);
+    const mayErase = this.#node.hasLevel(ERASURE_LEVEL);
+    const dueOffset = await nextEnd(replica, nowUs, this.#node.clockWatch.isTrusted, mayErase);
     // If a record is removed before it is archived, the times at which it was the latest one cannot be restored.
     const heldFrom = this.#isDiskFull(topic) ? dueOffset : this.#archiver.offsets.of(topic);
     const { oldestOffset: waitingFrom } = replica.state.delays.waiting;
@@ -246,6 +248,9 @@ export class Retention {
       marks.cleanOffset > point.cleanOffset ||
       marks.marksBefore > point.marksBefore;
     if (isRaised) await topic.handle.compact({ endOffset, ...marks });
+    const { compactionMaxLagMs } = replica.effectiveSettings;
+    const erasure = mayErase ? nextErasure(replica.state, nowUs, compactionMaxLagMs) : undefined;
+    if (erasure !== undefined) await topic.handle.eraseCopies(erasure);
   }
 
   /**

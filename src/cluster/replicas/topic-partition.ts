@@ -396,7 +396,7 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalTopic): Promi
   if (appliedIndex > savedIndex && !(await isTrimmed(context, replicaId, startOffset))) {
     throw damaged(entry, `"${file}" is lost, and so are the records before offset ${startOffset}`);
   }
-  await refuseForgotten(context, entry, appliedIndex);
+  await refuseForgotten(context, entry, appliedIndex, rebuilt.erasedEnd);
   logger.error(
     "A topic's checkpoint is lost. Its records are intact, but its producers, record IDs, consumer groups, fencing token, setting changes and trims up to this entry are lost",
     { topic: entry.name, dir, startOffset, nextOffset, appliedIndex },
@@ -444,9 +444,10 @@ async function refuseForgotten(
   context: NodeContext,
   entry: LocalTopic,
   appliedIndex: number,
+  erasedEnd: number,
 ): Promise<void> {
   const { id, replicaId } = entry;
-  const forgotten = new ForgottenState(appliedIndex, entry.settings.stampWriter === 1);
+  const forgotten = new ForgottenState(appliedIndex, entry.settings.stampWriter === 1, erasedEnd);
   for await (const { index, commands } of entriesAfter(context, replicaId, appliedIndex)) {
     for (const command of commands) {
       const what = forgotten.decided(command);

@@ -139,6 +139,7 @@ for (const compactionKeyBytesMax of [4, 1_000_000]) {
     const settings = { compaction: 1, compactionMaxLagMs: 1_000, conflictWindowRecords: 1 };
     await life.node.topics.create("t", settings);
     const topic = life.node.topics.topic("t");
+    await topic.groups.create("g", 0, {});
     const keys = ["a", "b", "c", "d"];
     for (const key of keys) await append(topic, key, `${key} delayed`, 10_000);
     for (const key of keys) await append(topic, key, `${key} latest`);
@@ -149,7 +150,6 @@ for (const compactionKeyBytesMax of [4, 1_000_000]) {
     await life.clock.advance(5_000);
     const kept = ["a latest", "c latest", "d latest", "end"];
     assert.deepEqual(await readValues(topic), [...kept, "b newer", "end"]);
-    await topic.groups.create("g", 0, {});
     const due = ["a delayed", "c delayed", "d delayed"];
     assert.deepEqual(await drain(topic, "g"), [...kept, ...due, "b newer", "end"]);
     await stop(life);
