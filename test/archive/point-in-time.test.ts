@@ -235,6 +235,21 @@ test("records that were trimmed before a backup read them spoil only the times b
   assert.deepEqual((await restore(secondUs)).offsets, [3]);
 });
 
+test("a backup under a clock that is behind does not vouch for later records with the same time", async (t) => {
+  const { topic, written, append, backUp, restore, skip } = await start(t, {});
+  await append("a=1");
+  skip(-10_000);
+  await backUp();
+  await append("b=1");
+  const [first, second] = written.map(({ timeUs }) => timeUs);
+  assert.equal(second, first);
+  await topic.trim(2);
+  skip(20_000);
+  await append("c=1");
+  await backUp();
+  await assert.rejects(restore(second), { reason: "ARCHIVE_INEXACT" });
+});
+
 test("a time before the first backup is refused when the topic may have had older records", async (t) => {
   const { topic, append, backUp, restore } = await start(t, {});
   const earlyUs = await append("a=0", "a=1");

@@ -332,13 +332,16 @@ export function captureTopic(
   const { state } = partition.machine;
   if (state.isRestoring) throw topicRestoring(entry.name);
   const { startOffset, nextOffset, lastAppendTimeUs = 0 } = state;
+  const nowUs = clock.wallUs();
   return {
     clusterId: catalogue.clusterId,
     topicId: entry.id,
     name: entry.name,
     createTimeUs: entry.createTimeUs,
     partitionCount: entry.settings.partitions,
-    timeUs: Math.max(clock.wallUs(), lastAppendTimeUs),
+    // While the clock is behind, later records get the time of the last one. A restore to that time must include them,
+    // so it must not be the time of this snapshot.
+    timeUs: nowUs < lastAppendTimeUs ? lastAppendTimeUs + 1 : nowUs,
     ...{ startOffset, nextOffset, diskBytes: partition.machine.status.diskBytes },
     topicsMade: catalogue.topicsMade,
     state: state.encode("backup"),
