@@ -36,6 +36,9 @@ const THINNED_MS = 2 * HOUR_MS;
 /** Others may have put something among the parts. */
 const PART_NAME = /\/parts\/(\d{16})-(\d{16})-([0-9a-f]{64})$/;
 
+/** A page of a bucket's listing has so many objects. */
+const LISTED_PER_REQUEST = 1_000;
+
 /** A topic in an archive, without its records. */
 export interface ArchivedTopic {
   readonly clusterId: string;
@@ -292,8 +295,10 @@ export class TopicArchive {
 
   /** Those of the parts that are missing or have another size. Their bytes are not read. */
   async findMissing(parts: readonly ArchivedPart[]): Promise<readonly ArchivedPart[]> {
-    if (parts.length === 0) return [];
-    const sizes = new Map((await this.listParts()).map((part) => [this.keyOf(part), part.bytes]));
+    // Listing a long archive takes many more requests than probing a few of its parts.
+    const isFew = parts.length * LISTED_PER_REQUEST < (this.head?.parts.length ?? 0);
+    const listed = isFew || parts.length === 0 ? [] : await this.listParts();
+    const sizes = new Map(listed.map((part) => [this.keyOf(part), part.bytes]));
     const missing: ArchivedPart[] = [];
     for (const part of parts) {
       const key = this.keyOf(part);

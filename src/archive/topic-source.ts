@@ -5,4 +5,6 @@ export interface TopicSource {
   capture(): Promise<CapturedTopic>;
   /** Some of the records from `firstOffset` on, all below `endOffset`. */
   read(firstOffset: number, endOffset: number): Promise<ArchivedBlock>;
+  /** Is awaited before archived parts of this size are merged in memory. */
+  beforeMerge?(bytes: number): Promise<void>;
 }

@@ -246,7 +246,7 @@ export class Upload {
     // The captured state lacks the records that superseded some of its own: a later one has to be saved.
     if (isCompactedPast(records, nextOffset)) return false;
     if (this.#isSaved(records)) return true;
-    const { parts, damaged } = await mergedParts(this.#archive, records.parts);
+    const { parts, damaged } = await mergedParts(this.#archive, records.parts, this.#source);
     const { timeUs, topicsMade, state: bytes } = this.#captured;
     const whole = { timeUs, startOffset, nextOffset, topicsMade, bytes };
     const { states } = this.#archive;
@@ -372,9 +372,11 @@ function isCompactedPast({ compacted }: ArchivedRecords, offset: number): boolea
 async function mergedParts(
   archive: TopicArchive,
   parts: readonly ArchivedPart[],
+  source: TopicSource,
 ): Promise<{ readonly parts: readonly ArchivedPart[]; readonly damaged?: ArchivedPart }> {
   const from = firstToMerge(parts);
   if (from === undefined) return { parts };
+  await source.beforeMerge?.(parts.slice(from).reduce((sum, part) => sum + part.bytes, 0));
   const blocks: Uint8Array[] = [];
   let bytes = 0;
   let after = from;

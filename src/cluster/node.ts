@@ -318,7 +318,9 @@ export class Node implements NodeListener {
   }
 
   async #finish(): Promise<void> {
-    await this.work.archiver.lastUploads.atStop();
+    const { archiver } = this.work;
+    // Before proposals are refused, because it records how far the topics are archived.
+    if (archiver.isArchived) await archiver.lastUploads.atStop();
     this.#throttle.close();
     const draining = this.work.replicas.all().map(({ raft }) => raft.drain());
     for (const part of this.#background) await part.close();

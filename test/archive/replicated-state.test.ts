@@ -5,8 +5,10 @@ import { test } from "node:test";
 import { archivedCluster, backUpCluster } from "../../src/archive/cluster-archive.ts";
 import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { deferred } from "../../src/base/deferred.ts";
+import { pause } from "../../src/base/pause.ts";
 import { KIB } from "../../src/base/units.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
+import { texts } from "../cluster/harness.ts";
 import { Several, type StartOptions } from "../cluster/several.ts";
 import { MemoryStore } from "./memory-store.ts";
 
@@ -129,6 +131,31 @@ test("forgetting the flag on the only server holds retention, and turning archiv
   await cluster.until(() => stateOf(cluster, "t").startOffset > 10);
   assert.deepEqual(await problemsOf(cluster), []);
   assert.equal(cluster.node("a").work.archiver.skippedRecords, 0);
+  await cluster.closeAll();
+});
+
+test("a full disk overrides the hold of a server without the archive", async () => {
+  const cluster = await alone(using(new MemoryStore()));
+  await cluster.create("t", { ...SHORT, maxSegmentRecords: 20 });
+  await restart(cluster, "a", FORGOTTEN);
+  const { fs, node } = cluster.server("a");
+  await cluster.clock.advance(INTERVAL_MS);
+  fs.setCapacity(fs.usedBytes + 200 * KIB);
+  let isOver = false;
+  const write = async () => {
+    const records = texts("x".repeat(2 * KIB));
+    while (!isOver) {
+      await node.topics
+        .topic("t")
+        .produce({ records })
+        .catch(() => {});
+      await pause(cluster.clock, 10);
+    }
+  };
+  void write();
+  await cluster.until(() => node.work.archiver.skippedRecords > 0);
+  isOver = true;
+  assert.equal(stateOf(cluster, "t").startOffset, node.work.archiver.skippedRecords);
   await cluster.closeAll();
 });
 

@@ -129,7 +129,7 @@ export class ArchivedOffsets {
     const archive = led?.archive;
     // A new leader first compares the archive with the topic.
     if (led === undefined || archive === undefined || !led.isLed) return false;
-    if (archivedEndOf(archive.head) < range.endOffset) return false;
+    if (archivedEndOf(archive) < range.endOffset) return false;
     if (await hasRange(archive, range)) return true;
     node.logger.error("The archive has lost records of a topic; they are kept and uploaded again", {
       topic: led.open.entry.name,
@@ -146,7 +146,7 @@ async function hasRange(
 ): Promise<boolean> {
   const { head, heads } = archive;
   const { sequence } = heads;
-  if (head === undefined || archivedEndOf(head) < endOffset) return false;
+  if (head === undefined || archivedEndOf(archive) < endOffset) return false;
   const isListed = ((await heads.sequences()).at(-1) ?? 0) >= sequence;
   const { parts } = head.renewal ?? head;
   try {

@@ -94,6 +94,11 @@ export class Archiver {
     return this.#session.failureCount;
   }
 
+  /** True if the cluster or this server has an archive. */
+  get isArchived(): boolean {
+    return this.#membership.isArchived;
+  }
+
   /** True if this server has no archive or another one than the cluster. */
   get isMismatched(): boolean {
     return this.#membership.mismatch !== undefined;
@@ -145,7 +150,7 @@ export class Archiver {
   #refresh(): LedArchive[] {
     const { catalogue, replicas } = this.#node;
     for (const [topicId, led] of this.#led) {
-      const isDeleted = catalogue.state.wasDeleted(topicId);
+      const isDeleted = catalogue.state.byId(topicId) === undefined;
       if (led.isLed && !isDeleted && this.#membership.isArchived) continue;
       this.#led.delete(topicId);
       if (isDeleted) this.#deleted(led);
@@ -154,7 +159,7 @@ export class Archiver {
       const { entry, partition } = open;
       if (this.#led.has(entry.id) || !partition.raft.isLeaderReady) continue;
       if (partition.isStopped || partition.machine.state.isRestoring) continue;
-      if (catalogue.state.wasDeleted(entry.id)) continue;
+      if (catalogue.state.byId(entry.id) === undefined) continue;
       const onEnd = () => void this.offsets.record(led);
       const led: LedArchive = new LedArchive(this.#session, this.#turns, open, onEnd);
       this.#led.set(entry.id, led);

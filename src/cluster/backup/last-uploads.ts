@@ -66,7 +66,6 @@ export class LastUploads {
   /** Uploads what has changed since {@link beforeHandOver}, and logs what the archive lacks. */
   async atStop(): Promise<void> {
     const { session, membership, list, ledTopics } = this.#parts;
-    if (!membership.isArchived) return;
     const { logger, replicas } = session.node;
     const isListUnsaved = () => session.isConfigured && membership.isListWriter && list.isUnsaved;
     const changed = ledTopics().filter((led) => this.#unsavedOfLed(led) !== undefined);

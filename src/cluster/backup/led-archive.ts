@@ -1,4 +1,4 @@
-import { type ArchivedRecords, type ArchiveHead, endOf, PART_BYTES } from "../../archive/heads.ts";
+import { type ArchivedRecords, endOf, PART_BYTES } from "../../archive/heads.ts";
 import type { TopicArchive } from "../../archive/topic-archive.ts";
 import { beginRenewal, findFault, type TopicSource, Upload } from "../../archive/upload.ts";
 import type { Damage } from "../../archive/verify.ts";
@@ -15,7 +15,9 @@ const ATTEMPTS_MAX = 3;
 const REPAIR_BYTES_MAX = 4 * PART_BYTES;
 
 /** The archive has the records below this offset. While all records are uploaded again, only the new ones count. */
-export function archivedEndOf(head: ArchiveHead | undefined): number {
+export function archivedEndOf({ head, postponed }: TopicArchive): number {
+  // Damaged parts are waiting for their repair, which needs the records.
+  if (postponed.size > 0) return 0;
   const endOffset = head?.state?.nextOffset ?? 0;
   return head?.renewal === undefined ? endOffset : Math.min(endOffset, endOf(head.renewal) ?? 0);
 }
@@ -181,7 +183,7 @@ export class LedArchive {
     if (!this.isLed || caller.reason !== undefined) return;
     const doubts = this.#doubts;
     const archive = await this.#openArchive(nextTurn);
-    if (doubts === this.#doubts) this.#setEnd(archivedEndOf(archive.head));
+    if (doubts === this.#doubts) this.#setEnd(archivedEndOf(archive));
     if (typeof this.renewal === "object") {
       const records = this.renewal;
       this.renewal = undefined;
@@ -200,7 +202,7 @@ export class LedArchive {
       });
       this.#logDamage(archive);
       if (doubts !== this.#doubts) return;
-      this.#setEnd(archivedEndOf(archive.head));
+      this.#setEnd(archivedEndOf(archive));
       if (!isDone) continue;
       this.#savedIndex = changedIndex;
       this.savedMs = savedMs;
@@ -216,7 +218,7 @@ export class LedArchive {
     if (this.#archive !== undefined) return this.#archive;
     const { entry } = this.open;
     const archive = await this.#session.openArchive(entry.id);
-    if (this.#savedIndex < 0) await this.dateFrom(archivedEndOf(archive.head));
+    if (this.#savedIndex < 0) await this.dateFrom(archivedEndOf(archive));
     // The comparison reads the last part.
     await nextTurn((archive.head?.renewal ?? archive.head)?.parts.at(-1)?.bytes ?? 0);
     const beforePart = async (bytes: number) => {
@@ -258,10 +260,16 @@ export class LedArchive {
       signal.throwIfAborted();
       return await source.read(first, end);
     };
-    return new Upload(archive, captured, { ...source, read }, options.retentionMs, () => {
-      hasTurn = false;
-      this.#activeMs = node.clock.monotonicMs();
-    });
+    return new Upload(
+      archive,
+      captured,
+      { ...source, read, beforeMerge: nextTurn },
+      options.retentionMs,
+      () => {
+        hasTurn = false;
+        this.#activeMs = node.clock.monotonicMs();
+      },
+    );
   }
 
   #setEnd(endOffset: number): void {
