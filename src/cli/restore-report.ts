@@ -99,7 +99,7 @@ export async function describeRetention(
   { topics }: ServerConnection,
 ): Promise<string | undefined> {
   const remedy = "To keep them, delete the topic and restore it with --keep-records";
-  const found = await topics.getTopic({ topic }).catch(() => undefined);
+  const found = await topics.getTopic({ topic, includePartitions: true }).catch(() => undefined);
   // With the defaults of the target, which may differ from those of the original.
   const settings = found?.topic?.effectiveSettings;
   if (settings === undefined)

@@ -88,10 +88,12 @@ test("a restore of all topics gives all partitions", async () => {
     (await run(other, "restore @live --list")).stdout,
     /\n-Events +- +- +20\S+ +\S+ +\d+ +3\n/,
   );
+  const { stdout, stderr } = await run(other, "restore @live");
   assert.match(
-    (await run(other, "restore @live")).stdout,
-    /^-Events {2}3 partitions {2}\d+ records restored\n/,
+    stdout,
+    /^-Events {2}3 partitions {2}\d+ records restored\n( {2}-Events~\d .* verified .*\n){3}/,
   );
+  assert.doesNotMatch(stderr, /retention/);
   assert.deepEqual(await readKeys("-Events"), KEYS);
   assert.match((await run(other, "restore @live -- -Events")).stderr, /already restored/);
 });
