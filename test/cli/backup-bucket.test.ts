@@ -19,11 +19,7 @@ describe("a backup in a bucket", { skip: Garage.whyNot() ?? false }, () => {
     garage = await Garage.start();
     server = await LocalServer.start(join(dir, "data"));
     other = await LocalServer.start(join(dir, "other"));
-    setAwsVariables({
-      AWS_ENDPOINT_URL_S3: `http://127.0.0.1:${garage.port}`,
-      AWS_ACCESS_KEY_ID: garage.key.id,
-      AWS_SECRET_ACCESS_KEY: garage.key.secret,
-    });
+    setAwsVariables(garage.variables);
   });
   after(async () => {
     killLeftovers();

@@ -90,6 +90,15 @@ export class Garage {
     this.#run("bucket", "allow", "--read", "--write", "--owner", this.bucket, "--key", this.key.id);
   }
 
+  /** The environment in which proglog uses the bucket as its owner. */
+  get variables() {
+    return {
+      AWS_ENDPOINT_URL_S3: `http://127.0.0.1:${this.port}`,
+      AWS_ACCESS_KEY_ID: this.key.id,
+      AWS_SECRET_ACCESS_KEY: this.key.secret,
+    };
+  }
+
   /** A key that may only read the bucket. */
   makeReader(): Key {
     const key = newKey();

@@ -1,0 +1,105 @@
+/**
+ * Measures the time and the peak memory of a backup, both kinds of verification, and a restore.
+ *
+ *   node bench/archive.ts [--bytes 10GiB] [--bucket]     default 1 GiB in a directory; records of 1 KiB
+ *
+ * The servers run with `--memory-limit 256MiB`. With `--bucket`, the archive is in Garage on this machine. Prints JSON
+ * lines. Needs `npm run build:exe`, Linux, and free disk space of about twice the size.
+ */
+import { spawn } from "node:child_process";
+import { randomFillSync } from "node:crypto";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import { KIB, parseSize } from "../src/base/units.ts";
+import { EXECUTABLE, makeFolder, removeFolder, ServerProcess } from "../test/e2e/server-process.ts";
+import { Garage } from "../test/support/garage.ts";
+import { printBanner } from "./support/banner.ts";
+
+const BATCH_RECORDS = 1_000;
+const SAMPLE_MS = 50;
+
+const { values } = parseArgs({
+  options: { bytes: { type: "string", default: "1GiB" }, bucket: { type: "boolean" } },
+});
+
+/** The memory that counts against a limit, and the CPU time. Undefined when the process has ended. */
+function usageOf(pid: number | undefined) {
+  try {
+    const kib = /^RssAnon:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1];
+    const [user, system] = readFileSync(`/proc/${pid}/stat`, "utf8").split(" ").slice(13, 15);
+    if (kib === undefined) return undefined;
+    return { mib: Math.round(Number(kib) / KIB), seconds: (Number(user) + Number(system)) / 100 };
+  } catch {
+    return undefined;
+  }
+}
+
+async function measure(what: string, args: readonly string[], server?: ServerProcess) {
+  const [beganMs, serverBegan] = [performance.now(), usageOf(server?.pid)?.seconds ?? 0];
+  const flags = server === undefined ? [] : ["--server", server.address];
+  const child = spawn(EXECUTABLE, [...args, ...flags], { stdio: ["ignore", "ignore", "inherit"] });
+  const command = { commandMib: 0, commandCpuSeconds: 0 };
+  let serverMib = 0;
+  const sampling = setInterval(() => {
+    const usage = usageOf(child.pid);
+    command.commandMib = Math.max(command.commandMib, usage?.mib ?? 0);
+    command.commandCpuSeconds = usage?.seconds ?? command.commandCpuSeconds;
+    serverMib = Math.max(serverMib, usageOf(server?.pid)?.mib ?? 0);
+  }, SAMPLE_MS);
+  const [code] = await once(child, "exit");
+  clearInterval(sampling);
+  if (code !== 0) throw new Error(`${what} exited with ${code}`);
+  const seconds = Math.round((performance.now() - beganMs) / 100) / 10;
+  const serverCpuSeconds = Math.round((usageOf(server?.pid)?.seconds ?? 0) - serverBegan);
+  const row = { what: "archive", step: what, bytes: values.bytes, seconds, ...command };
+  console.log(JSON.stringify(server ? { ...row, serverMib, serverCpuSeconds } : row));
+}
+
+async function withServer(dir: string, use: (server: ServerProcess) => Promise<void>) {
+  const server = await ServerProcess.start(dir, { flags: ["--memory-limit", "256MiB"] });
+  try {
+    await use(server);
+  } finally {
+    await server.stop();
+    removeFolder(dir);
+  }
+}
+
+async function fill(server: ServerProcess): Promise<void> {
+  const { log } = server.clients();
+  const records = Array.from({ length: BATCH_RECORDS }, () => ({
+    value: randomFillSync(new Uint8Array(KIB)),
+  }));
+  for (let left = parseSize(values.bytes); left > 0; left -= BATCH_RECORDS * KIB) {
+    await log.produce({ topic: "default", records });
+  }
+}
+
+async function startBucket(): Promise<Garage> {
+  const whyNot = Garage.whyNot();
+  if (whyNot !== undefined) throw new Error(whyNot);
+  const garage = await Garage.start();
+  Object.assign(process.env, garage.variables);
+  return garage;
+}
+
+const dir = makeFolder("bench");
+const garage = values.bucket ? await startBucket() : undefined;
+try {
+  printBanner({ disk: dir, sync: "always" });
+  const archive = garage ? `s3://${garage.bucket}/bench` : join(dir, "archive");
+  await withServer(join(dir, "source"), async (server) => {
+    await fill(server);
+    await measure("backup", ["backup", archive], server);
+  });
+  await measure("verify", ["archive", "verify", archive]);
+  await measure("verify --full", ["archive", "verify", archive, "--full"]);
+  await withServer(join(dir, "target"), (server) =>
+    measure("restore", ["restore", archive], server),
+  );
+} finally {
+  await garage?.stop();
+  removeFolder(dir);
+}
