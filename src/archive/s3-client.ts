@@ -168,12 +168,23 @@ async function readBody(output: {
   }
   let bytes: Uint8Array;
   try {
-    bytes = await Body.transformToByteArray();
+    bytes = await (ContentLength ? readInto(Body, ContentLength) : Body.transformToByteArray());
   } catch (error) {
     throw (error as Error).name === "TimeoutError" ? error : damaged(error);
   }
   if (bytes.length !== (ContentLength ?? bytes.length)) throw damaged();
   output.Body = bytes;
+}
+
+/** The library would collect all chunks first, and so need twice the memory. @throws RangeError when there are more */
+async function readInto(body: Body, length: number): Promise<Uint8Array> {
+  const bytes = new Uint8Array(length);
+  let filled = 0;
+  for await (const chunk of body as AsyncIterable<Uint8Array>) {
+    bytes.set(chunk, filled);
+    filled += chunk.length;
+  }
+  return bytes.subarray(0, filled);
 }
 
 function damaged(cause?: unknown): Error {

@@ -2,10 +2,16 @@
 
 import type { ArchiveStore } from "../archive/store.ts";
 import { openStore } from "../archive/target.ts";
+import { MIB } from "../base/units.ts";
+import { relieveMemory } from "../platform/process.ts";
+import { SystemClock } from "../platform/runtime.ts";
 import type { CommandContext } from "./context.ts";
 import { EXIT, endingOf, UsageError } from "./errors.ts";
 
 export const ARCHIVE_HELP = "A local directory, or an S3 bucket as s3://BUCKET/PREFIX.";
+
+/** The commands should fit where the smallest server fits. Without collections, used parts would take twice as much. */
+const MEMORY_BYTES = 256 * MIB;
 
 /** @throws {UsageError} when `target` names no place for an archive */
 export async function withStore<T>(
@@ -16,9 +22,11 @@ export async function withStore<T>(
   const store = await openStore(target, interrupted).catch((cause) => {
     throw cause instanceof RangeError ? new UsageError(cause.message) : cause;
   });
+  const endRelief = relieveMemory(new SystemClock(), undefined, MEMORY_BYTES);
   try {
     return await work(store);
   } finally {
+    endRelief();
     await store.close();
   }
 }
