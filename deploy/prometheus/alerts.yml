@@ -146,6 +146,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} removed {{ $value }} records before they were archived, because its disk was full or their topic was deleted."
           description: "The server log names the affected topics and the cause. Free space on the disk if it is full, and find out why the archive is behind."
+      - alert: ProglogArchiveDamaged
+        expr: proglog_archive_damaged_partitions > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has found damage in the archive that it could not repair. Some restores will fail."
+          description: "`proglog archive verify` lists the objects, and the times that can still be restored. Put the objects back from a copy or an earlier version, and find out what has changed them."
+      - alert: ProglogArchiveUnverified
+        expr: proglog_archive_verification_overdue_partitions > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has not verified the archive of {{ $value }} partitions in time."
+          description: "`proglog cluster status` gives the cause. If the archive is too large to be read within the interval, raise `--archive-verify-interval`."
       - alert: ProglogCertificateExpires
         expr: proglog_tls_certificate_expiry_seconds - time() < 14 * 86400
         labels: { severity: warning }

@@ -1,5 +1,6 @@
 import type { ClusterAccess } from "../access/access-control.ts";
 import type { AccessCommand, AccessOutcome } from "../access/access-state.ts";
+import type { Damage } from "../archive/verify.ts";
 import type { Member, MemberState } from "../metadata/members.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
 import type { Waiting } from "../topics/topics.ts";
@@ -99,8 +100,31 @@ export interface ServerReport {
   readonly failedGroups?: readonly StoppedGroup[];
   /** What fails in its continuous archive, as the end of a sentence about the server. Absent: nothing. */
   readonly archiveFailure?: string | undefined;
+  /** Absent: neither it nor the cluster has an archive, or its version does not verify. */
+  readonly archive?: ArchiveReport | undefined;
   /** Topics that do not exist, and that Kafka's clients wait for there. It is absent if there are none. */
   readonly missingTopics?: readonly string[];
+}
+
+/** What a server has found in the archives of the partitions that it leads. */
+export interface ArchiveReport {
+  /** Partitions that are known to have been verified. */
+  readonly verifiedCount: number;
+  /** The oldest of their times; undefined: there is none. */
+  readonly oldestVerifiedUs: number | undefined;
+  /** In these two counts, the cluster's lists of topics count as one more partition. */
+  readonly damagedCount: number;
+  readonly overdueCount: number;
+  /** The damage, as the end of a sentence about the server. */
+  readonly damage: string | undefined;
+}
+
+/** What the leader of a partition knows about its archive. */
+export interface ArchiveStatus {
+  /** When the last complete verification began; undefined: there was none. */
+  readonly verifiedUs: number | undefined;
+  /** What could not be repaired, the worst first. */
+  readonly damage: readonly Damage[];
 }
 
 export interface StoppedGroup {
@@ -209,6 +233,7 @@ export interface Problem {
     | "diskFull"
     | "certificateExpires"
     | "groupStopped"
+    | "archiveDamaged"
     | "archiveFailing";
   /** Empty: it is not one server's. */
   readonly nodeId: string;
@@ -275,6 +300,8 @@ export interface ClusterView {
   /** Asks all members how they are: takes up to a second when one does not answer. */
   survey(): Promise<ClusterSurvey>;
   readonly histories: Histories;
+  /** The archive of a partition, as this server knows it. Undefined: the cluster has no archive. */
+  archiveStatusOf(topicId: number): ArchiveStatus | "unknown" | undefined;
   readonly kafka: KafkaCluster;
   /** True if this server has lost contact with that one. */
   isDown(nodeId: string): boolean;

@@ -60,6 +60,8 @@ export interface ArchiveOptions {
   readonly intervalMs: number;
   /** How long records stay in the archive that their topic has removed. */
   readonly retentionMs: number;
+  /** How often the whole archive is read back; 0 or absent: never. */
+  readonly verifyIntervalMs?: number;
 }
 
 export interface NodeSettings {

@@ -210,6 +210,7 @@ export class Node implements NodeListener {
     const survey = new Survey(local, view, health, archiver, options.callCount ?? (() => 0));
     view.survey = () => survey.ask();
     view.histories = survey.histories;
+    view.archiveStatusOf = (topicId) => archiver.verificationOf(topicId);
     this.#loop = new ControlLoop(local, view, health, survey);
     const checkpoints = new Checkpoints(local);
     const retention = new Retention(local, archiver, options.random);

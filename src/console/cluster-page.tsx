@@ -1,3 +1,4 @@
+import { describeAllVerified } from "../base/archive-status.ts";
 import {
   type Replica,
   ReplicaRole,
@@ -8,7 +9,7 @@ import { usePolled } from "./hooks.ts";
 import { LoadCharts, useLoads } from "./load-charts.tsx";
 import { Failure, Figures, Heading, Table } from "./parts.tsx";
 import { cluster } from "./session.ts";
-import { asSentence, count, orUnknown, rate, size, UNKNOWN } from "./text.ts";
+import { ago, asSentence, count, orUnknown, rate, size, UNKNOWN } from "./text.ts";
 import { sumText } from "./topic-state.ts";
 
 const EVERY_MS = 3_000;
@@ -40,6 +41,9 @@ export function ClusterPage() {
               ? [["Partitions", count(value.partitions)] as const]
               : []),
             ["Metadata leader", value.leader?.address ?? "none"],
+            ...(value.archive === undefined
+              ? []
+              : [["Archive verified", describeAllVerified(value.archive, ago)] as const]),
           ]}
         />
       )}

@@ -1,4 +1,5 @@
 import { useMemo } from "preact/hooks";
+import { describeArchiveDamage, describeVerified } from "../base/archive-status.ts";
 import { namePartitions } from "../base/partitions.ts";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
 import {
@@ -16,7 +17,7 @@ import { RecordsPart } from "./records-part.tsx";
 import { may, topics } from "./session.ts";
 import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
-import { count, size } from "./text.ts";
+import { ago, count, size } from "./text.ts";
 import { type Layout, layoutOf, readTopic, sumText, totalsOf } from "./topic-state.ts";
 import { Trimming } from "./trimming.tsx";
 
@@ -37,6 +38,7 @@ export function TopicPage(props: {
   const layout = useMemo(() => found && layoutOf(found), [found?.id]);
   const totals = value && totalsOf(value);
   const differing = partitions.flatMap((one) => (one.settingsDiffer ? one.partition : []));
+  const damage = value && describeArchiveDamage(verificationsOf(value));
   const tabs = {
     records: "Records",
     ...(partitions.length > 0 && { partitions: "Partitions" }),
@@ -60,6 +62,9 @@ export function TopicPage(props: {
           The settings of {namePartitions(differing)} differ from the topic's, because a change has
           not reached all partitions. Repeat that change.
         </p>
+      )}
+      {damage !== undefined && (
+        <p class="warning">The archive has damage that could not be repaired: {damage}.</p>
       )}
       <Tabs
         label="Topic sections"
@@ -86,6 +91,11 @@ export function TopicPage(props: {
   );
 }
 
+function verificationsOf({ status, partitions }: GetTopicResponse) {
+  const statuses = status === undefined ? partitions.map((one) => one.status) : [status];
+  return statuses.map((one) => one?.archiveVerification);
+}
+
 function TopicFigures(props: {
   readonly response: GetTopicResponse;
   readonly layout: Layout | undefined;
@@ -96,14 +106,20 @@ function TopicFigures(props: {
   const isPartial = totals.unknown.length > 0;
   const records = ["Records", sumText(totals.records, isPartial)] as const;
   const bytes = ["Size", sumText(totals.diskBytes, isPartial, size)] as const;
+  const verified = describeVerified(verificationsOf(props.response), ago);
+  const archive = verified === undefined ? [] : [["Archive verified", verified] as const];
   if (status === undefined) {
     const rule = props.layout?.isByKey ? "by key" : "by client";
     return (
-      <Figures all={[records, bytes, ["Partitions", `${count(partitions.length)}, ${rule}`]]} />
+      <Figures
+        all={[records, bytes, ["Partitions", `${count(partitions.length)}, ${rule}`], ...archive]}
+      />
     );
   }
   const leader = ["Leader", status.leader?.address ?? "none"] as const;
-  return <Figures all={[records, ["Next offset", `${status.nextOffset}`], bytes, leader]} />;
+  return (
+    <Figures all={[records, ["Next offset", `${status.nextOffset}`], bytes, leader, ...archive]} />
+  );
 }
 
 function LoadPart({ topic }: { readonly topic: string }) {

@@ -425,7 +425,13 @@ function archiveOf(settings: Settings): ArchiveOptions | "off" | undefined {
   if (name === "") return undefined;
   const open = (signal: AbortSignal) => openStore(name, signal);
   const [intervalMs, retentionMs] = [settings["archive-interval"], settings["archive-retention"]];
-  return { name, open, intervalMs, retentionMs };
+  return {
+    name,
+    open,
+    intervalMs,
+    retentionMs,
+    verifyIntervalMs: settings["archive-verify-interval"],
+  };
 }
 
 /** Calls that have ended, without those that only servers make. */

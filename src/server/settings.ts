@@ -316,6 +316,15 @@ const SETTINGS = {
     "How long the archive keeps records after they are removed from their topic.",
     "With 0, they expire as soon as the archive has registered their removal.",
   ]),
+  "archive-verify-interval": setting(
+    "Storage",
+    duration({ min: 0, max: 10_000 * DAY_MS }),
+    7 * DAY_MS,
+    [
+      "How often the servers read the whole archive back, and repair what is damaged. 0 turns this off.",
+      "Each time, the size of the archive is downloaded once.",
+    ],
+  ),
   mmap: setting("Storage", ON_OFF, false, [
     "Whether to read closed segments through memory maps (Bun only).",
     "Random reads are faster, but a disk read error crashes the process instead of failing one call.",

@@ -1,5 +1,6 @@
 import { mayKnow } from "../access/caller.ts";
 import type {
+  ClusterSurvey,
   MemberInfo,
   ReplicaFilter,
   ReplicaMove,
@@ -22,8 +23,21 @@ export const GET_STATUS = operation(ANYWHERE, async (node, _request: unknown, co
   const missingTopics = [...new Set(reported)]
     .filter((name) => node.view.kafka.topic(name) === undefined)
     .filter((name) => caller === undefined || mayKnow(caller, name));
-  return { ...survey, missingTopics };
+  return { ...survey, missingTopics, archive: archiveOf(survey) };
 });
+
+/** Sums up what the leaders know. A partition whose leader has not reported is unverified. */
+function archiveOf({ status, reports }: ClusterSurvey) {
+  const all = [...reports.values()].flatMap(({ archive }) => archive ?? []);
+  if (all.length === 0) return undefined;
+  const times = all.flatMap(({ oldestVerifiedUs }) => oldestVerifiedUs ?? []);
+  const verifiedCount = all.reduce((sum, one) => sum + one.verifiedCount, 0);
+  return {
+    unverifiedCount: Math.max(0, status.partitions - verifiedCount),
+    oldestVerifiedUs: times.length === 0 ? undefined : Math.min(...times),
+    damagedCount: all.reduce((sum, one) => sum + one.damagedCount, 0),
+  };
+}
 
 export interface ServerDetails {
   readonly member: MemberInfo;

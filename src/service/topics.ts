@@ -32,6 +32,7 @@ export const GET_TOPIC = operation(OF_END, async (node, request: ConsistentRead,
     compaction,
     deduplication,
     hasArchivedName: topic.hasArchivedName === true,
+    archive: node.view.archiveStatusOf(info.id),
     status: topic.status(),
     route: node.view.routePartition({ topic: request.topic }, "leader"),
   };

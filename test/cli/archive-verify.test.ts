@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { until } from "../kafka/support/server.ts";
 import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
 
 test("archive verify reports damaged objects and missing topics, and a backup repairs them", async (t) => {
@@ -76,4 +77,33 @@ test("archive verify reports damaged objects and missing topics, and a backup re
   assert.match(stdout.toString(), /^orders +\d+ +ok +\d+B +\d{4}-.* to .*\(2\)$/m);
   rmSync(folderOf(orders), { recursive: true });
   assert.deepEqual((await verify("orders")).statuses, ["orders missing"]);
+});
+
+test("the status commands show when a continuous archive was verified, and its lasting damage", async (t) => {
+  const dir = makeFolder();
+  const archive = join(dir, "archive");
+  const flags = { archive, "archive-interval": "1s", "archive-verify-interval": "1s" };
+  const server = await LocalServer.start(join(dir, "data"), flags);
+  t.after(async () => {
+    await server.stop();
+    removeFolder(dir);
+  });
+  const output = async (...args: string[]) => (await server.run(args)).stdout.toString();
+  const shows = (text: RegExp, ...args: string[]) =>
+    until(async () => text.test(await output(...args)));
+  await server.run(["produce", "default"], "a\nb\n");
+  await shows(/^default +0 +2 /m, "restore", archive, "--list");
+  await server.run(["topic", "trim", "default", "--before", "2", "--yes"]);
+  await shows(/^default +2 +2 /m, "restore", archive, "--list");
+  const files = readdirSync(archive, { recursive: true, encoding: "utf8" });
+  rmSync(join(archive, files.find((file) => file.includes("/parts/")) ?? assert.fail()));
+  const described = /archive verified +\d{4}-.*\narchive damage +1 object \(offsets 0 to 1\)/;
+  await shows(described, "topic", "describe", "default");
+  await shows(/archive verified +\d{4}-.*could not repair .* "default"/s, "cluster", "status");
+  const { code, stdout } = await server.run(["doctor", server.address]);
+  assert.equal(code, 1);
+  assert.match(stdout.toString(), /archive +.*could not repair/);
+  const metrics = await (await fetch(`http://${server.address}/metrics`)).text();
+  assert.match(metrics, /^proglog_topic_archive_damaged_objects\{topic="default"\} 1$/m);
+  assert.match(metrics, /^proglog_topic_archive_verification_age_seconds\{topic="default"\}/m);
 });

@@ -40,6 +40,13 @@ export const QUICK: Partial<PeerLimits> = {
 
 /** Of a node that is well. */
 export const REPORT: ServerReport = {
+  archive: {
+    verifiedCount: 2,
+    oldestVerifiedUs: 3,
+    damagedCount: 4,
+    overdueCount: 5,
+    damage: undefined,
+  },
   isReady: true,
   disk: undefined,
   certificateExpireMs: undefined,

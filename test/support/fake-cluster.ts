@@ -146,6 +146,7 @@ export class FakeCluster implements ClusterView {
   }
 
   readonly histories: ClusterView["histories"] = { load: async () => [], lag: () => [] };
+  archiveStatusOf: ClusterView["archiveStatusOf"] = () => undefined;
 
   async survey(): Promise<ClusterSurvey> {
     return { status: this.status(), problems: this.problems, reports: this.reports };

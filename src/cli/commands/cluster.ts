@@ -1,3 +1,4 @@
+import { describeAllVerified } from "../../base/archive-status.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { printHostPort } from "../../base/text.ts";
@@ -29,6 +30,7 @@ import { checkPartition, readPartition } from "../partitions.ts";
 import { checkRestart } from "../restart-check.ts";
 import { columns, plural, protoJson, protoLines, table } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
+import { printTime } from "../time.ts";
 
 /** The catalogue, of which every member has a replica. */
 const CLUSTER_TOPIC = "_cluster";
@@ -462,6 +464,9 @@ function describeStatus(
         ]
       : [["topics", counts(topics, topicsLeaderless, topicsUnderReplicated)]]),
     ["feature level", `${featureLevel}${hint}`],
+    ...(answer.archive === undefined
+      ? []
+      : [["archive verified", describeAllVerified(answer.archive, (us) => printTime(Number(us)))]]),
   ];
 }
 

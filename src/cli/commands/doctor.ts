@@ -4,6 +4,7 @@ import { request as requestHttp } from "node:http";
 import { request as requestHttps } from "node:https";
 import { resolve } from "node:path";
 import { TLSSocket } from "node:tls";
+import { describeAllVerified } from "../../base/archive-status.ts";
 import { messageOf } from "../../base/errors.ts";
 import { parseHostPort, splitList } from "../../base/text.ts";
 import { GIB, MIB } from "../../base/units.ts";
@@ -30,7 +31,7 @@ import { CommandError, EXIT, InterruptedError } from "../errors.ts";
 import { examinePartitions } from "../partition-checks.ts";
 import { columns, plural, printSizeRoughly } from "../results.ts";
 import { readTls, SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
-import { printRoughly } from "../time.ts";
+import { printRoughly, printTime } from "../time.ts";
 
 export const doctorCommand: Command = {
   words: ["doctor"],
@@ -292,6 +293,10 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
     "archive",
     "Check that all servers have the same directory or bucket in --archive, and valid credentials. Failed uploads are retried automatically.",
   ],
+  [ProblemKind.ARCHIVE_DAMAGED]: [
+    "archive",
+    "Run proglog archive verify to see the objects, and the times that can still be restored. Put the objects back from a copy if you have one.",
+  ],
   [ProblemKind.GROUP_STOPPED]: [
     "groups",
     "List the dead letters with proglog group dead-letters, then run proglog group retry or proglog group skip. If an internal check failed, report the bug with the error in the leader's log instead.",
@@ -328,6 +333,7 @@ async function* examineServers(
   const status = await cluster.getStatus({});
   const servers = await connection.listServers();
   yield* examineProblems(status);
+  yield* examineArchive(status);
   if (status.missingTopics.length > 0) yield describeMissingTopics(status.missingTopics);
   if (status.partitions > status.topics) yield* examinePartitions(connection);
   yield examineVersions(servers, status.featureLevel);
@@ -368,12 +374,26 @@ function* examineProblems(status: GetStatusResponse): Generator<Diagnosis> {
     const isSerious =
       blocksRestart ||
       kind === ProblemKind.ARCHIVE_FAILING ||
+      kind === ProblemKind.ARCHIVE_DAMAGED ||
       kind === ProblemKind.REPLICAS_QUARANTINED;
     yield isSerious ? problem(check, message, fix) : warning(check, message, fix);
   }
   const found = new Set(problems.map(({ kind }) => ADVICE[kind]?.[0]));
   if (!found.has("servers")) yield fine("servers", `${servers} up`);
   if (!found.has("replicas")) yield allThere(topics);
+}
+
+/** Damage, and verifications that fail or are overdue, are among the problems. */
+function* examineArchive({ archive, problems }: GetStatusResponse): Generator<Diagnosis> {
+  if (archive === undefined) return;
+  const text = `last verified: ${describeAllVerified(archive, (timeUs) => printTime(Number(timeUs)))}`;
+  if (archive.unverifiedPartitions > 0) {
+    const fix =
+      "The servers verify a topic soon after its first upload, unless --archive-verify-interval is 0. To check the archive now, run proglog archive verify --full.";
+    yield warning("archive", text, fix);
+  } else if (!problems.some(({ kind }) => ADVICE[kind]?.[0] === "archive")) {
+    yield fine("archive", text);
+  }
 }
 
 function describeMissingTopics(names: readonly string[]): Diagnosis {

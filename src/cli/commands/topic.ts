@@ -1,5 +1,6 @@
 import { durationMs, timestampDate, timestampMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
+import { describeArchiveDamage, describeVerified } from "../../base/archive-status.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
 import { printSize } from "../../base/units.ts";
 import { type Replica, ReplicaSchema } from "../../gen/proglog/v1/cluster_service_pb.ts";
@@ -344,6 +345,7 @@ function describeStatus(status: TopicStatus | undefined): readonly (readonly Cel
     ["last append", lastUs === undefined ? "never" : printTime(Number(lastUs))],
     ...describeCompaction(status?.compaction),
     ...describeIds(status?.deduplication),
+    ...describeArchive(status === undefined ? [] : [status]),
   ];
 }
 
@@ -377,6 +379,7 @@ function describeTotals(
     ...describeIds(
       ids.length === 0 ? undefined : { ...remembered, ...(shortenedWindow && { shortenedWindow }) },
     ),
+    ...describeArchive(statuses),
   ];
 }
 
@@ -408,6 +411,15 @@ function describeIds(
   if (shortenedWindow === undefined) return rows;
   const window = printRoughly(durationMs(shortenedWindow));
   return [...rows, ["actual window", `${window}, shorter than deduplication-window`]];
+}
+
+function describeArchive(statuses: readonly TopicStatus[]): readonly (readonly Cell[])[] {
+  const all = statuses.map(({ archiveVerification }) => archiveVerification);
+  const rows = [
+    ["archive verified", describeVerified(all, (timeUs) => printTime(Number(timeUs)))],
+    ["archive damage", describeArchiveDamage(all)],
+  ];
+  return rows.filter(([, text]) => text !== undefined);
 }
 
 function printCreateTime({ createTime }: Topic): string | undefined {

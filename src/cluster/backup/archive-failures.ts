@@ -1,7 +1,7 @@
 import { messageOf, shortened } from "../../base/errors.ts";
 
-/** What the archiver does: identify the archive, save new data, delete expired objects, or read a compacted topic again. */
-export type ArchiveTask = "identify" | "upload" | "tidy" | "renew";
+/** What the archiver does: identify the archive, save new data, delete expired objects, read a compacted topic again, or verify. */
+export type ArchiveTask = "identify" | "upload" | "tidy" | "renew" | "verify";
 
 interface Failure {
   readonly task: ArchiveTask;
@@ -63,7 +63,9 @@ export class ArchiveFailures {
       return `has been waiting ${lasting(stalledMs)} for an upload to the archive, so new records are not backed up`;
     }
     const cleanUp = this.#oldest("tidy") ?? this.#oldest("renew");
-    return cleanUp && `cannot remove expired data from the archive: ${cleanUp.message}`;
+    if (cleanUp) return `cannot remove expired data from the archive: ${cleanUp.message}`;
+    const verification = this.#oldest("verify");
+    return verification && `cannot verify the archive: ${verification.message}`;
   }
 
   #oldest(task: ArchiveTask): Failure | undefined {

@@ -100,6 +100,8 @@ export class ArchiveSession {
     this.failures.add(task, topic?.entry.id, error, clock.monotonicMs());
     if (task === "tidy" || task === "renew") {
       if (isFirst) logger.warn("Failed to remove expired data from the archive", fields, error);
+    } else if (task === "verify") {
+      if (isFirst) logger.warn("Failed to verify the archive; retrying", fields, error);
     } else if (this.failingMs === undefined) {
       logger.warn("Failed to upload to the archive; retrying", fields, error);
       this.failingMs = clock.monotonicMs();

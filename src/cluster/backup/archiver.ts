@@ -10,14 +10,17 @@
  * | `cluster-list.ts` | Saves the list of topics, tokens and grants. |
  * | `last-uploads.ts` | Uploads the last interval before a stop or a deletion. |
  * | `archive-cleanup.ts` | Deletes what has expired. |
+ * | `archive-verifier.ts` | Reads the archive back, and has damage repaired. |
  */
 
+import type { ArchiveReport, ArchiveStatus } from "../cluster-view.ts";
 import type { ArchiveOptions } from "../node-options.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import { repeat } from "../waiting.ts";
 import { ArchiveCleanup } from "./archive-cleanup.ts";
 import { ArchiveMembership } from "./archive-membership.ts";
 import { ArchiveSession } from "./archive-session.ts";
+import { ArchiveVerifier } from "./archive-verifier.ts";
 import { ArchivedOffsets } from "./archived-offsets.ts";
 import { ClusterList } from "./cluster-list.ts";
 import { LastUploads } from "./last-uploads.ts";
@@ -43,6 +46,7 @@ export class Archiver {
   readonly #membership: ArchiveMembership;
   readonly #list: ClusterList;
   readonly #cleanup: ArchiveCleanup;
+  readonly #verifier: ArchiveVerifier;
   readonly #turns = new UploadTurns();
   readonly #led = new Map<number, LedArchive>();
   #closing: Promise<void> | undefined;
@@ -53,8 +57,10 @@ export class Archiver {
     this.#session = new ArchiveSession(node, options === "off" ? undefined : options);
     this.#list = new ClusterList(this.#session);
     this.#cleanup = new ArchiveCleanup(this.#session);
+    this.#verifier = new ArchiveVerifier(this.#session, this.#list);
     this.#membership = new ArchiveMembership(this.#session, options === "off", () => {
       this.#list.distrust();
+      this.#verifier.forget();
       for (const led of this.#led.values()) led.distrust();
     });
     this.offsets = new ArchivedOffsets(this.#session, this.#membership, this.#led);
@@ -125,7 +131,32 @@ export class Archiver {
     const stalledMs = [this.#membership, ...this.#led.values()]
       .map(({ activeMs = nowMs }) => activeMs)
       .find((activeMs) => nowMs - activeMs >= STALLED_MS);
-    return mismatch ?? this.#session.failures.describe(nowMs, stalledMs) ?? loss;
+    return (
+      mismatch ??
+      this.#session.failures.describe(nowMs, stalledMs) ??
+      loss ??
+      this.#verifier.overdue
+    );
+  }
+
+  /** How far the topics that this node leads are verified. Undefined: there is no archive. */
+  get verification(): (ArchiveReport & { readonly unverifiedCount: number }) | undefined {
+    if (!this.#membership.isArchived) return undefined;
+    const report = this.#verifier.report(
+      this.#membership.isOutsider ? [] : [...this.#led.values()],
+    );
+    const led = this.#node.replicas
+      .topics()
+      .filter(({ partition }) => partition.raft.isLeaderReady);
+    return { ...report, unverifiedCount: led.length - report.verifiedCount };
+  }
+
+  /** Undefined: there is no archive. "unknown": another server leads the topic, or this one cannot read the archive. */
+  verificationOf(topicId: number): ArchiveStatus | "unknown" | undefined {
+    if (!this.#membership.isArchived) return undefined;
+    return (
+      (!this.#membership.isOutsider && this.#verifier.statusOf(this.#led.get(topicId))) || "unknown"
+    );
   }
 
   /** Retention has removed records of a topic. Those that were not in the archive had to go: the disk was full. */
@@ -194,6 +225,7 @@ export class Archiver {
     }
     // Also if the check has failed: it writes, and the archive's disk may be full.
     this.#cleanup.tidy(topics);
+    this.#verifier.verify(topics, this.#membership.isListWriter);
     if (isListWriter) this.#cleanup.purge();
   }
 

@@ -72,6 +72,7 @@ function readAll<T, V>(
 
 interface NodeNow extends NodeWork {
   readonly status: ClusterStatus;
+  readonly verification: Archiver["verification"];
   readonly topics: readonly OpenTopic[];
 }
 
@@ -169,12 +170,24 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "1 if this server has no archive or a different one than the cluster, and otherwise 0.",
     ({ archiver }) => Number(archiver.isMismatched),
   ),
+  proglog_archive_damaged_partitions: gauge(
+    "Partitions that this server leads whose archive has damage that could not be repaired. Absent without an archive.",
+    ({ verification }) => verification?.damagedCount,
+  ),
+  proglog_archive_unverified_partitions: gauge(
+    "Partitions that this server leads whose archive is not known to have ever been verified. Absent without an archive.",
+    ({ verification }) => verification?.unverifiedCount,
+  ),
+  proglog_archive_verification_overdue_partitions: gauge(
+    "Partitions that this server leads whose archive was not verified within twice the `--archive-verify-interval`. Absent without an archive.",
+    ({ verification }) => verification?.overdueCount,
+  ),
   proglog_archive_uploaded_bytes_total: counter(
     "Bytes of records that this server has uploaded to the archive.",
     ({ archiver }) => archiver.uploadedBytes,
   ),
   proglog_archive_failures_total: counter(
-    "Failed uploads to the archive. Failed uploads are retried.",
+    "Failed uploads, cleanups and verifications of the archive. They are retried.",
     ({ archiver }) => archiver.failureCount,
   ),
   proglog_archive_skipped_records_total: counter(
@@ -289,7 +302,13 @@ export function nodeMetrics(node: () => MeasuredNode | undefined): MetricSource 
       const open = node();
       if (open === undefined) return [];
       const { cluster, work } = open;
-      const now = { ...work, status: cluster.status(), topics: work.replicas.topics() };
+      const { verification } = work.archiver;
+      const now = {
+        ...work,
+        verification,
+        status: cluster.status(),
+        topics: work.replicas.topics(),
+      };
       return [...readAll(NODE_METRICS, now), ...readServers(open)];
     },
   };
@@ -445,7 +464,24 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
   ),
 });
 
-export const TOPIC_METRICS = { ...TOPICS, ...GROUPS, ...KAFKA_GROUP_METRICS };
+interface ArchiveNow extends Pick<OpenTopic, "entry"> {
+  /** Undefined: never verified, or not known. */
+  readonly ageSeconds: number | undefined;
+  readonly damagedObjects: number | undefined;
+}
+
+const ARCHIVES = labelled<ArchiveNow>(["topic"], {
+  proglog_topic_archive_verification_age_seconds: largest(
+    "Time since the last complete verification of the topic's archive began, for the partitions that this server leads. Absent if one has never been verified, or if that is unknown.",
+    ({ ageSeconds }) => ageSeconds,
+  ),
+  proglog_topic_archive_damaged_objects: gauge(
+    "Objects in the topic's archive that could not be repaired, for the partitions that this server leads. Absent until they have been verified or damage has been found.",
+    ({ damagedObjects }) => damagedObjects,
+  ),
+});
+
+export const TOPIC_METRICS = { ...TOPICS, ...ARCHIVES, ...GROUPS, ...KAFKA_GROUP_METRICS };
 
 async function agesOf(
   { partition, handle }: OpenTopic,
@@ -516,7 +552,20 @@ export class TopicMetrics implements MetricSource<number> {
     const shown = [...topics.filter(isNamed), ...others];
     this.#sums.begin();
     const readings = shown.flatMap(([topic, all]) => this.#combine(TOPICS, all, { topic }));
-    return [...readings, ...this.#readGroups(shown), ...readKafkaGroups(shown)];
+    const archives = shown.flatMap(([topic, all]) => this.#readArchive(topic, all));
+    return [...readings, ...archives, ...this.#readGroups(shown), ...readKafkaGroups(shown)];
+  }
+
+  #readArchive(topic: string, all: readonly OpenTopic[]): readonly Reading<string, number>[] {
+    const parts = all.filter(isLed).map(({ entry }): ArchiveNow => {
+      const status = this.#node()?.work.archiver.verificationOf(entry.id);
+      const { verifiedUs, damage = [] } = typeof status === "object" ? status : {};
+      const ageUs = verifiedUs === undefined ? undefined : this.#clock.wallUs() - verifiedUs;
+      const isKnown = verifiedUs !== undefined || damage.length > 0;
+      const ageSeconds = ageUs && Math.max(0, ageUs) / 1e6;
+      return { entry, ageSeconds, damagedObjects: isKnown ? damage.length : undefined };
+    });
+    return this.#combine(ARCHIVES, parts, { topic });
   }
 
   #readGroups(topics: readonly Replicas[]): readonly Reading<string, number>[] {

@@ -104,6 +104,11 @@ export function problemsOf(
     if (typeof answer !== "object" || answer.archiveFailure === undefined) continue;
     add("archiveFailing", `${nameOf(member)} ${answer.archiveFailure}`, member.nodeId, false);
   }
+  for (const member of members) {
+    const answer = answers.get(member.nodeId);
+    if (typeof answer !== "object" || answer.archive?.damage === undefined) continue;
+    add("archiveDamaged", `${nameOf(member)} ${answer.archive.damage}`, member.nodeId, false);
+  }
   for (const answer of answers.values()) {
     if (typeof answer !== "object") continue;
     for (const [groups, why] of [

@@ -72,6 +72,7 @@ export class Survey {
     await this.#lookAtDisk();
     const down = this.#view.members().filter(({ isUp }) => isUp === false);
     const archiveFailure = this.#archiver.failure;
+    const archive = this.#archiver.verification;
     const missingTopics = this.#view.kafka.missingTopics.list();
     const failedGroups = this.#ledGroups(({ name }, { handle }) => handle.groups.isFailed(name));
     const quarantined = this.#node.replicas
@@ -92,6 +93,7 @@ export class Survey {
       stoppedGroups: this.#ledGroups(({ state }) => state.halt === "aside"),
       ...(failedGroups.length > 0 && { failedGroups }),
       ...(archiveFailure !== undefined && { archiveFailure }),
+      ...(archive !== undefined && { archive }),
       ...(missingTopics.length > 0 && { missingTopics }),
     };
   }

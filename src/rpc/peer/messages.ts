@@ -7,7 +7,7 @@ import {
   writeU32,
   writeVarint,
 } from "../../base/bytes.ts";
-import type { ServerReport, TopicSet } from "../../cluster/cluster-view.ts";
+import type { ArchiveReport, ServerReport, TopicSet } from "../../cluster/cluster-view.ts";
 import type { CopyPiece, CopyRequest, JoinAnswer, JoinRequest } from "../../cluster/peers/peers.ts";
 import {
   PEER_CONTROL_REQUEST_CLOCK_UNIX_US_TAG,
@@ -478,6 +478,7 @@ export function fromServerReport(report: ServerReport) {
     stoppedGroups: report.stoppedGroups.map(({ topic, group }) => ({ topic, group })),
     failedGroups: [...(report.failedGroups ?? [])],
     archiveFailure: report.archiveFailure ?? "",
+    ...(report.archive && { archive: fromArchiveReport(report.archive) }),
     missingTopics: [...(report.missingTopics ?? [])],
   };
 }
@@ -508,7 +509,26 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
       failedGroups: message.failedGroups.map(({ topic, group }) => ({ topic, group })),
     }),
     ...(message.archiveFailure !== "" && { archiveFailure: message.archiveFailure }),
+    ...(message.archive && { archive: toArchiveReport(message.archive) }),
     ...(message.missingTopics.length > 0 && { missingTopics: message.missingTopics }),
+  };
+}
+
+function fromArchiveReport(report: ArchiveReport) {
+  const { verifiedCount, oldestVerifiedUs = 0, damagedCount, overdueCount, damage = "" } = report;
+  const oldest = BigInt(Math.floor(oldestVerifiedUs));
+  return { verifiedCount, oldestVerifiedUs: oldest, damagedCount, overdueCount, damage };
+}
+
+function toArchiveReport(message: wire.ArchiveReport): ArchiveReport {
+  const { verifiedCount, damagedCount, overdueCount, damage } = message;
+  const oldestVerifiedUs = verifiedCount === 0 ? undefined : Number(message.oldestVerifiedUs);
+  return {
+    verifiedCount,
+    oldestVerifiedUs,
+    damagedCount,
+    overdueCount,
+    damage: damage || undefined,
   };
 }
 

@@ -41,7 +41,7 @@ export function clusterService(): Readonly<Record<string, Method>> {
       method.getStatus,
       GET_STATUS,
       () => ({}),
-      ({ status, problems, missingTopics }) => {
+      ({ status, problems, missingTopics, archive }) => {
         const { clusterId, nodeId: serverId, leader, featureLevel, members, membersDown } = status;
         const { topics, topicsLeaderless, topicsUnderReplicated } = status;
         const { partitions, partitionsLeaderless, partitionsUnderReplicated } = status;
@@ -56,6 +56,15 @@ export function clusterService(): Readonly<Record<string, Method>> {
             serverId: nodeId,
           })),
           missingTopics,
+          ...(archive && {
+            archive: {
+              unverifiedPartitions: archive.unverifiedCount,
+              damagedPartitions: archive.damagedCount,
+              ...(archive.oldestVerifiedUs !== undefined && {
+                oldestVerifyTimeUnixUs: BigInt(Math.floor(archive.oldestVerifiedUs)),
+              }),
+            },
+          }),
         };
       },
     ),
@@ -197,6 +206,7 @@ const PROBLEMS = {
   diskFull: ProblemKind.DISK_FULL,
   certificateExpires: ProblemKind.CERTIFICATE_EXPIRES,
   groupStopped: ProblemKind.GROUP_STOPPED,
+  archiveDamaged: ProblemKind.ARCHIVE_DAMAGED,
   archiveFailing: ProblemKind.ARCHIVE_FAILING,
   replicasQuarantined: ProblemKind.REPLICAS_QUARANTINED,
 } as const satisfies Record<Problem["kind"], ProblemKind>;

@@ -1,7 +1,7 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { FieldMask } from "@bufbuild/protobuf/wkt";
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import type { PartitionRoute } from "../../cluster/cluster-view.ts";
+import type { ArchiveStatus, PartitionRoute } from "../../cluster/cluster-view.ts";
 import {
   Partitioning,
   TopicService,
@@ -81,7 +81,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
           consistency: toConsistency(consistency),
           includesPartitions: includePartitions,
         }),
-        ({ info, status, compaction, deduplication, hasArchivedName, route }) => {
+        ({ info, status, compaction, deduplication, hasArchivedName, archive, route }) => {
           const { firstOffset, nextOffset, diskBytes, lastAppendTimeUs } = status;
           const leader = leaderOf(route, self());
           return {
@@ -91,6 +91,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
               nextOffset: BigInt(nextOffset),
               diskBytes: BigInt(diskBytes),
               hasArchivedName,
+              ...(archive && { archiveVerification: toVerificationMessage(archive) }),
               ...(lastAppendTimeUs !== undefined && {
                 lastAppendTimeUnixUs: BigInt(lastAppendTimeUs),
               }),
@@ -335,4 +336,22 @@ export function withFieldNames<N extends string>(fields: FieldNames<N>, method: 
 
 function namesOf<N extends string>(fields: FieldNames<N>): readonly N[] {
   return Object.keys(fields) as N[];
+}
+
+const DAMAGED_RANGES_MAX = 10;
+
+/** Without the keys of the objects: any reader of the topic gets it. */
+function toVerificationMessage(archive: ArchiveStatus | "unknown") {
+  if (archive === "unknown") return {};
+  const { verifiedUs, damage } = archive;
+  const parts = damage.flatMap(({ part }) => part ?? []).slice(0, DAMAGED_RANGES_MAX);
+  return {
+    known: true,
+    ...(verifiedUs !== undefined && { verifyTimeUnixUs: BigInt(Math.floor(verifiedUs)) }),
+    damagedObjects: damage.length,
+    affectsLatest: damage.some(({ isCurrent }) => isCurrent),
+    damagedRanges: parts.map(({ first, end }) => {
+      return { firstOffset: BigInt(first), endOffset: BigInt(end) };
+    }),
+  };
 }

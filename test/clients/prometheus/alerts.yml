@@ -59,6 +59,10 @@ tests:
         values: 1x180
       - series: 'proglog_archive_skipped_records_total{instance="a"}'
         values: 0+1x180
+      - series: 'proglog_archive_damaged_partitions{instance="a"}'
+        values: 1x180
+      - series: 'proglog_archive_verification_overdue_partitions{instance="a"}'
+        values: 1x180
       - series: 'proglog_connections_refused_total{instance="a"}'
         values: 0+1x180
       - series: 'proglog_journal_sync_duration_seconds_bucket{instance="a", le="0.01"}'
@@ -94,6 +98,10 @@ tests:
           - labels: '{alertname="ProglogArchiveMismatch"}'
             value: 1
           - labels: '{alertname="ProglogArchiveSkipped"}'
+            value: 1
+          - labels: '{alertname="ProglogArchiveDamaged"}'
+            value: 1
+          - labels: '{alertname="ProglogArchiveUnverified"}'
             value: 1
           - labels: '{alertname="ProglogBusy"}'
             value: 1
@@ -171,6 +179,10 @@ tests:
         values: 0x180
       - series: 'proglog_archive_skipped_records_total{instance="a"}'
         values: 7x180
+      - series: 'proglog_archive_damaged_partitions{instance="a"}'
+        values: 0x180
+      - series: 'proglog_archive_verification_overdue_partitions{instance="a"}'
+        values: 0x180
       - series: 'proglog_cluster_topics_leaderless{instance="a"}'
         values: 0x180
       - series: 'proglog_cluster_has_leader{instance="a"}'

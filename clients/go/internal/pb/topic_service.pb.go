@@ -399,6 +399,7 @@ type TopicStatus struct {
 	Compaction           *CompactionStatus      `protobuf:"bytes,6,opt,name=compaction,proto3" json:"compaction,omitempty"`
 	Deduplication        *DeduplicationStatus   `protobuf:"bytes,7,opt,name=deduplication,proto3" json:"deduplication,omitempty"`
 	HasArchivedName      bool                   `protobuf:"varint,8,opt,name=has_archived_name,json=hasArchivedName,proto3" json:"has_archived_name,omitempty"`
+	ArchiveVerification  *ArchiveVerification   `protobuf:"bytes,9,opt,name=archive_verification,json=archiveVerification,proto3" json:"archive_verification,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -489,6 +490,141 @@ func (x *TopicStatus) GetHasArchivedName() bool {
 	return false
 }
 
+func (x *TopicStatus) GetArchiveVerification() *ArchiveVerification {
+	if x != nil {
+		return x.ArchiveVerification
+	}
+	return nil
+}
+
+type ArchiveVerification struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Known            bool                   `protobuf:"varint,1,opt,name=known,proto3" json:"known,omitempty"`
+	VerifyTimeUnixUs *int64                 `protobuf:"varint,2,opt,name=verify_time_unix_us,json=verifyTimeUnixUs,proto3,oneof" json:"verify_time_unix_us,omitempty"`
+	DamagedObjects   uint32                 `protobuf:"varint,3,opt,name=damaged_objects,json=damagedObjects,proto3" json:"damaged_objects,omitempty"`
+	AffectsLatest    bool                   `protobuf:"varint,4,opt,name=affects_latest,json=affectsLatest,proto3" json:"affects_latest,omitempty"`
+	DamagedRanges    []*DamagedRange        `protobuf:"bytes,5,rep,name=damaged_ranges,json=damagedRanges,proto3" json:"damaged_ranges,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ArchiveVerification) Reset() {
+	*x = ArchiveVerification{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveVerification) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveVerification) ProtoMessage() {}
+
+func (x *ArchiveVerification) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveVerification.ProtoReflect.Descriptor instead.
+func (*ArchiveVerification) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ArchiveVerification) GetKnown() bool {
+	if x != nil {
+		return x.Known
+	}
+	return false
+}
+
+func (x *ArchiveVerification) GetVerifyTimeUnixUs() int64 {
+	if x != nil && x.VerifyTimeUnixUs != nil {
+		return *x.VerifyTimeUnixUs
+	}
+	return 0
+}
+
+func (x *ArchiveVerification) GetDamagedObjects() uint32 {
+	if x != nil {
+		return x.DamagedObjects
+	}
+	return 0
+}
+
+func (x *ArchiveVerification) GetAffectsLatest() bool {
+	if x != nil {
+		return x.AffectsLatest
+	}
+	return false
+}
+
+func (x *ArchiveVerification) GetDamagedRanges() []*DamagedRange {
+	if x != nil {
+		return x.DamagedRanges
+	}
+	return nil
+}
+
+type DamagedRange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FirstOffset   uint64                 `protobuf:"varint,1,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	EndOffset     uint64                 `protobuf:"varint,2,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DamagedRange) Reset() {
+	*x = DamagedRange{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DamagedRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DamagedRange) ProtoMessage() {}
+
+func (x *DamagedRange) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DamagedRange.ProtoReflect.Descriptor instead.
+func (*DamagedRange) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *DamagedRange) GetFirstOffset() uint64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *DamagedRange) GetEndOffset() uint64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
 type DeduplicationStatus struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Ids             uint64                 `protobuf:"varint,1,opt,name=ids,proto3" json:"ids,omitempty"`
@@ -501,7 +637,7 @@ type DeduplicationStatus struct {
 
 func (x *DeduplicationStatus) Reset() {
 	*x = DeduplicationStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -513,7 +649,7 @@ func (x *DeduplicationStatus) String() string {
 func (*DeduplicationStatus) ProtoMessage() {}
 
 func (x *DeduplicationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -526,7 +662,7 @@ func (x *DeduplicationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeduplicationStatus.ProtoReflect.Descriptor instead.
 func (*DeduplicationStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{4}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeduplicationStatus) GetIds() uint64 {
@@ -570,7 +706,7 @@ type CompactionStatus struct {
 
 func (x *CompactionStatus) Reset() {
 	*x = CompactionStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -582,7 +718,7 @@ func (x *CompactionStatus) String() string {
 func (*CompactionStatus) ProtoMessage() {}
 
 func (x *CompactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -595,7 +731,7 @@ func (x *CompactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactionStatus.ProtoReflect.Descriptor instead.
 func (*CompactionStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{5}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CompactionStatus) GetCleanOffset() uint64 {
@@ -644,7 +780,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -656,7 +792,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -669,7 +805,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{6}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CreateTopicRequest) GetTopic() string {
@@ -702,7 +838,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -714,7 +850,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -727,7 +863,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{7}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CreateTopicResponse) GetTopic() *Topic {
@@ -748,7 +884,7 @@ type GetTopicRequest struct {
 
 func (x *GetTopicRequest) Reset() {
 	*x = GetTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -760,7 +896,7 @@ func (x *GetTopicRequest) String() string {
 func (*GetTopicRequest) ProtoMessage() {}
 
 func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -773,7 +909,7 @@ func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{8}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetTopicRequest) GetTopic() string {
@@ -808,7 +944,7 @@ type GetTopicResponse struct {
 
 func (x *GetTopicResponse) Reset() {
 	*x = GetTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -820,7 +956,7 @@ func (x *GetTopicResponse) String() string {
 func (*GetTopicResponse) ProtoMessage() {}
 
 func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -833,7 +969,7 @@ func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{9}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetTopicResponse) GetTopic() *Topic {
@@ -868,7 +1004,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +1016,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +1029,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{10}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListTopicsRequest) GetPageSize() int32 {
@@ -927,7 +1063,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1075,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1088,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{11}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*Topic {
@@ -981,7 +1117,7 @@ type UpdateTopicRequest struct {
 
 func (x *UpdateTopicRequest) Reset() {
 	*x = UpdateTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -993,7 +1129,7 @@ func (x *UpdateTopicRequest) String() string {
 func (*UpdateTopicRequest) ProtoMessage() {}
 
 func (x *UpdateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1006,7 +1142,7 @@ func (x *UpdateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopicRequest.ProtoReflect.Descriptor instead.
 func (*UpdateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{12}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *UpdateTopicRequest) GetTopic() string {
@@ -1046,7 +1182,7 @@ type UpdateTopicResponse struct {
 
 func (x *UpdateTopicResponse) Reset() {
 	*x = UpdateTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1058,7 +1194,7 @@ func (x *UpdateTopicResponse) String() string {
 func (*UpdateTopicResponse) ProtoMessage() {}
 
 func (x *UpdateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1071,7 +1207,7 @@ func (x *UpdateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopicResponse.ProtoReflect.Descriptor instead.
 func (*UpdateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{13}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UpdateTopicResponse) GetTopic() *Topic {
@@ -1091,7 +1227,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1103,7 +1239,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1116,7 +1252,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{14}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeleteTopicRequest) GetTopic() string {
@@ -1141,7 +1277,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1153,7 +1289,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1166,7 +1302,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{15}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
 }
 
 type TrimTopicRequest struct {
@@ -1180,7 +1316,7 @@ type TrimTopicRequest struct {
 
 func (x *TrimTopicRequest) Reset() {
 	*x = TrimTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1328,7 @@ func (x *TrimTopicRequest) String() string {
 func (*TrimTopicRequest) ProtoMessage() {}
 
 func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1341,7 @@ func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicRequest.ProtoReflect.Descriptor instead.
 func (*TrimTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TrimTopicRequest) GetTopic() string {
@@ -1238,7 +1374,7 @@ type TrimTopicResponse struct {
 
 func (x *TrimTopicResponse) Reset() {
 	*x = TrimTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1386,7 @@ func (x *TrimTopicResponse) String() string {
 func (*TrimTopicResponse) ProtoMessage() {}
 
 func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1399,7 @@ func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicResponse.ProtoReflect.Descriptor instead.
 func (*TrimTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TrimTopicResponse) GetFirstOffset() uint64 {
@@ -1288,7 +1424,7 @@ type FindOffsetRequest struct {
 
 func (x *FindOffsetRequest) Reset() {
 	*x = FindOffsetRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1300,7 +1436,7 @@ func (x *FindOffsetRequest) String() string {
 func (*FindOffsetRequest) ProtoMessage() {}
 
 func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1313,7 +1449,7 @@ func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetRequest.ProtoReflect.Descriptor instead.
 func (*FindOffsetRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FindOffsetRequest) GetTopic() string {
@@ -1384,7 +1520,7 @@ type FindOffsetResponse struct {
 
 func (x *FindOffsetResponse) Reset() {
 	*x = FindOffsetResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1396,7 +1532,7 @@ func (x *FindOffsetResponse) String() string {
 func (*FindOffsetResponse) ProtoMessage() {}
 
 func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1409,7 +1545,7 @@ func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetResponse.ProtoReflect.Descriptor instead.
 func (*FindOffsetResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FindOffsetResponse) GetOffset() uint64 {
@@ -1496,7 +1632,7 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12/\n" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.TopicStatusR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12'\n" +
-	"\x0fsettings_differ\x18\x04 \x01(\bR\x0esettingsDiffer\"\xab\x03\n" +
+	"\x0fsettings_differ\x18\x04 \x01(\bR\x0esettingsDiffer\"\xff\x03\n" +
 	"\vTopicStatus\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -1509,8 +1645,20 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"compaction\x18\x06 \x01(\v2\x1c.proglog_go.CompactionStatusR\n" +
 	"compaction\x12E\n" +
 	"\rdeduplication\x18\a \x01(\v2\x1f.proglog_go.DeduplicationStatusR\rdeduplication\x12*\n" +
-	"\x11has_archived_name\x18\b \x01(\bR\x0fhasArchivedNameB\x1b\n" +
-	"\x19_last_append_time_unix_us\"\xa7\x01\n" +
+	"\x11has_archived_name\x18\b \x01(\bR\x0fhasArchivedName\x12R\n" +
+	"\x14archive_verification\x18\t \x01(\v2\x1f.proglog_go.ArchiveVerificationR\x13archiveVerificationB\x1b\n" +
+	"\x19_last_append_time_unix_us\"\x88\x02\n" +
+	"\x13ArchiveVerification\x12\x14\n" +
+	"\x05known\x18\x01 \x01(\bR\x05known\x122\n" +
+	"\x13verify_time_unix_us\x18\x02 \x01(\x03H\x00R\x10verifyTimeUnixUs\x88\x01\x01\x12'\n" +
+	"\x0fdamaged_objects\x18\x03 \x01(\rR\x0edamagedObjects\x12%\n" +
+	"\x0eaffects_latest\x18\x04 \x01(\bR\raffectsLatest\x12?\n" +
+	"\x0edamaged_ranges\x18\x05 \x03(\v2\x18.proglog_go.DamagedRangeR\rdamagedRangesB\x16\n" +
+	"\x14_verify_time_unix_us\"P\n" +
+	"\fDamagedRange\x12!\n" +
+	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x02 \x01(\x04R\tendOffset\"\xa7\x01\n" +
 	"\x13DeduplicationStatus\x12\x10\n" +
 	"\x03ids\x18\x01 \x01(\x04R\x03ids\x12\x17\n" +
 	"\amax_ids\x18\x02 \x01(\x04R\x06maxIds\x12\x1f\n" +
@@ -1608,81 +1756,85 @@ func file_proglog_go_topic_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_topic_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_proglog_go_topic_service_proto_goTypes = []any{
 	(Partitioning)(0),             // 0: proglog_go.Partitioning
 	(*Topic)(nil),                 // 1: proglog_go.Topic
 	(*TopicSettings)(nil),         // 2: proglog_go.TopicSettings
 	(*PartitionStatus)(nil),       // 3: proglog_go.PartitionStatus
 	(*TopicStatus)(nil),           // 4: proglog_go.TopicStatus
-	(*DeduplicationStatus)(nil),   // 5: proglog_go.DeduplicationStatus
-	(*CompactionStatus)(nil),      // 6: proglog_go.CompactionStatus
-	(*CreateTopicRequest)(nil),    // 7: proglog_go.CreateTopicRequest
-	(*CreateTopicResponse)(nil),   // 8: proglog_go.CreateTopicResponse
-	(*GetTopicRequest)(nil),       // 9: proglog_go.GetTopicRequest
-	(*GetTopicResponse)(nil),      // 10: proglog_go.GetTopicResponse
-	(*ListTopicsRequest)(nil),     // 11: proglog_go.ListTopicsRequest
-	(*ListTopicsResponse)(nil),    // 12: proglog_go.ListTopicsResponse
-	(*UpdateTopicRequest)(nil),    // 13: proglog_go.UpdateTopicRequest
-	(*UpdateTopicResponse)(nil),   // 14: proglog_go.UpdateTopicResponse
-	(*DeleteTopicRequest)(nil),    // 15: proglog_go.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),   // 16: proglog_go.DeleteTopicResponse
-	(*TrimTopicRequest)(nil),      // 17: proglog_go.TrimTopicRequest
-	(*TrimTopicResponse)(nil),     // 18: proglog_go.TrimTopicResponse
-	(*FindOffsetRequest)(nil),     // 19: proglog_go.FindOffsetRequest
-	(*FindOffsetResponse)(nil),    // 20: proglog_go.FindOffsetResponse
-	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 22: google.protobuf.Duration
-	(*LeaderHint)(nil),            // 23: proglog_go.LeaderHint
-	(ReadConsistency)(0),          // 24: proglog_go.ReadConsistency
-	(*fieldmaskpb.FieldMask)(nil), // 25: google.protobuf.FieldMask
+	(*ArchiveVerification)(nil),   // 5: proglog_go.ArchiveVerification
+	(*DamagedRange)(nil),          // 6: proglog_go.DamagedRange
+	(*DeduplicationStatus)(nil),   // 7: proglog_go.DeduplicationStatus
+	(*CompactionStatus)(nil),      // 8: proglog_go.CompactionStatus
+	(*CreateTopicRequest)(nil),    // 9: proglog_go.CreateTopicRequest
+	(*CreateTopicResponse)(nil),   // 10: proglog_go.CreateTopicResponse
+	(*GetTopicRequest)(nil),       // 11: proglog_go.GetTopicRequest
+	(*GetTopicResponse)(nil),      // 12: proglog_go.GetTopicResponse
+	(*ListTopicsRequest)(nil),     // 13: proglog_go.ListTopicsRequest
+	(*ListTopicsResponse)(nil),    // 14: proglog_go.ListTopicsResponse
+	(*UpdateTopicRequest)(nil),    // 15: proglog_go.UpdateTopicRequest
+	(*UpdateTopicResponse)(nil),   // 16: proglog_go.UpdateTopicResponse
+	(*DeleteTopicRequest)(nil),    // 17: proglog_go.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),   // 18: proglog_go.DeleteTopicResponse
+	(*TrimTopicRequest)(nil),      // 19: proglog_go.TrimTopicRequest
+	(*TrimTopicResponse)(nil),     // 20: proglog_go.TrimTopicResponse
+	(*FindOffsetRequest)(nil),     // 21: proglog_go.FindOffsetRequest
+	(*FindOffsetResponse)(nil),    // 22: proglog_go.FindOffsetResponse
+	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
+	(*LeaderHint)(nil),            // 25: proglog_go.LeaderHint
+	(ReadConsistency)(0),          // 26: proglog_go.ReadConsistency
+	(*fieldmaskpb.FieldMask)(nil), // 27: google.protobuf.FieldMask
 }
 var file_proglog_go_topic_service_proto_depIdxs = []int32{
-	21, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
+	23, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
 	2,  // 1: proglog_go.Topic.settings:type_name -> proglog_go.TopicSettings
 	2,  // 2: proglog_go.Topic.effective_settings:type_name -> proglog_go.TopicSettings
-	22, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
-	22, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
-	22, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
-	22, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
-	22, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
-	22, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
+	24, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
+	24, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
+	24, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
+	24, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
+	24, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
+	24, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
 	0,  // 9: proglog_go.TopicSettings.partitioning:type_name -> proglog_go.Partitioning
 	4,  // 10: proglog_go.PartitionStatus.status:type_name -> proglog_go.TopicStatus
-	23, // 11: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
-	6,  // 12: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
-	5,  // 13: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
-	22, // 14: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
-	2,  // 15: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	1,  // 16: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
-	24, // 17: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
-	1,  // 18: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
-	4,  // 19: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
-	3,  // 20: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
-	1,  // 21: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
-	2,  // 22: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	25, // 23: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
-	1,  // 24: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
-	24, // 25: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
-	7,  // 26: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
-	9,  // 27: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
-	11, // 28: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
-	13, // 29: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
-	15, // 30: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
-	17, // 31: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
-	19, // 32: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
-	8,  // 33: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
-	10, // 34: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
-	12, // 35: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
-	14, // 36: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
-	16, // 37: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
-	18, // 38: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
-	20, // 39: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
-	33, // [33:40] is the sub-list for method output_type
-	26, // [26:33] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	25, // 11: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
+	8,  // 12: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
+	7,  // 13: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
+	5,  // 14: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
+	6,  // 15: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
+	24, // 16: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
+	2,  // 17: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	1,  // 18: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
+	26, // 19: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
+	1,  // 20: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
+	4,  // 21: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
+	3,  // 22: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
+	1,  // 23: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
+	2,  // 24: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	27, // 25: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
+	1,  // 26: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
+	26, // 27: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
+	9,  // 28: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
+	11, // 29: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
+	13, // 30: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
+	15, // 31: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
+	17, // 32: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
+	19, // 33: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
+	21, // 34: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
+	10, // 35: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
+	12, // 36: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
+	14, // 37: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
+	16, // 38: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
+	18, // 39: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
+	20, // 40: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
+	22, // 41: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
+	35, // [35:42] is the sub-list for method output_type
+	28, // [28:35] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_topic_service_proto_init() }
@@ -1693,7 +1845,8 @@ func file_proglog_go_topic_service_proto_init() {
 	file_proglog_go_record_proto_init()
 	file_proglog_go_topic_service_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[3].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[18].OneofWrappers = []any{
+	file_proglog_go_topic_service_proto_msgTypes[4].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[20].OneofWrappers = []any{
 		(*FindOffsetRequest_LastRecords)(nil),
 		(*FindOffsetRequest_AppendTimeUnixUs)(nil),
 	}
@@ -1703,7 +1856,7 @@ func file_proglog_go_topic_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_topic_service_proto_rawDesc), len(file_proglog_go_topic_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

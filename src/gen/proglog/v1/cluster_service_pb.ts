@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/cluster_service.proto.
  */
 export const file_proglog_v1_cluster_service: GenFile = /*@__PURE__*/
-  fileDesc("CiBwcm9nbG9nL3YxL2NsdXN0ZXJfc2VydmljZS5wcm90bxIKcHJvZ2xvZy52MSK2AgoGU2VydmVyEgoKAmlkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDAoEem9uZRgDIAEoCRImCgVzdGF0ZRgEIAEoDjIXLnByb2dsb2cudjEuU2VydmVyU3RhdGUSKAoGaGVhbHRoGAUgASgOMhgucHJvZ2xvZy52MS5TZXJ2ZXJIZWFsdGgSDwoHdmVyc2lvbhgGIAEoCRIVCg1mZWF0dXJlX2xldmVsGAcgASgNEiQKBGRpc2sYCSABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSJAoEbG9hZBgKIAEoCzIWLnByb2dsb2cudjEuU2VydmVyTG9hZBI7ChdjZXJ0aWZpY2F0ZV9leHBpcmVfdGltZRgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiRgoKU2VydmVyRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhMKC3RvdGFsX2J5dGVzGAIgASgEEg8KB2lzX2Z1bGwYAyABKAgi5AEKBVJhdGVzEg8KB2FwcGVuZHMYASABKAESGAoQYXBwZW5kZWRfcmVjb3JkcxgCIAEoARIWCg5hcHBlbmRlZF9ieXRlcxgDIAEoARIUCgxyZWFkX3JlY29yZHMYBCABKAESEgoKcmVhZF9ieXRlcxgFIAEoARIfChJhcHBlbmRfcDUwX3NlY29uZHMYBiABKAFIAIgBARIfChJhcHBlbmRfcDk5X3NlY29uZHMYByABKAFIAYgBAUIVChNfYXBwZW5kX3A1MF9zZWNvbmRzQhUKE19hcHBlbmRfcDk5X3NlY29uZHMihQEKClNlcnZlckxvYWQSGAoQY2FsbHNfcGVyX3NlY29uZBgBIAEoARIgCgVyYXRlcxgCIAEoCzIRLnByb2dsb2cudjEuUmF0ZXMSEwoLbGFnX2VudHJpZXMYAyABKAQSJgoGdG9waWNzGAQgAygLMhYucHJvZ2xvZy52MS5Ub3BpY1JhdGVzIlIKClRvcGljUmF0ZXMSDQoFdG9waWMYASABKAkSIAoFcmF0ZXMYAiABKAsyES5wcm9nbG9nLnYxLlJhdGVzEhMKC2xhZ19lbnRyaWVzGAMgASgEImwKB1Byb2JsZW0SJQoEa2luZBgBIAEoDjIXLnByb2dsb2cudjEuUHJvYmxlbUtpbmQSEQoJc2VydmVyX2lkGAIgASgJEg8KB21lc3NhZ2UYAyABKAkSFgoOYmxvY2tzX3Jlc3RhcnQYBCABKAgijgEKB1JlcGxpY2ESDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJc2VydmVyX2lkGAMgASgJEiUKBHJvbGUYBCABKA4yFy5wcm9nbG9nLnYxLlJlcGxpY2FSb2xlEhgKC2xhZ19lbnRyaWVzGAUgASgESACIAQFCDgoMX2xhZ19lbnRyaWVzIhIKEEdldFN0YXR1c1JlcXVlc3QigwMKEUdldFN0YXR1c1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEQoJc2VydmVyX2lkGAIgASgJEiYKBmxlYWRlchgDIAEoCzIWLnByb2dsb2cudjEuTGVhZGVySGludBIVCg1mZWF0dXJlX2xldmVsGAQgASgNEg8KB3NlcnZlcnMYBSABKA0SFAoMc2VydmVyc19kb3duGAYgASgNEg4KBnRvcGljcxgHIAEoDRIZChF0b3BpY3NfbGVhZGVybGVzcxgIIAEoDRIfChd0b3BpY3NfdW5kZXJfcmVwbGljYXRlZBgJIAEoDRIlCghwcm9ibGVtcxgKIAMoCzITLnByb2dsb2cudjEuUHJvYmxlbRISCgpwYXJ0aXRpb25zGAsgASgNEh0KFXBhcnRpdGlvbnNfbGVhZGVybGVzcxgMIAEoDRIjChtwYXJ0aXRpb25zX3VuZGVyX3JlcGxpY2F0ZWQYDSABKA0SFgoObWlzc2luZ190b3BpY3MYDiADKAkiUAoSTGlzdFNlcnZlcnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC2lzX2RldGFpbGVkGAMgASgIIlMKE0xpc3RTZXJ2ZXJzUmVzcG9uc2USIwoHc2VydmVycxgBIAMoCzISLnByb2dsb2cudjEuU2VydmVyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJeChNMaXN0UmVwbGljYXNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg0KBXRvcGljGAMgASgJEhEKCXNlcnZlcl9pZBgEIAEoCSJWChRMaXN0UmVwbGljYXNSZXNwb25zZRIlCghyZXBsaWNhcxgBIAMoCzITLnByb2dsb2cudjEuUmVwbGljYRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiJgoVR2V0TG9hZEhpc3RvcnlSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIi4KCkxvYWRTYW1wbGUSIAoFcmF0ZXMYASABKAsyES5wcm9nbG9nLnYxLlJhdGVzIm4KFkdldExvYWRIaXN0b3J5UmVzcG9uc2USKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJwoHc2FtcGxlcxgCIAMoCzIWLnByb2dsb2cudjEuTG9hZFNhbXBsZSIjChBBZGRTZXJ2ZXJSZXF1ZXN0Eg8KB2FkZHJlc3MYASABKAkiNwoRQWRkU2VydmVyUmVzcG9uc2USIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXIiagoTVXBkYXRlU2VydmVyUmVxdWVzdBIiCgZzZXJ2ZXIYASABKAsyEi5wcm9nbG9nLnYxLlNlcnZlchIvCgt1cGRhdGVfbWFzaxgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2siOgoUVXBkYXRlU2VydmVyUmVzcG9uc2USIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXIiNwoTUmVtb3ZlU2VydmVyUmVxdWVzdBIRCglzZXJ2ZXJfaWQYASABKAkSDQoFZm9yY2UYAiABKAgiFgoUUmVtb3ZlU2VydmVyUmVzcG9uc2UiPQoZVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglzZXJ2ZXJfaWQYAiABKAkiRAoaVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2USJgoGbGVhZGVyGAEgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50IlcKEk1vdmVSZXBsaWNhUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIYChBzb3VyY2Vfc2VydmVyX2lkGAIgASgJEhgKEHRhcmdldF9zZXJ2ZXJfaWQYAyABKAkiFQoTTW92ZVJlcGxpY2FSZXNwb25zZSIpChBSZWJhbGFuY2VSZXF1ZXN0EhUKDXZhbGlkYXRlX29ubHkYASABKAgifAoRUmViYWxhbmNlUmVzcG9uc2USLQoFbW92ZXMYASADKAsyHi5wcm9nbG9nLnYxLk1vdmVSZXBsaWNhUmVxdWVzdBI4Cgl0cmFuc2ZlcnMYAiADKAsyJS5wcm9nbG9nLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QiMQoYUmFpc2VGZWF0dXJlTGV2ZWxSZXF1ZXN0EhUKDWZlYXR1cmVfbGV2ZWwYASABKA0iMgoZUmFpc2VGZWF0dXJlTGV2ZWxSZXNwb25zZRIVCg1mZWF0dXJlX2xldmVsGAEgASgNKl8KC1NlcnZlclN0YXRlEhwKGFNFUlZFUl9TVEFURV9VTlNQRUNJRklFRBAAEhcKE1NFUlZFUl9TVEFURV9BQ1RJVkUQARIZChVTRVJWRVJfU1RBVEVfRFJBSU5JTkcQAipbCgxTZXJ2ZXJIZWFsdGgSHQoZU0VSVkVSX0hFQUxUSF9VTlNQRUNJRklFRBAAEhQKEFNFUlZFUl9IRUFMVEhfVVAQARIWChJTRVJWRVJfSEVBTFRIX0RPV04QAirQAwoLUHJvYmxlbUtpbmQSHAoYUFJPQkxFTV9LSU5EX1VOU1BFQ0lGSUVEEAASHAoYUFJPQkxFTV9LSU5EX1NFUlZFUl9ET1dOEAESIgoeUFJPQkxFTV9LSU5EX1NFUlZFUlNfU0VQQVJBVEVEEAISIQodUFJPQkxFTV9LSU5EX1NFUlZFUl9OT1RfUkVBRFkQAxIjCh9QUk9CTEVNX0tJTkRfQ0xVU1RFUl9MRUFERVJMRVNTEAQSIgoeUFJPQkxFTV9LSU5EX1RPUElDU19MRUFERVJMRVNTEAUSKAokUFJPQkxFTV9LSU5EX1RPUElDU19VTkRFUl9SRVBMSUNBVEVEEAYSIAocUFJPQkxFTV9LSU5EX1JFUExJQ0FTX0JFSElORBAHEhoKFlBST0JMRU1fS0lORF9ESVNLX0ZVTEwQCBIkCiBQUk9CTEVNX0tJTkRfQ0VSVElGSUNBVEVfRVhQSVJFUxAJEh4KGlBST0JMRU1fS0lORF9HUk9VUF9TVE9QUEVEEAoSIAocUFJPQkxFTV9LSU5EX0FSQ0hJVkVfRkFJTElORxALEiUKIVBST0JMRU1fS0lORF9SRVBMSUNBU19RVUFSQU5USU5FRBAMKnYKC1JlcGxpY2FSb2xlEhwKGFJFUExJQ0FfUk9MRV9VTlNQRUNJRklFRBAAEhgKFFJFUExJQ0FfUk9MRV9MRUFSTkVSEAESFgoSUkVQTElDQV9ST0xFX1ZPVEVSEAISFwoTUkVQTElDQV9ST0xFX0xFQURFUhADMrsHCg5DbHVzdGVyU2VydmljZRJNCglHZXRTdGF0dXMSHC5wcm9nbG9nLnYxLkdldFN0YXR1c1JlcXVlc3QaHS5wcm9nbG9nLnYxLkdldFN0YXR1c1Jlc3BvbnNlIgOQAgESUwoLTGlzdFNlcnZlcnMSHi5wcm9nbG9nLnYxLkxpc3RTZXJ2ZXJzUmVxdWVzdBofLnByb2dsb2cudjEuTGlzdFNlcnZlcnNSZXNwb25zZSIDkAIBElYKDExpc3RSZXBsaWNhcxIfLnByb2dsb2cudjEuTGlzdFJlcGxpY2FzUmVxdWVzdBogLnByb2dsb2cudjEuTGlzdFJlcGxpY2FzUmVzcG9uc2UiA5ACARJcCg5HZXRMb2FkSGlzdG9yeRIhLnByb2dsb2cudjEuR2V0TG9hZEhpc3RvcnlSZXF1ZXN0GiIucHJvZ2xvZy52MS5HZXRMb2FkSGlzdG9yeVJlc3BvbnNlIgOQAgESSAoJQWRkU2VydmVyEhwucHJvZ2xvZy52MS5BZGRTZXJ2ZXJSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5BZGRTZXJ2ZXJSZXNwb25zZRJRCgxVcGRhdGVTZXJ2ZXISHy5wcm9nbG9nLnYxLlVwZGF0ZVNlcnZlclJlcXVlc3QaIC5wcm9nbG9nLnYxLlVwZGF0ZVNlcnZlclJlc3BvbnNlElEKDFJlbW92ZVNlcnZlchIfLnByb2dsb2cudjEuUmVtb3ZlU2VydmVyUmVxdWVzdBogLnByb2dsb2cudjEuUmVtb3ZlU2VydmVyUmVzcG9uc2USYwoSVHJhbnNmZXJMZWFkZXJzaGlwEiUucHJvZ2xvZy52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0GiYucHJvZ2xvZy52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRJOCgtNb3ZlUmVwbGljYRIeLnByb2dsb2cudjEuTW92ZVJlcGxpY2FSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5Nb3ZlUmVwbGljYVJlc3BvbnNlEkgKCVJlYmFsYW5jZRIcLnByb2dsb2cudjEuUmViYWxhbmNlUmVxdWVzdBodLnByb2dsb2cudjEuUmViYWxhbmNlUmVzcG9uc2USYAoRUmFpc2VGZWF0dXJlTGV2ZWwSJC5wcm9nbG9nLnYxLlJhaXNlRmVhdHVyZUxldmVsUmVxdWVzdBolLnByb2dsb2cudjEuUmFpc2VGZWF0dXJlTGV2ZWxSZXNwb25zZUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("CiBwcm9nbG9nL3YxL2NsdXN0ZXJfc2VydmljZS5wcm90bxIKcHJvZ2xvZy52MSK2AgoGU2VydmVyEgoKAmlkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDAoEem9uZRgDIAEoCRImCgVzdGF0ZRgEIAEoDjIXLnByb2dsb2cudjEuU2VydmVyU3RhdGUSKAoGaGVhbHRoGAUgASgOMhgucHJvZ2xvZy52MS5TZXJ2ZXJIZWFsdGgSDwoHdmVyc2lvbhgGIAEoCRIVCg1mZWF0dXJlX2xldmVsGAcgASgNEiQKBGRpc2sYCSABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSJAoEbG9hZBgKIAEoCzIWLnByb2dsb2cudjEuU2VydmVyTG9hZBI7ChdjZXJ0aWZpY2F0ZV9leHBpcmVfdGltZRgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiRgoKU2VydmVyRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhMKC3RvdGFsX2J5dGVzGAIgASgEEg8KB2lzX2Z1bGwYAyABKAgi5AEKBVJhdGVzEg8KB2FwcGVuZHMYASABKAESGAoQYXBwZW5kZWRfcmVjb3JkcxgCIAEoARIWCg5hcHBlbmRlZF9ieXRlcxgDIAEoARIUCgxyZWFkX3JlY29yZHMYBCABKAESEgoKcmVhZF9ieXRlcxgFIAEoARIfChJhcHBlbmRfcDUwX3NlY29uZHMYBiABKAFIAIgBARIfChJhcHBlbmRfcDk5X3NlY29uZHMYByABKAFIAYgBAUIVChNfYXBwZW5kX3A1MF9zZWNvbmRzQhUKE19hcHBlbmRfcDk5X3NlY29uZHMihQEKClNlcnZlckxvYWQSGAoQY2FsbHNfcGVyX3NlY29uZBgBIAEoARIgCgVyYXRlcxgCIAEoCzIRLnByb2dsb2cudjEuUmF0ZXMSEwoLbGFnX2VudHJpZXMYAyABKAQSJgoGdG9waWNzGAQgAygLMhYucHJvZ2xvZy52MS5Ub3BpY1JhdGVzIlIKClRvcGljUmF0ZXMSDQoFdG9waWMYASABKAkSIAoFcmF0ZXMYAiABKAsyES5wcm9nbG9nLnYxLlJhdGVzEhMKC2xhZ19lbnRyaWVzGAMgASgEImwKB1Byb2JsZW0SJQoEa2luZBgBIAEoDjIXLnByb2dsb2cudjEuUHJvYmxlbUtpbmQSEQoJc2VydmVyX2lkGAIgASgJEg8KB21lc3NhZ2UYAyABKAkSFgoOYmxvY2tzX3Jlc3RhcnQYBCABKAgijgEKB1JlcGxpY2ESDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJc2VydmVyX2lkGAMgASgJEiUKBHJvbGUYBCABKA4yFy5wcm9nbG9nLnYxLlJlcGxpY2FSb2xlEhgKC2xhZ19lbnRyaWVzGAUgASgESACIAQFCDgoMX2xhZ19lbnRyaWVzIhIKEEdldFN0YXR1c1JlcXVlc3QisAMKEUdldFN0YXR1c1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEQoJc2VydmVyX2lkGAIgASgJEiYKBmxlYWRlchgDIAEoCzIWLnByb2dsb2cudjEuTGVhZGVySGludBIVCg1mZWF0dXJlX2xldmVsGAQgASgNEg8KB3NlcnZlcnMYBSABKA0SFAoMc2VydmVyc19kb3duGAYgASgNEg4KBnRvcGljcxgHIAEoDRIZChF0b3BpY3NfbGVhZGVybGVzcxgIIAEoDRIfChd0b3BpY3NfdW5kZXJfcmVwbGljYXRlZBgJIAEoDRIlCghwcm9ibGVtcxgKIAMoCzITLnByb2dsb2cudjEuUHJvYmxlbRISCgpwYXJ0aXRpb25zGAsgASgNEh0KFXBhcnRpdGlvbnNfbGVhZGVybGVzcxgMIAEoDRIjChtwYXJ0aXRpb25zX3VuZGVyX3JlcGxpY2F0ZWQYDSABKA0SFgoObWlzc2luZ190b3BpY3MYDiADKAkSKwoHYXJjaGl2ZRgPIAEoCzIaLnByb2dsb2cudjEuQXJjaGl2ZVN1bW1hcnkikwEKDkFyY2hpdmVTdW1tYXJ5Eh0KFXVudmVyaWZpZWRfcGFydGl0aW9ucxgBIAEoDRInChpvbGRlc3RfdmVyaWZ5X3RpbWVfdW5peF91cxgCIAEoA0gAiAEBEhoKEmRhbWFnZWRfcGFydGl0aW9ucxgDIAEoDUIdChtfb2xkZXN0X3ZlcmlmeV90aW1lX3VuaXhfdXMiUAoSTGlzdFNlcnZlcnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC2lzX2RldGFpbGVkGAMgASgIIlMKE0xpc3RTZXJ2ZXJzUmVzcG9uc2USIwoHc2VydmVycxgBIAMoCzISLnByb2dsb2cudjEuU2VydmVyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJeChNMaXN0UmVwbGljYXNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg0KBXRvcGljGAMgASgJEhEKCXNlcnZlcl9pZBgEIAEoCSJWChRMaXN0UmVwbGljYXNSZXNwb25zZRIlCghyZXBsaWNhcxgBIAMoCzITLnByb2dsb2cudjEuUmVwbGljYRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiJgoVR2V0TG9hZEhpc3RvcnlSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIi4KCkxvYWRTYW1wbGUSIAoFcmF0ZXMYASABKAsyES5wcm9nbG9nLnYxLlJhdGVzIm4KFkdldExvYWRIaXN0b3J5UmVzcG9uc2USKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJwoHc2FtcGxlcxgCIAMoCzIWLnByb2dsb2cudjEuTG9hZFNhbXBsZSIjChBBZGRTZXJ2ZXJSZXF1ZXN0Eg8KB2FkZHJlc3MYASABKAkiNwoRQWRkU2VydmVyUmVzcG9uc2USIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXIiagoTVXBkYXRlU2VydmVyUmVxdWVzdBIiCgZzZXJ2ZXIYASABKAsyEi5wcm9nbG9nLnYxLlNlcnZlchIvCgt1cGRhdGVfbWFzaxgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2siOgoUVXBkYXRlU2VydmVyUmVzcG9uc2USIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXIiNwoTUmVtb3ZlU2VydmVyUmVxdWVzdBIRCglzZXJ2ZXJfaWQYASABKAkSDQoFZm9yY2UYAiABKAgiFgoUUmVtb3ZlU2VydmVyUmVzcG9uc2UiPQoZVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglzZXJ2ZXJfaWQYAiABKAkiRAoaVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2USJgoGbGVhZGVyGAEgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50IlcKEk1vdmVSZXBsaWNhUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIYChBzb3VyY2Vfc2VydmVyX2lkGAIgASgJEhgKEHRhcmdldF9zZXJ2ZXJfaWQYAyABKAkiFQoTTW92ZVJlcGxpY2FSZXNwb25zZSIpChBSZWJhbGFuY2VSZXF1ZXN0EhUKDXZhbGlkYXRlX29ubHkYASABKAgifAoRUmViYWxhbmNlUmVzcG9uc2USLQoFbW92ZXMYASADKAsyHi5wcm9nbG9nLnYxLk1vdmVSZXBsaWNhUmVxdWVzdBI4Cgl0cmFuc2ZlcnMYAiADKAsyJS5wcm9nbG9nLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QiMQoYUmFpc2VGZWF0dXJlTGV2ZWxSZXF1ZXN0EhUKDWZlYXR1cmVfbGV2ZWwYASABKA0iMgoZUmFpc2VGZWF0dXJlTGV2ZWxSZXNwb25zZRIVCg1mZWF0dXJlX2xldmVsGAEgASgNKl8KC1NlcnZlclN0YXRlEhwKGFNFUlZFUl9TVEFURV9VTlNQRUNJRklFRBAAEhcKE1NFUlZFUl9TVEFURV9BQ1RJVkUQARIZChVTRVJWRVJfU1RBVEVfRFJBSU5JTkcQAipbCgxTZXJ2ZXJIZWFsdGgSHQoZU0VSVkVSX0hFQUxUSF9VTlNQRUNJRklFRBAAEhQKEFNFUlZFUl9IRUFMVEhfVVAQARIWChJTRVJWRVJfSEVBTFRIX0RPV04QAiryAwoLUHJvYmxlbUtpbmQSHAoYUFJPQkxFTV9LSU5EX1VOU1BFQ0lGSUVEEAASHAoYUFJPQkxFTV9LSU5EX1NFUlZFUl9ET1dOEAESIgoeUFJPQkxFTV9LSU5EX1NFUlZFUlNfU0VQQVJBVEVEEAISIQodUFJPQkxFTV9LSU5EX1NFUlZFUl9OT1RfUkVBRFkQAxIjCh9QUk9CTEVNX0tJTkRfQ0xVU1RFUl9MRUFERVJMRVNTEAQSIgoeUFJPQkxFTV9LSU5EX1RPUElDU19MRUFERVJMRVNTEAUSKAokUFJPQkxFTV9LSU5EX1RPUElDU19VTkRFUl9SRVBMSUNBVEVEEAYSIAocUFJPQkxFTV9LSU5EX1JFUExJQ0FTX0JFSElORBAHEhoKFlBST0JMRU1fS0lORF9ESVNLX0ZVTEwQCBIkCiBQUk9CTEVNX0tJTkRfQ0VSVElGSUNBVEVfRVhQSVJFUxAJEh4KGlBST0JMRU1fS0lORF9HUk9VUF9TVE9QUEVEEAoSIAocUFJPQkxFTV9LSU5EX0FSQ0hJVkVfRkFJTElORxALEiUKIVBST0JMRU1fS0lORF9SRVBMSUNBU19RVUFSQU5USU5FRBAMEiAKHFBST0JMRU1fS0lORF9BUkNISVZFX0RBTUFHRUQQDSp2CgtSZXBsaWNhUm9sZRIcChhSRVBMSUNBX1JPTEVfVU5TUEVDSUZJRUQQABIYChRSRVBMSUNBX1JPTEVfTEVBUk5FUhABEhYKElJFUExJQ0FfUk9MRV9WT1RFUhACEhcKE1JFUExJQ0FfUk9MRV9MRUFERVIQAzK7BwoOQ2x1c3RlclNlcnZpY2USTQoJR2V0U3RhdHVzEhwucHJvZ2xvZy52MS5HZXRTdGF0dXNSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5HZXRTdGF0dXNSZXNwb25zZSIDkAIBElMKC0xpc3RTZXJ2ZXJzEh4ucHJvZ2xvZy52MS5MaXN0U2VydmVyc1JlcXVlc3QaHy5wcm9nbG9nLnYxLkxpc3RTZXJ2ZXJzUmVzcG9uc2UiA5ACARJWCgxMaXN0UmVwbGljYXMSHy5wcm9nbG9nLnYxLkxpc3RSZXBsaWNhc1JlcXVlc3QaIC5wcm9nbG9nLnYxLkxpc3RSZXBsaWNhc1Jlc3BvbnNlIgOQAgESXAoOR2V0TG9hZEhpc3RvcnkSIS5wcm9nbG9nLnYxLkdldExvYWRIaXN0b3J5UmVxdWVzdBoiLnByb2dsb2cudjEuR2V0TG9hZEhpc3RvcnlSZXNwb25zZSIDkAIBEkgKCUFkZFNlcnZlchIcLnByb2dsb2cudjEuQWRkU2VydmVyUmVxdWVzdBodLnByb2dsb2cudjEuQWRkU2VydmVyUmVzcG9uc2USUQoMVXBkYXRlU2VydmVyEh8ucHJvZ2xvZy52MS5VcGRhdGVTZXJ2ZXJSZXF1ZXN0GiAucHJvZ2xvZy52MS5VcGRhdGVTZXJ2ZXJSZXNwb25zZRJRCgxSZW1vdmVTZXJ2ZXISHy5wcm9nbG9nLnYxLlJlbW92ZVNlcnZlclJlcXVlc3QaIC5wcm9nbG9nLnYxLlJlbW92ZVNlcnZlclJlc3BvbnNlEmMKElRyYW5zZmVyTGVhZGVyc2hpcBIlLnByb2dsb2cudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBomLnByb2dsb2cudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2USTgoLTW92ZVJlcGxpY2ESHi5wcm9nbG9nLnYxLk1vdmVSZXBsaWNhUmVxdWVzdBofLnByb2dsb2cudjEuTW92ZVJlcGxpY2FSZXNwb25zZRJICglSZWJhbGFuY2USHC5wcm9nbG9nLnYxLlJlYmFsYW5jZVJlcXVlc3QaHS5wcm9nbG9nLnYxLlJlYmFsYW5jZVJlc3BvbnNlEmAKEVJhaXNlRmVhdHVyZUxldmVsEiQucHJvZ2xvZy52MS5SYWlzZUZlYXR1cmVMZXZlbFJlcXVlc3QaJS5wcm9nbG9nLnYxLlJhaXNlRmVhdHVyZUxldmVsUmVzcG9uc2VCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Server describes a member of the cluster.
@@ -504,6 +504,14 @@ export type GetStatusResponse = Message<"proglog.v1.GetStatusResponse"> & {
    * @generated from field: repeated string missing_topics = 14;
    */
   missingTopics: string[];
+
+  /**
+   * The verification of the continuous archive. Not set if the cluster has no archive, or by
+   * servers before 0.8.0.
+   *
+   * @generated from field: proglog.v1.ArchiveSummary archive = 15;
+   */
+  archive?: ArchiveSummary | undefined;
 };
 
 /**
@@ -512,6 +520,44 @@ export type GetStatusResponse = Message<"proglog.v1.GetStatusResponse"> & {
  */
 export const GetStatusResponseSchema: GenMessage<GetStatusResponse> = /*@__PURE__*/
   messageDesc(file_proglog_v1_cluster_service, 8);
+
+/**
+ * ArchiveSummary sums up the ArchiveVerification of all partitions. A topic that is not
+ * partitioned counts as one partition.
+ *
+ * @generated from message proglog.v1.ArchiveSummary
+ */
+export type ArchiveSummary = Message<"proglog.v1.ArchiveSummary"> & {
+  /**
+   * Number of partitions that have never been verified, or whose leader has not reported it.
+   *
+   * @generated from field: uint32 unverified_partitions = 1;
+   */
+  unverifiedPartitions: number;
+
+  /**
+   * The oldest time at which one of the other partitions was last verified. Not set if there
+   * is no such partition.
+   *
+   * @generated from field: optional int64 oldest_verify_time_unix_us = 2;
+   */
+  oldestVerifyTimeUnixUs?: bigint | undefined;
+
+  /**
+   * Number of partitions with known damage that could not be repaired. The archived lists of
+   * topics count as one more.
+   *
+   * @generated from field: uint32 damaged_partitions = 3;
+   */
+  damagedPartitions: number;
+};
+
+/**
+ * Describes the message proglog.v1.ArchiveSummary.
+ * Use `create(ArchiveSummarySchema)` to create a new message.
+ */
+export const ArchiveSummarySchema: GenMessage<ArchiveSummary> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_cluster_service, 9);
 
 /**
  * Request message for ClusterService.ListServers.
@@ -549,7 +595,7 @@ export type ListServersRequest = Message<"proglog.v1.ListServersRequest"> & {
  * Use `create(ListServersRequestSchema)` to create a new message.
  */
 export const ListServersRequestSchema: GenMessage<ListServersRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 9);
+  messageDesc(file_proglog_v1_cluster_service, 10);
 
 /**
  * Response message for ClusterService.ListServers.
@@ -577,7 +623,7 @@ export type ListServersResponse = Message<"proglog.v1.ListServersResponse"> & {
  * Use `create(ListServersResponseSchema)` to create a new message.
  */
 export const ListServersResponseSchema: GenMessage<ListServersResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 10);
+  messageDesc(file_proglog_v1_cluster_service, 11);
 
 /**
  * Request message for ClusterService.ListReplicas.
@@ -622,7 +668,7 @@ export type ListReplicasRequest = Message<"proglog.v1.ListReplicasRequest"> & {
  * Use `create(ListReplicasRequestSchema)` to create a new message.
  */
 export const ListReplicasRequestSchema: GenMessage<ListReplicasRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 11);
+  messageDesc(file_proglog_v1_cluster_service, 12);
 
 /**
  * Response message for ClusterService.ListReplicas.
@@ -650,7 +696,7 @@ export type ListReplicasResponse = Message<"proglog.v1.ListReplicasResponse"> & 
  * Use `create(ListReplicasResponseSchema)` to create a new message.
  */
 export const ListReplicasResponseSchema: GenMessage<ListReplicasResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 12);
+  messageDesc(file_proglog_v1_cluster_service, 13);
 
 /**
  * Request message for ClusterService.GetLoadHistory.
@@ -672,7 +718,7 @@ export type GetLoadHistoryRequest = Message<"proglog.v1.GetLoadHistoryRequest"> 
  * Use `create(GetLoadHistoryRequestSchema)` to create a new message.
  */
 export const GetLoadHistoryRequestSchema: GenMessage<GetLoadHistoryRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 13);
+  messageDesc(file_proglog_v1_cluster_service, 14);
 
 /**
  * LoadSample describes the client load during one interval.
@@ -695,7 +741,7 @@ export type LoadSample = Message<"proglog.v1.LoadSample"> & {
  * Use `create(LoadSampleSchema)` to create a new message.
  */
 export const LoadSampleSchema: GenMessage<LoadSample> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 14);
+  messageDesc(file_proglog_v1_cluster_service, 15);
 
 /**
  * Response message for ClusterService.GetLoadHistory.
@@ -723,7 +769,7 @@ export type GetLoadHistoryResponse = Message<"proglog.v1.GetLoadHistoryResponse"
  * Use `create(GetLoadHistoryResponseSchema)` to create a new message.
  */
 export const GetLoadHistoryResponseSchema: GenMessage<GetLoadHistoryResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 15);
+  messageDesc(file_proglog_v1_cluster_service, 16);
 
 /**
  * Request message for ClusterService.AddServer.
@@ -744,7 +790,7 @@ export type AddServerRequest = Message<"proglog.v1.AddServerRequest"> & {
  * Use `create(AddServerRequestSchema)` to create a new message.
  */
 export const AddServerRequestSchema: GenMessage<AddServerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 16);
+  messageDesc(file_proglog_v1_cluster_service, 17);
 
 /**
  * Response message for ClusterService.AddServer.
@@ -765,7 +811,7 @@ export type AddServerResponse = Message<"proglog.v1.AddServerResponse"> & {
  * Use `create(AddServerResponseSchema)` to create a new message.
  */
 export const AddServerResponseSchema: GenMessage<AddServerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 17);
+  messageDesc(file_proglog_v1_cluster_service, 18);
 
 /**
  * Request message for ClusterService.UpdateServer.
@@ -794,7 +840,7 @@ export type UpdateServerRequest = Message<"proglog.v1.UpdateServerRequest"> & {
  * Use `create(UpdateServerRequestSchema)` to create a new message.
  */
 export const UpdateServerRequestSchema: GenMessage<UpdateServerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 18);
+  messageDesc(file_proglog_v1_cluster_service, 19);
 
 /**
  * Response message for ClusterService.UpdateServer.
@@ -815,7 +861,7 @@ export type UpdateServerResponse = Message<"proglog.v1.UpdateServerResponse"> & 
  * Use `create(UpdateServerResponseSchema)` to create a new message.
  */
 export const UpdateServerResponseSchema: GenMessage<UpdateServerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 19);
+  messageDesc(file_proglog_v1_cluster_service, 20);
 
 /**
  * Request message for ClusterService.RemoveServer.
@@ -845,7 +891,7 @@ export type RemoveServerRequest = Message<"proglog.v1.RemoveServerRequest"> & {
  * Use `create(RemoveServerRequestSchema)` to create a new message.
  */
 export const RemoveServerRequestSchema: GenMessage<RemoveServerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 20);
+  messageDesc(file_proglog_v1_cluster_service, 21);
 
 /**
  * Response message for ClusterService.RemoveServer.
@@ -860,7 +906,7 @@ export type RemoveServerResponse = Message<"proglog.v1.RemoveServerResponse"> & 
  * Use `create(RemoveServerResponseSchema)` to create a new message.
  */
 export const RemoveServerResponseSchema: GenMessage<RemoveServerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 21);
+  messageDesc(file_proglog_v1_cluster_service, 22);
 
 /**
  * Request message for ClusterService.TransferLeadership.
@@ -889,7 +935,7 @@ export type TransferLeadershipRequest = Message<"proglog.v1.TransferLeadershipRe
  * Use `create(TransferLeadershipRequestSchema)` to create a new message.
  */
 export const TransferLeadershipRequestSchema: GenMessage<TransferLeadershipRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 22);
+  messageDesc(file_proglog_v1_cluster_service, 23);
 
 /**
  * Response message for ClusterService.TransferLeadership.
@@ -910,7 +956,7 @@ export type TransferLeadershipResponse = Message<"proglog.v1.TransferLeadershipR
  * Use `create(TransferLeadershipResponseSchema)` to create a new message.
  */
 export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 23);
+  messageDesc(file_proglog_v1_cluster_service, 24);
 
 /**
  * Request message for ClusterService.MoveReplica.
@@ -945,7 +991,7 @@ export type MoveReplicaRequest = Message<"proglog.v1.MoveReplicaRequest"> & {
  * Use `create(MoveReplicaRequestSchema)` to create a new message.
  */
 export const MoveReplicaRequestSchema: GenMessage<MoveReplicaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 24);
+  messageDesc(file_proglog_v1_cluster_service, 25);
 
 /**
  * Response message for ClusterService.MoveReplica.
@@ -960,7 +1006,7 @@ export type MoveReplicaResponse = Message<"proglog.v1.MoveReplicaResponse"> & {
  * Use `create(MoveReplicaResponseSchema)` to create a new message.
  */
 export const MoveReplicaResponseSchema: GenMessage<MoveReplicaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 25);
+  messageDesc(file_proglog_v1_cluster_service, 26);
 
 /**
  * Request message for ClusterService.Rebalance.
@@ -981,7 +1027,7 @@ export type RebalanceRequest = Message<"proglog.v1.RebalanceRequest"> & {
  * Use `create(RebalanceRequestSchema)` to create a new message.
  */
 export const RebalanceRequestSchema: GenMessage<RebalanceRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 26);
+  messageDesc(file_proglog_v1_cluster_service, 27);
 
 /**
  * Response message for ClusterService.Rebalance.
@@ -1009,7 +1055,7 @@ export type RebalanceResponse = Message<"proglog.v1.RebalanceResponse"> & {
  * Use `create(RebalanceResponseSchema)` to create a new message.
  */
 export const RebalanceResponseSchema: GenMessage<RebalanceResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 27);
+  messageDesc(file_proglog_v1_cluster_service, 28);
 
 /**
  * Request message for ClusterService.RaiseFeatureLevel.
@@ -1031,7 +1077,7 @@ export type RaiseFeatureLevelRequest = Message<"proglog.v1.RaiseFeatureLevelRequ
  * Use `create(RaiseFeatureLevelRequestSchema)` to create a new message.
  */
 export const RaiseFeatureLevelRequestSchema: GenMessage<RaiseFeatureLevelRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 28);
+  messageDesc(file_proglog_v1_cluster_service, 29);
 
 /**
  * Response message for ClusterService.RaiseFeatureLevel.
@@ -1052,7 +1098,7 @@ export type RaiseFeatureLevelResponse = Message<"proglog.v1.RaiseFeatureLevelRes
  * Use `create(RaiseFeatureLevelResponseSchema)` to create a new message.
  */
 export const RaiseFeatureLevelResponseSchema: GenMessage<RaiseFeatureLevelResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 29);
+  messageDesc(file_proglog_v1_cluster_service, 30);
 
 /**
  * ServerState is the desired state of a server.
@@ -1227,7 +1273,8 @@ export const ProblemKind = {
 
   /**
    * The server cannot upload to the continuous archive, cannot delete expired data from it,
-   * has found it emptied, or does not use the cluster's archive. It does not block restarts.
+   * cannot verify it in time, has found it emptied, or does not use the cluster's archive. It
+   * does not block restarts.
    *
    * @generated from enum value: PROBLEM_KIND_ARCHIVE_FAILING = 11;
    */
@@ -1241,6 +1288,14 @@ export const ProblemKind = {
    * @generated from enum value: PROBLEM_KIND_REPLICAS_QUARANTINED = 12;
    */
   REPLICAS_QUARANTINED: 12,
+
+  /**
+   * The server has found damage in the continuous archive that it could not repair. It does
+   * not block restarts.
+   *
+   * @generated from enum value: PROBLEM_KIND_ARCHIVE_DAMAGED = 13;
+   */
+  ARCHIVE_DAMAGED: 13,
 } as const;
 
 /**

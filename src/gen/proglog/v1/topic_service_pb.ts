@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/topic_service.proto.
  */
 export const file_proglog_v1_topic_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIt8GCg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBAUITChFfbWF4X3JlY29yZF9ieXRlc0IUChJfbWF4X3NlZ21lbnRfYnl0ZXNCFgoUX21heF9zZWdtZW50X3JlY29yZHNCEgoQX3JldGVudGlvbl9ieXRlc0IVChNfcmVwbGljYXRpb25fZmFjdG9yQhoKGF9jb25mbGljdF93aW5kb3dfcmVjb3Jkc0INCgtfY29tcGFjdGlvbkIPCg1fc3RhbXBfd3JpdGVyQg0KC19wYXJ0aXRpb25zQg8KDV9wYXJ0aXRpb25pbmcidQoPUGFydGl0aW9uU3RhdHVzEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLlRvcGljU3RhdHVzEg0KBWVycm9yGAMgASgJEhcKD3NldHRpbmdzX2RpZmZlchgEIAEoCCK9AgoLVG9waWNTdGF0dXMSFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhIKCmRpc2tfYnl0ZXMYAyABKAQSJQoYbGFzdF9hcHBlbmRfdGltZV91bml4X3VzGAQgASgDSACIAQESJgoGbGVhZGVyGAUgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjAKCmNvbXBhY3Rpb24YBiABKAsyHC5wcm9nbG9nLnYxLkNvbXBhY3Rpb25TdGF0dXMSNgoNZGVkdXBsaWNhdGlvbhgHIAEoCzIfLnByb2dsb2cudjEuRGVkdXBsaWNhdGlvblN0YXR1cxIZChFoYXNfYXJjaGl2ZWRfbmFtZRgIIAEoCEIbChlfbGFzdF9hcHBlbmRfdGltZV91bml4X3VzIn0KE0RlZHVwbGljYXRpb25TdGF0dXMSCwoDaWRzGAEgASgEEg8KB21heF9pZHMYAiABKAQSEwoLZXZpY3RlZF9pZHMYAyABKAQSMwoQc2hvcnRlbmVkX3dpbmRvdxgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKFAQoQQ29tcGFjdGlvblN0YXR1cxIUCgxjbGVhbl9vZmZzZXQYASABKAQSFQoNcGVuZGluZ19ieXRlcxgCIAEoBBIXCg9yZW1vdmVkX3JlY29yZHMYAyABKAQSEwoLZnJlZWRfYnl0ZXMYBCABKAQSFgoOZGVsZXRpb25fbWFya3MYBSABKAQiZwoSQ3JlYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEhUKDWthZmthX2NvbmZpZ3MYAyADKAkiNwoTQ3JlYXRlVG9waWNSZXNwb25zZRIgCgV0b3BpYxgBIAEoCzIRLnByb2dsb2cudjEuVG9waWMibgoPR2V0VG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEjAKC2NvbnNpc3RlbmN5GAIgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3kSGgoSaW5jbHVkZV9wYXJ0aXRpb25zGAMgASgIIo4BChBHZXRUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYxInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLlRvcGljU3RhdHVzEi8KCnBhcnRpdGlvbnMYAyADKAsyGy5wcm9nbG9nLnYxLlBhcnRpdGlvblN0YXR1cyJPChFMaXN0VG9waWNzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRITCgtuYW1lX3ByZWZpeBgDIAEoCSJQChJMaXN0VG9waWNzUmVzcG9uc2USIQoGdG9waWNzGAEgAygLMhEucHJvZ2xvZy52MS5Ub3BpYxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkimAEKElVwZGF0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIvCgt1cGRhdGVfbWFzaxgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2sSFQoNa2Fma2FfY29uZmlncxgEIAMoCSI3ChNVcGRhdGVUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYyI1ChJEZWxldGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQiFQoTRGVsZXRlVG9waWNSZXNwb25zZSJKChBUcmltVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhUKDWJlZm9yZV9vZmZzZXQYAiABKAQSEAoIdG9waWNfaWQYAyABKAQiKQoRVHJpbVRvcGljUmVzcG9uc2USFAoMZmlyc3Rfb2Zmc2V0GAEgASgEIpQBChFGaW5kT2Zmc2V0UmVxdWVzdBINCgV0b3BpYxgBIAEoCRIWCgxsYXN0X3JlY29yZHMYAyABKARIABIdChNhcHBlbmRfdGltZV91bml4X3VzGAQgASgDSAASMAoLY29uc2lzdGVuY3kYBSABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeUIHCgVzdGFydCJ3ChJGaW5kT2Zmc2V0UmVzcG9uc2USDgoGb2Zmc2V0GAEgASgEEhQKDGZpcnN0X29mZnNldBgCIAEoBBITCgtuZXh0X29mZnNldBgDIAEoBBIQCgh0b3BpY19pZBgEIAEoBBIUCgxjbGVhbl9vZmZzZXQYBSABKAQqWwoMUGFydGl0aW9uaW5nEhwKGFBBUlRJVElPTklOR19VTlNQRUNJRklFRBAAEhQKEFBBUlRJVElPTklOR19LRVkQARIXChNQQVJUSVRJT05JTkdfQ0xJRU5UEAIyvQQKDFRvcGljU2VydmljZRJOCgtDcmVhdGVUb3BpYxIeLnByb2dsb2cudjEuQ3JlYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1Jlc3BvbnNlEkoKCEdldFRvcGljEhsucHJvZ2xvZy52MS5HZXRUb3BpY1JlcXVlc3QaHC5wcm9nbG9nLnYxLkdldFRvcGljUmVzcG9uc2UiA5ACARJQCgpMaXN0VG9waWNzEh0ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVxdWVzdBoeLnByb2dsb2cudjEuTGlzdFRvcGljc1Jlc3BvbnNlIgOQAgESTgoLVXBkYXRlVG9waWMSHi5wcm9nbG9nLnYxLlVwZGF0ZVRvcGljUmVxdWVzdBofLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXNwb25zZRJOCgtEZWxldGVUb3BpYxIeLnByb2dsb2cudjEuRGVsZXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1Jlc3BvbnNlEk0KCVRyaW1Ub3BpYxIcLnByb2dsb2cudjEuVHJpbVRvcGljUmVxdWVzdBodLnByb2dsb2cudjEuVHJpbVRvcGljUmVzcG9uc2UiA5ACAhJQCgpGaW5kT2Zmc2V0Eh0ucHJvZ2xvZy52MS5GaW5kT2Zmc2V0UmVxdWVzdBoeLnByb2dsb2cudjEuRmluZE9mZnNldFJlc3BvbnNlIgOQAgFCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIt8GCg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBAUITChFfbWF4X3JlY29yZF9ieXRlc0IUChJfbWF4X3NlZ21lbnRfYnl0ZXNCFgoUX21heF9zZWdtZW50X3JlY29yZHNCEgoQX3JldGVudGlvbl9ieXRlc0IVChNfcmVwbGljYXRpb25fZmFjdG9yQhoKGF9jb25mbGljdF93aW5kb3dfcmVjb3Jkc0INCgtfY29tcGFjdGlvbkIPCg1fc3RhbXBfd3JpdGVyQg0KC19wYXJ0aXRpb25zQg8KDV9wYXJ0aXRpb25pbmcidQoPUGFydGl0aW9uU3RhdHVzEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLlRvcGljU3RhdHVzEg0KBWVycm9yGAMgASgJEhcKD3NldHRpbmdzX2RpZmZlchgEIAEoCCL8AgoLVG9waWNTdGF0dXMSFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhIKCmRpc2tfYnl0ZXMYAyABKAQSJQoYbGFzdF9hcHBlbmRfdGltZV91bml4X3VzGAQgASgDSACIAQESJgoGbGVhZGVyGAUgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjAKCmNvbXBhY3Rpb24YBiABKAsyHC5wcm9nbG9nLnYxLkNvbXBhY3Rpb25TdGF0dXMSNgoNZGVkdXBsaWNhdGlvbhgHIAEoCzIfLnByb2dsb2cudjEuRGVkdXBsaWNhdGlvblN0YXR1cxIZChFoYXNfYXJjaGl2ZWRfbmFtZRgIIAEoCBI9ChRhcmNoaXZlX3ZlcmlmaWNhdGlvbhgJIAEoCzIfLnByb2dsb2cudjEuQXJjaGl2ZVZlcmlmaWNhdGlvbkIbChlfbGFzdF9hcHBlbmRfdGltZV91bml4X3VzIsEBChNBcmNoaXZlVmVyaWZpY2F0aW9uEg0KBWtub3duGAEgASgIEiAKE3ZlcmlmeV90aW1lX3VuaXhfdXMYAiABKANIAIgBARIXCg9kYW1hZ2VkX29iamVjdHMYAyABKA0SFgoOYWZmZWN0c19sYXRlc3QYBCABKAgSMAoOZGFtYWdlZF9yYW5nZXMYBSADKAsyGC5wcm9nbG9nLnYxLkRhbWFnZWRSYW5nZUIWChRfdmVyaWZ5X3RpbWVfdW5peF91cyI4CgxEYW1hZ2VkUmFuZ2USFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhIKCmVuZF9vZmZzZXQYAiABKAQifQoTRGVkdXBsaWNhdGlvblN0YXR1cxILCgNpZHMYASABKAQSDwoHbWF4X2lkcxgCIAEoBBITCgtldmljdGVkX2lkcxgDIAEoBBIzChBzaG9ydGVuZWRfd2luZG93GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIoUBChBDb21wYWN0aW9uU3RhdHVzEhQKDGNsZWFuX29mZnNldBgBIAEoBBIVCg1wZW5kaW5nX2J5dGVzGAIgASgEEhcKD3JlbW92ZWRfcmVjb3JkcxgDIAEoBBITCgtmcmVlZF9ieXRlcxgEIAEoBBIWCg5kZWxldGlvbl9tYXJrcxgFIAEoBCJnChJDcmVhdGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5wcm9nbG9nLnYxLlRvcGljU2V0dGluZ3MSFQoNa2Fma2FfY29uZmlncxgDIAMoCSI3ChNDcmVhdGVUb3BpY1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEucHJvZ2xvZy52MS5Ub3BpYyJuCg9HZXRUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSMAoLY29uc2lzdGVuY3kYAiABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeRIaChJpbmNsdWRlX3BhcnRpdGlvbnMYAyABKAgijgEKEEdldFRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljEicKBnN0YXR1cxgCIAEoCzIXLnByb2dsb2cudjEuVG9waWNTdGF0dXMSLwoKcGFydGl0aW9ucxgDIAMoCzIbLnByb2dsb2cudjEuUGFydGl0aW9uU3RhdHVzIk8KEUxpc3RUb3BpY3NSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC25hbWVfcHJlZml4GAMgASgJIlAKEkxpc3RUb3BpY3NSZXNwb25zZRIhCgZ0b3BpY3MYASADKAsyES5wcm9nbG9nLnYxLlRvcGljEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKYAQoSVXBkYXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCHNldHRpbmdzGAIgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIVCg1rYWZrYV9jb25maWdzGAQgAygJIjcKE1VwZGF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljIjUKEkRlbGV0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBCIVChNEZWxldGVUb3BpY1Jlc3BvbnNlIkoKEFRyaW1Ub3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSFQoNYmVmb3JlX29mZnNldBgCIAEoBBIQCgh0b3BpY19pZBgDIAEoBCIpChFUcmltVG9waWNSZXNwb25zZRIUCgxmaXJzdF9vZmZzZXQYASABKAQilAEKEUZpbmRPZmZzZXRSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhYKDGxhc3RfcmVjb3JkcxgDIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIABIwCgtjb25zaXN0ZW5jeRgFIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5QgcKBXN0YXJ0IncKEkZpbmRPZmZzZXRSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSFAoMZmlyc3Rfb2Zmc2V0GAIgASgEEhMKC25leHRfb2Zmc2V0GAMgASgEEhAKCHRvcGljX2lkGAQgASgEEhQKDGNsZWFuX29mZnNldBgFIAEoBCpbCgxQYXJ0aXRpb25pbmcSHAoYUEFSVElUSU9OSU5HX1VOU1BFQ0lGSUVEEAASFAoQUEFSVElUSU9OSU5HX0tFWRABEhcKE1BBUlRJVElPTklOR19DTElFTlQQAjK9BAoMVG9waWNTZXJ2aWNlEk4KC0NyZWF0ZVRvcGljEh4ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2USSgoIR2V0VG9waWMSGy5wcm9nbG9nLnYxLkdldFRvcGljUmVxdWVzdBocLnByb2dsb2cudjEuR2V0VG9waWNSZXNwb25zZSIDkAIBElAKCkxpc3RUb3BpY3MSHS5wcm9nbG9nLnYxLkxpc3RUb3BpY3NSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVzcG9uc2UiA5ACARJOCgtVcGRhdGVUb3BpYxIeLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5VcGRhdGVUb3BpY1Jlc3BvbnNlEk4KC0RlbGV0ZVRvcGljEh4ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2USTQoJVHJpbVRvcGljEhwucHJvZ2xvZy52MS5UcmltVG9waWNSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5UcmltVG9waWNSZXNwb25zZSIDkAICElAKCkZpbmRPZmZzZXQSHS5wcm9nbG9nLnYxLkZpbmRPZmZzZXRSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5GaW5kT2Zmc2V0UmVzcG9uc2UiA5ACAUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Topic describes a topic as recorded in the cluster metadata.
@@ -339,6 +339,14 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
    * @generated from field: bool has_archived_name = 8;
    */
   hasArchivedName: boolean;
+
+  /**
+   * The condition of the topic in the continuous archive. Not set if the cluster has no
+   * archive, or by servers before 0.8.0.
+   *
+   * @generated from field: proglog.v1.ArchiveVerification archive_verification = 9;
+   */
+  archiveVerification?: ArchiveVerification | undefined;
 };
 
 /**
@@ -347,6 +355,85 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
  */
 export const TopicStatusSchema: GenMessage<TopicStatus> = /*@__PURE__*/
   messageDesc(file_proglog_v1_topic_service, 3);
+
+/**
+ * ArchiveVerification describes what the servers have found by reading a topic's archive back.
+ *
+ * @generated from message proglog.v1.ArchiveVerification
+ */
+export type ArchiveVerification = Message<"proglog.v1.ArchiveVerification"> & {
+  /**
+   * If false, the other fields mean nothing: the responding server does not lead the topic,
+   * or has not been able to read the archive.
+   *
+   * @generated from field: bool known = 1;
+   */
+  known: boolean;
+
+  /**
+   * When the last complete verification began. Everything that was in the archive at that
+   * time has been read since. Not set if the topic has never been verified.
+   *
+   * @generated from field: optional int64 verify_time_unix_us = 2;
+   */
+  verifyTimeUnixUs?: bigint | undefined;
+
+  /**
+   * Number of damaged or missing objects that could not be repaired, up to 1,000.
+   *
+   * @generated from field: uint32 damaged_objects = 3;
+   */
+  damagedObjects: number;
+
+  /**
+   * The last backup needs one of these objects. Otherwise only earlier times do.
+   *
+   * @generated from field: bool affects_latest = 4;
+   */
+  affectsLatest: boolean;
+
+  /**
+   * The offsets of up to ten of these objects. Not every object contains records.
+   *
+   * @generated from field: repeated proglog.v1.DamagedRange damaged_ranges = 5;
+   */
+  damagedRanges: DamagedRange[];
+};
+
+/**
+ * Describes the message proglog.v1.ArchiveVerification.
+ * Use `create(ArchiveVerificationSchema)` to create a new message.
+ */
+export const ArchiveVerificationSchema: GenMessage<ArchiveVerification> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_topic_service, 4);
+
+/**
+ * DamagedRange is the range of offsets of a damaged object in the archive.
+ *
+ * @generated from message proglog.v1.DamagedRange
+ */
+export type DamagedRange = Message<"proglog.v1.DamagedRange"> & {
+  /**
+   * Offset of the first record.
+   *
+   * @generated from field: uint64 first_offset = 1;
+   */
+  firstOffset: bigint;
+
+  /**
+   * Offset after the last record.
+   *
+   * @generated from field: uint64 end_offset = 2;
+   */
+  endOffset: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.DamagedRange.
+ * Use `create(DamagedRangeSchema)` to create a new message.
+ */
+export const DamagedRangeSchema: GenMessage<DamagedRange> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_topic_service, 5);
 
 /**
  * DeduplicationStatus describes the record IDs that a topic remembers.
@@ -390,7 +477,7 @@ export type DeduplicationStatus = Message<"proglog.v1.DeduplicationStatus"> & {
  * Use `create(DeduplicationStatusSchema)` to create a new message.
  */
 export const DeduplicationStatusSchema: GenMessage<DeduplicationStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 4);
+  messageDesc(file_proglog_v1_topic_service, 6);
 
 /**
  * CompactionStatus describes the progress of compaction on the responding replica.
@@ -440,7 +527,7 @@ export type CompactionStatus = Message<"proglog.v1.CompactionStatus"> & {
  * Use `create(CompactionStatusSchema)` to create a new message.
  */
 export const CompactionStatusSchema: GenMessage<CompactionStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 5);
+  messageDesc(file_proglog_v1_topic_service, 7);
 
 /**
  * Request message for TopicService.CreateTopic.
@@ -476,7 +563,7 @@ export type CreateTopicRequest = Message<"proglog.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 6);
+  messageDesc(file_proglog_v1_topic_service, 8);
 
 /**
  * Response message for TopicService.CreateTopic.
@@ -497,7 +584,7 @@ export type CreateTopicResponse = Message<"proglog.v1.CreateTopicResponse"> & {
  * Use `create(CreateTopicResponseSchema)` to create a new message.
  */
 export const CreateTopicResponseSchema: GenMessage<CreateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 7);
+  messageDesc(file_proglog_v1_topic_service, 9);
 
 /**
  * Request message for TopicService.GetTopic.
@@ -532,7 +619,7 @@ export type GetTopicRequest = Message<"proglog.v1.GetTopicRequest"> & {
  * Use `create(GetTopicRequestSchema)` to create a new message.
  */
 export const GetTopicRequestSchema: GenMessage<GetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 8);
+  messageDesc(file_proglog_v1_topic_service, 10);
 
 /**
  * Response message for TopicService.GetTopic.
@@ -567,7 +654,7 @@ export type GetTopicResponse = Message<"proglog.v1.GetTopicResponse"> & {
  * Use `create(GetTopicResponseSchema)` to create a new message.
  */
 export const GetTopicResponseSchema: GenMessage<GetTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 9);
+  messageDesc(file_proglog_v1_topic_service, 11);
 
 /**
  * Request message for TopicService.ListTopics.
@@ -606,7 +693,7 @@ export type ListTopicsRequest = Message<"proglog.v1.ListTopicsRequest"> & {
  * Use `create(ListTopicsRequestSchema)` to create a new message.
  */
 export const ListTopicsRequestSchema: GenMessage<ListTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 10);
+  messageDesc(file_proglog_v1_topic_service, 12);
 
 /**
  * Response message for TopicService.ListTopics.
@@ -634,7 +721,7 @@ export type ListTopicsResponse = Message<"proglog.v1.ListTopicsResponse"> & {
  * Use `create(ListTopicsResponseSchema)` to create a new message.
  */
 export const ListTopicsResponseSchema: GenMessage<ListTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 11);
+  messageDesc(file_proglog_v1_topic_service, 13);
 
 /**
  * Request message for TopicService.UpdateTopic.
@@ -678,7 +765,7 @@ export type UpdateTopicRequest = Message<"proglog.v1.UpdateTopicRequest"> & {
  * Use `create(UpdateTopicRequestSchema)` to create a new message.
  */
 export const UpdateTopicRequestSchema: GenMessage<UpdateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 12);
+  messageDesc(file_proglog_v1_topic_service, 14);
 
 /**
  * Response message for TopicService.UpdateTopic.
@@ -699,7 +786,7 @@ export type UpdateTopicResponse = Message<"proglog.v1.UpdateTopicResponse"> & {
  * Use `create(UpdateTopicResponseSchema)` to create a new message.
  */
 export const UpdateTopicResponseSchema: GenMessage<UpdateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 13);
+  messageDesc(file_proglog_v1_topic_service, 15);
 
 /**
  * Request message for TopicService.DeleteTopic.
@@ -728,7 +815,7 @@ export type DeleteTopicRequest = Message<"proglog.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 14);
+  messageDesc(file_proglog_v1_topic_service, 16);
 
 /**
  * Response message for TopicService.DeleteTopic.
@@ -743,7 +830,7 @@ export type DeleteTopicResponse = Message<"proglog.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 15);
+  messageDesc(file_proglog_v1_topic_service, 17);
 
 /**
  * Request message for TopicService.TrimTopic.
@@ -779,7 +866,7 @@ export type TrimTopicRequest = Message<"proglog.v1.TrimTopicRequest"> & {
  * Use `create(TrimTopicRequestSchema)` to create a new message.
  */
 export const TrimTopicRequestSchema: GenMessage<TrimTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 16);
+  messageDesc(file_proglog_v1_topic_service, 18);
 
 /**
  * Response message for TopicService.TrimTopic.
@@ -800,7 +887,7 @@ export type TrimTopicResponse = Message<"proglog.v1.TrimTopicResponse"> & {
  * Use `create(TrimTopicResponseSchema)` to create a new message.
  */
 export const TrimTopicResponseSchema: GenMessage<TrimTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 17);
+  messageDesc(file_proglog_v1_topic_service, 19);
 
 /**
  * Request message for TopicService.FindOffset. Its field numbers match those of
@@ -853,7 +940,7 @@ export type FindOffsetRequest = Message<"proglog.v1.FindOffsetRequest"> & {
  * Use `create(FindOffsetRequestSchema)` to create a new message.
  */
 export const FindOffsetRequestSchema: GenMessage<FindOffsetRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 18);
+  messageDesc(file_proglog_v1_topic_service, 20);
 
 /**
  * Response message for TopicService.FindOffset.
@@ -903,7 +990,7 @@ export type FindOffsetResponse = Message<"proglog.v1.FindOffsetResponse"> & {
  * Use `create(FindOffsetResponseSchema)` to create a new message.
  */
 export const FindOffsetResponseSchema: GenMessage<FindOffsetResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 19);
+  messageDesc(file_proglog_v1_topic_service, 21);
 
 /**
  * Partitioning determines which partition a record with a key belongs to.

@@ -84,7 +84,7 @@ class PartitionStatus(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[TopicStatus, _Mapping]] = ..., error: _Optional[str] = ..., settings_differ: bool = ...) -> None: ...
 
 class TopicStatus(_message.Message):
-    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication", "has_archived_name")
+    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication", "has_archived_name", "archive_verification")
     FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
     DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -93,6 +93,7 @@ class TopicStatus(_message.Message):
     COMPACTION_FIELD_NUMBER: _ClassVar[int]
     DEDUPLICATION_FIELD_NUMBER: _ClassVar[int]
     HAS_ARCHIVED_NAME_FIELD_NUMBER: _ClassVar[int]
+    ARCHIVE_VERIFICATION_FIELD_NUMBER: _ClassVar[int]
     first_offset: int
     next_offset: int
     disk_bytes: int
@@ -101,7 +102,30 @@ class TopicStatus(_message.Message):
     compaction: CompactionStatus
     deduplication: DeduplicationStatus
     has_archived_name: bool
-    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: bool = ...) -> None: ...
+    archive_verification: ArchiveVerification
+    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: bool = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ...) -> None: ...
+
+class ArchiveVerification(_message.Message):
+    __slots__ = ("known", "verify_time_unix_us", "damaged_objects", "affects_latest", "damaged_ranges")
+    KNOWN_FIELD_NUMBER: _ClassVar[int]
+    VERIFY_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    DAMAGED_OBJECTS_FIELD_NUMBER: _ClassVar[int]
+    AFFECTS_LATEST_FIELD_NUMBER: _ClassVar[int]
+    DAMAGED_RANGES_FIELD_NUMBER: _ClassVar[int]
+    known: bool
+    verify_time_unix_us: int
+    damaged_objects: int
+    affects_latest: bool
+    damaged_ranges: _containers.RepeatedCompositeFieldContainer[DamagedRange]
+    def __init__(self, known: bool = ..., verify_time_unix_us: _Optional[int] = ..., damaged_objects: _Optional[int] = ..., affects_latest: bool = ..., damaged_ranges: _Optional[_Iterable[_Union[DamagedRange, _Mapping]]] = ...) -> None: ...
+
+class DamagedRange(_message.Message):
+    __slots__ = ("first_offset", "end_offset")
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    first_offset: int
+    end_offset: int
+    def __init__(self, first_offset: _Optional[int] = ..., end_offset: _Optional[int] = ...) -> None: ...
 
 class DeduplicationStatus(_message.Message):
     __slots__ = ("ids", "max_ids", "evicted_ids", "shortened_window")

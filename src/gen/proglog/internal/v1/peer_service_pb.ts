@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/internal/v1/peer_service.proto.
  */
 export const file_proglog_internal_v1_peer_service: GenFile = /*@__PURE__*/
-  fileDesc("CiZwcm9nbG9nL2ludGVybmFsL3YxL3BlZXJfc2VydmljZS5wcm90bxITcHJvZ2xvZy5pbnRlcm5hbC52MSIzChNBdXRoZW50aWNhdGVSZXF1ZXN0Eg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIjQKFEF1dGhlbnRpY2F0ZVJlc3BvbnNlEg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIqQBCgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEhgKEHNvdXJjZV9zZXJ2ZXJfaWQYAiABKAkSGAoQdGFyZ2V0X3NlcnZlcl9pZBgDIAEoCRIQCghwcm90b2NvbBgEIAEoDRIVCg1wcm9jZXNzX25vbmNlGAUgASgGEhQKDHByb3RvY29sX21pbhgGIAEoDRIUCgxwcm90b2NvbF9tYXgYByABKA0iTwoFUm91dGUSEAoIdG9waWNfaWQYASABKAQSGQoRc291cmNlX3JlcGxpY2FfaWQYAiABKAQSGQoRdGFyZ2V0X3JlcGxpY2FfaWQYAyABKAQimwEKC1JhZnRNZXNzYWdlEikKBXJvdXRlGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZRIPCgdtZXNzYWdlGAIgASgMEhQKDHBheWxvYWRfY3JjcxgDIAMoBxIQCghwYXlsb2FkcxgEIAMoDBISCgppc19xdWllc2NlGAUgASgIEhQKDHRyYWNlcGFyZW50cxgGIAMoCSKGAQoOQ29udHJvbFJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEjIKCG1lc3NhZ2VzGAIgAygLMiAucHJvZ2xvZy5pbnRlcm5hbC52MS5SYWZ0TWVzc2FnZRIVCg1jbG9ja191bml4X3VzGAMgASgDIosBCg9Db250cm9sUmVzcG9uc2USFgoOcmVjZWl2ZWRfYnl0ZXMYASABKAQSKwoHcmVmdXNlZBgCIAMoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuUm91dGUSHAoUZWNob2VkX2Nsb2NrX3VuaXhfdXMYAyABKAMSFQoNY2xvY2tfdW5peF91cxgEIAEoAyJvCg5QYXlsb2FkUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SMgoIbWVzc2FnZXMYAiADKAsyIC5wcm9nbG9nLmludGVybmFsLnYxLlJhZnRNZXNzYWdlIlYKD1BheWxvYWRSZXNwb25zZRIWCg5yZWNlaXZlZF9ieXRlcxgBIAEoBBIrCgdyZWZ1c2VkGAIgAygLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZSKSAQoQQ29weVJhbmdlUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SKQoFcm91dGUYAiABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLlJvdXRlEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEIjkKEUNvcHlSYW5nZVJlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBIOCgZmcmFtZXMYAiADKAwiqAEKC0pvaW5SZXF1ZXN0EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHpvbmUYAyABKAkSDwoHdmVyc2lvbhgEIAEoCRIVCg1mZWF0dXJlX2xldmVsGAUgASgNEhIKCmNsdXN0ZXJfaWQYBiABKAkSFAoMZm9sZGVyX25vbmNlGAcgASgMEhUKDXByb2Nlc3Nfbm9uY2UYCCABKAYiRgoEUGVlchIRCglzZXJ2ZXJfaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIaChJjbHVzdGVyX3JlcGxpY2FfaWQYAyABKAQiagoMSm9pblJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSGgoSY2x1c3Rlcl9yZXBsaWNhX2lkGAIgASgEEioKB21lbWJlcnMYAyADKAsyGS5wcm9nbG9nLmludGVybmFsLnYxLlBlZXIiTAoOUHJvcG9zZVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB2NvbW1hbmQYAiABKAwiIgoPUHJvcG9zZVJlc3BvbnNlEg8KB291dGNvbWUYASABKAwiOgoNUmVwb3J0UmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8i0wQKDlJlcG9ydFJlc3BvbnNlEhAKCGlzX3JlYWR5GAEgASgIEiQKBGRpc2sYAiABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSHQoVY2VydGlmaWNhdGVfZXhwaXJlX21zGAMgASgDEhcKD2Rvd25fc2VydmVyX2lkcxgEIAMoCRIxCgpsZWFkZXJsZXNzGAUgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBI3ChB1bmRlcl9yZXBsaWNhdGVkGAYgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBIrCgZiZWhpbmQYByADKAsyGy5wcm9nbG9nLmludGVybmFsLnYxLkJlaGluZBIkCgRsb2FkGAggASgLMhYucHJvZ2xvZy52MS5TZXJ2ZXJMb2FkEjgKCWNvbXBhY3RlZBgJIAMoCzIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ29tcGFjdGVkUmVwbGljYRI5Cg5zdG9wcGVkX2dyb3VwcxgKIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhcKD2FyY2hpdmVfZmFpbHVyZRgLIAEoCRIyCgtxdWFyYW50aW5lZBgMIAEoCzIdLnByb2dsb2cuaW50ZXJuYWwudjEuVG9waWNTZXQSOAoNZmFpbGVkX2dyb3VwcxgNIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhYKDm1pc3NpbmdfdG9waWNzGA4gAygJIlMKFFJlcG9ydEhpc3RvcnlSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIQCgh0b3BpY19pZBgCIAEoBCJAChVSZXBvcnRIaXN0b3J5UmVzcG9uc2USJwoHc2FtcGxlcxgBIAMoCzIWLnByb2dsb2cudjEuTG9hZFNhbXBsZSJOChBDYWxsS2Fma2FSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIPCgdyZXF1ZXN0GAIgASgMIiUKEUNhbGxLYWZrYVJlc3BvbnNlEhAKCHJlc3BvbnNlGAEgASgMImcKE0ZsdXNoQXJjaGl2ZVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEhEKCXRvcGljX2lkcxgCIAMoBBISCgp0aW1lb3V0X21zGAMgASgNIikKFEZsdXNoQXJjaGl2ZVJlc3BvbnNlEhEKCXRvcGljX2lkcxgBIAMoBCJ/ChZDb25maXJtQXJjaGl2ZWRSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIQCgh0b3BpY19pZBgCIAEoBBIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBCIuChdDb25maXJtQXJjaGl2ZWRSZXNwb25zZRITCgtpc19hcmNoaXZlZBgBIAEoCCIsCgxTdG9wcGVkR3JvdXASDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkiPAoQQ29tcGFjdGVkUmVwbGljYRISCgpyZXBsaWNhX2lkGAEgASgEEhQKDGNsZWFuX29mZnNldBgCIAEoBCIsCghUb3BpY1NldBIRCgl0b3BpY19pZHMYASADKAQSDQoFY291bnQYAiABKA0iUQoGQmVoaW5kEhEKCXNlcnZlcl9pZBgBIAEoCRIQCghyZXBsaWNhcxgCIAEoDRIPCgdlbnRyaWVzGAMgASgEEhEKCXRvcGljX2lkcxgEIAMoBCJOChVQcm9taXNlR2VuZXNpc1JlcXVlc3QSEgoKZm91bmRlcl9pZBgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEg0KBXNlZWRzGAMgAygJIlsKFlByb21pc2VHZW5lc2lzUmVzcG9uc2USEQoJc2VydmVyX2lkGAEgASgJEhoKEnByb21pc2VkX3NlcnZlcl9pZBgCIAEoCRISCgpjbHVzdGVyX2lkGAMgASgJIjYKDUludml0ZVJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIRCglhZGRyZXNzZXMYAiADKAkiIwoOSW52aXRlUmVzcG9uc2USEQoJc2VydmVyX2lkGAEgASgJMs8JCgtQZWVyU2VydmljZRJjCgxBdXRoZW50aWNhdGUSKC5wcm9nbG9nLmludGVybmFsLnYxLkF1dGhlbnRpY2F0ZVJlcXVlc3QaKS5wcm9nbG9nLmludGVybmFsLnYxLkF1dGhlbnRpY2F0ZVJlc3BvbnNlElgKB0NvbnRyb2wSIy5wcm9nbG9nLmludGVybmFsLnYxLkNvbnRyb2xSZXF1ZXN0GiQucHJvZ2xvZy5pbnRlcm5hbC52MS5Db250cm9sUmVzcG9uc2UoATABElgKB1BheWxvYWQSIy5wcm9nbG9nLmludGVybmFsLnYxLlBheWxvYWRSZXF1ZXN0GiQucHJvZ2xvZy5pbnRlcm5hbC52MS5QYXlsb2FkUmVzcG9uc2UoATABElwKCUNvcHlSYW5nZRIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ29weVJhbmdlUmVxdWVzdBomLnByb2dsb2cuaW50ZXJuYWwudjEuQ29weVJhbmdlUmVzcG9uc2UwARJLCgRKb2luEiAucHJvZ2xvZy5pbnRlcm5hbC52MS5Kb2luUmVxdWVzdBohLnByb2dsb2cuaW50ZXJuYWwudjEuSm9pblJlc3BvbnNlElQKB1Byb3Bvc2USIy5wcm9nbG9nLmludGVybmFsLnYxLlByb3Bvc2VSZXF1ZXN0GiQucHJvZ2xvZy5pbnRlcm5hbC52MS5Qcm9wb3NlUmVzcG9uc2USUQoGUmVwb3J0EiIucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRSZXF1ZXN0GiMucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRSZXNwb25zZRJmCg1SZXBvcnRIaXN0b3J5EikucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRIaXN0b3J5UmVxdWVzdBoqLnByb2dsb2cuaW50ZXJuYWwudjEuUmVwb3J0SGlzdG9yeVJlc3BvbnNlEloKCUNhbGxLYWZrYRIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbEthZmthUmVxdWVzdBomLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbEthZmthUmVzcG9uc2USYwoMRmx1c2hBcmNoaXZlEigucHJvZ2xvZy5pbnRlcm5hbC52MS5GbHVzaEFyY2hpdmVSZXF1ZXN0GikucHJvZ2xvZy5pbnRlcm5hbC52MS5GbHVzaEFyY2hpdmVSZXNwb25zZRJsCg9Db25maXJtQXJjaGl2ZWQSKy5wcm9nbG9nLmludGVybmFsLnYxLkNvbmZpcm1BcmNoaXZlZFJlcXVlc3QaLC5wcm9nbG9nLmludGVybmFsLnYxLkNvbmZpcm1BcmNoaXZlZFJlc3BvbnNlEmkKDlByb21pc2VHZW5lc2lzEioucHJvZ2xvZy5pbnRlcm5hbC52MS5Qcm9taXNlR2VuZXNpc1JlcXVlc3QaKy5wcm9nbG9nLmludGVybmFsLnYxLlByb21pc2VHZW5lc2lzUmVzcG9uc2USUQoGSW52aXRlEiIucHJvZ2xvZy5pbnRlcm5hbC52MS5JbnZpdGVSZXF1ZXN0GiMucHJvZ2xvZy5pbnRlcm5hbC52MS5JbnZpdGVSZXNwb25zZWIGcHJvdG8z", [file_proglog_v1_cluster_service]);
+  fileDesc("CiZwcm9nbG9nL2ludGVybmFsL3YxL3BlZXJfc2VydmljZS5wcm90bxITcHJvZ2xvZy5pbnRlcm5hbC52MSIzChNBdXRoZW50aWNhdGVSZXF1ZXN0Eg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIjQKFEF1dGhlbnRpY2F0ZVJlc3BvbnNlEg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIqQBCgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEhgKEHNvdXJjZV9zZXJ2ZXJfaWQYAiABKAkSGAoQdGFyZ2V0X3NlcnZlcl9pZBgDIAEoCRIQCghwcm90b2NvbBgEIAEoDRIVCg1wcm9jZXNzX25vbmNlGAUgASgGEhQKDHByb3RvY29sX21pbhgGIAEoDRIUCgxwcm90b2NvbF9tYXgYByABKA0iTwoFUm91dGUSEAoIdG9waWNfaWQYASABKAQSGQoRc291cmNlX3JlcGxpY2FfaWQYAiABKAQSGQoRdGFyZ2V0X3JlcGxpY2FfaWQYAyABKAQimwEKC1JhZnRNZXNzYWdlEikKBXJvdXRlGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZRIPCgdtZXNzYWdlGAIgASgMEhQKDHBheWxvYWRfY3JjcxgDIAMoBxIQCghwYXlsb2FkcxgEIAMoDBISCgppc19xdWllc2NlGAUgASgIEhQKDHRyYWNlcGFyZW50cxgGIAMoCSKGAQoOQ29udHJvbFJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEjIKCG1lc3NhZ2VzGAIgAygLMiAucHJvZ2xvZy5pbnRlcm5hbC52MS5SYWZ0TWVzc2FnZRIVCg1jbG9ja191bml4X3VzGAMgASgDIosBCg9Db250cm9sUmVzcG9uc2USFgoOcmVjZWl2ZWRfYnl0ZXMYASABKAQSKwoHcmVmdXNlZBgCIAMoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuUm91dGUSHAoUZWNob2VkX2Nsb2NrX3VuaXhfdXMYAyABKAMSFQoNY2xvY2tfdW5peF91cxgEIAEoAyJvCg5QYXlsb2FkUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SMgoIbWVzc2FnZXMYAiADKAsyIC5wcm9nbG9nLmludGVybmFsLnYxLlJhZnRNZXNzYWdlIlYKD1BheWxvYWRSZXNwb25zZRIWCg5yZWNlaXZlZF9ieXRlcxgBIAEoBBIrCgdyZWZ1c2VkGAIgAygLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZSKSAQoQQ29weVJhbmdlUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SKQoFcm91dGUYAiABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLlJvdXRlEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEIjkKEUNvcHlSYW5nZVJlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBIOCgZmcmFtZXMYAiADKAwiqAEKC0pvaW5SZXF1ZXN0EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHpvbmUYAyABKAkSDwoHdmVyc2lvbhgEIAEoCRIVCg1mZWF0dXJlX2xldmVsGAUgASgNEhIKCmNsdXN0ZXJfaWQYBiABKAkSFAoMZm9sZGVyX25vbmNlGAcgASgMEhUKDXByb2Nlc3Nfbm9uY2UYCCABKAYiRgoEUGVlchIRCglzZXJ2ZXJfaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIaChJjbHVzdGVyX3JlcGxpY2FfaWQYAyABKAQiagoMSm9pblJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSGgoSY2x1c3Rlcl9yZXBsaWNhX2lkGAIgASgEEioKB21lbWJlcnMYAyADKAsyGS5wcm9nbG9nLmludGVybmFsLnYxLlBlZXIiTAoOUHJvcG9zZVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB2NvbW1hbmQYAiABKAwiIgoPUHJvcG9zZVJlc3BvbnNlEg8KB291dGNvbWUYASABKAwiOgoNUmVwb3J0UmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8iiAUKDlJlcG9ydFJlc3BvbnNlEhAKCGlzX3JlYWR5GAEgASgIEiQKBGRpc2sYAiABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSHQoVY2VydGlmaWNhdGVfZXhwaXJlX21zGAMgASgDEhcKD2Rvd25fc2VydmVyX2lkcxgEIAMoCRIxCgpsZWFkZXJsZXNzGAUgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBI3ChB1bmRlcl9yZXBsaWNhdGVkGAYgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBIrCgZiZWhpbmQYByADKAsyGy5wcm9nbG9nLmludGVybmFsLnYxLkJlaGluZBIkCgRsb2FkGAggASgLMhYucHJvZ2xvZy52MS5TZXJ2ZXJMb2FkEjgKCWNvbXBhY3RlZBgJIAMoCzIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ29tcGFjdGVkUmVwbGljYRI5Cg5zdG9wcGVkX2dyb3VwcxgKIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhcKD2FyY2hpdmVfZmFpbHVyZRgLIAEoCRIyCgtxdWFyYW50aW5lZBgMIAEoCzIdLnByb2dsb2cuaW50ZXJuYWwudjEuVG9waWNTZXQSOAoNZmFpbGVkX2dyb3VwcxgNIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhYKDm1pc3NpbmdfdG9waWNzGA4gAygJEjMKB2FyY2hpdmUYDyABKAsyIi5wcm9nbG9nLmludGVybmFsLnYxLkFyY2hpdmVSZXBvcnQigQEKDUFyY2hpdmVSZXBvcnQSFgoOdmVyaWZpZWRfY291bnQYASABKA0SGgoSb2xkZXN0X3ZlcmlmaWVkX3VzGAIgASgDEhUKDWRhbWFnZWRfY291bnQYAyABKA0SFQoNb3ZlcmR1ZV9jb3VudBgEIAEoDRIOCgZkYW1hZ2UYBSABKAkiUwoUUmVwb3J0SGlzdG9yeVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEhAKCHRvcGljX2lkGAIgASgEIkAKFVJlcG9ydEhpc3RvcnlSZXNwb25zZRInCgdzYW1wbGVzGAEgAygLMhYucHJvZ2xvZy52MS5Mb2FkU2FtcGxlIk4KEENhbGxLYWZrYVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB3JlcXVlc3QYAiABKAwiJQoRQ2FsbEthZmthUmVzcG9uc2USEAoIcmVzcG9uc2UYASABKAwiZwoTRmx1c2hBcmNoaXZlUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SEQoJdG9waWNfaWRzGAIgAygEEhIKCnRpbWVvdXRfbXMYAyABKA0iKQoURmx1c2hBcmNoaXZlUmVzcG9uc2USEQoJdG9waWNfaWRzGAEgAygEIn8KFkNvbmZpcm1BcmNoaXZlZFJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEhAKCHRvcGljX2lkGAIgASgEEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEIi4KF0NvbmZpcm1BcmNoaXZlZFJlc3BvbnNlEhMKC2lzX2FyY2hpdmVkGAEgASgIIiwKDFN0b3BwZWRHcm91cBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCSI8ChBDb21wYWN0ZWRSZXBsaWNhEhIKCnJlcGxpY2FfaWQYASABKAQSFAoMY2xlYW5fb2Zmc2V0GAIgASgEIiwKCFRvcGljU2V0EhEKCXRvcGljX2lkcxgBIAMoBBINCgVjb3VudBgCIAEoDSJRCgZCZWhpbmQSEQoJc2VydmVyX2lkGAEgASgJEhAKCHJlcGxpY2FzGAIgASgNEg8KB2VudHJpZXMYAyABKAQSEQoJdG9waWNfaWRzGAQgAygEIk4KFVByb21pc2VHZW5lc2lzUmVxdWVzdBISCgpmb3VuZGVyX2lkGAEgASgJEhIKCmNsdXN0ZXJfaWQYAiABKAkSDQoFc2VlZHMYAyADKAkiWwoWUHJvbWlzZUdlbmVzaXNSZXNwb25zZRIRCglzZXJ2ZXJfaWQYASABKAkSGgoScHJvbWlzZWRfc2VydmVyX2lkGAIgASgJEhIKCmNsdXN0ZXJfaWQYAyABKAkiNgoNSW52aXRlUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhEKCWFkZHJlc3NlcxgCIAMoCSIjCg5JbnZpdGVSZXNwb25zZRIRCglzZXJ2ZXJfaWQYASABKAkyzwkKC1BlZXJTZXJ2aWNlEmMKDEF1dGhlbnRpY2F0ZRIoLnByb2dsb2cuaW50ZXJuYWwudjEuQXV0aGVudGljYXRlUmVxdWVzdBopLnByb2dsb2cuaW50ZXJuYWwudjEuQXV0aGVudGljYXRlUmVzcG9uc2USWAoHQ29udHJvbBIjLnByb2dsb2cuaW50ZXJuYWwudjEuQ29udHJvbFJlcXVlc3QaJC5wcm9nbG9nLmludGVybmFsLnYxLkNvbnRyb2xSZXNwb25zZSgBMAESWAoHUGF5bG9hZBIjLnByb2dsb2cuaW50ZXJuYWwudjEuUGF5bG9hZFJlcXVlc3QaJC5wcm9nbG9nLmludGVybmFsLnYxLlBheWxvYWRSZXNwb25zZSgBMAESXAoJQ29weVJhbmdlEiUucHJvZ2xvZy5pbnRlcm5hbC52MS5Db3B5UmFuZ2VSZXF1ZXN0GiYucHJvZ2xvZy5pbnRlcm5hbC52MS5Db3B5UmFuZ2VSZXNwb25zZTABEksKBEpvaW4SIC5wcm9nbG9nLmludGVybmFsLnYxLkpvaW5SZXF1ZXN0GiEucHJvZ2xvZy5pbnRlcm5hbC52MS5Kb2luUmVzcG9uc2USVAoHUHJvcG9zZRIjLnByb2dsb2cuaW50ZXJuYWwudjEuUHJvcG9zZVJlcXVlc3QaJC5wcm9nbG9nLmludGVybmFsLnYxLlByb3Bvc2VSZXNwb25zZRJRCgZSZXBvcnQSIi5wcm9nbG9nLmludGVybmFsLnYxLlJlcG9ydFJlcXVlc3QaIy5wcm9nbG9nLmludGVybmFsLnYxLlJlcG9ydFJlc3BvbnNlEmYKDVJlcG9ydEhpc3RvcnkSKS5wcm9nbG9nLmludGVybmFsLnYxLlJlcG9ydEhpc3RvcnlSZXF1ZXN0GioucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRIaXN0b3J5UmVzcG9uc2USWgoJQ2FsbEthZmthEiUucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsS2Fma2FSZXF1ZXN0GiYucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsS2Fma2FSZXNwb25zZRJjCgxGbHVzaEFyY2hpdmUSKC5wcm9nbG9nLmludGVybmFsLnYxLkZsdXNoQXJjaGl2ZVJlcXVlc3QaKS5wcm9nbG9nLmludGVybmFsLnYxLkZsdXNoQXJjaGl2ZVJlc3BvbnNlEmwKD0NvbmZpcm1BcmNoaXZlZBIrLnByb2dsb2cuaW50ZXJuYWwudjEuQ29uZmlybUFyY2hpdmVkUmVxdWVzdBosLnByb2dsb2cuaW50ZXJuYWwudjEuQ29uZmlybUFyY2hpdmVkUmVzcG9uc2USaQoOUHJvbWlzZUdlbmVzaXMSKi5wcm9nbG9nLmludGVybmFsLnYxLlByb21pc2VHZW5lc2lzUmVxdWVzdBorLnByb2dsb2cuaW50ZXJuYWwudjEuUHJvbWlzZUdlbmVzaXNSZXNwb25zZRJRCgZJbnZpdGUSIi5wcm9nbG9nLmludGVybmFsLnYxLkludml0ZVJlcXVlc3QaIy5wcm9nbG9nLmludGVybmFsLnYxLkludml0ZVJlc3BvbnNlYgZwcm90bzM", [file_proglog_v1_cluster_service]);
 
 /**
  * AuthenticateRequest is the request of PeerService.Authenticate.
@@ -761,6 +761,13 @@ export type ReportResponse = Message<"proglog.internal.v1.ReportResponse"> & {
    * @generated from field: repeated string missing_topics = 14;
    */
   missingTopics: string[];
+
+  /**
+   * Not set: neither it nor the cluster has an archive.
+   *
+   * @generated from field: proglog.internal.v1.ArchiveReport archive = 15;
+   */
+  archive?: ArchiveReport | undefined;
 };
 
 /**
@@ -769,6 +776,55 @@ export type ReportResponse = Message<"proglog.internal.v1.ReportResponse"> & {
  */
 export const ReportResponseSchema: GenMessage<ReportResponse> = /*@__PURE__*/
   messageDesc(file_proglog_internal_v1_peer_service, 17);
+
+/**
+ * ArchiveReport is what a server has found in the archives of the partitions that it leads.
+ *
+ * @generated from message proglog.internal.v1.ArchiveReport
+ */
+export type ArchiveReport = Message<"proglog.internal.v1.ArchiveReport"> & {
+  /**
+   * Partitions that are known to have been verified.
+   *
+   * @generated from field: uint32 verified_count = 1;
+   */
+  verifiedCount: number;
+
+  /**
+   * The oldest of their times, in microseconds since 1970.
+   *
+   * @generated from field: int64 oldest_verified_us = 2;
+   */
+  oldestVerifiedUs: bigint;
+
+  /**
+   * Partitions with damage that could not be repaired.
+   *
+   * @generated from field: uint32 damaged_count = 3;
+   */
+  damagedCount: number;
+
+  /**
+   * Partitions whose verification is overdue.
+   *
+   * @generated from field: uint32 overdue_count = 4;
+   */
+  overdueCount: number;
+
+  /**
+   * The damage, for people; empty: none.
+   *
+   * @generated from field: string damage = 5;
+   */
+  damage: string;
+};
+
+/**
+ * Describes the message proglog.internal.v1.ArchiveReport.
+ * Use `create(ArchiveReportSchema)` to create a new message.
+ */
+export const ArchiveReportSchema: GenMessage<ArchiveReport> = /*@__PURE__*/
+  messageDesc(file_proglog_internal_v1_peer_service, 18);
 
 /**
  * ReportHistoryRequest is the request of PeerService.ReportHistory.
@@ -796,7 +852,7 @@ export type ReportHistoryRequest = Message<"proglog.internal.v1.ReportHistoryReq
  * Use `create(ReportHistoryRequestSchema)` to create a new message.
  */
 export const ReportHistoryRequestSchema: GenMessage<ReportHistoryRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 18);
+  messageDesc(file_proglog_internal_v1_peer_service, 19);
 
 /**
  * ReportHistoryResponse is the response of PeerService.ReportHistory.
@@ -817,7 +873,7 @@ export type ReportHistoryResponse = Message<"proglog.internal.v1.ReportHistoryRe
  * Use `create(ReportHistoryResponseSchema)` to create a new message.
  */
 export const ReportHistoryResponseSchema: GenMessage<ReportHistoryResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 19);
+  messageDesc(file_proglog_internal_v1_peer_service, 20);
 
 /**
  * CallKafkaRequest is the request of PeerService.CallKafka.
@@ -845,7 +901,7 @@ export type CallKafkaRequest = Message<"proglog.internal.v1.CallKafkaRequest"> &
  * Use `create(CallKafkaRequestSchema)` to create a new message.
  */
 export const CallKafkaRequestSchema: GenMessage<CallKafkaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 20);
+  messageDesc(file_proglog_internal_v1_peer_service, 21);
 
 /**
  * CallKafkaResponse is the response of PeerService.CallKafka.
@@ -866,7 +922,7 @@ export type CallKafkaResponse = Message<"proglog.internal.v1.CallKafkaResponse">
  * Use `create(CallKafkaResponseSchema)` to create a new message.
  */
 export const CallKafkaResponseSchema: GenMessage<CallKafkaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 21);
+  messageDesc(file_proglog_internal_v1_peer_service, 22);
 
 /**
  * FlushArchiveRequest is the request of PeerService.FlushArchive.
@@ -901,7 +957,7 @@ export type FlushArchiveRequest = Message<"proglog.internal.v1.FlushArchiveReque
  * Use `create(FlushArchiveRequestSchema)` to create a new message.
  */
 export const FlushArchiveRequestSchema: GenMessage<FlushArchiveRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 22);
+  messageDesc(file_proglog_internal_v1_peer_service, 23);
 
 /**
  * FlushArchiveResponse is the response of PeerService.FlushArchive.
@@ -922,7 +978,7 @@ export type FlushArchiveResponse = Message<"proglog.internal.v1.FlushArchiveResp
  * Use `create(FlushArchiveResponseSchema)` to create a new message.
  */
 export const FlushArchiveResponseSchema: GenMessage<FlushArchiveResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 23);
+  messageDesc(file_proglog_internal_v1_peer_service, 24);
 
 /**
  * ConfirmArchivedRequest is the request of PeerService.ConfirmArchived.
@@ -964,7 +1020,7 @@ export type ConfirmArchivedRequest = Message<"proglog.internal.v1.ConfirmArchive
  * Use `create(ConfirmArchivedRequestSchema)` to create a new message.
  */
 export const ConfirmArchivedRequestSchema: GenMessage<ConfirmArchivedRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 24);
+  messageDesc(file_proglog_internal_v1_peer_service, 25);
 
 /**
  * ConfirmArchivedResponse is the response of PeerService.ConfirmArchived.
@@ -985,7 +1041,7 @@ export type ConfirmArchivedResponse = Message<"proglog.internal.v1.ConfirmArchiv
  * Use `create(ConfirmArchivedResponseSchema)` to create a new message.
  */
 export const ConfirmArchivedResponseSchema: GenMessage<ConfirmArchivedResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 25);
+  messageDesc(file_proglog_internal_v1_peer_service, 26);
 
 /**
  * StoppedGroup is a group that needs somebody to look at its records.
@@ -1013,7 +1069,7 @@ export type StoppedGroup = Message<"proglog.internal.v1.StoppedGroup"> & {
  * Use `create(StoppedGroupSchema)` to create a new message.
  */
 export const StoppedGroupSchema: GenMessage<StoppedGroup> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 26);
+  messageDesc(file_proglog_internal_v1_peer_service, 27);
 
 /**
  * CompactedReplica says how far a replica is compacted.
@@ -1042,7 +1098,7 @@ export type CompactedReplica = Message<"proglog.internal.v1.CompactedReplica"> &
  * Use `create(CompactedReplicaSchema)` to create a new message.
  */
 export const CompactedReplicaSchema: GenMessage<CompactedReplica> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 27);
+  messageDesc(file_proglog_internal_v1_peer_service, 28);
 
 /**
  * TopicSet names topics as far as there is room.
@@ -1070,7 +1126,7 @@ export type TopicSet = Message<"proglog.internal.v1.TopicSet"> & {
  * Use `create(TopicSetSchema)` to create a new message.
  */
 export const TopicSetSchema: GenMessage<TopicSet> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 28);
+  messageDesc(file_proglog_internal_v1_peer_service, 29);
 
 /**
  * Behind says how far the replicas on a server are behind their leader.
@@ -1112,7 +1168,7 @@ export type Behind = Message<"proglog.internal.v1.Behind"> & {
  * Use `create(BehindSchema)` to create a new message.
  */
 export const BehindSchema: GenMessage<Behind> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 29);
+  messageDesc(file_proglog_internal_v1_peer_service, 30);
 
 /**
  * PromiseGenesisRequest is the request of PeerService.PromiseGenesis.
@@ -1147,7 +1203,7 @@ export type PromiseGenesisRequest = Message<"proglog.internal.v1.PromiseGenesisR
  * Use `create(PromiseGenesisRequestSchema)` to create a new message.
  */
 export const PromiseGenesisRequestSchema: GenMessage<PromiseGenesisRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 30);
+  messageDesc(file_proglog_internal_v1_peer_service, 31);
 
 /**
  * PromiseGenesisResponse is the response of PeerService.PromiseGenesis.
@@ -1182,7 +1238,7 @@ export type PromiseGenesisResponse = Message<"proglog.internal.v1.PromiseGenesis
  * Use `create(PromiseGenesisResponseSchema)` to create a new message.
  */
 export const PromiseGenesisResponseSchema: GenMessage<PromiseGenesisResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 31);
+  messageDesc(file_proglog_internal_v1_peer_service, 32);
 
 /**
  * InviteRequest is the request of PeerService.Invite.
@@ -1210,7 +1266,7 @@ export type InviteRequest = Message<"proglog.internal.v1.InviteRequest"> & {
  * Use `create(InviteRequestSchema)` to create a new message.
  */
 export const InviteRequestSchema: GenMessage<InviteRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 32);
+  messageDesc(file_proglog_internal_v1_peer_service, 33);
 
 /**
  * InviteResponse is the response of PeerService.Invite.
@@ -1231,7 +1287,7 @@ export type InviteResponse = Message<"proglog.internal.v1.InviteResponse"> & {
  * Use `create(InviteResponseSchema)` to create a new message.
  */
 export const InviteResponseSchema: GenMessage<InviteResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 33);
+  messageDesc(file_proglog_internal_v1_peer_service, 34);
 
 /**
  * PeerService carries Raft between servers. Callers must show that they are servers

@@ -1,0 +1,63 @@
+/* How the command line and the console describe the verification of the continuous archive. */
+
+/** `ArchiveVerification` of the API. */
+interface Verification {
+  readonly known: boolean;
+  readonly verifyTimeUnixUs?: bigint | undefined;
+  readonly damagedObjects: number;
+  readonly affectsLatest: boolean;
+  readonly damagedRanges: readonly { readonly firstOffset: bigint; readonly endOffset: bigint }[];
+}
+
+/** `ArchiveSummary` of the API. */
+interface Summary {
+  readonly unverifiedPartitions: number;
+  readonly oldestVerifyTimeUnixUs?: bigint | undefined;
+}
+
+type PrintTime = (unixUs: bigint) => string;
+
+/**
+ * When a topic was last verified: for several partitions, the oldest time.
+ * @param all undefined for a partition whose status is unknown
+ * @returns undefined if there is no archive
+ */
+export function describeVerified(
+  all: readonly (Verification | undefined)[],
+  printTime: PrintTime,
+): string | undefined {
+  if (all.every((one) => one === undefined)) return undefined;
+  if (all.some((one) => one?.known !== true)) return "unknown";
+  const times = all.flatMap((one) => one?.verifyTimeUnixUs ?? []);
+  if (times.length < all.length) return "never";
+  return printTime(BigInt(Math.min(...times.map(Number))));
+}
+
+/** @param all by partition. @returns undefined if no damage is known */
+export function describeArchiveDamage(
+  all: readonly (Verification | undefined)[],
+): string | undefined {
+  const count = all.reduce((sum, one) => sum + (one?.damagedObjects ?? 0), 0);
+  if (count === 0) return undefined;
+  const places = all.flatMap((one, partition) => {
+    const ranges = one?.damagedRanges.map(
+      (range) => `${range.firstOffset} to ${range.endOffset - 1n}`,
+    );
+    if (!ranges?.length) return [];
+    return [`offsets ${ranges.join(", ")}${all.length > 1 ? ` of partition ${partition}` : ""}`];
+  });
+  const where =
+    places.length === 0 ? "" : ` (${places[0]}${places.length > 1 ? ", and more" : ""})`;
+  const lost = all.some((one) => one?.affectsLatest) ? "the last backup" : "some earlier times";
+  return `${count} ${count === 1 ? "object" : "objects"}${where}, so ${lost} cannot be restored`;
+}
+
+/** When all topics of a cluster were last verified. */
+export function describeAllVerified(
+  { unverifiedPartitions: count, oldestVerifyTimeUnixUs: oldestUs }: Summary,
+  printTime: PrintTime,
+): string {
+  const unverified = `never or unknown for ${count} ${count === 1 ? "partition" : "partitions"}`;
+  if (oldestUs === undefined) return unverified;
+  return count === 0 ? printTime(oldestUs) : `${unverified}, otherwise ${printTime(oldestUs)}`;
+}
