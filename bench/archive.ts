@@ -14,6 +14,7 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { KIB, parseSize } from "../src/base/units.ts";
 import { EXECUTABLE, makeFolder, removeFolder, ServerProcess } from "../test/e2e/server-process.ts";
+import { setAwsVariables } from "../test/support/aws-variables.ts";
 import { Garage } from "../test/support/garage.ts";
 import { printBanner } from "./support/banner.ts";
 
@@ -81,7 +82,7 @@ async function startBucket(): Promise<Garage> {
   const whyNot = Garage.whyNot();
   if (whyNot !== undefined) throw new Error(whyNot);
   const garage = await Garage.start();
-  Object.assign(process.env, garage.variables);
+  setAwsVariables(garage.variables);
   return garage;
 }
 
