@@ -218,7 +218,8 @@ for (const level of [ID_BASE_LEVEL - 1, ID_BASE_LEVEL]) {
     assert.throws(() => resume(whole), missed);
     const again = await restore(node, await backUp(node));
     assert.throws(() => resume(again), missed);
-    assert.equal(again.marks.marksBefore, 3);
+    // The offset after the removed tombstone.
+    assert.equal(again.marks.marksBefore, 2);
   });
 }
 
