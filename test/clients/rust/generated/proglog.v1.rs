@@ -785,7 +785,7 @@ pub struct TopicSettings {
     pub partitioning: ::core::option::Option<i32>,
 }
 #[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartitionStatus {
     #[prost(uint32, tag = "1")]
     pub partition: u32,
@@ -797,7 +797,7 @@ pub struct PartitionStatus {
     pub settings_differ: bool,
 }
 #[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TopicStatus {
     #[prost(uint64, tag = "1")]
     pub first_offset: u64,
@@ -815,6 +815,30 @@ pub struct TopicStatus {
     pub deduplication: ::core::option::Option<DeduplicationStatus>,
     #[prost(bool, tag = "8")]
     pub has_archived_name: bool,
+    #[prost(message, optional, tag = "9")]
+    pub archive_verification: ::core::option::Option<ArchiveVerification>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ArchiveVerification {
+    #[prost(bool, tag = "1")]
+    pub known: bool,
+    #[prost(int64, optional, tag = "2")]
+    pub verify_time_unix_us: ::core::option::Option<i64>,
+    #[prost(uint32, tag = "3")]
+    pub damaged_objects: u32,
+    #[prost(bool, tag = "4")]
+    pub affects_latest: bool,
+    #[prost(message, repeated, tag = "5")]
+    pub damaged_ranges: ::prost::alloc::vec::Vec<DamagedRange>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DamagedRange {
+    #[prost(uint64, tag = "1")]
+    pub first_offset: u64,
+    #[prost(uint64, tag = "2")]
+    pub end_offset: u64,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
