@@ -49,6 +49,8 @@ export interface BackedUpTopic {
   readonly fault?: string | undefined;
   /** What could not be repaired. */
   readonly damage: readonly Damage[];
+  /** Why the archive could not be read back. The new records are saved nevertheless. */
+  readonly readBackFailure?: string | undefined;
 }
 
 interface BackupOptions {
@@ -85,6 +87,7 @@ export async function backUpTopic(
   const { clusterId, topicId, name, partitionCount, hasPartLists, timeUs } = await source.capture();
   const open = () => TopicArchive.openToWrite(store, clusterId, topicId, hasPartLists);
   let fault: string | undefined;
+  let readBackFailure: string | undefined;
   const readBack = (mode: "continue" | "restart" | "recheck") =>
     readBackTopic(store, clusterId, topicId, {
       ...{ nowUs: timeUs, retentionMs, mode, concurrency: READS_MAX, onProgress: onReadBack },
@@ -99,6 +102,10 @@ export async function backUpTopic(
         fault ??= why;
         uploadedBytes += repaired.repairedBytes;
       },
+    }).catch((error) => {
+      if (!isStoreFailure(error)) throw error;
+      readBackFailure ??= messageOf(error);
+      return undefined;
     });
   let verification = await readBack(verifiesAll ? "restart" : "continue");
   const archive = await open();
@@ -139,6 +146,7 @@ export async function backUpTopic(
         uploadedBytes: uploadedBytes + archive.repairedBytes,
         fault: fault ?? archive.damage,
         damage: verification?.damage ?? [],
+        readBackFailure,
       };
     } catch (error) {
       // The topic has removed records before they were read: it begins later now.
@@ -146,6 +154,11 @@ export async function backUpTopic(
       uploadedBytes += upload?.uploadedBytes ?? 0;
     }
   }
+}
+
+/** It may concern a single object, such as a file on a bad sector. */
+function isStoreFailure(error: unknown): boolean {
+  return hasReason(error, "ARCHIVE_UNAVAILABLE") || hasReason(error, "ARCHIVE_REFUSED");
 }
 
 function alwaysChanged({ name }: ArchiveStore, topic: string): ProglogError {
@@ -386,6 +399,8 @@ async function mergedParts(
     try {
       blocks.push(...(await archive.readPart(part)));
     } catch (error) {
+      // The verification reports an object that stays unreadable.
+      if (isStoreFailure(error)) return { parts };
       if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
       archive.damage ??= error.message;
       return { parts, damaged: part };

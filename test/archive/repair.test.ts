@@ -9,6 +9,7 @@ import { salvage } from "../../src/archive/salvage.ts";
 import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { backUpTopic, findFault, type TopicSource, Upload } from "../../src/archive/upload.ts";
 import { verifyTopics } from "../../src/archive/verify-archive.ts";
+import { ProglogError } from "../../src/base/errors.ts";
 import { DAY_MS, MIB } from "../../src/base/units.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
 import { startNode, texts } from "../cluster/harness.ts";
@@ -137,6 +138,24 @@ test("a damaged part that is to be merged does not stop uploads, also if it cann
     assert.ok((archive.head?.parts.length ?? 0) < 10);
     assert.deepEqual(await restored(), await contentOf(node, "t"));
     assert.equal((await verify()).damage.length, Number(isTrimmed));
+  }
+});
+
+test("a part that cannot be read stops neither backups nor merges, and is reported", async (t) => {
+  const { store, append, backUp, keys } = await start(t);
+  for (let round = 0; round < 2; round += 1) {
+    await append(1);
+    await backUp();
+  }
+  const get = store.get.bind(store);
+  store.get = async (key, range) => {
+    if (key === keys("parts")[0]) throw new ProglogError("ARCHIVE_UNAVAILABLE", "I/O error");
+    return await get(key, range);
+  };
+  for (let count = 3; count <= 10; count += 1) {
+    await append(1);
+    const { nextOffset, readBackFailure } = await backUp();
+    assert.deepEqual([nextOffset, readBackFailure], [count, "I/O error"]);
   }
 });
 

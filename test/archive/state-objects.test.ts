@@ -8,6 +8,7 @@ import { restoreTopic } from "../../src/archive/restore.ts";
 import { StateObjects } from "../../src/archive/state-objects.ts";
 import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
+import { verifyTopics } from "../../src/archive/verify-archive.ts";
 import { ByteWriter, concat } from "../../src/base/bytes.ts";
 import { DAY_MS, HOUR_MS, KIB, MIB } from "../../src/base/units.ts";
 import { integerFrom, makeRandom } from "../../src/testing/random.ts";
@@ -94,8 +95,19 @@ test("a damaged state object fails a restore, costs no record with --inexact, an
   assert.deepEqual(await contentOf(node, "inexact"), await contentOf(node, "t"));
   assert.equal((await node.topics.topic("inexact").produce(batchOf(0, 10))).duplicate, true);
 
+  const verified = [];
+  const options = { isFull: true, names: [] };
+  for await (const { damage, isLatestExact } of verifyTopics(
+    store,
+    node.cluster.clusterId,
+    options,
+  )) {
+    verified.push(damage.map(({ kind, isCurrent }) => `${kind} ${isCurrent} ${isLatestExact}`));
+  }
+  assert.deepEqual(verified, [["state true false"]]);
+
   await clock.advance(1_000);
-  await backUp();
+  assert.ok(!(await backUp()).damage.some(({ isCurrent }) => isCurrent));
   assert.equal((await restore("repaired")).flaw, undefined);
   await node.close();
 });

@@ -202,6 +202,12 @@ async function saveTopic(
   if (done.fault !== undefined) {
     context.say(`Topic ${name} was copied again where its archive did not match it. ${done.fault}`);
   }
+  if (done.readBackFailure !== undefined) {
+    context.say(
+      `Topic ${name} was saved, but its archive was not verified. ${done.readBackFailure}`,
+    );
+    context.exitCode = EXIT.failed;
+  }
   const worst = done.damage.find(({ isCurrent }) => isCurrent) ?? done.damage[0];
   if (worst !== undefined) {
     const count = plural(done.damage.length, "object");
