@@ -8,7 +8,8 @@ import {
   type StoredHead,
   stateOf,
 } from "./heads.ts";
-import { type LostRange, readSlices, type Slice, within } from "./slices.ts";
+import { RecordTimes } from "./record-times.ts";
+import { type Slice, within } from "./slices.ts";
 import type { TopicArchive } from "./topic-archive.ts";
 
 /** Which records and which state a restore gives to the new topic. */
@@ -87,13 +88,13 @@ export class RestorePlanner {
   readonly #archive: TopicArchive;
   readonly #head: ArchiveHead;
   readonly #newest: Backup;
-  /** The damaged parts that the present attempt of {@link plan} has met. */
-  #lost: LostRange[] = [];
+  readonly #times: RecordTimes;
 
   private constructor(archive: TopicArchive, head: ArchiveHead, newest: Backup) {
     this.#archive = archive;
     this.#head = head;
     this.#newest = newest;
+    this.#times = new RecordTimes(archive);
   }
 
   /** @returns undefined when the topic's first backup is incomplete */
@@ -143,11 +144,11 @@ export class RestorePlanner {
       try {
         const view = await load();
         if (view === undefined) continue;
-        this.#lost = [];
+        this.#times.lost = [];
         const plan = await this.#planWith(view, neighbours, untilUs, isSnapshot);
         if (nearest === undefined || offsetsOf(plan) > offsetsOf(nearest)) nearest = plan;
         const { slices, startOffset, endOffset, flaw } = plan;
-        const lost = this.#lost.find(
+        const lost = this.#times.lost.find(
           ({ first, end }) => flaw !== undefined || (first < endOffset && end > startOffset),
         );
         if (lost !== undefined) throw lost.damage;
@@ -240,7 +241,8 @@ export class RestorePlanner {
     if (before !== undefined || firstSavedUs <= timeUs) return "earlier";
     if (!orderOf(bytes, nextOffset).isRestored) {
       const { slices } = viewOf(this.#head, nextOffset);
-      if ((await this.#firstTime(slices, startOffset, nextOffset)) <= timeUs) return "earlier";
+      if ((await this.#times.firstTime(slices, startOffset, nextOffset)) <= timeUs)
+        return "earlier";
     }
     const isCredible = createTimeUs !== undefined && createTimeUs <= firstSavedUs + CLOCK_SKEW_US;
     return isCredible ? "later" : "unknown";
@@ -417,7 +419,13 @@ export class RestorePlanner {
           : (doubt ?? (await this.#findCompacted(view, startOffset, endOffset)) ?? lostHead);
       const source = sourceOf(this.#head, view.marksBefore, life, untilUs, flaw);
       const { slices } = view;
-      const notes = await this.#findLateRecords(slices, resets, startOffset, endOffset, untilUs);
+      const notes = await this.#times.findLateRecords(
+        slices,
+        resets,
+        startOffset,
+        endOffset,
+        untilUs,
+      );
       if (damage !== undefined) {
         notes.push(
           `has its first offset, settings and consumer groups as of ${printTime(state.timeUs)}, because a backup near that time is damaged: ${damage.metadata["key"]}`,
@@ -466,25 +474,6 @@ export class RestorePlanner {
     return [...resets].sort((left, right) => left - right);
   }
 
-  /** Reports restored records whose times are after the requested one. A reset shows that their clock was ahead. */
-  async #findLateRecords(
-    slices: readonly Slice[],
-    resets: readonly number[],
-    startOffset: number,
-    endOffset: number,
-    untilUs = Number.POSITIVE_INFINITY,
-  ): Promise<string[]> {
-    for (const reset of resets.toReversed()) {
-      if (reset <= startOffset || reset > endOffset) continue;
-      const { timeUs = 0 } = (await this.#firstRecord(slices, reset - 1, reset)) ?? {};
-      if (timeUs <= untilUs) continue;
-      return [
-        `has records before offset ${reset} whose append times are after the requested time. A clock was ahead when they were appended`,
-      ];
-    }
-    return [];
-  }
-
   /** Between the last backup of one life and the first one of the next, the topic may have had the records of either. */
   #findLostEnd({ life, before }: Neighbours, untilUs: number): string | undefined {
     if (life === 0 || before?.life === life) return undefined;
@@ -511,8 +500,8 @@ export class RestorePlanner {
     let unknownReset: number | undefined;
     for (const reset of resets.filter((offset) => offset >= from && offset < lifeEnd).reverse()) {
       const first =
-        (await this.#firstRecord(slices, reset, lifeEnd)) ??
-        (await this.#firstRecord(this.#presentSlices(life), reset, lifeEnd));
+        (await this.#times.firstRecord(slices, reset, lifeEnd)) ??
+        (await this.#times.firstRecord(this.#presentSlices(life), reset, lifeEnd));
       if (first !== undefined && first.timeUs <= untilUs) {
         from = reset;
         break;
@@ -522,17 +511,7 @@ export class RestorePlanner {
     const isBounded = from < afterEnd && (lastAppendTimeUs ?? 0) > untilUs;
     const nextReset = resets.find((reset) => reset > from) ?? lifeEnd;
     const limit = Math.min(isBounded ? afterEnd : lifeEnd, nextReset);
-    let endOffset = from;
-    let lateOffset = limit;
-    const skipped = await this.#skipEarly(slices, from, limit, untilUs);
-    for await (const { block, first, end } of this.#read(slices, skipped, limit)) {
-      for (const [at, offset] of block.offsets.entries()) {
-        if (offset < first || offset >= Math.min(end, lateOffset)) continue;
-        if ((block.appendTimesUs[at] ?? 0) > untilUs) lateOffset = offset;
-        else endOffset = offset + 1;
-      }
-      if (lateOffset < limit) break;
-    }
+    const { endOffset, lateOffset } = await this.#times.findEnd(slices, from, limit, untilUs);
     const unknown =
       endOffset < lateOffset
         ? `at offsets ${endOffset} to ${lateOffset - 1}`
@@ -554,43 +533,12 @@ export class RestorePlanner {
     return this.#head.life === life ? viewOf(this.#head, this.#endOfLife(life)).slices : [];
   }
 
-  /** Where the search for the end can begin: at the last slice whose first record was appended by then. */
-  async #skipEarly(slices: readonly Slice[], from: number, limit: number, untilUs: number) {
-    const later = slices.filter(({ first }) => first > from && first < limit);
-    let [low, high] = [0, later.length];
-    while (low < high) {
-      const middle = Math.floor((low + high) / 2);
-      const slice = later.slice(middle, middle + 1);
-      if ((await this.#firstTime(slice, from, limit)) <= untilUs) low = middle + 1;
-      else high = middle;
-    }
-    return later[low - 1]?.first ?? from;
-  }
-
-  /** The append time of the first record between two offsets; infinity if there is none. */
-  async #firstTime(slices: readonly Slice[], from: number, to: number): Promise<number> {
-    return (await this.#firstRecord(slices, from, to))?.timeUs ?? Number.POSITIVE_INFINITY;
-  }
-
-  async #firstRecord(slices: readonly Slice[], from: number, to: number) {
-    for await (const { block, first, end } of this.#read(slices, from, to)) {
-      const at = block.offsets.findIndex((offset) => offset >= first && offset < end);
-      if (at >= 0) return { offset: block.offsets[at] ?? 0, timeUs: block.appendTimesUs[at] ?? 0 };
-    }
-    return undefined;
-  }
-
-  /** A damaged part counts as a gap, so it matters only if the plan needs its records or their times. */
-  #read(slices: readonly Slice[], from: number, to: number) {
-    return readSlices(this.#archive, slices, from, to, (lost) => this.#lost.push(lost));
-  }
-
   /** Looks for a removed record that a record from `endOffset` on may have superseded. */
   async #findCompacted(view: RecordView, startOffset: number, endOffset: number) {
     for (const [rangeFirst, rangeEnd] of view.compacted) {
       if (endOffset >= rangeEnd) continue;
       const from = Math.max(rangeFirst, startOffset);
-      const blocks = this.#read(view.slices, from, endOffset);
+      const blocks = this.#times.read(view.slices, from, endOffset);
       for await (const { block, first, end } of blocks) {
         const offset = firstRemoved(block, first);
         if (offset >= end) continue;
