@@ -33,7 +33,7 @@ type feed struct {
 	request *pb.ConsumeRequest
 	// first is the response to request, if it has been made already.
 	first *pb.ConsumeResponse
-	// fallback replaces a request for the end of the partition that fails, since the end may move meanwhile.
+	// fallback replaces a request for the end of the partition that fails or is late, since the end may move meanwhile.
 	fallback *pb.ConsumeRequest
 	end      *uint64
 
@@ -59,9 +59,11 @@ func (f *feed) consume(ctx context.Context) (*pb.ConsumeResponse, *Error) {
 	c := &call{method: "LogService/Consume", request: f.request, response: response, wait: f.request.Wait.AsDuration()}
 	if fallback := f.fallback; fallback != nil {
 		f.fallback = nil
-		if f.retrier.client.transport.once(ctx, c) == nil {
+		began := time.Now()
+		if f.retrier.client.transport.once(ctx, c) == nil && time.Since(began) < patienceTime {
 			return response, nil
 		}
+		response.Reset()
 		f.request, c.request = fallback, fallback
 	}
 	if err := f.retrier.do(ctx, c); err != nil {

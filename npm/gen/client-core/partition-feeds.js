@@ -200,6 +200,11 @@ export class PartitionFeeds {
                 start: { lastRecords: 0 },
                 end: undefined,
             })) {
+                // The reader has stopped waiting for this response, so the end may be later than the reader's start.
+                if (lastRecords === 0 && !this.awaited.has(feed)) {
+                    position.start = startAt(this.#tracker.cursor.timeUs);
+                    return;
+                }
                 const isAtEnd = lastRecords === 0 || offset === end.resumeOffset || end.resumeOffset === 0;
                 if (isAtEnd && !this.#isNewestFirst && (offset ?? 0) <= end.resumeOffset)
                     this.#receive(feed, end, true);

@@ -17,6 +17,8 @@ export class Proxies {
   readonly #allowedBytes: number[] = [];
   /** For each server, the latest bytes that clients have sent to it. */
   readonly #seen: string[] = [];
+  #heldText: string | undefined;
+  #release: (() => void) | undefined;
 
   static async start(addresses: readonly string[]): Promise<Proxies> {
     const proxies = new Proxies();
@@ -46,6 +48,20 @@ export class Proxies {
     else this.#allowedBytes[server] = afterBytes;
   }
 
+  /** Holds back the next request with this text, and what follows on its connection, until {@link release}. */
+  hold(text: string): void {
+    this.#heldText = text;
+  }
+
+  get isHolding(): boolean {
+    return this.#release !== undefined;
+  }
+
+  release(): void {
+    this.#release?.();
+    this.#release = undefined;
+  }
+
   /** Also cuts all connections. */
   async set(mode: "pass" | "refuse"): Promise<void> {
     this.#allowedBytes.fill(Number.POSITIVE_INFINITY);
@@ -73,9 +89,20 @@ export class Proxies {
         other.destroySoon();
       });
     }
-    client.pipe(server);
+    let held: Buffer[] | undefined;
+    client.on("end", () => server.end());
     client.on("data", (chunk: Buffer) => {
       this.#seen[at] = (this.#seen[at] + chunk.toString("latin1")).slice(-SEEN_BYTES_MAX);
+      if (this.#heldText !== undefined && chunk.includes(this.#heldText)) {
+        this.#heldText = undefined;
+        held = [];
+        this.#release = () => {
+          server.write(Buffer.concat(held ?? []));
+          held = undefined;
+        };
+      }
+      if (held === undefined) server.write(chunk);
+      else held.push(chunk);
     });
     server.on("data", (chunk: Buffer) => {
       const allowed = this.#allowedBytes[at] ?? 0;

@@ -168,6 +168,12 @@ class Run {
       const server = step.of && (await this.#servers.leaderOf(this.#topic));
       return this.#proxies.dropResponses(step.afterBytes, server);
     }
+    if ("request" in step) {
+      if (step.request === "hold") return this.#proxies.hold(`${this.#topic}~0`);
+      if (step.request === "release") return this.#proxies.release();
+      while (!this.#proxies.isHolding) await pause(POLL_MS_MIN);
+      return;
+    }
     if ("route" in step) return await this.#checkRoute(step.route);
     if ("together" in step) return await this.#setting.party.arrive(step.together, this.#topic);
     return await pause(step.pauseMs);

@@ -102,6 +102,8 @@ export type Step =
   | { readonly proxy: "pass" | "refuse" }
   /** The proxy relays only requests, and keeps its connections open. `of` limits this to the topic's leader. */
   | { readonly proxy: "drop-responses"; readonly of?: "leader"; readonly afterBytes?: number }
+  /** Holds back the next request for partition 0, waits until there is one, or relays it. */
+  | { readonly request: "hold" | "await" | "release" }
   /**
    * Appends until a record bypasses the proxy (`advertised`) or goes through it to the leader (`listed`), or checks that
    * each of many goes through it to a follower (`forwarded`).

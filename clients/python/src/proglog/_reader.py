@@ -282,7 +282,11 @@ class Read:
             response = await self._transport.attempt(
                 _CONSUME, request, ConsumeResponse, wait=request.wait.seconds
             )
-            self._receive(feed, response)
+            if "last_records" in feed.start and feed not in self._awaited:
+                # The read has stopped waiting for this response, so the end may have moved.
+                feed.start, _ = self._start_of(feed.partition)
+            else:
+                self._receive(feed, response)
         except LogError as error:
             feed.outage = feed.outage or Outage(f'read "{feed.name}"', error)
             feed.outage.error = error

@@ -46,6 +46,21 @@ export const PARTITIONS: readonly Scenario[] = [
     ],
   },
   {
+    name: "a follower from the end misses nothing of a partition that responds late",
+    topic: { partitions: COUNT },
+    steps: [
+      { request: "hold" },
+      { op: "read", from: "end", follow: true, start: "tail" },
+      { request: "await" },
+      { op: "connect", client: "writer" },
+      { op: "append", client: "writer", record: { value: "meanwhile" }, partition: 0 },
+      // Longer than a reader waits for one partition.
+      { pauseMs: 4_000 },
+      { request: "release" },
+      { receive: "tail", values: ["meanwhile"] },
+    ],
+  },
+  {
     name: "a cursor covers all partitions, and another language resumes at it",
     topic: { partitions: COUNT },
     steps: [
