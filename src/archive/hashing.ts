@@ -10,12 +10,12 @@ const STEP_BYTES = MIB / 2;
  * @param onStep gets all bytes in order, for another checksum
  */
 export async function hashInSteps(
-  pieces: readonly Uint8Array[],
+  pieces: Iterable<Uint8Array> | AsyncIterable<Uint8Array>,
   onStep: (bytes: Uint8Array) => void = () => {},
 ): Promise<string> {
   const hash = createHash("sha256");
   let bytesInTurn = 0;
-  for (const piece of pieces) {
+  for await (const piece of pieces) {
     for (let at = 0; at < piece.length; at += STEP_BYTES) {
       const step = piece.subarray(at, at + STEP_BYTES);
       bytesInTurn += step.length;

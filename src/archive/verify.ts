@@ -1,11 +1,11 @@
 /* Finds damage in the archive of a topic or a cluster. Nothing here writes. */
 
-import { createHash } from "node:crypto";
-import { bytesEqual, concat, MalformedBytesError, readVarint } from "../base/bytes.ts";
+import { bytesEqual, concat, EMPTY_BYTES, MalformedBytesError, readVarint } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { MIB } from "../base/units.ts";
 import { decodeBlock } from "../storage/record-block.ts";
+import { hashInSteps } from "./hashing.ts";
 import { type ArchivedPart, encodePart, Heads, padded, type StoredHead } from "./heads.ts";
 import type { StateObject } from "./state-layout.ts";
 import type { ArchiveStore } from "./store.ts";
@@ -13,6 +13,8 @@ import { TopicArchive } from "./topic-archive.ts";
 
 /** A part is read in ranges of this size, so that a verification needs little memory. */
 const READ_BYTES = 4 * MIB;
+
+const MISSING = "it is missing or has the wrong size";
 
 /** The longest varint. */
 const LENGTH_BYTES_MAX = 10;
@@ -153,8 +155,7 @@ export class TopicCheck {
   /** Finds damaged lists, and parts that are missing or have another size. It reads no part. */
   async checkListing(): Promise<readonly Damage[]> {
     const missing = await this.archive.findMissing(this.parts);
-    const why = "it is missing or has the wrong size";
-    return [...this.#listDamage, ...missing.map((part) => this.#damageOf(part, why))];
+    return [...this.#listDamage, ...missing.map((part) => this.#damageOf(part, MISSING))];
   }
 
   /** Reads every byte of the parts. */
@@ -181,7 +182,7 @@ export class TopicCheck {
       ...(await now.checkHeads((key) => hasStates || isSuspect(key))),
       ...(await now.checkStates(true, isSuspect)),
       ...now.#listDamage.filter(({ key }) => isSuspect(key)),
-      ...[...missing].map((part) => now.#damageOf(part, "it is missing or has the wrong size")),
+      ...[...missing].map((part) => now.#damageOf(part, MISSING)),
       ...(await now.checkParts(parts.filter((part) => !missing.has(part)))),
     ];
     return found.sort((left, right) => (left.key < right.key ? -1 : 1));
@@ -194,61 +195,78 @@ export class TopicCheck {
 
   /** @returns what is wrong with the part */
   async #read(part: ArchivedPart): Promise<string | undefined> {
-    const key = this.archive.keyOf(part);
-    const hash = createHash("sha256");
     const blocks = new BlockCheck(part);
-    let flaw: string | undefined;
+    const sha256 = await hashInSteps(this.#ranges(part, blocks));
+    if (blocks.byteCount !== part.bytes) return MISSING;
+    return sha256 === part.sha256 ? blocks.flaw : "checksum mismatch";
+  }
+
+  /** The bytes of a part, which `blocks` gets too. They end early if the object has the wrong size. */
+  async *#ranges(part: ArchivedPart, blocks: BlockCheck): AsyncGenerator<Uint8Array, void, void> {
+    const key = this.archive.keyOf(part);
     for (let start = 0; start < part.bytes; start += READ_BYTES) {
       const wanted = Math.min(READ_BYTES, part.bytes - start);
       // One more byte at the end shows an object that is too long.
       const end = start + wanted + Number(start + wanted === part.bytes);
       const bytes = await this.archive.store.get(key, { start, end });
       await this.#options.onRead?.(wanted);
-      if (bytes?.length !== wanted) return "it is missing or has the wrong size";
-      hash.update(bytes);
-      flaw ??= blocks.add(bytes);
+      if (bytes?.length !== wanted) return;
+      blocks.add(bytes);
+      yield bytes;
     }
-    return hash.digest("hex") === part.sha256 ? (flaw ?? blocks.end()) : "checksum mismatch";
   }
 }
 
 /** Checks that the bytes of a part are blocks that decode, and that cover its offsets without a gap. */
 class BlockCheck {
+  byteCount = 0;
   readonly #part: ArchivedPart;
   #nextOffset: number;
-  #rest: Uint8Array | undefined;
+  /** The beginning of a block that continues in the next piece. */
+  #rest: Uint8Array = EMPTY_BYTES;
+  #flaw: string | undefined;
 
   constructor(part: ArchivedPart) {
     this.#part = part;
     this.#nextOffset = part.first;
   }
 
-  /** @returns what is wrong */
-  add(piece: Uint8Array): string | undefined {
-    const [header = piece] = encodePart([]);
-    if (this.#rest === undefined && !bytesEqual(piece.subarray(0, header.length), header)) {
-      return "it is not a part of an archived topic";
-    }
-    let bytes = this.#rest ? concat([this.#rest, piece]) : piece.subarray(header.length);
-    const length = { value: 0, next: -1 };
-    for (;;) {
-      readVarint(bytes, 0, length);
-      const isCut = length.next < 0 || length.next + length.value > bytes.length;
-      if (length.next < 0 ? bytes.length > LENGTH_BYTES_MAX : length.value > this.#part.bytes) {
-        return `the block at offset ${this.#nextOffset} has an impossible length`;
-      }
-      if (isCut) break;
-      const flaw = this.#check(bytes.subarray(length.next, length.next + length.value));
-      if (flaw !== undefined) return flaw;
-      bytes = bytes.subarray(length.next + length.value);
-    }
-    this.#rest = bytes;
-    return undefined;
+  /** What is wrong, once all pieces have been added. */
+  get flaw(): string | undefined {
+    const isComplete = this.#rest.length === 0 && this.#nextOffset === this.#part.end;
+    return this.#flaw ?? (isComplete ? undefined : `its blocks end at offset ${this.#nextOffset}`);
   }
 
-  end(): string | undefined {
-    const isComplete = this.#rest?.length === 0 && this.#nextOffset === this.#part.end;
-    return isComplete ? undefined : `its blocks end at offset ${this.#nextOffset}`;
+  add(piece: Uint8Array): void {
+    let position = 0;
+    if (this.byteCount === 0) {
+      const [header = EMPTY_BYTES] = encodePart([]);
+      position = header.length;
+      const isPart = bytesEqual(piece.subarray(0, position), header);
+      if (!isPart) this.#flaw = "it is not a part of an archived topic";
+    }
+    this.byteCount += piece.length;
+    const length = { value: 0, next: -1 };
+    while (this.#flaw === undefined && position < piece.length) {
+      const rest = this.#rest;
+      const start = [
+        rest.subarray(0, LENGTH_BYTES_MAX),
+        piece.subarray(position, position + LENGTH_BYTES_MAX),
+      ];
+      const prefix = concat(start);
+      readVarint(prefix, 0, length);
+      if (length.next < 0 ? prefix.length >= LENGTH_BYTES_MAX : length.value > this.#part.bytes) {
+        this.#flaw = `the block at offset ${this.#nextOffset} has an impossible length`;
+        return;
+      }
+      const framedBytes = length.next < 0 ? LENGTH_BYTES_MAX : length.next + length.value;
+      const taken = piece.subarray(position, position + framedBytes - rest.length);
+      position += taken.length;
+      this.#rest = rest.length === 0 ? taken : concat([rest, taken]);
+      if (this.#rest.length < framedBytes) return;
+      this.#flaw = this.#check(this.#rest.subarray(length.next));
+      this.#rest = EMPTY_BYTES;
+    }
   }
 
   #check(bytes: Uint8Array): string | undefined {

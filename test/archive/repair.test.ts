@@ -11,6 +11,7 @@ import { backUpTopic, findFault, type TopicSource, Upload } from "../../src/arch
 import { verifyTopics } from "../../src/archive/verify-archive.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { DAY_MS, MIB } from "../../src/base/units.ts";
+import { encodeBlock } from "../../src/storage/record-block.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
 import { startNode, texts } from "../cluster/harness.ts";
 import { toBody } from "../topics/compaction/mirror.ts";
@@ -355,5 +356,24 @@ test("a part with the right hash is damaged if its blocks do not fit its offsets
     const part: ArchivedPart = await archive.putPart(wrong, { first: 0, end: 4 });
     await archive.commit({ ...head, parts: [part] });
     assert.match((await verify()).damage[0]?.why ?? "", why);
+  }
+});
+
+test("a block may cross the end of a read anywhere, also inside its length", async (t) => {
+  const { open, append, backUp, verify } = await start(t);
+  await append(2);
+  await backUp();
+  const archive = await open();
+  const head = archive.head ?? assert.fail();
+  const blockOf = (offset: number, size: number) => {
+    const spans = { starts: Uint32Array.of(0), ends: Uint32Array.of(size), count: 1 };
+    const numbers = { offsets: Float64Array.of(offset), appendTimesUs: Float64Array.of(0) };
+    const range = { firstOffset: offset, endOffset: offset + 1 };
+    return encodeBlock({ bytes: new Uint8Array(size), ...spans, ...numbers, ...range });
+  };
+  for (let shorter = 22; shorter <= 27; shorter += 1) {
+    const blocks = [blockOf(0, 4 * MIB - shorter), blockOf(1, 20_000)];
+    await archive.commit({ ...head, parts: [await archive.putPart(blocks, { first: 0, end: 2 })] });
+    assert.deepEqual((await verify()).damage, [], `${shorter}`);
   }
 });
