@@ -13,7 +13,8 @@ import { Garage } from "../support/garage.ts";
 // Goal: the procedures of the manual for verification, repair and restore work with a real S3 service.
 
 async function keysIn(store: ArchiveStore, pattern = /./): Promise<string[]> {
-  const keys = (await Array.fromAsync(store.list(""))).map(({ key }) => key);
+  const keys: string[] = [];
+  for await (const { key } of store.list("")) keys.push(key);
   return keys.filter((key) => pattern.test(key)).sort();
 }
 
