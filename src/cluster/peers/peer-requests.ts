@@ -106,8 +106,9 @@ export class PeerRequestHandler implements PeerHost {
     const command = commandOf(bytes);
     // All else about access is changed by callers, who are asked whether they may.
     const isForeign =
-      command.kind === "access" &&
-      (!("nodeId" in command.change) || command.change.nodeId !== fromNode);
+      command.kind === "accessInDoubt" ||
+      (command.kind === "access" &&
+        (!("nodeId" in command.change) || command.change.nodeId !== fromNode));
     if (isForeign) {
       const message = "Cannot propose the command: a peer is not allowed to change access control";
       throw new ProglogError("FIELD_INVALID", message, { metadata: { field: "command" } });
