@@ -296,6 +296,9 @@ const ReasonDataDirLocked Reason = "DATA_DIR_LOCKED"
 // ReasonDataDirInvalid: The directory is not a proglog data directory, or has a format that this version cannot read.
 const ReasonDataDirInvalid Reason = "DATA_DIR_INVALID"
 
+// ReasonMetadataDiverged: This server has changes to the cluster metadata that the other servers have lost, for example because one of them was started from a disk snapshot. The server exits and refuses to start, and its files are preserved.
+const ReasonMetadataDiverged Reason = "METADATA_DIVERGED"
+
 // ReasonJournalCorrupt: The journal (write-ahead log) is corrupt in a part that was already synced to disk. This occurs only at startup, and the files are preserved.
 const ReasonJournalCorrupt Reason = "JOURNAL_CORRUPT"
 
@@ -382,6 +385,7 @@ func (r Reason) code() string {
 	case ReasonArchiveDamaged,
 		ReasonRestoreMismatch,
 		ReasonStoreCorrupt,
+		ReasonMetadataDiverged,
 		ReasonJournalCorrupt:
 		return "data_loss"
 	case ReasonTopicLimit,
@@ -506,6 +510,7 @@ func (r Reason) retry() string {
 		ReasonInternal,
 		ReasonDataDirLocked,
 		ReasonDataDirInvalid,
+		ReasonMetadataDiverged,
 		ReasonJournalCorrupt:
 		return "no"
 	case ReasonTopicRestoring,

@@ -93,6 +93,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has detected corrupt records."
           description: "In a cluster, the records are repaired automatically from another replica. On a single server, see docs/operations/corruption.md. Check the disk, and replace it if this happens again."
+      - alert: ProglogRecordsLost
+        expr: proglog_diverged_replicas > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has acknowledged records that the other servers have lost."
+          description: "Run proglog cluster status for the topics and offsets, and recover the records as docs/operations/dead-server.md describes."
       - alert: ProglogEntriesRefused
         expr: increase(proglog_raft_entries_refused_total[1h]) > 0
         labels: { severity: critical }

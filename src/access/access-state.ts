@@ -112,7 +112,11 @@ interface GrantFields {
   /** Undefined: unchanged. */
   readonly limits?: CallerLimits | undefined;
 }
-const GRANT: Codec<GrantFields> = struct({ name: TEXT, grants: GRANTS, limits: optional(LIMITS) });
+export const GRANT: Codec<GrantFields> = struct({
+  name: TEXT,
+  grants: GRANTS,
+  limits: optional(LIMITS),
+});
 
 /** Changes of access, which the catalogue's command `access` has: `[kind u8]`, and the fields in this order. */
 const COMMANDS = {

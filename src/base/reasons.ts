@@ -607,6 +607,12 @@ const TABLE = {
     when: "The directory is not a proglog data directory, or has a format that this version cannot read.",
     fix: "Check `--data-dir`, and use the proglog version that wrote the directory or a newer one. If `node.json` is lost, restore it from any backup of this directory, or salvage the records. See docs/operations/corruption.md.",
   },
+  METADATA_DIVERGED: {
+    code: "data_loss",
+    when: "This server has changes to the cluster metadata that the other servers have lost, for example because one of them was started from a disk snapshot. The server exits and refuses to start, and its files are preserved.",
+    fix: "Save its topics with `proglog backup TARGET --from-dir DATA-DIR`, and replace the server. See docs/operations/dead-server.md.",
+    metadata: ["file"],
+  },
   JOURNAL_CORRUPT: {
     code: "data_loss",
     when: "The journal (write-ahead log) is corrupt in a part that was already synced to disk. This occurs only at startup, and the files are preserved.",

@@ -89,6 +89,10 @@ export interface ServerReport {
   readonly underReplicated: TopicSet;
   /** Topics whose replica there is quarantined. It is absent if there are none. */
   readonly quarantined?: TopicSet;
+  /** Describes each replica there that has records which the others have lost. It is absent if there are none. */
+  readonly diverged?: readonly string[];
+  /** Absent before version 0.8.0. */
+  readonly catalogue?: CatalogueFingerprint;
   readonly behind: readonly Behind[];
   /** Undefined: its version does not say it. */
   readonly load: ServerLoad | undefined;
@@ -230,6 +234,7 @@ export interface Problem {
     | "topicsUnderReplicated"
     | "replicasBehind"
     | "replicasQuarantined"
+    | "recordsLost"
     | "diskFull"
     | "certificateExpires"
     | "groupStopped"
@@ -343,4 +348,10 @@ export interface ClusterView {
    * the new leader is known. @throws NOT_LEADER, NOT_A_VOTER, TOPIC_NOT_FOUND
    */
   transferLeadership(topic: string, targetNodeId: string, waiting: Waiting): Promise<LeaderPlace>;
+}
+
+/** Identifies the content of the catalogue after the entry at `index`. */
+export interface CatalogueFingerprint {
+  readonly index: number;
+  readonly hash: string;
 }

@@ -21,7 +21,7 @@ import { hasReason, isContainable, ProglogError } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { CATALOGUE_PARTITION_ID, CatalogueState } from "../metadata/catalogue-state.ts";
 import { ACCESS_LEVEL } from "../metadata/feature-levels.ts";
-import { LogContradictedError } from "../raft/errors.ts";
+import { CONTRADICTED, LogContradictedError } from "../raft/errors.ts";
 import { ProposalBudget } from "../raft/proposal-budget.ts";
 import { RaftNode } from "../raft/raft-node.ts";
 import type { FolderLock } from "../storage/folder-lock.ts";
@@ -49,6 +49,7 @@ import { PeerRequestHandler } from "./peers/peer-requests.ts";
 import { offlineNetwork } from "./peers/peers.ts";
 import { CatalogueClient } from "./replicas/catalogue-replica.ts";
 import { Checkpoints } from "./replicas/checkpoints.ts";
+import { metadataDiverged } from "./replicas/divergence-file.ts";
 import { type LocalNode, Reconciler } from "./replicas/reconciler.ts";
 import { syncFolder } from "./replicas/replica-files.ts";
 import { Throttle } from "./replicas/throttle.ts";
@@ -61,8 +62,6 @@ import { atMost, ChangeNotifier, callerOf, orDiskFull } from "./waiting.ts";
 
 const NEEDS_DAMAGED =
   "a record that is needed to replay a conditional append from the journal is corrupt";
-const CONTRADICTED =
-  "the other servers lost records that this replica has, and continued without them";
 
 /** Topics that are checkpointed at the same time at a stop. */
 const CHECKPOINTS_AT_STOP = 8;
@@ -88,6 +87,7 @@ export class Node implements NodeListener {
   readonly #throttle: Throttle;
   readonly #scrubber: Scrubber;
   readonly #loop: ControlLoop;
+  readonly #health: ReplicaHealth;
   #closing: Promise<void> | undefined;
 
   /**
@@ -195,6 +195,8 @@ export class Node implements NodeListener {
     this.#failure = failure;
     const catalogue = new CatalogueClient(state, context);
     const replicas = new Reconciler(context, catalogue);
+    catalogue.beforeOverwrite = (cause, names) =>
+      replicas.diverged.keepAccess(catalogue.replica.replicaId, cause, names);
     const kafkaMemory = new KafkaStateMemory({
       ...{ clock, logger, hasLevel },
       bytesMax: settings.kafkaStateBytesMax,
@@ -205,6 +207,7 @@ export class Node implements NodeListener {
     this.#throttle = new Throttle(journal, proposalBudget, clock, settings.journalBytesMax);
     this.#scrubber = new Scrubber(local);
     const health = new ReplicaHealth(local);
+    this.#health = health;
     const view = new NodeView(local, health);
     const archiver = new Archiver(local, options.archive);
     const survey = new Survey(local, view, health, archiver, options.callCount ?? (() => 0));
@@ -234,6 +237,7 @@ export class Node implements NodeListener {
     // A process that was killed may have created a journal file without syncing its name. A power cut must not remove
     // that file when it has entries.
     await syncFolder(fs, JOURNAL_DIR);
+    await replicas.loadDiverged();
     raft.start();
     const firstTopicId = this.#options.firstTopicId ?? server.firstTopicId;
     await this.#bootstrap.openCatalogue(firstTopicId, signal);
@@ -381,6 +385,7 @@ export class Node implements NodeListener {
 
   partitionChanged(partitionId: number): void {
     this.#loop.partitionChanged(partitionId);
+    this.#health.histories.partitionChanged(partitionId);
     this.work.replicas.topic(partitionId)?.handle.leaderChanged();
     this.work.changes.notify();
   }
@@ -413,8 +418,8 @@ export class Node implements NodeListener {
   /** One partition alone has failed: its replica is opened again, or replaced when it is of no use any more. */
   replicaFailed(partitionId: number, error: unknown): void {
     const { logger, replicas } = this.work;
-    const why = whyUseless(error);
-    if (why === undefined) {
+    if (error instanceof LogContradictedError) this.#diverged(partitionId, error);
+    else if (!hasReason(error, "STORE_CORRUPT")) {
       logger.error(
         "Raft failed for a topic; reopening its replica",
         { topicId: partitionId },
@@ -422,14 +427,26 @@ export class Node implements NodeListener {
       );
       if (!replicas.reopen(partitionId)) this.failed(error);
     } else {
-      logger.error(`A replica is no longer usable: ${why}`, { topicId: partitionId }, error);
-      if (!replicas.giveUp(partitionId, why, error)) this.failed(error);
+      logger.error(
+        `A replica is no longer usable: ${NEEDS_DAMAGED}`,
+        { topicId: partitionId },
+        error,
+      );
+      if (!replicas.giveUp(partitionId, NEEDS_DAMAGED, error)) this.failed(error);
     }
   }
-}
 
-/** Why a replica that has failed with `error` has to be replaced; undefined when it can be opened again. */
-function whyUseless(error: unknown): string | undefined {
-  if (error instanceof LogContradictedError) return CONTRADICTED;
-  return hasReason(error, "STORE_CORRUPT") ? NEEDS_DAMAGED : undefined;
+  /** The catalogue fails only if the leader's has lost topics or servers. That one would make this node delete its topics. */
+  #diverged(partitionId: number, error: LogContradictedError): void {
+    const { logger, replicas } = this.work;
+    logger.error(CONTRADICTED, { topicId: partitionId }, error);
+    if (partitionId !== CATALOGUE_PARTITION_ID) {
+      if (!replicas.diverge(partitionId, error)) this.failed(error);
+      return;
+    }
+    replicas.diverged.keepMetadata(error).then(
+      () => this.#failure.report(metadataDiverged(error.message)),
+      (cause) => this.#failure.report(cause),
+    );
+  }
 }

@@ -86,6 +86,7 @@ export const CoreMessageType = {
   heartbeatResponse: 9,
   timeoutNow: 14,
   readIndex: 15,
+  readIndexResponse: 16,
   preVote: 17,
   preVoteResponse: 18,
 } as const;

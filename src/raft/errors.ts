@@ -52,12 +52,29 @@ export function partitionFailed(partitionId: number, cause: unknown): ProglogErr
   return new ProglogError("NOT_LEADER", message, { metadata: { topicId: partitionId }, cause });
 }
 
+export const CONTRADICTED =
+  "The other servers lost entries that this replica has committed, and continued without them";
+
+/** The leader whose log contradicts a replica. */
+export interface Contradictor {
+  readonly nodeId: string;
+  readonly replicaId: number;
+  /** An offset at which it is known to have another record. */
+  readonly differentOffset?: number;
+}
+
 /**
  * A leader has other entries where this replica has committed ones: the other replicas have lost acknowledged
- * entries, and continued without them. This replica can only be replaced.
+ * entries, and continued without them. This replica may have the only copy of them.
  */
 export class LogContradictedError extends Error {
   override readonly name = "LogContradictedError";
+  readonly leader: Contradictor;
+
+  constructor(message: string, leader: Contradictor) {
+    super(message);
+    this.leader = leader;
+  }
 }
 
 /** The journal lacks an entry that must be applied next: damage. */

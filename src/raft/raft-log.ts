@@ -19,7 +19,7 @@ import {
   type LogEntry,
 } from "./entries.ts";
 import type { EntryCache } from "./entry-cache.ts";
-import { entryMissing, LogContradictedError } from "./errors.ts";
+import { entryMissing } from "./errors.ts";
 
 /** An entry that the core has accepted and not yet given its index. */
 export interface AcceptedEntry<B> {
@@ -156,18 +156,19 @@ export class RaftLog<B> {
   }
 
   /**
-   * Checks received entries up to the commit index, which the core skips unseen.
-   * @throws LogContradictedError when a later term has other entries there
+   * Checks an entry of a current leader's log, which must contain every entry that is committed here. The core does not:
+   * it skips entries up to the commit index unseen.
+   *
+   * @returns how the entry contradicts the committed ones; undefined if it may fit
    */
-  checkCommitted(entries: readonly CoreEntry[], commit: number): void {
-    const [first] = entries;
-    if (first === undefined || first.index > commit) return;
-    const committedTerm = this.termAt(commit) ?? Number.POSITIVE_INFINITY;
-    const other = entries.find(({ index, term }) => index <= commit && term > committedTerm);
-    if (other === undefined) return;
-    throw new LogContradictedError(
-      `The leader's log conflicts with committed entries: its entry at index ${other.index} has term ${other.term}, but this replica committed all entries up to index ${commit} in term ${committedTerm} or earlier`,
-    );
+  contradiction(index: number, term: number, commit: number): string | undefined {
+    const committedTerm = this.termAt(commit);
+    if (committedTerm === undefined || index === 0) return undefined;
+    const ownTerm = index > commit ? undefined : this.termAt(index);
+    // Terms never fall in a log.
+    const isPossible = index > commit ? term >= committedTerm : term <= committedTerm;
+    if (isPossible && (ownTerm ?? term) === term) return undefined;
+    return `the leader's entry ${index} has term ${term}, which does not fit the entries that were committed here up to entry ${commit} of term ${committedTerm}`;
   }
 
   /** True when another entry with one of these indexes is staged: the core has to decide about that one first. */

@@ -34,9 +34,11 @@ import {
   messageFrom,
   messageIndex,
   messageIsReject,
+  messageLogTerm,
   messageSnapshot,
   messageTerm,
   messageType,
+  rejectionOf,
 } from "./core-messages.ts";
 import {
   coreTypeOf,
@@ -49,6 +51,7 @@ import {
 import { EntryCache } from "./entry-cache.ts";
 import { EntryTraces } from "./entry-traces.ts";
 import {
+  CONTRADICTED,
   commandUnfit,
   confChangePending,
   diskFull,
@@ -114,6 +117,15 @@ export interface ReplicaStart {
   readonly isAlwaysSynced?: boolean;
   /** A power cut may have taken entries that this replica has acknowledged: see `Rejoining`. */
   readonly mayHaveLost?: boolean;
+  /** If the leader lacks entries that are committed here, its snapshot replaces them. Otherwise the replica stops. */
+  readonly mayBeOverwritten?: boolean;
+}
+
+/** The leader lacks entries that are committed here, and its snapshot has not replaced them yet (ADR 66). */
+interface Divergence {
+  readonly cause: string;
+  /** The leader must commit so many more entries before it can send that snapshot. The replica's owner proposes them. */
+  missingEntries: number;
 }
 
 /**
@@ -137,6 +149,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   readonly #journal: ReplicaJournal;
   readonly #machine: StateMachine<O, C>;
   readonly #mayHaveLost: boolean;
+  readonly #mayBeOverwritten: boolean;
+  divergence: Divergence | undefined;
 
   readonly #proposals: ProposalQueue<O, C>;
   #replaced: ReplacedEntry<Batch<O, C>>[] = [];
@@ -230,6 +244,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#installer = new SnapshotInstaller(this, snapshots, node.options.logger);
     this.sentSnapshots = new SentSnapshots(node, start.partitionId);
     this.#mayHaveLost = start.mayHaveLost === true;
+    this.#mayBeOverwritten = start.mayBeOverwritten === true;
     this.appliedIndex = start.appliedIndex;
     this.appliedTerm = start.appliedTerm;
     this.conf = conf;
@@ -407,6 +422,9 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       if (!isQuiesce) this.#node.wake(this);
     } else if (type !== CoreMessageType.heartbeatResponse) this.#unquiesce();
     if (this.#rejoining?.admits(message) === false) return;
+    if (this.#isContradictingCandidate(type, message)) return;
+    // The leader's commit index says nothing about the entries here.
+    if (this.divergence !== undefined && type === CoreMessageType.readIndexResponse) return;
     // The leader relies on entries that this replica has lost: a heartbeat commits only what this replica has
     // acknowledged. The core refuses a leader of an earlier term.
     const isPresent = type === CoreMessageType.heartbeat && messageTerm(message) >= this.term;
@@ -414,7 +432,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       void this.#reopenRejoining();
       return;
     }
-    if (type === CoreMessageType.append) this.#receiveAppend(envelope);
+    if (type === CoreMessageType.append) this.#receiveAppend(fromNode, envelope);
     else if (type === CoreMessageType.appendResponse) this.#receiveAppendResponse(message);
     else if (type === CoreMessageType.snapshot) this.#receiveSnapshot(fromNode, envelope);
     else if (type !== CoreMessageType.readIndex || this.#mayConfirmReads)
@@ -424,9 +442,53 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#followQuiescence(message, fromReplica);
   }
 
-  #receiveAppend({ message, payloads = [], traceparents }: RaftEnvelope): void {
+  /**
+   * Checks an entry that a leader's message shows to be in its log.
+   * @throws LogContradictedError if the leader lacks entries that are committed here, unless they may be overwritten
+   */
+  #checkLeaderEntry(nodeId: string, message: CoreMessage, index: number, term: number): void {
+    // A former leader may have entries that were replaced. While a snapshot is written, so may the journal.
+    if (messageTerm(message) < this.term || this.#writer.hasSnapshot) return;
+    const why = this.#log.contradiction(index, term, this.hardState.commit);
+    if (why === undefined || this.divergence !== undefined) return;
+    const error = new LogContradictedError(why, { nodeId, replicaId: messageFrom(message) });
+    if (!this.#mayBeOverwritten) throw error;
+    this.divergence = { cause: why, missingEntries: 0 };
+    this.#node.options.logger.error(CONTRADICTED, { topicId: this.partitionId }, error);
+  }
+
+  /** The core would vote for a later term, although that log has replaced entries which are committed here. */
+  #isContradictingCandidate(type: number, message: CoreMessage): boolean {
+    if (type !== CoreMessageType.vote && type !== CoreMessageType.preVote) return false;
+    const { commit } = this.hardState;
+    const committedTerm = this.#writer.hasSnapshot ? undefined : this.#log.termAt(commit);
+    return (
+      messageIndex(message) <= commit &&
+      messageLogTerm(message) > (committedTerm ?? Number.POSITIVE_INFINITY)
+    );
+  }
+
+  /**
+   * While the replica has diverged, only a snapshot beyond its commit index can replace its log.
+   * @returns true if the leader has committed that far
+   */
+  #isOvertaken(divergence: Divergence, leaderCommit: number): boolean {
+    divergence.missingEntries = Math.max(0, this.hardState.commit + 1 - leaderCommit);
+    return divergence.missingEntries === 0;
+  }
+
+  #receiveAppend(fromNode: string, { message, payloads = [], traceparents }: RaftEnvelope): void {
     const entries = messageEntries(message);
-    this.#log.checkCommitted(entries, this.hardState.commit);
+    this.#checkLeaderEntry(fromNode, message, messageIndex(message), messageLogTerm(message));
+    for (const { index, term } of entries) {
+      if (index > this.hardState.commit) break;
+      this.#checkLeaderEntry(fromNode, message, index, term);
+    }
+    if (this.divergence !== undefined && messageTerm(message) >= this.term) {
+      const isReady = this.#isOvertaken(this.divergence, messageCommit(message));
+      if (isReady && !this.#installer.isBusy) this.#sender.post(rejectionOf(message));
+      return;
+    }
     const isWhole = entries.every(({ type, data }, at) => {
       const bytes = describedBytes(type, data);
       return bytes === undefined || payloads[at]?.length === bytes;
@@ -1009,9 +1071,12 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const snapshot = messageSnapshot(message);
     if (snapshot === undefined) return;
     const { index, term, conf } = snapshot;
+    this.#checkLeaderEntry(fromNode, message, index, term);
+    const isCurrent = messageTerm(message) >= this.term;
+    if (this.divergence && isCurrent && !this.#isOvertaken(this.divergence, index)) return;
     const isNews =
       index > this.hardState.commit &&
-      messageTerm(message) >= this.term &&
+      isCurrent &&
       this.#log.termAt(index) !== term &&
       membersOf(conf).has(this.replicaId);
     if (isNews) this.#installer.take(fromNode, envelope, snapshot);
@@ -1041,6 +1106,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     assert(this.#applying === undefined, "A snapshot came while entries were applied");
     // In one turn of the event loop, so that the applied index always fits the machine's state.
     this.#installer.adopt();
+    this.divergence = undefined;
     this.appliedIndex = index;
     this.appliedTerm = term;
     this.#setConf(conf);

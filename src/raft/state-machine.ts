@@ -203,6 +203,11 @@ export interface DurableStateMachine<O, C> extends StateMachine<O, C> {
   /** Deletes files that have only records below `offset`: a durable checkpoint does not need them. */
   freeBefore(offset: number): Promise<void>;
   /**
+   * Checks that `state`, which is that of a later entry, continues the present one. Raft cannot tell from a snapshot.
+   * @returns what it lacks, for people; undefined if nothing was found
+   */
+  lostIn(state: Uint8Array, source: Pick<CopySource, "copy">): Promise<string | undefined>;
+  /**
    * Copies and syncs the records that belong to `state`, whose entries were not applied here. Readers do not see
    * them, and the present state stays as it is. Copied records are kept for the next attempt, as long as no entry is
    * applied that does not follow them.

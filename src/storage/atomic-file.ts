@@ -86,9 +86,10 @@ export async function writeJson(
   name: string,
   content: JsonFields,
   indent = 2,
+  dir = "",
 ): Promise<void> {
   const bytes = new TextEncoder().encode(`${JSON.stringify(content, undefined, indent)}\n`);
-  await namingPlatformErrors(`write "${name}"`, () =>
-    writeAtomically(fs, { dir: "", name }, bytes),
+  await namingPlatformErrors(`write "${joinPath(dir, name)}"`, () =>
+    writeAtomically(fs, { dir, name }, bytes),
   );
 }

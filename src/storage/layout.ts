@@ -19,6 +19,8 @@ import type { Offset } from "../base/units.ts";
  *       restoring                  a second copy of the checkpoint while the topic is restored from an archive
  *     topics/17.deleted/         a topic on its way out
  *     topics/17.kept/            what was there before topic 17 was made; nothing uses it
+ *     topics/17.diverged-52/     replica 52 of topic 17, with records that the other replicas have lost
+ *       diverged.json              which ones; it is written before the directory is renamed
  */
 export const NODE_FILE_NAME = "node.json";
 export const LOCK_NAME = "LOCK";
@@ -29,6 +31,7 @@ export const TOPICS_DIR = "topics";
 export const CHECKPOINT_NAME = "checkpoint";
 export const CHECKPOINT_PENDING_NAME = "checkpoint.pending";
 export const RESTORING_NAME = "restoring";
+export const DIVERGED_NAME = "diverged.json";
 export const SPILL_NAME = "compaction.tmp";
 
 export const KEYS_SUFFIX = ".keys";
@@ -85,6 +88,20 @@ export function deletedTopicDir(partitionId: number): string {
 /** Where a folder is renamed to that is in the way of a new topic. */
 export function keptTopicDir(partitionId: number): string {
   return `${topicDir(partitionId)}.kept`;
+}
+
+/** Where the directory of a replica is kept that has records which the other replicas have lost. */
+export function divergedTopicDir(partitionId: number, replicaId: number): string {
+  return `${topicDir(partitionId)}.diverged-${replicaId}`;
+}
+
+export function parseDivergedDirName(
+  name: string,
+): { readonly partitionId: number; readonly replicaId: number } | undefined {
+  const found = /^(\d+)\.diverged-(\d+)$/.exec(name);
+  return found === null
+    ? undefined
+    : { partitionId: Number(found[1]), replicaId: Number(found[2]) };
 }
 
 /** What a name in `topics/` stands for. */

@@ -19,6 +19,7 @@ import { Compactor, newBytesOf } from "./compactor.ts";
 import { ConflictWindow } from "./conflict-window.ts";
 import { EntryDecoder } from "./entry-decoder.ts";
 import { inTopic, outOfRange } from "./errors.ts";
+import { COMPARED_OFFSETS_MAX, compareHistories, type History } from "./history.ts";
 import { segmentMsOf } from "./kafka-configs.ts";
 import type { KeyFiles } from "./keys/key-files.ts";
 import { KeyIndex } from "./keys/key-index.ts";
@@ -358,6 +359,32 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
 
   get canCapture(): boolean {
     return this.#log.nextOffset === this.state.nextOffset;
+  }
+
+  /** Includes the records of an unfinished copy. */
+  get history(): History {
+    const log = this.#log;
+    return {
+      firstOffset: Math.max(this.state.startOffset, log.firstOffset, this.#gap?.endOffset ?? 0),
+      nextOffset: log.nextOffset,
+      frames: (firstOffset, endOffset) => log.stored({ firstOffset, endOffset }),
+    };
+  }
+
+  async lostIn(bytes: Uint8Array, { copy }: Pick<CopySource, "copy">): Promise<string | undefined> {
+    if (this.#log.nextOffset === 0) return undefined;
+    const { startOffset: firstOffset, nextOffset } = TopicState.decode(bytes);
+    if (nextOffset < this.state.nextOffset) return `the records from offset ${nextOffset} on`;
+    try {
+      const other = { firstOffset, nextOffset, frames: copy };
+      const { differentOffset } = await compareHistories(this.history, other, COMPARED_OFFSETS_MAX);
+      return differentOffset === undefined ? undefined : `the record at offset ${differentOffset}`;
+    } catch (error) {
+      // Records that are corrupt, or were trimmed meanwhile, must not keep the replica from catching up.
+      if (hasReason(error, "STORE_CORRUPT") || hasReason(error, "OFFSET_OUT_OF_RANGE"))
+        return undefined;
+      throw error;
+    }
   }
 
   async prepare(bytes: Uint8Array, source: CopySource): Promise<Captured> {

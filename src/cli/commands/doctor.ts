@@ -8,6 +8,7 @@ import { describeAllVerified } from "../../base/archive-status.ts";
 import { messageOf } from "../../base/errors.ts";
 import { parseHostPort, splitList } from "../../base/text.ts";
 import { GIB, MIB } from "../../base/units.ts";
+import { describeDivergence, readDivergences } from "../../cluster/replicas/divergence-file.ts";
 import { EXPIRES_SOON_MS } from "../../cluster/status/problems.ts";
 import {
   type GetStatusResponse,
@@ -128,6 +129,7 @@ async function* examineFolder(
     throw new CommandError(message, { exitCode: EXIT.notFound });
   }
   yield await examineData(dir);
+  yield* examineDiverged(dir);
   yield await examineSyncs(dir, interrupted);
   yield* examineDisk(dir);
   yield await examineOpenFiles(dir);
@@ -148,6 +150,15 @@ async function examineData(dir: string): Promise<Diagnosis> {
     const fix =
       "Use the version of proglog that wrote the directory. If it is corrupt, see docs/operations/corruption.md.";
     return problem("folder", `${explain(error)}; ${program}`, fix);
+  }
+}
+
+async function* examineDiverged(dir: string): AsyncGenerator<Diagnosis> {
+  try {
+    for (const divergence of await readDivergences(diskFileSystem(resolve(dir))))
+      yield problem("lost records", `this server ${describeDivergence(divergence)}`, RECOVER);
+  } catch (error) {
+    yield problem("lost records", explain(error), "Give this user read access to the directory.");
   }
 }
 
@@ -252,6 +263,9 @@ const ANSWER_MS = 5_000;
 /** Of `GET /livez`: the server's clock in milliseconds since 1970. */
 const TIME_HEADER = "proglog-time-ms";
 
+const RECOVER =
+  "Do not delete the directory before you have recovered its records. See Recover records that the cluster lost, in docs/operations/dead-server.md.";
+
 const START = "Start the servers that are down. To list them, run proglog cluster servers.";
 
 type Advice = readonly [check: string, fix: string];
@@ -284,6 +298,7 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
     "replicas",
     "Report the bug with the error in the server's log, and restart the server. If the check fails again, install a corrected version or delete the topic.",
   ],
+  [ProblemKind.RECORDS_LOST]: ["lost records", RECOVER],
   [ProblemKind.DISK_FULL]: [
     "disk",
     "Enlarge the disk, or remove old records with proglog topic trim. Writes resume automatically.",

@@ -1,4 +1,5 @@
-import { join } from "node:path";
+import { realpath } from "node:fs/promises";
+import { basename, join } from "node:path";
 import { MalformedBytesError } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { toOffset } from "../../base/units.ts";
@@ -7,16 +8,16 @@ import type { FileSystem } from "../../platform/file-system.ts";
 import { type Checkpoint, readCheckpoint } from "../../storage/checkpoint.ts";
 import type { FolderLock } from "../../storage/folder-lock.ts";
 import { checkFrame, decodeRecord } from "../../storage/frame.ts";
-import { TOPICS_DIR } from "../../storage/layout.ts";
+import { parseDivergedDirName, TOPICS_DIR } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
 import type { LogRecord } from "../../storage/log-types.ts";
 import { type FoundCopy, findCopy } from "../../topics/delays/copies.ts";
 import { TopicState } from "../../topics/topic-state.ts";
 import { WriteError } from "../client/pipelined-writer.ts";
-import { type Command, type CommandInput, flag } from "../command.ts";
+import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { type DataFolder, dataFolderOf, openFolder, takeFolder, topicIds } from "../data-folder.ts";
-import { CommandError, exitCodeOf, InterruptedError, withFix } from "../errors.ts";
+import { CommandError, EXIT, exitCodeOf, InterruptedError, withFix } from "../errors.ts";
 import type { ImportedRecord } from "../import-target.ts";
 import { ImportTopic } from "../import-topic.ts";
 import { plural, progressOf } from "../results.ts";
@@ -52,6 +53,7 @@ export const logImportCommand: Command = {
     },
   ],
   flags: [
+    flag("--offset N", "Import only the records from this offset of the log onward."),
     flag("--raw", "Import each frame as a raw value, even if proglog wrote it."),
     flag(
       "--skip-damaged",
@@ -70,6 +72,7 @@ export const logImportCommand: Command = {
   ],
   async run(input, context) {
     const name = input.argument("DIR");
+    const offset = input.read("offset", COUNT) ?? 0;
     const folder = await openFolder(name);
     if (folder.kind === "data") {
       const example = (await topicIds(folder)).find((id) => id !== CATALOGUE_PARTITION_ID) ?? "ID";
@@ -77,17 +80,27 @@ export const logImportCommand: Command = {
         `Cannot import ${name}: it is a server's data directory. Specify the directory of one topic, such as ${join(name, TOPICS_DIR, `${example}`)}. To keep offsets, consumer groups and settings, run proglog backup TARGET --from-dir ${name}`,
       );
     }
-    const data = await dataFolderOf(folder);
+    // No server writes to the directory of a diverged replica.
+    const isKept = parseDivergedDirName(basename(await realpath(name))) !== undefined;
+    const data = isKept ? undefined : await dataFolderOf(folder);
     const lock = data === undefined ? undefined : await keepSource(data, context);
     let log: Log | undefined;
     try {
       const source = await openSource(folder.fs, input.has("raw"));
       log = source.log;
+      if (offset > source.end) {
+        throw new CommandError(
+          `Cannot import from offset ${offset}: the next offset of ${name} is ${source.end}`,
+          { exitCode: EXIT.notFound },
+        );
+      }
       if (source.kind === "records") {
         context.say(`${name} is a proglog topic: importing its records with keys and headers`);
       }
       if (data !== undefined && lock !== "taken") await warnOfCrash(data, folder, context);
-      await withServer(input, context, (server) => importTo(server, source, input, context));
+      await withServer(input, context, (server) =>
+        importTo(server, source, offset, input, context),
+      );
       if (lock === "taken") await refuseGrown(folder, source, input);
     } finally {
       await log?.close();
@@ -271,18 +284,20 @@ async function hasEnvelopes(fs: FileSystem): Promise<boolean> {
 async function importTo(
   server: ServerConnection,
   source: ImportSource,
+  offset: number,
   input: CommandInput,
   context: CommandContext,
 ): Promise<void> {
+  const start = Math.max(source.start, offset);
   const abandoned = new AbortController();
   const topic = await ImportTopic.open(server, input.argument("TOPIC"), abandoned.signal);
   const progress = progressOf("records appended");
   const endProgress = context.showProgress("none", () => {
     const records = topic.recordCount;
-    return progress(records, records / Math.max(1, source.end - source.start));
+    return progress(records, records / Math.max(1, source.end - start));
   });
   try {
-    await copy(source, topic, input.has("skip-damaged"), context);
+    await copy(source, start, topic, input.has("skip-damaged"), context);
   } catch (thrown) {
     throw thrown instanceof WriteError ? explain(thrown, topic) : thrown;
   } finally {
@@ -294,6 +309,7 @@ async function importTo(
 /** Appends what can be read, then says what could not. @throws {WriteError}, {@link CommandError} */
 async function copy(
   source: ImportSource,
+  start: number,
   topic: ImportTopic,
   skipsDamaged: boolean,
   context: CommandContext,
@@ -301,7 +317,7 @@ async function copy(
   const { log, end } = source;
   const missing: { readonly from: number; readonly to: number }[] = [];
   let fault: unknown;
-  let at = source.start;
+  let at = start;
   while (at < end && fault === undefined && !context.interrupted.aborted) {
     try {
       for await (const frame of log.scan(toOffset(at))) {

@@ -2,20 +2,16 @@ import type { ArchivedCluster } from "../../archive/cluster-archive.ts";
 import { hashOf } from "../../archive/heads.ts";
 import type { TopicSource } from "../../archive/upload.ts";
 import { BufferPool } from "../../base/buffer-pool.ts";
-import { ByteWriter, MalformedBytesError, NewerFormatError } from "../../base/bytes.ts";
-import { hasReason, madeByNewer, ProglogError } from "../../base/errors.ts";
+import { ByteWriter } from "../../base/bytes.ts";
+import { hasReason, ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
-import type { Journal } from "../../journal/journal.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { OverlayFileSystem } from "../../platform/overlay-file-system.ts";
-import { ENTRY_COMMAND, ENTRY_KIND_MAX } from "../../raft/entries.ts";
-import { entryUnknown } from "../../raft/errors.ts";
 import { Node } from "../node.ts";
 import type { NodeOptions } from "../node-options.ts";
-import type { CataloguePartition } from "../replicas/catalogue-replica.ts";
+import { applyRest, onlyRead } from "../replicas/apply-rest.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { catalogueReplica, refuseLostJournal } from "../replicas/replica-files.ts";
-import type { TopicPartition } from "../replicas/topic-partition.ts";
 import { captureTopic, readBlock } from "./backups.ts";
 
 /** New journal files exist only in memory, and get little more than a term for each replica. */
@@ -192,44 +188,6 @@ async function recoverTopic(
   const term = journal.termAt(partition.replicaId, index) ?? 0;
   const hasOthers = raft.conf.voters.some((voter) => voter !== partition.replicaId);
   return { ...topic, source, doubts, lastEntry: hasOthers ? { term, index } : undefined };
-}
-
-/**
- * Stops a recovered replica, and applies the commands that Raft has left in the journal.
- * @returns how many entries had commands
- */
-async function applyRest(
-  journal: Journal,
-  partition: CataloguePartition | TopicPartition,
-): Promise<number> {
-  const { partitionId, replicaId, raft, machine } = partition;
-  raft.stop(onlyRead());
-  let count = 0;
-  for await (const entry of journal.entries(replicaId, raft.appliedIndex + 1)) {
-    const { index, term, kind, payload } = entry;
-    if (kind > ENTRY_KIND_MAX) throw entryUnknown(replicaId, index, kind);
-    if (kind !== ENTRY_COMMAND) continue;
-    while (!machine.canApply()) await machine.whenCanApply();
-    while (!machine.isReadyFor(payload)) await machine.whenReadyFor(payload);
-    try {
-      machine.apply(payload, index, term);
-      count += 1;
-    } catch (cause) {
-      if (cause instanceof NewerFormatError) {
-        throw madeByNewer(`entry ${index} of topic ${partitionId}`, { cause });
-      }
-      // All replicas skip an entry that cannot be read.
-      if (!(cause instanceof MalformedBytesError)) throw cause;
-    }
-  }
-  return count;
-}
-
-function onlyRead(): ProglogError {
-  return new ProglogError(
-    "DRAINING",
-    "Cannot change a topic: the data directory is open read-only",
-  );
 }
 
 function neverJoined(nodeId: string): ProglogError {

@@ -144,6 +144,9 @@ export class ControlLoop {
       { name: "check connections", run: () => this.#checkConnections() },
       { name: "check the data directory", run: () => health.checkFiles(), everyMs: 5_000 },
       { name: "check replicas that are behind", run: () => health.checkProgress(), everyMs: 5_000 },
+      { name: "compare replicas with their leaders", run: () => health.histories.run(signal) },
+      { name: "compare the cluster metadata", run: () => health.catalogue.run(signal) },
+      { name: "check diverged replicas", run: () => health.checkDiverged(), everyMs: 1_000 },
       { name: "check the load and the disk", run: () => survey.look() },
       // An election takes less.
       { name: "check for leaders", run: () => this.#checkLeaders(), everyMs: 5_000 },

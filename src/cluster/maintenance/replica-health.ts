@@ -5,6 +5,8 @@ import type { CoreStatus } from "../../raft/core.ts";
 import { NODE_FILE_NAME, topicDir } from "../../storage/layout.ts";
 import { type Behind, TOPIC_IDS_MAX } from "../cluster-view.ts";
 import type { DamagedReplica, LocalNode } from "../replicas/reconciler.ts";
+import { CatalogueCheck } from "./catalogue-check.ts";
+import { HistoryChecks } from "./history-checks.ts";
 
 /** Topics that one look takes, in turn: each costs a system call. */
 const TOPICS_AT_ONCE = 100;
@@ -23,6 +25,8 @@ const FIRST_WAITING_MS = 15_000;
  * that a power cut took. The control loop calls each method again and again.
  */
 export class ReplicaHealth {
+  readonly histories: HistoryChecks;
+  readonly catalogue: CatalogueCheck;
   readonly #node: LocalNode;
   /** Topics whose files were looked at in this turn. */
   #lookedAt = 0;
@@ -43,6 +47,8 @@ export class ReplicaHealth {
 
   constructor(node: LocalNode) {
     this.#node = node;
+    this.catalogue = new CatalogueCheck(node);
+    this.histories = new HistoryChecks(node);
     this.#waitingDueMs = node.clock.monotonicMs() + FIRST_WAITING_MS;
   }
 
@@ -76,6 +82,14 @@ export class ReplicaHealth {
         this.#node.replicas.giveUp(entry.id, `"${lost}" no longer exists`);
       }
     }
+  }
+
+  /** Continues the work on diverged replicas, and notices those that the operator has removed. */
+  async checkDiverged(): Promise<void> {
+    this.#node.replicas.keepDiverged();
+    await this.#node.replicas.diverged.refresh();
+    const { catalogue } = this.#node;
+    await catalogue.padLeaderLog(catalogue.replica.raft.divergence?.missingEntries ?? 0);
   }
 
   /**

@@ -1,5 +1,5 @@
 import type { Abortable } from "../../base/abortable.ts";
-import { NewerFormatError } from "../../base/bytes.ts";
+import { MalformedBytesError, NewerFormatError } from "../../base/bytes.ts";
 import { assertShared, ProglogError } from "../../base/errors.ts";
 import { DAY_MS } from "../../base/units.ts";
 import {
@@ -13,6 +13,8 @@ import {
   type ProposedCatalogueCommand,
 } from "../../metadata/catalogue-state.ts";
 import { DOUBTED_CLOCK_LEVEL, FEATURE_LEVEL } from "../../metadata/feature-levels.ts";
+import { differentAccess, lostChange } from "../../metadata/lost-changes.ts";
+import { ENTRY_COMMAND } from "../../raft/entries.ts";
 import type { Captured, DurableStateMachine } from "../../raft/state-machine.ts";
 import { topicDir } from "../../storage/layout.ts";
 import { refusalError } from "../../topics/errors.ts";
@@ -28,11 +30,13 @@ import {
   loadCheckpoint,
   type ReplicaBeginning,
   readSaved,
+  restoreCommit,
   settlePending,
 } from "./replica-files.ts";
 
 const PROPOSAL_BYTES = 1_024;
 const SUBMIT_TIMEOUT_MS = 5_000;
+const PADDING_MAX = 64;
 
 const partitionId = CATALOGUE_PARTITION_ID;
 
@@ -49,6 +53,8 @@ export type AcceptedOutcome = Exclude<CatalogueOutcome, { readonly kind: "refuse
 export class CatalogueClient {
   /** Empty until the replica here is open, or has got the leader's snapshot. */
   readonly state: CatalogueState;
+  /** Called before the leader's snapshot replaces a diverged state, with the tokens and grants that differ, if any do. */
+  beforeOverwrite = async (_cause: string, _names: readonly string[]): Promise<void> => {};
   readonly #context: NodeContext;
   #replica: CataloguePartition | undefined;
 
@@ -83,6 +89,7 @@ export class CatalogueClient {
       const { appliedIndex, appliedTerm, state } = checkpoint;
       const conf = confIn(checkpoint.confState);
       this.state.become(readSaved("the cluster metadata", () => readCatalogue(state)));
+      await this.#restoreCommit(replicaId, appliedIndex);
       this.#open({ partitionId, replicaId, appliedIndex, appliedTerm, conf, isUnsaved: false });
       return;
     }
@@ -101,14 +108,68 @@ export class CatalogueClient {
   }
 
   #open(found: FoundReplica): void {
-    const machine = new Catalogue(this.state, this.#context);
+    const machine = new Catalogue(this.state, this.#context, (later) => this.#lostIn(later));
     this.#replica = new Checkpointer(this.#context, machine, {
       ...found,
       // What was acknowledged about topics and servers is soon known wherever it is asked for.
       tellsCommitAtOnce: true,
       // It is small, and what it says of topics and servers is needed to recover what a power cut took.
       isAlwaysSynced: true,
+      // Often only the empty entries of elections were lost, which must not cost a server.
+      mayBeOverwritten: true,
     });
+  }
+
+  async #lostIn(later: CatalogueState): Promise<string | undefined> {
+    const { replicaId, raft } = this.replica;
+    const { divergence } = raft;
+    const lost = lostChange(this.state, later, divergence !== undefined);
+    if (lost !== undefined || divergence === undefined) return lost;
+    // A follower learns of a commit after the client does.
+    const { state } = await this.#lookAhead(replicaId, raft.appliedIndex);
+    const names = differentAccess(state.access, later.access);
+    if (names.length > 0) await this.beforeOverwrite(divergence.cause, names);
+    return undefined;
+  }
+
+  /** Applies the journal's entries after `appliedIndex` to a copy of the state, committed or not, until `isDone`. */
+  async #lookAhead(
+    replicaId: number,
+    appliedIndex: number,
+    isDone = (_state: CatalogueState) => false,
+  ) {
+    const state = CatalogueState.decode(this.state.encode());
+    for await (const { index, kind, payload } of this.#context.journal.entries(
+      replicaId,
+      appliedIndex + 1,
+    )) {
+      try {
+        if (kind === ENTRY_COMMAND) state.apply(decodeCatalogueCommand(payload));
+      } catch (error) {
+        // Applying the entry in earnest skips it, or reports it.
+        if (!(error instanceof MalformedBytesError)) throw error;
+      }
+      if (isDone(state)) return { state, doneIndex: index };
+    }
+    return { state, doneIndex: 0 };
+  }
+
+  /** A topic's replica in the journal proves that the entry which created it was committed. */
+  async #restoreCommit(replicaId: number, appliedIndex: number): Promise<void> {
+    const { journal } = this.#context;
+    const ofTopics = journal.replicas().filter((replica) => replica.partitionId !== partitionId);
+    const newestId = ofTopics.reduce((max, replica) => Math.max(max, replica.replicaId), 0);
+    const hasNewest = (state: CatalogueState) => state.nextReplicaId > newestId;
+    if (appliedIndex === 0 || hasNewest(this.state)) return;
+    const { doneIndex } = await this.#lookAhead(replicaId, appliedIndex, hasNewest);
+    await restoreCommit(journal, replicaId, doneIndex);
+  }
+
+  /** Adds some of `count` entries to the leader's log, with commands that are refused and so change nothing. */
+  async padLeaderLog(count: number): Promise<void> {
+    const length = Math.min(count, PADDING_MAX);
+    const command = { kind: "target", topicId: partitionId, replicationFactor: 0 } as const;
+    await Promise.allSettled(Array.from({ length }, () => this.submit(command)));
   }
 
   /** False before this server has founded a cluster or joined one. */
@@ -170,6 +231,8 @@ export function foreignOutcome({ kind }: AcceptedOutcome): ProglogError {
   return new ProglogError("INTERNAL", `A command returned the unexpected outcome ${kind}`);
 }
 
+type FindLost = (later: CatalogueState) => Promise<string | undefined>;
+
 /** The catalogue as a state machine: all of it is in its checkpoint, it has no other files. */
 class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalogueCommand> {
   readonly state: CatalogueState;
@@ -177,8 +240,10 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
   readonly canCapture = true;
   readonly #listener: Pick<NodeListener, "catalogueChanged">;
   readonly #clockWatch: ClockWatch;
+  readonly #findLost: FindLost;
 
-  constructor(state: CatalogueState, { listener, clockWatch }: NodeContext) {
+  constructor(state: CatalogueState, { listener, clockWatch }: NodeContext, findLost: FindLost) {
+    this.#findLost = findLost;
     this.state = state;
     this.#listener = listener;
     this.#clockWatch = clockWatch;
@@ -230,6 +295,10 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
 
   capture(state = this.state.encode()): Captured {
     return { startOffset: 0, nextOffset: 0, extent: { segments: [] }, state };
+  }
+
+  async lostIn(state: Uint8Array): Promise<string | undefined> {
+    return await this.#findLost(readCatalogue(state));
   }
 
   async prepare(state: Uint8Array): Promise<Captured> {

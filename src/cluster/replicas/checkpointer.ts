@@ -2,6 +2,7 @@ import { NewerFormatError } from "../../base/bytes.ts";
 import { hasReason, isFatal, madeByNewer, type ProglogError } from "../../base/errors.ts";
 import { Serial } from "../../base/serial.ts";
 import { type ConfState, type CoreProgress, encodeConfState, membersOf } from "../../raft/core.ts";
+import { LogContradictedError } from "../../raft/errors.ts";
 import { Replica, type ReplicaStart } from "../../raft/replica.ts";
 import type {
   Captured,
@@ -88,6 +89,10 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
   /** True when a start would have to apply entries, or the journal keeps some that are not needed. */
   get isDirty(): boolean {
     return this.#isUnsavedAtAll || (this.#markedIndex < this.#savedIndex && !this.#mayKeep);
+  }
+
+  get isInstalling(): boolean {
+    return this.#isInstalling;
   }
 
   get #isUnsavedAtAll(): boolean {
@@ -261,6 +266,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
       await this.#turns.run(() => this.#prepare(offered, signal));
     } catch (error) {
       this.#isInstalling = false;
+      if (error instanceof LogContradictedError) this.raft.fail(error);
       if (error instanceof NewerFormatError) {
         const what = `the snapshot of topic ${this.partitionId} from ${offered.fromNode}`;
         this.#context.listener.failed(madeByNewer(what, { cause: error }));
@@ -271,6 +277,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
 
   async #prepare(offered: OfferedSnapshot, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
+    await this.#checkContinues(offered, signal);
     // The next start would apply the entries before the snapshot first, which might not fit to the copied records.
     await this.#checkpoint();
     this.#hasCopied = true;
@@ -280,6 +287,15 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     const checkpoint = this.#checkpointOf(captured, index, term, conf);
     await writeCheckpoint(this.#context.fs, this.#dir, checkpoint, CHECKPOINT_PENDING_NAME);
     this.#prepared = { index, captured };
+  }
+
+  /** @throws LogContradictedError */
+  async #checkContinues(offered: OfferedSnapshot, signal: AbortSignal): Promise<void> {
+    const { index, data, fromNode: nodeId, fromReplica: replicaId } = offered;
+    if (index <= this.raft.appliedIndex) return;
+    const lost = await this.machine.lostIn(data, this.#copySource(offered, signal));
+    if (lost === undefined) return;
+    throw new LogContradictedError(`the leader's snapshot lacks ${lost}`, { nodeId, replicaId });
   }
 
   #copySource({ fromNode, fromReplica }: OfferedSnapshot, signal: AbortSignal): CopySource {

@@ -11,6 +11,7 @@ import {
   RECORD_OPTIONS_LEVEL,
 } from "../../metadata/feature-levels.ts";
 import { placeOn } from "../../metadata/members.ts";
+import type { LogContradictedError } from "../../raft/errors.ts";
 import { clusterAheadUs, type DelayHost } from "../../topics/delays/releaser.ts";
 import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
 import { checkKnownTopicName } from "../../topics/names.ts";
@@ -20,6 +21,7 @@ import type { NodeContext } from "../context.ts";
 import type { KafkaStateMemory } from "../kafka/state-memory.ts";
 import { orDiskFull } from "../waiting.ts";
 import type { CatalogueClient, CataloguePartition } from "./catalogue-replica.ts";
+import { DivergedReplicas } from "./diverged-replicas.ts";
 import { removeReplica } from "./replica-files.ts";
 import {
   createTopic,
@@ -82,12 +84,15 @@ function delayHostOf({ directory, logger }: NodeContext, topic: string): DelayHo
  * continues.
  */
 export class Reconciler {
+  readonly diverged: DivergedReplicas;
   readonly #context: NodeContext;
   readonly #catalogue: CatalogueClient;
   readonly #topics = new Map<number, OpenTopic>();
   readonly #damaged = new Map<number, DamagedReplica>();
   /** Topics whose replica could not be created or deleted yet because of the disk. */
   readonly #delayed = new Set<number>();
+  /** Topics for which {@link keepDiverged} has started work. */
+  readonly #keeping = new Set<number>();
   /** By topic: replicas that are being created or deleted. */
   readonly #changing = new Map<number, number>();
   /** The work on one topic runs in order, the work on different topics at the same time. */
@@ -100,6 +105,7 @@ export class Reconciler {
   constructor(context: NodeContext, catalogue: CatalogueClient) {
     this.#context = context;
     this.#catalogue = catalogue;
+    this.diverged = new DivergedReplicas(context);
   }
 
   /** Undefined while the topic's replica is being made. */
@@ -166,6 +172,25 @@ export class Reconciler {
     return this.#context.journal.isDiskFull || this.all().some(({ machine }) => machine.isDiskFull);
   }
 
+  /** At a start, before {@link recover}: takes the diverged replicas out of service. @throws METADATA_DIVERGED */
+  async loadDiverged(): Promise<void> {
+    for (const { partitionId, replicaId } of await this.diverged.load()) {
+      const reason = replicaDiverged(`with the ID ${partitionId}`);
+      this.#damaged.set(partitionId, { partitionId, replicaId, reason, isCorrupt: true });
+    }
+  }
+
+  /** Continues to save the diverged replicas, in the background. */
+  keepDiverged(): void {
+    for (const { partitionId, keptReplicaId } of this.diverged.all) {
+      if (keptReplicaId !== undefined || this.#keeping.has(partitionId) || this.#isClosing)
+        continue;
+      this.#keeping.add(partitionId);
+      const keeping = this.#turnsOf(partitionId).run(() => this.diverged.keep(partitionId));
+      this.#track(keeping.finally(() => this.#keeping.delete(partitionId)));
+    }
+  }
+
   /**
    * At a start: opens the replicas that are here and in the catalogue, and applies their entries up to the end of the
    * journal. Other replicas are created or deleted later, when the catalogue is known to be up to date.
@@ -177,7 +202,7 @@ export class Reconciler {
     const topics = entries.flatMap((entry) => {
       const topic = localTopic(entry, context.server.nodeId);
       const isHere = topic !== undefined && context.journal.replica(topic.replicaId) !== undefined;
-      return isHere ? [topic] : [];
+      return isHere && !this.#damaged.has(entry.id) ? [topic] : [];
     });
     await forEachOf(topics, OPENING_MAX, async (topic) => {
       try {
@@ -332,6 +357,10 @@ export class Reconciler {
   }
 
   async #remove(partitionId: number, replicaId: number): Promise<void> {
+    if (!(await this.diverged.keep(partitionId))) {
+      const message = "Cannot remove a diverged replica before its records are saved";
+      throw new ProglogError("DISK_FULL", message);
+    }
     this.#changing.set(partitionId, replicaId);
     this.#elections.get(partitionId)?.();
     this.#elections.delete(partitionId);
@@ -382,6 +411,34 @@ export class Reconciler {
       this.#setAside(entry, reason);
       await partition.close({ discard: true });
     });
+  }
+
+  /**
+   * Closes a replica that has committed entries which the others have lost. It is replaced when its records are saved.
+   * @returns false when the topic is not open here
+   */
+  diverge(partitionId: number, cause: LogContradictedError): boolean {
+    const open = this.#topics.get(partitionId);
+    if (open === undefined) return false;
+    const { entry, handle, partition } = open;
+    const reason = replicaDiverged(`"${entry.name}"`);
+    this.#topics.delete(partitionId);
+    this.#damaged.set(partitionId, {
+      partitionId,
+      replicaId: entry.replicaId,
+      reason,
+      isCorrupt: true,
+    });
+    const ending = cannotGoOn(entry.name, "its replica on this server has diverged");
+    handle.end(ending);
+    partition.stop(ending);
+    const closed = partition.close({ discard: true });
+    // In this call: a removal of the replica may be waiting for its turn.
+    this.diverged.add(entry, cause, closed);
+    this.#track(closed.catch((error) => this.#context.listener.failed(error, partitionId)));
+    this.keepDiverged();
+    this.#context.listener.partitionChanged(partitionId);
+    return true;
   }
 
   /**
@@ -490,6 +547,7 @@ export class Reconciler {
   /** Starts no new work; resolves when the work in progress has ended. */
   async close(): Promise<void> {
     this.#isClosing = true;
+    this.diverged.close();
     for (const cancel of this.#retries) cancel();
     for (const end of this.#elections.values()) end();
     for (const turns of this.#turns.values()) await turns.idle();
@@ -533,6 +591,11 @@ function cannotGoOn(name: string, why: string): ProglogError {
   return new ProglogError("NOT_LEADER", `Cannot continue with topic "${name}": ${why}`, {
     metadata,
   });
+}
+
+function replicaDiverged(topic: string): ProglogError {
+  const message = `Cannot use topic ${topic} on this server: its replica has records that the other servers have lost, and is being replaced`;
+  return new ProglogError("STORE_CORRUPT", message, { metadata: { topic: "", offset: "" } });
 }
 
 /** Returns the damage of a topic instead of throwing it: the other topics are served. */

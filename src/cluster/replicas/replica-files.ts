@@ -1,6 +1,6 @@
 import { MalformedBytesError, NewerFormatError } from "../../base/bytes.ts";
 import type { Logger } from "../../base/environment.ts";
-import { isFatal, madeByNewer, ProglogError, platformCode } from "../../base/errors.ts";
+import { hasReason, isFatal, madeByNewer, ProglogError, platformCode } from "../../base/errors.ts";
 import type { Journal } from "../../journal/journal.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "../../metadata/catalogue-state.ts";
 import { placeOn } from "../../metadata/members.ts";
@@ -117,6 +117,22 @@ export async function loadCheckpoint(
     await syncFolder(fs, dir);
   }
   return checkpoint;
+}
+
+/**
+ * Before a replica is opened: notes that its entries up to `index` were committed, as its files prove. A crash can lose the
+ * commit index, and a leader that has lost those entries would then replace them unnoticed (ADR 66).
+ */
+export async function restoreCommit(
+  journal: Journal,
+  replicaId: number,
+  index: number,
+): Promise<void> {
+  const { term = 0, vote = 0, commit = index } = journal.replica(replicaId) ?? {};
+  if (index <= commit) return;
+  await journal.setHardState(replicaId, { term, vote, commit: index }).catch((error) => {
+    if (!hasReason(error, "DISK_FULL")) throw error;
+  });
 }
 
 /**

@@ -52,6 +52,7 @@ import {
   type ReplicaBeginning,
   readSaved,
   removeFolder,
+  restoreCommit,
   settlePending,
   syncFolder,
 } from "./replica-files.ts";
@@ -309,7 +310,7 @@ async function openLog(
 /**
  * To be called before a topic is opened that has no copy under way, since opening cuts off what the journal does not
  * have. A replica that has lost entries which it had acknowledged must not vote either: it is set aside, and
- * replaced by a new one where others have the topic.
+ * replaced by a new one where others have the topic. Otherwise the records prove that their entries were committed.
  *
  * @throws STORE_CORRUPT when the topic's records prove that the journal has lost its end; nothing was changed
  */
@@ -322,7 +323,11 @@ async function refuseLostEntries(
   const { id, replicaId, name } = entry;
   const lastIndex = Math.max(journal.lastIndex(replicaId), appliedIndex);
   const provenIndex = (await provenEntry(fs, { partitionId: id, extent })) ?? 0;
-  if (provenIndex <= lastIndex) return;
+  if (provenIndex <= lastIndex) {
+    const needsCommit = provenIndex > appliedIndex && !isOnlyVoter(conf, replicaId) && hasLevel(2);
+    if (needsCommit) await restoreCommit(journal, replicaId, provenIndex);
+    return;
+  }
   // Version 0.1.0 does not note that a copy is under way.
   if (!isOnlyVoter(conf, replicaId) && !hasLevel(2)) {
     const fields = { topic: name, provenIndex, lastIndex };

@@ -284,6 +284,10 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "Ranges of corrupt records found since the server started.",
     ({ damage }) => damage.found,
   ),
+  proglog_diverged_replicas: gauge(
+    "Replicas on this server with acknowledged records that the other servers have lost. They count until the operator removes their directories.",
+    ({ replicas }) => replicas.diverged.all.length,
+  ),
   proglog_log_repaired_ranges_total: counter(
     "Ranges of corrupt records repaired from another replica since the server started.",
     ({ damage }) => damage.repaired,

@@ -31,6 +31,12 @@ export function problemsOf(
   const add = (kind: Problem["kind"], message: string, nodeId = "", blocksRestart = true) =>
     problems.push({ kind, nodeId, message: sentence(message), blocksRestart });
   const { leader, topicsLeaderless, topicsUnderReplicated, topicsWantingServers } = status;
+  for (const member of members) {
+    const answer = answers.get(member.nodeId);
+    if (typeof answer !== "object") continue;
+    for (const what of answer.diverged ?? [])
+      add("recordsLost", `${nameOf(member)} ${what}`, member.nodeId);
+  }
   if (topicsLeaderless > 0) {
     const who = whoHas(topicsLeaderless, status.partitionsLeaderless, affected?.leaderless);
     const what = `${who} no leader and cannot accept writes`;

@@ -15,6 +15,7 @@ import {
 } from "../cluster-view.ts";
 import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
+import { describeDivergence } from "../replicas/divergence-file.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import { LagHistory } from "./lag-history.ts";
 import { LoadMeter } from "./load.ts";
@@ -28,6 +29,7 @@ const KEPT_MS = 500;
 
 const DISK_MS = 10_000;
 const STOPPED_GROUPS_MAX = 20;
+const DIVERGED_MAX = 20;
 
 /** Reports the state of this server, and collects the reports of all members. */
 export class Survey {
@@ -79,6 +81,8 @@ export class Survey {
       .damagedReplicas()
       .filter(({ isCorrupt }) => !isCorrupt)
       .map(({ partitionId }) => ({ id: partitionId }));
+    const diverged = await this.#diverged();
+    const catalogue = this.#health.catalogue.fingerprint;
     return {
       isReady: this.isReady,
       disk: this.disk,
@@ -87,6 +91,8 @@ export class Survey {
       leaderless: topicSetOf(this.#view.leaderless()),
       underReplicated: topicSetOf(this.#view.underReplicated()),
       ...(quarantined.length > 0 && { quarantined: topicSetOf(quarantined) }),
+      ...(diverged.length > 0 && { diverged }),
+      ...(catalogue && { catalogue }),
       behind: this.#health.behind,
       load: this.#meter.load(),
       compacted: this.#compacted(),
@@ -96,6 +102,15 @@ export class Survey {
       ...(archive !== undefined && { archive }),
       ...(missingTopics.length > 0 && { missingTopics }),
     };
+  }
+
+  async #diverged(): Promise<readonly string[]> {
+    const { diverged } = this.#node.replicas;
+    await diverged.refresh();
+    const named = diverged.all.slice(0, DIVERGED_MAX).map(describeDivergence);
+    const more = diverged.all.length - named.length;
+    const others = `has ${more} more replicas with lost records: list them with proglog doctor DATA-DIR`;
+    return more > 0 ? [...named, others] : named;
   }
 
   /** Returns the first consumer groups that `isStopped` selects, of the topics that this server leads. */

@@ -469,6 +469,9 @@ export function fromServerReport(report: ServerReport) {
       entries: BigInt(entries),
       topicIds: topicIds.map(BigInt),
     })),
+    catalogueIndex: BigInt(report.catalogue?.index ?? 0),
+    catalogueHash: report.catalogue?.hash ?? "",
+    diverged: [...(report.diverged ?? [])],
     ...(report.quarantined && { quarantined: fromTopicSet(report.quarantined) }),
     ...(load && { load: toLoadMessage(load) }),
     compacted: (report.compacted ?? []).map(({ replicaId, cleanOffset }) => ({
@@ -498,6 +501,10 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
       entries: Number(entries),
       ...(topicIds.length > 0 && { topicIds: topicIds.map(toSafe) }),
     })),
+    ...(message.catalogueHash !== "" && {
+      catalogue: { index: toSafe(message.catalogueIndex), hash: message.catalogueHash },
+    }),
+    ...(message.diverged.length > 0 && { diverged: message.diverged }),
     ...(message.quarantined && { quarantined: toTopicSet(message.quarantined) }),
     load: fromLoadMessage(load),
     compacted: message.compacted.map(({ replicaId, cleanOffset }) => ({

@@ -208,6 +208,7 @@ const PROBLEMS = {
   groupStopped: ProblemKind.GROUP_STOPPED,
   archiveDamaged: ProblemKind.ARCHIVE_DAMAGED,
   archiveFailing: ProblemKind.ARCHIVE_FAILING,
+  recordsLost: ProblemKind.RECORDS_LOST,
   replicasQuarantined: ProblemKind.REPLICAS_QUARANTINED,
 } as const satisfies Record<Problem["kind"], ProblemKind>;
 

@@ -29,6 +29,8 @@ tests:
         values: 5x180
       - series: 'proglog_log_damaged_ranges_total{instance="a"}'
         values: 0+1x180
+      - series: 'proglog_diverged_replicas{instance="a"}'
+        values: 1x180
       - series: 'proglog_raft_entries_refused_total{instance="a"}'
         values: 0+1x180
       - series: 'proglog_group_aside_records{instance="a", topic="t", group="g"}'
@@ -134,6 +136,8 @@ tests:
           - labels: '{alertname="ProglogPeerBehind"}'
             value: 1
           - labels: '{alertname="ProglogRecordsDamaged"}'
+            value: 1
+          - labels: '{alertname="ProglogRecordsLost"}'
             value: 1
           - labels: '{alertname="ProglogServerDown"}'
             value: 1

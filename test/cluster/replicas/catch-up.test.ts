@@ -137,7 +137,8 @@ test("A replica catches up with who goes on to append, by one copy however long 
   }
   // What came meanwhile came as entries.
   assert.equal(snapshotsTaken(cluster, "events") - before, 1);
-  assert(copied <= COUNT + 1, `${copied} records were copied`);
+  // Single records are also fetched to be compared with the leader's.
+  assert(copied <= COUNT + 4, `${copied} records were copied`);
   assert(count > COUNT + 60, `it took ${count - COUNT} appends`);
 });
 

@@ -102,6 +102,7 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
     "INTERNAL": ("internal", "no"),
     "DATA_DIR_LOCKED": ("failed_precondition", "no"),
     "DATA_DIR_INVALID": ("failed_precondition", "no"),
+    "METADATA_DIVERGED": ("data_loss", "no"),
     "JOURNAL_CORRUPT": ("data_loss", "no"),
     "DISK_FAILED": ("unavailable", "with-producer"),
 }

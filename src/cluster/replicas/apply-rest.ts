@@ -1,0 +1,42 @@
+import { MalformedBytesError, NewerFormatError } from "../../base/bytes.ts";
+import { madeByNewer, ProglogError } from "../../base/errors.ts";
+import type { Journal } from "../../journal/journal.ts";
+import { ENTRY_COMMAND, ENTRY_KIND_MAX } from "../../raft/entries.ts";
+import { entryUnknown } from "../../raft/errors.ts";
+import type { CataloguePartition } from "./catalogue-replica.ts";
+import type { TopicPartition } from "./topic-partition.ts";
+
+/**
+ * Stops a replica, and applies the commands that Raft has left in the journal, committed or not.
+ * @returns how many entries had commands
+ */
+export async function applyRest(
+  journal: Journal,
+  partition: CataloguePartition | TopicPartition,
+): Promise<number> {
+  const { partitionId, replicaId, raft, machine } = partition;
+  raft.stop(onlyRead());
+  let count = 0;
+  for await (const entry of journal.entries(replicaId, raft.appliedIndex + 1)) {
+    const { index, term, kind, payload } = entry;
+    if (kind > ENTRY_KIND_MAX) throw entryUnknown(replicaId, index, kind);
+    if (kind !== ENTRY_COMMAND) continue;
+    while (!machine.canApply()) await machine.whenCanApply();
+    while (!machine.isReadyFor(payload)) await machine.whenReadyFor(payload);
+    try {
+      machine.apply(payload, index, term);
+      count += 1;
+    } catch (cause) {
+      if (cause instanceof NewerFormatError) {
+        throw madeByNewer(`entry ${index} of topic ${partitionId}`, { cause });
+      }
+      // All replicas skip an entry that cannot be read.
+      if (!(cause instanceof MalformedBytesError)) throw cause;
+    }
+  }
+  return count;
+}
+
+export function onlyRead(): ProglogError {
+  return new ProglogError("DRAINING", "Cannot change a topic: its replica is only being read");
+}
