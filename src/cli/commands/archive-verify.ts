@@ -22,7 +22,7 @@ const HEAD = ["TOPIC", "ID", "STATUS", "SIZE", "LAST VERIFIED", "RESTORABLE BACK
 
 export const archiveVerifyCommand: Command = {
   words: ["archive", "verify"],
-  summary: "Check an archive for damage, and show the times to which its topics can be restored.",
+  summary: "Check an archive for damage, and show which times can be restored.",
   examples: {
     "proglog archive verify /mnt/backup": "Check that every object exists and has the right size.",
     "proglog archive verify s3://backups/cluster-a orders --full":
