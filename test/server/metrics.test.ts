@@ -43,6 +43,11 @@ const RARE = new Set([
   "proglog_raft_peer_lag_entries",
   "proglog_kafka_group_lag_records",
   "proglog_kafka_group_partitions",
+  "proglog_archive_damaged_partitions",
+  "proglog_archive_unverified_partitions",
+  "proglog_archive_verification_overdue_partitions",
+  "proglog_topic_archive_verification_age_seconds",
+  "proglog_topic_archive_damaged_objects",
   "v8js_gc_duration_seconds",
 ]);
 
