@@ -32,7 +32,7 @@ export async function findRestorableTimes(
   damaged: ReadonlySet<string>,
 ): Promise<RestorableTimes> {
   const archive = await TopicArchive.openToRestore(cached(store), clusterId, topicId);
-  const planner = RestorePlanner.of(withoutRecords(archive, damaged));
+  const planner = RestorePlanner.of(withoutRecords(archive));
   if (planner === undefined) return { spans: [], isLatestExact: false };
   const isIntact = ({ slices, state, startOffset, endOffset }: RestorePlan) => {
     const needed = slices.filter(({ first, end }) => first < endOffset && end > startOffset);
@@ -65,15 +65,12 @@ export async function findRestorableTimes(
 /**
  * Makes every part look as if all of its records were removed. The planner reads records only to find where a restore
  * ends, and whether compaction has removed any that it needs. At the time of a backup the end is known, and for the
- * rest it now assumes the worst.
+ * rest it now assumes the worst. Like a restore, it avoids missing parts but not those with changed bytes.
  */
-function withoutRecords(archive: TopicArchive, damaged: ReadonlySet<string>): TopicArchive {
+function withoutRecords(archive: TopicArchive): TopicArchive {
   return Object.assign(archive, {
     async readPart({ first, end }: ArchivedPart) {
       return [emptyBlock(first, end)];
-    },
-    async findMissing(parts: readonly ArchivedPart[]) {
-      return parts.filter((part) => damaged.has(archive.keyOf(part)));
     },
   } satisfies Partial<TopicArchive>);
 }

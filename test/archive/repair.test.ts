@@ -106,6 +106,19 @@ test("a backup finds a modified part, and reads only the damaged block from the 
   assert.equal((await verify()).spans[0]?.backups, 3);
 });
 
+test("a verification offers only backups that can be restored, also if a merged part has a changed byte", async (t) => {
+  const { append, backUp, restored, verify, keys, flip } = await start(t);
+  for (let count = 0; count < 9; count += 1) {
+    await append(2);
+    await backUp();
+  }
+  flip(keys("parts").find((key) => /\/0{16}-0{14}16-/.test(key)));
+  for (const { fromUs, toUs } of (await verify()).spans) {
+    await restored(fromUs);
+    await restored(toUs);
+  }
+});
+
 test("a changed byte costs the block that has it and no other, wherever it is", async (t) => {
   const { store, open, append, backUp, keys, flip } = await start(t);
   await append(8);
