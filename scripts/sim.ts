@@ -11,6 +11,8 @@
  *
  *   --product     runs the model of the whole product (test/sim/product/) instead of that of replication
  *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
+ *   --archive     runs only the part of that model that attacks the archive
+ *   --attack NAME with --archive, uses only this attack (test/sim/product/archive/attacks.ts); may be repeated
  *   --seed N      the first seed; default: one that nobody had before
  *   --seeds K     so many, one after the other; default 1
  *   --minutes M   as many as begin within that time
@@ -21,6 +23,7 @@
 import { parseArgs } from "node:util";
 import type { LogFields, Logger } from "../src/base/environment.ts";
 import { MUTANTS } from "../test/sim/mutants.ts";
+import { ATTACKS } from "../test/sim/product/archive/attacks.ts";
 import { runProduct, serverCountOf } from "../test/sim/product/run.ts";
 import { describeScenario } from "../test/sim/scenario.ts";
 import { runSeed, type SeedOptions, type SeedResult } from "../test/sim/sim.ts";
@@ -31,6 +34,8 @@ const { values: options } = parseArgs({
   options: {
     product: { type: "boolean" },
     kafka: { type: "boolean" },
+    archive: { type: "boolean" },
+    attack: { type: "string", multiple: true },
     seed: { type: "string" },
     seeds: { type: "string" },
     minutes: { type: "string" },
@@ -41,7 +46,8 @@ const { values: options } = parseArgs({
 });
 
 const isKafkaOnly = options.kafka === true;
-const isProduct = options.product === true || isKafkaOnly;
+const attacks = options.attack ?? (options.archive === true ? Object.keys(ATTACKS) : undefined);
+const isProduct = options.product === true || isKafkaOnly || attacks !== undefined;
 
 function integer(text: string, flag: string): number {
   const value = Number(text);
@@ -92,7 +98,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
     show(result, seconds());
     return result.violations;
   }
-  const { violations, counts, digest } = await runProduct(seed, { ...run, isKafkaOnly });
+  const { violations, counts, digest } = await runProduct(seed, { ...run, isKafkaOnly, attacks });
   for (const [name, times] of counts) totals.set(name, (totals.get(name) ?? 0) + times);
   const verdict = violations.length === 0 ? "ok" : "FAILED";
   const facts = `${seconds()} s, ${digest.slice(0, 12)}; servers ${serverCountOf(seed, { isKafkaOnly })}`;
@@ -103,8 +109,12 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
 
 if (isProduct && options.mutant !== undefined) {
   process.stderr.write(
-    "Cannot use --mutant with --product or --kafka: mutants belong to the model of replication\n",
+    "Cannot use --mutant with --product, --kafka or --archive: mutants belong to the model of replication\n",
   );
+  process.exit(2);
+}
+if (attacks?.some((name) => !Object.hasOwn(ATTACKS, name))) {
+  process.stderr.write(`No such attack: there are\n  ${Object.keys(ATTACKS).join("\n  ")}\n`);
   process.exit(2);
 }
 const first =

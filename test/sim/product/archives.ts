@@ -13,14 +13,32 @@ export const BACKUP_DIR = "/backup";
 
 const LATENCY_MS_MAX = 15;
 
+export interface ArchiveRequest {
+  readonly dir: string;
+  /** The name of a server, or {@link COMMAND}. */
+  readonly caller: string;
+  readonly method: "put" | "get" | "list" | "delete";
+  readonly key: string;
+}
+
+/** The caller of the requests that the command line makes. */
+export const COMMAND = "command";
+
+/** Sees each request before it takes effect, and may delay it or throw. */
+type Gate = (request: ArchiveRequest) => Promise<void> | undefined;
+
 /** The storage of all archives. Each request takes time, so that backups, restores and faults interleave. */
 export class Archives {
   /** While true, requests fail, before or after they have taken effect. */
   isDown = false;
+  readonly gates = new Set<Gate>();
+  readonly #clock: Clock;
   readonly #stores = new Map<string, MemoryStore>();
   readonly #random: () => number;
 
-  constructor(random: () => number) {
+  /** @param clock gives objects their times */
+  constructor(clock: Clock, random: () => number) {
+    this.#clock = clock;
     this.#random = random;
   }
 
@@ -29,30 +47,49 @@ export class Archives {
     return this.#stores.get(name)?.objects ?? new Map();
   }
 
-  /** @param clock of the caller: the requests of a server that has crashed never finish */
-  open(name: string, clock: Clock): ArchiveStore {
+  /** Direct access to an archive, which takes no time. */
+  storeOf(name: string): MemoryStore {
     const store = this.#stores.get(name) ?? new MemoryStore();
     this.#stores.set(name, store);
+    return store;
+  }
+
+  /** Replaces an archive with a copy of another one, in which the objects keep their times. */
+  copy(from: string, to: string): void {
+    const [source, copy] = [this.storeOf(from), new MemoryStore()];
+    for (const [key, bytes] of source.objects) copy.objects.set(key, bytes);
+    for (const [key, timeMs] of source.times) copy.times.set(key, timeMs);
+    this.#stores.set(to, copy);
+  }
+
+  /** @param clock of the caller: the requests of a server that has crashed never finish */
+  open(name: string, clock: Clock, caller = COMMAND): ArchiveStore {
+    const store = this.storeOf(name);
     const travel = async () => {
       await pause(clock, integerFrom(this.#random, 1, LATENCY_MS_MAX));
       if (this.isDown) throw new ProglogError("ARCHIVE_UNAVAILABLE", `Cannot reach ${name}`);
     };
-    const request = async <T>(work: () => Promise<T>): Promise<T> => {
+    const request = async <T>(
+      method: ArchiveRequest["method"],
+      key: string,
+      work: () => Promise<T>,
+    ): Promise<T> => {
+      for (const gate of [...this.gates]) await gate({ dir: name, caller, method, key });
       await travel();
-      store.nowMs = clock.wallUs() / 1_000;
+      store.nowMs = this.#clock.wallUs() / 1_000;
       const result = await work();
       await travel();
       return result;
     };
     return {
       name,
-      put: (key, body) => request(() => store.put(key, body)),
-      putIfAbsent: (key, body) => request(() => store.putIfAbsent(key, body)),
-      get: (key, range) => request(() => store.get(key, range)),
+      put: (key, body) => request("put", key, () => store.put(key, body)),
+      putIfAbsent: (key, body) => request("put", key, () => store.putIfAbsent(key, body)),
+      get: (key, range) => request("get", key, () => store.get(key, range)),
       async *list(...query) {
-        yield* await request(() => collect(store.list(...query)));
+        yield* await request("list", query[0], () => collect(store.list(...query)));
       },
-      delete: (key) => request(() => store.delete(key)),
+      delete: (key) => request("delete", key, () => store.delete(key)),
       close: () => store.close(),
     };
   }

@@ -26,7 +26,7 @@ import { OUTDATED_VERSION } from "./process.ts";
 
 export const ARCHIVE_INTERVAL_MS = 3_000;
 export const ARCHIVE_RETENTION_MS = 7 * 86_400_000;
-const RETENTION_INTERVAL_MS = 500;
+export const RETENTION_INTERVAL_MS = 500;
 
 /** The timeout of all clients. Some faults last longer, so that some outcomes are unknown. */
 export const TIMEOUT_MS = 5_000;
@@ -40,6 +40,8 @@ interface ClusterOptions {
   readonly hasSmallCache: boolean;
   /** The servers begin with the version before Kafka's protocol. */
   readonly isOutdated?: boolean;
+  /** How often the servers read their archive back. Default: never. */
+  readonly verifyIntervalMs?: number;
   readonly random: () => number;
   readonly core: RaftCore;
   /** Called when a server fails without a cause. */
@@ -57,6 +59,9 @@ export class Cluster {
   readonly hosts: Host[] = [];
   /** The names of the machines that start {@link OUTDATED_VERSION}. */
   readonly outdated: Set<string>;
+  /** The `--archive` of the machines that start with another one than {@link ARCHIVE_DIR}; undefined: without the flag. */
+  readonly otherArchives = new Map<string, string | undefined>();
+  readonly core: RaftCore;
   /** Decides the fate of each write to a Kafka connection. */
   socketFault: SocketFault = () => undefined;
   readonly #kafkaListeners = new WeakMap<object, (socket: SimSocket) => void>();
@@ -65,6 +70,7 @@ export class Cluster {
   readonly #administrator: ReturnType<typeof newSecret>;
   readonly #nodes = new WeakMap<object, Node>();
   readonly #random: () => number;
+  readonly #verifyIntervalMs: number;
   readonly #serverConnections = new WeakSet<object>();
   /** As with a cluster secret, servers recognize each other. The handshake itself is not simulated. */
   readonly #trust: PeerTrust & PeerIntroduction = {
@@ -81,6 +87,7 @@ export class Cluster {
     serverCount,
     hasSmallCache,
     isOutdated,
+    verifyIntervalMs = 0,
     random,
     core,
     ...observers
@@ -88,8 +95,10 @@ export class Cluster {
     const { clock } = this;
     const seed = () => integerFrom(random, 1, 2 ** 31);
     this.#random = random;
+    this.core = core;
+    this.#verifyIntervalMs = verifyIntervalMs;
     this.network = new SimNetwork({ clock, random: makeRandom(seed()) });
-    this.archives = new Archives(makeRandom(seed()));
+    this.archives = new Archives(clock, makeRandom(seed()));
     this.#administrator = newSecret(new SeededRandom(seed()));
     const names = Array.from({ length: serverCount }, (_, at) => `server-${at + 1}`);
     this.outdated = new Set(isOutdated ? names : []);
@@ -111,6 +120,11 @@ export class Cluster {
 
   get administratorToken(): string {
     return this.#administrator.secret;
+  }
+
+  /** True once the clock of a server has been wrong. */
+  get hasHadWrongClock(): boolean {
+    return this.machines.some(({ wall }) => wall.wasWrong);
   }
 
   /** Undefined while the machine is down or its server starts. */
@@ -167,31 +181,38 @@ export class Cluster {
     return this.#isolations.some((one) => one.address === address && one.untilUs >= sinceUs);
   }
 
+  /** The access control of a server that accepts the administrator's token. */
+  accessOf({ clock, port, random }: ServerParts, node: () => Node | undefined) {
+    const signer = new TicketSigner(`the secret of ${port.address}`);
+    const control = new AccessControl({
+      clock,
+      cluster: () => node()?.cluster.access,
+      administrator: () => this.#administrator.hash,
+      ticketSigner: () => signer,
+      isClosed: () => true,
+    });
+    return { control, trust: this.#trust, random };
+  }
+
   /** Connects the parts as `Server` does, without its files. */
   async #open(parts: ServerParts) {
-    const { clock, port, random } = parts;
+    const { clock, port } = parts;
     this.#serverConnections.add(port.connection);
     const version = this.outdated.has(port.name) ? OUTDATED_VERSION : parts.cluster.version;
     const versioned = { ...parts, cluster: { ...parts.cluster, version } };
+    const dir = this.otherArchives.has(port.name) ? this.otherArchives.get(port.name) : ARCHIVE_DIR;
     const server = await openSimulatedServer(versioned, {
-      archive: {
-        name: ARCHIVE_DIR,
-        open: async () => this.archives.open(ARCHIVE_DIR, clock),
-        intervalMs: ARCHIVE_INTERVAL_MS,
-        retentionMs: ARCHIVE_RETENTION_MS,
-      },
+      ...(dir !== undefined && {
+        archive: {
+          name: dir,
+          open: async () => this.archives.open(dir, clock, port.name),
+          intervalMs: ARCHIVE_INTERVAL_MS,
+          retentionMs: ARCHIVE_RETENTION_MS,
+          verifyIntervalMs: this.#verifyIntervalMs,
+        },
+      }),
       kafka: (accept) => this.#kafkaListeners.set(port, accept),
-      access: (node) => {
-        const signer = new TicketSigner(`the secret of ${port.address}`);
-        const control = new AccessControl({
-          clock,
-          cluster: () => node()?.cluster.access,
-          administrator: () => this.#administrator.hash,
-          ticketSigner: () => signer,
-          isClosed: () => true,
-        });
-        return { control, trust: this.#trust, random };
-      },
+      access: (node) => this.accessOf(parts, node),
     });
     this.#nodes.set(server, server.node);
     return server;

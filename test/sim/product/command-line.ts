@@ -18,6 +18,8 @@ interface CommandOptions {
   readonly token?: string;
   /** Called when the command connects to a server. */
   readonly onConnect?: () => void;
+  /** Aborting it is Ctrl-C. */
+  readonly interrupted?: AbortSignal;
 }
 
 /** Collects the output of a command, and connects it to the simulated network. */
@@ -26,9 +28,9 @@ class SimulatedContext extends CommandContext {
   messages = "";
   override readonly connect: CommandContext["connect"];
 
-  constructor(host: Host, token: string, onConnect: () => void) {
+  constructor(host: Host, token: string, onConnect: () => void, interrupted: AbortSignal) {
     const env = { PROGLOG_SERVER: host.urls.join(","), PROGLOG_TOKEN: token };
-    super(env, [-1, -1, -1], new AbortController().signal, {});
+    super(env, [-1, -1, -1], interrupted, {});
     this.connect = (url) => {
       onConnect();
       return host.connection(url, token);
@@ -50,12 +52,19 @@ export async function proglog(
   world: World,
   host: Host,
   words: readonly string[],
-  { token = world.cluster.administratorToken, onConnect = () => {} }: CommandOptions = {},
+  {
+    token = world.cluster.administratorToken,
+    onConnect = () => {},
+    interrupted = new AbortController().signal,
+  }: CommandOptions = {},
 ): Promise<CommandResult> {
-  const request = parseCommandLine([...words, `--timeout=${TIMEOUT_MS}ms`], COMMANDS);
+  // The commands of `proglog archive` call no server.
+  const timeout = words[0] === "archive" ? [] : [`--timeout=${TIMEOUT_MS}ms`];
+  const request = parseCommandLine([...words, ...timeout], COMMANDS);
   const line = `proglog ${words.join(" ")}`;
   if (request.kind !== "run") throw new Error(`"${line}" runs no command`);
-  const context = new SimulatedContext(host, token, onConnect);
+  const context = new SimulatedContext(host, token, onConnect, interrupted);
+  context.isJson = words.includes("--output=json");
   world.trace(line);
   try {
     await request.command.run(request.input, context);

@@ -1,3 +1,4 @@
+import { archiveAttacks } from "./actors/archive-attacks.ts";
 import { BACKUPS } from "./actors/backups.ts";
 import { CHARTS } from "./actors/charts.ts";
 import { CONDITIONS } from "./actors/conditions.ts";
@@ -47,6 +48,11 @@ export const FEATURES: readonly Feature[] = [
   CHARTS,
   ROUTES,
 ];
+
+/** The features of a run that attacks the archive. @param attacks the names of those to choose from */
+export function archiveFeatures(attacks: readonly string[]): readonly Feature[] {
+  return [archiveAttacks(attacks), PRODUCERS, GROUPS];
+}
 
 /** The features of a run that spends its time on Kafka's clients and on fail-overs. */
 export const KAFKA_FEATURES: readonly Feature[] = [

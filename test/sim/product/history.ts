@@ -27,9 +27,20 @@ export interface Moment {
   readonly nextOffset: number;
   /** For each consumer group, the offset below which it has finished all records. */
   readonly groups: ReadonlyMap<string, number>;
+  /** Compaction may have removed records that others below this offset supersede. */
+  readonly compactedTo: number;
+  /** How many records at its end compaction must leave alone. Infinite while compaction is off. */
+  readonly protectedCount: number;
 }
 
-const EMPTY: Moment = { timeUs: 0, firstOffset: 0, nextOffset: 0, groups: new Map() };
+const EMPTY: Moment = {
+  timeUs: 0,
+  firstOffset: 0,
+  nextOffset: 0,
+  groups: new Map(),
+  compactedTo: 0,
+  protectedCount: Number.POSITIVE_INFINITY,
+};
 
 /** What is fixed when a topic is created. */
 export interface Layout {
@@ -55,13 +66,14 @@ export class TopicHistory {
   readonly createdUs: number;
   /** When an operator learned that it was deleted. */
   deletedUs = Number.POSITIVE_INFINITY;
-  /** An operator has begun to delete it. */
-  isDeleting = false;
+  /** When an operator began to delete it. */
+  deletingUs = Number.POSITIVE_INFINITY;
   isRestoring = false;
   /** For a restored topic: its source, and a time up to which the archive is known to have had that topic's state. */
   origin: { readonly source: TopicHistory; readonly savedUs: number } | undefined;
   /** The highest end that Kafka's clients were told. A leader may apply a record later than its followers. */
   reportedEnd = 0;
+  /** Compaction is on, or has been. */
   isCompacted = false;
   retentionMs = 0;
   /** Each value that the setting `maxRecordBytes` has had. */
@@ -107,6 +119,10 @@ export class TopicHistory {
   mayHold(key: string): boolean {
     const { isByKey, partitionCount } = this.whole;
     return !isByKey || partitionOfKey(Buffer.from(key), partitionCount) === (this.partition ?? 0);
+  }
+
+  get isDeleting(): boolean {
+    return this.deletingUs < Number.POSITIVE_INFINITY;
   }
 
   get isDeleted(): boolean {

@@ -1,19 +1,21 @@
 import { type Logger, SILENT_LOGGER } from "../../../src/base/environment.ts";
+import { DAY_MS } from "../../../src/base/units.ts";
 import { seededCore } from "../../../src/testing/open-server.ts";
 import { makeRandom, SeededRandom } from "../../../src/testing/random.ts";
 import { settle } from "../../../src/testing/sim-clock.ts";
 import { isRunning } from "../../../src/testing/sim-machine.ts";
 import { Trace } from "../trace.ts";
 import { Violations } from "../violation.ts";
+import { VERIFY_INTERVAL_MS } from "./actors/archive-attacks.ts";
 import { Cluster } from "./cluster.ts";
-import { FEATURES, KAFKA_FEATURES } from "./features.ts";
+import { archiveFeatures, FEATURES, KAFKA_FEATURES } from "./features.ts";
 import { simulateProcess } from "./process.ts";
-import { type Feature, World } from "./world.ts";
+import { World } from "./world.ts";
 
 /** The simulated time for which the actors work under faults. */
 const WORK_MS = 60_000;
 /** A run that takes longer hangs. */
-const RUN_MS_MAX = 900_000;
+const RUN_MS_MAX = 1_800_000;
 
 /** Modules that the product loads on first use. That takes real time, during which the simulated clock would advance. */
 const LAZY_MODULES = [
@@ -34,6 +36,8 @@ const LAZY_MODULES = [
 export interface ProductOptions {
   /** Runs only {@link KAFKA_FEATURES}, on three servers. */
   readonly isKafkaOnly?: boolean;
+  /** Runs only {@link archiveFeatures}, with these attacks. */
+  readonly attacks?: readonly string[] | undefined;
   /** A file that gets every command, fault and violation. */
   readonly tracePath?: string;
   readonly logger?: (machine: string) => Logger;
@@ -69,6 +73,7 @@ export async function runProduct(
     ...{ serverCount: serverCountOf(seed, options), random, core: await seededCore(seed), report },
     isOutdated: options.isKafkaOnly === true && seed % 2 === 1,
     hasSmallCache: seed % 4 >= 2,
+    verifyIntervalMs: options.attacks === undefined ? DAY_MS : VERIFY_INTERVAL_MS,
     trace: (line) => lines.add(line),
     logger: options.logger ?? (() => SILENT_LOGGER),
   });
@@ -78,9 +83,8 @@ export async function runProduct(
   const undo = simulateProcess(clock, new SeededRandom(seed), cluster.archives);
   try {
     let isDone = false;
-    const features = options.isKafkaOnly === true ? KAFKA_FEATURES : FEATURES;
     world.spawn(
-      play(world, features).then(() => {
+      play(world, options).then(() => {
         isDone = true;
       }),
     );
@@ -106,16 +110,20 @@ export async function runProduct(
   return { violations: [...violations.found], counts: world.counts, digest: lines.digest() };
 }
 
-async function play(world: World, features: readonly Feature[]): Promise<void> {
+async function play(world: World, { isKafkaOnly, attacks }: ProductOptions): Promise<void> {
+  const usual = isKafkaOnly === true ? KAFKA_FEATURES : FEATURES;
+  const features = attacks === undefined ? usual : archiveFeatures(attacks);
   const { machines } = world.cluster;
   for (const machine of machines) machine.start();
   while (!machines.every(isRunning)) await world.sleep(20);
   const { actors } = world;
   actors.push(...features.map((feature) => feature.create(world)));
   for (const actor of actors) await actor.prepare?.();
-  world.cluster.clock.schedule(WORK_MS, () => {
-    world.isEnding = true;
-  });
+  // Attacks on the archive end the run themselves.
+  if (attacks === undefined)
+    world.cluster.clock.schedule(WORK_MS, () => {
+      world.isEnding = true;
+    });
   await Promise.all(actors.map((actor) => actor.run()));
   for (const actor of actors) await actor.finish?.();
   for (const topic of world.witness.usable) await world.inspect(topic);

@@ -86,7 +86,7 @@ export async function deleteTopic(
   topic: TopicHistory,
 ): Promise<void> {
   const request = { topic: topic.whole.name, topicId: BigInt(topic.whole.id) };
-  for (const one of topic.siblings) one.isDeleting = true;
+  for (const one of topic.siblings) one.deletingUs = Math.min(one.deletingUs, world.nowUs);
   await world.insist(`delete ${topic}`, async () => {
     const { failure } = await world.attempt(() => topics.deleteTopic(request));
     return failure?.reason === "TOPIC_NOT_FOUND" ? undefined : failure?.message;

@@ -96,7 +96,7 @@ export class Witness {
       watched.index = index;
       return;
     }
-    const moment = momentOf(state, this.#cluster.clock.wallUs());
+    const moment = momentOf(partition.machine, this.#cluster.clock.wallUs());
     const isRestored = state.restore !== undefined && !this.#restored.has(topic.id);
     const records: Entry[] = [];
     const copies: [copy: Entry, originalOffset: number][] = [];
@@ -123,7 +123,7 @@ export class Witness {
       watched.isReading = false;
     }
     watched.index = index;
-    topic.isCompacted = effectiveSettings.compaction !== 0;
+    topic.isCompacted ||= effectiveSettings.compaction !== 0;
     topic.retentionMs = effectiveSettings.retentionAgeMs;
     topic.recordLimits.add(effectiveSettings.maxRecordBytes);
     for (const entry of records) topic.entries[entry.offset] = entry;
@@ -163,20 +163,30 @@ export class Witness {
     if (firstOffset < now.firstOffset || nextOffset < now.nextOffset) {
       this.#report(`The offsets of ${topic} went back, to ${firstOffset} and ${nextOffset}`);
     }
+    const isYoung = (entry: Entry) =>
+      !this.#cluster.hasHadWrongClock && entry.timeUs > timeUs - retentionMs * 1_000;
     const early = topic
       .between(Math.max(now.firstOffset, trimmedTo), firstOffset)
-      .find(
-        (entry) =>
-          retentionMs === 0 || entry.timeUs > timeUs - retentionMs * 1_000 || topic.waits(entry),
-      );
+      .find((entry) => retentionMs === 0 || isYoung(entry) || topic.waits(entry));
     if (early !== undefined) this.#report(`${topic} has removed ${describe(early)} too early`);
   }
 }
 
-function momentOf(state: OpenTopic["partition"]["machine"]["state"], timeUs: number): Moment {
+function momentOf(
+  { state, effectiveSettings }: OpenTopic["partition"]["machine"],
+  timeUs: number,
+): Moment {
   const groups = new Map<string, number>();
   for (const { name, state: group } of state.groups.all()) {
     groups.set(name, oldestOpenOf(group));
   }
-  return { timeUs, firstOffset: state.startOffset, nextOffset: state.nextOffset, groups };
+  const { compaction, conflictWindowRecords } = effectiveSettings;
+  return {
+    timeUs,
+    firstOffset: state.startOffset,
+    nextOffset: state.nextOffset,
+    groups,
+    compactedTo: state.compaction.endOffset,
+    protectedCount: compaction === 0 ? Number.POSITIVE_INFINITY : conflictWindowRecords,
+  };
 }

@@ -68,6 +68,8 @@ export class World {
   applicationToken = "";
   applicationName = "";
   isEnding = false;
+  /** While true, actors skip their steps, so that waiting costs little. */
+  isQuiet = false;
   /** The factor of the pauses of Kafka's clients. Among all other features they work less, to keep a run short. */
   kafkaSlowness = 4;
   /** Real I/O that is in progress. The clock stands until it is done. */
@@ -119,7 +121,7 @@ export class World {
   /** Repeats `step` until the run ends, with a random pause before each. */
   async repeat(minMs: number, maxMs: number, step: () => Promise<void>): Promise<void> {
     for (await this.sleep(minMs, maxMs); !this.isEnding; await this.sleep(minMs, maxMs))
-      await step();
+      if (!this.isQuiet) await step();
   }
 
   /** Makes a call of a client. @throws what is not an error of a call */
@@ -138,12 +140,17 @@ export class World {
   /**
    * Repeats `step` until it returns undefined.
    * @param step returns why it has not succeeded
+   * @param isHealed no fault is active, although the run goes on
    * @throws when it still fails long after the faults have ended
    */
-  async insist(what: string, step: () => Promise<string | undefined>): Promise<void> {
+  async insist(
+    what: string,
+    step: () => Promise<string | undefined>,
+    isHealed = false,
+  ): Promise<void> {
     let leftMs = RECOVERY_MS;
     for (let why = await step(); why !== undefined; why = await step()) {
-      if (this.isEnding) leftMs -= RETRY_MS;
+      if (this.isEnding || isHealed) leftMs -= RETRY_MS;
       if (leftMs < 0) throw new Error(`Cannot ${what} although all faults are repaired: ${why}`);
       await this.sleep(RETRY_MS);
     }

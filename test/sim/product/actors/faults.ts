@@ -4,7 +4,7 @@ import type { Feature, World } from "../world.ts";
 /** Starts a fault. @returns what repairs it */
 type Fault = (world: World) => () => void;
 
-const SERVER_FAULTS: Readonly<Record<string, Fault>> = {
+export const SERVER_FAULTS: Readonly<Record<string, Fault>> = {
   "fault: kill -9"(world) {
     const machine = world.pick(world.cluster.machines);
     machine.kill();
@@ -28,7 +28,7 @@ const SERVER_FAULTS: Readonly<Record<string, Fault>> = {
     world.cluster.isolate(world.pick(world.cluster.machines)),
 };
 
-const OTHER_FAULTS: Readonly<Record<string, Fault>> = {
+export const OTHER_FAULTS: Readonly<Record<string, Fault>> = {
   "fault: client disconnected"(world) {
     const { machines, network, hosts } = world.cluster;
     network.partition([[world.pick(hosts).port.name], machines.map(({ name }) => name)]);

@@ -1,0 +1,55 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { seedsFromEnv } from "../support/prng.ts";
+import { archiveAttacks } from "./product/actors/archive-attacks.ts";
+import { ATTACKS } from "./product/archive/attacks.ts";
+import { runProduct, serverCountOf } from "./product/run.ts";
+
+const ALL = Object.keys(ATTACKS);
+
+/** `npm test` has time for one run, which chooses among the attacks that reach the most code. */
+const FEW = ["damaged-copy", "damaged-archive", "wrong-clock", "cut-off-leader"];
+
+/** Runs of all attacks are added until every operation has happened. */
+const SEED_MAX = 60;
+
+async function run(seed: number, attacks: readonly string[]) {
+  const result = await runProduct(seed, { attacks });
+  const flags = attacks === ALL ? "--archive" : attacks.map((name) => `--attack ${name}`).join(" ");
+  const replay = `Repeat it: npm run sim -- ${flags} --seed ${seed} --trace FILE`;
+  assert.equal(result.violations.length, 0, [...result.violations, replay].join("\n"));
+  return result;
+}
+
+// Goal: a restore that exits with 0 equals its source, and what is intact or repairable can be restored.
+// Method: see docs/adr/0038-model-of-the-whole-product.md.
+for (const seed of seedsFromEnv([2])) {
+  test(`a restore from an attacked archive is exact or fails (seed ${seed}, servers ${serverCountOf(seed)})`, async () => {
+    await run(seed, FEW);
+  });
+}
+
+const isShort = process.env["FEWER_SEEDS"] !== undefined || process.env["SEED"] !== undefined;
+
+test("every attack on the archive and every kind of restore has happened", {
+  skip: isShort && "npm run test:release runs it",
+}, async () => {
+  const declared = archiveAttacks(ALL).counts;
+  const reached = new Set<string>();
+  const note = async (seed: number, attacks: readonly string[]) => {
+    for (const name of (await run(seed, attacks)).counts.keys())
+      if (name.startsWith("archive:")) reached.add(name);
+  };
+  for (const name of ALL) await note(2, [name]);
+  const isMissing = (name: string) => !reached.has(name);
+  for (let seed = 1; seed <= SEED_MAX && declared.some(isMissing); seed += 1) await note(seed, ALL);
+  assert.deepEqual([...reached].sort(), [...declared].sort());
+});
+
+test("a run that attacks the archive is a function of its seed", {
+  skip: isShort && "npm run test:release runs it",
+}, async () => {
+  assert.deepEqual(await run(1, FEW), await run(1, FEW));
+});
