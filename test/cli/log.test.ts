@@ -377,6 +377,21 @@ test("import appends each frame as the value of a record", async () => {
   }
 });
 
+test("import begins at --offset, and refuses one beyond the log", async () => {
+  await folder.writeRaw(["a", "b", "c"]);
+  const server = await new StubServer().start();
+  try {
+    const env = { PROGLOG_SERVER: server.address };
+    const importFrom = (offset: string) =>
+      runCli(["log", "import", folder.dir, "orders", "--offset", offset], { env });
+    assert.deepEqual([(await importFrom("4")).code, (await importFrom("1")).code], [3, 0]);
+    const values = server.records.map(({ value }) => Buffer.from(value).toString());
+    assert.deepEqual(values, ["b", "c"]);
+  } finally {
+    await server.stop();
+  }
+});
+
 test("import stops before zeros that the index does not vouch for, and says so", async () => {
   await folder.writeRaw(["a", "", "b"]);
   await truncate(folder.store(0), 1_000);

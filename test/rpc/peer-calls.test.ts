@@ -332,6 +332,8 @@ test("how a server is comes whole, with all that it says", async (t) => {
     stoppedGroups: [{ topic: "orders", group: "billing" }],
     failedGroups: [{ topic: "orders", group: "mails" }],
     quarantined: { topicIds: [7], count: 1 },
+    diverged: ["has records that the other servers have lost"],
+    catalogue: { index: 2 ** 40, hash: "ab" },
   };
   two.host.answerReport = () => report;
   assert.deepEqual(await one.network.peers.report("two"), report);

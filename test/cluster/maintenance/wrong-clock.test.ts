@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { NO_LIMITS } from "../../../src/access/access-state.ts";
 import { DAY_MS, HOUR_MS } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
+import { encodeCatalogueCommand } from "../../../src/metadata/catalogue-state.ts";
 import { startNode, texts } from "../harness.ts";
 import { stop } from "../refusals.ts";
 import { Several } from "../several.ts";
@@ -141,4 +142,20 @@ test("a change of access under a clock that has jumped ahead removes no token", 
   await create("other", 0);
   assert.equal(catalogue.state.access.tokens().length, 2);
   await stop(life);
+});
+
+test("a peer cannot change access by the command of a leader whose clock is in doubt", async () => {
+  const cluster = await Several.three();
+  const leader = await cluster.leads("_cluster");
+  const peer = cluster.running().find((server) => server !== leader) ?? assert.fail();
+  const change = { kind: "revokeToken", name: "any" } as const;
+  const bytes = encodeCatalogueCommand({
+    kind: "accessInDoubt",
+    change,
+    earliestUs: 0,
+    clockUs: 0,
+  });
+  const proposing = cluster.run(peer.node.work.peers.propose(leader.id, bytes));
+  await assert.rejects(proposing, { reason: "FIELD_INVALID" });
+  await cluster.closeAll();
 });
