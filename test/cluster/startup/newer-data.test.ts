@@ -151,6 +151,7 @@ function withoutAccess(bytes: readonly number[]): readonly number[] {
   state.access.write(access);
   state.access.writeTicketKeys(access);
   state.kafka.write(access);
+  state.archive.write(access);
   const topics = new ByteWriter().varint(state.topicCount);
   for (const entry of state.entries()) TOPIC_ENTRY.write(topics, entry);
   const end = bytes.length - topics.bytes.length;
