@@ -279,7 +279,8 @@ export async function findUnlisted(
   const { startOffset, nextOffset, state } = await source.capture();
   const removedTo = Math.max(startOffset, orderOf(state, nextOffset).compactedTo);
   let next = Math.max(endOf(head) ?? 0, head.state?.nextOffset ?? 0);
-  if (next >= removedTo) return [];
+  // Below `marksBefore`, an older part may have a value whose tombstone the listed parts were read without.
+  if (next >= removedTo || next < head.marksBefore) return [];
   const objects = (await archive.listParts())
     .filter(({ first, end }) => first >= next && end <= nextOffset)
     .sort((left, right) => left.first - right.first || right.end - left.end);

@@ -21,6 +21,7 @@ import {
 } from "./heads.ts";
 import { readBackTopic } from "./read-back.ts";
 import { findUnlisted, noRecords, type RepairLimits, repairParts } from "./repair.ts";
+import { findReplaced, isSameRecord } from "./replaced-records.ts";
 import { salvage } from "./salvage.ts";
 import type { ArchiveStore } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
@@ -507,7 +508,11 @@ async function findLostEnd(archive: TopicArchive, { parts }: ArchivedRecords, so
   }
   const archived = bytes && decodeBlock(bytes);
   const offset = archived?.offsets.at(-1);
-  if (offset === undefined && unread.length === 0) return { lostOffset: undefined, unread };
+  const { nextOffset: savedOffset = 0, timeUs = 0 } = archive.head?.state ?? {};
+  const isComparable = archive.head?.renewal === undefined && savedOffset > 0;
+  // The last backup ends after its parts if its records were trimmed before they were read, or have expired.
+  const end = Math.max(parts.at(-1)?.end ?? 0, isComparable ? savedOffset : 0);
+  if (end === 0) return { lostOffset: undefined, unread };
   // After the head was read: the topic has everything that another writer may have seen.
   const { startOffset, nextOffset } = await source.capture();
   const isLost = async (at: number, fits: (present: RecordBlock) => boolean) => {
@@ -517,26 +522,23 @@ async function findLostEnd(archive: TopicArchive, { parts }: ArchivedRecords, so
     // Compaction may have removed it.
     return present.count > 0 && !fits(present);
   };
+  let isCompared = false;
   if (archived !== undefined && offset !== undefined) {
-    if (await isLost(offset, (present) => isSameEnd(present, archived))) {
-      return { lostOffset: offset, unread };
-    }
+    const fits = (present: RecordBlock) => {
+      isCompared = true;
+      return isSameRecord(present, present.count - 1, archived, archived.count - 1);
+    };
+    if (await isLost(offset, fits)) return { lostOffset: offset, unread };
   }
-  const [last] = unread;
-  if (last === undefined) return { lostOffset: undefined, unread };
-  if (last.end > nextOffset) return { lostOffset: last.end - 1, unread };
+  if (end > nextOffset) return { lostOffset: end - 1, unread };
+  if (!isCompared) {
+    const intact = parts.filter((part) => !unread.includes(part));
+    const lostOffset = await findReplaced(archive, intact, source, startOffset);
+    if (lostOffset !== undefined) return { lostOffset, unread };
+  }
+  if (unread.length === 0) return { lostOffset: undefined, unread };
   // The last record cannot be compared. One that took its place was appended after the last backup.
-  const { nextOffset: savedOffset = 0, timeUs = 0 } = archive.head?.state ?? {};
-  const isComparable = archive.head?.renewal === undefined && savedOffset > 0;
   const isOld = ({ appendTimesUs }: RecordBlock) => (appendTimesUs[0] ?? 0) <= timeUs;
   const isReplaced = isComparable && (await isLost(savedOffset - 1, isOld));
   return { lostOffset: isReplaced ? savedOffset - 1 : undefined, unread };
-}
-
-function isSameEnd(left: RecordBlock, right: RecordBlock): boolean {
-  const [leftAt, rightAt] = [left.count - 1, right.count - 1];
-  if (left.appendTimesUs[leftAt] !== right.appendTimesUs[rightAt]) return false;
-  const bytesOf = ({ bytes, starts, ends }: RecordBlock, at: number) =>
-    bytes.subarray(starts[at], ends[at]);
-  return bytesEqual(bytesOf(left, leftAt), bytesOf(right, rightAt));
 }

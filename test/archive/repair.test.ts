@@ -77,7 +77,13 @@ async function start(t: TestContext, settings: TopicSettings = {}) {
     store.objects.set(key, bytes.with(at, (bytes[at] ?? 0) ^ 1));
   };
   const leap = (ms: number) => clock.jumpWall(ms * 1_000);
-  const tools = { open, backUp, append, restored, verify, keys, flip, leap };
+  const write = (key: string, value?: string) => {
+    return topic.produce({ records: [toBody({ key, value })] });
+  };
+  const compact = async () => {
+    for (let round = 0; round < 20; round += 1) await clock.advance(1_000);
+  };
+  const tools = { write, compact, open, backUp, append, restored, verify, keys, flip, leap };
   return { node, clock, topic, store, source, reads, clusterId, topicId, ...tools };
 }
 
@@ -247,10 +253,7 @@ test("the records of a damaged or missing newest head stay restorable after a tr
 test("a repair of a compacted topic revives no deleted key, and claims no time that it has lost", async (t) => {
   for (const deletionRetentionMs of [1_000, DAY_MS]) {
     const world = await start(t, { ...COMPACTED, deletionRetentionMs });
-    const { clock, topic, store, open, backUp, restored, keys } = world;
-    const write = (key: string, value?: string) => {
-      return topic.produce({ records: [toBody({ key, value })] });
-    };
+    const { topic, store, write, compact, open, backUp, restored, keys } = world;
     await write("gone", "secret");
     const first = await backUp();
     await write("gone");
@@ -258,7 +261,7 @@ test("a repair of a compacted topic revives no deleted key, and claims no time t
     const second = await backUp();
     for (const value of ["2", "3", "4"]) await write("a", value);
     await backUp();
-    for (let round = 0; round < 20; round += 1) await clock.advance(1_000);
+    await compact();
     const isRemoved = deletionRetentionMs === 1_000;
     assert.equal(topic.marks.marksBefore > 1, isRemoved);
     store.objects.delete(keys("parts")[1] ?? "");
@@ -289,6 +292,58 @@ test("a missing last part is not filled with the records that replaced a lost en
   assert.equal((await open()).head?.life, 1);
   assert.deepEqual(await restored(), await contentOf(other.node, "t"));
   await assert.rejects(restored(timeUs), REFUSED);
+});
+
+test("a lost end is noticed when compaction has removed the record at the last archived offset", async (t) => {
+  for (const isListed of [true, false]) {
+    const [lost, live] = [await start(t, COMPACTED), await start(t, COMPACTED)];
+    const { store, clusterId, topicId } = lost;
+    for (const { write } of [lost, live]) await write("common", "1");
+    await lost.backUp();
+    await lost.write("lost", "1");
+    await lost.write("busy", "0");
+    await lost.backUp();
+    if (!isListed) store.objects.delete(lost.keys("heads").at(-1) ?? "");
+    await live.compact();
+    await live.write("live", "1");
+    for (const value of ["1", "2", "3", "4"]) await live.write("busy", value);
+    await live.compact();
+    const capture = async () => ({ ...(await live.source.capture()), clusterId, topicId });
+    const { fault } = await backUpTopic(store, { capture, read: live.source.read }, WEEK_MS);
+    assert.match(fault ?? "", /has lost, such as the one at offset 1$/);
+    assert.deepEqual(await lost.restored(), await contentOf(live.node, "t"));
+  }
+});
+
+test("a lost end is noticed when the archive has none of the lost records", async (t) => {
+  const [lost, live] = [await start(t), await start(t)];
+  const { store, clusterId, topicId } = lost;
+  await lost.append(5);
+  await lost.topic.trim(5);
+  await lost.backUp();
+  await live.append(3);
+  const capture = async () => ({ ...(await live.source.capture()), clusterId, topicId });
+  await backUpTopic(store, { capture, read: live.source.read }, WEEK_MS);
+  assert.deepEqual(await lost.restored(), await contentOf(live.node, "t"));
+});
+
+test("an unlisted part from before the removal of a tombstone does not revive its key", async (t) => {
+  const world = await start(t, { ...COMPACTED, deletionRetentionMs: 1_000 });
+  const { node, topic, write, compact, open, backUp, restored } = world;
+  await write("kept", "1");
+  await backUp();
+  await write("gone", "secret");
+  await backUp();
+  await write("gone");
+  for (const value of ["1", "2", "3"]) await write("busy", value);
+  await compact();
+  // All heads were lost, and the new upload was interrupted after its first part.
+  const archive = await open();
+  const head = archive.head ?? assert.fail();
+  const { marksBefore } = topic.marks;
+  await archive.commit({ ...head, parts: head.parts.slice(0, 1), state: undefined, marksBefore });
+  await backUp();
+  assert.deepEqual(await restored(), await contentOf(node, "t"));
 });
 
 test("an archive is not replaced by a topic that is small because it has lost records", async (t) => {
