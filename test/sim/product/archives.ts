@@ -29,7 +29,7 @@ type Gate = (request: ArchiveRequest) => Promise<void> | undefined;
 
 /** The storage of all archives. Each request takes time, so that backups, restores and faults interleave. */
 export class Archives {
-  /** While true, requests fail, before or after they have taken effect. */
+  /** While true, requests to {@link ARCHIVE_DIR} and {@link BACKUP_DIR} fail, before or after they have taken effect. */
   isDown = false;
   readonly gates = new Set<Gate>();
   readonly #clock: Clock;
@@ -67,7 +67,8 @@ export class Archives {
     const store = this.storeOf(name);
     const travel = async () => {
       await pause(clock, integerFrom(this.#random, 1, LATENCY_MS_MAX));
-      if (this.isDown) throw new ProglogError("ARCHIVE_UNAVAILABLE", `Cannot reach ${name}`);
+      if (this.isDown && [ARCHIVE_DIR, BACKUP_DIR].includes(name))
+        throw new ProglogError("ARCHIVE_UNAVAILABLE", `Cannot reach ${name}`);
     };
     const request = async <T>(
       method: ArchiveRequest["method"],

@@ -36,6 +36,8 @@ export const ATTACKS: Readonly<Record<string, Attack>> = {
   "other-settings": { run: changeServerSettings, isSolo: true },
   "slow-upload": { run: slowDownUpload, isSolo: true },
   "copied-archive": { run: resetObjectTimes, isSolo: true },
+  "moved-archive": { run: moveArchive, isSolo: true },
+  "last-uploads": { run: stopAndDelete, isSolo: true },
   "part-lists": { run: damagePartLists, isSolo: true, isCostly: true },
 };
 
@@ -289,7 +291,7 @@ async function changeServerSettings(site: Site): Promise<void> {
   await world.sleep(LAG_MS, 2 * LAG_MS);
   if ((await site.askStatus(fromUs, holdings)) === undefined)
     await new Audit(site, site.snapshot(holdings)).restoreAll();
-  otherArchives.delete(machine.name);
+  otherArchives.set(machine.name, site.continuous.dir);
   await restart(site, machine);
 }
 
@@ -337,6 +339,46 @@ async function resetObjectTimes(site: Site): Promise<void> {
   for (const key of store.times.keys()) store.times.set(key, world.nowUs / 1_000);
   await site.insistOnBackup(holdings);
   await new Audit(site, site.snapshot(holdings)).restore(topic, world.pick(times));
+}
+
+/** The archive is copied without the times of its objects, and the servers are restarted one by one with the new location. */
+async function moveArchive(site: Site): Promise<void> {
+  const { world } = site;
+  const { archives, machines, otherArchives } = world.cluster;
+  await world.sleep(0, LAG_MS);
+  site.continuous = site.snapshot(site.continuous);
+  site.continuous.copiedUs = Number.POSITIVE_INFINITY;
+  const { times } = archives.storeOf(site.continuous.dir);
+  for (const key of times.keys()) times.set(key, world.nowUs / 1_000);
+  // Records that are removed during the move may be only in the old location.
+  for (const topic of world.witness.usable)
+    if (topic.retentionMs > 0 || topic.isCompacted) site.overtaken.add(topic);
+  for (const machine of machines) {
+    await world.sleep(0, 2 * ARCHIVE_INTERVAL_MS);
+    otherArchives.set(machine.name, site.continuous.dir);
+    await restart(site, machine);
+  }
+}
+
+/** A topic is deleted, and then all servers stop cleanly. Both first upload what was acknowledged. */
+async function stopAndDelete(site: Site): Promise<void> {
+  const { world, continuous } = site;
+  const { machines } = world.cluster;
+  const assure = async (topics: readonly TopicHistory[], work: () => Promise<unknown>) => {
+    await world.sleep(1);
+    const fromUs = world.nowUs;
+    await work();
+    continuous.assurances.push({ fromUs, byUs: world.nowUs, topics, isOfAll: false });
+  };
+  const topic = await site.addTopic();
+  await world.sleep(0, 2 * ARCHIVE_INTERVAL_MS);
+  await site.append(topic, 3);
+  await assure(topic.siblings, () => deleteTopic(world, site.admin, topic));
+  await assure(world.witness.usable, () => Promise.all(machines.map((one) => one.close())));
+  const audit = new Audit(site, site.snapshot(continuous));
+  await Promise.all(machines.map((machine) => restart(site, machine)));
+  await audit.restore(topic, LATEST);
+  await audit.restoreAll();
 }
 
 /** Gaps keep the parts of a topic from being merged, until its heads refer to lists of parts. One of these is damaged. */

@@ -1,4 +1,5 @@
 /** Chooses the restores that are tried on an archive, and knows which of them must succeed. */
+import { ARCHIVE_DIR } from "../archives.ts";
 import type { TopicHistory } from "../history.ts";
 import { drill, LATEST } from "./drill.ts";
 import { checkEveryTime } from "./every-time.ts";
@@ -19,7 +20,7 @@ export class Audit {
     this.#site = site;
     this.#holdings = holdings;
     this.#expected = new Expectation(site.world, holdings);
-    this.#isContinuous = holdings.dir.startsWith(site.continuous.dir);
+    this.#isContinuous = holdings.dir.startsWith(ARCHIVE_DIR);
   }
 
   /** Restores everything, one topic, and one of them at the time of a record. */

@@ -18,7 +18,8 @@ export class Site {
   readonly host: Host;
   readonly admin: ServerConnection;
   readonly tokens: Tokens;
-  readonly continuous: Holdings;
+  /** It is replaced when the archive moves. */
+  continuous: Holdings;
   readonly manual: Holdings;
   /** Topics that were trimmed beyond the end of the continuous archive, which may therefore lack some of their times. */
   readonly overtaken = new Set<TopicHistory>();
