@@ -44,8 +44,10 @@ export function firstRemoved({ offsets, firstOffset, endOffset }: RecordBlock, f
 
 /** What a captured state says about the order of a topic's records. */
 interface RecordOrder {
-  /** Only records below this offset have superseded others. */
+  /** In the topic's own compaction, only records below this offset have superseded others. */
   readonly compactedTo: number;
+  /** The topic was restored with gaps below `gapEnd`. Any restored record, up to `end`, may have superseded those. */
+  readonly inherited?: { readonly gapEnd: number; readonly end: number };
   /** Tombstones below this offset are removed. Undefined: the state cannot be read. */
   readonly marksBefore: number | undefined;
   /** Identifies the last erasure of copies of delayed records. Absent if there was none. */
@@ -60,6 +62,12 @@ interface RecordOrder {
   readonly lastAppendTimeUs: number | undefined;
 }
 
+/** Only records below the returned offset have superseded those that are missing from `removed` on. */
+export function supersededTo({ compactedTo, inherited }: RecordOrder, removed: number): number {
+  const isInherited = inherited !== undefined && removed < inherited.gapEnd;
+  return isInherited ? Math.max(compactedTo, inherited.end) : compactedTo;
+}
+
 /** Assumes the worst for a state that only a newer version can read, so that its topic can still be backed up. */
 export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
   try {
@@ -69,6 +77,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       restore,
       settings,
       erasure,
+      restoredEndMax,
       lastAppendTimeUs = 0,
     } = TopicState.decode(state);
     const { endOffset: compactedTo, marksBefore } = compaction;
@@ -76,6 +85,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
     const erased = erasure.id > 0 && { erasureId: erasure.id };
     return {
       ...erased,
+      ...(restore && { inherited: { gapEnd: restore.gapEnd, end: restoredEndMax } }),
       compactedTo,
       marksBefore,
       timeResets,

@@ -8,7 +8,7 @@ import {
   hasRemovedRecords,
   type RecordBlock,
 } from "../storage/record-block.ts";
-import { firstRemoved, orderOf, withRange } from "./compacted-ranges.ts";
+import { firstRemoved, orderOf, supersededTo, withRange } from "./compacted-ranges.ts";
 import { needsRenewal, withoutExpired } from "./expiry.ts";
 import {
   type ArchivedPart,
@@ -343,9 +343,9 @@ export class Upload {
     if (sparse !== undefined) {
       // After the blocks were read: compaction may have advanced since this upload began.
       const now = await this.#source.capture();
-      const { compactedTo } = orderOf(now.state, now.nextOffset);
       const removed = firstRemoved(decodeBlock(sparse));
-      if (removed < compactedTo) compacted = withRange(compacted, [removed, compactedTo]);
+      const rangeEnd = supersededTo(orderOf(now.state, now.nextOffset), removed);
+      if (removed < rangeEnd) compacted = withRange(compacted, [removed, rangeEnd]);
     }
     const part = await this.#archive.putPart(blocks, { first, end });
     this.uploadedBytes += part.bytes;

@@ -290,6 +290,11 @@ export class TopicState {
     return Math.max(this.#compaction.endOffset, this.#restore?.gapEnd ?? 0);
   }
 
+  /** A restore has written no record from this offset on. It is the end of the restore, or a later offset. */
+  get restoredEndMax(): number {
+    return this.#restore === undefined ? 0 : this.#conflictFloor;
+  }
+
   get erasure(): Erasure {
     return this.#erasure;
   }

@@ -346,6 +346,26 @@ test("an unlisted part from before the removal of a tombstone does not revive it
   assert.deepEqual(await restored(), await contentOf(node, "t"));
 });
 
+test("the backup of a restored topic claims no time whose records its original had compacted", async (t) => {
+  const { clock, store, clusterId, topicId, write, compact, backUp } = await start(t, COMPACTED);
+  const times: number[] = [];
+  for (const key of "abcade") {
+    await write(key, "value");
+    times.push(clock.wallUs());
+    await clock.advance(10);
+  }
+  await compact();
+  await write("f", "value");
+  await backUp();
+  const copy = await start(t);
+  copy.leap(DAY_MS);
+  const original = { clusterId, topicId, name: "t" };
+  await restoreTopic(store, original, targetOf(copy.node), { untilUs: times.at(-1) });
+  const { content } = await copy.backUp();
+  assert.deepEqual(await copy.restored(), content);
+  await assert.rejects(copy.restored(times[1]), { reason: "ARCHIVE_INEXACT" });
+});
+
 test("an archive is not replaced by a topic that is small because it has lost records", async (t) => {
   const { source, open, append, backUp } = await start(t);
   await append(2);
