@@ -47,7 +47,8 @@ export async function withoutExpired(
   const earlier = head.earlier.filter((records) => {
     return Math.min(records.replacedUs ?? records.timeUs, storeUs) > oldestUs;
   });
-  return { ...head, parts, trims, earlier };
+  const isKept = head.orphans !== undefined && Math.min(head.orphans.foundUs, storeUs) > oldestUs;
+  return { ...head, parts, trims, earlier, orphans: isKept ? head.orphans : undefined };
 }
 
 async function partsFrom(
@@ -99,7 +100,7 @@ export function needsRenewal({ head, heads }: TopicArchive, retentionMs: number)
 
 /** True when the head lists records that its topic has removed: only later uploads expire them. */
 export function awaitsExpiry(head: ArchiveHead): boolean {
-  const { parts, state, earlier } = head;
+  const { parts, state, earlier, orphans } = head;
   const isTrimmed = parts.some(({ first }) => first < (state?.startOffset ?? 0));
-  return isTrimmed || earlier.length > 0 || hasCompactedRecords(head);
+  return isTrimmed || earlier.length > 0 || orphans !== undefined || hasCompactedRecords(head);
 }

@@ -118,6 +118,17 @@ export interface ArchiveHead extends ArchivedRecords {
   readonly earlier: readonly EarlierRecords[];
   /** Start offsets of the topic with their times: removed records stay in the archive for a while. Offsets rise. */
   readonly trims: readonly { readonly offset: number; readonly timeUs: number }[];
+  readonly orphans?: Orphans | undefined;
+}
+
+/**
+ * The offsets of parts that only a lost head has listed, and that could not be listed again. No restore can use them, but
+ * they are kept and reported for the archive retention: the topic lacks their records, and the head may be put back.
+ */
+export interface Orphans {
+  readonly first: number;
+  readonly end: number;
+  readonly foundUs: number;
 }
 
 /** In JSON a part is a list, since names would make up a third of a long one. */
@@ -148,7 +159,14 @@ export interface StoredHead
   extends StoredRecords,
     Pick<
       ArchiveHead,
-      "clusterId" | "topicId" | "name" | "createTimeUs" | "partitionCount" | "trims" | "origin"
+      | "clusterId"
+      | "topicId"
+      | "name"
+      | "createTimeUs"
+      | "partitionCount"
+      | "trims"
+      | "origin"
+      | "orphans"
     > {
   readonly state?: Omit<ArchivedState, "bytes"> & { readonly bytes: string };
   readonly renewal?: StoredRecords;

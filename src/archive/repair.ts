@@ -19,7 +19,6 @@ import {
   type ArchivedPart,
   type ArchivedRecords,
   type ArchiveHead,
-  endOf,
   PART_BYTES,
   unlessDamaged,
 } from "./heads.ts";
@@ -262,37 +261,4 @@ async function patched(
 /** The beginning of a renewal. */
 export function noRecords(life: number): ArchivedRecords {
   return { parts: [], marksBefore: 0, life, compacted: [] };
-}
-
-/**
- * Finds the parts after the last listed one, which only a head that is now damaged or missing has listed. They are
- * needed if the topic has removed their records since. A part without removed records needs no proof of exactness, so
- * the search ends at the first other one.
- */
-export async function findUnlisted(
-  archive: TopicArchive,
-  source: TopicSource,
-): Promise<readonly ArchivedPart[]> {
-  const { head } = archive;
-  // After a lost end, a part with the same offsets may belong to the previous life.
-  if (head === undefined || head.renewal !== undefined || head.life > 0) return [];
-  const { startOffset, nextOffset, state } = await source.capture();
-  const removedTo = Math.max(startOffset, orderOf(state, nextOffset).compactedTo);
-  let next = Math.max(endOf(head) ?? 0, head.state?.nextOffset ?? 0);
-  // Below `marksBefore`, an older part may have a value whose tombstone the listed parts were read without.
-  if (next >= removedTo || next < head.marksBefore) return [];
-  const objects = (await archive.listParts())
-    .filter(({ first, end }) => first >= next && end <= nextOffset)
-    .sort((left, right) => left.first - right.first || right.end - left.end);
-  const found: ArchivedPart[] = [];
-  for (const part of objects) {
-    // A gap is allowed only where the topic has no records to fill it.
-    if (next >= removedTo || part.first > Math.max(next, startOffset)) break;
-    if (part.first < next) continue;
-    const blocks = await unlessDamaged(archive.readPart(part));
-    if (blocks === undefined || blocks.some(hasRemovedRecords)) continue;
-    found.push(part);
-    next = part.end;
-  }
-  return found;
 }

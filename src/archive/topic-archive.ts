@@ -217,11 +217,12 @@ export class TopicArchive {
       partitionCount,
       trims,
       origin,
+      orphans,
     } = head;
     const earlier = [...head.earlier, ...(isRenewed ? this.#replacedBy(head) : [])];
     const save = (records: ArchivedRecords) => this.#lists.save(records, this.#hasLists);
     const stored: StoredHead = {
-      ...{ clusterId, topicId, name, createTimeUs, partitionCount, trims, origin },
+      ...{ clusterId, topicId, name, createTimeUs, partitionCount, trims, origin, orphans },
       ...(await save(head)),
       ...(state && { state: { ...state, bytes: Buffer.from(state.bytes).toString("base64") } }),
       ...(renewal && { renewal: await save(renewal) }),
@@ -363,7 +364,7 @@ export class TopicArchive {
   async #load(): Promise<void> {
     const { newest } = this.heads;
     if (newest === undefined) return;
-    const { clusterId, topicId, name, createTimeUs, trims, origin, earlier = [] } = newest;
+    const { clusterId, topicId, name, createTimeUs, trims, origin, orphans, earlier = [] } = newest;
     const renewal = newest.renewal && (await this.#renewalOf(newest.renewal, newest));
     let isListLost = false;
     const onLost = () => {
@@ -378,7 +379,7 @@ export class TopicArchive {
     this.#hasLists ||= recordsIn(newest).some(({ lists }) => lists !== undefined);
     const state = stateOf(newest);
     const topic = { clusterId, topicId, name, createTimeUs, partitionCount: newest.partitionCount };
-    this.head = { ...topic, trims, origin, ...records, state, renewal, earlier };
+    this.head = { ...topic, trims, origin, orphans, ...records, state, renewal, earlier };
     // The parts of a lost list stay, in case it is put back: the topic may not have their records.
     if (!isListLost) return;
     const kept = this.#replacedBy(this.head).map((entry) => {
@@ -400,15 +401,16 @@ export class TopicArchive {
   /** Removes from `keys` those of the parts and lists of a head. */
   async #spare(keys: Set<string>, head: StoredHead | undefined): Promise<void> {
     const spare = (part: ArchivedPart) => keys.delete(this.keyOf(part));
-    // Any object with its offsets may be an entry of a damaged list.
-    const spareRange = async (list: ArchivedPart) => {
+    const spareRange = async (range: Pick<ArchivedPart, "first" | "end">) => {
       for (const key of keys) {
         const [, first, end] = PART_NAME.exec(key) ?? [];
-        if (Number(first) >= list.first && Number(end) <= list.end) keys.delete(key);
+        if (Number(first) >= range.first && Number(end) <= range.end) keys.delete(key);
       }
       return [];
     };
+    if (head?.orphans !== undefined) await spareRange(head.orphans);
     for (const records of head === undefined ? [] : recordsIn(head)) {
+      // Any object with its offsets may be an entry of a damaged list.
       (await this.#lists.load(records, spare, spareRange)).forEach(spare);
     }
   }

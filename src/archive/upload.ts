@@ -20,12 +20,13 @@ import {
   PART_BYTES,
 } from "./heads.ts";
 import { readBackTopic } from "./read-back.ts";
-import { findUnlisted, noRecords, type RepairLimits, repairParts } from "./repair.ts";
+import { noRecords, type RepairLimits, repairParts } from "./repair.ts";
 import { findReplaced, isSameRecord } from "./replaced-records.ts";
 import { salvage } from "./salvage.ts";
 import type { ArchiveStore } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
 import type { TopicSource } from "./topic-source.ts";
+import { findUnlisted, withOrphans } from "./unlisted-parts.ts";
 import type { Damage } from "./verify.ts";
 
 export type { TopicSource };
@@ -288,13 +289,9 @@ export class Upload {
 
   /** The present head, without what was removed from the topic long ago. */
   async #begin(): Promise<ArchiveHead> {
-    const { clusterId, topicId, name, partitionCount } = this.#captured;
     const { head } = this.#archive;
-    const createTimeUs = this.#captured.createTimeUs ?? head?.createTimeUs;
-    if (head === undefined) {
-      const nothing = { state: undefined, renewal: undefined, earlier: [], trims: [] };
-      return { clusterId, topicId, name, createTimeUs, partitionCount, ...NO_RECORDS, ...nothing };
-    }
+    if (head === undefined) return emptyHead(this.#captured);
+    const { name, partitionCount, createTimeUs = head.createTimeUs } = this.#captured;
     const kept = await withoutExpired(this.#archive, head, this.#captured, this.#retentionMs);
     return { ...kept, name, createTimeUs, partitionCount };
   }
@@ -367,6 +364,12 @@ export async function beginRenewal(archive: TopicArchive, records: ArchivedRecor
   await archive.commit({ ...head, renewal: records });
 }
 
+function emptyHead(captured: CapturedTopic): ArchiveHead {
+  const { clusterId, topicId, name, createTimeUs, partitionCount } = captured;
+  const nothing = { state: undefined, renewal: undefined, earlier: [], trims: [] };
+  return { clusterId, topicId, name, createTimeUs, partitionCount, ...NO_RECORDS, ...nothing };
+}
+
 function onlyRecords(records: ArchivedRecords): ArchivedRecords {
   const { parts, marksBefore, life, compacted, read } = records;
   return { parts, marksBefore, life, compacted, read };
@@ -432,7 +435,8 @@ function isSmall(parts: readonly ArchivedPart[], at: number, size: number): bool
 /**
  * Compares an archive with its topic, and repairs it where they do not fit:
  *
- * - The newest head is damaged. The one before it counts again, with the parts that were uploaded since.
+ * - The newest head is damaged. The one before it, or an empty one, counts again, with the parts that were uploaded
+ *   since. See `unlisted-parts.ts`.
  * - The topic has lost its end and has other records there, as after a power cut with `--sync none`, or with an old
  *   data folder. A renewal uploads all records again. The archived ones stay for restores of an earlier time.
  * - Parts are missing or damaged, as in a folder that was copied half. See `repair.ts`.
@@ -446,10 +450,18 @@ export async function findFault(
   found: readonly Damage[] = [],
   limits = UNLIMITED,
 ): Promise<string | undefined> {
-  const { head } = archive;
-  if (head === undefined) return archive.damage;
-  const unlisted = await findUnlisted(archive, source);
-  const parts = [...head.parts, ...unlisted];
+  const captured = await source.capture();
+  const head = archive.head ?? emptyHead(captured);
+  const { relisted, orphaned } = await findUnlisted(archive, head, captured, limits);
+  if (archive.head === undefined) {
+    if (relisted.length === 0 && orphaned.length === 0) return archive.damage;
+    archive.damage ??= damagedObject(
+      archive.store,
+      `${archive.folder}heads/`,
+      "it is empty",
+    ).message;
+  }
+  const parts = [...head.parts, ...relisted];
   const records = head.renewal ?? { ...head, parts };
   const missing = await archive.findMissing([...head.parts, ...(head.renewal?.parts ?? [])]);
   const { lostOffset, unread } = await findLostEnd(archive, records, source);
@@ -463,9 +475,14 @@ export async function findFault(
   // Nothing can be restored from a renewal yet, so it simply begins again.
   else if (renewal?.parts.some(({ sha256 }) => hashes.has(sha256)))
     renewal = noRecords(renewal.life);
-  if (renewal !== head.renewal || unlisted.length > 0 || archive.isHeadDamaged) {
+  // A renewal keeps the replaced parts only if they belong to a complete backup.
+  const dropped = lostOffset !== undefined && head.state === undefined ? relisted : [];
+  const foundUs = Math.max(captured.timeUs, archive.heads.storeMs * 1_000);
+  const orphans = withOrphans(head.orphans, [...orphaned, ...dropped], foundUs);
+  const isChanged = renewal !== head.renewal || orphans !== head.orphans || relisted.length > 0;
+  if (isChanged || archive.isHeadDamaged) {
     // Otherwise another writer was faster, and has compared them too.
-    if (!(await archive.commit({ ...head, parts, renewal }))) return archive.damage;
+    if (!(await archive.commit({ ...head, parts, renewal, orphans }))) return archive.damage;
   }
   if (damaged.length > 0) await tryToRepair(archive, source, damaged, limits);
   if (lostOffset === undefined) return archive.damage;

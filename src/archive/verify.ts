@@ -20,7 +20,8 @@ const MISSING = "it is missing or has the wrong size";
 const LENGTH_BYTES_MAX = 10;
 
 export interface Damage {
-  readonly kind: "head" | "state" | "list" | "part";
+  /** "orphans" stands for several parts (see `Orphans`), and its key is their directory. */
+  readonly kind: "head" | "state" | "list" | "part" | "orphans";
   readonly key: string;
   /** Such as "it is missing". */
   readonly why: string;
@@ -41,6 +42,7 @@ export interface CheckOptions {
 export function describeDamage({ kind, key, why, part, isCurrent }: Damage): string {
   const offsets = part === undefined ? "" : ` with offsets ${part.first} to ${part.end - 1}`;
   const affected = isCurrent ? "The last backup needs it" : "The last backup does not need it";
+  if (kind === "orphans") return `in "${key}", ${why}. ${affected}`;
   return `the ${kind} "${key}"${offsets} is damaged: ${why}. ${affected}`;
 }
 
@@ -52,7 +54,7 @@ export class TopicCheck {
   readonly archive: TopicArchive;
   /** Of all generations, each once, by their keys. That is the order of their offsets. */
   readonly parts: readonly ArchivedPart[];
-  /** Of the lists, which were read to find the parts. */
+  /** Damaged lists and orphans, which show while the parts are collected. */
   readonly #listDamage: readonly Damage[];
   readonly #current: ReadonlySet<string>;
   readonly #options: CheckOptions;
@@ -97,6 +99,11 @@ export class TopicCheck {
         parts.set(key, part);
         if (records === head && part.end > (head.state?.startOffset ?? 0)) current.add(key);
       }
+    }
+    if (head?.orphans !== undefined) {
+      const key = `${archive.folder}parts/`;
+      const why = `a lost head listed records between offsets ${head.orphans.first} and ${head.orphans.end - 1} that cannot be restored without it`;
+      damage.set(key, { kind: "orphans", key, why, isCurrent: false });
     }
     const sorted = [...parts].sort(([left], [right]) => (left < right ? -1 : 1));
     const ordered = sorted.map(([, part]) => part);

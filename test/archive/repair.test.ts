@@ -250,6 +250,77 @@ test("the records of a damaged or missing newest head stay restorable after a tr
   }
 });
 
+test("trimmed records stay restorable when no head is intact", async (t) => {
+  for (const isMissing of [false, true]) {
+    const { topic, store, append, backUp, restored, keys, flip, leap } = await start(t);
+    await append(2);
+    await backUp();
+    await append(4);
+    const { timeUs, content } = await backUp();
+    for (const key of keys("heads")) {
+      if (isMissing) store.objects.delete(key);
+      else flip(key);
+    }
+    await append(2);
+    await topic.trim(5);
+    assert.match((await backUp()).fault ?? "", /heads/);
+    for (const days of [2, 2]) {
+      leap(days * DAY_MS);
+      const { content: latest } = await backUp();
+      assert.deepEqual(await restored(), latest);
+    }
+    assert.deepEqual(await restored(timeUs), content);
+  }
+});
+
+test("parts of lost heads that cannot be listed again are kept and reported for the retention", async (t) => {
+  for (const lostHeads of [1, 3]) {
+    const { clock, topic, store, backUp, restored, keys, flip, leap } = await start(t, COMPACTED);
+    const write = async (...keysOfRecords: string[]) => {
+      for (const key of keysOfRecords)
+        await topic.produce({ records: [toBody({ key, value: "" })] });
+      for (let round = 0; round < 5; round += 1) await clock.advance(1_000);
+    };
+    await write("a");
+    await backUp();
+    await write("b", "b", "c", "d");
+    await backUp();
+    const key = keys("parts")[1] ?? assert.fail();
+    for (const head of keys("heads").slice(-lostHeads)) flip(head);
+    await topic.trim(5);
+    const conditionAfter = async (days: number) => {
+      leap(days * DAY_MS);
+      const { damage, content } = await backUp();
+      assert.deepEqual(await restored(), content);
+      return [store.objects.has(key), damage.some(({ kind }) => kind === "orphans")];
+    };
+    for (const days of [0, 2, 2, 2]) assert.deepEqual(await conditionAfter(days), [true, true]);
+    for (const days of [2, 0, 2]) await conditionAfter(days);
+    assert.deepEqual(await conditionAfter(2), [false, false]);
+  }
+});
+
+test("parts from before and after a lost end are not mixed when their heads are lost", async (t) => {
+  const { store, clusterId, topicId, append, backUp, restored, verify, keys } = await start(t);
+  await append(4);
+  await backUp();
+  const other = await start(t);
+  await other.clock.advance(60_000);
+  const capture = async () => ({ ...(await other.source.capture()), clusterId, topicId });
+  const backUpOther = () => backUpTopic(store, { capture, read: other.source.read }, WEEK_MS);
+  for (let round = 0; round < 3; round += 1) {
+    await other.append(2);
+    await backUpOther();
+  }
+  const timeUs = other.clock.wallUs();
+  await other.clock.advance(10);
+  await other.topic.trim(6);
+  for (const key of keys("heads")) store.objects.delete(key);
+  await backUpOther();
+  await assert.rejects(restored(timeUs), REFUSED);
+  assert.match((await verify(false)).damage[0]?.why ?? "", /between offsets 0 and 5/);
+});
+
 test("a repair of a compacted topic revives no deleted key, and claims no time that it has lost", async (t) => {
   for (const deletionRetentionMs of [1_000, DAY_MS]) {
     const world = await start(t, { ...COMPACTED, deletionRetentionMs });

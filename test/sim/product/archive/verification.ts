@@ -31,7 +31,11 @@ export async function checkVerification(
   const verified = rows as readonly object[] as readonly Verified[];
   const found = verified.flatMap(({ damage }) => damage);
 
-  const invented = found.find(({ key }) => holdings.damage.every((one) => one.key !== key));
+  // Orphans are reported under the directory of the parts, and only a lost head leaves them.
+  const causeOf = (key: string) => key.replace(/parts\/$/, "heads/");
+  const invented = found.find(({ key }) =>
+    holdings.damage.every((one) => !one.key.startsWith(causeOf(key))),
+  );
   if (invented !== undefined) report(`reports the intact object ${invented.key}`);
   const evident = evidentDamage(holdings, isFull);
   const missed = evident.find(({ key }) => exitCode === 0 || found.every((one) => one.key !== key));

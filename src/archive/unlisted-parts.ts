@@ -1,0 +1,115 @@
+/* The parts that only a lost head has listed. They may be the last copy of records that the topic has removed since. */
+
+import { type CapturedTopic, decodeBlock, hasRemovedRecords } from "../storage/record-block.ts";
+import { orderOf } from "./compacted-ranges.ts";
+import {
+  type ArchivedPart,
+  type ArchiveHead,
+  endOf,
+  type Orphans,
+  unlessDamaged,
+} from "./heads.ts";
+import type { RepairLimits } from "./repair.ts";
+import type { TopicArchive } from "./topic-archive.ts";
+
+interface UnlistedParts {
+  /** Continue the parts of the head. */
+  readonly relisted: readonly ArchivedPart[];
+  /** Have records that neither the topic nor `relisted` has. */
+  readonly orphaned: readonly ArchivedPart[];
+}
+
+/**
+ * Finds the parts after the last listed one that have records which the topic lacks.
+ * @param head the newest intact one, or an empty one if there is none
+ */
+export async function findUnlisted(
+  archive: TopicArchive,
+  head: ArchiveHead,
+  { startOffset, nextOffset, state }: CapturedTopic,
+  { beforePart }: RepairLimits,
+): Promise<UnlistedParts> {
+  const { compactedTo } = orderOf(state, nextOffset);
+  const removedTo = Math.max(startOffset, compactedTo);
+  const from = Math.max(endOf(head) ?? 0, head.state?.nextOffset ?? 0);
+  // Otherwise an unlisted part may come from an upload that was interrupted, or is still running.
+  const isHeadLost = archive.head === undefined || archive.isHeadDamaged;
+  const mayRelist =
+    head.renewal === undefined &&
+    // After a lost end, a part with the same offsets may belong to the previous life.
+    head.life === 0 &&
+    // Below `marksBefore`, an older part may have a value whose tombstone the listed parts were read without.
+    from >= head.marksBefore &&
+    // Compaction may force a renewal, which keeps only the parts of a complete backup.
+    (head.state !== undefined || compactedTo === 0);
+  if (!isHeadLost && (!mayRelist || from >= removedTo)) return { relisted: [], orphaned: [] };
+  const objects = (await archive.listParts())
+    .filter(({ end }) => end > from)
+    .sort((left, right) => left.first - right.first || right.end - left.end);
+  const candidates = objects.filter(({ first }) => mayRelist && first >= from && first < removedTo);
+  const relisted: ArchivedPart[] = [];
+  let next = from;
+  for (const part of await provenParts(archive, candidates, beforePart)) {
+    // A gap is allowed only where the topic has no records to fill it.
+    if (next >= removedTo || part.first > Math.max(next, startOffset)) break;
+    if (part.first < next || part.end > nextOffset) continue;
+    relisted.push(part);
+    next = part.end;
+  }
+  if (!isHeadLost) return { relisted, orphaned: [] };
+  const listed = new Set(head.renewal?.parts.map(({ sha256 }) => sha256));
+  for (const records of head.earlier) {
+    for (const { sha256 } of await archive.listedBy(records)) listed.add(sha256);
+  }
+  const gaps = [...relisted, { first: removedTo }]
+    .map(({ first }, at) => ({ first: relisted[at - 1]?.end ?? from, end: first }))
+    .filter(({ first, end }) => first < end);
+  const isOnlyCopy = ({ first, end }: ArchivedPart) =>
+    end > nextOffset || gaps.some((gap) => first < gap.end && end > gap.first);
+  return {
+    relisted,
+    orphaned: objects.filter((one) => !listed.has(one.sha256) && isOnlyCopy(one)),
+  };
+}
+
+/**
+ * Those of the parts that are exact without a head: they are intact, and none of their records was removed.
+ * @returns none if two parts have different records at an offset, because the topic lost its end between their uploads
+ */
+async function provenParts(
+  archive: TopicArchive,
+  parts: readonly ArchivedPart[],
+  beforePart: RepairLimits["beforePart"],
+): Promise<readonly ArchivedPart[]> {
+  // If two parts differ, they differ at the last offset that they share, and one of them ends there.
+  const lastOffsets = new Set(parts.map(({ end }) => end - 1));
+  const timesUs = new Map<number, number | undefined>();
+  const proven: ArchivedPart[] = [];
+  for (const part of parts) {
+    await beforePart?.(part.bytes);
+    const blocks = await unlessDamaged(archive.readPart(part));
+    if (blocks === undefined) continue;
+    for (const block of blocks) {
+      const { offsets, appendTimesUs } = decodeBlock(block);
+      for (const [at, offset] of offsets.entries()) {
+        if (!lastOffsets.has(offset)) continue;
+        if (timesUs.has(offset) && timesUs.get(offset) !== appendTimesUs[at]) return [];
+        timesUs.set(offset, appendTimesUs[at]);
+      }
+    }
+    if (!blocks.some(hasRemovedRecords)) proven.push(part);
+  }
+  return proven;
+}
+
+/** Adds parts to the orphans of a head. The archive retention begins again for all of them. */
+export function withOrphans(
+  known: Orphans | undefined,
+  parts: readonly ArchivedPart[],
+  foundUs: number,
+): Orphans | undefined {
+  if (parts.length === 0) return known;
+  let { first = Number.POSITIVE_INFINITY, end = 0 } = known ?? {};
+  for (const part of parts) [first, end] = [Math.min(first, part.first), Math.max(end, part.end)];
+  return { first, end, foundUs };
+}
