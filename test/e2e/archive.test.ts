@@ -136,7 +136,7 @@ async function write(
   }
 }
 
-/** A member that is slower than the writers. */
+/** A member that is slower than the writers. `settled` gets the offsets that it has asked to settle. */
 async function settle(
   cluster: ClusterProcesses,
   settled: Set<number>,
@@ -150,8 +150,9 @@ async function settle(
       const { deliveryId = 0n, records = [] } = answer ?? {};
       const offsets = records.map(({ record }) => record?.offset ?? 0n);
       const settlements = [{ deliveryId, offsets, outcome: Outcome.DONE }];
-      const result = await groups?.settle({ ...member, settlements }, { timeoutMs: 3_000 });
-      if (result?.lostCount === 0) for (const offset of offsets) settled.add(Number(offset));
+      // Before the call: a settlement may be committed although its response is lost in a kill.
+      for (const offset of offsets) settled.add(Number(offset));
+      await groups?.settle({ ...member, settlements }, { timeoutMs: 3_000 });
     } catch {
       // A server is gone: another one answers.
     }
