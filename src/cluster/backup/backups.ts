@@ -1,15 +1,18 @@
 /*
- * A backup (steps 1 to 3) and a restore (steps 4 to 7). ADR 31 gives the reasons.
+ * A backup (steps 1 to 4) and a restore (steps 5 to 10). ADR 31 gives the reasons.
  *
  * | step | file | what happens |
  * | --- | --- | --- |
- * | 1 | `archiver.ts` | At each archive interval, the archiver checks the topics that this node leads. `proglog backup` does the same through the API. |
- * | 2 | this file | The topic's state is captured, and its records are read as blocks (`storage/record-block.ts`). |
- * | 3 | `archive/upload.ts` | The blocks are written as parts. A head, written last, names the parts and contains the state. |
- * | 4 | `archive/restore-plan.ts` | The plan selects the records of the chosen topic and time, and checks that the archive has all of them. |
- * | 5 | `archive/record-transfer.ts` | The blocks are sent to a topic that was created for the restore, and are read back (`restored-records.ts`). Then the state is sent. |
- * | 6 | this file | The leader checks them (`topics/restore-limits.ts`), and proposes them as entries of the topic's partition. |
- * | 7 | `topics/topic-state.ts` | Every replica applies the blocks in order, and refuses all other commands until the restore is complete. |
+ * | 1 | `archiver.ts` | At each archive interval, the archiver uploads the changed topics that this node leads (`led-archive.ts`). `proglog backup` does the same through the API. |
+ * | 2 | `archive/upload.ts` | `findFault` compares the archive with the topic, and has damage repaired (`archive/repair.ts`). |
+ * | 3 | this file | The topic's state is captured, and its records are read as blocks (`storage/record-block.ts`). |
+ * | 4 | `archive/upload.ts` | The blocks are written as parts. A head, written last, names the parts and contains the state, or names its objects if it is large. |
+ * | 5 | `archive/topic-choice.ts` | The requested names and time select the archived topics. |
+ * | 6 | `archive/restore-plan.ts` | The plan selects the records of the chosen topic and time, and checks that the archive has all of them. |
+ * | 7 | `archive/record-transfer.ts` | The blocks, and at the end the state, are sent to a topic that was created for the restore. |
+ * | 8 | this file | The leader checks them (`topics/restore-limits.ts`), and proposes them as entries of the topic's partition. |
+ * | 9 | `topics/topic-state.ts` | Every replica applies the blocks in order, and refuses all other commands until the restore is complete. |
+ * | 10 | `archive/restore-check.ts` | Before the state is sent, the leader reads the records back (`restored-records.ts`), and their checksums are compared with the archive's. |
  *
  * Each partition of a partitioned topic passes through these steps. `archive/restore-partitions.ts` combines them.
  */
