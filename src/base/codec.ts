@@ -44,14 +44,14 @@ export const FLAG: Codec<boolean> = {
 /** `[length varint][bytes]`. */
 export const BYTES: Codec<Uint8Array> = {
   write: (writer, value) => writer.sized(value),
-  read: (reader) => reader.sized().slice(),
+  read: (reader) => new Uint8Array(reader.sized()),
 };
 
 /** So many bytes. */
 export function bytesOf(count: number): Codec<Uint8Array> {
   return {
     write: (writer, value) => writer.raw(value),
-    read: (reader) => reader.raw(count).slice(),
+    read: (reader) => new Uint8Array(reader.raw(count)),
   };
 }
 

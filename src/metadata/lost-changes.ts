@@ -46,7 +46,7 @@ export function fingerprintOf(state: CatalogueState): string {
     ...state.members().map(({ nodeId }) => `server ${nodeId}`),
     ...Array.from(holdersOf(state.access), (holder) => holder.join(" ")),
   ];
-  return Buffer.from(sha256(lines.sort().join("\n"))).toString("hex");
+  return hexOf(sha256(lines.sort().join("\n")));
 }
 
 /** The names of the tokens, and of the callers with grants, that are not the same in both states. */
@@ -61,15 +61,19 @@ function holdersOf(access: AccessState): ReadonlyMap<string, string> {
   const add = (label: string, { grants, limits }: NamedGrants, hashes: readonly string[] = []) => {
     const writer = new ByteWriter();
     GRANT.write(writer, { name: "", grants, limits });
-    holders.set(label, `${writer.bytes} ${hashes}`);
+    holders.set(label, `${hexOf(writer.bytes)} ${hashes}`);
   };
   for (const token of access.tokens()) {
     add(
       `token ${token.name}`,
       token,
-      token.secrets.map(({ hash }) => `${hash}`),
+      token.secrets.map(({ hash }) => hexOf(hash)),
     );
   }
   for (const named of access.named()) add(`grants of ${named.name}`, named);
   return holders;
+}
+
+function hexOf(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString("hex");
 }

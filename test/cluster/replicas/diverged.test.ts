@@ -4,6 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { NO_LIMITS } from "../../../src/access/access-state.ts";
 import { nodeMetrics } from "../../../src/cluster/status/metrics.ts";
+import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
+import { fingerprintOf } from "../../../src/metadata/lost-changes.ts";
 import { checkFrame, decodeRecord } from "../../../src/storage/frame.ts";
 import { Log } from "../../../src/storage/log.ts";
 import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts";
@@ -243,6 +245,18 @@ async function createToken(cluster: Several, name: string): Promise<void> {
     catalogue.propose({ kind: "access", change: { kind: "createToken", ...token } }),
   );
 }
+
+test("the metadata has the same hash after it has come in a snapshot, as a Buffer that is reused", async () => {
+  const cluster = await Several.three();
+  await createToken(cluster, "ci");
+  const { state } = (await cluster.leads("_cluster")).node.work.catalogue;
+  const received = Buffer.from(state.encode());
+  const installed = CatalogueState.decode(received);
+  assert.equal(fingerprintOf(installed), fingerprintOf(state));
+  received.fill(1);
+  assert.equal(fingerprintOf(installed), fingerprintOf(state));
+  await cluster.closeAll();
+});
 
 test("lost changes of tokens are reported, and the server continues with the leader's metadata", async () => {
   const names = Array.from({ length: 9 }, (_, at) => `lost${at}`);
