@@ -268,6 +268,14 @@ export class Heads<T extends object> {
     return damage;
   }
 
+  /** True if the store has neither {@link newest} nor a later head. That takes one small read unless the head is gone. */
+  async isNewestLost(): Promise<boolean> {
+    const sequence = this.#sequence;
+    if (sequence === 0) return false;
+    const found = await this.#store.get(this.#keyOf(sequence), { start: 0, end: 1 });
+    return found === undefined && ((await this.sequences()).at(-1) ?? 0) < sequence;
+  }
+
   /** Sequences of all heads in the archive, rising. */
   async sequences(): Promise<readonly number[]> {
     return (await this.#objects()).map(sequenceOf);

@@ -238,6 +238,42 @@ test("idle topics are uploaded again when the archive is emptied, also while a s
   await cluster.closeAll();
 });
 
+for (const isRestarted of [false, true]) {
+  test(`an archive that is put back to a copy from ${isRestarted ? "before" : "after"} the last start is reported and completed`, async () => {
+    const store = new MemoryStore();
+    const cluster = await alone(using(store));
+    await cluster.create("idle");
+    await fill(cluster, "default");
+    await cluster.clock.advance(2 * INTERVAL_MS);
+    const copy = copyOf(store);
+    if (isRestarted) await restart(cluster, "a", using(store));
+    await fill(cluster, "default");
+    await cluster.clock.advance(2 * INTERVAL_MS);
+    assert.deepEqual(await problemsOf(cluster), []);
+    store.objects.clear();
+    for (const [key, bytes] of copy.objects) store.objects.set(key, bytes);
+    await cluster.append("default", "x");
+    await cluster.clock.advance(2 * INTERVAL_MS);
+    const head = await headOf(store, clusterIdOf(cluster), cluster.topicId("default"));
+    assert.equal(head?.state?.nextOffset, 21);
+    assert.match((await problemsOf(cluster)).join(), /emptied or replaced/);
+    const { lines } = cluster.server("a");
+    assert.equal(lines.filter((line) => /^error .*emptied or replaced/.test(line)).length, 1);
+    await cluster.closeAll();
+  });
+}
+
+test("the lag of a topic does not include the time in which it was idle", async () => {
+  const cluster = await alone(using(new MemoryStore()));
+  await cluster.append("default", "x");
+  await cluster.clock.advance(10.5 * INTERVAL_MS);
+  await cluster.append("default", "x");
+  const { records, seconds } = cluster.node("a").work.archiver.lag;
+  assert.equal(records, 1);
+  assert.ok(seconds <= INTERVAL_MS / 1_000, `${seconds} s`);
+  await cluster.closeAll();
+});
+
 test("the archived offset causes no upload, costs an idle topic nothing, and is in no backup", async () => {
   const store = new MemoryStore();
   const cluster = await alone(using(store));

@@ -81,13 +81,15 @@ test("an idle topic is verified at each interval, and repaired whatever it has l
     () => store.objects.delete(keys("/topics/").findLast((key) => key.includes("/heads/")) ?? ""),
     () => keys("/topics/").map((key) => store.objects.delete(key)),
   ];
-  for (const damage of damages) {
+  for (const [at, damage] of damages.entries()) {
     damage();
     const beforeUs = clock.wallUs();
     await leap();
     const found = status();
     assert.ok(typeof found === "object" && (found.verifiedUs ?? 0) > beforeUs);
-    assert.deepEqual([found.damage, await problems()], [[], []]);
+    // Without its newest head, the archive looks like an earlier copy.
+    const losses = (await problems()).map(({ message }) => /emptied or replaced/.test(message));
+    assert.deepEqual([found.damage, losses], [[], at < 2 ? [] : [true]]);
     await assertRestorable();
   }
 });

@@ -10,10 +10,17 @@ const HELD = "Retention and compaction keep the records that are not archived";
 const TO_MOVE = "To move the archive, restart all servers with the new location";
 const TO_STOP = "To stop archiving, restart all servers with --archiving off";
 
+/** What this server has uploaded. */
+interface Uploads {
+  isLastUploadLost(): Promise<boolean>;
+  /** The location has another archive than before, an earlier copy, or an empty one. */
+  distrust(): void;
+}
+
 /** Finds out which archive this server really has, tells the catalogue, and compares it with the cluster's (ADR 65). */
 export class ArchiveMembership {
   readonly #session: ArchiveSession;
-  readonly #onReplaced: () => void;
+  readonly #uploads: Uploads;
   /** See `ServerArchive`. Undefined until the archive has been read. */
   #archiveId: string | undefined;
   /** This server's visit to the archive with that ID; 0: not written yet. */
@@ -28,13 +35,10 @@ export class ArchiveMembership {
   #lostMs = Number.NEGATIVE_INFINITY;
   #loggedMismatch: string | undefined;
 
-  /**
-   * @param isOff the operator has turned archiving off on this server
-   * @param onReplaced is called when the location has another archive than before, or an empty one
-   */
-  constructor(session: ArchiveSession, isOff: boolean, onReplaced: () => void) {
+  /** @param isOff the operator has turned archiving off on this server */
+  constructor(session: ArchiveSession, isOff: boolean, uploads: Uploads) {
     this.#session = session;
-    this.#onReplaced = onReplaced;
+    this.#uploads = uploads;
     if (!session.isConfigured) this.#archiveId = isOff ? ARCHIVING_OFF : "";
   }
 
@@ -167,16 +171,22 @@ export class ArchiveMembership {
     if (archiveId !== before) {
       this.#visit = 0;
       this.#foundVisits.clear();
-      this.#onReplaced();
-    }
-    // A server that returns to the cluster's archive has lost nothing.
-    if (archiveId !== before && before === (this.#cluster.archiveId || before)) {
-      this.#lostMs = node.clock.monotonicMs();
-      node.logger.error("The archive was emptied or replaced; uploading all topics again", {
-        archive: options.name,
-      });
+      // A server that returns to the cluster's archive has lost nothing.
+      if (before === (this.#cluster.archiveId || before)) this.#lost();
+      else this.#uploads.distrust();
     }
     if (node.hasLevel(ARCHIVE_STATE_LEVEL)) await this.#compareVisits();
+    // A copy that was made after the last start has the same ID and visits.
+    if (await this.#uploads.isLastUploadLost()) this.#lost();
+  }
+
+  #lost(): void {
+    const { node, options } = this.#session;
+    this.#uploads.distrust();
+    this.#lostMs = node.clock.monotonicMs();
+    node.logger.error("The archive was emptied or replaced; uploading all topics again", {
+      archive: options.name,
+    });
   }
 
   async #compareVisits(): Promise<void> {
@@ -204,7 +214,10 @@ export class ArchiveMembership {
     const { catalogue, server } = this.#session.node;
     const store = await this.#session.store();
     const isLost = (await readVisit(store, catalogue.state.clusterId, server.nodeId)) < this.#visit;
-    if (isLost) this.#onReplaced();
-    return isLost;
+    if (!isLost) return false;
+    // Only once, also if the next visit cannot be written.
+    this.#visit = 0;
+    this.#lost();
+    return true;
   }
 }

@@ -216,9 +216,15 @@ export class ArchiveVerifier {
       subject.verification = await readBackCluster(store, clusterId, { ...common, repair });
     } else {
       // Only a comparison with the topic shows that the newest heads of a quiet topic are gone.
-      const { sequence = 0 } = led.archive?.heads ?? {};
-      const [newest = 0] = (await led.archive?.heads.sequences())?.slice(-1) ?? [];
-      if (newest < sequence) await led.repair([]);
+      if (await led.archive?.heads.isNewestLost()) {
+        node.logger.error(
+          "The archive has lost records of a topic; they are kept and uploaded again",
+          {
+            topic: led.open.entry.name,
+          },
+        );
+        await led.repair([]);
+      }
       led.isSuspect = false;
       subject.verification = await readBackTopic(store, clusterId, led.open.entry.id, {
         ...{ ...common, mode, bytesMax: () => STEP_BYTES },

@@ -58,10 +58,13 @@ export class Archiver {
     this.#list = new ClusterList(this.#session);
     this.#cleanup = new ArchiveCleanup(this.#session);
     this.#verifier = new ArchiveVerifier(this.#session, this.#list);
-    this.#membership = new ArchiveMembership(this.#session, options === "off", () => {
-      this.#list.distrust();
-      this.#verifier.forget();
-      for (const led of this.#led.values()) led.distrust();
+    this.#membership = new ArchiveMembership(this.#session, options === "off", {
+      isLastUploadLost: () => this.#isLastUploadLost(),
+      distrust: () => {
+        this.#list.distrust();
+        this.#verifier.forget();
+        for (const led of this.#led.values()) led.distrust();
+      },
     });
     this.offsets = new ArchivedOffsets(this.#session, this.#membership, this.#led);
     this.lastUploads = new LastUploads({
@@ -118,7 +121,7 @@ export class Archiver {
       if (!led.isLed) continue;
       const count = this.offsets.unarchivedCount(led);
       if (count === 0 && !this.#hasOtherChanges(led)) continue;
-      seconds = Math.max(seconds, (nowMs - led.savedMs) / 1_000);
+      seconds = Math.max(seconds, (nowMs - Math.max(led.savedMs, led.completeMs)) / 1_000);
       records = Math.max(records, count);
     }
     return { seconds, records };
@@ -204,7 +207,11 @@ export class Archiver {
 
   async #watch(): Promise<void> {
     const topics = this.#refresh();
-    for (const led of topics) void this.offsets.record(led);
+    const nowMs = this.#node.clock.monotonicMs();
+    for (const led of topics) {
+      void this.offsets.record(led);
+      if (!led.isChanged && this.offsets.unarchivedCount(led) === 0) led.completeMs = nowMs;
+    }
     // Without uploads, only the records show how long the archive has been behind.
     if (!this.#membership.isOutsider && this.#session.failingMs === undefined) return;
     for (const led of topics) {
@@ -227,6 +234,16 @@ export class Archiver {
     this.#cleanup.tidy(topics);
     this.#verifier.verify(topics, this.#membership.isListWriter);
     if (isListWriter) this.#cleanup.purge();
+  }
+
+  /** One topic is enough: an earlier copy of the archive that lacks any upload also lacks the last one. */
+  async #isLastUploadLost(): Promise<boolean> {
+    let last: LedArchive | undefined;
+    for (const led of this.#led.values()) {
+      if (led.uploadedMs === undefined || led.archive === undefined || !led.isLed) continue;
+      if (led.uploadedMs >= (last?.uploadedMs ?? led.uploadedMs)) last = led;
+    }
+    return (await last?.archive?.heads.isNewestLost()) === true;
   }
 
   /** Counts the records of a deleted topic that its last upload has missed. */

@@ -29,6 +29,10 @@ export class LedArchive {
   endOffset: number | undefined;
   /** Since when something may wait for the archive. */
   savedMs: number;
+  /** When the archive was last seen to have everything. An idle topic was saved much earlier. */
+  completeMs = Number.NEGATIVE_INFINITY;
+  /** When the last upload ended; undefined if none has since the archive was in doubt. */
+  uploadedMs: number | undefined;
   /** The next round uploads even if the topic has not changed. */
   isDue = false;
   /** All records, read again in the background. The next upload replaces the archived ones with them. */
@@ -102,6 +106,7 @@ export class LedArchive {
   /** The archive lacks something. Nothing counts as archived until the next round has compared and uploaded the topic. */
   distrust(): void {
     this.#doubts += 1;
+    this.uploadedMs = undefined;
     this.#isStale = true;
     if (!this.isChanged) this.savedMs = this.#session.node.clock.monotonicMs();
     this.#savedIndex = -1;
@@ -162,6 +167,7 @@ export class LedArchive {
     const { appendTimesUs, count } = await reader.readRun(oldest, limits);
     const ageMs = count === 0 ? 0 : (clock.wallUs() - (appendTimesUs[0] ?? 0)) / 1_000;
     this.savedMs = clock.monotonicMs() - Math.max(0, ageMs);
+    this.completeMs = Number.NEGATIVE_INFINITY;
     this.#datedOffset = oldest;
   }
 
@@ -202,6 +208,7 @@ export class LedArchive {
       });
       this.#logDamage(archive);
       if (doubts !== this.#doubts) return;
+      this.uploadedMs = node.clock.monotonicMs();
       this.#setEnd(archivedEndOf(archive));
       if (!isDone) continue;
       this.#savedIndex = changedIndex;
