@@ -49,10 +49,14 @@ async function diverge({ lose, lost = LOST, laterCount, isCompacted, termsAhead 
   await lose?.(cluster);
   for (const text of lost) await cluster.append("t", text);
   await cluster.clock.advance(200);
+  const termAtA = () => cluster.node("a").work.replicas.find("t", 0).partition.raft.term;
+  const lostTerm = termAtA();
   cluster.cutPower("c", 0);
   cluster.kill("a");
   cluster.server("a").fs = SimFileSystem.fromDump(makeRandom(1), snapshot);
   await elect(["a", "b"], 1 + Math.max(0, termsAhead));
+  // A split vote may have taken `a` and `c` one term further.
+  while (termsAhead > 0 && termAtA() <= lostTerm) await elect(["a", "b"], 1);
   const later = Array.from({ length: laterCount }, (_, at) => `n${at}`);
   for (const text of later) await cluster.append("t", text);
   const compact = async () => {

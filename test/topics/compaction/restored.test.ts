@@ -32,6 +32,8 @@ test("the gap of a quarantined record does not make a restore compact its topic"
   };
   assert.deepEqual(await offsetsLater(), [0, 2, 3]);
   await node.topics.update("t", { compaction: 1 }, []);
-  assert.deepEqual(await offsetsLater(), [3]);
+  assert.deepEqual(await offsetsLater(), [0, 2, 3]);
+  await node.topics.update("t", { compactionMaxLagMs: 1_000, conflictWindowRecords: 1 }, []);
+  assert.deepEqual(await offsetsLater(), [2, 3]);
   await stop(life);
 });
