@@ -142,10 +142,10 @@ export class Compactor {
 
   /** Carries out the topic's last erasure. The files are compacted, so they lack the originals that are superseded. */
   async #eraseCopies(host: CompactionHost): Promise<void> {
-    const { erasure, startOffset } = this.#topic.state;
+    const { erasure } = this.#topic.state;
     const { id: erasureId, endOffset: end } = erasure;
     this.#log.repairedFrom = Number.POSITIVE_INFINITY;
-    const finder = new OrphanFinder(erasure, startOffset);
+    const finder = new OrphanFinder(erasure, this.#topic.state);
     let offsets: number[] = [];
     let next = 0;
     // After a trim, the remaining segments of a group are passed again. They are not read again.

@@ -794,7 +794,12 @@ export class TopicState {
     if (compactedTo > 0) {
       this.#compaction = { ...NOT_COMPACTED, endOffset: compactedTo, endTimeUs };
     }
-    if (!isNewer) this.#erasure = restoredErasure(archived.#erasure, this.#compaction.endOffset);
+    if (!isNewer)
+      this.#erasure = restoredErasure(
+        archived.#erasure,
+        this.#startOffset,
+        this.#compaction.endOffset,
+      );
     this.#groups = archived.#groups;
     this.#groups.restored(topicsBefore, nextOffset, idBase);
     this.#groups.trim(this.#startOffset);

@@ -54,25 +54,28 @@ interface ErasedTopic {
   readonly groups: GroupTable;
 }
 
-/** Applies the command `erase-copies`. A copy that some replica may have removed is never kept again. */
+/** Applies the command `erase-copies`. */
 export function erasureAfter(
   { erasure: last, compaction, startOffset }: ErasedTopic,
   range: ErasureRange & { readonly clockUs: number },
   raftIndex: number,
 ): Erasure {
   if (range.endOffset < last.endOffset || range.endOffset > compaction.endOffset) return last;
-  const wasKept = new Set(last.kept);
-  const kept = range.kept.filter((offset) => offset >= last.endOffset || wasKept.has(offset));
   const { marksBefore } = compaction;
-  const { endOffset, clockUs: timeUs } = range;
+  const { endOffset, kept, clockUs: timeUs } = range;
   return { id: raftIndex, endOffset, kept, timeUs, startOffset, marksBefore };
 }
 
-/** The erasure of a topic that was restored from `archived`, and is compacted up to `compactedTo`. */
-export function restoredErasure(archived: Erasure, compactedTo: number): Erasure {
+/** The erasure of a topic that was restored from `archived`, begins at `firstOffset`, and is compacted up to `compactedTo`. */
+export function restoredErasure(
+  archived: Erasure,
+  firstOffset: number,
+  compactedTo: number,
+): Erasure {
   if (archived.id === 0 || compactedTo === 0) return NO_ERASURE;
   const endOffset = Math.min(archived.endOffset, compactedTo);
-  return { ...NO_ERASURE, id: 1, endOffset, kept: archived.kept };
+  const startOffset = Math.min(archived.startOffset, firstOffset);
+  return { ...NO_ERASURE, id: 1, endOffset, kept: archived.kept, startOffset };
 }
 
 /**
@@ -96,11 +99,14 @@ export function nextErasure(
   if (!isWaiting && !hasLostOriginals) return undefined;
 
   const { from, open } = unfinishedOf(state, (offset) => hasCopies(offset, offset + 1));
+  // A group that was created or moved since the last erasure may need copies below its end, whose originals a trim took.
+  if (startOffset > last.startOffset && hasCopies(from, last.endOffset)) return undefined;
   const stillKept = last.kept.filter((offset) => offset >= from || open.has(offset));
   const reached = Math.max(last.endOffset, Math.min(from, compaction.endOffset));
-  const added = [...open].filter((offset) => offset >= last.endOffset && offset < reached);
-  const all = [...stillKept, ...added.sort((left, right) => left - right)];
+  const needed = new Set([...stillKept, ...[...open].filter((offset) => offset < reached)]);
+  const all = [...needed].sort((left, right) => left - right);
   const range = { endOffset: all[KEPT_COPIES_MAX] ?? reached, kept: all.slice(0, KEPT_COPIES_MAX) };
+  if (range.endOffset < last.endOffset) return undefined;
 
   const hasNew = hasCopies(last.endOffset, range.endOffset);
   if (hasNew && !hasCopies(range.endOffset, compaction.endOffset)) return range;
@@ -129,11 +135,14 @@ const copy: FoundCopy = { originalOffset: 0, start: 0 };
 /** Finds the orphans in the files of a replica that has finished its compaction. Records without a key are left alone. */
 export class OrphanFinder {
   readonly #startOffset: number;
+  readonly #topic: Pick<ErasedTopic, "startOffset">;
   readonly #kept: ReadonlySet<number>;
   /** The originals whose copies have not been read yet. They all waited at the same time, which bounds their number. */
   readonly #originals = new Schedule();
 
-  constructor({ kept }: Erasure, startOffset: number) {
+  /** @param topic its first offset may rise while the files are read */
+  constructor({ kept, startOffset }: Erasure, topic: Pick<ErasedTopic, "startOffset">) {
+    this.#topic = topic;
     this.#kept = new Set(kept);
     this.#startOffset = startOffset;
   }
@@ -148,7 +157,11 @@ export class OrphanFinder {
       const [start = 0, end = 0, offset = 0] = [starts[at], ends[at], offsets[at]];
       if (offset >= endOffset) return at;
       if (findCopy(bytes, start, end, copy)) {
-        const isOrphan = !this.#originals.remove(copy.originalOffset);
+        const { originalOffset } = copy;
+        // The leader has not yet checked that no group needs such a copy. Its next erasure does.
+        const isTrimmedSince =
+          originalOffset >= this.#startOffset && originalOffset < this.#topic.startOffset;
+        const isOrphan = !this.#originals.remove(originalOffset) && !isTrimmedSince;
         if (isOrphan && !this.#kept.has(offset) && findKey(bytes, copy.start, end, key))
           removed.push(offset);
       } else if (notBeforeOf(bytes, start, end) !== undefined && findKey(bytes, start, end, key)) {

@@ -150,6 +150,34 @@ test("a copy is erased when its original and the tombstone were trimmed, and is 
   await stop(next);
 });
 
+for (const isDeadLetter of [false, true]) {
+  const how = isDeadLetter ? "has it as a dead letter" : "is behind";
+  test(`a trim of the original leaves the copy to a later group that ${how}`, async () => {
+    const { life, fs, clock, topic, pass, drained } = await start();
+    await append(topic, "job", "SECRET", DELAY_MS);
+    await pass();
+    await topic.groups.create("g", 0, {});
+    if (isDeadLetter) {
+      const delivery = await withTime(clock, receive(topic, "g"));
+      await settle(topic, "g", delivery, { outcome: OUTCOME_SET_ASIDE });
+    }
+    await topic.trim(1);
+    await pass();
+    const store = new MemoryStore();
+    await backUpTopic(store, sourceOf(life.node, "t"), DAY_MS);
+    const restored = await start((target) => restoreAll(store, target));
+    await restored.pass();
+    for (const one of [{ topic, drained }, restored]) {
+      if (isDeadLetter) await one.topic.groups.retryAside("g", []);
+      assert.deepEqual(await one.drained("g"), ["SECRET"]);
+    }
+    await pass();
+    assert.equal(isInFiles(fs), false);
+    await stop(restored.life);
+    await stop(life);
+  });
+}
+
 test("a replica that was down, and a new one, erase the copy too", async () => {
   const cluster = await Several.three(1, { settings });
   await cluster.create("t", COMPACTED);
