@@ -59,6 +59,28 @@ test("what is new is in the archive after an interval, also after a restart", as
   await other.close();
 });
 
+test("a topic is not reported while it is being restored, and is uploaded afterwards", async () => {
+  const { node: source } = await startNode({ seed: 2 });
+  await source.topics.topic("default").produce({ records: texts("a", "b") });
+  const { state } = await sourceOf(source, "default").capture();
+  const { block } = await sourceOf(source, "default").read(0, 2);
+  const store = new MemoryStore();
+  const { node, clock } = await startArchived(store);
+  await clock.advance(INTERVAL_MS + 1);
+
+  await node.topics.backups.restore("default", 0, "source", block, {});
+  await clock.advance(9 * INTERVAL_MS);
+  const { failure, lag } = node.work.archiver;
+  assert.deepEqual([failure, lag.records], [undefined, 0]);
+
+  const end = { endOffset: 2, keepsRecords: false, state };
+  await node.topics.backups.end("default", 0, "source", end, {});
+  await clock.advance(2 * INTERVAL_MS);
+  assert.equal((await topicsIn(store))[0]?.state?.nextOffset, 2);
+  await source.close();
+  await node.close();
+});
+
 test("retention waits for the archive", async () => {
   const store = new MemoryStore();
   const { node, clock } = await startArchived(store);

@@ -185,7 +185,8 @@ export class Archiver {
     const { catalogue, replicas } = this.#node;
     for (const [topicId, led] of this.#led) {
       const isDeleted = catalogue.state.byId(topicId) === undefined;
-      if (led.isLed && !isDeleted && this.#membership.isArchived) continue;
+      const { isRestoring } = led.open.partition.machine.state;
+      if (led.isLed && !isDeleted && !isRestoring && this.#membership.isArchived) continue;
       this.#led.delete(topicId);
       if (isDeleted) this.#deleted(led);
     }
