@@ -1,7 +1,7 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import { topicIdOf } from "../topics/partitioning.ts";
-import { Heads } from "./heads.ts";
+import { folderOf, Heads } from "./heads.ts";
 import type { ArchiveStore } from "./store.ts";
 
 interface ListedTopic {
@@ -67,7 +67,7 @@ export async function backUpCluster(
   keepMs: number,
   capture: (newest: ArchivedCluster | undefined) => Promise<ArchivedCluster>,
 ): Promise<number> {
-  const heads = headsOf(store, clusterId);
+  const heads = clusterHeadsOf(store, clusterId);
   const damage = await heads.refreshWhole();
   for (let attempt = 1; attempt <= ATTEMPTS_MAX; attempt += 1) {
     const { newest } = heads;
@@ -86,7 +86,7 @@ export async function backUpCluster(
 
 /** The sequence of the newest list; 0 if there is none. */
 export async function lastClusterSequence(store: ArchiveStore, clusterId: string): Promise<number> {
-  return (await headsOf(store, clusterId).sequences()).at(-1) ?? 0;
+  return (await clusterHeadsOf(store, clusterId).sequences()).at(-1) ?? 0;
 }
 
 export interface FoundList {
@@ -101,7 +101,7 @@ export async function* clusterLists(
   store: ArchiveStore,
   clusterId: string,
 ): AsyncGenerator<ArchivedCluster | ProglogError, void, void> {
-  const heads = headsOf(store, clusterId);
+  const heads = clusterHeadsOf(store, clusterId);
   for (const [age, sequence] of (await heads.sequences()).toReversed().entries()) {
     // A backup may delete old heads meanwhile, but never the newest one.
     const found = await (age === 0 ? heads.at(sequence) : heads.find(sequence)).catch((error) => {
@@ -139,8 +139,8 @@ export async function archivedCluster(
   return cluster;
 }
 
-function headsOf(store: ArchiveStore, clusterId: string): Heads<ArchivedCluster> {
-  return new Heads(store, `${clusterId}/cluster/heads/`);
+export function clusterHeadsOf(store: ArchiveStore, clusterId: string): Heads<ArchivedCluster> {
+  return new Heads(store, `${folderOf(clusterId, undefined)}heads/`);
 }
 
 function isSame(left: ArchivedCluster, right: ArchivedCluster): boolean {

@@ -77,7 +77,7 @@ export interface ArchivedRecords {
   /** In order, without gaps, unless records between them were removed before they were archived. */
   readonly parts: readonly ArchivedPart[];
   /**
-   * Deletion marks below it were gone before the first part was read, with all that they delete. Later ones must not
+   * Tombstones below it were gone before the first part was read, with all that they delete. Later ones must not
    * have gone before they were read: older records of their keys would come back.
    */
   readonly marksBefore: number;
@@ -203,6 +203,14 @@ function hourOf(timeMs: number): number {
 
 function sequenceOf({ key }: StoredObject): number {
   return Number(key.slice(-DIGITS));
+}
+
+/**
+ * The prefix of the keys of a topic's objects. It ends with "/".
+ * @param topicId undefined: the cluster's lists of topics
+ */
+export function folderOf(clusterId: string, topicId: number | undefined): string {
+  return topicId === undefined ? `${clusterId}/cluster/` : `${clusterId}/topics/${topicId}/`;
 }
 
 export function padded(number: number): string {

@@ -1,6 +1,6 @@
 import { encodeText } from "../base/bytes.ts";
 import { HOUR_MS } from "../base/units.ts";
-import { padded } from "./heads.ts";
+import { folderOf, padded } from "./heads.ts";
 import { VERIFIED_NAME } from "./read-back.ts";
 import { archivedTopicIds } from "./restore.ts";
 import type { ArchiveStore, StoredObject } from "./store.ts";
@@ -37,7 +37,7 @@ export async function purgeDeletedTopics(
 ): Promise<readonly number[]> {
   const expired: number[] = [];
   for (const topicId of await findDeleted(await archivedTopicIds(store, clusterId))) {
-    const topic = new DeletedTopic(store, `${clusterId}/topics/${topicId}/`, nowMs);
+    const topic = new DeletedTopic(store, folderOf(clusterId, topicId), nowMs);
     if (await topic.advance(retentionMs)) expired.push(topicId);
   }
   return expired;
@@ -50,7 +50,7 @@ export async function markDeleted(
   topicId: number,
   nowMs: number,
 ): Promise<void> {
-  await new DeletedTopic(store, `${clusterId}/topics/${topicId}/`, nowMs).mark("recorded");
+  await new DeletedTopic(store, folderOf(clusterId, topicId), nowMs).mark("recorded");
 }
 
 class DeletedTopic {

@@ -4,7 +4,7 @@
  */
 
 import { encodeText } from "../base/bytes.ts";
-import { type ArchivedPart, hashOf } from "./heads.ts";
+import { type ArchivedPart, folderOf, hashOf } from "./heads.ts";
 import type { ArchiveStore } from "./store.ts";
 import { UNUSED_MS } from "./topic-archive.ts";
 import { type CheckOptions, checkClusterLists, type Damage, TopicCheck } from "./verify.ts";
@@ -49,11 +49,6 @@ export interface StepOptions extends ReadBackOptions {
   /** No further part is begun after so many bytes. @param totalBytes of all parts */
   bytesMax(totalBytes: number, last: Verification | undefined): number;
   onProgress?(doneBytes: number, bytes: number): void;
-}
-
-/** @param topicId undefined: the cluster's lists of topics */
-export function folderOf(clusterId: string, topicId: number | undefined): string {
-  return topicId === undefined ? `${clusterId}/cluster/` : `${clusterId}/topics/${topicId}/`;
 }
 
 /** @returns undefined when there is none, or when it is damaged: then the next pass begins anew */

@@ -11,6 +11,7 @@ import {
   damagedObject,
   decodePart,
   encodePart,
+  folderOf,
   Heads,
   hashOf,
   padded,
@@ -82,7 +83,7 @@ export class TopicArchive {
     this.store = store;
     this.clusterId = clusterId;
     this.topicId = topicId;
-    this.folder = `${clusterId}/topics/${topicId}/`;
+    this.folder = folderOf(clusterId, topicId);
     this.heads = new Heads(store, `${this.folder}heads/`);
     this.states = new StateObjects(store, `${this.folder}states/`);
     this.#lists = new PartLists(store, (part) => this.keyOf(part));
@@ -150,7 +151,7 @@ export class TopicArchive {
     clusterId: string,
     topicId: number,
   ): Promise<ArchivedTopic | undefined> {
-    const heads = new Heads<StoredHead>(store, `${clusterId}/topics/${topicId}/heads/`);
+    const heads = new Heads<StoredHead>(store, `${folderOf(clusterId, topicId)}heads/`);
     const damage = await heads.refreshWhole();
     return heads.newest && { ...describe(heads.newest), ...(damage !== undefined && { damage }) };
   }

@@ -3,6 +3,7 @@ import { printTime } from "../base/units.ts";
 import { DEFAULT_TOPIC_NAME } from "../topics/names.ts";
 import type { ArchivedCluster } from "./cluster-archive.ts";
 import { clusterLists } from "./cluster-archive.ts";
+import { folderOf } from "./heads.ts";
 import type { WholeTopic } from "./partitioned-topics.ts";
 import { type Creation, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";
@@ -236,7 +237,7 @@ export async function deletionTimeUs(
   topicId: number,
 ): Promise<number | undefined> {
   let timeUs: number | undefined;
-  for await (const { key } of store.list(`${clusterId}/topics/${topicId}/deleted/`)) {
+  for await (const { key } of store.list(`${folderOf(clusterId, topicId)}deleted/`)) {
     const [, timeMs] = /\/(?:recorded|expired)-(\d{16})$/.exec(key) ?? [];
     // The name has whole milliseconds.
     if (timeMs !== undefined) timeUs = Math.max(timeUs ?? 0, Number(timeMs) * 1_000 + 999);

@@ -2,6 +2,7 @@
 
 import { hasReason } from "../base/errors.ts";
 import { partitionIdOf } from "../base/partitions.ts";
+import { folderOf } from "./heads.ts";
 import type { WholeTopic } from "./partitioned-topics.ts";
 import { archivedTopicIds } from "./restore.ts";
 import type { ArchiveStore } from "./store.ts";
@@ -46,7 +47,7 @@ async function storedEnd(
   { clusterId, topicId }: Pick<ArchivedTopic, "clusterId" | "topicId">,
 ): Promise<number> {
   let end = 0;
-  for await (const { key } of store.list(`${clusterId}/topics/${topicId}/parts/`)) {
+  for await (const { key } of store.list(`${folderOf(clusterId, topicId)}parts/`)) {
     end = Math.max(end, Number(/\/\d{16}-(\d{16})-[0-9a-f]{64}$/.exec(key)?.[1] ?? 0));
   }
   return end;

@@ -309,7 +309,7 @@ export class Upload {
 
   /**
    * Adds a part to `records`.
-   * @returns undefined when deletion marks have gone before they were read: all records have to be read again
+   * @returns undefined when tombstones were removed before they were read: all records have to be read again
    */
   async #uploadPart(first: number, records: ArchivedRecords): Promise<ArchivedRecords | undefined> {
     const { nextOffset } = this.#captured;
@@ -382,7 +382,7 @@ function isCompactedPast({ compacted }: ArchivedRecords, offset: number): boolea
 
 /**
  * Merges the last parts when there are many small ones, as continuous archiving makes them. It uses the archived
- * blocks, since compaction may have removed deletion marks from the topic meanwhile.
+ * blocks, since compaction may have removed tombstones from the topic meanwhile.
  *
  * @returns the same parts, and the `damaged` one, when one cannot be read
  */

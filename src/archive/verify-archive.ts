@@ -1,9 +1,9 @@
 /* The verification of a whole archive by a reader, as `proglog archive verify` runs it. */
 
 import { parsePartitionName, partitionIdOf, partitionName } from "../base/partitions.ts";
-import { type ArchivedCluster, topicOf } from "./cluster-archive.ts";
-import { Heads, padded } from "./heads.ts";
-import { folderOf, loadVerification, type Verification } from "./read-back.ts";
+import { clusterHeadsOf, topicOf } from "./cluster-archive.ts";
+import { folderOf, padded } from "./heads.ts";
+import { loadVerification, type Verification } from "./read-back.ts";
 import { findRestorableTimes, type RestorableTimes } from "./restorable-times.ts";
 import { archivedTopicIds } from "./restore.ts";
 import type { ArchiveStore } from "./store.ts";
@@ -48,11 +48,7 @@ export interface VerifiedLists {
 export async function verifyLists(store: ArchiveStore, clusterId: string): Promise<VerifiedLists> {
   const damage = await checkClusterLists(store, clusterId, { concurrency: READS_MAX });
   const { verifiedUs } = (await loadVerification(store, folderOf(clusterId, undefined))) ?? {};
-  return { count: (await listsOf(store, clusterId).sequences()).length, damage, verifiedUs };
-}
-
-function listsOf(store: ArchiveStore, clusterId: string): Heads<ArchivedCluster> {
-  return new Heads(store, `${folderOf(clusterId, undefined)}heads/`);
+  return { count: (await clusterHeadsOf(store, clusterId).sequences()).length, damage, verifiedUs };
 }
 
 /**
@@ -66,7 +62,7 @@ export async function* verifyTopics(
   clusterId: string,
   options: VerifyOptions,
 ): AsyncGenerator<VerifiedTopic, void, void> {
-  const lists = listsOf(store, clusterId);
+  const lists = clusterHeadsOf(store, clusterId);
   await lists.refreshWhole();
   /** The names of the topics and partitions that should be there. */
   const expected = new Map(lists.newest?.topics.map(({ topicId, name }) => [topicId, name]));

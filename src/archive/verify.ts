@@ -6,7 +6,14 @@ import { forEachOf } from "../base/for-each.ts";
 import { MIB } from "../base/units.ts";
 import { decodeBlock } from "../storage/record-block.ts";
 import { hashInSteps } from "./hashing.ts";
-import { type ArchivedPart, encodePart, Heads, padded, type StoredHead } from "./heads.ts";
+import {
+  type ArchivedPart,
+  encodePart,
+  folderOf,
+  Heads,
+  padded,
+  type StoredHead,
+} from "./heads.ts";
 import type { StateObject } from "./state-layout.ts";
 import type { ArchiveStore } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
@@ -332,7 +339,7 @@ export async function checkClusterLists(
   clusterId: string,
   options: CheckOptions = {},
 ): Promise<readonly Damage[]> {
-  const folder = `${clusterId}/cluster/heads/`;
+  const folder = `${folderOf(clusterId, undefined)}heads/`;
   const suspects = new Set((await checkHeads(store, folder, options)).map(({ key }) => key));
   if (suspects.size === 0) return [];
   return await checkHeads(store, folder, options, (key) => suspects.has(key));

@@ -1,5 +1,5 @@
+import { folderOf } from "../../archive/heads.ts";
 import {
-  folderOf,
   loadVerification,
   readBackCluster,
   readBackTopic,
