@@ -11,6 +11,7 @@ import { backUpTopic, findFault, type TopicSource, Upload } from "../../src/arch
 import { verifyTopics } from "../../src/archive/verify-archive.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { DAY_MS, MIB } from "../../src/base/units.ts";
+import { archivedEndOf } from "../../src/cluster/backup/led-archive.ts";
 import { encodeBlock } from "../../src/storage/record-block.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
 import { startNode, texts } from "../cluster/harness.ts";
@@ -472,6 +473,53 @@ test("a pass continues where the last step ended, and only a complete one counts
   }
   const expected = [undefined, undefined, 1, 1].map((timeUs, at) => [timeUs, Number(at === 1), 0]);
   assert.deepEqual(steps, expected);
+});
+
+test("a verification notices a newest head that is gone, or that belongs to another topic", async (t) => {
+  const { store, clusterId, topicId, open, append, backUp, verify, keys } = await start(t);
+  for (let round = 0; round < 2; round += 1) {
+    await append(2);
+    await backUp();
+  }
+  const damage = async () => (await verify(false)).damage.map(({ key, why }) => [key, why]);
+  const archive = await open();
+  await archive.commit({ ...(archive.head ?? assert.fail()), topicId: topicId + 1 });
+  const foreign = keys("heads").at(-1) ?? "";
+  assert.deepEqual(await damage(), [[foreign, "it belongs in another directory"]]);
+  store.objects.delete(foreign);
+  await readBackTopic(store, clusterId, topicId, {
+    ...{ nowUs: 0, retentionMs: WEEK_MS, mode: "recheck", bytesMax: () => 0 },
+    repair: () => assert.fail("nothing is damaged"),
+  });
+  const newest = keys("heads").at(-1) ?? "";
+  store.objects.delete(newest);
+  assert.deepEqual(await damage(), [[newest, "it is missing"]]);
+});
+
+test("a clean-up deletes no part while the newest head is damaged", async (t) => {
+  const { store, open, append, backUp, keys } = await start(t);
+  await append(2);
+  await backUp();
+  await append(2);
+  await backUp();
+  store.nowMs += 3 * DAY_MS;
+  await store.put(keys("heads").at(-1) ?? "", new Uint8Array(0));
+  await (await open()).tidy(store.nowMs, WEEK_MS);
+  assert.equal(keys("parts").length, 2);
+});
+
+test("no record counts as archived while damaged parts wait for their repair", async (t) => {
+  const { store, source, open, append, backUp, keys } = await start(t);
+  for (let round = 0; round < 2; round += 1) {
+    await append(2);
+    await backUp();
+  }
+  for (const key of keys("parts")) store.objects.delete(key);
+  for (const expected of [0, 4]) {
+    const archive = await open();
+    await findFault(archive, source, [], { bytesMax: 1 });
+    assert.equal(archivedEndOf(archive), expected);
+  }
 });
 
 test("a verification writes nothing, and does not take a writer's clean-up for damage", async (t) => {

@@ -122,6 +122,15 @@ test("damage that cannot be repaired is reported, also after a restart, which re
   assert.deepEqual([...read], keys("/parts/").slice(0, 1), "only the damaged one");
 });
 
+test("a verification by a clock that was ahead does not postpone the next one", async (t) => {
+  const { clock, append, leap, status } = await start(t);
+  await append("a");
+  await leap(30 * DAY_MS);
+  await leap(-30 * DAY_MS);
+  const found = status();
+  assert.ok(typeof found === "object" && (found.verifiedUs ?? Number.NaN) <= clock.wallUs());
+});
+
 test("a verification that fails is reported and becomes overdue, and uploads continue", async (t) => {
   const { store, append, leap, rounds, problems, metric, assertRestorable } = await start(t);
   await append("a");
