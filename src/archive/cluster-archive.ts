@@ -128,17 +128,6 @@ export async function findList(
   return { cluster: undefined, damage };
 }
 
-/** As {@link findList}; undefined when only single topics were saved. @throws ARCHIVE_DAMAGED */
-export async function archivedCluster(
-  store: ArchiveStore,
-  clusterId: string,
-  untilUs?: number,
-): Promise<ArchivedCluster | undefined> {
-  const { cluster, damage } = await findList(store, clusterId, untilUs);
-  if (damage !== undefined) throw damage;
-  return cluster;
-}
-
 export function clusterHeadsOf(store: ArchiveStore, clusterId: string): Heads<ArchivedCluster> {
   return new Heads(store, `${folderOf(clusterId, undefined)}heads/`);
 }

@@ -431,7 +431,7 @@ export function damagedObject(
 ): ProglogError {
   return new ProglogError(
     "ARCHIVE_DAMAGED",
-    `Cannot use the archive in ${name}: "${key}" is corrupt: ${why}`,
+    `The archive in ${name} is damaged: "${key}" is corrupt: ${why}`,
     { metadata: { key } },
   );
 }

@@ -17,7 +17,7 @@ import {
 import type { RestorePlan } from "./restore-plan.ts";
 import { emptyBlock, gapEndOf, type LostRange, readSlices, type SlicedBlock } from "./slices.ts";
 import type { TopicArchive } from "./topic-archive.ts";
-import type { TopicSource } from "./upload.ts";
+import type { TopicSource } from "./topic-source.ts";
 
 /** A topic or a partition that is being restored. All methods may be repeated. */
 export interface RestoreSteps {

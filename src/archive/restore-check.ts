@@ -19,7 +19,7 @@ import {
 } from "../storage/record-checksum.ts";
 import { orderOf } from "./compacted-ranges.ts";
 import { gapEndOf, type SlicedBlock } from "./slices.ts";
-import type { TopicSource } from "./upload.ts";
+import type { TopicSource } from "./topic-source.ts";
 
 /** A range is closed at this size, so that one call has little to read. */
 const RANGE_BYTES = 4 * MIB;

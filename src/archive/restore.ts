@@ -13,7 +13,6 @@ import { headDamageOf, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore } from "./store.ts";
 import { type ArchivedTopic, TopicArchive } from "./topic-archive.ts";
 
-export { emptyBlock } from "./slices.ts";
 export type { RestoredTopic, RestoreSteps };
 
 /** Where a topic with one partition is restored to. */

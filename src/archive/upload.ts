@@ -29,8 +29,6 @@ import type { TopicSource } from "./topic-source.ts";
 import { findUnlisted, withOrphans } from "./unlisted-parts.ts";
 import type { Damage } from "./verify.ts";
 
-export type { TopicSource };
-
 interface UploadProgress {
   /** Offsets that there are to upload, and those that are done. */
   readonly offsets: number;

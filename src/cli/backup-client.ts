@@ -4,7 +4,7 @@ import { Code, ConnectError, createClient, type Transport } from "@connectrpc/co
 import { type ArchivedState, hashOf } from "../archive/heads.ts";
 import type { RestoreSteps, RestoreTarget } from "../archive/restore.ts";
 import type { PartitionedTarget } from "../archive/restore-partitions.ts";
-import type { TopicSource } from "../archive/upload.ts";
+import type { TopicSource } from "../archive/topic-source.ts";
 import { Backoff } from "../base/backoff.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { assert, ProglogError } from "../base/errors.ts";

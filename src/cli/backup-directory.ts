@@ -4,7 +4,8 @@ import { backUpCluster, listedTopics, topicOf } from "../archive/cluster-archive
 import { markDeleted } from "../archive/purge.ts";
 import { archivedTopics } from "../archive/restore.ts";
 import type { ArchiveStore } from "../archive/store.ts";
-import type { BackedUpTopic, TopicSource } from "../archive/upload.ts";
+import type { TopicSource } from "../archive/topic-source.ts";
+import type { BackedUpTopic } from "../archive/upload.ts";
 import { type LogFields, SILENT_LOGGER } from "../base/environment.ts";
 import { hasReason, ifThere } from "../base/errors.ts";
 import { topicOfName } from "../base/partitions.ts";

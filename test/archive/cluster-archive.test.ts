@@ -2,12 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  archivedCluster,
-  backUpCluster,
-  nextListedTopics,
-} from "../../src/archive/cluster-archive.ts";
+import { backUpCluster, nextListedTopics } from "../../src/archive/cluster-archive.ts";
 import { MemoryStore } from "./memory-store.ts";
+import { archivedCluster } from "./saved-list.ts";
 
 function clusterOf(timeUs: number, ...names: string[]) {
   const topics = names.map((name, at) => ({ name, topicId: at + 1 }));

@@ -6,7 +6,7 @@ import {
   restoreTopic,
 } from "../../src/archive/restore.ts";
 import type { PartitionedTarget } from "../../src/archive/restore-partitions.ts";
-import type { TopicSource } from "../../src/archive/upload.ts";
+import type { TopicSource } from "../../src/archive/topic-source.ts";
 import { partitionName } from "../../src/base/partitions.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { readToEnd } from "../support/topic-reads.ts";

@@ -2,15 +2,15 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { archivedCluster } from "../../src/archive/cluster-archive.ts";
 import {
   lostPartitionIds,
   printPartitions,
   wholeTopics,
 } from "../../src/archive/partitioned-topics.ts";
 import { purgeDeletedTopics } from "../../src/archive/purge.ts";
-import { emptyBlock, restoreTopic } from "../../src/archive/restore.ts";
+import { restoreTopic } from "../../src/archive/restore.ts";
 import { restorePartitions } from "../../src/archive/restore-partitions.ts";
+import { emptyBlock } from "../../src/archive/slices.ts";
 import { isKey } from "../../src/archive/store.ts";
 import { TopicChoice } from "../../src/archive/topic-choice.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
@@ -35,6 +35,7 @@ import { keyed } from "../support/keyed-records.ts";
 import { makeRandom } from "../support/prng.ts";
 import { contentOf, partitionsOf, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
+import { archivedCluster } from "./saved-list.ts";
 
 // Goal: a partitioned topic is backed up and restored as one, and never with a key in the wrong partition. Method: nodes
 // on simulated disks, and an archive in memory.

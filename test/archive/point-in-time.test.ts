@@ -2,11 +2,12 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { archivedCluster, backUpCluster } from "../../src/archive/cluster-archive.ts";
+import { backUpCluster } from "../../src/archive/cluster-archive.ts";
 import { hashOf } from "../../src/archive/heads.ts";
 import { type RestoreTarget, restoreTopic } from "../../src/archive/restore.ts";
 import { TopicChoice } from "../../src/archive/topic-choice.ts";
-import { backUpTopic, type TopicSource } from "../../src/archive/upload.ts";
+import type { TopicSource } from "../../src/archive/topic-source.ts";
+import { backUpTopic } from "../../src/archive/upload.ts";
 import { hasReason } from "../../src/base/errors.ts";
 import { DAY_MS, HOUR_MS, printTime } from "../../src/base/units.ts";
 import { decodeBlock } from "../../src/storage/record-block.ts";
@@ -17,6 +18,7 @@ import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { toBody, type Written } from "../topics/compaction/mirror.ts";
 import { sourceOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
+import { archivedCluster } from "./saved-list.ts";
 
 // Goal: a restore up to a time gives the topic as it was then, or fails and names times that it can give.
 // Method: a topic of a node with a simulated clock, and a list of all that was appended to it.

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { archivedCluster, backUpCluster } from "../../src/archive/cluster-archive.ts";
+import { backUpCluster } from "../../src/archive/cluster-archive.ts";
 import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { deferred } from "../../src/base/deferred.ts";
 import { pause } from "../../src/base/pause.ts";
@@ -11,6 +11,7 @@ import { TopicState } from "../../src/topics/topic-state.ts";
 import { texts } from "../cluster/harness.ts";
 import { Several, type StartOptions } from "../cluster/several.ts";
 import { MemoryStore } from "./memory-store.ts";
+import { archivedCluster } from "./saved-list.ts";
 
 const INTERVAL_MS = 2_000;
 const NEVER_MS = 3_600_000;

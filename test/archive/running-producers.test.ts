@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { emptyBlock } from "../../src/archive/restore.ts";
+import { emptyBlock } from "../../src/archive/slices.ts";
 import { KAFKA_CODES } from "../../src/base/kafka-errors.ts";
 import { makeFolder, removeFolder } from "../cli/support/real-server.ts";
 import { batchOf, produce } from "../kafka/support/batches.ts";

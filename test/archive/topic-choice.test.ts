@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { archivedCluster, backUpCluster } from "../../src/archive/cluster-archive.ts";
+import { backUpCluster } from "../../src/archive/cluster-archive.ts";
 import { markDeleted } from "../../src/archive/purge.ts";
 import { restoreTopic } from "../../src/archive/restore.ts";
 import { TopicChoice } from "../../src/archive/topic-choice.ts";
@@ -11,6 +11,7 @@ import { DAY_MS, printTime } from "../../src/base/units.ts";
 import { startNode, texts } from "../cluster/harness.ts";
 import { sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
+import { archivedCluster } from "./saved-list.ts";
 
 // Goal: a restore up to a time chooses the topics of that time, or fails when the archive does not show which they were.
 // Method: topics of a node with a simulated clock are created, deleted and restored between backups.

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { emptyBlock } from "../../src/archive/restore.ts";
+import { emptyBlock } from "../../src/archive/slices.ts";
 import { EMPTY_BYTES } from "../../src/base/bytes.ts";
 import { startNode, texts } from "../cluster/harness.ts";
 

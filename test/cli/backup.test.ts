@@ -5,7 +5,7 @@ import { readdirSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { createGrpcTransport } from "@connectrpc/connect-node";
-import { emptyBlock } from "../../src/archive/restore.ts";
+import { emptyBlock } from "../../src/archive/slices.ts";
 import { KIB } from "../../src/base/units.ts";
 import { remoteTarget, remoteTopic } from "../../src/cli/backup-client.ts";
 import { PRODUCER_ID } from "../../src/topics/names.ts";

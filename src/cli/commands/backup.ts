@@ -4,7 +4,8 @@ import { CONCURRENT_PARTITIONS_MAX, printPartitions } from "../../archive/partit
 import { purgeDeletedTopics } from "../../archive/purge.ts";
 import { readBackCluster } from "../../archive/read-back.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
-import { type BackedUpTopic, backUpTopic, type TopicSource } from "../../archive/upload.ts";
+import type { TopicSource } from "../../archive/topic-source.ts";
+import { type BackedUpTopic, backUpTopic } from "../../archive/upload.ts";
 import { describeDamage } from "../../archive/verify.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { partitionName } from "../../base/partitions.ts";

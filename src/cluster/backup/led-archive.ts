@@ -1,6 +1,7 @@
 import { type ArchivedRecords, endOf, PART_BYTES } from "../../archive/heads.ts";
 import type { TopicArchive } from "../../archive/topic-archive.ts";
-import { beginRenewal, findFault, type TopicSource, Upload } from "../../archive/upload.ts";
+import type { TopicSource } from "../../archive/topic-source.ts";
+import { beginRenewal, findFault, Upload } from "../../archive/upload.ts";
 import type { Damage } from "../../archive/verify.ts";
 import type { CapturedTopic } from "../../storage/record-block.ts";
 import type { OpenTopic } from "../replicas/reconciler.ts";

@@ -1,6 +1,6 @@
 import type { ArchivedCluster } from "../../archive/cluster-archive.ts";
 import { hashOf } from "../../archive/heads.ts";
-import type { TopicSource } from "../../archive/upload.ts";
+import type { TopicSource } from "../../archive/topic-source.ts";
 import { BufferPool } from "../../base/buffer-pool.ts";
 import { ByteWriter } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
