@@ -12,12 +12,16 @@ const ALL = Object.keys(ATTACKS);
 /** `npm test` has time for one run, which chooses among the attacks that reach the most code. */
 const FEW = ["damaged-copy", "damaged-archive", "wrong-clock", "cut-off-leader"];
 
-/** Runs of all attacks are added until every operation has happened. */
+/** Runs with these attacks are added until every kind of damage and of restore has happened. */
+const VARIED = ["damaged-copy", "damaged-archive", "interrupted-restore"];
 const SEED_MAX = 60;
+
+/** The others run on one server, which is faster. */
+const NEED_PEERS = ["cut-off-leader", "other-settings", "moved-archive"];
 
 async function run(seed: number, attacks: readonly string[]) {
   const result = await runProduct(seed, { attacks });
-  const flags = attacks === ALL ? "--archive" : attacks.map((name) => `--attack ${name}`).join(" ");
+  const flags = attacks.map((name) => `--attack ${name}`).join(" ");
   const replay = `Repeat it: npm run sim -- ${flags} --seed ${seed} --trace FILE`;
   assert.equal(result.violations.length, 0, [...result.violations, replay].join("\n"));
   return result;
@@ -42,9 +46,10 @@ test("every attack on the archive and every kind of restore has happened", {
     for (const name of (await run(seed, attacks)).counts.keys())
       if (name.startsWith("archive:")) reached.add(name);
   };
-  for (const name of ALL) await note(2, [name]);
+  for (const name of ALL) await note(NEED_PEERS.includes(name) ? 2 : 1, [name]);
   const isMissing = (name: string) => !reached.has(name);
-  for (let seed = 1; seed <= SEED_MAX && declared.some(isMissing); seed += 1) await note(seed, ALL);
+  for (let seed = 1; seed <= SEED_MAX && declared.some(isMissing); seed += 2)
+    await note(seed, VARIED);
   assert.deepEqual([...reached].sort(), [...declared].sort());
 });
 

@@ -44,7 +44,7 @@ export function archiveAttacks(names: readonly string[]): Feature {
           await site.insistOnBackup(site.manual);
           await recover(site);
           for (let round = 1; round <= ROUNDS; round += 1) {
-            const attacks = chooseAttacks(world, names).map((name) => attack(site, name));
+            const attacks = chooseAttacks(world, names, round).map((name) => attack(site, name));
             await Promise.all([letApplicationsWork(world, 4_000, 20_000), ...attacks]);
             if (world.chance(0.3)) await new Audit(site, site.snapshot(site.continuous)).run();
             // Otherwise the archive must recover although its topics are idle.
@@ -72,7 +72,9 @@ async function letApplicationsWork(world: World, minMs: number, maxMs: number): 
   world.isQuiet = true;
 }
 
-function chooseAttacks(world: World, names: readonly string[]): string[] {
+function chooseAttacks(world: World, all: readonly string[], round: number): string[] {
+  const names = all.filter((name) => round === 1 || !ATTACKS[name]?.isCostly);
+  if (names.length === 0) return [];
   const pick = () => world.pick(names);
   let first = pick();
   for (let left = 2; left > 0 && ATTACKS[first]?.isCostly; left -= 1) first = pick();

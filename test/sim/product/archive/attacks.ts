@@ -17,7 +17,7 @@ import { LAG_MS, type Site } from "./site.ts";
 export interface Attack {
   /** It checks how fast the archive follows, or moves the time of all machines, so no other attack runs beside it. */
   readonly isSolo?: boolean;
-  /** It takes much CPU time, so it is chosen less often. */
+  /** It takes much CPU time, so it is chosen less often, and only in the first round. */
   readonly isCostly?: boolean;
   run(site: Site): Promise<void>;
 }
