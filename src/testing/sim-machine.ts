@@ -5,6 +5,7 @@ import type { ClusterOptions, NodeSettings } from "../cluster/node-options.ts";
 import type { NodeNetwork } from "../cluster/peers/peers.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import type { RaftCore } from "../raft/core.ts";
+import { CONTRADICTED } from "../raft/errors.ts";
 import { TOPICS_DIR, UNSYNCED_NAME } from "../storage/layout.ts";
 import type { Topics } from "../topics/topics.ts";
 import type { PassingCore } from "./passing-core.ts";
@@ -252,7 +253,7 @@ export class Machine {
         fs: life.fs,
         clock: life.clock,
         random: new SeededRandom(integerFrom(this.#random, 1, 2 ** 31)),
-        logger: logger?.(this.name) ?? SILENT_LOGGER,
+        logger: this.#watched(logger?.(this.name) ?? SILENT_LOGGER),
         core: life.core,
         network: this.#parts.networkOf(life.port),
         port: life.port,
@@ -311,6 +312,20 @@ export class Machine {
     const delayMs =
       (DISK_MS_MIN + this.#random() * spreadMs) * this.slowness + (isFile ? this.fileDelayMs : 0);
     return new Promise((resolve) => this.#parts.clock.schedule(delayMs, resolve));
+  }
+
+  /** No simulated fault loses synced data on a majority, so a replica that reports such a loss is wrong. */
+  #watched(logger: Logger): Logger {
+    if (this.#parts.settings.sync === "none") return logger;
+    return {
+      debug: (message, fields) => logger.debug(message, fields),
+      info: (message, fields) => logger.info(message, fields),
+      warn: (message, fields, cause) => logger.warn(message, fields, cause),
+      error: (message, fields, cause) => {
+        if (message === CONTRADICTED) this.#report(`reports a false divergence: ${cause}`);
+        logger.error(message, fields, cause);
+      },
+    };
   }
 
   #report(text: string): void {
