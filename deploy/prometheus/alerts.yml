@@ -145,7 +145,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not use the cluster's archive, so the topics that it leads are not backed up there."
-          description: "`proglog cluster status` says what differs. Give all servers the same --archive, or --archiving off. Retention waits for the archive, so also watch the server's disk space."
+          description: "Run `proglog cluster status` to see what differs. Give all servers the same --archive, or --archiving off. Retention waits for the archive, so also watch the server's disk space."
+      - alert: ProglogArchiveLost
+        expr: proglog_archive_lost > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has found that the archive was emptied or replaced. Earlier backups may be lost."
+          description: "The servers upload their topics again. Check that the directory is mounted, and find out what else deletes objects there."
       - alert: ProglogArchiveSkipped
         expr: increase(proglog_archive_skipped_records_total[1h]) > 0
         labels: { severity: critical }
@@ -158,14 +164,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has found damage in the archive that it could not repair. Some restores will fail."
-          description: "`proglog archive verify` lists the objects, and the times that can still be restored. Put the objects back from a copy or an earlier version, and find out what has changed them."
+          description: "Run `proglog archive verify` to list the objects, and the times that can still be restored. Put the objects back from a copy or an earlier version, and find out what has changed them."
       - alert: ProglogArchiveUnverified
         expr: proglog_archive_verification_overdue_partitions > 0
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has not verified the archive of {{ $value }} partitions in time."
-          description: "`proglog cluster status` gives the cause. If the archive is too large to be read within the interval, raise `--archive-verify-interval`."
+          description: "Run `proglog cluster status` for the cause. If the archive is too large to be read within the interval, raise `--archive-verify-interval`."
       - alert: ProglogCertificateExpires
         expr: proglog_tls_certificate_expiry_seconds - time() < 14 * 86400
         labels: { severity: warning }

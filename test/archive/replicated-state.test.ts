@@ -258,6 +258,7 @@ for (const isRestarted of [false, true]) {
     const head = await headOf(store, clusterIdOf(cluster), cluster.topicId("default"));
     assert.equal(head?.state?.nextOffset, 21);
     assert.match((await problemsOf(cluster)).join(), /emptied or replaced/);
+    assert.ok(cluster.node("a").work.archiver.wasLost);
     const { lines } = cluster.server("a");
     assert.equal(lines.filter((line) => /^error .*emptied or replaced/.test(line)).length, 1);
     await cluster.closeAll();

@@ -113,6 +113,11 @@ export class Archiver {
     return this.#membership.mismatch !== undefined;
   }
 
+  /** True if this server has recently found that the archive was emptied or replaced. */
+  get wasLost(): boolean {
+    return this.#membership.loss !== undefined;
+  }
+
   /** How far the archive is behind: of the topics that this node leads, the most. */
   get lag(): { readonly seconds: number; readonly records: number } {
     const nowMs = this.#node.clock.monotonicMs();

@@ -170,6 +170,10 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "1 if this server has no archive or a different one than the cluster, and otherwise 0.",
     ({ archiver }) => Number(archiver.isMismatched),
   ),
+  proglog_archive_lost: gauge(
+    "1 for an hour after this server has found that the archive was emptied or replaced, and otherwise 0.",
+    ({ archiver }) => Number(archiver.wasLost),
+  ),
   proglog_archive_damaged_partitions: gauge(
     "Partitions that this server leads whose archive has damage that could not be repaired. Absent without an archive.",
     ({ verification }) => verification?.damagedCount,

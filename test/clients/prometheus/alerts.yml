@@ -59,6 +59,8 @@ tests:
         values: 900x180
       - series: 'proglog_archive_mismatch{instance="a"}'
         values: 1x180
+      - series: 'proglog_archive_lost{instance="a"}'
+        values: 1x180
       - series: 'proglog_archive_skipped_records_total{instance="a"}'
         values: 0+1x180
       - series: 'proglog_archive_damaged_partitions{instance="a"}'
@@ -98,6 +100,8 @@ tests:
           - labels: '{alertname="ProglogArchiveBehind"}'
             value: 1
           - labels: '{alertname="ProglogArchiveMismatch"}'
+            value: 1
+          - labels: '{alertname="ProglogArchiveLost"}'
             value: 1
           - labels: '{alertname="ProglogArchiveSkipped"}'
             value: 1
@@ -180,6 +184,8 @@ tests:
       - series: 'proglog_archive_lag_seconds{instance="a"}'
         values: 12x180
       - series: 'proglog_archive_mismatch{instance="a"}'
+        values: 0x180
+      - series: 'proglog_archive_lost{instance="a"}'
         values: 0x180
       - series: 'proglog_archive_skipped_records_total{instance="a"}'
         values: 7x180
