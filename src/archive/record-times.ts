@@ -1,13 +1,12 @@
-import { type LostRange, readSlices, type Slice } from "./slices.ts";
-import type { TopicArchive } from "./topic-archive.ts";
+import { type LostRange, type PartReader, readSlices, type Slice } from "./slices.ts";
 
 /** Searches archived records by their append times. */
 export class RecordTimes {
   /** The damaged parts that searches have met since the caller last emptied this. */
   lost: LostRange[] = [];
-  readonly #archive: TopicArchive;
+  readonly #archive: PartReader;
 
-  constructor(archive: TopicArchive) {
+  constructor(archive: PartReader) {
     this.#archive = archive;
   }
 

@@ -1,9 +1,8 @@
-/* Finds the backups of a topic that can be restored exactly, without reading a part. */
+/* Finds the backups of a topic that can be restored exactly. It reads only the parts next to gaps and resets of time. */
 
 import { MIB } from "../base/units.ts";
-import { type ArchivedPart, unlessDamaged } from "./heads.ts";
+import { unlessDamaged } from "./heads.ts";
 import { type RestorePlan, RestorePlanner } from "./restore-plan.ts";
-import { emptyBlock } from "./slices.ts";
 import type { ArchiveStore, StoredObject } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
 
@@ -32,7 +31,7 @@ export async function findRestorableTimes(
   damaged: ReadonlySet<string>,
 ): Promise<RestorableTimes> {
   const archive = await TopicArchive.openToRestore(cached(store), clusterId, topicId);
-  const planner = RestorePlanner.of(withoutRecords(archive));
+  const planner = RestorePlanner.of(archive, "heads");
   if (planner === undefined) return { spans: [], isLatestExact: false };
   const isIntact = ({ slices, state, startOffset, endOffset }: RestorePlan) => {
     const needed = slices.filter(({ first, end }) => first < endOffset && end > startOffset);
@@ -60,19 +59,6 @@ export async function findRestorableTimes(
     } else open = undefined;
   }
   return { spans, isLatestExact: await isExact(undefined) };
-}
-
-/**
- * Makes every part look as if all of its records were removed. The planner reads records only to find where a restore
- * ends, and whether compaction has removed any that it needs. At the time of a backup the end is known, and for the
- * rest it now assumes the worst. Like a restore, it avoids missing parts but not those with changed bytes.
- */
-function withoutRecords(archive: TopicArchive): TopicArchive {
-  return Object.assign(archive, {
-    async readPart({ first, end }: ArchivedPart) {
-      return [emptyBlock(first, end)];
-    },
-  } satisfies Partial<TopicArchive>);
 }
 
 /** A view of a store for reading, which repeats no listing, and no recent read. */

@@ -9,7 +9,7 @@ import {
   stateOf,
 } from "./heads.ts";
 import { RecordTimes } from "./record-times.ts";
-import { type Slice, within } from "./slices.ts";
+import { emptyBlock, type PartReader, type Slice, within } from "./slices.ts";
 import type { TopicArchive } from "./topic-archive.ts";
 
 /** Which records and which state a restore gives to the new topic. */
@@ -34,6 +34,16 @@ export interface RestorePlan {
 
 /** When a topic was created, relative to a time; "earlier" includes that time. */
 export type Creation = "earlier" | "later" | "unknown";
+
+/**
+ * "heads" plans as if all records were removed, except those next to a gap or a reset of append times. That suffices at the
+ * time of a backup, whose end is known. For compacted records it assumes the worst.
+ */
+type PlanDepth = "records" | "heads";
+
+const WITHOUT_RECORDS: PartReader = {
+  readPart: async ({ first, end }) => [emptyBlock(first, end)],
+};
 
 /** A creation time that is further after the topic's first backup comes from a wrong clock. */
 const CLOCK_SKEW_US = 60_000_000;
@@ -89,19 +99,24 @@ export class RestorePlanner {
   readonly #head: ArchiveHead;
   readonly #newest: Backup;
   readonly #times: RecordTimes;
+  /** Reads the records that show whether, and to when, append times were set back. */
+  readonly #resetTimes: RecordTimes;
+  /** By offset: the first time from there on, or infinity. */
+  readonly #timesAfterTrims = new Map<number, number>();
 
-  private constructor(archive: TopicArchive, head: ArchiveHead, newest: Backup) {
+  private constructor(archive: TopicArchive, head: ArchiveHead, newest: Backup, depth: PlanDepth) {
     this.#archive = archive;
     this.#head = head;
     this.#newest = newest;
-    this.#times = new RecordTimes(archive);
+    this.#resetTimes = new RecordTimes(archive);
+    this.#times = depth === "records" ? this.#resetTimes : new RecordTimes(WITHOUT_RECORDS);
   }
 
   /** @returns undefined when the topic's first backup is incomplete */
-  static of(archive: TopicArchive): RestorePlanner | undefined {
+  static of(archive: TopicArchive, depth: PlanDepth = "records"): RestorePlanner | undefined {
     const { head, heads } = archive;
     const newest = heads.newest && backupOf(heads.newest);
-    return head && newest && new RestorePlanner(archive, head, newest);
+    return head && newest && new RestorePlanner(archive, head, newest, depth);
   }
 
   /** When the last backup was captured. The archive knows nothing of later times. */
@@ -457,9 +472,11 @@ export class RestorePlanner {
   async #resetsOf({ life, before, after }: Neighbours): Promise<number[]> {
     const newest = this.#newest;
     const backups = [before, after, newest].flatMap((one) => (one?.life === life ? [one] : []));
+    const forgotten: number[] = [];
     // A state forgets the resets before its first offset, so each next backup must begin where the previous one ends.
     for (let known = after; known !== undefined; ) {
-      const { nextOffset } = known.state;
+      const previous = known;
+      const { nextOffset } = previous.state;
       if (newest.life === life && newest.state.startOffset < nextOffset) break;
       const found = await this.#bisect(await this.#sequences(), (one) => {
         const isTouching = one.state.startOffset < nextOffset || one.state.nextOffset <= nextOffset;
@@ -468,10 +485,26 @@ export class RestorePlanner {
       known = [found.before, found.after].find(
         (one) => one?.life === life && one.state.nextOffset > nextOffset,
       );
-      if (known !== undefined) backups.push(known);
+      if (known === undefined) break;
+      backups.push(known);
+      if (await this.#hasForgottenReset(previous, known)) forgotten.push(nextOffset);
     }
-    const resets = new Set(backups.flatMap(({ timeResets }) => timeResets));
+    const resets = new Set([...forgotten, ...backups.flatMap(({ timeResets }) => timeResets)]);
     return [...resets].sort((left, right) => left - right);
+  }
+
+  /** Whether times fall between two backups, although a trim has removed that reset from the state of the second. */
+  async #hasForgottenReset(previous: Backup, next: Backup): Promise<boolean> {
+    const { nextOffset } = previous.state;
+    if (next.state.startOffset < nextOffset) return false;
+    let firstUs = this.#timesAfterTrims.get(nextOffset);
+    if (firstUs === undefined) {
+      const slices = this.#presentSlices(next.life);
+      firstUs = await this.#resetTimes.firstTime(slices, nextOffset, this.#endOfLife(next.life));
+      this.#timesAfterTrims.set(nextOffset, firstUs);
+    }
+    const laterUs = Math.min(firstUs, next.lastAppendTimeUs ?? firstUs);
+    return laterUs < (previous.lastAppendTimeUs ?? 0);
   }
 
   /** Between the last backup of one life and the first one of the next, the topic may have had the records of either. */
@@ -500,8 +533,8 @@ export class RestorePlanner {
     let unknownReset: number | undefined;
     for (const reset of resets.filter((offset) => offset >= from && offset < lifeEnd).reverse()) {
       const first =
-        (await this.#times.firstRecord(slices, reset, lifeEnd)) ??
-        (await this.#times.firstRecord(this.#presentSlices(life), reset, lifeEnd));
+        (await this.#resetTimes.firstRecord(slices, reset, lifeEnd)) ??
+        (await this.#resetTimes.firstRecord(this.#presentSlices(life), reset, lifeEnd));
       if (first !== undefined && first.timeUs <= untilUs) {
         from = reset;
         break;

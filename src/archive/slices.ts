@@ -26,6 +26,8 @@ export interface SlicedBlock {
   readonly end: number;
 }
 
+export type PartReader = Pick<TopicArchive, "readPart">;
+
 /** Offsets whose part is damaged. */
 export interface LostRange {
   readonly first: number;
@@ -44,7 +46,7 @@ export function within(slices: readonly Slice[], from: number, to: number): Slic
  * @param onLost if given, it is told of each damaged part, and blocks without records take the part's place
  */
 export async function* readSlices(
-  archive: TopicArchive,
+  archive: PartReader,
   slices: readonly Slice[],
   from: number,
   to: number,

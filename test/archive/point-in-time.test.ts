@@ -252,6 +252,27 @@ test("a backup under a clock that is behind does not vouch for later records wit
   await assert.rejects(restore(second), { reason: "ARCHIVE_INEXACT" });
 });
 
+test("a record from a clock that was ahead does not hide later ones that were trimmed", async (t) => {
+  const { topic, append, backUp, restore, skip, compact } = await start(t, {});
+  await append("a=1");
+  await backUp();
+  skip(HOUR_MS);
+  await append("b=1");
+  await backUp();
+  skip(-HOUR_MS);
+  await compact();
+  const timeUs = await append("c=1");
+  await append("d=1");
+  await topic.trim(4);
+  await backUp();
+  await assert.rejects(restore(timeUs), { reason: "ARCHIVE_INEXACT" });
+  await append("e=1");
+  skip(DAY_MS);
+  await append("f=1");
+  await backUp();
+  await assert.rejects(restore(timeUs), { reason: "ARCHIVE_INEXACT" });
+});
+
 test("a time before the first backup is refused when the topic may have had older records", async (t) => {
   const { topic, append, backUp, restore } = await start(t, {});
   const earlyUs = await append("a=0", "a=1");

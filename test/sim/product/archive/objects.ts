@@ -31,6 +31,11 @@ export function firstOffsetOf({ key }: ArchiveObject): number {
   return Number(/\/parts\/(\d{16})/.exec(key)?.[1]);
 }
 
+/** The offset after a part or a list of parts. */
+export function endOffsetOf({ key }: ArchiveObject): number {
+  return Number(/\/parts\/\d{16}-(\d{16})/.exec(key)?.[1]);
+}
+
 interface Head {
   /** Absent until the first backup is complete. */
   readonly state?: { readonly nextOffset: number; readonly startOffset: number };

@@ -7,6 +7,7 @@ import { latestByKey } from "../compare.ts";
 import { describe, type Entry, type Moment, type TopicHistory } from "../history.ts";
 import type { World } from "../world.ts";
 import type { Holdings } from "./holdings.ts";
+import { endOffsetOf, firstOffsetOf } from "./objects.ts";
 import type { RestoredLog } from "./spare.ts";
 
 /** What a restore of one archive must give. */
@@ -78,7 +79,8 @@ export class Expectation {
     const endThen = endAt(source, untilUs);
     const [lacking, surplus] = [source.entries[nextOffset], source.entries[endThen]];
     const short = `it ends at offset ${nextOffset} instead of ${endThen}: it lacks ${lacking && describe(lacking)}`;
-    if (nextOffset < endAt(source, untilUs, this.savedEnd(source)))
+    const isShort = nextOffset < endAt(source, untilUs, this.savedEnd(source));
+    if (isShort && !this.#hidesReset(source, nextOffset, untilUs))
       return `${short}, which the archive should have`;
     // If the next record has a later time, only records that are not archived show that its clock was ahead.
     const isSilent = Number.isFinite(untilUs) && !isToldOfEnd;
@@ -90,6 +92,23 @@ export class Expectation {
     return firstOffset > firstMax
       ? `it begins at offset ${firstOffset}, and the source began at offset ${firstMax}`
       : undefined;
+  }
+
+  /**
+   * Whether the archive cannot show that the clock was ahead at this offset: the records with corrected times were removed
+   * before a backup read them, and the times of the archived ones never fall.
+   */
+  #hidesReset(source: TopicHistory, offset: number, untilUs: number): boolean {
+    const parts = this.holdings.objects.filter(
+      ({ kind, topicId }) => kind === "part" && topicId === source.id,
+    );
+    const isArchived = (entry: Entry) =>
+      parts.some((part) => firstOffsetOf(part) <= entry.offset && entry.offset < endOffsetOf(part));
+    const archived = source.between(offset, this.savedEnd(source)).filter(isArchived);
+    return (
+      archived[0]?.offset === offset &&
+      archived.every(({ timeUs }, at) => timeUs >= (archived[at - 1]?.timeUs ?? untilUs + 1))
+    );
   }
 
   /** @param messages what the command has said about this topic */
