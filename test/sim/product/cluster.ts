@@ -214,8 +214,9 @@ export class Cluster {
       kafka: (accept) => this.#kafkaListeners.set(port, accept),
       access: (node) => this.accessOf(parts, node),
     });
-    this.#nodes.set(server, server.node);
-    return server;
+    const stopping = { ...server, close: () => server.node.handOver().then(server.close) };
+    this.#nodes.set(stopping, server.node);
+    return stopping;
   }
 }
 
