@@ -2,7 +2,9 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { folderOf } from "../../src/archive/heads.ts";
 import { purgeDeletedTopics } from "../../src/archive/purge.ts";
+import { loadVerification } from "../../src/archive/read-back.ts";
 import { describeArchiveDamage, describeVerified } from "../../src/base/archive-status.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { DAY_MS, HOUR_MS } from "../../src/base/units.ts";
@@ -129,6 +131,19 @@ test("a verification by a clock that was ahead does not postpone the next one", 
   await leap(-30 * DAY_MS);
   const found = status();
   assert.ok(typeof found === "object" && (found.verifiedUs ?? Number.NaN) <= clock.wallUs());
+});
+
+test("a topic whose heads began again is not reported as lacking the last verified one", async (t) => {
+  const { store, append, leap, keys, rounds } = await start(t);
+  for (const text of ["a", "b", "c"]) await append(text);
+  await leap(DAY_MS + HOUR_MS);
+  await leap(-HOUR_MS / 2);
+  for (const key of keys("/topics/").filter((one) => !one.endsWith("/verified")))
+    store.objects.delete(key);
+  await rounds();
+  const [clusterId = "", , topicId] = keys("/topics/")[0]?.split("/") ?? [];
+  const saved = await loadVerification(store, folderOf(clusterId, Number(topicId)));
+  assert.equal(saved?.head?.sequence, keys(`/${topicId}/heads/`).length);
 });
 
 test("a verification that fails is reported and becomes overdue, and uploads continue", async (t) => {

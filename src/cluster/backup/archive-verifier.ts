@@ -188,6 +188,10 @@ export class ArchiveVerifier {
     if (!isKnown || !isSaved) return undefined;
     const idleMs = this.#session.node.clock.monotonicMs() - checkedMs;
     if (led?.isSuspect === true && idleMs >= this.#session.options.intervalMs) return "recheck";
+    // The heads were lost and began again at 1. The saved verification would make the new ones look incomplete.
+    const sequence = led?.archive?.heads.sequence ?? Number.POSITIVE_INFINITY;
+    const isOutdated = sequence < (verification?.head?.sequence ?? 0);
+    if (isOutdated && idleMs >= this.#session.options.intervalMs) return "recheck";
     const ageUs = this.#nowUs - (this.#verifiedUs(subject) ?? Number.NEGATIVE_INFINITY);
     const isDue = verification?.pass !== undefined || ageUs >= this.#intervalMs * 1_000;
     if (isDue && this.#intervalMs > 0) return "continue";
