@@ -2,5 +2,5 @@
 
 import { testUpgrade } from "./upgrade.ts";
 
-// The last release.
+// The last release with a lower feature level.
 testUpgrade({ revision: "68f01d7e", featureLevel: 11, refusal: /written by a newer version/ });
