@@ -67,7 +67,8 @@ export class Ledger {
       if (offset !== undefined) return entries[offset]?.content === sent.id;
       return entries.some((entry) => entry?.content === sent.id);
     });
-    if (isStored || topics.some((topic) => topic.mayHaveUnseen(offset ?? -1))) return;
+    if (isStored || topics.some((topic) => topic.mayHaveUnseen(offset ?? topic.now.nextOffset)))
+      return;
     const place = offset === undefined ? "" : ` at offset ${offset} in partition ${partition}`;
     const other = topics.at(-1)?.entries[offset ?? -1];
     const instead = other === undefined ? "" : `: ${topics.at(-1)} has ${describe(other)}`;
