@@ -1,7 +1,8 @@
-/* Finds the backups of a topic that can be restored exactly. It reads only the parts next to gaps and resets of time. */
+/* Finds the backups of a topic that can be restored exactly. It reads parts only next to gaps and wrong clocks. */
 
 import { MIB } from "../base/units.ts";
-import { unlessDamaged } from "./heads.ts";
+import { orderOf } from "./compacted-ranges.ts";
+import { type ArchivedState, stateOf, unlessDamaged } from "./heads.ts";
 import { type RestorePlan, RestorePlanner } from "./restore-plan.ts";
 import type { ArchiveStore, StoredObject } from "./store.ts";
 import { TopicArchive } from "./topic-archive.ts";
@@ -40,25 +41,32 @@ export async function findRestorableTimes(
       (state.large?.objects ?? []).every((object) => !damaged.has(archive.states.keyOf(object)))
     );
   };
-  const isExact = async (untilUs: number | undefined) => {
-    const plan = await unlessDamaged(planner.plan(untilUs));
+  const isExact = async (untilUs: number | undefined, by = planner) => {
+    const plan = await unlessDamaged(by.plan(untilUs));
     return plan !== undefined && plan.flaw === undefined && isIntact(plan);
   };
-  const times = new Set<number>();
+  const reading = RestorePlanner.of(archive);
+  const planners = new Map<number, RestorePlanner | undefined>();
   for (const sequence of await archive.heads.sequences()) {
-    const timeUs = (await unlessDamaged(archive.heads.find(sequence)))?.state?.timeUs;
-    if (timeUs !== undefined) times.add(timeUs);
+    const head = await unlessDamaged(archive.heads.find(sequence));
+    const state = head && stateOf(head);
+    if (state !== undefined) planners.set(state.timeUs, wasClockBehind(state) ? reading : planner);
   }
   const spans: RestorableSpan[] = [];
   let open: RestorableSpan | undefined;
-  for (const timeUs of [...times].sort((left, right) => left - right)) {
-    if (await isExact(timeUs)) {
+  for (const timeUs of [...planners.keys()].sort((left, right) => left - right)) {
+    if (await isExact(timeUs, planners.get(timeUs))) {
       if (open !== undefined) spans.pop();
       open = { fromUs: open?.fromUs ?? timeUs, toUs: timeUs, backups: (open?.backups ?? 0) + 1 };
       spans.push(open);
     } else open = undefined;
   }
   return { spans, isLatestExact: await isExact(undefined) };
+}
+
+/** Such a backup has the time of its last record. Later records may have that time too, which only they can show. */
+function wasClockBehind({ bytes, nextOffset, timeUs }: ArchivedState): boolean {
+  return timeUs <= (orderOf(bytes, nextOffset).lastAppendTimeUs ?? 0) + 1;
 }
 
 /** A view of a store for reading, which repeats no listing, and no recent read. */

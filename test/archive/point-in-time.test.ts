@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { backUpCluster } from "../../src/archive/cluster-archive.ts";
 import { hashOf } from "../../src/archive/heads.ts";
+import { findRestorableTimes } from "../../src/archive/restorable-times.ts";
 import { type RestoreTarget, restoreTopic } from "../../src/archive/restore.ts";
 import { TopicChoice } from "../../src/archive/topic-choice.ts";
 import type { TopicSource } from "../../src/archive/topic-source.ts";
@@ -250,6 +251,22 @@ test("a backup under a clock that is behind does not vouch for later records wit
   await append("c=1");
   await backUp();
   await assert.rejects(restore(second), { reason: "ARCHIVE_INEXACT" });
+});
+
+test("a backup under a clock that is behind is offered only if a restore accepts its time", async (t) => {
+  const { store, append, backUp, restore, skip, compact } = await start(t, COMPACTED);
+  await append("a=1");
+  skip(-10_000);
+  await backUp();
+  await append("b=1", "c=1");
+  skip(20_000);
+  await append("c=2", "d=1");
+  await compact();
+  await backUp();
+  const [{ clusterId, topicId } = assert.fail()] = await topicsIn(store);
+  const { spans } = await findRestorableTimes(store, clusterId, topicId, new Set());
+  assert.ok(spans.length > 0);
+  for (const { fromUs } of spans) await restore(fromUs);
 });
 
 test("a record from a clock that was ahead does not hide later ones that were trimmed", async (t) => {
