@@ -75,6 +75,10 @@ export async function drill(
     // Without an intact head or list, the command knows only the ID of a topic.
     const ids = world.witness.named(one).map(({ id }) => `ID ${id} `);
     const isAbout = (line: string) => mentions(line, one) || ids.some((id) => line.includes(id));
+    // Nothing names a topic that has lost all of its objects and the list.
+    const isUnknown = holdings.objects.every(({ topicId }) => !ids.includes(`ID ${topicId} `));
+    if (acceptsLoss && isUnknown && messages.includes("choice of topics may be out of date"))
+      continue;
     const said = messages.split("proglog: ").filter(isAbout);
     const problem = findProblem(expected, request, one, found.get(one), said.join(""));
     if (problem !== undefined) report(`, and ${problem}`);
