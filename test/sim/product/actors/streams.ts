@@ -153,7 +153,11 @@ function streamIn(
 ): string {
   const kept = topic.between(firstOffset, endOffset);
   const state = kept.findLast(({ key }) => key === STATE_PREFIX + name);
-  const records = kept.filter(({ key }) => key === name);
+  // A stream that a trim had removed may have been created again. A restore brings back the records before its start.
+  const { made, start = made === undefined ? 0 : (state?.offset ?? 0) - made } = JSON.parse(
+    state?.content ?? "{}",
+  );
+  const records = kept.filter(({ key, offset }) => key === name && offset >= start);
   const current = records.slice(records.findLastIndex(({ isDeletion }) => isDeletion) + 1);
   // A trim that removes its state opens a closed stream. A restore may bring the state back, which hides the later data.
   const end = current.findIndex(({ content }) => content === "stream-closed");
