@@ -129,6 +129,13 @@ export function assertShared(
   if (!condition) throw new SharedInvariantError(withValues(message, values));
 }
 
+/** The element at an index that must exist. A default value would turn a wrong index into a wrong offset or size. */
+export function elementAt<T>(array: ArrayLike<T>, index: number): T {
+  const element = array[index];
+  assert(element !== undefined, "Index %s is outside an array of %s", index, array.length);
+  return element;
+}
+
 function withValues(message: string, values: readonly unknown[]): string {
   const rest = [...values];
   return message.replaceAll("%s", (mark) => (rest.length > 0 ? String(rest.shift()) : mark));
