@@ -88,7 +88,10 @@ async function measure(server: ServerProcess, keyCount: number): Promise<void> {
   const after = usageOf(server.pid);
   const readBytes = after.readBytes - before.readBytes;
   const fields = {
-    ...{ what: "compaction", keys: keyCount, copies, keyBytes },
+    what: "compaction",
+    keys: keyCount,
+    copies,
+    keyBytes,
     topicMb: Math.round(topicBytes / 1e6),
     readMb: Math.round(readBytes / 1e6),
     readPerTopic: Number((readBytes / topicBytes).toFixed(2)),

@@ -120,8 +120,11 @@ async function measureAppends(dir: string): Promise<void> {
     const own = samples[number] ?? [];
     const { ratio: toFirst, spread } = ratioOf(own, first);
     say({
-      ...{ what: "appends", topic: what, cpuNsPerRecord: Math.round(median(own)) },
-      ...{ toFirst, spread },
+      what: "appends",
+      topic: what,
+      cpuNsPerRecord: Math.round(median(own)),
+      toFirst,
+      spread,
     });
   }
   await node.close();

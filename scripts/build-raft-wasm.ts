@@ -23,8 +23,14 @@ const BUILD = ["build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-buil
 
 const ENV = {
   ...process.env,
-  ...{ GOOS: "wasip1", GOARCH: "wasm", GOWASM: "", GOFLAGS: "-mod=readonly", GOWORK: "off" },
-  ...{ GOEXPERIMENT: "", GOTOOLCHAIN: "local", CGO_ENABLED: "0" },
+  GOOS: "wasip1",
+  GOARCH: "wasm",
+  GOWASM: "",
+  GOFLAGS: "-mod=readonly",
+  GOWORK: "off",
+  GOEXPERIMENT: "",
+  GOTOOLCHAIN: "local",
+  CGO_ENABLED: "0",
 };
 
 function go(...args: string[]): string {

@@ -69,16 +69,14 @@ for (const name of ["SIGINT", "SIGTERM"] as const) {
 say(`seed ${seed}, ${minutes} minutes, ${possible.length} kinds of faults, in ${dir}`);
 try {
   const run = await runFaults({
-    ...{
-      dir,
-      size,
-      seed,
-      paceMs,
-      say,
-      faults: possible,
-      isOnceEach: false,
-      signal: interrupted.signal,
-    },
+    dir,
+    size,
+    seed,
+    paceMs,
+    say,
+    faults: possible,
+    isOnceEach: false,
+    signal: interrupted.signal,
     endsAtMs: performance.now() + minutes * 60_000,
   });
   for (const [name, gaps] of run.gapsMs) {

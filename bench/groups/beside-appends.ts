@@ -65,7 +65,9 @@ function report(name: string, rounds: readonly Round[]): void {
   };
   const deliveryP50Ms = middle(({ p50Ms }) => p50Ms);
   say({
-    ...{ what: "groups", name, ...values },
+    what: "groups",
+    name,
+    ...values,
     appendP50Ms: middle(({ appendP50Ms }) => appendP50Ms),
     appendP99Ms: middle(({ appendP99Ms }) => appendP99Ms),
     recordsPerSecond: middle(({ recordsPerSecond }) => recordsPerSecond),

@@ -54,7 +54,8 @@ async function run(deployment: Deployment, flags: readonly string[]): Promise<Sa
   ]);
   const serverCpuUs = ((cpuSecondsOf(pid) - before) * 1e6) / records;
   return {
-    ...{ recordsPerSecond, serverCpuUs },
+    recordsPerSecond,
+    serverCpuUs,
     ...(p50Ms === undefined || p99Ms === undefined ? {} : { p50Ms, p99Ms }),
   };
 }

@@ -82,7 +82,8 @@ async function step(
   const seconds = (performance.now() - beganMs) / 1_000;
   const used = servers.map(({ pid }, at) => cpuSecondsOf(pid) - (before[at] ?? 0));
   say({
-    ...{ what, seconds: rounded(seconds) },
+    what,
+    seconds: rounded(seconds),
     ...Object.fromEntries(
       Object.entries(fields ?? {}).map(([name, value]) => [name, rounded(value)]),
     ),

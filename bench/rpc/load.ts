@@ -122,7 +122,9 @@ export async function compareInTurns(
     const [firstCpuUs = Number.NaN] = cpuUs;
     const ownCpuUs = cpuUs[at] ?? Number.NaN;
     say({
-      ...{ what, name, callsPerSecond: Math.round(median(rates[at] ?? [])) },
+      what,
+      name,
+      callsPerSecond: Math.round(median(rates[at] ?? [])),
       serverCpuUs: Number(ownCpuUs.toFixed(1)),
       ...(at > 0 && {
         rate: ratio,

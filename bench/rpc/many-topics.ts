@@ -121,7 +121,8 @@ async function appendEntrants(bench: Bench, source: Source): Promise<Entrant[]> 
   return [
     { name: `${name}-alone`, fields: { idle: 0 }, run: () => append(alone, seconds) },
     {
-      ...{ name: `${name}-beside`, fields: { idle: Number(values.idle) } },
+      name: `${name}-beside`,
+      fields: { idle: Number(values.idle) },
       run: () => append(beside, seconds),
       ratios: { toAlone: `${name}-alone`, ...toOther },
     },
@@ -166,7 +167,8 @@ function topicsEntrant(bench: Bench, source: Source): Entrant {
   const { name, other } = source;
   let run = 0;
   return {
-    ...{ name, fields: { topics: Number(values.created) } },
+    name,
+    fields: { topics: Number(values.created) },
     run: () => {
       run += 1;
       return measureTopics(source, bench.folder(`${name}-topics-${run}`));

@@ -168,7 +168,12 @@ export class RecordTransfer {
     const { name, plan, newestTimeUs } = this.#planned;
     const { startOffset, savedStartOffset, flaw, isAtEnd, state } = plan;
     return {
-      ...{ name, startOffset, savedStartOffset, flaw, isAtEnd, newestTimeUs },
+      name,
+      startOffset,
+      savedStartOffset,
+      flaw,
+      isAtEnd,
+      newestTimeUs,
       stateTimeUs: state.timeUs,
       nextOffset: this.#nextOffset,
       wasRestored: this.#wasRestored,

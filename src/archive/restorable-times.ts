@@ -76,7 +76,11 @@ function cached(store: ArchiveStore): ArchiveStore {
   let cachedBytes = 0;
   const refuse = () => Promise.reject(new Error("A verification must not write"));
   return {
-    ...{ name: store.name, put: refuse, putIfAbsent: refuse, delete: refuse, close: refuse },
+    name: store.name,
+    put: refuse,
+    putIfAbsent: refuse,
+    delete: refuse,
+    close: refuse,
     async get(key, range) {
       if (range !== undefined) return await store.get(key, range);
       const bytes = objects.get(key) ?? (await store.get(key));

@@ -223,7 +223,14 @@ export class TopicArchive {
     const earlier = [...head.earlier, ...(isRenewed ? this.#replacedBy(head) : [])];
     const save = (records: ArchivedRecords) => this.#lists.save(records, this.#hasLists);
     const stored: StoredHead = {
-      ...{ clusterId, topicId, name, createTimeUs, partitionCount, trims, origin, orphans },
+      clusterId,
+      topicId,
+      name,
+      createTimeUs,
+      partitionCount,
+      trims,
+      origin,
+      orphans,
       ...(await save(head)),
       ...(state && { state: { ...state, bytes: Buffer.from(state.bytes).toString("base64") } }),
       ...(renewal && { renewal: await save(renewal) }),

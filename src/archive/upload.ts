@@ -90,7 +90,11 @@ export async function backUpTopic(
   let readBackFailure: string | undefined;
   const readBack = (mode: "continue" | "restart" | "recheck") =>
     readBackTopic(store, clusterId, topicId, {
-      ...{ nowUs: timeUs, retentionMs, mode, concurrency: READS_MAX, onProgress: onReadBack },
+      nowUs: timeUs,
+      retentionMs,
+      mode,
+      concurrency: READS_MAX,
+      onProgress: onReadBack,
       bytesMax(totalBytes, last) {
         const elapsedMs = last === undefined ? DAY_MS : (timeUs - last.timeUs) / 1_000;
         const dueBytes = Math.max(PART_BYTES, (totalBytes * elapsedMs) / READ_BACK_MS);

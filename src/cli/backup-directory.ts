@@ -70,8 +70,12 @@ export async function backUpDirectory(
     if (topic !== undefined && cause === undefined) context.say(`Topic ${topic}: ${message}`);
   };
   const options = {
-    ...{ fs: folder.fs, clock: new SystemClock(), random: new SystemRandom() },
-    ...{ logger: { ...SILENT_LOGGER, error }, identity: processIdentity(), isAlive },
+    fs: folder.fs,
+    clock: new SystemClock(),
+    random: new SystemRandom(),
+    logger: { ...SILENT_LOGGER, error },
+    identity: processIdentity(),
+    isAlive,
     core: () => openRaftCore(SILENT_LOGGER, () => {}),
   };
   await readStoppedServer(options, (server) => backUpServer(server, backup, context));

@@ -94,7 +94,10 @@ export function printRestored(
     const lostOffsets = lost.map(({ first, end }) => `${first}-${end - 1}`).join(",");
     return toJson({
       ...nameFields(name),
-      ...{ startOffset, nextOffset, restoredRecords, restoredBytes },
+      startOffset,
+      nextOffset,
+      restoredRecords,
+      restoredBytes,
       verified: check === undefined ? "offsets" : "records",
       ...(check && { verifiedRecords: check.count, checksum: printChecksum(check) }),
       ...(check && { removedRecords: check.removedCount }),

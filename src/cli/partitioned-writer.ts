@@ -293,7 +293,9 @@ function outcomeOf(
   };
   const unknown = new Set(within(error.unknown));
   return {
-    ...{ partition, failure: error.failure, refused: within(error.refused) },
+    partition,
+    failure: error.failure,
+    refused: within(error.refused),
     unknown: [...unknown],
     missing: open.filter((number) => !unknown.has(number)),
   };

@@ -140,7 +140,9 @@ async function openSingle(
   const reports = { ...lossReport(server, context), onFailed };
   const writer = new SingleWriter({ ...options, ...reports, reopen }, flags.limits);
   return {
-    ...{ writer, hasProducer, recordBytesMax: recordBytesMaxOf(found) },
+    writer,
+    hasProducer,
+    recordBytesMax: recordBytesMaxOf(found),
     describe: () => describeAppended(topic, [writer.writer.summary], topicId !== first.topicId),
   };
 }
@@ -179,7 +181,12 @@ async function openPartitions(
     return { ...writerOptions(server, flags, name, true), topicId, open, reopen };
   };
   const writer = new PartitionedWriter({
-    ...{ clock: new SystemClock(), layout, limits, partition, optionsOf, onFailed },
+    clock: new SystemClock(),
+    layout,
+    limits,
+    partition,
+    optionsOf,
+    onFailed,
     spread: spreadOf(layout, found),
     isOneBatch: unchanged !== undefined,
     onLost: ({ message }, lost) =>
@@ -187,7 +194,9 @@ async function openPartitions(
     onResumed: () => context.say(`Reached all partitions of ${topic} again`),
   });
   return {
-    ...{ writer, hasProducer: true, recordBytesMax: recordBytesMaxOf(found) },
+    writer,
+    hasProducer: true,
+    recordBytesMax: recordBytesMaxOf(found),
     describe: () => describeAppended(topic, writer.summaries, topicId !== layout.topicId),
   };
 }
@@ -225,7 +234,8 @@ async function inspect(
 ): Promise<GetTopicResponse | undefined> {
   const request = {
     topic: partition === undefined ? topic : partitionName(topic, partition),
-    ...{ includePartitions: true, consistency: ReadConsistency.COMMITTED },
+    includePartitions: true,
+    consistency: ReadConsistency.COMMITTED,
   };
   const options = { ...callOptions, timeoutMs: PARTITIONS_MS };
   return await topics.getTopic(request, options).catch((thrown: unknown) => {
@@ -269,9 +279,13 @@ function writerOptions(
   hasProducer: boolean,
 ) {
   return {
-    ...{ ...server.toWrite(topic, hasProducer), topic, unchanged },
-    ...{ clock: new SystemClock(), random: WEB_RANDOM },
-    ...{ answerMs: server.callOptions.timeoutMs, retryMs },
+    ...server.toWrite(topic, hasProducer),
+    topic,
+    unchanged,
+    clock: new SystemClock(),
+    random: WEB_RANDOM,
+    answerMs: server.callOptions.timeoutMs,
+    retryMs,
     // An interrupt ends the input; what was read is still sent and acknowledged.
     signal: new AbortController().signal,
   };

@@ -135,7 +135,10 @@ export async function findSelectedPlace(
   let left = place.count;
   for (let before = offset; left > 0 && before > 0; ) {
     const answer = await server.log.consume({
-      ...{ topic, topicId: found.topicId, key, direction: ReadDirection.NEWEST_FIRST },
+      topic,
+      topicId: found.topicId,
+      key,
+      direction: ReadDirection.NEWEST_FIRST,
       start: { case: "offset", value: BigInt(before) },
       maxRecords: Math.min(left, 1_000),
     });

@@ -102,7 +102,8 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
   const direct = readValue(flagOrEnv("direct", input, context) ?? "on", "--direct", DIRECT);
   const { certificate, ...anonymousTls } = tls;
   const leaders: LeaderAccess = {
-    ...{ urls, connect },
+    urls,
+    connect,
     // An administrator token goes only to its own server, so at any other the command would be anonymous.
     isAllowed: () => !hasOwnToken,
     // The system's roots vouch for any host on the internet. The user's own CA vouches for the cluster.
@@ -339,7 +340,13 @@ export function serverConnection(
   const access = createClient(AccessService, limited);
   const groups = createClient(GroupService, limited);
   return {
-    ...{ log, topics, cluster, access, groups, transport, callOptions },
+    log,
+    topics,
+    cluster,
+    access,
+    groups,
+    transport,
+    callOptions,
     /** The addresses as the user wrote them. */
     names,
     /** That of the server which is called now. */

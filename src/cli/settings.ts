@@ -67,7 +67,9 @@ function settingFlags<D extends DescMessage>(schema: D, all: readonly Setting[])
     names: all.map(([name]) => name),
     flags: all.map(
       ([name, { type }, help, fallback]): FlagSpec => ({
-        ...{ name, help, placeholder: type.placeholder ?? "" },
+        name,
+        help,
+        placeholder: type.placeholder ?? "",
         ...(name in ALIASES && { aliases: ALIASES[name] ?? [] }),
         ...(fallback !== undefined && { fallback: type.print(fallback) }),
         ...(type.choices !== undefined && { type }),

@@ -112,8 +112,14 @@ async function openPartition(
     async *messages() {
       if (!isFollowing && offset === (isNewestFirst ? 0 : nextOffset)) return;
       const messages = read({
-        ...{ ...commonOptions(server), ...lossReport(server, context) },
-        ...{ topic: name, topicId, start: { offset }, cleanOffset, selection, signal },
+        ...commonOptions(server),
+        ...lossReport(server, context),
+        topic: name,
+        topicId,
+        start: { offset },
+        cleanOffset,
+        selection,
+        signal,
         calls: connectCalls(server.transport),
         end: isFollowing || isNewestFirst ? undefined : nextOffset,
       });
@@ -159,7 +165,12 @@ function mergePartitions(
   if (isFollowing && partitionCount > STREAMS_PER_CONNECTION) streams.push(server.connectAgain());
   const timeoutMs = Math.min(server.callOptions.timeoutMs || PAGE_MS_MAX, PAGE_MS_MAX);
   const reader = new PartitionedReader({
-    ...{ ...commonOptions(server), topic, topicId, partitionCount, selection, signal },
+    ...commonOptions(server),
+    topic,
+    topicId,
+    partitionCount,
+    selection,
+    signal,
     ...(only !== undefined && { partitions: [only] }),
     start: mergedStart(wanted, layout),
     follows: isFollowing,
@@ -222,7 +233,8 @@ function mergedStart(
 
 function commonOptions({ names, callOptions }: ServerConnection) {
   return {
-    ...{ clock: new SystemClock(), random: WEB_RANDOM },
+    clock: new SystemClock(),
+    random: WEB_RANDOM,
     triesMax: names.length > 1 ? TRIES_MAX : 0,
     answerMs: callOptions.timeoutMs,
   };

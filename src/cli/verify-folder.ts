@@ -205,7 +205,9 @@ async function* verifySegment(
   };
   const walk = async (from: Place): Promise<ScanResult> => {
     const scan = store.scan({
-      ...{ size, base, from },
+      size,
+      base,
+      from,
       ...(check === undefined ? {} : { check }),
       ...(wanted === undefined ? {} : { recordEnd: wanted }),
     });

@@ -165,21 +165,42 @@ export class Node implements NodeListener {
       waitingCountMax: settings.waitingCountMax,
     });
     const raft = new RaftNode({
-      ...{ core, journal, proposalBudget, buffers, transport, clock, logger, tracer },
+      core,
+      journal,
+      proposalBudget,
+      buffers,
+      transport,
+      clock,
+      logger,
+      tracer,
       limits: { cachesBytesMax: settings.unappliedBytesMax },
       members: directory,
       listener: this,
       sendsLargeStates: () => hasLevel(2),
     });
     const clockWatch: ClockWatch = new ClockWatch({
-      ...{ clock, logger },
+      clock,
+      logger,
       peerOffsetsUs: () => directory.clockOffsetsUs(),
       appendTimesUs: () =>
         replicas.topics().map(({ partition }) => partition.machine.state.lastAppendTimeUs ?? 0),
     });
     const context: NodeContext = {
-      ...{ fs, clock, logger, settings, server, journal, unsynced, reserve },
-      ...{ network, peers, directory, raft, buffers, hasLevel, clockWatch },
+      fs,
+      clock,
+      logger,
+      settings,
+      server,
+      journal,
+      unsynced,
+      reserve,
+      network,
+      peers,
+      directory,
+      raft,
+      buffers,
+      hasLevel,
+      clockWatch,
       random: options.random,
       openSegments: new OpenSegments(settings.openSegmentsMax),
       recentMemory: new RecentRecordsMemory(settings.recentBytesMax),
@@ -198,7 +219,9 @@ export class Node implements NodeListener {
     catalogue.beforeOverwrite = (cause, names) =>
       replicas.diverged.keepAccess(catalogue.replica.replicaId, cause, names);
     const kafkaMemory = new KafkaStateMemory({
-      ...{ clock, logger, hasLevel },
+      clock,
+      logger,
+      hasLevel,
       bytesMax: settings.kafkaStateBytesMax,
       replicas: () => replicas.topics(),
     });

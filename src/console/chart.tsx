@@ -110,7 +110,9 @@ function optionsOf<Value>(kind: ChartKind<Value>, width: number): uPlot.Options 
   const [stroke, grid] = [colorOf("--soft"), { stroke: colorOf("--border"), width: 1 }];
   const font = "11px system-ui";
   return {
-    ...{ width, height: HEIGHT, legend: { show: false } },
+    width,
+    height: HEIGHT,
+    legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false } },
     scales: {
       x: { range: shownTimes },
@@ -118,12 +120,21 @@ function optionsOf<Value>(kind: ChartKind<Value>, width: number): uPlot.Options 
     },
     axes: [
       {
-        ...{ stroke, grid: { show: false }, ticks: { show: false }, font, size: 24, space: 80 },
+        stroke,
+        grid: { show: false },
+        ticks: { show: false },
+        font,
+        size: 24,
+        space: 80,
         incrs: STEPS_S,
         values: (_, ticks) => ticks.map(hourAndMinute),
       },
       {
-        ...{ stroke, grid, ticks: { show: false }, font, ...(isWhole && { incrs: WHOLE_STEPS }) },
+        stroke,
+        grid,
+        ticks: { show: false },
+        font,
+        ...(isWhole && { incrs: WHOLE_STEPS }),
         size: (_, labels) => AXIS_GAP_PX + CHARACTER_PX * longestOf(labels),
         values: (_, ticks) => ticks.map((tick) => print(tick)),
       },
@@ -133,7 +144,10 @@ function optionsOf<Value>(kind: ChartKind<Value>, width: number): uPlot.Options 
       ...lines.map(({ name }, at) => {
         const color = colorOf(`--line-${at + 1}`);
         return {
-          ...{ label: name, stroke: color, fill: `${color}18`, width: 1.5 },
+          label: name,
+          stroke: color,
+          fill: `${color}18`,
+          width: 1.5,
           points: { show: false, size: 4, filter: singles },
         };
       }),

@@ -75,8 +75,12 @@ function Letters(props: {
   const [pages, setPages] = useState<readonly string[]>([]);
   const pageToken = pages.at(-1) ?? "";
   const request = {
-    ...{ topic: nameOf(), group, pageSize: PAGE, pageToken },
-    ...{ includeRecords: true, includePartitions: true },
+    topic: nameOf(),
+    group,
+    pageSize: PAGE,
+    pageToken,
+    includeRecords: true,
+    includePartitions: true,
   };
   const { value, error, refresh } = usePolled(
     (signal) => groups.listAside(request, { signal }),

@@ -104,7 +104,9 @@ export function MoveDialog(props: {
 async function move(group: Group, name: string, place: PartitionPlace): Promise<string> {
   const partition = parsePartitionName(name)?.partition;
   const { offset, inFlightRecords, partitions } = await groups.moveGroup({
-    ...{ topic: name, group: group.name, start: startOf(place) },
+    topic: name,
+    group: group.name,
+    start: startOf(place),
     includePartitions: isPartitioned(group),
   });
   const where =

@@ -70,7 +70,10 @@ export function RecordInput<T>(props: {
   const id = useId();
   const titles = Object.entries(field.notations).map(([notation, { title }]) => [notation, title]);
   const shared = {
-    ...{ id, name, value: field.entry.text, spellcheck: false },
+    id,
+    name,
+    value: field.entry.text,
+    spellcheck: false,
     onInput: (event: { currentTarget: { value: string } }) => field.edit(event.currentTarget.value),
   };
   // The input precedes its notations, so that a dialog puts the focus there.

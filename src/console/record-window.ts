@@ -168,7 +168,10 @@ export class RecordWindow {
   ): Promise<ConsumeResponse> {
     const { topic, filter } = this;
     const request = {
-      ...{ topic, key: filter.key, direction, cleanOffset: this.cleanOffset },
+      topic,
+      key: filter.key,
+      direction,
+      cleanOffset: this.cleanOffset,
       start: { case: "offset", value: offset } as const,
       maxRecords: Math.ceil((filter.text === "" ? maxRecords : SEARCHED_RECORDS) / share),
       maxBytes: Math.ceil(PAGE_BYTES / share),

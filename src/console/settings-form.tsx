@@ -112,7 +112,9 @@ function Field(props: {
   const { name, kind, own, effective } = props.setting;
   const fallback = own === "" ? `${effective} (default)` : "default";
   const shared = {
-    ...{ id: `setting-${name}`, "aria-describedby": `help-${name}`, value: props.text },
+    id: `setting-${name}`,
+    "aria-describedby": `help-${name}`,
+    value: props.text,
     onInput: (event: { currentTarget: { value: string } }) =>
       props.onEdit(event.currentTarget.value),
   };

@@ -41,8 +41,10 @@ export function settingsOf(
 ): readonly Setting[] {
   return schema.fields
     .map((field) => ({
-      ...{ name: nameOf(field), kind: kindOf(field) },
-      ...{ own: print(field, own), effective: print(field, effective) },
+      name: nameOf(field),
+      kind: kindOf(field),
+      own: print(field, own),
+      effective: print(field, effective),
     }))
     .filter((setting) => setting.effective !== "");
 }

@@ -39,8 +39,13 @@ interface Found {
 }
 
 const NOTHING: Found = {
-  ...{ records: [], hasOlder: false, isAtEnd: false, isBusy: true },
-  ...{ searched: "no offsets", skipped: 0n, error: undefined },
+  records: [],
+  hasOlder: false,
+  isAtEnd: false,
+  isBusy: true,
+  searched: "no offsets",
+  skipped: 0n,
+  error: undefined,
 };
 
 /** What a list shows. */
@@ -71,7 +76,11 @@ export function useRecords(source: Source, follows: boolean) {
       const { older, newer } = wanted.current;
       const { records, hasOlder, isAtEnd, skipped } = window;
       setFound({
-        ...{ records, hasOlder, isAtEnd, skipped, error },
+        records,
+        hasOlder,
+        isAtEnd,
+        skipped,
+        error,
         isBusy: (older > 0 && hasOlder) || (newer > 0 && !isAtEnd),
         ...detailsOf(window),
       });

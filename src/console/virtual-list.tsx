@@ -80,8 +80,13 @@ export function VirtualList(props: {
     const page = Math.floor(view.height / ROW_PX) - 1;
     const from = chosen < 0 ? Math.floor(view.top / ROW_PX) - 1 : chosen;
     const rows: Record<string, number> = {
-      ...{ ArrowDown: from + 1, ArrowUp: from - 1, PageDown: from + page, PageUp: from - page },
-      ...{ Home: 0, End: count - 1, Enter: chosen < 0 ? from + 1 : chosen },
+      ArrowDown: from + 1,
+      ArrowUp: from - 1,
+      PageDown: from + page,
+      PageUp: from - page,
+      Home: 0,
+      End: count - 1,
+      Enter: chosen < 0 ? from + 1 : chosen,
     };
     const row = rows[event.key];
     if (row === undefined) return;

@@ -112,7 +112,11 @@ function toJson(span: RecordedSpan): object {
   const { failure, kind, links, name, spanId } = span;
   const { parentId, traceId, traceState } = span.place;
   return {
-    ...{ traceId, spanId, name, kind: KINDS[kind], flags: flagsOf(span) },
+    traceId,
+    spanId,
+    name,
+    kind: KINDS[kind],
+    flags: flagsOf(span),
     ...(traceState !== "" && { traceState }),
     ...(parentId !== "" && { parentSpanId: parentId }),
     startTimeUnixNano: `${span.startUs}000`,

@@ -65,8 +65,12 @@ export class Reads {
     return new Promise((resolve, reject) => {
       const beganTick = this.#node.tick;
       const reader: Reader = {
-        ...{ beganTick, resolve, reject },
-        ...{ isConfirmed: false, isSettled: false, leave: () => {} },
+        beganTick,
+        resolve,
+        reject,
+        isConfirmed: false,
+        isSettled: false,
+        leave: () => {},
       };
       this.#gathered.push(reader);
       if (caller !== undefined) {

@@ -1374,7 +1374,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const { limits } = this.#node;
     const at = { appliedIndex: this.appliedIndex, conf: this.conf, hardState: stored };
     const config = {
-      ...{ ...at, replicaId: this.replicaId },
+      ...at,
+      replicaId: this.replicaId,
       ...this.#log.start(at, () => this.#captureSnapshot()),
       electionTicks: limits.electionTicks,
       heartbeatTicks: limits.heartbeatTicks,

@@ -279,7 +279,10 @@ function readProgress(reader: CoreReader): CoreProgress {
   const state = PROGRESS_STATES[reader.u8()] ?? "probe";
   const flags = reader.u8();
   return {
-    ...{ replicaId, match, next, state },
+    replicaId,
+    match,
+    next,
+    state,
     isLearner: (flags & PROGRESS_IS_LEARNER) !== 0,
     isActive: (flags & PROGRESS_IS_ACTIVE) !== 0,
   };

@@ -237,7 +237,9 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.BeginRestoreRequest": { topic: TOPIC, state: ANY, source: { min: 0, max: 64 } },
   "proglog.v1.RestoreBlockRequest": { topic: TOPIC, source: RESTORE_SOURCE, block: ANY },
   "proglog.v1.RestoreStateRequest": {
-    ...{ topic: TOPIC, source: RESTORE_SOURCE, state_id: RESTORE_SOURCE },
+    topic: TOPIC,
+    source: RESTORE_SOURCE,
+    state_id: RESTORE_SOURCE,
     piece: ANY,
   },
   "proglog.v1.CheckRestoreRequest": { topic: TOPIC, source: RESTORE_SOURCE, ignored: ANY },

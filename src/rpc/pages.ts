@@ -61,7 +61,9 @@ async function answer(
   const isZipped = /\bgzip\b/.test(`${stream.headers["accept-encoding"]}`);
   const tag = `"${VERSION}${isZipped ? "-gzip" : ""}"`;
   const fields = {
-    ...{ "content-type": type, etag: tag, vary: "Accept, Accept-Encoding" },
+    "content-type": type,
+    etag: tag,
+    vary: "Accept, Accept-Encoding",
     // Browsers check each time whether the file has changed.
     "cache-control": "no-cache",
     "content-security-policy": POLICY,

@@ -85,9 +85,14 @@ function countFields(
 }
 
 const WIRE_TYPES: Readonly<Partial<Record<ScalarType, number>>> = {
-  ...{ [ScalarType.DOUBLE]: 1, [ScalarType.FIXED64]: 1, [ScalarType.SFIXED64]: 1 },
-  ...{ [ScalarType.STRING]: LENGTH_DELIMITED, [ScalarType.BYTES]: LENGTH_DELIMITED },
-  ...{ [ScalarType.FLOAT]: 5, [ScalarType.FIXED32]: 5, [ScalarType.SFIXED32]: 5 },
+  [ScalarType.DOUBLE]: 1,
+  [ScalarType.FIXED64]: 1,
+  [ScalarType.SFIXED64]: 1,
+  [ScalarType.STRING]: LENGTH_DELIMITED,
+  [ScalarType.BYTES]: LENGTH_DELIMITED,
+  [ScalarType.FLOAT]: 5,
+  [ScalarType.FIXED32]: 5,
+  [ScalarType.SFIXED32]: 5,
 };
 
 function wireTypeOf({ message, scalar }: DescField): number {

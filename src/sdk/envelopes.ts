@@ -69,6 +69,8 @@ export async function* messagesIn(
 
 function lost(server: string): LogError {
   return new LogError(`Lost the connection to ${server}`, {
-    ...{ code: "unavailable", isRetryable: true, mayBeDone: true },
+    code: "unavailable",
+    isRetryable: true,
+    mayBeDone: true,
   });
 }

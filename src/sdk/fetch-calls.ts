@@ -188,7 +188,10 @@ export class FetchCalls implements ReadCalls {
     try {
       const bytes = body as Uint8Array<ArrayBuffer>;
       answer = await this.send(`${server}/proglog.v1.${method}`, {
-        ...{ method: "POST", headers, body: bytes, signal },
+        method: "POST",
+        headers,
+        body: bytes,
+        signal,
       });
     } catch (thrown) {
       throw toLogError(thrown, server);
@@ -224,7 +227,10 @@ function toLogError(thrown: unknown, server?: string): LogError {
   const why = `${known} ${textOf(cause)}`.trim();
   const where = server === undefined ? "" : ` ${server}`;
   return new LogError(`Cannot call${where}: ${why}${hintFor(server)}`, {
-    ...{ code: "unavailable", isRetryable: true, mayBeDone: !UNSENT.test(why), cause: thrown },
+    code: "unavailable",
+    isRetryable: true,
+    mayBeDone: !UNSENT.test(why),
+    cause: thrown,
   });
 }
 
@@ -242,7 +248,9 @@ function strangerError(server: string, { status }: Response): LogError {
   return new LogError(
     `Cannot call ${server}: the response (HTTP ${status}) is not from a proglog server`,
     {
-      ...{ code: "unavailable", isRetryable: mayPass, mayBeDone: mayPass },
+      code: "unavailable",
+      isRetryable: mayPass,
+      mayBeDone: mayPass,
       metadata: { httpStatus: `${status}` },
     },
   );

@@ -206,13 +206,17 @@ function memberOptions({ log, sender }: TopicCall, group: string, signal: AbortS
   const { clock, random, failureOf } = calls;
   const topic = sender.topic.name;
   return {
-    ...{ groups: groupCalls(calls), clock, random, failureOf, topic, group, signal },
-    ...{
-      answerMs: ANSWER_MS,
-      giveUpMs: Number.POSITIVE_INFINITY,
-      waitsForServer,
-      onLost: warnOfLimit,
-    },
+    groups: groupCalls(calls),
+    clock,
+    random,
+    failureOf,
+    topic,
+    group,
+    signal,
+    answerMs: ANSWER_MS,
+    giveUpMs: Number.POSITIVE_INFINITY,
+    waitsForServer,
+    onLost: warnOfLimit,
   };
 }
 

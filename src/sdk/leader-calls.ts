@@ -30,13 +30,18 @@ export class LeaderCalls extends FetchCalls {
     // With TLS, the runtime may hold a client certificate, and its public roots vouch for any host. A path means a proxy.
     const isOpen = token === undefined && urls.every((url) => /^http:\/\/[^/]+$/.test(url));
     this.#leaders = new Leaders({
-      ...{ urls, clock: this.clock, random: this.random, failureOf: this.failureOf },
+      urls,
+      clock: this.clock,
+      random: this.random,
+      failureOf: this.failureOf,
       trusts: typeof direct === "function" ? (url) => direct(url) === true : () => isOpen,
       identify: async (url, signal) =>
         (await isReachable?.(url, signal)) === false ? undefined : this.#identify(url, signal),
       silenceOf: (url) =>
         new LogError(`Cannot call ${url}: the server stopped responding`, {
-          ...{ code: "unavailable", isRetryable: true, mayBeDone: true },
+          code: "unavailable",
+          isRetryable: true,
+          mayBeDone: true,
         }),
     });
   }
@@ -67,8 +72,11 @@ export class LeaderCalls extends FetchCalls {
 
   async #identify(url: string, signal: AbortSignal): Promise<string | undefined> {
     const answer = await this.send(url + HEALTH_CHECK, {
-      ...{ method: "POST", headers: { "content-type": "application/proto" } },
-      ...{ body: new Uint8Array(), redirect: "error", signal },
+      method: "POST",
+      headers: { "content-type": "application/proto" },
+      body: new Uint8Array(),
+      redirect: "error",
+      signal,
     });
     // Another program may send a body without an end. The signal discards it.
     if (!answer.ok || answer.headers.get("content-length") !== SERVING_BYTES) return undefined;

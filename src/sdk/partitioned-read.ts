@@ -123,7 +123,14 @@ async function* merged(
 ): AsyncGenerator<Received[]> {
   const { clock, random, topic, selection, signal, triesMax = 0 } = reading;
   const reader = new PartitionedReader({
-    ...{ clock, random, topic, signal, triesMax, topicId, partitionCount, ...selected },
+    clock,
+    random,
+    topic,
+    signal,
+    triesMax,
+    topicId,
+    partitionCount,
+    ...selected,
     ...(selection && { selection }),
     follows: reading.end === undefined,
     onLost: warnOfLimit,

@@ -154,7 +154,11 @@ export class ApiServer {
     const methods = new MethodServer(service, forwarding);
     const services = servicesOf(methods, limits, stats, options);
     this.#calls = new CallServer(services, {
-      ...{ ...options, guard, hosts, limits, stats },
+      ...options,
+      guard,
+      hosts,
+      limits,
+      stats,
       errors: this.#errors,
       serverId: () => service.nodeId,
     });

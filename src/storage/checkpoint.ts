@@ -277,7 +277,10 @@ export async function writeCopiedExtent(
   { partitionId, extent }: { readonly partitionId: number; readonly extent: LogExtent },
 ): Promise<void> {
   const checkpoint: Checkpoint = {
-    ...{ partitionId, replicaId: NO_REPLICA, appliedIndex: 0, appliedTerm: 0 },
+    partitionId,
+    replicaId: NO_REPLICA,
+    appliedIndex: 0,
+    appliedTerm: 0,
     confState: EMPTY_BYTES,
     startOffset: extent.segments[0]?.base ?? 0,
     nextOffset: extentEnd(extent),

@@ -280,7 +280,10 @@ export function sliceBlock(
   const after = offsets.filter((offset) => offset < endOffset).length;
   const count = after - first;
   const bytes = encodeBlock({
-    ...{ bytes: block.bytes, firstOffset, endOffset, count },
+    bytes: block.bytes,
+    firstOffset,
+    endOffset,
+    count,
     starts: block.starts.subarray(first, after),
     ends: block.ends.subarray(first, after),
     offsets: offsets.subarray(first, after),

@@ -139,7 +139,8 @@ export class StreamLog {
       stateOffset: stated?.offset ?? 0,
       stateTimeUs,
       last: last && {
-        ...{ offset: last.offset, isDeletion: last.isDeletion },
+        offset: last.offset,
+        isDeletion: last.isDeletion,
         // Only a stream that nobody has created needs the guess.
         isJson: state === undefined && looksLikeJson(last.value),
       },
@@ -259,13 +260,11 @@ export class StreamLog {
   async follow(place: StreamPlace, offset: number, context: RequestContext) {
     const request = {
       ...selectionOf(place, offset),
-      ...{
-        endOffset: undefined,
-        heartbeatMs: HEARTBEAT_MS_DEFAULT,
-        isShared: false,
-        givesBack: false,
-        keepsLast: false,
-      },
+      endOffset: undefined,
+      heartbeatMs: HEARTBEAT_MS_DEFAULT,
+      isShared: false,
+      givesBack: false,
+      keepsLast: false,
     };
     const { slices } = await this.#service.run(TAIL, request, context, (attempt) =>
       this.#remote.tail(attempt, request),

@@ -61,12 +61,23 @@ export async function openSimulatedServer(
     version: cluster.version,
     ...(access && { access: access(() => node) }),
     kafka: kafka && { random },
-    ...{ state, clock, logger, onFatal: onFailure },
+    state,
+    clock,
+    logger,
+    onFatal: onFailure,
   });
   port.onStream = api.onStream;
   if (api.onKafka !== undefined) kafka?.(api.onKafka);
   node = await Node.open({
-    ...{ fs, clock, random, logger, core, network, cluster, archive, onFailure },
+    fs,
+    clock,
+    random,
+    logger,
+    core,
+    network,
+    cluster,
+    archive,
+    onFailure,
     settings: { ...SMALL, ...parts.settings },
     identity: { bootId: parts.bootId, pid: parts.pid, startTime: `${parts.pid}` },
     isAlive: () => false,

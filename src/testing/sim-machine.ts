@@ -258,7 +258,10 @@ export class Machine {
         network: this.#parts.networkOf(life.port),
         port: life.port,
         cluster: {
-          ...{ join, bootstrapExpect, zone: "", version: "sim" },
+          join,
+          bootstrapExpect,
+          zone: "",
+          version: "sim",
           address: () => this.address,
         },
         settings,

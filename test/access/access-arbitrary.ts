@@ -19,16 +19,25 @@ const limits = fc.constantFrom(NO_LIMITS, { ...NO_LIMITS, callsPerSecond: 10, st
 export const accessCommands: fc.Arbitrary<AccessCommand> = fc.oneof(
   fc.record({
     kind: fc.constant("createToken" as const),
-    ...{ name, grants, limits, hash, expireTimeUs },
+    name,
+    grants,
+    limits,
+    hash,
+    expireTimeUs,
   }),
   fc.record({
     kind: fc.constant("replaceToken" as const),
-    ...{ name, hash, expireTimeUs, oldExpireTimeUs: expireTimeUs },
+    name,
+    hash,
+    expireTimeUs,
+    oldExpireTimeUs: expireTimeUs,
   }),
   fc.record({ kind: fc.constant("revokeToken" as const), name }),
   fc.record({
     kind: fc.constant("grant" as const),
-    ...{ name, grants, limits: fc.option(limits, { nil: undefined }) },
+    name,
+    grants,
+    limits: fc.option(limits, { nil: undefined }),
   }),
   fc.record({ kind: fc.constant("revoke" as const), name, grants }),
   fc.record({

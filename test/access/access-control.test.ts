@@ -78,7 +78,11 @@ test("a token that was stored without limits is not measured", async () => {
   const create = (name: string, more: Partial<typeof limits>, of: Uint8Array) =>
     state.apply(
       {
-        ...{ kind: "createToken", name, grants: [], hash: of, expireTimeUs: 0 },
+        kind: "createToken",
+        name,
+        grants: [],
+        hash: of,
+        expireTimeUs: 0,
         limits: { ...limits, ...more },
       },
       0,

@@ -67,8 +67,11 @@ test("a token is found by its secret, replaced without a gap, and gone when it i
 
   state.apply(
     {
-      ...{ kind: "replaceToken", name: "billing", hash: hashOf(2) },
-      ...{ expireTimeUs: 0, oldExpireTimeUs: 10 * SECOND_US },
+      kind: "replaceToken",
+      name: "billing",
+      hash: hashOf(2),
+      expireTimeUs: 0,
+      oldExpireTimeUs: 10 * SECOND_US,
     },
     SECOND_US,
   );

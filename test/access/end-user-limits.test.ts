@@ -121,8 +121,11 @@ test("an end user that does not read cannot fill the server's subscriptions with
   const request = toBinary(FollowRequestSchema, create(FollowRequestSchema, { subscriptions }));
   const follow = async (user: HeaderFields) => {
     const stream = session.request({
-      ...{ ":method": "POST", ":path": "/proglog.v1.FollowService/Follow" },
-      ...{ "content-type": "application/grpc", te: "trailers", ...user },
+      ":method": "POST",
+      ":path": "/proglog.v1.FollowService/Follow",
+      "content-type": "application/grpc",
+      te: "trailers",
+      ...user,
     });
     stream.on("error", () => {}).end(encodeEnvelope(0, request));
     const [headers] = await once(stream, "response");

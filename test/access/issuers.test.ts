@@ -120,7 +120,8 @@ test("the same subject of two issuers has different keys, producers and writer s
 
 test("placeholders of different issuers are refused where their keys could meet", () => {
   const holder = (name: string, topic: string, key: string) => ({
-    ...{ name, limits: NO_LIMITS },
+    name,
+    limits: NO_LIMITS,
     grants: [{ actions: actionsOf(["read"]), topic, key }],
   });
   const meets = (name: string, topic: string, key: string, stored = "u/{sub}/*") =>

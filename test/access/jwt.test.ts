@@ -23,7 +23,10 @@ const rsa = generateKeyPairSync("rsa", { modulusLength: 2_048 });
 const pem = (key: KeyObject) => key.export({ type: "spki", format: "pem" }).toString();
 
 const CLAIMS: JWTPayload = {
-  ...{ sub: "tab-7", iss: rules.issuer ?? "", aud: "proglog", exp: nowS + 600 },
+  sub: "tab-7",
+  iss: rules.issuer ?? "",
+  aud: "proglog",
+  exp: nowS + 600,
   proglog: [{ may: ["consume"], topic: "orders-*" }],
 };
 

@@ -231,7 +231,8 @@ onBothServers(
     for (const name of names)
       epochs.set(name, (await log(name).openProducer({ topic, producerId: "p" })).epoch);
     const batchOf = (name: Name, epochOf: Name = name) => ({
-      ...{ topic, records: [record(`${name}/1`)] },
+      topic,
+      records: [record(`${name}/1`)],
       producer: { id: "p", epoch: epochs.get(epochOf) ?? 0n, sequence: 0n },
     });
     for (const name of names) {

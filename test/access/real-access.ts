@@ -28,7 +28,8 @@ export async function startServer(
   /** Calls a method in JSON. @param method such as `LogService/Produce`, or a full name */
   const call = async (method: string, request: object, headers: HeaderFields = admin) => {
     const response = await fetch(`${url}/${method.includes(".") ? "" : "proglog.v1."}${method}`, {
-      ...{ method: "POST", body: JSON.stringify(request) },
+      method: "POST",
+      body: JSON.stringify(request),
       headers: { "content-type": "application/json", ...headers },
     });
     const body = (await response.json()) as Record<string, unknown> & {

@@ -9,8 +9,11 @@ import { jwtVerifier, remoteKeys } from "../../src/access/jwt.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 
 const RULES = {
-  ...{ issuer: undefined, audience: "proglog", skewMs: 0 },
-  ...{ groupsClaim: "groups", grantsClaim: "proglog" },
+  issuer: undefined,
+  audience: "proglog",
+  skewMs: 0,
+  groupsClaim: "groups",
+  grantsClaim: "proglog",
 };
 
 const MINUTE_MS = 60_000;

@@ -22,8 +22,10 @@ async function startArchived(
   clock = new SimClock(),
 ) {
   const archive = {
-    ...{ name: "memory", open: async () => store },
-    ...{ intervalMs: INTERVAL_MS, retentionMs: 0 },
+    name: "memory",
+    open: async () => store,
+    intervalMs: INTERVAL_MS,
+    retentionMs: 0,
   };
   const settings = { ...SMALL, retentionIntervalMs: 1_000 };
   const node = await Node.open({ ...nodeOptions(fs, seed), clock, archive, settings });

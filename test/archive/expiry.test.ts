@@ -43,8 +43,10 @@ async function startArchived() {
     store.nowMs = clock.wallUs() / 1_000;
   };
   const archive = {
-    ...{ name: "memory", open: async () => store },
-    ...{ intervalMs: INTERVAL_MS, retentionMs: RETENTION_MS },
+    name: "memory",
+    open: async () => store,
+    intervalMs: INTERVAL_MS,
+    retentionMs: RETENTION_MS,
   };
   const node = await Node.open({
     ...nodeOptions(new SimFileSystem(makeRandom(1)), 1),

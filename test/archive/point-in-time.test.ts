@@ -26,8 +26,10 @@ import { archivedCluster } from "./saved-list.ts";
 
 const WEEK_MS = 7 * DAY_MS;
 const COMPACTED = {
-  ...{ compaction: 1, compactionMaxLagMs: 1_000 },
-  ...{ conflictWindowRecords: 1, deletionRetentionMs: 1_000 },
+  compaction: 1,
+  compactionMaxLagMs: 1_000,
+  conflictWindowRecords: 1,
+  deletionRetentionMs: 1_000,
 };
 
 /** Keeps the offsets and the state that a restore sends. */

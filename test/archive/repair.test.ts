@@ -464,7 +464,10 @@ test("a pass continues where the last step ended, and only a complete one counts
   for (const nowUs of [1, 2, 3, 4]) {
     let repairs = 0;
     const step = await readBackTopic(store, clusterId, topicId, {
-      ...{ nowUs, retentionMs: WEEK_MS, mode: "continue", bytesMax: () => 1 },
+      nowUs,
+      retentionMs: WEEK_MS,
+      mode: "continue",
+      bytesMax: () => 1,
       async repair(damage) {
         repairs += 1;
         await findFault(await open(), source, damage);
@@ -489,7 +492,10 @@ test("a verification notices a newest head that is gone, or that belongs to anot
   assert.deepEqual(await damage(), [[foreign, "it belongs in another directory"]]);
   store.objects.delete(foreign);
   await readBackTopic(store, clusterId, topicId, {
-    ...{ nowUs: 0, retentionMs: WEEK_MS, mode: "recheck", bytesMax: () => 0 },
+    nowUs: 0,
+    retentionMs: WEEK_MS,
+    mode: "recheck",
+    bytesMax: () => 0,
     repair: () => assert.fail("nothing is damaged"),
   });
   const newest = keys("heads").at(-1) ?? "";

@@ -27,7 +27,12 @@ async function start(t: TestContext) {
     return stdout.toString();
   };
   return {
-    ...{ call, connect, dataDir, run, server, url },
+    call,
+    connect,
+    dataDir,
+    run,
+    server,
+    url,
     create: (topic: string, ...flags: string[]) => run("topic", "create", topic, ...flags),
     backUp: (topic: string) => run("backup", archive, topic),
     copy: (topic: string, name: string) => run("restore", archive, topic, "--as", name),

@@ -19,8 +19,16 @@ const DAY_MS = 24 * 60 * MINUTE_MS;
 class EmptyTopic implements TopicSource {
   marksBefore = 0;
   captured: CapturedTopic = {
-    ...{ clusterId: "c", topicId: 1, name: "t", timeUs: 0, startOffset: 0, nextOffset: 0 },
-    ...{ diskBytes: 0, topicsMade: 1, state: EMPTY_BYTES, hasPartLists: true },
+    clusterId: "c",
+    topicId: 1,
+    name: "t",
+    timeUs: 0,
+    startOffset: 0,
+    nextOffset: 0,
+    diskBytes: 0,
+    topicsMade: 1,
+    state: EMPTY_BYTES,
+    hasPartLists: true,
   };
   readonly reads: number[] = [];
 

@@ -40,7 +40,11 @@ async function start(t: TestContext, verifyIntervalMs = DAY_MS) {
   const keys = (part: string) =>
     [...store.objects.keys()].filter((key) => key.includes(part)).sort();
   return {
-    ...{ store, clock, rounds, keys, id },
+    store,
+    clock,
+    rounds,
+    keys,
+    id,
     node: () => node,
     async restart() {
       await node.close();

@@ -20,7 +20,11 @@ function single(system: string, ...rates: number[]) {
 
 const INVENTED: Results = {
   run: {
-    ...{ date: "2026-01-01", machine: "A machine", rounds: 3, seconds: 1, warmUpCalls: 10 },
+    date: "2026-01-01",
+    machine: "A machine",
+    rounds: 3,
+    seconds: 1,
+    warmUpCalls: 10,
     systems: [
       ...["proglog", "baseline", "redis", "nats"].map((name) => ({ name, version: "1" })),
       { name: "kafka" },

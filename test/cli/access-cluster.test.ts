@@ -96,7 +96,8 @@ test("a token counts on every server, its end too, and only servers speak as suc
 /** Reason of the error with which a server answers a caller; empty when it takes it. */
 async function refusalOf(server: RealServer, token: string): Promise<string> {
   const response = await fetch(`http://${server.address}/proglog.v1.AccessService/WhoAmI`, {
-    ...{ method: "POST", body: "{}" },
+    method: "POST",
+    body: "{}",
     headers: { authorization: `Bearer ${token}`, "content-type": "application/json" },
   });
   const { details = [] } = (await response.json()) as {

@@ -124,9 +124,12 @@ test("certificates are known by their names, next to tokens, and a policy file c
   await writeFile(modelFile, MODEL);
   const probeAddress = `127.0.0.1:${await freePort()}`;
   const settings = {
-    ...{ "tls-cert": join(certs, "server.pem"), "tls-key": join(certs, "server.key") },
-    ...{ "tls-client-ca": join(certs, "ca.pem"), "tls-client-auth": "request" },
-    ...{ "acl-model": modelFile, "acl-policy": policyFile },
+    "tls-cert": join(certs, "server.pem"),
+    "tls-key": join(certs, "server.key"),
+    "tls-client-ca": join(certs, "ca.pem"),
+    "tls-client-auth": "request",
+    "acl-model": modelFile,
+    "acl-policy": policyFile,
     "probe-listen": probeAddress,
   };
   const logger = new MemoryLogger();
@@ -187,9 +190,12 @@ test("renewed certificates count at once, beside a policy with a slip too, and s
   await writeFile(modelFile, MODEL);
   await writeFile(policyFile, "p, root, *, produce\np, root, *, consume\n");
   const settings = {
-    ...{ "tls-cert": join(files, "server.pem"), "tls-key": join(files, "server.key") },
-    ...{ "tls-client-ca": join(files, "ca.pem"), "tls-client-auth": "request" },
-    ...{ "acl-model": modelFile, "acl-policy": policyFile },
+    "tls-cert": join(files, "server.pem"),
+    "tls-key": join(files, "server.key"),
+    "tls-client-ca": join(files, "ca.pem"),
+    "tls-client-auth": "request",
+    "acl-model": modelFile,
+    "acl-policy": policyFile,
   };
   const logger = new MemoryLogger();
   const server = await LocalServer.start(join(dir, "renewing"), settings, logger);

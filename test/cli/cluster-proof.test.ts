@@ -39,8 +39,10 @@ test("servers know each other by their certificates, and a client's is none of a
   assert.equal((await runCli(["cert", certs, "--client", "billing"])).code, 0);
   const file = (name: string) => join(certs, name);
   const settings = {
-    ...{ "tls-cert": file("server.pem"), "tls-key": file("server.key") },
-    ...{ "tls-client-ca": file("ca.pem"), "cluster-ca": file("ca.pem") },
+    "tls-cert": file("server.pem"),
+    "tls-key": file("server.key"),
+    "tls-client-ca": file("ca.pem"),
+    "cluster-ca": file("ca.pem"),
   };
   const env = {
     PROGLOG_TLS_CA: file("ca.pem"),

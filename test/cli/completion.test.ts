@@ -16,7 +16,9 @@ before(async () => {
   writeProgram(dir);
   server = await LocalServer.start(join(dir, "data"));
   env = {
-    ...{ PATH: `${dir}:${process.env["PATH"]}`, HOME: dir, PROGLOG_SERVER: server.address },
+    PATH: `${dir}:${process.env["PATH"]}`,
+    HOME: dir,
+    PROGLOG_SERVER: server.address,
     PROGLOG_DATA_DIR: join(dir, "data"),
   };
   await server.run(["topic", "create", "orders-of-the-whole-northern-hemisphere"]);

@@ -27,7 +27,10 @@ test("an answer without records is the end only when the next one has none eithe
   const context = { stdout, interrupted, say() {} } as unknown as CommandContext;
   const printed: number[] = [];
   await consumeGroup(server, context, {
-    ...{ topic: "t", group: "g", exec: undefined, isFollowing: false },
+    topic: "t",
+    group: "g",
+    exec: undefined,
+    isFollowing: false,
     countMax: Number.POSITIVE_INFINITY,
     format: ({ offset }) => printed.push(offset),
   });
@@ -66,8 +69,12 @@ test("a mistyped command ends the worker and gives its record back, unless an ea
     const streams = ["ignore", "ignore", "ignore"];
     const context = { stdout, interrupted, streams, say() {} } as unknown as CommandContext;
     const consuming = consumeGroup(server, context, {
-      ...{ topic: "t", group: "g", exec: command, isFollowing: false },
-      ...{ countMax: Number.POSITIVE_INFINITY, format() {} },
+      topic: "t",
+      group: "g",
+      exec: command,
+      isFollowing: false,
+      countMax: Number.POSITIVE_INFINITY,
+      format() {},
     });
     await assert.rejects(consuming, { name: "CommandError" });
     assert.deepEqual(settled, outcomes);

@@ -40,7 +40,12 @@ test("an open stream probes its leader only while a batch waits for its acknowle
   const routing = leaderRouting(createRouterTransport(serverOf(false)), () => SEED, access, clock);
   const writer = new PipelinedWriter({
     ...routing.toWrite("t", true),
-    ...{ topic: "t", topicId: 1, clock, random: new SeededRandom(1), answerMs: 0, retryMs: 0 },
+    topic: "t",
+    topicId: 1,
+    clock,
+    random: new SeededRandom(1),
+    answerMs: 0,
+    retryMs: 0,
     signal: new AbortController().signal,
   });
   const pass = async (seconds: number) => {

@@ -110,7 +110,11 @@ test("verify finds a flipped bit anywhere in a record of a topic, and goes on af
 test("behind a topic's checkpoint an index that does not fit is a note, also of a later segment", async () => {
   const topic = await folder.writeTopic();
   await writeCheckpoint(topic.fs, "", {
-    ...{ partitionId: 1, replicaId: 2, appliedIndex: 11, appliedTerm: 1, startOffset: 0 },
+    partitionId: 1,
+    replicaId: 2,
+    appliedIndex: 11,
+    appliedTerm: 1,
+    startOffset: 0,
     nextOffset: SEGMENT_RECORDS,
     extent: { segments: topic.extent.segments.slice(0, 1) },
     confState: new Uint8Array(0),
@@ -129,7 +133,11 @@ test("behind a topic's checkpoint an index that does not fit is a note, also of 
 test("inspect says that a topic goes on behind a damaged record", async () => {
   const topic = await folder.writeTopic();
   await writeCheckpoint(topic.fs, "", {
-    ...{ partitionId: 1, replicaId: 2, appliedIndex: 26, appliedTerm: 1, startOffset: 0 },
+    partitionId: 1,
+    replicaId: 2,
+    appliedIndex: 26,
+    appliedTerm: 1,
+    startOffset: 0,
     nextOffset: 25,
     extent: topic.extent,
     confState: new Uint8Array(0),
@@ -279,8 +287,15 @@ for (const [what, base, keptFrames, firstLost] of [
     const topic = await folder.writeTopic();
     const { extent } = topic;
     await writeCheckpoint(topic.fs, "", {
-      ...{ partitionId: 1, replicaId: 2, appliedIndex: 26, appliedTerm: 1, startOffset: 0, extent },
-      ...{ nextOffset: NUMBERED.length, confState: new Uint8Array(), state: new Uint8Array() },
+      partitionId: 1,
+      replicaId: 2,
+      appliedIndex: 26,
+      appliedTerm: 1,
+      startOffset: 0,
+      extent,
+      nextOffset: NUMBERED.length,
+      confState: new Uint8Array(),
+      state: new Uint8Array(),
     });
     const part = extent.segments.find((segment) => segment.base === base) ?? assert.fail();
     const frameBytes = part.storeBytes / part.records;

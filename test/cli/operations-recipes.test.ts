@@ -33,8 +33,10 @@ async function follow(script: string): Promise<string> {
     // To ask takes more processor time than what is waited for.
     .replaceAll(/sleep 0\.\d/g, "sleep 0.5");
   const env = {
-    ...{ PATH: `${dir}:${process.env["PATH"]}`, HOME: dir },
-    ...{ PROGLOG_LISTEN: `127.0.0.1:${ports[0]}`, PROGLOG_SERVER: `127.0.0.1:${ports[0]}` },
+    PATH: `${dir}:${process.env["PATH"]}`,
+    HOME: dir,
+    PROGLOG_LISTEN: `127.0.0.1:${ports[0]}`,
+    PROGLOG_SERVER: `127.0.0.1:${ports[0]}`,
   };
   const whole = `set -em\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait || true' EXIT\n${own}`;
   const options = { cwd: dir, env, timeout: RUN_MS_MAX, maxBuffer: 2 ** 26 };

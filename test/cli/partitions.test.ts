@@ -30,7 +30,8 @@ async function run(args: string, input = "", expected = 0) {
 function valuesOf(topic: string, count: number): Promise<string[][]> {
   const read = async (_: unknown, partition: number) => {
     const response = await fetch(`http://${server.address}/proglog.v1.LogService/Consume`, {
-      ...{ method: "POST", headers: { "content-type": "application/json" } },
+      method: "POST",
+      headers: { "content-type": "application/json" },
       body: JSON.stringify({ topic: `${topic}~${partition}`, offset: 0, maxRecords: 1_000 }),
     });
     const { records } = (await response.json()) as { records: { record: { value: string } }[] };
@@ -80,7 +81,8 @@ test("produce lists the lines of a failed partition, and appends all others", as
   await run("topic create partly --partitions 2 --max-delay 0");
   const late = { headers: [{ name: "proglog-not-before", value: "4102444800000000" }] };
   const records = numbers(6).map((index) => ({
-    ...{ key: keyIn(index % 2, 2), value: String(index) },
+    key: keyIn(index % 2, 2),
+    value: String(index),
     ...(index === 3 && late),
   }));
   const input = records.map((record) => `${JSON.stringify(record)}\n`).join("");

@@ -46,9 +46,14 @@ for (const isInterrupted of [true, false]) {
     const taken: number[] = [];
     const settled: Settlement[] = [];
     const member = groupMember({
-      ...{ groups: lossyServer(settled), clock: new SystemClock(), topic: "t", group: "g" },
+      groups: lossyServer(settled),
+      clock: new SystemClock(),
+      topic: "t",
+      group: "g",
       random: new SeededRandom(1),
-      ...{ answerMs: 1_000, giveUpMs: 1_000, signal: stop.signal },
+      answerMs: 1_000,
+      giveUpMs: 1_000,
+      signal: stop.signal,
       failureOf: (thrown) => {
         throw thrown;
       },
@@ -81,9 +86,14 @@ test("a server may be lost before it had a record for the member", async () => {
     settle: async () => ({ lostCount: 0 }),
   };
   const member = groupMember({
-    ...{ groups, clock: new SystemClock(), topic: "t", group: "g", answerMs: 1_000 },
+    groups,
+    clock: new SystemClock(),
+    topic: "t",
+    group: "g",
+    answerMs: 1_000,
     random: new SeededRandom(1),
-    ...{ giveUpMs: 10_000, signal: new AbortController().signal },
+    giveUpMs: 10_000,
+    signal: new AbortController().signal,
     failureOf: () => ({ reason: undefined, message: "lost", isRetryable: true, mayBeDone: true }),
   });
   assert.equal(await member.receive(1, 20_000), undefined);
@@ -103,9 +113,15 @@ test("a lease counts from when the server was called that has answered, not one 
     settle: async () => ({ lostCount: 0 }),
   };
   const member = groupMember({
-    ...{ groups, clock, topic: "t", group: "g", answerMs: 1_000, giveUpMs: 1_000 },
+    groups,
+    clock,
+    topic: "t",
+    group: "g",
+    answerMs: 1_000,
+    giveUpMs: 1_000,
     random: new SeededRandom(1),
-    ...{ failureOf: () => assert.fail(), signal: new AbortController().signal },
+    failureOf: () => assert.fail(),
+    signal: new AbortController().signal,
   });
   assert.equal((await member.receive(1, 0))?.leaseEndMs, 60_000);
 });

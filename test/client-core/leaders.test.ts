@@ -22,7 +22,10 @@ function routed({ urls = [SEED], isTrusted = true } = {}) {
     sent: [] as string[],
   };
   const leaders = new Leaders({
-    ...{ urls, clock, random: new SeededRandom(1), trusts: () => isTrusted },
+    urls,
+    clock,
+    random: new SeededRandom(1),
+    trusts: () => isTrusted,
     identify(url, signal) {
       world.probes.push({ url, signal });
       const id = world.ids.get(url);

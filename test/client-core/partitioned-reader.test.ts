@@ -23,8 +23,14 @@ test("a reader that stands still holds a bounded amount, and then gets every rec
   const page = { records, resumeOffset: 1n, highWatermark: 1n };
   const response = toBinary(ConsumeResponseSchema, create(ConsumeResponseSchema, page));
   const reader = new PartitionedReader({
-    ...{ clock: CLOCK, random: new SeededRandom(1), signal: new AbortController().signal },
-    ...{ topic: "t", topicId: 7, partitionCount: PARTITION_COUNT, start: {}, follows: false },
+    clock: CLOCK,
+    random: new SeededRandom(1),
+    signal: new AbortController().signal,
+    topic: "t",
+    topicId: 7,
+    partitionCount: PARTITION_COUNT,
+    start: {},
+    follows: false,
     calls: {
       async consume(request) {
         assert.equal(fromBinary(ConsumeRequestSchema, request).topicId, 7n);

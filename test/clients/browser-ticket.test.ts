@@ -46,7 +46,8 @@ test("EventSource follows a stream with a ticket through the death of the leader
   const [, secret] = readFileSync(join(dir, "0", "admin-token"), "utf8").split("\n");
   const call = async (method: string, request: object) => {
     const response = await fetch(`http://${servers[0]?.address}/proglog.v1.${method}`, {
-      ...{ method: "POST", body: JSON.stringify(request) },
+      method: "POST",
+      body: JSON.stringify(request),
       headers: { "content-type": "application/json", authorization: `Bearer ${secret}` },
     });
     return await response.text();

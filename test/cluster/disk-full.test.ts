@@ -121,7 +121,9 @@ const ONE_SEGMENT: Partial<NodeSettings> = {
 /** The journal has room ahead, so that it is the topic's files that find none. */
 const LONG_JOURNAL: Partial<NodeSettings> = {
   ...ONE_SEGMENT,
-  ...{ journalFileBytes: 2 ** 20, checkpointBytes: 2 ** 19, journalBytesMax: 2 ** 23 },
+  journalFileBytes: 2 ** 20,
+  checkpointBytes: 2 ** 19,
+  journalBytesMax: 2 ** 23,
   topicInFlightBytesMax: 50_000,
 };
 

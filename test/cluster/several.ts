@@ -125,11 +125,18 @@ export class Several {
     const [first] = this.servers.values();
     const join = options.join ?? (first === server ? [] : [first?.address ?? ""]);
     const cluster: ClusterOptions = {
-      ...{ join, bootstrapExpect: options.bootstrapExpect ?? 0 },
-      ...{ address: () => address, zone: options.zone ?? "", version: "test" },
+      join,
+      bootstrapExpect: options.bootstrapExpect ?? 0,
+      address: () => address,
+      zone: options.zone ?? "",
+      version: "test",
     };
     const node = Node.open({
-      ...{ clock, cluster, core: testCore(), network: port, signal: abort.signal },
+      clock,
+      cluster,
+      core: testCore(),
+      network: port,
+      signal: abort.signal,
       fs: server.fs,
       archive: options.archive,
       random: new SeededRandom(seed),

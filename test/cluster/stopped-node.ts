@@ -66,7 +66,9 @@ export async function withEntries(
   const { term } = journal.replica(replicaId) ?? assert.fail(`no replica ${replicaId}`);
   await new Promise<void>((resolve) => {
     const added = entries.map(({ kind, payload }, at) => ({
-      ...{ index: next + at, term, kind },
+      index: next + at,
+      term,
+      kind,
       payload: [payload],
     }));
     journal.appendRaft({ replicaId, entries: added }, () => resolve());

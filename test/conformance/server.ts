@@ -75,7 +75,11 @@ async function serve(socket: net.Socket): Promise<void> {
     counts,
   });
   const port = await openPort({
-    ...{ host: "127.0.0.1", port: 0, onStream, clock, logger: LOGGER },
+    host: "127.0.0.1",
+    port: 0,
+    onStream,
+    clock,
+    logger: LOGGER,
     ...(tls === undefined ? {} : { tls }),
   });
   writeResponse(socket, port.port, request.serverCreds?.cert ?? new Uint8Array(0));

@@ -13,7 +13,9 @@ test("settings are read and written in the units of the CLI, and an empty one is
   const texts = { "retention-age": "7d", "retention-bytes": "8GiB", compaction: "off" };
   const { settings, updateMask } = update({ ...texts, "replication-factor": " " });
   assert.deepEqual(toJson(TopicSettingsSchema, settings), {
-    ...{ retentionAge: "604800s", retentionBytes: `${2 ** 33}`, compaction: false },
+    retentionAge: "604800s",
+    retentionBytes: `${2 ** 33}`,
+    compaction: false,
   });
   assert.deepEqual(updateMask.paths, [
     ...["retention_age", "retention_bytes", "replication_factor", "compaction"],

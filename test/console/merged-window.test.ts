@@ -61,7 +61,9 @@ function topicOf(partitionCount: number, recordCount: number, valueBytes = 0) {
       const isBack = direction === ReadDirection.NEWEST_FIRST;
       const to = isBack ? Math.max(0, from - most) : Math.min(times.length, from + most);
       const records = (isBack ? range(to, from).reverse() : range(from, to)).map((at) => ({
-        ...{ offset: BigInt(at), appendTimeUnixUs: times[at] ?? 0n, record: { value } },
+        offset: BigInt(at),
+        appendTimeUnixUs: times[at] ?? 0n,
+        record: { value },
       }));
       return { records, resumeOffset: BigInt(to), highWatermark: BigInt(times.length) };
     });

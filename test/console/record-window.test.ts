@@ -15,7 +15,8 @@ async function topicOf(t: TestContext, count: number) {
   const append = async (from: number, to: number) => {
     for (let at = from; at < to; at += 1_000) {
       const records = Array.from({ length: Math.min(1_000, to - at) }, (_, more) => ({
-        ...{ value: utf8(`${at + more}`), key: (at + more) % 2 === 1 ? utf8("odd") : undefined },
+        value: utf8(`${at + more}`),
+        key: (at + more) % 2 === 1 ? utf8("odd") : undefined,
       })).map(({ key, value }) => (key === undefined ? { value } : { key, value }));
       await log.produce({ topic: "t", records });
     }

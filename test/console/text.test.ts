@@ -77,9 +77,11 @@ test("a server message ends with exactly one full stop", () => {
 test("a spreadsheet gets texts, and runs none of them", () => {
   const record = (offset: bigint, key: string, value: string | Uint8Array) =>
     create(ConsumedRecordSchema, {
-      ...{ offset, appendTimeUnixUs: 1_000_000n },
+      offset,
+      appendTimeUnixUs: 1_000_000n,
       record: {
-        ...{ key: utf8(key), value: typeof value === "string" ? utf8(value) : value },
+        key: utf8(key),
+        value: typeof value === "string" ? utf8(value) : value,
         headers: [{ name: "h", value: utf8("1") }],
       },
     });

@@ -36,7 +36,9 @@ test("a cluster that is lost with all its folders is restored from its archive",
     await lost.nodes[0]?.calls.topics.createTopic({ topic: "orders" });
     await lost.whenSettled();
     await lost.nodes[0]?.calls.groups.createGroup({
-      ...{ topic: "orders", group: "g", settings: { lease: LEASE } },
+      topic: "orders",
+      group: "g",
+      settings: { lease: LEASE },
     });
     let isOver = false;
     const workers = [
@@ -71,7 +73,8 @@ test("a cluster that is lost with all its folders is restored from its archive",
     const restored = new Map<number, string>();
     for (let offset = 0n; offset < nextOffset; ) {
       const page = await log.consume({
-        ...{ topic: "orders", start: { case: "offset", value: offset } },
+        topic: "orders",
+        start: { case: "offset", value: offset },
         consistency: ReadConsistency.LINEARIZABLE,
       });
       for (const { offset: at, record } of page.records) {
@@ -86,7 +89,10 @@ test("a cluster that is lost with all its folders is restored from its archive",
     const received = new Set<number>();
     await until("the rest", 90_000, async () => {
       const answer = await groups.receive({
-        ...{ topic: "orders", group: "g", member: "n", maxRecords: 1_000 },
+        topic: "orders",
+        group: "g",
+        member: "n",
+        maxRecords: 1_000,
         wait: { seconds: 1n, nanos: 0 },
       });
       const { records, deliveryId } = answer;

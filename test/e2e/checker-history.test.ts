@@ -30,8 +30,13 @@ test("finds nothing where all is as it was acknowledged", () => {
   const tally = history.judge();
   assert.deepEqual(history.violations, []);
   assert.deepEqual(tally, {
-    ...{ acknowledged: 4, unknown: 0, refused: 0, seen: 4 },
-    ...{ lost: 0, duplicated: 0, reordered: 0 },
+    acknowledged: 4,
+    unknown: 0,
+    refused: 0,
+    seen: 4,
+    lost: 0,
+    duplicated: 0,
+    reordered: 0,
   });
 });
 

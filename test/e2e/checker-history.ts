@@ -80,8 +80,13 @@ export class History {
     known.nextNumbers.set(producer, first + count);
     const floor = known.floor;
     const batch: Writable<Batch> = {
-      ...{ topic, producer, first, count, floor },
-      ...{ outcome: "open", firstOffset: NOTHING_THERE },
+      topic,
+      producer,
+      first,
+      count,
+      floor,
+      outcome: "open",
+      firstOffset: NOTHING_THERE,
     };
     known.batches.push(batch);
     return batch;

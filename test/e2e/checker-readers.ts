@@ -33,7 +33,8 @@ export async function runTail(
     }, 500);
     try {
       const request = {
-        ...{ topic, consistency: ReadConsistency.COMMITTED },
+        topic,
+        consistency: ReadConsistency.COMMITTED,
         start: { case: "offset", value: BigInt(places.get(name) ?? 0) } as const,
         heartbeatInterval: { seconds: 1n, nanos: 0 },
       };
@@ -116,7 +117,9 @@ export async function readWhole(
     try {
       const { records } = await options.targets.clientsOf(node).log.consume(
         {
-          ...{ topic, consistency: ReadConsistency.COMMITTED, maxRecords: 10_000 },
+          topic,
+          consistency: ReadConsistency.COMMITTED,
+          maxRecords: 10_000,
           start: { case: "offset", value: BigInt(next) },
         },
         { timeoutMs: READ_MS_MAX },

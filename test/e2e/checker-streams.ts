@@ -50,7 +50,10 @@ export async function runSequencedStreams(
   while (!options.isStopped()) {
     const waiting: Sent[] = [];
     const error = await runStream(options, {
-      ...{ inFlight, waiting, again, producer: { id, epoch } },
+      inFlight,
+      waiting,
+      again,
+      producer: { id, epoch },
       next: () => {
         sequence += 1n;
         return { batch: newBatch(options), sequence };

@@ -171,8 +171,13 @@ export class WorkLoad {
     let settlements: MessageInitShape<typeof SettlementSchema>[] = [];
     for (let sequence = 1n; !this.#areWorkersStopped; sequence += 1n) {
       const request = {
-        ...{ topic: TOPIC, group: GROUP, member: `worker-${worker}`, sequence, settlements },
-        ...{ maxRecords: integerFrom(random, 1, RECEIVED_MAX), wait: durationFromMs(WAIT_MS) },
+        topic: TOPIC,
+        group: GROUP,
+        member: `worker-${worker}`,
+        sequence,
+        settlements,
+        maxRecords: integerFrom(random, 1, RECEIVED_MAX),
+        wait: durationFromMs(WAIT_MS),
       };
       let answer: ReceiveResponse | undefined;
       let sentMs = 0;

@@ -236,7 +236,10 @@ export class Checker {
 
   #producerOptions(producer: number, topic: string): ProducerOptions {
     return {
-      ...{ producer, topic, history: this.history, paceMs: this.#options.paceMs },
+      producer,
+      topic,
+      history: this.history,
+      paceMs: this.#options.paceMs,
       targets: this.#targetsOf(producer),
       random: makeRandom(this.#options.seed * 1_000 + 500 + producer),
       isStopped: () => this.#areProducersStopped,

@@ -44,8 +44,13 @@ test(`nothing acknowledged is lost, doubled or moved by faults (seed ${SEED})`, 
     return why === undefined;
   });
   const run = await runFaults({
-    ...{ dir: join(dir, "faults"), size: 3, seed: SEED, faults },
-    ...{ paceMs: 100, scale: SCALE, isOnceEach: true },
+    dir: join(dir, "faults"),
+    size: 3,
+    seed: SEED,
+    faults,
+    paceMs: 100,
+    scale: SCALE,
+    isOnceEach: true,
     endsAtMs: performance.now() + MINUTES_MAX * 60_000,
     say: (line) => context.diagnostic(line),
   });

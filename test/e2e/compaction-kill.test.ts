@@ -46,7 +46,9 @@ test(`compacted keys survive ${KILLS} kills, and deleted ones stay away (seed ${
   let number = 0;
   let server = await ServerProcess.start(dir, { flags: FLAGS });
   const settings = {
-    ...{ compaction: true, maxSegmentBytes: 65_536, conflictWindowRecords: 1 },
+    compaction: true,
+    maxSegmentBytes: 65_536,
+    conflictWindowRecords: 1,
     compactionMaxLag: { seconds: 1n, nanos: 0 },
     deletionRetention: { seconds: 0n, nanos: 0 },
   };

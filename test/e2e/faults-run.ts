@@ -63,13 +63,18 @@ export async function runFaults(options: FaultRunOptions): Promise<FaultRun> {
   const { dir, seed, faults, say, scale = 1, signal } = options;
   const random = makeRandom(seed);
   const cluster = await ClusterProcesses.start({
-    ...{ dir, size: options.size, flags: FLAGS },
+    dir,
+    size: options.size,
+    flags: FLAGS,
     hasNetwork: faults.some(({ needs }) => needs === "network"),
     hasClocks: faults.some(({ needs }) => needs === "clocks"),
     diskMib: faults.some(({ needs }) => needs === "disks") ? DISK_MIB : 0,
   });
   const checker = new Checker({
-    ...{ seed, paceMs: options.paceMs, nodes: () => cluster.nodes, hasWorkers: true },
+    seed,
+    paceMs: options.paceMs,
+    nodes: () => cluster.nodes,
+    hasWorkers: true,
     historyFile: `${dir}/history.jsonl`,
   });
   const gapsMs = new Map<string, number[]>();

@@ -96,8 +96,11 @@ export class KeyedFlow {
       stored += 1;
     }
     return {
-      ...{ stored, handled: this.handledCount, repeated: this.#repeatedCount },
-      ...{ storedByPartition, handledByWorker: this.#handledByWorker },
+      stored,
+      handled: this.handledCount,
+      repeated: this.#repeatedCount,
+      storedByPartition,
+      handledByWorker: this.#handledByWorker,
       violations: this.#violations,
     };
   }

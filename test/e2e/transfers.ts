@@ -90,7 +90,8 @@ export class Bank {
       const [first = keyOf(0), second = keyOf(0)] = keys;
       const hasConditions = this.#options.hasConditions !== false;
       const request = {
-        ...{ topic, topicId: read.topicId },
+        topic,
+        topicId: read.topicId,
         ...(hasConditions && { unchangedKeys: keys, unchangedSince: read.readOffset }),
         producer: { id: name, epoch, sequence: BigInt(sequence) },
         records: [recordOf(first, from - amount, id), recordOf(second, to + amount, id)],
@@ -129,7 +130,8 @@ export class Bank {
     const wrong = [...counts].filter(([id, count]) => count !== 2 || !this.acknowledged.has(id));
     const missing = [...this.acknowledged].filter((id) => !counts.has(id));
     return {
-      ...{ acknowledged: this.acknowledged.size, conflicts: this.#conflicts },
+      acknowledged: this.acknowledged.size,
+      conflicts: this.#conflicts,
       repeated: this.#repeated,
       sum: [...balances.values()].reduce((sum, balance) => sum + balance, 0),
       wantedSum: accounts * FIRST_BALANCE,

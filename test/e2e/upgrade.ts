@@ -39,13 +39,17 @@ async function upgrade(t: TestContext, release: Release): Promise<void> {
   const dir = makeFolder("upgrade");
   t.after(() => removeFolder(dir));
   const cluster = await ClusterProcesses.start({
-    ...{ dir: join(dir, "servers"), executable: released },
+    dir: join(dir, "servers"),
+    executable: released,
     hasPings: false,
   });
   t.after(() => cluster.close());
   const hasWorkers = release.featureLevel >= KEYS_LEVEL;
   const checker = new Checker({
-    ...{ nodes: () => cluster.nodes, seed: SEED, paceMs: 300, hasWorkers },
+    nodes: () => cluster.nodes,
+    seed: SEED,
+    paceMs: 300,
+    hasWorkers,
     historyFile: join(dir, "history.jsonl"),
   });
   await checker.start();

@@ -32,7 +32,8 @@ export function createCheckout(t: TestContext) {
   const env = {
     ...Object.fromEntries(inherited),
     PATH: [oldNodeDirectory(), process.env["PATH"]].join(delimiter),
-    ...{ npm_config_cache: join(dir, "../cache"), npm_config_offline: "true" },
+    npm_config_cache: join(dir, "../cache"),
+    npm_config_offline: "true",
     npm_config_update_notifier: "false",
   };
   /** Writes package.json and the lock file for this version of all packages. */

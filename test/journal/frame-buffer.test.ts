@@ -50,8 +50,13 @@ test("a frame is whole, however many bytes are left when it begins", () => {
 
     const listed = filled(free);
     const record = {
-      ...{ replicaId: 7, partitionId: 6, term: 5, vote: 4, commit: 3 },
-      ...{ snapshotIndex: 2, snapshotTerm: 1 },
+      replicaId: 7,
+      partitionId: 6,
+      term: 5,
+      vote: 4,
+      commit: 3,
+      snapshotIndex: 2,
+      snapshotTerm: 1,
     };
     listed.addReplica(FrameType.replicaListed, record);
     const end = lastFrame(listed);

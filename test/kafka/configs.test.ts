@@ -119,9 +119,14 @@ test("Kafka's topic settings", async (t) => {
     return (await describe(client, topic)).own;
   };
   const GIVEN = {
-    ...{ "cleanup.policy": "delete,compact", "retention.ms": "0", "retention.bytes": LONG_MAX },
-    ...{ "segment.ms": "3600000", "segment.bytes": "2147483647", "compression.type": "lz4" },
-    ...{ "min.cleanable.dirty.ratio": "0.1", "min.insync.replicas": "2" },
+    "cleanup.policy": "delete,compact",
+    "retention.ms": "0",
+    "retention.bytes": LONG_MAX,
+    "segment.ms": "3600000",
+    "segment.bytes": "2147483647",
+    "compression.type": "lz4",
+    "min.cleanable.dirty.ratio": "0.1",
+    "min.insync.replicas": "2",
     "message.format.version": "3.0-IV1",
   };
 
@@ -134,7 +139,10 @@ test("Kafka's topic settings", async (t) => {
       "flush.ms": "+07",
     };
     assert.deepEqual(await ownAfter(topic, loose), {
-      ...{ ...GIVEN, "min.cleanable.dirty.ratio": "1.0E-4", preallocate: "true", "flush.ms": "7" },
+      ...GIVEN,
+      "min.cleanable.dirty.ratio": "1.0E-4",
+      preallocate: "true",
+      "flush.ms": "7",
     });
     await alter(client, topic, { "min.cleanable.dirty.ratio": "1" }, { isComplete: true });
     const { all, own } = await describe(client, topic);

@@ -227,7 +227,8 @@ test("every server of three administers topics", async (t) => {
   }
   for (const partition of [0, 1, 2]) {
     const shown = await fetch(`http://${servers[0]?.address}/proglog.v1.TopicService/GetTopic`, {
-      ...{ method: "POST", headers: { "content-type": "application/json" } },
+      method: "POST",
+      headers: { "content-type": "application/json" },
       body: JSON.stringify({ topic: `wide~${partition}` }),
     });
     assert.match(await shown.text(), /"retentionBytes":"5000000"/);

@@ -20,7 +20,11 @@ export interface CommandParts {
 
 export function serverOf(nodeId: string, fields: Partial<ServerInfo> = {}): ServerInfo {
   return {
-    ...{ nodeId, address: `${nodeId}:8400`, zone: "", version: "1.0.0", featureLevel: 1 },
+    nodeId,
+    address: `${nodeId}:8400`,
+    zone: "",
+    version: "1.0.0",
+    featureLevel: 1,
     folderNonce: "ab",
     ...fields,
   };
@@ -62,7 +66,10 @@ export function commandsOf(parts: CommandParts): fc.Arbitrary<CatalogueCommand> 
     fc.record({
       kind: fc.constant("create" as const),
       clockUs,
-      ...{ name, topicCountMax, settings, places },
+      name,
+      topicCountMax,
+      settings,
+      places,
     }),
     fc.record({ kind: fc.constant("delete" as const), clockUs, name, topicId }),
     fc.record({

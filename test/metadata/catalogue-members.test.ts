@@ -49,7 +49,8 @@ test("a field of a server that is too long, or not of its characters, is refused
   const found = { kind: "found", clockUs: 0, clusterId: "", server: serverOf("n1") } as const;
   const metadata = { field: "clusterId" };
   assert.deepEqual(new CatalogueState().apply(found), {
-    ...{ kind: "refused", reason: "FIELD_INVALID" },
+    kind: "refused",
+    reason: "FIELD_INVALID",
     metadata,
   });
 });
@@ -130,7 +131,8 @@ test("at feature level 1 the catalogue's state is what the first release reads a
 
 function tooOld(serverId: string, featureLevel: number, featureLevelMin: number) {
   const metadata = {
-    ...{ serverId, featureLevel: `${featureLevel}` },
+    serverId,
+    featureLevel: `${featureLevel}`,
     featureLevelMin: `${featureLevelMin}`,
   };
   return { kind: "refused", reason: "SERVER_TOO_OLD", metadata };

@@ -38,7 +38,9 @@ const command = commandsOf({
 const commands = fc.array(command, { maxLength: 80, size: "max" });
 
 const found: CatalogueCommand = {
-  ...{ kind: "found", clockUs: 1, clusterId: "c1" },
+  kind: "found",
+  clockUs: 1,
+  clusterId: "c1",
   server: serverOf("n1"),
 };
 
@@ -227,7 +229,10 @@ test("pages are slices of the names in order, whatever prefix and place they beg
 });
 
 const create = {
-  ...{ kind: "create" as const, clockUs: 5, topicCountMax: 99, settings: {} },
+  kind: "create" as const,
+  clockUs: 5,
+  topicCountMax: 99,
+  settings: {},
   places: placesOf("n1"),
 };
 
@@ -240,7 +245,10 @@ test("a snapshot that is cut, longer, or of an unknown version is malformed", ()
   state.apply({ ...create, name: "a" });
   state.apply({ ...create, name: "b", places: placesOf("n1", "n2") });
   state.apply({
-    ...{ kind: "place", clockUs: 0, partitionId: 2, placementVersion: 1 },
+    kind: "place",
+    clockUs: 0,
+    partitionId: 2,
+    placementVersion: 1,
     places: placesOf("n1"),
   });
   state.apply({ kind: "delete", clockUs: 0, name: "a", topicId: 0 });

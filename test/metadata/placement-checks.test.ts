@@ -112,7 +112,8 @@ test("a move keeps the part that the replica plays, and is refused by name other
   const move = (partitionId: number, sourceNodeId: string, targetNodeId: string) =>
     planMove(world.layout(), { partitionId, sourceNodeId, targetNodeId });
   assert.deepEqual(move(1, "n02", "n04"), {
-    ...{ partitionId: 1, placementVersion: 1 },
+    partitionId: 1,
+    placementVersion: 1,
     places: [
       { nodeId: "n01", role: "voter" },
       { nodeId: "n04", role: "voter" },

@@ -17,7 +17,10 @@ const number = fc.maxSafeNat();
 const ids = fc.array(number, { maxLength: 9 });
 const data = fc.uint8Array({ maxLength: 300 });
 const conf: fc.Arbitrary<ConfState> = fc.record({
-  ...{ voters: ids, learners: ids, votersOutgoing: ids, learnersNext: ids },
+  voters: ids,
+  learners: ids,
+  votersOutgoing: ids,
+  learnersNext: ids,
   autoLeave: fc.boolean(),
 });
 const UNFIT = [-1, 0.5, 2 ** 53, Number.NaN];
@@ -53,7 +56,10 @@ test("entries, snapshots and hard states come back from the core", () => {
 
 test("what does not fit between host and core, or into a checkpoint, is not encoded", () => {
   const none: ConfState = {
-    ...{ voters: [], learners: [], votersOutgoing: [], learnersNext: [] },
+    voters: [],
+    learners: [],
+    votersOutgoing: [],
+    learnersNext: [],
     autoLeave: false,
   };
   const snapshot: CoreSnapshot = { index: 1, term: 1, conf: none, data: new Uint8Array() };

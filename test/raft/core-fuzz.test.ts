@@ -125,7 +125,10 @@ const number = fc.oneof(
 const bytes = fc.uint8Array({ maxLength: 20 });
 const ids = fc.array(fc.nat(6), { maxLength: 4 });
 const confs = fc.record({
-  ...{ voters: ids, learners: ids, votersOutgoing: ids, learnersNext: ids },
+  voters: ids,
+  learners: ids,
+  votersOutgoing: ids,
+  learnersNext: ids,
   autoLeave: fc.boolean(),
 });
 const snapshots = fc.record({ index: number, term: number, conf: confs, data: bytes });
@@ -139,8 +142,13 @@ const lies: fc.Arbitrary<MessageFields> = fc
     type: fc.nat(25),
     to: fc.oneof({ arbitrary: fc.constant(VICTIM), weight: 9 }, { arbitrary: number, weight: 1 }),
     from: fc.oneof({ arbitrary: fc.constantFrom(1, 3, 4), weight: 9 }, number),
-    ...{ term: number, logTerm: number, index: number, commit: number, rejectHint: number },
-    ...{ isReject: fc.boolean(), entries },
+    term: number,
+    logTerm: number,
+    index: number,
+    commit: number,
+    rejectHint: number,
+    isReject: fc.boolean(),
+    entries,
     context: fc.option(fc.oneof(bytes, fc.uint8Array({ minLength: 8, maxLength: 8 }))),
     snapshot: fc.option(snapshots),
   })

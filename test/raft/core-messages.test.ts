@@ -37,7 +37,10 @@ const bytes = fc.uint8Array({ maxLength: 12 });
 const ids = fc.array(number, { maxLength: 3 });
 const conf = fc.record(
   {
-    ...{ voters: ids, learners: ids, votersOutgoing: ids, learnersNext: ids },
+    voters: ids,
+    learners: ids,
+    votersOutgoing: ids,
+    learnersNext: ids,
     autoLeave: fc.boolean(),
   },
   { noNullPrototype: true },
@@ -47,10 +50,16 @@ const snapshots = fc.record(
   { noNullPrototype: true },
 );
 const fields = fc.record({
-  ...{ type: fc.nat(255), to: number, from: number, term: number, logTerm: number },
+  type: fc.nat(255),
+  to: number,
+  from: number,
+  term: number,
+  logTerm: number,
   // The indexes of the entries are counted on from it.
   index: fc.oneof(fc.nat(20), fc.nat(2 ** 53 - 100)),
-  ...{ commit: number, rejectHint: number, isReject: fc.boolean() },
+  commit: number,
+  rejectHint: number,
+  isReject: fc.boolean(),
   entries: fc.array(fc.record({ term: number, type: fc.nat(2), data: bytes }), { maxLength: 8 }),
 });
 
@@ -82,7 +91,9 @@ test("everything that is in a message can be read out of it", () => {
 test("what is cut off, too long or over a limit is no message", () => {
   const entries = [{ term: 3, type: 0, data: bytesOf("data") }];
   const snapshot = {
-    ...{ index: 7, term: 3, data: bytesOf("state") },
+    index: 7,
+    term: 3,
+    data: bytesOf("state"),
     conf: { voters: [1], learners: [2], votersOutgoing: [], learnersNext: [], autoLeave: false },
   };
   const message = makeMessage({ type: 3, entries, context: bytesOf("context"), snapshot });
@@ -117,7 +128,11 @@ test("any bytes are a message or not, and reading those that are ends", () => {
 });
 
 const appends = fc.record({
-  ...{ to: number, from: number, term: number, logTerm: number, commit: number },
+  to: number,
+  from: number,
+  term: number,
+  logTerm: number,
+  commit: number,
   index: fc.nat(1000),
   entries: fc.array(
     fc.tuple(fc.record({ term: number, type: fc.nat(2), data: bytes }), fc.nat(100)),

@@ -19,7 +19,9 @@ function crowded(count: number, isUp = true) {
   const partitions = Array.from({ length: count }, (_, partitionId) => {
     const counts = { ticks: 0, losses: 0 };
     const partition: NodePartition = {
-      ...{ partitionId, replicaId: partitionId, core: undefined },
+      partitionId,
+      replicaId: partitionId,
+      core: undefined,
       receive: () => {},
       beforeTick: () => {
         counts.ticks += 1;

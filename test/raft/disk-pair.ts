@@ -70,15 +70,24 @@ export class DiskMember {
   async #journal(onFailure: (error: unknown) => void): Promise<Journal> {
     const { fs, id } = this;
     const journal = await Journal.open({
-      ...{ fs, clock: this.#clock, logger: SILENT_LOGGER, onFailure, sync: "always" },
+      fs,
+      clock: this.#clock,
+      logger: SILENT_LOGGER,
+      onFailure,
+      sync: "always",
       random: new SeededRandom(id * 100 + this.lives),
       fileBytes: 64 * 1024,
     });
     if (journal.replica(id) === undefined) {
       const { index, term } = this.#saved;
       await journal.addReplica({
-        ...{ replicaId: id, partitionId: TOPIC, term, vote: 0, commit: index },
-        ...{ snapshotIndex: index, snapshotTerm: term },
+        replicaId: id,
+        partitionId: TOPIC,
+        term,
+        vote: 0,
+        commit: index,
+        snapshotIndex: index,
+        snapshotTerm: term,
       });
     }
     return journal;
@@ -108,7 +117,9 @@ export class DiskMember {
     const core = coreOfLife();
     this.#core = core;
     this.node = new RaftNode({
-      ...{ core, clock, logger: SILENT_LOGGER },
+      core,
+      clock,
+      logger: SILENT_LOGGER,
       members: { nodeOf: (_topicId, replicaId) => `n${replicaId}` },
       transport: {
         send: (nodeId, envelope) => {
@@ -120,11 +131,16 @@ export class DiskMember {
           return true;
         },
       },
-      ...{ journal, proposalBudget: new ProposalBudget(LANE) },
+      journal,
+      proposalBudget: new ProposalBudget(LANE),
       listener: { failed: onFailure, replicaFailed: (_topicId, error) => onFailure(error) },
     });
     this.partition = new Replica(this.node, machine, machine, {
-      ...{ partitionId: TOPIC, replicaId: id, conf, appliedIndex: index, appliedTerm: term },
+      partitionId: TOPIC,
+      replicaId: id,
+      conf,
+      appliedIndex: index,
+      appliedTerm: term,
     });
     this.node.start();
   }

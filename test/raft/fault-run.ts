@@ -48,7 +48,8 @@ export class FaultRun {
     const count = this.#chance(0.5) ? 3 : 5;
     const voters = count === 5 && this.#chance(0.5) ? [1, 2, 3] : undefined;
     this.#cluster = new RaftCluster({
-      ...{ seed, count },
+      seed,
+      count,
       ...(voters === undefined ? {} : { voters }),
       limits: {
         idleTicks: this.#chance(0.5) ? 5 : 50,

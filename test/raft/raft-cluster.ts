@@ -126,7 +126,11 @@ export class Member {
       },
     });
     this.partition = new Replica(this.node, this.machine, this.machine, {
-      ...{ partitionId: TOPIC, replicaId: this.id, conf, appliedIndex: index, appliedTerm: term },
+      partitionId: TOPIC,
+      replicaId: this.id,
+      conf,
+      appliedIndex: index,
+      appliedTerm: term,
     });
     this.node.start();
     return this.partition.recover();

@@ -31,27 +31,42 @@ async function open(
   const failures: unknown[] = [];
   const onFailure = (error: unknown) => failures.push(error);
   const journal = await Journal.open({
-    ...{ fs, clock, logger: SILENT_LOGGER, onFailure, sync: "always" },
+    fs,
+    clock,
+    logger: SILENT_LOGGER,
+    onFailure,
+    sync: "always",
     random: new SeededRandom(seed),
     fileBytes: 64 * 1024,
   });
   if (journal.replica(REPLICA) === undefined) {
     await journal.addReplica({
-      ...{ replicaId: REPLICA, partitionId: 1, term: 1, vote: 0, commit: 1 },
-      ...{ snapshotIndex: 1, snapshotTerm: 1 },
+      replicaId: REPLICA,
+      partitionId: 1,
+      term: 1,
+      vote: 0,
+      commit: 1,
+      snapshotIndex: 1,
+      snapshotTerm: 1,
     });
   }
   const node = new RaftNode({
-    ...{ core: coreOfLife(), clock, logger: SILENT_LOGGER },
-    ...{ journal, proposalBudget: new ProposalBudget(LANE) },
+    core: coreOfLife(),
+    clock,
+    logger: SILENT_LOGGER,
+    journal,
+    proposalBudget: new ProposalBudget(LANE),
     listener: { failed: onFailure, replicaFailed: (_topicId, error) => onFailure(error) },
     transport: { send: () => false },
     members: { nodeOf: () => undefined },
   });
   const machine = new Recorder(saved.applied, saved.index);
   const partition = new Replica(node, machine, machine, {
-    ...{ partitionId: 1, replicaId: REPLICA, conf: confOf([REPLICA]) },
-    ...{ appliedIndex: saved.index, appliedTerm: saved.term },
+    partitionId: 1,
+    replicaId: REPLICA,
+    conf: confOf([REPLICA]),
+    appliedIndex: saved.index,
+    appliedTerm: saved.term,
   });
   node.start();
   const recovered = partition.recover();

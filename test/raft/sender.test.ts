@@ -67,7 +67,8 @@ function setUp(options: { messageBytesMax?: number; holdMs?: number } = {}) {
     room: undefined,
   };
   const replica: SendingReplica = {
-    ...{ partitionId: 1, replicaId: 1 },
+    partitionId: 1,
+    replicaId: 1,
     send(_to, message, payloads) {
       if (!parts.isOpen) return false;
       const texts = payloads?.map((payload) => new TextDecoder().decode(payload));

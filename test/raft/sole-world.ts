@@ -45,7 +45,9 @@ export function openSole(options: SoleOptions = {}) {
   };
   const node = new RaftNode({
     core: core ?? (() => Promise.reject(new Error("A partition of one needs no module"))),
-    ...{ journal, clock, logger: SILENT_LOGGER },
+    journal,
+    clock,
+    logger: SILENT_LOGGER,
     buffers: poisoningPool(),
     proposalBudget: new ProposalBudget(limits),
     listener: {
@@ -59,7 +61,10 @@ export function openSole(options: SoleOptions = {}) {
   node.start();
   const machine = new Recorder([], appliedIndex);
   const partition = new Replica(node, machine, machine, {
-    ...{ partitionId: 1, replicaId: REPLICA, appliedIndex, appliedTerm: 1 },
+    partitionId: 1,
+    replicaId: REPLICA,
+    appliedIndex,
+    appliedTerm: 1,
     conf: confOf([REPLICA], options.learners ?? []),
   });
   const propose = (text: string, more: Partial<ProposeOptions> = {}) => {

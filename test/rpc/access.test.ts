@@ -232,7 +232,8 @@ test("a call of nobody is answered with the scheme that is wanted", async (t) =>
   await api.token("t", "orders", "consume");
   for (const way of ["TopicService/GetTopic", "LogService/Produce", "TopicService/CreateTopic"]) {
     const response = await fetch(`http://127.0.0.1:${api.port}/proglog.v1.${way}`, {
-      ...{ method: "POST", body: '{"topic":"orders"}' },
+      method: "POST",
+      body: '{"topic":"orders"}',
       headers: { "content-type": "application/json" },
     });
     assert.equal(response.status, 401, way);
@@ -245,7 +246,10 @@ test("a caller that has used what it may is told when to come back, others are n
   const other = await api.token("other", "orders", "produce");
   const { secret, hash } = newSecret(random);
   await api.change({
-    ...{ kind: "createToken", name: "slow", hash, expireTimeUs: 0 },
+    kind: "createToken",
+    name: "slow",
+    hash,
+    expireTimeUs: 0,
     limits: { ...NO_LIMITS, callsPerSecond: 2, streams: 1 },
     grants: [{ actions: actionsOf(["produce", "consume"]), topic: "orders" }],
   });

@@ -16,8 +16,10 @@ for (const way of WAYS) {
     const keys = [text("a"), text("b")];
     const read = await log.getLatest({ ...TOPIC, keys });
     const condition = {
-      ...{ ...TOPIC, topicId: read.topicId },
-      ...{ unchangedKeys: keys, unchangedSince: read.readOffset },
+      ...TOPIC,
+      topicId: read.topicId,
+      unchangedKeys: keys,
+      unchangedSince: read.readOffset,
     };
     // Another key is no reason to refuse.
     await log.produce({ ...TOPIC, records: [record("c")] });
@@ -28,7 +30,10 @@ for (const way of WAYS) {
       "KEY_CHANGED",
     );
     assert.deepEqual(metadata, {
-      ...{ topic: "default", unchangedSince: "3", keyNumber: "0", offset: "4" },
+      topic: "default",
+      unchangedSince: "3",
+      keyNumber: "0",
+      offset: "4",
     });
     const again = await log.getLatest({ ...TOPIC, keys });
     assert.equal(again.readOffset, 6n);
@@ -42,8 +47,11 @@ for (const way of WAYS) {
     const { log } = clientsOf(server.port, way);
     const { topicId } = await log.consume(TOPIC);
     const whole = {
-      ...{ ...TOPIC, topicId, records: [{}] },
-      ...{ unchangedKeys: [text("a")], unchangedSince: 0n },
+      ...TOPIC,
+      topicId,
+      records: [{}],
+      unchangedKeys: [text("a")],
+      unchangedSince: 0n,
     };
     const cases: readonly (readonly [change: object, field: string])[] = [
       [{ topicId: 0n }, "topic_id"],

@@ -184,8 +184,14 @@ for (const { name, direct } of WAYS) {
     const body = await new Promise<string>((resolve, reject) => {
       const sent = https.request(
         {
-          ...{ host: "127.0.0.1", port: served.port, path: UNARY, method: "POST" },
-          ...{ ca, ...client, agent: false, headers: { "content-type": "application/proto" } },
+          host: "127.0.0.1",
+          port: served.port,
+          path: UNARY,
+          method: "POST",
+          ca,
+          ...client,
+          agent: false,
+          headers: { "content-type": "application/proto" },
         },
         (answer) => {
           const chunks: Buffer[] = [];

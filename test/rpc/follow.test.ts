@@ -220,8 +220,13 @@ test("any server changes a stream, and topics that others lead are read there", 
   leader.topics.topic("default").append(record("a"));
   leader.cluster.memberList = other.cluster.memberList = [leader, other].map(
     ({ cluster, address }) => ({
-      ...{ nodeId: cluster.nodeId, address, zone: "", state: "active", isUp: true },
-      ...{ version: "0", featureLevel: 1 },
+      nodeId: cluster.nodeId,
+      address,
+      zone: "",
+      state: "active",
+      isUp: true,
+      version: "0",
+      featureLevel: 1,
     }),
   );
   const stream = new Followed(other.port);

@@ -64,7 +64,11 @@ export async function startGuarded(
     async token(name, topic, ...actions) {
       const { secret, hash } = newSecret(random);
       await cluster.changeAccess({
-        ...{ kind: "createToken", name, hash, expireTimeUs: 0, limits: NO_LIMITS },
+        kind: "createToken",
+        name,
+        hash,
+        expireTimeUs: 0,
+        limits: NO_LIMITS,
         grants: [{ actions: actionsOf(actions), topic }],
       });
       return { authorization: `Bearer ${secret}` };

@@ -36,8 +36,11 @@ const VALUE = Uint8Array.from({ length: 100_000 }, (_, at) => at % 199);
 const BATCH = { topic: "default", records: [{ value: VALUE }] };
 const UNARY = encode(ProduceRequestSchema, BATCH);
 const ACKNOWLEDGEMENT: Acknowledgement = {
-  ...{ firstOffset: 0, lastOffset: 0, appendTimeUs: 1 },
-  ...{ durability: "synced-one", duplicate: false },
+  firstOffset: 0,
+  lastOffset: 0,
+  appendTimeUs: 1,
+  durability: "synced-one",
+  duplicate: false,
 };
 
 /** Counts the buffers that are taken. */
@@ -73,7 +76,10 @@ function setUp(limits: Partial<RequestLimits> = {}) {
   const methods = server.all(logService(REQUEST_LIMITS, { hasRecordIds: true }));
   const contexts: RequestContext[] = [];
   const calls = new CallServer([{ desc: LogService, endsWithDrain: true, methods }], {
-    ...{ clock, buffers, logger: SILENT_LOGGER, state: new ServingState() },
+    clock,
+    buffers,
+    logger: SILENT_LOGGER,
+    state: new ServingState(),
     errors: new ErrorMap(SILENT_LOGGER, "test", assert.ifError),
     limits: { ...REQUEST_LIMITS, ...limits },
     hook: (context) => contexts.push(context),
@@ -83,9 +89,20 @@ function setUp(limits: Partial<RequestLimits> = {}) {
     let listener: CloseListener | undefined;
     const ignore = () => {};
     const stream = {
-      ...{ isHttp2: true, isOpen: true, method: "POST", headers, connection: new Socket() },
-      ...{ pause: ignore, resume: ignore, whenDrained: ignore, write: () => true, end: ignore },
-      ...{ respond: ignore, respondOnly: ignore, respondWhole: ignore, pendingBytes: 0 },
+      isHttp2: true,
+      isOpen: true,
+      method: "POST",
+      headers,
+      connection: new Socket(),
+      pause: ignore,
+      resume: ignore,
+      whenDrained: ignore,
+      write: () => true,
+      end: ignore,
+      respond: ignore,
+      respondOnly: ignore,
+      respondWhole: ignore,
+      pendingBytes: 0,
       read: (next: BodyReader | undefined) => {
         reader = next;
       },

@@ -45,7 +45,8 @@ type Json = any;
 /** @returns the response, or the reason, the metadata and the message of the error */
 async function call(method: string, body: object, headers = {}, server = 0): Promise<Json> {
   const response = await fetch(`http://${addresses[server]}/proglog.v1.${method}`, {
-    ...{ method: "POST", body: JSON.stringify(body) },
+    method: "POST",
+    body: JSON.stringify(body),
     headers: { "content-type": "application/json", ...headers },
   });
   const json: Json = await response.json();
@@ -186,7 +187,8 @@ test("plain HTTP appends without a key take turns too, unless they have an ID", 
   await awaitLeaders(topic);
   const post = (server: number, headers = {}) =>
     fetch(`http://${addresses[server]}/streams/${topic}`, {
-      ...{ method: "POST", body: "[1, 2]" },
+      method: "POST",
+      body: "[1, 2]",
       headers: { "content-type": "application/json", ...headers },
     });
   for (let batch = 0; batch < COUNT; batch += 1) assert.equal((await post(0)).status, 204);
@@ -246,7 +248,8 @@ test("an HTTP stream keeps its state and its evicted producers in the partition 
   const key = keyIn(4);
   const send = (method: string, server: number, body: string | null, headers = {}) =>
     fetch(`http://${addresses[server % 3]}/streams/${topic}/${key}`, {
-      ...{ method, body },
+      method,
+      body,
       headers: { "content-type": "text/plain", ...headers },
     });
   const producer = (id: number) => ({

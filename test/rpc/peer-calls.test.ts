@@ -316,8 +316,13 @@ test("how a server is comes whole, with all that it says", async (t) => {
   const one = await world.start("one");
   const two = await world.start("two");
   const rates = {
-    ...{ appends: 1.5, appendedRecords: 2, appendedBytes: 3, readRecords: 4, readBytes: 5 },
-    ...{ appendP50Seconds: 0.25, appendP99Seconds: undefined },
+    appends: 1.5,
+    appendedRecords: 2,
+    appendedBytes: 3,
+    readRecords: 4,
+    readBytes: 5,
+    appendP50Seconds: 0.25,
+    appendP99Seconds: undefined,
   };
   const report: ServerReport = {
     isReady: true,

@@ -220,7 +220,9 @@ test("a server takes no process in that says to be itself", async (t) => {
   const world = new PeerWorld(t);
   const original = await world.start("one");
   original.host.answerJoin = async () => ({
-    ...{ clusterId: "cluster", clusterReplicaId: 7, members: [] },
+    clusterId: "cluster",
+    clusterReplicaId: 7,
+    members: [],
   });
   const copy = await world.start("one");
   const said = { nodeId: "one", address: "elsewhere:1", zone: "", version: "", featureLevel: 1 };

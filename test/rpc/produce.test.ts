@@ -114,7 +114,10 @@ test("JSON and binary calls see the same records", async (t) => {
   const path = `${CONSUME}?connect=v1&encoding=json&message=${encodeURIComponent('{"topic":"default"}')}`;
   const read = JSON.parse((await request(port, path)).body) as { records: { record: unknown }[] };
   assert.deepEqual(read.records[0]?.record, {
-    ...{ key: "aw==", value: "dg==", headers: [], deletion: false },
+    key: "aw==",
+    value: "dg==",
+    headers: [],
+    deletion: false,
   });
 });
 

@@ -12,7 +12,10 @@ async function elect(): Promise<void> {
     monotonicNs: () => process.hrtime.bigint(),
   });
   const group = core.open({
-    ...{ replicaId: 1, electionTicks: 10, heartbeatTicks: 1, appliedIndex: 1 },
+    replicaId: 1,
+    electionTicks: 10,
+    heartbeatTicks: 1,
+    appliedIndex: 1,
     hardState: { term: 1, vote: 0, commit: 1 },
     conf: { voters: [1], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false },
     log: {
@@ -22,7 +25,8 @@ async function elect(): Promise<void> {
       entries: () => [],
       snapshot: () => ({ index: 1, term: 1, conf: group.status().conf, data: EMPTY_BYTES }),
     },
-    ...{ inflightMessagesMax: 64, messageBytesMax: 4096 },
+    inflightMessagesMax: 64,
+    messageBytesMax: 4096,
   });
   group.campaign();
   while (group.hasReady) {

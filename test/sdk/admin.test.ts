@@ -19,11 +19,22 @@ useServer((client) => {
 
 test("a topic takes every setting of the API, and reports it", async () => {
   const settings: Required<TopicSettings> = {
-    ...{ retentionAge: 86_400_000, retentionBytes: 2 ** 33, replicationFactor: 1 },
-    ...{ maxRecordBytes: 2_048, maxSegmentBytes: 4_096, maxSegmentRecords: 7 },
-    ...{ conflictWindowRecords: 9, compaction: true, compactionMinLag: 1_500 },
-    ...{ compactionMaxLag: 60_000, tombstoneRetention: 5_000, deduplicationWindow: 7_000 },
-    ...{ stampWriter: true, maxDelay: 0, partitions: 2, partitioning: "client" as const },
+    retentionAge: 86_400_000,
+    retentionBytes: 2 ** 33,
+    replicationFactor: 1,
+    maxRecordBytes: 2_048,
+    maxSegmentBytes: 4_096,
+    maxSegmentRecords: 7,
+    conflictWindowRecords: 9,
+    compaction: true,
+    compactionMinLag: 1_500,
+    compactionMaxLag: 60_000,
+    tombstoneRetention: 5_000,
+    deduplicationWindow: 7_000,
+    stampWriter: true,
+    maxDelay: 0,
+    partitions: 2,
+    partitioning: "client" as const,
   };
   assert.equal(Object.keys(settings).length, TopicSettingsSchema.fields.length);
   const created = await admin.createTopic("all", settings);
@@ -66,8 +77,14 @@ test("topics are created, listed, trimmed and deleted", async () => {
 
 test("a consumer group takes every setting, shows its lag, and can be moved", async () => {
   const settings: Required<GroupSettings> = {
-    ...{ order: "total", lease: 2_500, maxAttempts: 2, retryDelay: 0, maxOpenRecords: 3 },
-    ...{ maxDeadLetters: 4, maxBlockedKeys: 5, continuePastDeadLetters: true },
+    order: "total",
+    lease: 2_500,
+    maxAttempts: 2,
+    retryDelay: 0,
+    maxOpenRecords: 3,
+    maxDeadLetters: 4,
+    maxBlockedKeys: 5,
+    continuePastDeadLetters: true,
     holdsRetention: true,
   };
   assert.equal(Object.keys(settings).length, GroupSettingsSchema.fields.length);

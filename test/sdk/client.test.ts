@@ -102,8 +102,11 @@ test("a condition that does not hold appends nothing, and the error says why", a
   assert.deepEqual(
     { reason, code, isRetryable, mayBeDone, next: metadata["nextOffset"] },
     {
-      ...{ reason: "OFFSET_MISMATCH", code: "failed_precondition", next: "1" },
-      ...{ isRetryable: false, mayBeDone: false },
+      reason: "OFFSET_MISMATCH",
+      code: "failed_precondition",
+      next: "1",
+      isRetryable: false,
+      mayBeDone: false,
     },
   );
   assert.deepEqual(await texts(topic.read()), ["a", "c"]);
@@ -191,7 +194,9 @@ test("many records go at full speed, in order, from lists and from slow sources"
   assert.deepEqual(all.slice(-2), ["slow", "end"]);
   assert.ok(all.slice(0, count).every((value, at) => value === `${at}`));
   assert.deepEqual(await topic.appendAll([]), {
-    ...{ count: 0, firstOffset: undefined, lastOffset: undefined },
+    count: 0,
+    firstOffset: undefined,
+    lastOffset: undefined,
   });
 });
 
@@ -429,7 +434,9 @@ test("the token is asked for before each call", async () => {
     },
   });
   await assert.rejects(tokenless.topic(name).append("a"), {
-    ...{ code: "unauthenticated", message: "Cannot get a token: no login", mayBeDone: false },
+    code: "unauthenticated",
+    message: "Cannot get a token: no login",
+    mayBeDone: false,
   });
 });
 

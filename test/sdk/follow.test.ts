@@ -111,7 +111,10 @@ test("a loop ends alone with its reason", async () => {
   await Promise.all([topic.append("a"), other.append("a")]);
   await Promise.all([take(deleted, 1), take(kept, 1)]);
   const ended = assert.rejects(take(deleted, 1), {
-    ...{ name: "LogError", code: "not_found", reason: "TOPIC_NOT_FOUND", isRetryable: false },
+    name: "LogError",
+    code: "not_found",
+    reason: "TOPIC_NOT_FOUND",
+    isRetryable: false,
     metadata: { topic: topic.name },
   });
   const response = await fetch(`${server.address}/proglog.v1.TopicService/DeleteTopic`, {

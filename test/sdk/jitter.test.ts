@@ -43,8 +43,14 @@ const CLIENTS: Readonly<Record<string, Client>> = {
         receive: async ({ sequence }) => (sequence === 1n ? nothing : fail()),
         settle: fail,
       },
-      ...{ clock, random, failureOf, topic: "t", group: "g" },
-      ...{ answerMs: 1_000, giveUpMs: 30_000, signal: NEVER },
+      clock,
+      random,
+      failureOf,
+      topic: "t",
+      group: "g",
+      answerMs: 1_000,
+      giveUpMs: 30_000,
+      signal: NEVER,
     });
     await member.receive(1, 0);
     await member.receive(1, 0);
@@ -52,7 +58,13 @@ const CLIENTS: Readonly<Record<string, Client>> = {
   async "producers of the command line"({ clock, random }, fail) {
     const writer = new PipelinedWriter({
       transport: { stream: fail } as unknown as Transport,
-      ...{ clock, random, topic: "t", topicId: 1, answerMs: 0, retryMs: 30_000, signal: NEVER },
+      clock,
+      random,
+      topic: "t",
+      topicId: 1,
+      answerMs: 0,
+      retryMs: 30_000,
+      signal: NEVER,
       producer: { id: "p", epoch: 1, inFlightMax: 5 },
     });
     await writer.send({ bytes: new Uint8Array(2), recordCount: 1 });

@@ -42,7 +42,8 @@ after(async () => {
 
 function post(address: string, method: string, body: object, headers = {}): Promise<Response> {
   return fetch(`http://${address}/${method}`, {
-    ...{ method: "POST", body: JSON.stringify(body) },
+    method: "POST",
+    body: JSON.stringify(body),
     headers: { "content-type": "application/json", ...headers },
   });
 }

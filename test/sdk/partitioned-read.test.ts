@@ -18,7 +18,8 @@ useServer((...given) => {
 
 async function call(method: string, request: object): Promise<void> {
   const response = await fetch(`${server.address}/proglog.v1.TopicService/${method}`, {
-    ...{ method: "POST", headers: { "content-type": "application/json" } },
+    method: "POST",
+    headers: { "content-type": "application/json" },
     body: JSON.stringify(request),
   });
   assert.ok(response.ok, await response.text());

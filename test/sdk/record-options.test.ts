@@ -35,13 +35,22 @@ test("appendAll and transact count duplicates", async () => {
   const topic = await log.createTopic("batches");
   const records = (ids: string) => [...ids].map((id) => ({ key: "k", value: id, id }));
   assert.deepEqual(await topic.appendAll(["plain", ...records("aab")]), {
-    ...{ count: 3, firstOffset: 0, lastOffset: 2, duplicateCount: 1 },
+    count: 3,
+    firstOffset: 0,
+    lastOffset: 2,
+    duplicateCount: 1,
   });
   assert.deepEqual(await topic.appendAll(records("ba")), {
-    ...{ count: 0, firstOffset: undefined, lastOffset: undefined, duplicateCount: 2 },
+    count: 0,
+    firstOffset: undefined,
+    lastOffset: undefined,
+    duplicateCount: 2,
   });
   assert.deepEqual(await topic.transact(["k"], () => records("ac")), {
-    ...{ count: 1, firstOffset: 3, lastOffset: 3, duplicateCount: 1 },
+    count: 1,
+    firstOffset: 3,
+    lastOffset: 3,
+    duplicateCount: 1,
   });
   // The last record is in a second batch.
   const many = [...Array.from({ length: 10_000 }, () => ""), ...records("c")];

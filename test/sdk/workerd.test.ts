@@ -40,7 +40,8 @@ before(async () => {
   execFileSync(resolve("node_modules/.bin/bun"), ["build", ...flags, define, ...files]);
   writeFileSync(join(dir, "config.capnp"), CONFIG);
   const child = spawn(WORKERD, ["serve", "config.capnp", "--control-fd=3"], {
-    ...{ cwd: dir, stdio: ["ignore", "ignore", "pipe", "pipe"] },
+    cwd: dir,
+    stdio: ["ignore", "ignore", "pipe", "pipe"],
   });
   workerd = child;
   child.stderr?.on("data", (text) => {

@@ -388,7 +388,8 @@ test("a client that reads its subscriptions slowly is not stuck", async () => {
   const budget = new ResponseBudget(300, 1_000, clock);
   let evictedCount = 0;
   const whole = {
-    ...{ origin: {}, giveUpMs: Number.POSITIVE_INFINITY },
+    origin: {},
+    giveUpMs: Number.POSITIVE_INFINITY,
     server: {
       clock,
       deadlines: new DeadlineWatch(clock),
@@ -398,7 +399,8 @@ test("a client that reads its subscriptions slowly is not stuck", async () => {
     share: budget.open(() => {
       evictedCount += 1;
     }),
-    ...{ retain: () => undefined, free: () => {} },
+    retain: () => undefined,
+    free: () => {},
     whenAborted: () => () => {},
   };
   const open: OpenTail = async (_read, { share }) => ({

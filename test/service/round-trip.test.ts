@@ -40,7 +40,9 @@ function fromWire(record = create(RecordSchema)): Plain {
 
 function toWire({ key, value, headers, timeMs }: Plain): WireRecord {
   return create(RecordSchema, {
-    ...{ key: text(key ?? ""), value: text(value ?? ""), deletion: value === null },
+    key: text(key ?? ""),
+    value: text(value ?? ""),
+    deletion: value === null,
     headers: headers.map(([name, one]) =>
       one === null ? { name, isNull: true } : { name, value: text(one) },
     ),
@@ -56,7 +58,9 @@ function toKafka(record: Plain): Plain {
 
 function toJsonLine({ key, value, headers, timeMs }: Plain): string {
   return JSON.stringify({
-    ...{ key, value: value ?? "", deletion: value === null },
+    key,
+    value: value ?? "",
+    deletion: value === null,
     headers: headers.map(([name, one]) => ({ name, value: one ?? "", isNull: one === null })),
     clientTimeUnixUs: timeMs && `${timeMs}000`,
   });
@@ -207,7 +211,8 @@ test("every append path accepts the records of every read", async (t) => {
   const withValues = reads.filter(({ value, timeMs }) => value !== null && timeMs === undefined);
   await library.topic("target").appendAll(
     withValues.map(({ key, value, headers }) => ({
-      ...{ key: key ?? "", value: value ?? "" },
+      key: key ?? "",
+      value: value ?? "",
       headers: headers.map(([name, one]) => [name, one ?? ""] as [string, string]),
     })),
   );

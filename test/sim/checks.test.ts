@@ -180,7 +180,12 @@ class Answers {
 
   produce(batch: number, completion?: Completion, unchanged?: Invocation["unchanged"]): void {
     const operation = this.history.invoke({
-      ...{ client: "c", node: "n", topic: "t", op: "produce", batch, count: 2 },
+      client: "c",
+      node: "n",
+      topic: "t",
+      op: "produce",
+      batch,
+      count: 2,
       unchanged,
     });
     if (completion !== undefined) this.history.complete(operation, completion);

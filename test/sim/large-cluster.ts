@@ -156,7 +156,9 @@ class LargeCluster {
       assert.ok(spreadOf(counts) <= (spreadMax ?? Infinity), `${step}: replicas ${counts}`);
     }
     this.#report({
-      ...{ step, seconds, messages: this.#messageCount() - messagesBefore },
+      step,
+      seconds,
+      messages: this.#messageCount() - messagesBefore,
       outageSeconds: Math.round(this.#outageMs / 100) / 10,
       replicas: rangeOf(replicas.flat()),
       leaders: rangeOf(this.topics.flatMap((topic) => this.#leaderCounts(topic))),

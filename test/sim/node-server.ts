@@ -6,7 +6,13 @@ import { SMALL } from "../cluster/harness.ts";
 export async function openNode(parts: ServerParts): Promise<SimulatedServer> {
   const { fs, clock, random, logger, core, network, onFailure } = parts;
   const node = await Node.open({
-    ...{ fs, clock, random, logger, core, network, onFailure },
+    fs,
+    clock,
+    random,
+    logger,
+    core,
+    network,
+    onFailure,
     settings: { ...SMALL, ...parts.settings },
     cluster: parts.cluster,
     identity: { bootId: parts.bootId, pid: parts.pid, startTime: `${parts.pid}` },

@@ -78,7 +78,8 @@ export class World {
       .topic("events")
       .group("g")
       .run(async (record, { attempt }) => void (await handle(record, attempt)), {
-        ...{ ...options, signal: this.#stop.signal },
+        ...options,
+        signal: this.#stop.signal,
       });
     this.#runs.push(running);
   }
@@ -103,9 +104,13 @@ export async function simulated(
   await import("../../npm/gen/sdk/group.js" as string);
   const failures: string[] = [];
   const cluster = new Cluster({
-    ...{ serverCount: 3, hasSmallCache: false, random: makeRandom(seed) },
-    ...{ core: await seededCore(seed), report: (text) => failures.push(text) },
-    ...{ trace() {}, logger: () => SILENT_LOGGER },
+    serverCount: 3,
+    hasSmallCache: false,
+    random: makeRandom(seed),
+    core: await seededCore(seed),
+    report: (text) => failures.push(text),
+    trace() {},
+    logger: () => SILENT_LOGGER,
   });
   const world = new World(cluster);
   let isDone = false;

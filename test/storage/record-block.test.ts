@@ -36,7 +36,8 @@ function blockOf(firstOffset: number, all: readonly Row[], gapAfter: number) {
     ...spansOf(all.map(({ body }) => body)),
     offsets: Float64Array.from(offsets),
     appendTimesUs: Float64Array.from(all, ({ timeUs }) => timeUs),
-    ...{ firstOffset, endOffset: next + gapAfter },
+    firstOffset,
+    endOffset: next + gapAfter,
   };
 }
 

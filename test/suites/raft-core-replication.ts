@@ -47,7 +47,9 @@ export const REPLICATION: Readonly<Record<string, RaftCoreCase>> = {
     assert.equal(cluster.partition(1).hasReady, true);
     const entries = cluster.partition(1).ready()?.entries ?? [];
     const wanted = ["a", "b", "c"].map((text, at) => ({
-      ...{ term, index: 3 + at, type: 0 },
+      term,
+      index: 3 + at,
+      type: 0,
       data: bytesOf(text),
     }));
     assert.deepEqual(entries, wanted);

@@ -139,7 +139,9 @@ export class FakeCluster implements ClusterView {
       membersDown: this.memberList.filter(({ isUp }) => isUp === false).length,
       topics: 1,
       topicsLeaderless: 0,
-      ...{ partitions: 1, partitionsLeaderless: 0, partitionsUnderReplicated: 0 },
+      partitions: 1,
+      partitionsLeaderless: 0,
+      partitionsUnderReplicated: 0,
       topicsUnderReplicated: 0,
       topicsWantingServers: 0,
     };

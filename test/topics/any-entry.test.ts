@@ -114,7 +114,10 @@ test("a command with any value that does not fit its field is not encoded", () =
 
 test("a producer id of 255 bytes comes back, one of 256 is not encoded", () => {
   const append = (id: string): ProposedCommand => ({
-    ...{ kind: "append", expectedNextOffset: undefined, fencingToken: undefined, records },
+    kind: "append",
+    expectedNextOffset: undefined,
+    fencingToken: undefined,
+    records,
     producer: { id, epoch: 1, sequence: 0 },
   });
   const longest = "é".repeat(127).concat("x");

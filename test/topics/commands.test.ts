@@ -59,8 +59,16 @@ const entry: fc.Arbitrary<ProposedCommand[]> = fc.oneof(
 
 const binary = anyText();
 const catalogueCommand = commandsOf({
-  ...{ number, topicId: number, topicCountMax: number, replicaId: number, version: number },
-  ...{ factor: number, name: binary, nodeId: binary, text: binary, settings },
+  number,
+  topicId: number,
+  topicCountMax: number,
+  replicaId: number,
+  version: number,
+  factor: number,
+  name: binary,
+  nodeId: binary,
+  text: binary,
+  settings,
 });
 
 test("the commands of an entry come back as they were encoded", () => {

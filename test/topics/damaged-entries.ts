@@ -15,13 +15,18 @@ const BLOCK = encodeBlock({
   ...records,
   offsets: Float64Array.of(0, 1),
   appendTimesUs: Float64Array.of(1, 1),
-  ...{ firstOffset: 0, endOffset: 2 },
+  firstOffset: 0,
+  endOffset: 2,
 });
 
 /** One of each kind, with all of its fields: a new kind has to be added here. */
-const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand } = {
+const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand & { kind: K } } = {
   append: {
-    ...{ kind: "append", expectedNextOffset: 0, fencingToken: 3, fencingScope: "s", records },
+    kind: "append",
+    expectedNextOffset: 0,
+    fencingToken: 3,
+    fencingScope: "s",
+    records,
     unchanged: { since: 0, hashes: [1, 2] },
     marks: {
       isStamped: true,
@@ -34,7 +39,9 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
   open: { kind: "open", producerId: "p" },
   trim: { kind: "trim", beforeOffset: 1 },
   settings: {
-    ...{ kind: "settings", changes: { maxSegmentBytes: 2_048 }, cleared: ["retentionBytes"] },
+    kind: "settings",
+    changes: { maxSegmentBytes: 2_048 },
+    cleared: ["retentionBytes"],
   },
   clock: { kind: "clock" },
   "erase-copies": { kind: "erase-copies", endOffset: 0, kept: [1] },
@@ -52,27 +59,48 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
   compact: { kind: "compact", endOffset: 2, cleanOffset: 0, marksBefore: 0 },
   restore: { kind: "restore", source: "c/1", block: BLOCK },
   "restore-state": {
-    ...{ kind: "restore-state", source: "c/1", stateId: "s", totalBytes: 3, position: 1 },
+    kind: "restore-state",
+    source: "c/1",
+    stateId: "s",
+    totalBytes: 3,
+    position: 1,
     piece: Uint8Array.of(1, 2),
   },
   "end-restore": {
-    ...{ kind: "end-restore", source: "c/1", endOffset: 2, topicsBefore: 1, keepsRecords: true },
+    kind: "end-restore",
+    source: "c/1",
+    endOffset: 2,
+    topicsBefore: 1,
+    keepsRecords: true,
     state: TopicState.empty({}).encode(),
   },
   release: { kind: "release", seenOffset: 2, lost: [1], copies: [copyOf(Uint8Array.of(18, 0), 0)] },
   "kafka-offset": {
-    ...{ kind: "kafka-offset", group: "g", term: 2, sequence: 3 },
+    kind: "kafka-offset",
+    group: "g",
+    term: 2,
+    sequence: 3,
     committed: { offset: 1, metadata: "m" },
   },
   archived: { kind: "archived", generation: 2, endOffset: 5 },
   "forget-kafka-producers": { kind: "forget-kafka-producers", beforeUs: 5 },
   "open-above": { kind: "open-above", producerId: "p", idBase: 2 ** 50 },
   "end-restore-exact": {
-    ...{ kind: "end-restore-exact", source: "c/1", endOffset: 2, topicsBefore: 1, idBase: 2 ** 50 },
-    ...{ startOffset: 1, keepsRecords: false, state: TopicState.empty({}).encode() },
+    kind: "end-restore-exact",
+    source: "c/1",
+    endOffset: 2,
+    topicsBefore: 1,
+    idBase: 2 ** 50,
+    startOffset: 1,
+    keepsRecords: false,
+    state: TopicState.empty({}).encode(),
   },
   "end-restore-above": {
-    ...{ kind: "end-restore-above", source: "c/1", endOffset: 2, topicsBefore: 1, idBase: 2 ** 50 },
+    kind: "end-restore-above",
+    source: "c/1",
+    endOffset: 2,
+    topicsBefore: 1,
+    idBase: 2 ** 50,
     keepsRecords: false,
     state: TopicState.empty({}).encode(),
   },
@@ -81,7 +109,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
 /** Commands by entry; of the shared ones there is one more. */
 export const TOPIC_ENTRIES: readonly ProposedCommand[][] = [
   ...Object.values(TOPIC_COMMANDS).map((command) => [command]),
-  [{ ...TOPIC_COMMANDS["end-restore"], ...{ state: EMPTY_BYTES, stateIndex: 7 } }],
+  [{ ...TOPIC_COMMANDS["end-restore"], state: EMPTY_BYTES, stateIndex: 7 }],
   [
     { kind: "append", ...conditions, records },
     { kind: "append", ...conditions, producer: { id: "p", epoch: 2, sequence: 1 }, records },
@@ -101,12 +129,20 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
   addServer: { kind: "addServer", clockUs: 2, server: serverOf("n2") },
   updateServer: { kind: "updateServer", clockUs: 3, nodeId: "n1", state: "draining", zone: "z" },
   create: {
-    ...{ kind: "create", clockUs: 4, name: "t", topicCountMax: 9 },
-    ...{ settings: { replicationFactor: 2 }, places: placesOf("n1", "n2") },
+    kind: "create",
+    clockUs: 4,
+    name: "t",
+    topicCountMax: 9,
+    settings: { replicationFactor: 2 },
+    places: placesOf("n1", "n2"),
   },
   target: { kind: "target", clockUs: 5, topicId: 1, replicationFactor: 3 },
   place: {
-    ...{ kind: "place", clockUs: 6, partitionId: 1, placementVersion: 1, places: placesOf("n2") },
+    kind: "place",
+    clockUs: 6,
+    partitionId: 1,
+    placementVersion: 1,
+    places: placesOf("n2"),
   },
   left: { kind: "left", clockUs: 7, partitionId: 1, placementVersion: 2, replicaId: 3 },
   replace: { kind: "replace", clockUs: 8, partitionId: 1, placementVersion: 2, replicaId: 4 },
@@ -114,11 +150,14 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
   removeServer: { kind: "removeServer", clockUs: 10, nodeId: "n2", force: true },
   raise: { kind: "raise", clockUs: 11, featureLevel: 1 },
   access: {
-    ...{ kind: "access", clockUs: 12 },
+    kind: "access",
+    clockUs: 12,
     change: { kind: "grant", name: "n", grants: [{ actions: 1, topic: "t" }] },
   },
   accessInDoubt: {
-    ...{ kind: "accessInDoubt", clockUs: 12, earliestUs: 3 },
+    kind: "accessInDoubt",
+    clockUs: 12,
+    earliestUs: 3,
     change: { kind: "grant", name: "n", grants: [{ actions: 1, topic: "t" }] },
   },
   skip: { kind: "skip", clockUs: 13, topicsBefore: 9 },
@@ -132,8 +171,13 @@ const CATALOGUE_COMMAND: { readonly [K in CatalogueCommand["kind"]]: CatalogueCo
   archive: { kind: "archive", clockUs: 1, nodeId: "a", archiveId: "b", location: "/c", visit: 1 },
   kafkaAddress: { kind: "kafkaAddress", clockUs: 1, nodeId: "a", address: "localhost:9092" },
   createPartitioned: {
-    ...{ kind: "createPartitioned", clockUs: 14, name: "p", topicCountMax: 9, restoreSource: "" },
-    ...{ settings: { partitions: 2 }, partitions: [placesOf("n1"), placesOf("n1")] },
+    kind: "createPartitioned",
+    clockUs: 14,
+    name: "p",
+    topicCountMax: 9,
+    restoreSource: "",
+    settings: { partitions: 2 },
+    partitions: [placesOf("n1"), placesOf("n1")],
   },
 };
 

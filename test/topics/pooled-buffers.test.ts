@@ -52,7 +52,10 @@ test("the encoders write every byte of an entry and of its frames", () => {
     fc.property(fc.array(arbitraryRecords, { minLength: 1, maxLength: 4 }), (batches) => {
       const commands = batches.map(
         (records, at): ProposedCommand => ({
-          ...{ kind: "append", records, producer: undefined, fencingToken: undefined },
+          kind: "append",
+          records,
+          producer: undefined,
+          fencingToken: undefined,
           expectedNextOffset: at % 2 === 0 ? undefined : at,
         }),
       );

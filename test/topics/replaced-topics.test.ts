@@ -181,8 +181,10 @@ test("a restored topic saves the counters of groups that were deleted", async (t
 });
 
 const COMPACTED = {
-  ...{ compaction: 1, conflictWindowRecords: 1 },
-  ...{ compactionMaxLagMs: 1_000, deletionRetentionMs: 1_000 },
+  compaction: 1,
+  conflictWindowRecords: 1,
+  compactionMaxLagMs: 1_000,
+  deletionRetentionMs: 1_000,
 };
 const WITH_TOMBSTONE = [
   { key: "a", value: "1" },

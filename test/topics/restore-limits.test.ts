@@ -99,7 +99,10 @@ test("a block with too many offsets, or with numbers that could overflow, is ref
   const gap = (endOffset: number) => encodeBlock({ ...decodeBlock(emptyBlock(0)), endOffset });
   const places = { starts: new Uint32Array(2), ends: new Uint32Array(2) };
   const late = encodeBlock({
-    ...{ ...decodeBlock(gap(2)), ...places, count: 2, offsets: Float64Array.of(0, 1) },
+    ...decodeBlock(gap(2)),
+    ...places,
+    count: 2,
+    offsets: Float64Array.of(0, 1),
     appendTimesUs: Float64Array.of(2 ** 51, 2 ** 52),
   });
   for (const block of [gap(BLOCK_OFFSETS_MAX + 1), gap(2 ** 40), emptyBlock(MAX), late]) {

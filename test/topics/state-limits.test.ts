@@ -102,7 +102,11 @@ test("a catalogue with as many servers as it may ever know, and many topics, can
   const topicsFrom = state.encode().length;
   for (let number = 0; number < 1_000; number += 1) {
     const outcome = state.apply({
-      ...{ kind: "create", clockUs, name: nameOf(number, 128), settings: SETTINGS, places },
+      kind: "create",
+      clockUs,
+      name: nameOf(number, 128),
+      settings: SETTINGS,
+      places,
       topicCountMax: Number.MAX_SAFE_INTEGER,
     });
     assert.equal(outcome.kind, "created");

@@ -34,7 +34,9 @@ async function openReplica(settings: TopicSettings): Promise<TopicReplica> {
   const clock = new SimClock();
   const options = checkedOptions(new SimFileSystem(makeRandom(1)), { clock });
   return new TopicReplica({
-    ...{ name: "t", log: await Log.openAt(options, { segments: [] }), clock },
+    name: "t",
+    log: await Log.openAt(options, { segments: [] }),
+    clock,
     state: TopicState.empty(settings),
     defaults: DEFAULT_TOPIC_SETTINGS,
     buffers: poisoningPool(),

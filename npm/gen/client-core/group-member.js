@@ -105,7 +105,12 @@ export function groupMember(options) {
         async receive(maxRecords, waitMs) {
             receives += 1n;
             const request = {
-                ...{ topic, group, member, sequence: receives, settlements: waiting, maxRecords },
+                topic,
+                group,
+                member,
+                sequence: receives,
+                settlements: waiting,
+                maxRecords,
                 // The first answer tells that the server is the right one: then it may be lost while a call waits.
                 wait: toDuration(state.wasAnswered ? waitMs : 0),
             };

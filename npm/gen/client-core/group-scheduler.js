@@ -246,8 +246,14 @@ class Scheduler {
     }
     #partition(index) {
         const partition = this.#partitions.get(index) ?? {
-            ...{ index, idle: [], memberCount: 0, receiving: 0, stalled: 0 },
-            ...{ unavailableMs: undefined, isDown: false, wasTried: false },
+            index,
+            idle: [],
+            memberCount: 0,
+            receiving: 0,
+            stalled: 0,
+            unavailableMs: undefined,
+            isDown: false,
+            wasTried: false,
         };
         this.#partitions.set(index, partition);
         return partition;
@@ -259,7 +265,9 @@ class Scheduler {
         // The last try at a partition that is down has already waited for a leader when it fails.
         const waitsForServer = !(options.endsWhenIdle && partition.isDown);
         return groupMember({
-            ...{ ...options, signal: this.#signal, waitsForServer },
+            ...options,
+            signal: this.#signal,
+            waitsForServer,
             topic: partitionName(options.topic, partition.index),
             member: `${this.#id}-${partition.memberCount}`,
         });

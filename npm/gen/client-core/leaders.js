@@ -169,8 +169,13 @@ export class Leaders {
         const { clock, random } = this.#options;
         put(this.#partitions, partition, id, PARTITIONS_MAX);
         const known = this.#servers.get(id) ?? {
-            ...{ id, backoff: new Backoff(random, BACKOFF_MS_MIN, BACKOFF_MS_MAX), hintCount: 0 },
-            ...{ seekMs: Number.NEGATIVE_INFINITY, found: undefined, heardMs: 0, checking: undefined },
+            id,
+            backoff: new Backoff(random, BACKOFF_MS_MIN, BACKOFF_MS_MAX),
+            hintCount: 0,
+            seekMs: Number.NEGATIVE_INFINITY,
+            found: undefined,
+            heardMs: 0,
+            checking: undefined,
             hint: [address, forwarder],
         };
         known.hint = [address, forwarder];

@@ -68,6 +68,8 @@ export async function* messagesIn(body, source) {
 }
 function lost(server) {
     return new LogError(`Lost the connection to ${server}`, {
-        ...{ code: "unavailable", isRetryable: true, mayBeDone: true },
+        code: "unavailable",
+        isRetryable: true,
+        mayBeDone: true,
     });
 }

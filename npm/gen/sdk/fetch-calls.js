@@ -124,7 +124,10 @@ export class FetchCalls {
         try {
             const bytes = body;
             answer = await this.send(`${server}/proglog.v1.${method}`, {
-                ...{ method: "POST", headers, body: bytes, signal },
+                method: "POST",
+                headers,
+                body: bytes,
+                signal,
             });
         }
         catch (thrown) {
@@ -164,7 +167,10 @@ function toLogError(thrown, server) {
     const why = `${known} ${textOf(cause)}`.trim();
     const where = server === undefined ? "" : ` ${server}`;
     return new LogError(`Cannot call${where}: ${why}${hintFor(server)}`, {
-        ...{ code: "unavailable", isRetryable: true, mayBeDone: !UNSENT.test(why), cause: thrown },
+        code: "unavailable",
+        isRetryable: true,
+        mayBeDone: !UNSENT.test(why),
+        cause: thrown,
     });
 }
 /** Browsers do not tell a page why they refused its call. */
@@ -179,7 +185,9 @@ function hintFor(server) {
 function strangerError(server, { status }) {
     const mayPass = (status >= 500 && status !== 505) || status === 429;
     return new LogError(`Cannot call ${server}: the response (HTTP ${status}) is not from a proglog server`, {
-        ...{ code: "unavailable", isRetryable: mayPass, mayBeDone: mayPass },
+        code: "unavailable",
+        isRetryable: mayPass,
+        mayBeDone: mayPass,
         metadata: { httpStatus: `${status}` },
     });
 }

@@ -171,13 +171,17 @@ function memberOptions({ log, sender }, group, signal) {
     const { clock, random, failureOf } = calls;
     const topic = sender.topic.name;
     return {
-        ...{ groups: groupCalls(calls), clock, random, failureOf, topic, group, signal },
-        ...{
-            answerMs: ANSWER_MS,
-            giveUpMs: Number.POSITIVE_INFINITY,
-            waitsForServer,
-            onLost: warnOfLimit,
-        },
+        groups: groupCalls(calls),
+        clock,
+        random,
+        failureOf,
+        topic,
+        group,
+        signal,
+        answerMs: ANSWER_MS,
+        giveUpMs: Number.POSITIVE_INFINITY,
+        waitsForServer,
+        onLost: warnOfLimit,
     };
 }
 /**

@@ -104,7 +104,14 @@ async function checkCursor(reading, cursor) {
 async function* merged({ calls }, reading, { topicId, partitionCount }, selected) {
     const { clock, random, topic, selection, signal, triesMax = 0 } = reading;
     const reader = new PartitionedReader({
-        ...{ clock, random, topic, signal, triesMax, topicId, partitionCount, ...selected },
+        clock,
+        random,
+        topic,
+        signal,
+        triesMax,
+        topicId,
+        partitionCount,
+        ...selected,
         ...(selection && { selection }),
         follows: reading.end === undefined,
         onLost: warnOfLimit,

@@ -57,8 +57,11 @@ export function leaderRouting(
   clock: Clock = new SystemClock(),
 ) {
   const leaders = new Leaders({
-    ...{ urls: access.urls, trusts: access.trusts, failureOf },
-    ...{ clock, random: WEB_RANDOM },
+    urls: access.urls,
+    trusts: access.trusts,
+    failureOf,
+    clock,
+    random: WEB_RANDOM,
     // On the connection of the calls, a probe could wait behind megabytes of records.
     async identify(url, signal) {
       if (access.isAllowed?.() === false) return undefined;

@@ -115,7 +115,9 @@ export const ACCESS_COMMANDS: readonly Command[] = [
         throw new UsageError("Cannot create a token without permissions: add --may");
       const ttlMs = input.read("expires", LIFETIME);
       const request = {
-        ...{ name, grants, limits: readLimits(input) },
+        name,
+        grants,
+        limits: readLimits(input),
         ...(ttlMs !== undefined && { ttl: durationFromMs(ttlMs) }),
       };
       const wasOpen = await isOpen(server);

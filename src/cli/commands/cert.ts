@@ -86,7 +86,12 @@ async function make(
     signingKey = await subtle.importKey("pkcs8", key, KEYS, false, ["sign"]);
   }
   const certificate = await X509CertificateGenerator.create({
-    ...{ ...validity, subject, issuer, publicKey, signingKey, extensions },
+    ...validity,
+    subject,
+    issuer,
+    publicKey,
+    signingKey,
+    extensions,
     signingAlgorithm: SIGNING,
   });
   const key = PemConverter.encode(await subtle.exportKey("pkcs8", privateKey), "PRIVATE KEY");

@@ -141,7 +141,10 @@ export const consumeCommand = serverCommand({
       path === undefined ? undefined : new CursorFile(path, (error) => closed.abort(error));
     const cursor = readCursor(input) ?? file?.read();
     const reader = await openReader(server, context, {
-      ...{ ...named, selection, isFollowing, start: cursor ?? place },
+      ...named,
+      selection,
+      isFollowing,
+      start: cursor ?? place,
       isAnew: input.has("anew") && cursor === undefined,
       signal: AbortSignal.any([context.interrupted, closed.signal]),
     });
@@ -345,8 +348,13 @@ export async function consumeGroup(
   });
   const { timeoutMs } = server.callOptions;
   const options = {
-    ...{ groups: server.groups, failureOf, topic, group, signal },
-    ...{ clock: new SystemClock(), random: WEB_RANDOM },
+    groups: server.groups,
+    failureOf,
+    topic,
+    group,
+    signal,
+    clock: new SystemClock(),
+    random: WEB_RANDOM,
     answerMs: timeoutMs,
     giveUpMs: isFollowing ? Number.POSITIVE_INFINITY : timeoutMs,
     ...lossReport(server, context),
@@ -456,7 +464,11 @@ export async function consumeGroup(
     await runMember().catch(async (thrown: unknown) => {
       if (failureOf(thrown).reason !== "PARTITION_REQUIRED") throw thrown;
       await runPartitions<ReceivedRecord>({
-        ...{ ...options, concurrency: 1, recordsMax, work, endsWhenIdle: !isFollowing },
+        ...options,
+        concurrency: 1,
+        recordsMax,
+        work,
+        endsWhenIdle: !isFollowing,
         onUnavailable(partitions) {
           const named = namePartitions(partitions.map(({ partition }) => partition));
           context.say(`Continuing without ${named} for now. ${partitions[0]?.error}`);

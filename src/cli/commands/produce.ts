@@ -194,7 +194,9 @@ function readFlags(input: CommandInput) {
   const isStdin = messages.length === 0 && (path ?? "-") === "-";
   return {
     ...readPartition(input, input.argument("TOPIC")),
-    ...{ path, isStdin, key },
+    path,
+    isStdin,
+    key,
     // A file belongs in one topic as a whole, and a condition is about the offsets of one.
     followsReplacement: isStdin && unchanged === undefined,
     /** Records given on the command line: then nothing is read. */

@@ -359,8 +359,10 @@ function describeTotals(
   const compactions = statuses.flatMap(({ compaction }) => compaction ?? []);
   const total = (name: keyof Compacted) => sumOf(compactions, (one) => one[name]);
   const compaction = {
-    ...{ removedRecords: total("removedRecords"), freedBytes: total("freedBytes") },
-    ...{ pendingBytes: total("pendingBytes"), deletionMarks: total("deletionMarks") },
+    removedRecords: total("removedRecords"),
+    freedBytes: total("freedBytes"),
+    pendingBytes: total("pendingBytes"),
+    deletionMarks: total("deletionMarks"),
   };
   const ids = statuses.flatMap(({ deduplication }) => deduplication ?? []);
   const count = (name: "ids" | "maxIds" | "evictedIds") => sumOf(ids, (one) => one[name]);

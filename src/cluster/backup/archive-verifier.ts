@@ -231,7 +231,9 @@ export class ArchiveVerifier {
       }
       led.isSuspect = false;
       subject.verification = await readBackTopic(store, clusterId, led.open.entry.id, {
-        ...{ ...common, mode, bytesMax: () => STEP_BYTES },
+        ...common,
+        mode,
+        bytesMax: () => STEP_BYTES,
         async repair(damage) {
           await led.repair(damage);
           led.isSuspect = false;

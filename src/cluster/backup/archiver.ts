@@ -68,8 +68,11 @@ export class Archiver {
     });
     this.offsets = new ArchivedOffsets(this.#session, this.#membership, this.#led);
     this.lastUploads = new LastUploads({
-      ...{ session: this.#session, membership: this.#membership },
-      ...{ offsets: this.offsets, list: this.#list, ledTopics: () => this.#refresh() },
+      session: this.#session,
+      membership: this.#membership,
+      offsets: this.offsets,
+      list: this.#list,
+      ledTopics: () => this.#refresh(),
     });
   }
 
@@ -173,7 +176,9 @@ export class Archiver {
     if (beforeOffset <= from) return;
     this.skippedRecords += beforeOffset - from;
     this.#node.logger.error("The disk is full; removed records that were not yet archived", {
-      ...{ topic: topic.entry.name, firstOffset: from, endOffset: beforeOffset },
+      topic: topic.entry.name,
+      firstOffset: from,
+      endOffset: beforeOffset,
     });
   }
 

@@ -345,7 +345,9 @@ export function captureTopic(
     // While the clock is behind, later records get the time of the last one. A restore to that time must include them,
     // so it must not be the time of this snapshot.
     timeUs: nowUs < lastAppendTimeUs ? lastAppendTimeUs + 1 : nowUs,
-    ...{ startOffset, nextOffset, diskBytes: partition.machine.status.diskBytes },
+    startOffset,
+    nextOffset,
+    diskBytes: partition.machine.status.diskBytes,
     topicsMade: catalogue.topicsMade,
     state: state.encode("backup"),
     hasPartLists: hasLevel(PART_LISTS_LEVEL),

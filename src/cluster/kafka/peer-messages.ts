@@ -20,8 +20,12 @@ const PARTITION_IDS = listOf(INTEGER);
 const PARTITION_RESULT = struct({
   /** `unavailable`: the server does not lead the partition, or cannot serve it now. A change may still be applied. */
   status: wordOf("result of a partition", {
-    ...{ done: 1, fenced: 2, overtaken: 3, full: 4 },
-    ...{ restoring: 5, unavailable: 6 },
+    done: 1,
+    fenced: 2,
+    overtaken: 3,
+    full: 4,
+    restoring: 5,
+    unavailable: 6,
   }),
   /** Why it is unavailable, or which memory is full. */
   problem: TEXT,

@@ -133,8 +133,12 @@ export class Retention {
     if (retentionAgeMs === 0 && retentionBytes === 0) return;
     const { startOffset, lastAppendTimeUs } = replica.state;
     const input = {
-      ...{ segments: replica.segments(), startOffset, lastAppendTimeUs, nowUs },
-      ...{ retentionAgeMs, retentionBytes },
+      segments: replica.segments(),
+      startOffset,
+      lastAppendTimeUs,
+      nowUs,
+      retentionAgeMs,
+      retentionBytes,
     };
     const byAge = this.#node.clockWatch.isTrusted
       ? await trimByAge(input, ({ nextOffset }) => replica.timeAt(nextOffset - 1))

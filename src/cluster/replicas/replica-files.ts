@@ -84,8 +84,15 @@ export async function addReplica(
   const dir = topicDir(partitionId);
   await namingPlatformErrors(`create the directory "${dir}"`, () => fs.makeDir(dir));
   const checkpoint: Checkpoint = {
-    ...{ partitionId, replicaId, appliedIndex, appliedTerm, confState: encodeConfState(conf) },
-    ...{ startOffset: 0, nextOffset: 0, extent: { segments: [] }, state },
+    partitionId,
+    replicaId,
+    appliedIndex,
+    appliedTerm,
+    confState: encodeConfState(conf),
+    startOffset: 0,
+    nextOffset: 0,
+    extent: { segments: [] },
+    state,
   };
   if (isFolderSynced) {
     await writeCheckpoint(fs, dir, checkpoint);
@@ -94,8 +101,13 @@ export async function addReplica(
     await writeFirstCheckpoint(fs, dir, checkpoint);
   }
   await journal.addReplica({
-    ...{ replicaId, partitionId, term: appliedTerm, vote: 0, commit: appliedIndex },
-    ...{ snapshotIndex: appliedIndex, snapshotTerm: appliedTerm },
+    replicaId,
+    partitionId,
+    term: appliedTerm,
+    vote: 0,
+    commit: appliedIndex,
+    snapshotIndex: appliedIndex,
+    snapshotTerm: appliedTerm,
   });
 }
 

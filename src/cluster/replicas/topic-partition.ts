@@ -121,7 +121,8 @@ async function clearFolder(context: NodeContext, entry: LocalTopic): Promise<boo
   logger.warn(
     "The directory for a new topic already contained unknown records; renamed it to keep them",
     {
-      ...{ topic: entry.name, dir: kept },
+      topic: entry.name,
+      dir: kept,
     },
   );
   return true;
@@ -227,7 +228,11 @@ async function openFound(
   const dir = topicDir(entry.id);
   const effective = effectiveSettings(state.settings, settings.topicDefaults);
   const options = {
-    ...{ fs, dir, logger, clock, openSegments },
+    fs,
+    dir,
+    logger,
+    clock,
+    openSegments,
     segmentBytesMax: effective.maxSegmentBytes,
     segmentRecordsMax: effective.maxSegmentRecords,
     pendingBytesMax: settings.topicInFlightBytesMax,
@@ -253,14 +258,29 @@ async function openFound(
   const onCutOff = () => insist(partition, context, () => keepCopied(fs, dir, nothing));
   const keyFiles = new KeyFiles(fs, dir, context.keyMemory, logger);
   const machine = new TopicReplica({
-    ...{ name, log, gap, state, recent, keyFiles, repair, clock, onTrimmedFiles, onCutOff },
+    name,
+    log,
+    gap,
+    state,
+    recent,
+    keyFiles,
+    repair,
+    clock,
+    onTrimmedFiles,
+    onCutOff,
     buffers: context.buffers,
     otherTimesUs: (lifetimeMs) =>
       context.hasLevel(DOUBTED_CLOCK_LEVEL) ? context.clockWatch.otherTimesUs(lifetimeMs) : [],
     defaults: settings.topicDefaults,
   });
   const partition: TopicPartition = new Checkpointer(context, machine, {
-    ...{ partitionId, replicaId, appliedIndex, appliedTerm, conf, isUnsaved, hasCopied },
+    partitionId,
+    replicaId,
+    appliedIndex,
+    appliedTerm,
+    conf,
+    isUnsaved,
+    hasCopied,
     hasSecond: state.isRestoring,
     // A new one has acknowledged nothing.
     mayHaveLost: !isNew && context.unsynced.mayHaveLost,
@@ -407,7 +427,11 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalTopic): Promi
     { topic: entry.name, dir, startOffset, nextOffset, appliedIndex },
   );
   const state = new TopicState({
-    ...{ settings, startOffset, nextOffset, lastAppendTimeUs, timeResets },
+    settings,
+    startOffset,
+    nextOffset,
+    lastAppendTimeUs,
+    timeResets,
     // Settings are forgotten: compaction may have removed records that the window seems to have.
     conflictFloor: context.hasLevel(KEYS_LEVEL) ? nextOffset : 0,
     compactedTo: compactedEnd(extent.segments, nextOffset),

@@ -14,11 +14,13 @@ const labels = ["topic", "group"];
 
 export const KAFKA_GROUP_METRICS: Readonly<Record<string, MetricInfo>> = {
   [LAG]: {
-    ...{ kind: "gauge", labels },
+    kind: "gauge",
+    labels,
     help: `Records after the committed offsets of a consumer group of Kafka's clients, in the partitions that this server leads. Reported for at most ${GROUPS_MAX} groups on the reported topics, and in each topic first for those that committed last.`,
   },
   [PARTITIONS]: {
-    ...{ kind: "gauge", labels },
+    kind: "gauge",
+    labels,
     help: "Partitions that count in this server's proglog_kafka_group_lag_records. If the sum over all servers is below the topic's number of partitions, the lag in the others is unknown.",
   },
 };

@@ -146,8 +146,11 @@ export class Survey {
     const { partitionsLeaderless, partitionsUnderReplicated } = survey.status;
     // From the catalogue of this node, so that callers see their own changes.
     const status = {
-      ...{ ...this.#view.status(), topicsLeaderless, topicsUnderReplicated },
-      ...{ partitionsLeaderless, partitionsUnderReplicated },
+      ...this.#view.status(),
+      topicsLeaderless,
+      topicsUnderReplicated,
+      partitionsLeaderless,
+      partitionsUnderReplicated,
     };
     return { ...survey, status };
   }

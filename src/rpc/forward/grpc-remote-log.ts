@@ -95,7 +95,9 @@ export class GrpcRemoteLog implements RemoteLog {
     const { keys, readOffset, bytesMax: maxBytes } = request;
     const message = encode(input, {
       ...toTopicFields(request),
-      ...{ keys: [...keys], maxBytes, consistency: toConsistencyField(request) },
+      keys: [...keys],
+      maxBytes,
+      consistency: toConsistencyField(request),
       ...(readOffset !== undefined && { readOffset: BigInt(readOffset) }),
     });
     const response = await this.#call(attempt, METHODS.getLatest, message);

@@ -313,7 +313,10 @@ const GET_LATEST: UnaryMethod<LatestRequest, LatestResult> = {
     const { keys, readOffset, maxBytes: bytesMax } = message;
     return {
       ...toTopicRequest(message),
-      ...{ keys, bytesMax, sizes: sizesFor(call), consistency: toConsistency(message.consistency) },
+      keys,
+      bytesMax,
+      sizes: sizesFor(call),
+      consistency: toConsistency(message.consistency),
       readOffset: readOffset === undefined ? undefined : toOffsetValue(readOffset),
     };
   },

@@ -44,7 +44,9 @@ export function backupService(): Readonly<Record<string, Method>> {
           endOffset: Number(message.endOffset),
         }),
         ({ block, endOffset, marksBefore, cleanOffset }) => ({
-          ...{ block, endOffset: BigInt(endOffset), marksBefore: BigInt(marksBefore) },
+          block,
+          endOffset: BigInt(endOffset),
+          marksBefore: BigInt(marksBefore),
           ...(cleanOffset !== undefined && { cleanOffset: BigInt(cleanOffset) }),
         }),
       ),
@@ -106,8 +108,11 @@ export function backupService(): Readonly<Record<string, Method>> {
         };
       },
       ({ isDone, isEqual, recordCount, startOffset, hasExactEnd }) => ({
-        ...{ isDone, isEqual, recordCount },
-        ...{ firstOffset: BigInt(startOffset), exactEnd: hasExactEnd },
+        isDone,
+        isEqual,
+        recordCount,
+        firstOffset: BigInt(startOffset),
+        exactEnd: hasExactEnd,
       }),
     ),
 

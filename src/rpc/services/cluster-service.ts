@@ -46,9 +46,17 @@ export function clusterService(): Readonly<Record<string, Method>> {
         const { topics, topicsLeaderless, topicsUnderReplicated } = status;
         const { partitions, partitionsLeaderless, partitionsUnderReplicated } = status;
         return {
-          ...{ clusterId, serverId, featureLevel, servers: members, serversDown: membersDown },
-          ...{ topics, topicsLeaderless, topicsUnderReplicated },
-          ...{ partitions, partitionsLeaderless, partitionsUnderReplicated },
+          clusterId,
+          serverId,
+          featureLevel,
+          servers: members,
+          serversDown: membersDown,
+          topics,
+          topicsLeaderless,
+          topicsUnderReplicated,
+          partitions,
+          partitionsLeaderless,
+          partitionsUnderReplicated,
           ...(leader !== undefined && { leader: toLeaderHint(leader) }),
           problems: problems.map(({ kind, nodeId, ...same }) => ({
             ...same,
@@ -181,12 +189,10 @@ function toServerMessage({ member, report, lagEntries = 0 }: ServerDetails) {
   const { nodeId: id, state, isUp, ...rest } = member;
   const { certificateExpireMs, disk, load } = report ?? {};
   return {
-    ...{
-      ...rest,
-      id,
-      state: ServerState[state.toUpperCase() as Uppercase<MemberState>],
-      health: healthOf(isUp),
-    },
+    ...rest,
+    id,
+    state: ServerState[state.toUpperCase() as Uppercase<MemberState>],
+    health: healthOf(isUp),
     ...(disk && { disk: toDiskMessage(disk) }),
     ...(load && { load: { ...toLoadMessage(load), lagEntries: BigInt(lagEntries) } }),
     ...(certificateExpireMs !== undefined && {

@@ -181,7 +181,8 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
       SETTLE,
       (message) => ({
         ...toGroupRequest(message),
-        ...{ member: message.member, sequence: Number(message.sequence) },
+        member: message.member,
+        sequence: Number(message.sequence),
         settlements: message.settlements.map(toSettlement),
       }),
       ({ lost, lostCount, leaseEndsAfterMs }) => ({

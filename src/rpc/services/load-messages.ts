@@ -73,7 +73,12 @@ function fromRatesMessage(message: wire.Rates | undefined): Rates {
   const { appends = 0, appendedRecords = 0, appendedBytes = 0 } = message ?? {};
   const { readRecords = 0, readBytes = 0, appendP50Seconds, appendP99Seconds } = message ?? {};
   return {
-    ...{ appends, appendedRecords, appendedBytes, readRecords, readBytes },
-    ...{ appendP50Seconds, appendP99Seconds },
+    appends,
+    appendedRecords,
+    appendedBytes,
+    readRecords,
+    readBytes,
+    appendP50Seconds,
+    appendP99Seconds,
   };
 }

@@ -25,7 +25,9 @@ export function findReadyPartitions(forwarding: ForwardingClient): Method {
     ({ ready, unavailable, partitionCount }) => ({
       readyPartitions: [...ready],
       unavailablePartitions: unavailable.map(({ partition, error, leader }) => ({
-        ...{ partition, reason: error.reason, error: error.message },
+        partition,
+        reason: error.reason,
+        error: error.message,
         ...(leader && { leader: toLeaderHint(leader) }),
       })),
       partitionCount,
@@ -37,8 +39,11 @@ function askWith(forwarding: ForwardingClient, context: RequestContext): AskServ
   const { input, output } = METHOD;
   return async (server, { topic, topicId, group, partitions, waitMs }, caller) => {
     const request = create(input, {
-      ...{ topic, topicId: BigInt(topicId), group },
-      ...{ partitions: [...partitions], wait: toDuration(waitMs) },
+      topic,
+      topicId: BigInt(topicId),
+      group,
+      partitions: [...partitions],
+      wait: toDuration(waitMs),
     });
     const body = toBinary(input, request);
     const bytes = await forwarding.unary(server, context, context.method, body, caller);

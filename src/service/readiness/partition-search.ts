@@ -79,8 +79,11 @@ export class PartitionSearch {
     this.#askServer = askServer;
     this.#startMs = context.server.clock.monotonicMs();
     this.#sought = query.partitions.map((partition) => ({
-      ...{ partition, askedAt: undefined, told: undefined },
-      ...{ isKnown: false, failure: undefined },
+      partition,
+      askedAt: undefined,
+      told: undefined,
+      isKnown: false,
+      failure: undefined,
     }));
   }
 

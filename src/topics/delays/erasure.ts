@@ -41,8 +41,12 @@ export const ERASURE = struct({
 export type Erasure = Decoded<typeof ERASURE>;
 
 export const NO_ERASURE: Erasure = {
-  ...{ id: 0, endOffset: 0, kept: [] },
-  ...{ timeUs: 0, startOffset: 0, marksBefore: 0 },
+  id: 0,
+  endOffset: 0,
+  kept: [],
+  timeUs: 0,
+  startOffset: 0,
+  marksBefore: 0,
 };
 
 /** The parts of a topic's state that decide an erasure. */

@@ -508,7 +508,10 @@ function toRun({ bytes, starts, ends, count }: RecordSpans, from: number): Recor
   const offsets = new Float64Array(count);
   for (let at = 0; at < count; at += 1) offsets[at] = from + at;
   return {
-    ...{ bytes, count, offsets, resumeOffset: from + count },
+    bytes,
+    count,
+    offsets,
+    resumeOffset: from + count,
     starts: starts instanceof Uint32Array ? starts : Uint32Array.from(starts),
     ends: ends instanceof Uint32Array ? ends : Uint32Array.from(ends),
     appendTimesUs: new Float64Array(count),

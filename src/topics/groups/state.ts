@@ -224,7 +224,9 @@ export class GroupState {
       startOffset = Math.min(startOffset, next);
     }
     return {
-      ...{ startOffset, endOffset: this.position, firstOffsets },
+      startOffset,
+      endOffset: this.position,
+      firstOffsets,
       isValid: () => this.#passed === passed,
       report: (count) => {
         passed.count += count - countBefore;

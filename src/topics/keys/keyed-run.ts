@@ -86,7 +86,10 @@ export class KeyedRun {
     const last = this.#offsets[count - 1] ?? 0;
     const afterLast = this.#newestFirst ? last : last + 1;
     return {
-      ...{ count, bytes, starts, ends },
+      count,
+      bytes,
+      starts,
+      ends,
       offsets: Float64Array.from(this.#offsets),
       appendTimesUs: Float64Array.from(this.#timesUs),
       resumeOffset: this.isFull ? afterLast : searchedTo,

@@ -168,8 +168,12 @@ export class GuardedCluster {
     const { authority, publicKey } = this.issuer;
     const own = await this.issuer.certificate("server", DAY_MS, ["127.0.0.1"]);
     const files = {
-      ...{ "tls-cert": own.cert, "tls-key": own.key, "tls-client-ca": authority.cert },
-      ...{ "jwt-keys": publicKey, "acl-model": CASBIN_MODEL, "acl-policy": CASBIN_POLICY },
+      "tls-cert": own.cert,
+      "tls-key": own.key,
+      "tls-client-ca": authority.cert,
+      "jwt-keys": publicKey,
+      "acl-model": CASBIN_MODEL,
+      "acl-policy": CASBIN_POLICY,
       "cluster-secret-file": CLUSTER_SECRET,
     };
     const flags: Record<string, string> = {

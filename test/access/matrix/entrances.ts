@@ -78,7 +78,10 @@ function ofMethod(method: DescMethod, fields: (scene: Scene) => Fields = () => (
   const isOfServers = name.startsWith("proglog.internal.");
   const usual = rule === "server" ? /^(?!SERVER_UNPROVEN|ACCESS_|CREDENTIALS_|INTERNAL)/ : /^ok$/;
   return {
-    ...{ name, guardName: name, rule, narrow: narrowRuleOf(method) },
+    name,
+    guardName: name,
+    rule,
+    narrow: narrowRuleOf(method),
     partitioned: partitionRuleOf(method),
     allowed: HARMLESS_ERRORS[method.name] ?? usual,
     isEnough: isEnoughOf(method),
@@ -135,7 +138,10 @@ function ofStream(verb: string, suffix: string): Entrance {
 
 function ofPage(path: string): Entrance {
   return {
-    ...{ name: `GET ${path}`, guardName: path, rule: ruleOfPage(path), allowed: /^ok$/ },
+    name: `GET ${path}`,
+    guardName: path,
+    rule: ruleOfPage(path),
+    allowed: /^ok$/,
     prepare: async ({ topic }) => {
       return { topic, requests: overBothVersions({ verb: "GET", path, headers: {} }) };
     },

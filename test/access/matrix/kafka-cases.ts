@@ -71,7 +71,9 @@ function of<Request>(
   { variant, version, ...options }: Options = {},
 ): KafkaCase {
   return {
-    ...{ spec, rule, guardNames: [`kafka/${spec.name}`] },
+    spec,
+    rule,
+    guardNames: [`kafka/${spec.name}`],
     name: [spec.name, variant, options.isById && "by ID"].filter(Boolean).join(" "),
     names: (subject) =>
       encodeRequest(spec, request(subject), version ?? spec.last).includes(subject.name),
@@ -195,7 +197,9 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
     "manage",
     ({ newName: name }) => ({ topics: [{ name }], allowAutoTopicCreation: true }),
     {
-      ...{ variant: "that creates a topic", changes: true, guardNames: ["kafka/CreateTopics"] },
+      variant: "that creates a topic",
+      changes: true,
+      guardNames: ["kafka/CreateTopics"],
     },
   ),
   of(APIS.DESCRIBE_CLUSTER, "some sight", () => ({})),
@@ -207,7 +211,9 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
   of(APIS.PRODUCE, "produce", produce("x"), { ...APPEND, version: 12 }),
   of(APIS.PRODUCE, "produce", produce("x"), { ...APPEND, isById: true }),
   of(APIS.PRODUCE, "produce", produce("x".repeat(66_000)), {
-    ...{ ...APPEND, version: 12, variant: "of a large batch" },
+    ...APPEND,
+    version: 12,
+    variant: "of a large batch",
   }),
   of(APIS.FETCH, "consume", fetch, { ...READ, version: 12 }),
   of(APIS.FETCH, "consume", fetch, { ...READ, isById: true }),
@@ -250,7 +256,8 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
       resources: [{ resourceType: BROKER_RESOURCE, resourceName: `${brokerId}` }],
     }),
     {
-      ...{ variant: "of a broker", guardNames: ["kafka/DescribeBrokerConfigs"] },
+      variant: "of a broker",
+      guardNames: ["kafka/DescribeBrokerConfigs"],
     },
   ),
   of(APIS.ALTER_CONFIGS, "manage", configs, { changes: true }),

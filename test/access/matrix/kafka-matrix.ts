@@ -288,8 +288,12 @@ export class KafkaMatrix {
     const turn = this.#turn++;
     const holders = {
       sight: `only-${TOPIC_ACTIONS[turn % TOPIC_ACTIONS.length]}`,
-      ...{ "some sight": "other-topic", "some produce": "other-topic", identity: "other-topic" },
-      ...{ produce: "only-produce", consume: "only-consume", manage: "only-manage" },
+      "some sight": "other-topic",
+      "some produce": "other-topic",
+      identity: "other-topic",
+      produce: "only-produce",
+      consume: "only-consume",
+      manage: "only-manage",
     };
     const kinds = changes ? [KINDS[turn % KINDS.length] ?? assert.fail()] : KINDS;
     const credentials = kinds.map((kind) => cluster.credential(kind, holders[rule]));

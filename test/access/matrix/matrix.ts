@@ -281,7 +281,9 @@ export class Matrix {
     if (!isStreamRead(entrance)) return [];
     const { topic, requests } = await entrance.prepare(scene);
     const creation = {
-      ...{ verb: "POST", path: "/proglog.v1.AccessService/CreateTicket", isHttp1: false },
+      verb: "POST",
+      path: "/proglog.v1.AccessService/CreateTicket",
+      isHttp1: false,
       headers: { "content-type": "application/json" },
       body: Buffer.from(JSON.stringify({ topic, key: KEY })),
     };

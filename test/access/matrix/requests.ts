@@ -146,11 +146,23 @@ export class Scene {
 function samplesOf({ deliveryId, isPartitioned, topic }: Scene): Fields {
   return {
     ...(isPartitioned && WHOLE),
-    ...{ topic, group: GROUP, member: newName(), sequence: 1n, producerId: "producer" },
-    ...{ records: RECORDS, record: encodeText(SECRET), keys: [encodeText(KEY)] },
-    ...{ batches: [{ topic, records: RECORDS }], subscriptions: [{ id: 1n, read: { topic } }] },
-    ...{ offsets: [0n], maxRecords: 1, beforeOffset: 1n, endOffset: 2n },
-    ...{ name: newName(), grants: GRANTS, nonce: newNonce() },
+    topic,
+    group: GROUP,
+    member: newName(),
+    sequence: 1n,
+    producerId: "producer",
+    records: RECORDS,
+    record: encodeText(SECRET),
+    keys: [encodeText(KEY)],
+    batches: [{ topic, records: RECORDS }],
+    subscriptions: [{ id: 1n, read: { topic } }],
+    offsets: [0n],
+    maxRecords: 1,
+    beforeOffset: 1n,
+    endOffset: 2n,
+    name: newName(),
+    grants: GRANTS,
+    nonce: newNonce(),
     settlements: [{ deliveryId, offsets: [1n], outcome: Outcome.DONE }],
   };
 }

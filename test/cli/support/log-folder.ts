@@ -104,7 +104,9 @@ function openLog(
   extent: LogExtent = { segments: [] },
 ): Promise<Log> {
   const options = {
-    ...{ fs, dir: "", check },
+    fs,
+    dir: "",
+    check,
     logger: SILENT_LOGGER,
     clock: new SystemClock(),
     segmentBytesMax: 1_000_000,

@@ -34,9 +34,18 @@ function fromRecord(record: LogRecord): object {
   const { offset, partition, isDeletion, id, originalOffset, writer, cursor } = record;
   const headers = Object.entries(record.headers).map(([name, value]) => [name, text(value)]);
   return {
-    ...{ offset, partition, isDeletion, id, originalOffset, writer, cursor },
-    ...{ key: text(record.key), value: record.text(), headers: Object.fromEntries(headers) },
-    ...{ timeMs: record.time.getTime(), notBeforeMs: record.notBefore?.getTime() },
+    offset,
+    partition,
+    isDeletion,
+    id,
+    originalOffset,
+    writer,
+    cursor,
+    key: text(record.key),
+    value: record.text(),
+    headers: Object.fromEntries(headers),
+    timeMs: record.time.getTime(),
+    notBeforeMs: record.notBefore?.getTime(),
   };
 }
 
@@ -101,7 +110,8 @@ async function open(request: Json): Promise<void> {
   const { client, urls, timeoutMs, waitForServer, token, isTokenFunction, direct, tls } = request;
   tokens.set(client, token);
   const options = defined({
-    ...{ timeoutMs, waitForServer },
+    timeoutMs,
+    waitForServer,
     token: isTokenFunction ? () => tokens.get(client) : token,
     direct: Array.isArray(direct) ? (url: string) => direct.includes(url) : direct,
   });

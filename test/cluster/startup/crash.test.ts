@@ -74,7 +74,9 @@ async function verifiedStart(world: World, fs: SimFileSystem, seed: number): Pro
 /** One segment, of which a trim leaves so little that this is moved out of it. */
 const ONE_SEGMENT: Partial<NodeSettings> = {
   topicDefaults: { ...DEFAULT_TOPIC_SETTINGS, maxSegmentBytes: 2 ** 26 },
-  ...{ journalFileBytes: 2 ** 20, checkpointBytes: 2 ** 19, journalBytesMax: 2 ** 23 },
+  journalFileBytes: 2 ** 20,
+  checkpointBytes: 2 ** 19,
+  journalBytesMax: 2 ** 23,
 };
 
 for (const ending of ["a power cut", "the end of the process"] as const) {

@@ -102,7 +102,11 @@ test("A server that is not reached where it says it is does not become a member"
   const port = cluster.network.port(asker?.name ?? "");
   assert.ok(port !== undefined && other !== undefined);
   const request = {
-    ...{ nodeId: "0123456789abcdef", zone: "", version: "", featureLevel: 2, clusterId: "" },
+    nodeId: "0123456789abcdef",
+    zone: "",
+    version: "",
+    featureLevel: 2,
+    clusterId: "",
     folderNonce: "00",
   };
   const join = (address: string) =>

@@ -17,8 +17,13 @@ test("a quantile lies in its bucket, and above the last limit it is that", () =>
 
 test("what several servers say of a topic is one load", () => {
   const rates = (appendedBytes: number, readBytes: number, p50?: number): Rates => ({
-    ...{ appends: 0, appendedRecords: 0, readRecords: 0, appendedBytes, readBytes },
-    ...{ appendP50Seconds: p50, appendP99Seconds: p50 },
+    appends: 0,
+    appendedRecords: 0,
+    readRecords: 0,
+    appendedBytes,
+    readBytes,
+    appendP50Seconds: p50,
+    appendP99Seconds: p50,
   });
   const found = ratesOfAll([
     { topic: "a", rates: rates(10, 5, 0.1), lagEntries: 3 },

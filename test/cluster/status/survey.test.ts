@@ -28,7 +28,9 @@ const WELL: ClusterStatus = {
   membersDown: 0,
   topics: 2,
   topicsLeaderless: 0,
-  ...{ partitions: 1, partitionsLeaderless: 0, partitionsUnderReplicated: 0 },
+  partitions: 1,
+  partitionsLeaderless: 0,
+  partitionsUnderReplicated: 0,
   topicsUnderReplicated: 0,
   topicsWantingServers: 0,
 };

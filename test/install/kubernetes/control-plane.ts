@@ -173,7 +173,9 @@ export class ControlPlane {
   #writeConfig(file: string, token: string): void {
     const cluster = { server: this.#url, "certificate-authority": this.#certificateFile };
     const config = {
-      ...{ apiVersion: "v1", kind: "Config", "current-context": "test" },
+      apiVersion: "v1",
+      kind: "Config",
+      "current-context": "test",
       clusters: [{ name: "test", cluster }],
       users: [{ name: "test", user: { token } }],
       contexts: [{ name: "test", context: { cluster: "test", user: "test" } }],

@@ -17,7 +17,9 @@ function setUp() {
   const join = (fields: Partial<JoinRequest> = {}, caller = NEVER) =>
     cluster.coordinator.join("g", joinRequest(fields), ANYONE, caller) as Promise<Joined>;
   const nameOf = ({ generation, memberId }: Joined, instanceId?: string) => ({
-    ...{ generation, memberId, instanceId },
+    generation,
+    memberId,
+    instanceId,
   });
   /** The leader assigns each member its position. */
   const sync = async (joined: Joined) => {

@@ -31,10 +31,15 @@ const CLIENT = { clientId: "test", clientHost: "/127.0.0.1", instanceId: undefin
 
 export function joinRequest(fields: Partial<JoinRequest> = {}): JoinRequest {
   return {
-    ...{ ...CLIENT, memberId: "", sessionTimeoutMs: 10_000, rebalanceTimeoutMs: 60_000 },
+    ...CLIENT,
+    memberId: "",
+    sessionTimeoutMs: 10_000,
+    rebalanceTimeoutMs: 60_000,
     protocolType: "consumer",
     protocols: [{ name: "range", metadata: subscriptionOf(["orders"]) }],
-    ...{ canRetryWithId: false, canSkipAssignment: true, ...fields },
+    canRetryWithId: false,
+    canSkipAssignment: true,
+    ...fields,
   };
 }
 
@@ -42,10 +47,16 @@ export function joinRequest(fields: Partial<JoinRequest> = {}): JoinRequest {
 export function beatRequest(memberId: string, fields: Partial<ConsumerHeartbeat> = {}) {
   const isJoin = (fields.epoch ?? 0) === 0;
   return {
-    ...{ ...CLIENT, memberId, epoch: 0, rackId: undefined, assignor: undefined },
+    ...CLIENT,
+    memberId,
+    epoch: 0,
+    rackId: undefined,
+    assignor: undefined,
     rebalanceTimeoutMs: isJoin ? 60_000 : undefined,
     topicNames: isJoin ? ["orders"] : undefined,
-    ...{ pattern: undefined, owned: isJoin ? [] : undefined, ...fields },
+    pattern: undefined,
+    owned: isJoin ? [] : undefined,
+    ...fields,
   };
 }
 

@@ -62,8 +62,10 @@ test("a clock that has jumped ahead does not expire the offsets of a group that 
   const clock = new SimClock();
   const offsets = new FakeOffsets(clock);
   const watch = new ClockWatch({
-    ...{ clock, logger: SILENT_LOGGER },
-    ...{ peerOffsetsUs: () => [], appendTimesUs: () => [] },
+    clock,
+    logger: SILENT_LOGGER,
+    peerOffsetsUs: () => [],
+    appendTimesUs: () => [],
   });
   offsets.earliestNowUs = (lifetimeMs) => watch.earliestUs(lifetimeMs);
   const keeper = new OffsetKeeper(offsets, 1, clock, 100_000);

@@ -44,7 +44,8 @@ async function manyRecords(scene: Scene) {
   const topic = await scene.topic();
   const { topicId } = await scene.admin(LogService).consume({ topic });
   return {
-    ...{ topic, topicId },
+    topic,
+    topicId,
     records: times(batchRecords, (at) => ({ key: encodeText(`k${at}`) })),
     recordOptions: times(batchRecords, (index) => ({ index, id: `${index}` })),
     unchangedKeys: KEYS,
@@ -283,13 +284,17 @@ const GROUP_ROWS = [
     groups.receive,
     async (scene) => ({
       ...(await groupOf(scene, await scene.empty())),
-      ...{ member: "m", sequence: 1n, wait: WAIT, settlements: settlements(scene) },
+      member: "m",
+      sequence: 1n,
+      wait: WAIT,
+      settlements: settlements(scene),
     }),
     { variant: "that waits", count: 18, waits: true },
   ),
   rpc(groups.settle, async (scene) => ({
     ...(await groupOf(scene, await scene.empty())),
-    ...{ member: "m", settlements: settlements(scene) },
+    member: "m",
+    settlements: settlements(scene),
   })),
   rpc(groups.findReadyPartitions, async (scene) => ({ ...(await wide(scene)), wait: WAIT }), {
     count: 42,

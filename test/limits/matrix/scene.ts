@@ -37,8 +37,12 @@ export async function prepareServer(dir: string, scale: Scale) {
   const issuer = await Issuer.create();
   const files = { "jwt-keys": issuer.publicKey, "cluster-secret-file": "the secret of the matrix" };
   const flags: Record<string, string> = {
-    ...{ "data-dir": join(dir, "data"), listen: "127.0.0.1:0", sync: "none", access: "closed" },
-    ...{ "memory-limit": "256MiB", "jwt-end-users": "all" },
+    "data-dir": join(dir, "data"),
+    listen: "127.0.0.1:0",
+    sync: "none",
+    access: "closed",
+    "memory-limit": "256MiB",
+    "jwt-end-users": "all",
     "request-bytes-max": `${scale.requestBytes}`,
     "batch-bytes-max": `${scale.requestBytes}`,
     "batch-records-max": `${scale.batchRecords}`,

@@ -35,7 +35,12 @@ class Calls {
   constructor(turns: FairTurns, name: string) {
     this.#turns = turns;
     this.caller = {
-      ...{ kind: "token", name, groups: [], limits: NO_LIMITS, expireTimeUs: 0, isOfCluster: true },
+      kind: "token",
+      name,
+      groups: [],
+      limits: NO_LIMITS,
+      expireTimeUs: 0,
+      isOfCluster: true,
       grants: new GrantSet([{ actions: actionsOf(["produce"]), topic: "*" }]),
     };
   }
@@ -132,10 +137,14 @@ test("an append comes before the rest of another caller's flood, of calls and of
   const cluster = new FakeCluster("n1");
   const [clock, random] = [new SimClock(), new SystemRandom()]; // nobody is forgotten
   const control = new AccessControl({
-    ...{ clock, cluster: () => cluster.access, administrator: () => undefined },
+    clock,
+    cluster: () => cluster.access,
+    administrator: () => undefined,
   });
   const trust = {
-    ...{ isConfigured: true, refusalOf: () => undefined, isProven: () => false },
+    isConfigured: true,
+    refusalOf: () => undefined,
+    isProven: () => false,
     introduce: async () => {},
   };
   const { port } = await startNode(t, { clock, cluster, access: { control, trust, random } });

@@ -105,8 +105,13 @@ export class Cluster {
     const join = serverCount === 1 ? [] : names.map((name) => `${name}:7420`);
     this.machines = names.map((name) => {
       return new Machine({
-        ...{ name, seed: seed(), clock, network: this.network, ...observers },
-        ...{ join, bootstrapExpect: join.length },
+        name,
+        seed: seed(),
+        clock,
+        network: this.network,
+        ...observers,
+        join,
+        bootstrapExpect: join.length,
         makeCore: () => new PassingCore(core),
         openServer: (parts) => this.#open(parts),
         networkOf: (port) => port,
@@ -279,7 +284,9 @@ export class Host {
     const cancel = this.port.clock.schedule(TIMEOUT_MS, () => late.abort());
     try {
       const response = await simFetch(this.http, url, {
-        ...{ method, signal: late.signal, body: body === undefined ? null : Buffer.from(body) },
+        method,
+        signal: late.signal,
+        body: body === undefined ? null : Buffer.from(body),
         headers: token === "" ? headers : { ...headers, authorization: `Bearer ${token}` },
       });
       return { status: response.status, headers: response.headers, text: await response.text() };

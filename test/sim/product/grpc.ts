@@ -18,9 +18,14 @@ export function grpcTransport(
       onRequest(request.header);
       return exchange(http, request, token);
     },
-    ...{ baseUrl, useBinaryFormat: true, interceptors: [] },
-    ...{ acceptCompression: [], sendCompression: null, compressMinBytes: MESSAGE_BYTES_MAX },
-    ...{ readMaxBytes: MESSAGE_BYTES_MAX, writeMaxBytes: MESSAGE_BYTES_MAX },
+    baseUrl,
+    useBinaryFormat: true,
+    interceptors: [],
+    acceptCompression: [],
+    sendCompression: null,
+    compressMinBytes: MESSAGE_BYTES_MAX,
+    readMaxBytes: MESSAGE_BYTES_MAX,
+    writeMaxBytes: MESSAGE_BYTES_MAX,
   });
 }
 
@@ -32,7 +37,9 @@ async function exchange(
 ): Promise<UniversalClientResponse> {
   const { host, pathname } = new URL(url);
   const call = await http.open(host, {
-    ...{ ":method": method, ":path": pathname, authorization: `Bearer ${token}` },
+    ":method": method,
+    ":path": pathname,
+    authorization: `Bearer ${token}`,
     ...Object.fromEntries(header),
   });
   const response = Promise.withResolvers<UniversalClientResponse>();

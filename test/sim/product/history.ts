@@ -191,7 +191,9 @@ export function fromWire(
   const [header] = record?.headers ?? [];
   const label = header?.name === ID_HEADER ? text(header.value) : header?.name;
   return {
-    ...{ offset: Number(offset), timeUs: Number(timeUs), key: text(record?.key) },
+    offset: Number(offset),
+    timeUs: Number(timeUs),
+    key: text(record?.key),
     content: text(record?.value) || (label ?? ""),
     isDeletion: record?.deletion === true,
     isDelayed: record?.headers.some(({ name }) => name === "proglog-not-before") === true,

@@ -70,7 +70,10 @@ export async function runProduct(
   };
   const random = makeRandom(seed);
   const cluster: Cluster = new Cluster({
-    ...{ serverCount: serverCountOf(seed, options), random, core: await seededCore(seed), report },
+    serverCount: serverCountOf(seed, options),
+    random,
+    core: await seededCore(seed),
+    report,
     isOutdated: options.isKafkaOnly === true && seed % 2 === 1,
     hasSmallCache: seed % 4 >= 2,
     verifyIntervalMs: options.attacks === undefined ? DAY_MS : VERIFY_INTERVAL_MS,

@@ -10,8 +10,10 @@ const seconds = (count: number) => ({ seconds: BigInt(count) });
 const SEGMENTS = { maxSegmentRecords: 16 };
 
 const COMPACTED = {
-  ...{ compaction: true, conflictWindowRecords: 4 },
-  ...{ compactionMaxLag: seconds(2), deletionRetention: seconds(1) },
+  compaction: true,
+  conflictWindowRecords: 4,
+  compactionMaxLag: seconds(2),
+  deletionRetention: seconds(1),
 };
 
 /** The topics that applications use, with their settings. Each is created again or restored after it was deleted. */

@@ -134,13 +134,11 @@ export class Mirror {
     this.appliedIndex = checkpoint?.appliedIndex ?? 1;
     this.#log = log;
     this.#replica = new TopicReplica({
-      ...{
-        name: "t",
-        log,
-        clock,
-        state,
-        defaults: { ...DEFAULT_TOPIC_SETTINGS, ...segmentsOf(this) },
-      },
+      name: "t",
+      log,
+      clock,
+      state,
+      defaults: { ...DEFAULT_TOPIC_SETTINGS, ...segmentsOf(this) },
       buffers: poisoningPool(),
       recent: new RecentRecords(new RecentRecordsMemory(MIB), MIB),
       keyFiles: new KeyFiles(this.fs, DIR, new KeyMemory(0), options.logger),
@@ -166,8 +164,12 @@ export class Mirror {
     const captured = this.replica.capture();
     await this.replica.sync();
     await writeCheckpoint(this.fs, DIR, {
-      ...{ partitionId: 1, replicaId: 1, appliedIndex, appliedTerm: 1 },
-      ...{ confState: new Uint8Array(0), ...captured },
+      partitionId: 1,
+      replicaId: 1,
+      appliedIndex,
+      appliedTerm: 1,
+      confState: new Uint8Array(0),
+      ...captured,
     });
     await this.replica.freeBefore(captured.startOffset);
   }
@@ -202,8 +204,12 @@ export class Mirror {
       save: () => Promise.resolve(),
     });
     await writeCheckpoint(this.fs, DIR, {
-      ...{ partitionId: 1, replicaId: 1, appliedIndex, appliedTerm: 1 },
-      ...{ confState: new Uint8Array(0), ...captured },
+      partitionId: 1,
+      replicaId: 1,
+      appliedIndex,
+      appliedTerm: 1,
+      confState: new Uint8Array(0),
+      ...captured,
     });
     this.replica.adopt(captured);
     this.appliedIndex = appliedIndex;

@@ -19,8 +19,10 @@ import { toBody } from "../compaction/mirror.ts";
 import { append, drain, jobsOf, receive, settle, withTime } from "./jobs.ts";
 
 const COMPACTED: TopicSettings = {
-  ...{ compaction: 1, compactionMaxLagMs: 1_000 },
-  ...{ conflictWindowRecords: 1, deletionRetentionMs: 1_000 },
+  compaction: 1,
+  compactionMaxLagMs: 1_000,
+  conflictWindowRecords: 1,
+  deletionRetentionMs: 1_000,
 };
 const settings = { retentionIntervalMs: 1_000 };
 const DELAY_MS = 2_000;

@@ -16,7 +16,9 @@ import { makeRandom } from "../../support/prng.ts";
 
 const VALUE = "x".repeat(200);
 const SETTINGS = {
-  ...{ journalFileBytes: 4 * MIB, checkpointBytes: 4 * MIB, journalBytesMax: 64 * MIB },
+  journalFileBytes: 4 * MIB,
+  checkpointBytes: 4 * MIB,
+  journalBytesMax: 64 * MIB,
   topicRecentBytesMax: 64 * 1024,
   topicDefaults: DEFAULT_TOPIC_SETTINGS,
 };

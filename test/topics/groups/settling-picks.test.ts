@@ -30,7 +30,10 @@ test("what is being settled is looked at once a record, not once for each other 
   const singles = { offsets, lanes: all.map((offset) => 100 + offset) };
   const picks = [{ lane: 1, run: [RECORDS], next: RECORDS + 1 }];
   const delivered = state.deliver({
-    ...{ kind: "deliver", group: "g", revision: 0, to: RECORDS + 2 },
+    kind: "deliver",
+    group: "g",
+    revision: 0,
+    to: RECORDS + 2,
     recipients: [
       { member: "a", sequence: 0, picks: [], singles },
       { member: "b", sequence: 0, picks },

@@ -62,7 +62,9 @@ export class KeyedTopic implements RecordSource {
     this.#fs = fs;
     this.#clock = clock ?? new SimClock();
     this.replica = new TopicReplica({
-      ...{ name: "t", log, clock: this.#clock },
+      name: "t",
+      log,
+      clock: this.#clock,
       state: TopicState.decode(saved.state),
       defaults: { ...DEFAULT_TOPIC_SETTINGS, maxSegmentRecords: segmentRecords },
       buffers: poisoningPool(),

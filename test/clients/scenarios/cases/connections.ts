@@ -95,7 +95,9 @@ export const CONNECTIONS: readonly Scenario[] = [
         { op: "appendAll", records: MANY },
         { op: "latest", keys: ["a"] },
       ].map((call) => ({
-        ...{ ...call, client: "limited", repeats: true as const },
+        ...call,
+        client: "limited",
+        repeats: true as const,
         error: { reason: "RATE_LIMITED", message: { contains: "limit of 1 records per second" } },
       })),
     ],

@@ -196,8 +196,11 @@ async function resume(
     world.attempt(async () => {
       do {
         const response = await log.consume({
-          ...{ topic: topic.name, topicId: BigInt(topic.id), cleanOffset },
-          ...{ maxRecords: world.pick([20, 1_000]), consistency: ReadConsistency.LINEARIZABLE },
+          topic: topic.name,
+          topicId: BigInt(topic.id),
+          cleanOffset,
+          maxRecords: world.pick([20, 1_000]),
+          consistency: ReadConsistency.LINEARIZABLE,
           start: { case: "offset", value: BigInt(endOffset) },
         });
         for (const one of response.records)

@@ -37,7 +37,8 @@ export const STREAMS: Feature = {
     const append = async (topic: string, name: string, producer: Producer | undefined) => {
       const sent = world.ledger.add(topic, name);
       const stamp = producer && {
-        ...{ "producer-id": "browser", "producer-epoch": `${producer.epoch}` },
+        "producer-id": "browser",
+        "producer-epoch": `${producer.epoch}`,
         "producer-seq": `${producer.seq}`,
       };
       const init = { method: "POST", headers: { ...TEXT, ...stamp }, body: sent.id };

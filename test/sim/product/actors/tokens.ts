@@ -112,7 +112,9 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
     },
   },
   "append to a key": {
-    ...{ needs: PRODUCE, narrow: APPEND, isKeyed: true },
+    needs: PRODUCE,
+    narrow: APPEND,
+    isKeyed: true,
     // The client uses a producer, which a narrow caller owns.
     async call({ ledger }, { log }, topic, isAllowed, key) {
       const sent = ledger.add(topic, key);
@@ -122,7 +124,9 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
     },
   },
   "delete a key": {
-    ...{ needs: PRODUCE, isKeyed: true, isHarmful: true },
+    needs: PRODUCE,
+    isKeyed: true,
+    isHarmful: true,
     call: (_, { services }, topic, _isAllowed, key) =>
       services.log.produce({ topic, records: [{ key: Buffer.from(key), deletion: true }] }),
   },
@@ -138,7 +142,9 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
     },
   },
   "produce with Kafka's protocol": {
-    ...{ needs: PRODUCE, narrow: APPEND, isKeyed: true },
+    needs: PRODUCE,
+    narrow: APPEND,
+    isKeyed: true,
     call({ ledger, witness }, holder, name, isAllowed, key) {
       const sent = ledger.add(name, key);
       if (!isAllowed) ledger.refuse(sent);
@@ -149,7 +155,8 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
     },
   },
   "fetch with Kafka's protocol": {
-    ...{ needs: CONSUME, narrow: READ },
+    needs: CONSUME,
+    narrow: READ,
     call({ witness }, holder, topic) {
       const fetchOffset = witness.usableNamed(topic)[0]?.now.firstOffset;
       const topics = [{ topic, partitions: [{ fetchOffset, partitionMaxBytes: 1 }] }];
@@ -166,18 +173,24 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
     call: (_, { log }, topic) => collect(log.topic(topic).read({ from: -1 })),
   },
   "read by key": {
-    ...{ needs: CONSUME, narrow: READ, isKeyed: true },
+    needs: CONSUME,
+    narrow: READ,
+    isKeyed: true,
     call: (_, { log }, topic, _isAllowed, key) => log.topic(topic).latest([key]),
   },
   "read over HTTP": {
-    ...{ needs: CONSUME, narrow: READ, isKeyed: true },
+    needs: CONSUME,
+    narrow: READ,
+    isKeyed: true,
     async call(world, { host, secret }, topic, _isAllowed, key) {
       const url = `${world.pick(host.urls)}/streams/${topic}/${key}`;
       return failureOf(await host.request(url, secret));
     },
   },
   "read with a ticket": {
-    ...{ needs: CONSUME, narrow: READ, isKeyed: true },
+    needs: CONSUME,
+    narrow: READ,
+    isKeyed: true,
     async call(world, { host, services, tickets }, topic, _isAllowed, key) {
       // An earlier ticket may be from a server that has crashed since, and its token may have been revoked.
       const earlier = tickets.get(`${topic}/${key}`);

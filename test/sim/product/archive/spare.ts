@@ -29,8 +29,14 @@ export class Spare {
     const { clock, network, core } = world.cluster;
     this.#world = world;
     this.machine = new Machine({
-      ...{ name, seed: world.integer(1, 2 ** 31), clock, network, join: [], bootstrapExpect: 0 },
-      ...{ report: world.report, trace: () => {} },
+      name,
+      seed: world.integer(1, 2 ** 31),
+      clock,
+      network,
+      join: [],
+      bootstrapExpect: 0,
+      report: world.report,
+      trace: () => {},
       makeCore: () => new PassingCore(core),
       openServer: (parts) =>
         openSimulatedServer(parts, { access: (node) => world.cluster.accessOf(parts, node) }),

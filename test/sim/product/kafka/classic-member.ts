@@ -136,8 +136,10 @@ export class ClassicMember {
     const group = this.#group;
     const [{ latest }, sinceUs] = [this.#plans, this.#world.nowUs];
     const request = {
-      ...{ ...this.#identity, ...PROTOCOL },
-      ...{ sessionTimeoutMs: SESSION_TIMEOUT_MS, rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS },
+      ...this.#identity,
+      ...PROTOCOL,
+      sessionTimeoutMs: SESSION_TIMEOUT_MS,
+      rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS,
       protocols: [
         { name: PROTOCOL.protocolName, metadata: encodeSubscription(group.group.topics) },
       ],

@@ -41,9 +41,14 @@ export class Commits {
 
   add(fields: Pick<Commit, "topic" | "offset" | "tenure">): Commit {
     const commit = {
-      ...{ ...fields, id: `commit-${this.#commits.size + 1}`, sentUs: this.#world.nowUs },
+      ...fields,
+      id: `commit-${this.#commits.size + 1}`,
+      sentUs: this.#world.nowUs,
       isOutdated: fields.tenure < (this.#tenures.get(fields.topic) ?? 0),
-      ...{ answeredUs: NEVER, visibleUs: NEVER, isRefused: false, wasFetched: false },
+      answeredUs: NEVER,
+      visibleUs: NEVER,
+      isRefused: false,
+      wasFetched: false,
     };
     this.#commits.set(commit.id, commit);
     return commit;

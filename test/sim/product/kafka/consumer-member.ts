@@ -93,11 +93,15 @@ export class ConsumerMember {
   async #heartbeat(memberEpoch: number) {
     const { id: groupId, topics } = this.#group.group;
     const state = {
-      ...{ rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS, subscribedTopicNames: topics },
+      rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS,
+      subscribedTopicNames: topics,
       topicPartitions: this.#owned,
     };
     const response = await this.#group.call(CONSUMER_GROUP_HEARTBEAT, {
-      ...{ groupId, memberId: this.#memberId, memberEpoch, instanceId: this.#instanceId },
+      groupId,
+      memberId: this.#memberId,
+      memberEpoch,
+      instanceId: this.#instanceId,
       ...(!this.#isKnown && memberEpoch >= 0 && state),
     });
     const assigned = response?.assignment && keysOf(response.assignment.topicPartitions);

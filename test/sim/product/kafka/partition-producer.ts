@@ -75,8 +75,13 @@ export class PartitionProducer {
     for (const sent of records) this.#requireOrder(sent);
     const { promise, resolve } = Promise.withResolvers<boolean>();
     this.#batches.push({
-      ...{ records, resolve, expiresUs: this.#world.nowUs + DELIVERY_TIMEOUT_MS * 1_000 },
-      ...{ sequence: undefined, pendingAt: undefined, retryUs: 0, mayBeStored: false },
+      records,
+      resolve,
+      expiresUs: this.#world.nowUs + DELIVERY_TIMEOUT_MS * 1_000,
+      sequence: undefined,
+      pendingAt: undefined,
+      retryUs: 0,
+      mayBeStored: false,
     });
     this.#drain();
     return promise;

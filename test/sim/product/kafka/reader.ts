@@ -164,7 +164,9 @@ function findDifference(
 function toEntry({ offset, key, value, headers }: TestRecord & { readonly offset: number }): Entry {
   const bytes = (text: string | null) => Buffer.from(text ?? "", "latin1");
   return fromWire(offset, 0, {
-    ...{ key: bytes(key), value: bytes(value), deletion: value === null },
+    key: bytes(key),
+    value: bytes(value),
+    deletion: value === null,
     headers: headers.map(([name, text]) => ({ name, value: bytes(text) })),
   });
 }
