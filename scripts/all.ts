@@ -9,14 +9,16 @@ import { spawn } from "node:child_process";
 import { appendFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join, resolve } from "node:path";
+import { CpuLedger, FILE_HEADING } from "./lib-cpu-time.ts";
 import { failuresOf } from "./lib-failures.ts";
 import {
   ALL_STEPS,
   BUILD,
   BUILT_STEPS,
+  CLUSTER_STEPS,
   type Count,
   LAST_STEP,
-  RELEASE_STEPS,
+  SOURCE_STEPS,
   type Step,
 } from "./lib-steps.ts";
 
@@ -24,6 +26,8 @@ import {
 const PARALLEL = Math.min(availableParallelism() + 2, 6);
 
 const OUTPUT_DIR = "dist/test-output";
+
+const COSTS_PRINTED = 20;
 
 const isRelease = process.argv.includes("--release");
 const wanted = process.argv.slice(2).filter((word) => word !== "--release");
@@ -47,7 +51,7 @@ const LATE_COMPILATION = {
 };
 
 const ENVIRONMENT = {
-  ...(!isRelease && { ...LATE_COMPILATION, FEWER_SEEDS: "1" }),
+  ...(!isRelease && { ...LATE_COMPILATION, TEST_SCOPE: "short" }),
   ...process.env,
   // The tests start Node.js thousands of times, and the cache saves compiling the sources each time.
   NODE_COMPILE_CACHE: resolve("dist/node-compile-cache"),
@@ -56,6 +60,8 @@ const ENVIRONMENT = {
   // Go programs such as the Go compiler, tsc and buf run only for seconds, so they can trade memory for CPU time.
   GOGC: "400",
 };
+
+const cpu = new CpuLedger();
 
 /** The process groups of the running steps. */
 const groups = new Set<number>();
@@ -67,7 +73,7 @@ for (const signal of ["SIGINT", "SIGTERM"] as const) {
 }
 
 /** Runs a step, writes its output to a file, and adds its failed tests to `failures`. */
-function run(step: Step): Promise<Count> {
+function run(step: Step): Promise<Count & { readonly cpuSeconds: number | undefined }> {
   const file = join(OUTPUT_DIR, `${step.name.replaceAll(":", "-")}.txt`);
   writeFileSync(file, "");
   const [command = "", ...args] = step.command;
@@ -79,20 +85,28 @@ function run(step: Step): Promise<Count> {
       env: { ...ENVIRONMENT, ...step.env },
     });
     if (child.pid !== undefined) groups.add(child.pid);
+    const meter = child.pid === undefined ? undefined : cpu.follow(step.name, child.pid);
+    let running = step.name;
+    let cpuSeconds: number | undefined;
     const timer = setTimeout(() => {
-      // The runners print the name of each file before they start it, so the last name is the file that hangs.
-      const file = output.match(/^\S+\.test\.ts(?=:$)/gm)?.at(-1) ?? step.name;
-      take(Buffer.from(`\n(stopped) ${file} after ${step.minutesMax} minutes\n`));
+      take(Buffer.from(`\n(stopped) ${running} after ${step.minutesMax} minutes\n`));
       if (child.pid !== undefined) process.kill(-child.pid, "SIGKILL");
     }, step.minutesMax * 60_000);
     const take = (chunk: Buffer): void => {
       output += chunk.toString();
       appendFileSync(file, chunk);
+      for (const [, path = ""] of chunk.toString().matchAll(FILE_HEADING)) {
+        running = path;
+        meter?.beginFile(path);
+      }
     };
     child.stdout.on("data", take);
     child.stderr.on("data", take);
     child.on("error", (error) => {
       output += `\n${error.message}\n`;
+    });
+    child.on("exit", () => {
+      cpuSeconds = meter?.end();
     });
     child.on("close", (code) => {
       clearTimeout(timer);
@@ -104,7 +118,7 @@ function run(step: Step): Promise<Count> {
       // It also fails if it ran no tests.
       if (count.passed + count.failed + count.skipped === 0) count.failed = 1;
       if (count.failed > 0) failures.push(...failuresOf(step.name, plain));
-      resolve(count);
+      resolve({ ...count, cpuSeconds });
     });
   });
 }
@@ -122,37 +136,54 @@ if (unknown.length > 0) {
 const failures: string[] = [];
 const total: Count = { passed: 0, failed: 0, skipped: 0 };
 await reportAll();
+reportCosts();
 for (const failure of failures) process.stdout.write(`\n${failure}\n`);
 process.stdout.write(`${total.passed} passed, ${total.failed} failed\n`);
 process.exitCode = total.failed === 0 ? 0 : 1;
 
-/** Runs the selected steps, `PARALLEL` at a time. */
+/** Runs the selected steps, `PARALLEL` at a time. One worker begins with the steps of real clusters. */
 async function reportAll(): Promise<void> {
   const isWanted = (step: Step) =>
     wanted.length === 0
-      ? isRelease || !RELEASE_STEPS.includes(step)
+      ? isRelease || step.isReleaseOnly !== true
       : wanted.some((by) => isNamed(step, by));
-  const next = ALL_STEPS.filter((step) => isWanted(step) && step !== LAST_STEP).values();
-  const built = Promise.withResolvers<void>();
-  if (!isWanted(BUILD)) built.resolve();
-  await Promise.all(
-    Array.from({ length: PARALLEL }, async () => {
-      for (const step of next) {
-        if (BUILT_STEPS.includes(step)) await built.promise;
+  const clusters = CLUSTER_STEPS.filter(isWanted);
+  const early = SOURCE_STEPS.filter(isWanted);
+  const late = BUILT_STEPS.filter(isWanted);
+  const built = isWanted(BUILD) ? report(BUILD) : undefined;
+  const work = async (...queues: Step[][]) => {
+    for (const queue of queues) {
+      for (let step = queue.shift(); step !== undefined; step = queue.shift()) {
+        if (queue !== early) await built;
         await report(step);
-        if (step === BUILD) built.resolve();
       }
-    }),
-  );
+    }
+  };
+  await Promise.all([
+    built,
+    work(clusters, late),
+    ...Array.from({ length: PARALLEL - 1 }, () => work(early, late)),
+  ]);
   if (isWanted(LAST_STEP)) await report(LAST_STEP);
+}
+
+function reportCosts(): void {
+  const lines = cpu.lines();
+  if (lines.length === 0) return;
+  const file = join(OUTPUT_DIR, "cpu-time.txt");
+  writeFileSync(file, `${lines.join("\n")}\n`);
+  const heading = `The steps used ${cpu.totalSeconds.toFixed(0)} s of CPU time. The most expensive files (${file} has all):`;
+  process.stdout.write(`\n${heading}\n${lines.slice(0, COSTS_PRINTED).join("\n")}\n\n`);
 }
 
 async function report(step: Step): Promise<void> {
   const began = performance.now();
   const count = await run(step);
   const seconds = ((performance.now() - began) / 1000).toFixed(1);
+  const cost =
+    count.cpuSeconds === undefined ? "" : `, ${count.cpuSeconds.toFixed(1)} s of CPU time`;
   process.stdout.write(
-    `${step.name}: ${count.passed} passed, ${count.failed} failed, ${count.skipped} skipped (${seconds} s)\n`,
+    `${step.name}: ${count.passed} passed, ${count.failed} failed, ${count.skipped} skipped (${seconds} s${cost})\n`,
   );
   total.passed += count.passed;
   total.failed += count.failed;

@@ -17,6 +17,8 @@ export interface Step {
   /** Reads the numbers of tests from the output. A step without it counts as one test, and its exit code decides. */
   readonly count?: (output: string) => Count | undefined;
   readonly minutesMax: number;
+  /** It runs only in `npm run test:release`, or when the command line names it. */
+  readonly isReleaseOnly?: true;
 }
 
 const TEST_FILES = findTestFiles();
@@ -52,10 +54,8 @@ export const SOURCE_STEPS: readonly Step[] = [
   ...testSteps("cluster", "storage", "limits"),
 ];
 
-/**
- * These steps are slow and rarely fail, so they run only in `npm run test:release`, or when the command line names them.
- */
-export const RELEASE_STEPS: readonly Step[] = [
+/** These steps are slow and rarely fail, so they run only before a release. */
+const RELEASE_STEPS = [
   {
     name: "kafka-comparison",
     command: ["node", "scripts/kafka-suite.ts", "comparison", "--optional"],
@@ -64,35 +64,34 @@ export const RELEASE_STEPS: readonly Step[] = [
   },
   // Each of about 150 rows starts a server, and floods it for several seconds.
   ...testSteps("limits:memory").map((step) => ({ ...step, minutesMax: 90 })),
-  ...testSteps(
-    "e2e:upgrade-first",
-    "e2e:workloads",
-    "kubernetes",
-    "clients:go-race",
-    "clients:grpc-go",
-    "clients:python-git",
-    "clients:rust",
-    "bundlers",
-    "setup",
-  ),
-];
+  ...testSteps("e2e:upgrade-first", "e2e:transfers", "kubernetes", "bundlers", "setup"),
+  ...testSteps("clients:grpc-go", "clients:python-git", "clients:rust"),
+].map((step): Step => ({ ...step, isReleaseOnly: true }));
 
 /**
- * These steps wait for the build. The longest ones start first, and steps that mostly wait (for elections or rollouts)
- * run beside steps that compute, so that all cores stay busy until the end.
+ * These steps kill the servers of real clusters and wait for elections. They have a queue of their own, so that they do not
+ * compete with each other for the cores and miss their timeouts.
  */
+export const CLUSTER_STEPS: readonly Step[] = testSteps(
+  "e2e:upgrade",
+  "e2e:cluster",
+  "e2e:partitions",
+  "clients:scenarios",
+  "clients:pages",
+);
+
+/** These steps wait for the build too. The longest ones start first, so that all cores stay busy until the end. */
 export const BUILT_STEPS: readonly Step[] = [
   ...RELEASE_STEPS,
-  ...testSteps("e2e:upgrade", "e2e:cluster", "clients:scenarios"),
-  ...testSteps("rpc", "e2e:rest", "rest", "cli"),
-  ...testSteps("clients:browser", "clients:java", "clients:proxies", "clients:pages"),
-  ...testSteps("install", "sim"),
+  ...testSteps("rest", "rpc", "cli", "e2e:rest"),
   {
     name: "clients:kafka",
     command: ["node", "scripts/kafka-suite.ts", "--smoke", "--optional"],
     count: countOptional("clients:kafka"),
     minutesMax: 20,
   },
+  ...testSteps("install", "sim", "clients:browser", "clients:proxies", "clients:rest"),
+  ...testSteps("clients:go-race", "clients:java"),
   {
     name: "conformance",
     command: ["node", "scripts/conformance.ts", "--smoke", "--optional"],
@@ -105,7 +104,7 @@ export const BUILT_STEPS: readonly Step[] = [
     count: countOptional("streams"),
     minutesMax: 10,
   },
-  ...testSteps("clients:go", "clients:rest"),
+  ...testSteps("clients:go"),
   {
     name: "h2spec",
     command: ["node", "scripts/h2spec.ts", "--optional"],
@@ -126,7 +125,13 @@ export const LAST_STEP: Step = {
   minutesMax: 5,
 };
 
-export const ALL_STEPS: readonly Step[] = [BUILD, ...SOURCE_STEPS, ...BUILT_STEPS, LAST_STEP];
+export const ALL_STEPS: readonly Step[] = [
+  BUILD,
+  ...SOURCE_STEPS,
+  ...CLUSTER_STEPS,
+  ...BUILT_STEPS,
+  LAST_STEP,
+];
 
 function testSteps(...suites: SuiteName[]): Step[] {
   return suites

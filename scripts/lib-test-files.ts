@@ -1,11 +1,12 @@
 /**
  * Finds the test files and reads the runtimes that each one declares on its first line.
  *
- * | first line          | meaning                               |
- * | ------------------- | ------------------------------------- |
- * | no declaration      | The file runs on Bun and on Node.js.  |
- * | `// @runtimes bun`  | The file runs only on Bun.            |
- * | `// @runtimes node` | The file runs only on Node.js.        |
+ * | first line              | meaning                                                     |
+ * | ----------------------- | ----------------------------------------------------------- |
+ * | no declaration          | The file runs on Bun, and before a release also on Node.js. |
+ * | `// @runtimes bun node` | The file always runs on both.                               |
+ * | `// @runtimes bun`      | The file runs only on Bun.                                  |
+ * | `// @runtimes node`     | The file runs only on Node.js.                              |
  *
  * `own-process` at the end of the line keeps the file out of the process that the other files of its suite share, as in
  * `// @runtimes bun node own-process`.
@@ -24,15 +25,22 @@ export interface TestFile {
   readonly runtimes: readonly [Runtime, ...Runtime[]];
   /** Whether the file must stay out of the process that the other files of its suite share. */
   readonly needsOwnProcess: boolean;
+  /** Its subject does not depend on the runtime, so `npm test` uses only the first one. */
+  readonly isPortable?: true;
 }
 
 type Declaration = Omit<TestFile, "path">;
 
-const DEFAULT: Declaration = { runtimes: ["bun", "node"], needsOwnProcess: false };
+const DEFAULT: Declaration = {
+  runtimes: ["bun", "node"],
+  needsOwnProcess: false,
+  isPortable: true,
+};
 
 const DECLARATIONS = new Map<string, Declaration>([
   ["// @runtimes bun", { runtimes: ["bun"], needsOwnProcess: false }],
   ["// @runtimes node", { runtimes: ["node"], needsOwnProcess: false }],
+  ["// @runtimes bun node", { runtimes: ["bun", "node"], needsOwnProcess: false }],
   ["// @runtimes bun own-process", { runtimes: ["bun"], needsOwnProcess: true }],
   ["// @runtimes node own-process", { runtimes: ["node"], needsOwnProcess: true }],
   ["// @runtimes bun node own-process", { runtimes: ["bun", "node"], needsOwnProcess: true }],
@@ -62,7 +70,7 @@ export function parseTestFile(path: string, text: string): TestFile {
     const valid = [...DECLARATIONS.keys()].map((line) => `"${line}"`).join(", ");
     throw new Error(
       `${path}:${index + 1}: "${lines[index]}" is not a valid declaration. ` +
-        `Use one of ${valid}, or remove the line to run the file on both runtimes.`,
+        `Use one of ${valid}, or remove the line if the runtime does not matter.`,
     );
   }
   if (index > 0 || lines[1] !== "") {

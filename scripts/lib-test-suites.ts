@@ -30,7 +30,8 @@ const SUITES = {
   "e2e:upgrade": system("test/e2e/upgrade.test.ts"),
   "e2e:upgrade-first": system("test/e2e/upgrade-first.test.ts"),
   "e2e:cluster": system("test/e2e/cluster.test.ts"),
-  "e2e:workloads": system("test/e2e/partitions.test.ts", "test/e2e/transfers.test.ts"),
+  "e2e:partitions": system("test/e2e/partitions.test.ts"),
+  "e2e:transfers": system("test/e2e/transfers.test.ts"),
   "e2e:rest": system("test/e2e/"),
   "clients:browser": system("test/clients/browser.test.ts"),
   "clients:go": system("test/clients/go-module.test.ts"),
@@ -72,6 +73,8 @@ export interface TestRun {
   readonly runtime: Runtime;
   readonly command: readonly string[];
   readonly env: Readonly<Record<string, string>>;
+  /** It repeats portable files on their second runtime, which `npm test` leaves out. */
+  readonly isReleaseOnly?: true;
 }
 
 /** A unit test that takes longer than this fails, so that the output names the test that hangs. */
@@ -102,7 +105,7 @@ export function testCommand(
     : ["node", "--test", "--test-concurrency=1", ...NODE_OPTIONS, ...options, ...paths];
 }
 
-/** Returns the runs `RUNTIME:NAME` and `RUNTIME:NAME:own-process` of a suite, without those that have no files. */
+/** Returns the runs `RUNTIME:NAME`, `RUNTIME:NAME:own-process` and `node:NAME:portable` of a suite, without those that have no files. */
 export function suiteRuns(name: SuiteName, allFiles: readonly TestFile[]): TestRun[] {
   const suite: Suite = SUITES[name];
   const runs: TestRun[] = [];
@@ -110,12 +113,26 @@ export function suiteRuns(name: SuiteName, allFiles: readonly TestFile[]): TestR
     const files = allFiles.filter(
       (file) => suiteNameOf(file) === name && file.runtimes.includes(runtime),
     );
-    const shared = files.filter((file) => !file.needsOwnProcess).map(({ path }) => path);
+    const isRepeated = (file: TestFile) => file.isPortable === true && runtime === "node";
+    const repeated = files.filter(isRepeated).map(({ path }) => path);
+    const shared = files
+      .filter((file) => !file.needsOwnProcess && !isRepeated(file))
+      .map(({ path }) => path);
     const isolated = files.filter((file) => file.needsOwnProcess).map(({ path }) => path);
     const env = suite.isSystem ? {} : { PROGLOG_BIN: PROGRAMS[runtime] };
     if (shared.length > 0) {
       const command = runtime === "bun" ? bunCommand(shared) : sharedNodeCommand(suite, shared);
       runs.push({ name: `${runtime}:${name}`, runtime, command, env });
+    }
+    if (repeated.length > 0) {
+      const command = sharedNodeCommand(suite, repeated);
+      runs.push({
+        name: `${runtime}:${name}:portable`,
+        runtime,
+        command,
+        env,
+        isReleaseOnly: true,
+      });
     }
     if (isolated.length > 0) {
       const command = testCommand(runtime, isolated);

@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 import "reflect-metadata";
 import assert from "node:assert/strict";
 import { once } from "node:events";

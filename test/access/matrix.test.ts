@@ -11,6 +11,7 @@ import { ACCESS_RULES, type AccessRule } from "../../src/service/access/rules.ts
 import { fetchFrom } from "../kafka/support/batches.ts";
 import { startKafka } from "../kafka/support/server.ts";
 import { failsWith } from "../rpc/api.ts";
+import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { ENTRANCES } from "./matrix/entrances.ts";
 import { HANDSHAKE_APIS, KAFKA_CASES, KAFKA_GUARD_NAMES } from "./matrix/kafka-cases.ts";
 import { createGroup, NO_GROUP } from "./matrix/kafka-groups.ts";
@@ -108,6 +109,7 @@ function weakenings(guardName: string): readonly AccessRule[] {
 }
 
 test("the matrix fails when the guard of any one entrance is removed or forgets the topic", {
+  ...FULL_RUN_ONLY,
   timeout: 300_000,
 }, async (t) => {
   const table = ACCESS_RULES as Record<string, AccessRule>;
@@ -197,25 +199,29 @@ test("a revoked grant ends a Fetch that waits", async () => {
   assert.equal(next[leader]?.errorCode, KAFKA_CODES.TOPIC_AUTHORIZATION_FAILED);
 });
 
-test("the matrix fails when the guard of a Kafka API is removed or forgets the topic", async () => {
-  const table = ACCESS_RULES as Record<string, AccessRule>;
-  // This one applies only after the API's own rule has checked the caller in the same way.
-  const seen = new Set(["kafka/DescribeBrokerConfigs"]);
-  const survivors: string[] = [];
-  for (const row of KAFKA_ROWS) {
-    for (const guardName of row.guardNames.filter((name) => !seen.has(name))) {
-      seen.add(guardName);
-      const original = table[guardName] ?? assert.fail(guardName);
-      for (const weaker of weakenings(guardName)) {
-        const scene = await kafka.scene(row);
-        table[guardName] = weaker;
-        const faults = await kafka.checkRefusals(row, scene);
-        if (faults.length === 0) faults.push(...(await kafka.checkExpired(row, scene)));
-        table[guardName] = original;
-        if (faults.length === 0) survivors.push(`${guardName} with "${weaker.needs}"`);
-        kafka.spoil(row);
+test(
+  "the matrix fails when the guard of a Kafka API is removed or forgets the topic",
+  FULL_RUN_ONLY,
+  async () => {
+    const table = ACCESS_RULES as Record<string, AccessRule>;
+    // This one applies only after the API's own rule has checked the caller in the same way.
+    const seen = new Set(["kafka/DescribeBrokerConfigs"]);
+    const survivors: string[] = [];
+    for (const row of KAFKA_ROWS) {
+      for (const guardName of row.guardNames.filter((name) => !seen.has(name))) {
+        seen.add(guardName);
+        const original = table[guardName] ?? assert.fail(guardName);
+        for (const weaker of weakenings(guardName)) {
+          const scene = await kafka.scene(row);
+          table[guardName] = weaker;
+          const faults = await kafka.checkRefusals(row, scene);
+          if (faults.length === 0) faults.push(...(await kafka.checkExpired(row, scene)));
+          table[guardName] = original;
+          if (faults.length === 0) survivors.push(`${guardName} with "${weaker.needs}"`);
+          kafka.spoil(row);
+        }
       }
     }
-  }
-  assert.deepEqual(survivors, []);
-});
+    assert.deepEqual(survivors, []);
+  },
+);

@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { after, before, describe, test } from "node:test";

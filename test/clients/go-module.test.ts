@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { removeFolder, runCommand } from "../e2e/server-process.ts";
-import { goTest, MODULE_DIR, startServer } from "./support/go-module.ts";
+import { MODULE_DIR, startServer } from "./support/go-module.ts";
 import { runBuildStep, skipWithout } from "./support/test-client.ts";
 
 const OPTIONS = { skip: skipWithout(["go"]), timeout: 600_000 };
@@ -62,10 +62,9 @@ test(
   },
 );
 
-test("the Go library passes gofmt and its own tests", OPTIONS, async (context) => {
+test("the Go library passes gofmt", OPTIONS, async () => {
   const { code, stdout } = await runCommand(["-l", "."], { command: "gofmt", cwd: MODULE_DIR });
   assert.deepEqual([code, String(stdout)], [0, ""]);
-  await goTest(context);
 });
 
 test("the Go module has current messages and the license", OPTIONS, async () => {

@@ -4,14 +4,16 @@
 // `go vet` runs here too, because it is as slow with an empty build cache.
 
 import { test } from "node:test";
+import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { goTest, MODULE_DIR } from "./support/go-module.ts";
 import { runBuildStep, skipWithout } from "./support/test-client.ts";
 
 // The race detector needs a C compiler and cgo, which scripts/all.ts turns off for the other steps.
 process.env["CGO_ENABLED"] = "1";
 const OPTIONS = { skip: skipWithout(["go", "cc"]), timeout: 900_000 };
+const IN_FULL_RUN = { ...OPTIONS, skip: FULL_RUN_ONLY.skip || OPTIONS.skip };
 
-test("the Go library passes go vet", OPTIONS, async () => {
+test("the Go library passes go vet", IN_FULL_RUN, async () => {
   await runBuildStep(["go", "vet", "./..."], { cwd: MODULE_DIR });
 });
 
@@ -19,7 +21,7 @@ test("the tests of the Go library pass with the race detector", OPTIONS, async (
   await goTest(context, "-race");
 });
 
-test("the scenarios pass in Go with the race detector", OPTIONS, async () => {
+test("the scenarios pass in Go with the race detector", IN_FULL_RUN, async () => {
   await runBuildStep(["node", "test/clients/scenarios.test.ts"], {
     env: { LANGUAGES: "go", GO_RACE: "1", NODE_TEST_CONTEXT: "" },
   });

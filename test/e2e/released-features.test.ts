@@ -10,6 +10,7 @@ import * as AT_E9E6049C from "../released/e9e6049c/checks.ts";
 import * as AT_ED8A2095 from "../released/ed8a2095/checks.ts";
 import * as AT_F699ABC4 from "../released/f699abc4/checks.ts";
 import { Session } from "../released/session.ts";
+import { IS_SHORT_RUN } from "../support/test-scope.ts";
 import { makeFolder, removeFolder, runCommand, ServerProcess } from "./server-process.ts";
 
 // Goal: the state of every feature that a release wrote is intact, in its data directory and in its archive. Method:
@@ -51,7 +52,7 @@ for (const { version, revision, COMMON_CHECKS, OPENED_CHECKS, RESTORED_CHECKS } 
   ]) {
     const isBackup = file === "crash.tar.gz" && checks === RESTORED_CHECKS;
     // The other two cases cover both formats. `npm run test:release` also combines them for the older releases.
-    if (isBackup && version !== RELEASES.at(-1)?.version && process.env["FEWER_SEEDS"]) continue;
+    if (isBackup && version !== RELEASES.at(-1)?.version && IS_SHORT_RUN) continue;
     test(`${name} of release ${version}`, async (t) => {
       const dir = makeFolder("released");
       t.after(() => removeFolder(dir));

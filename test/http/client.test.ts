@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 import assert from "node:assert/strict";
 import http2 from "node:http2";
 import net, { type AddressInfo } from "node:net";

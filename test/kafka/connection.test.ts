@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { get } from "node:https";

@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync, zstdCompressSync } from "node:zlib";

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { ACCESS_RULES } from "../../src/service/access/rules.ts";
 import { STREAM_VERBS } from "../../src/streams/stream-server.ts";
+import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { Accounting } from "./matrix/accounting.ts";
 import { OMISSIONS, type Omission } from "./matrix/omissions.ts";
 import { ProbedServer } from "./matrix/probed-server.ts";
@@ -37,7 +38,7 @@ for (const row of SELECTED_ROWS) {
 for (const [omission, { row: name, manner, fault }] of Object.entries(OMISSIONS)) {
   const row = SELECTED_ROWS.find((one) => one.name === name);
   if (row === undefined) continue;
-  test(`the matrix fails if the server does not count ${omission}`, async (t) => {
+  test(`the matrix fails if the server does not count ${omission}`, FULL_RUN_ONLY, async (t) => {
     await server.omit(omission as Omission);
     t.after(() => server.omit(null));
     const many = { ...row, count: 3 * (row.count ?? 1) };

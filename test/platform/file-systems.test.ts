@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 // The tests' own tools: a broken one would let everything else pass.
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";

@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 import { WasmCore } from "../../src/raft/wasm-core.ts";
 import { raftCoreSuite } from "../suites/raft-core-suite.ts";
 import { RAFT_MODULE } from "../support/raft-core.ts";

@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";

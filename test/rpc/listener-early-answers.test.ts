@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 import assert from "node:assert/strict";
 import type http2 from "node:http2";
 import { test } from "node:test";

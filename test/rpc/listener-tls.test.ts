@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 import assert from "node:assert/strict";
 import https from "node:https";
 import { test } from "node:test";

@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 import assert from "node:assert/strict";
 import net from "node:net";
 import { type TestContext, test } from "node:test";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { existsSync, readdirSync } from "node:fs";
 import { test } from "node:test";
 import { ALL_STEPS } from "../../scripts/lib-steps.ts";
-import { readTestFile } from "../../scripts/lib-test-files.ts";
+import { parseTestFile, readTestFile } from "../../scripts/lib-test-files.ts";
 import { SUITE_PATHS, suiteRuns } from "../../scripts/lib-test-suites.ts";
 
 /** Walks a directory without the code under test, so that a file that the steps overlook is noticed. */
@@ -31,6 +31,17 @@ test("every path of a suite exists", () => {
   assert.deepEqual(
     SUITE_PATHS.filter(({ path }) => !existsSync(path)),
     [],
+  );
+});
+
+test("a portable file runs on Node.js only before a release", () => {
+  const runs = suiteRuns("rpc", [parseTestFile("test/rpc/a.test.ts", "")]);
+  assert.deepEqual(
+    runs.map(({ name, isReleaseOnly }) => [name, isReleaseOnly]),
+    [
+      ["node:rpc:portable", true],
+      ["bun:rpc", undefined],
+    ],
   );
 });
 

@@ -7,9 +7,9 @@ import { parseTestFile } from "../../scripts/lib-test-files.ts";
 
 const parse = (text: string) => parseTestFile("a.test.ts", text);
 
-test("the first line declares the runtimes, and a file without a declaration runs on both", () => {
+test("the first line declares the runtimes, and a file without a declaration is portable", () => {
   for (const [line, runtimes, needsOwnProcess] of [
-    ["// Runs a server.", ["bun", "node"], false],
+    ["// @runtimes bun node", ["bun", "node"], false],
     ["// @runtimes bun", ["bun"], false],
     ["// @runtimes node", ["node"], false],
     ["// @runtimes bun own-process", ["bun"], true],
@@ -18,6 +18,7 @@ test("the first line declares the runtimes, and a file without a declaration run
   ] as const) {
     assert.deepEqual(parse(`${line}\n\ncode`), { path: "a.test.ts", runtimes, needsOwnProcess });
   }
+  assert.equal(parse("// Runs a server.\n\ncode").isPortable, true);
 });
 
 test("a malformed declaration is an error", () => {

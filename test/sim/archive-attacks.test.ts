@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../support/prng.ts";
+import { IS_SHORT_RUN } from "../support/test-scope.ts";
 import { archiveAttacks } from "./product/actors/archive-attacks.ts";
 import { ATTACKS } from "./product/archive/attacks.ts";
 import { runProduct, serverCountOf } from "./product/run.ts";
@@ -35,7 +36,7 @@ for (const seed of seedsFromEnv([2])) {
   });
 }
 
-const isShort = process.env["FEWER_SEEDS"] !== undefined || process.env["SEED"] !== undefined;
+const isShort = IS_SHORT_RUN || process.env["SEED"] !== undefined;
 
 test("every attack on the archive and every kind of restore has happened", {
   skip: isShort && "npm run test:release runs it",

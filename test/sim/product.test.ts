@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../support/prng.ts";
+import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { FEATURES, KAFKA_FEATURES } from "./product/features.ts";
 import { type ProductResult, runProduct, serverCountOf } from "./product/run.ts";
 
@@ -45,7 +46,7 @@ for (const seed of seedsFromEnv(KAFKA_SEEDS)) {
 }
 
 test("every operation and every fault of the model has happened", {
-  skip: process.env["SEED"] !== undefined,
+  skip: FULL_RUN_ONLY.skip || process.env["SEED"] !== undefined,
 }, async () => {
   const declared = [...new Set([...FEATURES, ...KAFKA_FEATURES])].flatMap(({ counts }) => counts);
   const reached = new Set<string>();
@@ -62,7 +63,7 @@ test("every operation and every fault of the model has happened", {
   assert.deepEqual([...reached].sort(), declared.sort());
 });
 
-test("a run of the product is a function of its seed", async () => {
+test("a run of the product is a function of its seed", FULL_RUN_ONLY, async () => {
   const [seed = 1] = seedsFromEnv(SEEDS);
   assert.deepEqual(await runProduct(seed), await resultOf(seed));
 });

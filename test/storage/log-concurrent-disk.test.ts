@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 // What concurrent-callers.ts does, at the speed of this disk.
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

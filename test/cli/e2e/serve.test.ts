@@ -1,3 +1,5 @@
+// @runtimes bun node
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { rmSync, statSync, writeFileSync } from "node:fs";
