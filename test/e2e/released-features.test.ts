@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { extract } from "tar";
 import * as AT_68F01D7E from "../released/68f01d7e/checks.ts";
+import * as AT_579F2A18 from "../released/579f2a18/checks.ts";
 import * as AT_E9E6049C from "../released/e9e6049c/checks.ts";
 import * as AT_ED8A2095 from "../released/ed8a2095/checks.ts";
 import * as AT_F699ABC4 from "../released/f699abc4/checks.ts";
@@ -21,6 +22,7 @@ const RELEASES = [
   { version: "0.5.0", revision: "e9e6049c", ...AT_E9E6049C },
   { version: "0.6.0", revision: "f699abc4", ...AT_F699ABC4 },
   { version: "0.7.0", revision: "68f01d7e", ...AT_68F01D7E },
+  { version: "0.8.0", revision: "579f2a18", ...AT_579F2A18 },
 ];
 
 /** Returns the lines of each check, by its title. */
