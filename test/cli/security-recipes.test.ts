@@ -10,7 +10,7 @@ import { freePort } from "../support/free-port.ts";
 import { makeFolder, removeFolder } from "./support/real-server.ts";
 import { writeProgram } from "./support/terminal.ts";
 
-// Goal: whoever follows docs/operations/security.md gets what it says. Method: its blocks are run as they stand there, by a
+// Goal: whoever follows docs/operations/authentication.md gets what it says. Method: its blocks are run as they stand there, by a
 // shell in an empty folder; only the port is a free one.
 
 const run = promisify(execFile);
@@ -22,7 +22,7 @@ interface Block {
 }
 
 function blocksOf(recipe: string): readonly Block[] {
-  const text = readFileSync("docs/operations/security.md", "utf8");
+  const text = readFileSync("docs/operations/authentication.md", "utf8");
   const fences = text.matchAll(/^```(\w+) recipe=(\w+)\n([\s\S]*?)^```$/gm);
   return [...fences]
     .filter(([, , name]) => name === recipe)
