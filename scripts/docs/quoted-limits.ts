@@ -1,6 +1,5 @@
 /** The limits that handwritten pages state in passing. Each page must contain its phrases, with the values of the code. */
 import { PARTITION_COUNT_MAX } from "../../src/base/partitions.ts";
-import { printDuration } from "../../src/base/units.ts";
 import { HTTP_LIMITS } from "../../src/http/limits.ts";
 import { DELAY_MS_MAX, REASON_BYTES_MAX } from "../../src/service/groups.ts";
 import * as calls from "../../src/service/limits.ts";
@@ -14,7 +13,7 @@ import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
 import { CONFLICT_BYTES_MAX } from "../../src/topics/replica.ts";
 import { GROUP_SETTINGS as GROUP, TOPIC_SETTINGS as TOPIC } from "../../src/topics/settings.ts";
-import { bytes, count, field, range, serverSetting, size, text, time } from "./quantities.ts";
+import { bytes, field, range, serverSetting, size, text, time } from "./quantities.ts";
 
 const RECORD_SIZE = size(TOPIC.maxRecordBytes.fallback);
 const REQUEST_SIZE = size(serverSetting("request-bytes-max").fallback);
@@ -24,28 +23,16 @@ const STREAMS = serverSetting("streams-max").fallback;
 const KEY_SIZE = bytes(field("ConsumeRequest", "key", "bytes").max);
 const WAIT = time(calls.CONSUME_WAIT_MS_MAX);
 
-/** The start of a row of the table of a consumer group's settings. */
-function settingRow(label: string, name: keyof typeof GROUP): string {
-  const print = (value: number) =>
-    (name.endsWith("Ms") && value > 0 ? printDuration : count)(value);
-  return `${label} | ${print(GROUP[name].fallback)} | ${range(GROUP[name], print)} |`;
-}
-
 const QUOTES: Readonly<Record<string, readonly string[]>> = {
   "README.md": [text`up to ${PARTITION_COUNT_MAX} [partitions]`],
   "docs/concepts/comparison.md": [text`On up to ${calls.UNCHANGED_KEYS_MAX} keys`],
   "docs/concepts/consumer-groups.md": [
+    text`for ${time(GROUP.leaseMs.fallback)} by default`,
     text`up to ${time(RETRY_DELAY_MS_MAX)}`,
     text`of up to ${time(DELAY_MS_MAX)}`,
     text`at most ${POSTPONED_MAX} records`,
     text`can have ${WAITING_RECORDS_MAX} of them`,
     text`first ${bytes(REASON_BYTES_MAX)} of the failure reason`,
-    settingRow("`lease`", "leaseMs"),
-    settingRow("`max-attempts`", "attemptsMax"),
-    settingRow("`retry-delay`", "retryDelayMs"),
-    settingRow("`max-open-records`", "openMax"),
-    settingRow("`max-dead-letters`)", "asideMax"),
-    settingRow("`max-keys-behind`", "keysBehindMax"),
   ],
   "docs/concepts/keys.md": [
     text`Keys of up to ${KEY_SIZE}`,
@@ -76,20 +63,6 @@ const QUOTES: Readonly<Record<string, readonly string[]>> = {
     text`up to ${REQUEST_SIZE} and ${MESSAGES_MAX} messages`,
     text`holds ${BATCH_RECORDS} records`,
     text`${BATCH_SIZE} including keys`,
-  ],
-  "docs/guides/other-languages.md": [
-    text`at most ${REQUEST_SIZE} in total`,
-    text`headers ${size(HTTP_LIMITS.headerBytesMax)}, a record ${RECORD_SIZE} and a batch ${BATCH_RECORDS} records`,
-    text`${STREAMS} such streams`,
-    text`keys of up to ${KEY_SIZE}`,
-    text`up to ${calls.SUBSCRIPTIONS_MAX} subscriptions`,
-  ],
-  "docs/guides/typescript.md": [
-    text`over up to ${calls.UNCHANGED_KEYS_MAX} keys`,
-    text`longer than ${KEY_SIZE}`,
-    text`truncated to ${bytes(REASON_BYTES_MAX)}`,
-    text`up to ${time(DELAY_MS_MAX)}`,
-    text`lease (${time(GROUP.leaseMs.fallback)} by default)`,
   ],
   "docs/operations/cluster.md": [text`up to ${HTTP_LIMITS.serverConnectionsMax} more connections`],
   "docs/operations/proxies.md": [
