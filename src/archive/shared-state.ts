@@ -13,7 +13,7 @@ import {
   TOPIC_SETTING_TABLE,
   type TopicSettings,
 } from "../topics/settings.ts";
-import { TopicState } from "../topics/topic-state.ts";
+import { TopicState, UNKNOWN_KEYS } from "../topics/topic-state.ts";
 import type { ArchivedState } from "./heads.ts";
 
 /** A restore resets the clock of consumer groups anyway. */
@@ -63,7 +63,7 @@ export class SharedState {
     );
     const changes = this.#settings;
     const cleared = TOPIC_SETTING_TABLE.names.filter((name) => changes[name] === undefined);
-    state.apply({ kind: "settings", changes, cleared, clockUs: 0 }, 0);
+    state.apply({ kind: "settings", changes, cleared, clockUs: 0 }, 0, 0, UNKNOWN_KEYS);
     const added = [...this.#groups.values()]
       .filter((group) => alignGroup(state, group))
       .map(({ name }) => name);

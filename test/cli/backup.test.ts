@@ -11,6 +11,7 @@ import { remoteTarget, remoteTopic } from "../../src/cli/backup-client.ts";
 import { PRODUCER_ID } from "../../src/topics/names.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
+import { applyCommand } from "../topics/apply-command.ts";
 import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
 import { killLeftovers } from "./support/run-cli.ts";
 
@@ -167,7 +168,7 @@ test("a topic's state may be larger than a request", async () => {
   const state = TopicState.empty({});
   for (let at = 0; at < PRODUCERS_MAX; at += 1) {
     const producerId = `${at}`.padEnd(PRODUCER_ID.max, "x");
-    state.apply({ kind: "open", clockUs: 1, producerId }, at + 2);
+    applyCommand(state, { kind: "open", clockUs: 1, producerId }, at + 2);
   }
   const archived = { timeUs: 1, startOffset: 0, nextOffset: 0, topicsMade: 1 };
   const bytes = state.encode();

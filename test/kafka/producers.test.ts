@@ -9,6 +9,7 @@ import { decodeEntry, encodeEntry } from "../../src/topics/commands.ts";
 import { KafkaProducerTable } from "../../src/topics/kafka-producers.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
+import { applyCommand } from "../topics/apply-command.ts";
 
 /** Applies a batch through the format of entries. @returns its first offset, or why it is refused */
 function append(
@@ -24,7 +25,7 @@ function append(
     fencingToken: undefined,
   };
   const entry = encodeEntry([{ kind: "append", ...conditions, kafkaProducer, records }], 1);
-  const outcome = state.apply(decodeEntry(entry).commands[0] ?? assert.fail(), 1);
+  const outcome = applyCommand(state, decodeEntry(entry).commands[0] ?? assert.fail(), 1);
   if (outcome.kind === "refused") return outcome.reason;
   return outcome.kind === "appended" ? outcome.firstOffset : assert.fail(outcome.kind);
 }
@@ -59,7 +60,7 @@ test("an unknown producer continues only if it may resume, and its sequence wrap
 
 test("Kafka's producers evict each other, but none of ours", () => {
   const state = TopicState.empty({});
-  state.apply({ kind: "open", producerId: "ours", clockUs: 1 }, 1);
+  applyCommand(state, { kind: "open", producerId: "ours", clockUs: 1 }, 1);
   for (let id = 0; id <= PRODUCERS_MAX; id += 1) append(state, { sequence: 0, id: `${id}` });
   assert.equal(append(state, { sequence: 2, id: "0" }), "PRODUCER_UNKNOWN");
   assert.equal(typeof append(state, { sequence: 2, id: "1" }), "number");

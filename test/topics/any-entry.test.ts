@@ -12,6 +12,7 @@ import {
 import { decodeEntry, encodeEntry, type ProposedCommand } from "../../src/topics/commands.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
 import fc from "../support/fast-check.ts";
+import { applyCommand } from "./apply-command.ts";
 import { CATALOGUE_COMMANDS, damaged, records, TOPIC_ENTRIES } from "./damaged-entries.ts";
 
 const MAX = Number.MAX_SAFE_INTEGER;
@@ -37,7 +38,7 @@ test("whatever bytes an entry of a topic has, its state goes on and opens again"
       const state = TopicState.empty({});
       for (const [at, payload] of payloads.entries()) {
         const isUnderstood = isApplied(() => {
-          for (const command of decodeEntry(payload).commands) state.apply(command, at + 2);
+          for (const command of decodeEntry(payload).commands) applyCommand(state, command, at + 2);
         });
         if (isUnderstood) appliedCount += 1;
       }

@@ -7,6 +7,7 @@ import { ForgottenState } from "../../src/topics/forgotten.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
+import { applyCommand } from "./apply-command.ts";
 
 const NO_CONDITIONS = {
   expectedNextOffset: undefined,
@@ -43,10 +44,10 @@ for (const seed of seedsFromEnv(3)) {
     const whole = TopicState.empty({});
     let index = 2;
     for (let old = 0; old < PRODUCERS_MAX; old += 1) {
-      whole.apply({ kind: "open", clockUs: 5, producerId: `${old}` }, index);
+      applyCommand(whole, { kind: "open", clockUs: 5, producerId: `${old}` }, index);
       index += 1;
     }
-    whole.apply(append({ fencingToken: 9 }), index);
+    applyCommand(whole, append({ fencingToken: 9 }), index);
     const { settings, startOffset, nextOffset, lastAppendTimeUs } = whole;
     const rebuilt = new TopicState({ settings, startOffset, nextOffset, lastAppendTimeUs });
     const forgotten = new ForgottenState(index);
@@ -69,8 +70,8 @@ for (const seed of seedsFromEnv(3)) {
         told += 1;
         continue;
       }
-      const outcome = whole.apply(command, index);
-      const again = rebuilt.apply(command, index);
+      const outcome = applyCommand(whole, command, index);
+      const again = applyCommand(rebuilt, command, index);
       assert.deepEqual(again, outcome);
       if (isOpen) epochs.set(id, [...known, index]);
       else if (outcome.kind === "refused" && known.at(-1) === epoch) {

@@ -1,11 +1,12 @@
 // @runtimes bun
 
-// Goal: a partition's committed offsets follow the order of the stamps, and are bounded.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeEntry, encodeEntry } from "../../src/topics/commands.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../src/topics/kafka-offsets.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
+// Goal: a partition's committed offsets follow the order of the stamps, and are bounded.
+import { applyCommand } from "./apply-command.ts";
 
 function change(
   state: TopicState,
@@ -16,7 +17,7 @@ function change(
 ): string {
   const committed = offset === undefined ? undefined : { offset, metadata };
   const entry = encodeEntry([{ kind: "kafka-offset", group, term, sequence, committed }], 7);
-  const outcome = state.apply(decodeEntry(entry).commands[0] ?? assert.fail(), 1);
+  const outcome = applyCommand(state, decodeEntry(entry).commands[0] ?? assert.fail(), 1);
   return outcome.kind === "kafka-offset" ? outcome.verdict : outcome.kind;
 }
 

@@ -17,6 +17,7 @@ import { contentOf, restoreAll, sourceOf } from "../archive/local-topics.ts";
 import { MemoryStore } from "../archive/memory-store.ts";
 import { type Life, startNode } from "../cluster/harness.ts";
 import { readToEnd } from "../support/topic-reads.ts";
+import { applyCommand } from "./apply-command.ts";
 
 const LIMITS = { recordsMax: 100, bytesMax: 100_000 };
 const failsWith = (reason: Parameters<typeof hasReason>[1]) => (error: unknown) =>

@@ -12,6 +12,7 @@ import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import { TOPIC_SETTINGS } from "../../src/topics/settings.ts";
 import { TIME_RESETS_MAX, TopicState } from "../../src/topics/topic-state.ts";
+import { applyCommand } from "./apply-command.ts";
 
 // Goal: whatever a state holds, it can be sent to a new replica. Method: each table is filled up to its limit, with the
 // longest names and the largest numbers that there can be.
@@ -41,13 +42,13 @@ test("a topic with as many producers as there can be, and all else, fits into a 
   for (let number = 0; number < PRODUCERS_MAX + 1; number += 1) {
     const producerId = nameOf(number, 64);
     const epoch = NUMBER + number;
-    state.apply({ kind: "open", producerId, clockUs: TIME_US }, epoch);
+    applyCommand(state, { kind: "open", producerId, clockUs: TIME_US }, epoch);
     for (let sequence = 0; sequence < IN_FLIGHT_MAX; sequence += 1) {
       const producer = { id: producerId, epoch, sequence };
       const recordCount = 1_000_000;
       const conditions = { fencingToken: NUMBER, expectedNextOffset: undefined };
       const append = { kind: "append", clockUs: TIME_US, recordCount, producer } as const;
-      const outcome = state.apply({ ...append, ...conditions }, epoch);
+      const outcome = applyCommand(state, { ...append, ...conditions }, epoch);
       assert.equal(outcome.kind, "appended");
     }
   }
@@ -60,7 +61,7 @@ test("a topic with as many producers as there can be, and all else, fits into a 
       recordCount: 1,
       producer: undefined,
     } as const;
-    assert.equal(state.apply({ ...append, ...conditions }, NUMBER).kind, "appended");
+    assert.equal(applyCommand(state, { ...append, ...conditions }, NUMBER).kind, "appended");
   }
   assert.equal(state.producerCount, PRODUCERS_MAX);
   const bytes = state.encode();

@@ -12,6 +12,7 @@ import type { TopicSettingName, TopicSettings } from "../../src/topics/settings.
 import { TopicState } from "../../src/topics/topic-state.ts";
 import fc from "../support/fast-check.ts";
 import { runGolden } from "../support/golden.ts";
+import { applyCommand } from "./apply-command.ts";
 import { TopicTwin } from "./topic-twin.ts";
 
 /** A step whose numbers are near what the topic holds when its turn comes. */
@@ -103,7 +104,7 @@ test("a topic's state answers as its history does, and refuses for the first rea
         const reason = command.kind === "append" ? twin.reason(command) : "OFFSET_OUT_OF_RANGE";
         const wanted = twin.apply(command, raftIndex);
         const before = state.encode();
-        const got = state.apply(command, raftIndex);
+        const got = applyCommand(state, command, raftIndex);
         if (wanted === "refused") {
           assert.equal(got.kind === "refused" ? got.reason : got.kind, reason);
           assert.deepEqual(state.encode(), before, "a refused command changed the state");
@@ -138,7 +139,10 @@ test("the same commands make the same snapshot bytes, also through a snapshot", 
         const command = commandOf(next, twin);
         twin.apply(command, at + 2);
         other = TopicState.decode(other.encode());
-        assert.deepEqual(other.apply(command, at + 2), state.apply(command, at + 2));
+        assert.deepEqual(
+          applyCommand(other, command, at + 2),
+          applyCommand(state, command, at + 2),
+        );
         assert.deepEqual(other.encode(), state.encode());
       }
     }),
@@ -148,8 +152,8 @@ test("the same commands make the same snapshot bytes, also through a snapshot", 
 
 test("a snapshot that is cut, longer, or of an unknown version is malformed", () => {
   const state = TopicState.empty({ maxRecordBytes: 2048 });
-  state.apply({ kind: "open", clockUs: 1, producerId: "p" }, 2);
-  state.apply(append({ id: "p", epoch: 2, sequence: 0 }, 5), 3);
+  applyCommand(state, { kind: "open", clockUs: 1, producerId: "p" }, 2);
+  applyCommand(state, append({ id: "p", epoch: 2, sequence: 0 }, 5), 3);
   const bytes = state.encode();
   for (let cut = 0; cut < bytes.length; cut += 1) {
     assert.throws(() => TopicState.decode(bytes.subarray(0, cut)), MalformedBytesError);
@@ -166,12 +170,12 @@ test("the producer idle for longest is forgotten for one more, refused, and open
   let index = 1;
   const open = (producerId: string) => {
     index += 1;
-    state.apply({ kind: "open", clockUs: 0, producerId }, index);
+    applyCommand(state, { kind: "open", clockUs: 0, producerId }, index);
     return index;
   };
   const send = (id: string, epoch: number, sequence: number) => {
     index += 1;
-    const outcome = state.apply(append({ id, epoch, sequence }), index);
+    const outcome = applyCommand(state, append({ id, epoch, sequence }), index);
     return outcome.kind === "refused" ? outcome.reason : outcome.kind;
   };
   const epochs = Array.from({ length: PRODUCERS_MAX }, (_, at) => open(`p${at}`));
@@ -182,8 +186,9 @@ test("the producer idle for longest is forgotten for one more, refused, and open
   assert.equal(send("p1", epochs[1] ?? 0, 0), "PRODUCER_UNKNOWN");
   assert.equal(send("p0", epochs[0] ?? 0, 1), "appended");
   const restored = TopicState.decode(state.encode());
-  restored.apply({ kind: "open", clockUs: 0, producerId: "two-more" }, index + 1);
-  const afterRestore = restored.apply(
+  applyCommand(restored, { kind: "open", clockUs: 0, producerId: "two-more" }, index + 1);
+  const afterRestore = applyCommand(
+    restored,
     append({ id: "p2", epoch: epochs[2] ?? 0, sequence: 0 }),
     1e6,
   );
@@ -197,7 +202,7 @@ test("the producer idle for longest is forgotten for one more, refused, and open
 test("of too many fencing scopes the least recently used is dropped, and its token still fences", () => {
   let state = TopicState.empty({});
   const use = (fencingScope: string, fencingToken: number) => {
-    const outcome = state.apply({ ...append(), fencingToken, fencingScope }, 2);
+    const outcome = applyCommand(state, { ...append(), fencingToken, fencingScope }, 2);
     return outcome.kind === "refused" ? outcome.metadata["currentFencingToken"] : outcome.kind;
   };
   for (let scope = 0; scope < FENCING_SCOPES_MAX; scope += 1) use(`s${scope}`, 7 + scope);
@@ -214,32 +219,32 @@ test("of too many fencing scopes the least recently used is dropped, and its tok
 test("a larger window for conditions begins where the smaller one did", () => {
   let state = TopicState.empty({ conflictWindowRecords: 10 });
   const change = (settings: TopicSettings, cleared: readonly TopicSettingName[] = []) =>
-    state.apply({ kind: "settings", clockUs: 1, changes: settings, cleared }, 2);
-  state.apply({ ...append(), recordCount: 100 }, 2);
+    applyCommand(state, { kind: "settings", clockUs: 1, changes: settings, cleared }, 2);
+  applyCommand(state, { ...append(), recordCount: 100 }, 2);
   assert.equal(state.conflictWindowStart, 90);
   change({ conflictWindowRecords: 50 });
   assert.equal(state.conflictWindowStart, 90);
   state = TopicState.decode(state.encode());
-  state.apply({ ...append(), recordCount: 30 }, 2);
+  applyCommand(state, { ...append(), recordCount: 30 }, 2);
   assert.equal(state.conflictWindowStart, 90);
-  state.apply({ ...append(), recordCount: 30 }, 2);
+  applyCommand(state, { ...append(), recordCount: 30 }, 2);
   assert.equal(state.conflictWindowStart, 110);
   change({ conflictWindowRecords: 5 });
   assert.equal(state.conflictWindowStart, 155);
   change({}, ["conflictWindowRecords"]);
   assert.equal(state.conflictWindowStart, 155);
-  state.apply({ kind: "trim", clockUs: 1, beforeOffset: 158 }, 2);
+  applyCommand(state, { kind: "trim", clockUs: 1, beforeOffset: 158 }, 2);
   assert.equal(state.conflictWindowStart, 158);
 });
 
 test("so many answers are remembered as may be in flight, and no more", () => {
   const state = TopicState.empty({});
-  state.apply({ kind: "open", clockUs: 0, producerId: "p" }, 2);
+  applyCommand(state, { kind: "open", clockUs: 0, producerId: "p" }, 2);
   for (let sequence = 0; sequence <= IN_FLIGHT_MAX; sequence += 1) {
-    state.apply(append({ id: "p", epoch: 2, sequence }), 3 + sequence);
+    applyCommand(state, append({ id: "p", epoch: 2, sequence }), 3 + sequence);
   }
-  const first = state.apply(append({ id: "p", epoch: 2, sequence: 0 }), 100);
-  const second = state.apply(append({ id: "p", epoch: 2, sequence: 1 }), 101);
+  const first = applyCommand(state, append({ id: "p", epoch: 2, sequence: 0 }), 100);
+  const second = applyCommand(state, append({ id: "p", epoch: 2, sequence: 1 }), 101);
   assert.equal(first.kind === "refused" && first.reason, "SEQUENCE_TOO_OLD");
   assert.equal(second.kind === "appended" && second.firstOffset, 1);
 });
@@ -271,7 +276,7 @@ function applyLine(state: TopicState, line: string): string {
   const values = new Map(pairs.map((pair) => pair.split("=") as [string, string]));
   const numberOf = (key: string) => (values.has(key) ? Number(values.get(key)) : undefined);
   const clockUs = numberOf("clock") ?? 0;
-  const outcome = state.apply(commandFrom(), Number(index));
+  const outcome = applyCommand(state, commandFrom(), Number(index));
   const { kind: what, ...rest } = outcome;
   return `${what} ${JSON.stringify(rest)}`;
 

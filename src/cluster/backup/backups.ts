@@ -11,7 +11,7 @@
  * | 6 | `archive/restore-plan.ts` | The plan selects the records of the chosen topic and time, and checks that the archive has all of them. |
  * | 7 | `archive/record-transfer.ts` | The blocks, and at the end the state, are sent to a topic that was created for the restore. |
  * | 8 | this file | The leader checks them (`topics/restore-limits.ts`), and proposes them as entries of the topic's partition. |
- * | 9 | `topics/topic-state.ts` | Every replica applies the blocks in order, and refuses all other commands until the restore is complete. |
+ * | 9 | `topics/restore-commands.ts`, `topics/topic-state.ts` | Every replica applies the blocks in order, and refuses all other commands until the restore is complete. |
  * | 10 | `archive/restore-check.ts` | Before the state is sent, the leader reads the records back (`restored-records.ts`), and their checksums are compared with the archive's. |
  *
  * Each partition of a partitioned topic passes through these steps. `archive/restore-partitions.ts` combines them.

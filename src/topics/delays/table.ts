@@ -1,10 +1,15 @@
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
+import { refuse } from "../errors.ts";
 import { type FoundCopy, findCopy, notBeforeOf } from "./copies.ts";
 import { OffsetRanges } from "./offset-ranges.ts";
 import { Schedule } from "./schedule.ts";
 
 /** The limit on the waiting records of a topic. It decides the outcome of appends, so it never changes. */
 export const WAITING_RECORDS_MAX = 2_000_000;
+
+export const TOO_MANY_DELAYED = refuse("DELAYED_RECORDS_FULL", {
+  recordCountMax: WAITING_RECORDS_MAX,
+});
 
 /** Shared by all calls, which are synchronous. */
 const found: FoundCopy = { originalOffset: 0, start: 0 };

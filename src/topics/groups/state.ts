@@ -38,7 +38,17 @@ export const RETRY_DELAY_MS_MAX = 600_000;
 const POSTPONED_FACTOR = 10;
 export const POSTPONED_MAX = 10_000;
 
-const LEASE_ENDED = "The lease ended";
+/** Why and how an unfinished record comes back from its member. */
+interface Return {
+  /** A failure and an expiry count as failed attempts. */
+  readonly cause: "failed" | "expired" | "postponed" | "released";
+  /** It is undefined if the settings determine the delay. */
+  readonly delayMs: number | undefined;
+  /** It is stored if the record becomes a dead letter. */
+  readonly reason: string;
+}
+
+const LEASE_EXPIRY: Return = { cause: "expired", delayMs: 0, reason: "The lease ended" };
 
 /** The counters that all consumer groups of one topic share. */
 export interface GroupCounters {
@@ -342,7 +352,7 @@ export class GroupState {
       for (const offset of singles.offsets) this.#openSingle(this.#singleAt(offset, id));
       for (const record of this.#inFlightOf(id)) {
         // It may have come back already, together with an earlier record of its lane.
-        if (record.status === IN_FLIGHT) this.#takeBack(record, true, 0, LEASE_ENDED);
+        if (record.status === IN_FLIGHT) this.#takeBack(record, LEASE_EXPIRY);
       }
     }
     this.#soonestMs = this.#findSoonest();
@@ -486,8 +496,9 @@ export class GroupState {
       if (record.status !== ASIDE) this.#setAside(record, reason);
     } else if (isHeld) {
       // An early record was not attempted, so it has not failed. The attempt of an expired one is already counted.
-      const counts = outcome === OUTCOME_FAILED && !isEarly;
-      this.#takeBack(record, counts, delayMs, reason, outcome === OUTCOME_POSTPONED);
+      const hasFailed = outcome === OUTCOME_FAILED && !isEarly;
+      const otherCause = outcome === OUTCOME_POSTPONED ? "postponed" : "released";
+      this.#takeBack(record, { cause: hasFailed ? "failed" : otherCause, delayMs, reason });
     }
     return true;
   }
@@ -724,26 +735,17 @@ export class GroupState {
     return this.#counters.lastFencingToken;
   }
 
-  /**
-   * Takes an unfinished record back from its member, together with the later records of its lane.
-   * @param counts whether this is a failed attempt
-   * @param delayMs is undefined if the settings determine the delay
-   */
-  #takeBack(
-    record: OpenRecord,
-    counts: boolean,
-    delayMs: number | undefined,
-    reason: string,
-    isPostponed = false,
-  ): void {
+  /** Takes an unfinished record back from its member, together with the later records of its lane. */
+  #takeBack(record: OpenRecord, { cause, delayMs, reason }: Return): void {
+    const counts = cause === "failed" || cause === "expired";
     if (counts) record.attempts += 1;
-    record.isOverdue = counts && reason === LEASE_ENDED;
+    record.isOverdue = cause === "expired";
     if (counts && record.attempts >= this.settings.attemptsMax) {
       this.#setAside(record, reason);
       return;
     }
     record.readyMs = this.#counters.nowMs + (delayMs ?? (counts ? this.#retryDelayMs(record) : 0));
-    this.#setStatus(record, WAITING, isPostponed);
+    this.#setStatus(record, WAITING, cause === "postponed");
     this.#takeBackBehind(record);
   }
 

@@ -21,9 +21,11 @@ import type { RecordRepair } from "../../../src/topics/reader.ts";
 import { RecentRecords, RecentRecordsMemory } from "../../../src/topics/recent-records.ts";
 import { TopicReplica } from "../../../src/topics/replica.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
-import { type CompactionPoint, TopicState } from "../../../src/topics/topic-state.ts";
+import type { CompactionPoint } from "../../../src/topics/topic-data.ts";
+import { TopicState } from "../../../src/topics/topic-state.ts";
 import { checkedOptions, DIR } from "../../storage/fixture.ts";
 import { recordsOf } from "../../support/topic-reads.ts";
+import { applyCommand } from "../apply-command.ts";
 
 /** The leader's clock before the first entry; it goes on by a microsecond with each. */
 const FIRST_US = new SimClock().wallUs();
@@ -72,7 +74,7 @@ export class History {
     const index = this.lastIndex + 1;
     const payload = encodeEntry([command], FIRST_US + index);
     this.payloads.push(payload);
-    for (const decoded of decodeEntry(payload).commands) this.state.apply(decoded, index);
+    for (const decoded of decodeEntry(payload).commands) applyCommand(this.state, decoded, index);
   }
 }
 

@@ -10,6 +10,7 @@ import { WAITING_RECORDS_MAX } from "../../../src/topics/delays/table.ts";
 import { COPY_OVERHEAD_BYTES } from "../../../src/topics/server-headers.ts";
 import { TopicState } from "../../../src/topics/topic-state.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import { applyCommand } from "../apply-command.ts";
 
 function readerOf(value: { encode(writer: ByteWriter): void }): ByteReader {
   const writer = new ByteWriter();
@@ -88,7 +89,11 @@ test("a topic at its limit of waiting records refuses delayed records, and accep
     const dueTimes = Array.from({ length: delayedCount }, (_, index) => ({ index, dueUs: 5 }));
     const marks = { isStamped: false, owner: 0, ids: [], dueTimes };
     const none = { expectedNextOffset: undefined, producer: undefined, fencingToken: undefined };
-    const outcome = state.apply({ kind: "append", clockUs: 1, recordCount, marks, ...none }, 1);
+    const outcome = applyCommand(
+      state,
+      { kind: "append", clockUs: 1, recordCount, marks, ...none },
+      1,
+    );
     return outcome.kind === "refused" ? outcome.reason : outcome.kind;
   };
   const batch = 10_000;
@@ -104,7 +109,7 @@ test("a release that was picked before another one was applied is ignored", () =
   const state = TopicState.empty({});
   const copies = [copyOf(new Uint8Array(0), 0)];
   const release = { kind: "release", clockUs: 1, seenOffset: 0, lost: [], copies } as const;
-  state.apply(release, 1);
-  state.apply(release, 2);
+  applyCommand(state, release, 1);
+  applyCommand(state, release, 2);
   assert.equal(state.nextOffset, 1);
 });

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import type { TopicCommand } from "../../../src/topics/commands.ts";
 import type { GroupCommand } from "../../../src/topics/groups/commands.ts";
 import { TopicState } from "../../../src/topics/topic-state.ts";
+import { applyCommand } from "../apply-command.ts";
 
 const CREATE = { group: "g", topicsBefore: 0, offset: 0, settings: {} } as const;
 
@@ -30,11 +31,11 @@ const EARLY = group({
 test("records are delivered by the entry that appends them, unless one before them was refused", () => {
   for (const isRefused of [false, true]) {
     const state = TopicState.empty({});
-    state.apply(group({ kind: "create-group", ...CREATE }), 1, 1);
-    state.apply(append(1), 2, 1);
-    state.apply(append(1, isRefused ? 7 : 1), 2, 1);
-    state.apply(append(1), 2, 1);
-    const outcome = state.apply(EARLY, 2, 1);
+    applyCommand(state, group({ kind: "create-group", ...CREATE }), 1, 1);
+    applyCommand(state, append(1), 2, 1);
+    applyCommand(state, append(1, isRefused ? 7 : 1), 2, 1);
+    applyCommand(state, append(1), 2, 1);
+    const outcome = applyCommand(state, EARLY, 2, 1);
     assert.equal(outcome.kind, "delivered");
     const delivered = outcome.kind === "delivered" ? outcome.delivered : undefined;
     assert.deepEqual(delivered?.[0]?.offsets, isRefused ? undefined : [0, 1, 2]);

@@ -1,0 +1,293 @@
+/*
+ * The fields of a topic's replicated state, and their encoding. `topic-state.ts` and `restore-commands.ts` change them.
+ *
+ * A new feature adds a field to `SectionData`. The compiler then requires its row in `SECTIONS`, its initial value in
+ * `newTopicData`, and its value after a restore in `restore-commands.ts`.
+ */
+import { ByteReader, ByteWriter, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
+import { BYTES, type Codec, type Decoded, INTEGER, listOf, struct } from "../base/codec.ts";
+import { ERASURE, type Erasure, NO_ERASURE } from "./delays/erasure.ts";
+import { DelayTable } from "./delays/table.ts";
+import { ScopedTokens } from "./fencing.ts";
+import { GroupTable } from "./groups/table.ts";
+import { KafkaOffsetTable } from "./kafka-offsets.ts";
+import { KafkaProducerTable } from "./kafka-producers.ts";
+import { ProducerTable } from "./producers.ts";
+import { RecordIdTable } from "./record-ids.ts";
+import { RESTORE_POINT, type RestorePoint } from "./restore.ts";
+import { TOPIC_SETTING_TABLE, type TopicSettings } from "./settings.ts";
+
+/**
+ * How far a topic is to be compacted. This point and the records alone determine which records are removed:
+ *
+ * - below `endOffset`, the latest record of each key stays, and so does every record without a key;
+ * - among these, the tombstones below `marksBefore` are removed too.
+ *
+ * Replicas may therefore compact at different times and in steps of any size, and still end with the same records.
+ */
+const COMPACTION_POINT = struct({
+  endOffset: INTEGER,
+  /** The leader's clock when `endOffset` last rose, or 0 if it never has. */
+  endTimeUs: INTEGER,
+  /**
+   * At `cleanTimeUs`, no replica had an older record of any key below this offset. A tombstone there has nothing left
+   * to delete, so it may be removed once readers have had time to see it.
+   */
+  cleanOffset: INTEGER,
+  cleanTimeUs: INTEGER,
+  /** At most `cleanOffset`. */
+  marksBefore: INTEGER,
+});
+
+export type CompactionPoint = Decoded<typeof COMPACTION_POINT>;
+
+export const NOT_COMPACTED: CompactionPoint = {
+  endOffset: 0,
+  endTimeUs: 0,
+  cleanOffset: 0,
+  cleanTimeUs: 0,
+  marksBefore: 0,
+};
+
+/**
+ * The cluster's continuous archive has the records below `endOffset`, if it still is of that generation
+ * (`metadata/archive-state.ts`). The offset falls when the archive has lost records.
+ */
+const ARCHIVED_POINT = struct({ generation: INTEGER, endOffset: INTEGER });
+
+export type ArchivedPoint = Decoded<typeof ARCHIVED_POINT>;
+
+const NOT_ARCHIVED: ArchivedPoint = { generation: 0, endOffset: 0 };
+
+/** The fields that have no initial value. */
+export interface TopicExtent {
+  settings: TopicSettings;
+  /** Invariant: `startOffset <= nextOffset`, and no command lowers either. */
+  startOffset: number;
+  /** Invariant: offsets are dense, so an accepted batch begins here. `TopicReplica` asserts this against the log. */
+  nextOffset: number;
+  lastAppendTimeUs: number | undefined;
+}
+
+/** The fields that are stored in a section each. */
+interface SectionData {
+  conflictFloor: number;
+  scopedTokens: ScopedTokens;
+  groups: GroupTable;
+  /** Invariant: `marksBefore <= cleanOffset <= endOffset <= nextOffset`. */
+  compaction: CompactionPoint;
+  restore: RestorePoint | undefined;
+  ids: RecordIdTable;
+  delays: DelayTable;
+  kafkaProducers: KafkaProducerTable;
+  kafkaOffsets: KafkaOffsetTable;
+  archived: ArchivedPoint;
+  erasure: Erasure;
+}
+
+/** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
+export interface TopicData extends TopicExtent, SectionData {
+  fencingToken: number | undefined;
+  producers: ProducerTable;
+  timeResets: readonly number[];
+}
+
+/** Returns the data of a topic that has used no feature. */
+export function newTopicData(extent: TopicExtent): TopicData {
+  return {
+    settings: extent.settings,
+    startOffset: extent.startOffset,
+    nextOffset: extent.nextOffset,
+    lastAppendTimeUs: extent.lastAppendTimeUs,
+    fencingToken: undefined,
+    producers: new ProducerTable(),
+    timeResets: [],
+    conflictFloor: 0,
+    scopedTokens: new ScopedTokens(),
+    groups: new GroupTable(),
+    compaction: NOT_COMPACTED,
+    restore: undefined,
+    ids: new RecordIdTable(),
+    delays: new DelayTable(),
+    kafkaProducers: new KafkaProducerTable(),
+    kafkaOffsets: new KafkaOffsetTable(),
+    archived: NOT_ARCHIVED,
+    erasure: NO_ERASURE,
+  };
+}
+
+/** Raises the first offset to `offset`, which is at most the next offset. */
+export function raiseStartOffset(data: TopicData, offset: number): void {
+  data.startOffset = Math.max(data.startOffset, offset);
+  if (data.timeResets.length === 0) return;
+  data.timeResets = data.timeResets.filter((reset) => reset > data.startOffset);
+}
+
+interface Section<T> {
+  /** A tag is never changed or reused. */
+  readonly tag: number;
+  readonly codec: Codec<NonNullable<T>>;
+  /** An unused feature has no section, so that versions that do not know it can read the state. */
+  readonly isUsed: (value: NonNullable<T>) => boolean;
+  /** The section grows with the use of the topic. */
+  readonly isLarge?: true;
+  /** A backup omits the section, because it is not true of a restored copy. */
+  readonly isOmittedFromBackups?: true;
+}
+
+type SectionName = keyof SectionData;
+
+const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } = {
+  // Since feature level 4.
+  conflictFloor: { tag: 1, codec: INTEGER, isUsed: (floor) => floor > 0 },
+  scopedTokens: {
+    tag: 2,
+    codec: codecOf(ScopedTokens),
+    isUsed: (tokens) => !tokens.isEmpty,
+    isLarge: true,
+  },
+  groups: { tag: 3, codec: codecOf(GroupTable), isUsed: (table) => !table.isUnused, isLarge: true },
+  compaction: { tag: 4, codec: COMPACTION_POINT, isUsed: (point) => point !== NOT_COMPACTED },
+  // Since feature level 5.
+  restore: { tag: 5, codec: RESTORE_POINT, isUsed: () => true },
+  // Since feature level 9.
+  ids: { tag: 6, codec: codecOf(RecordIdTable), isUsed: (table) => !table.isUnused, isLarge: true },
+  delays: { tag: 7, codec: codecOf(DelayTable), isUsed: (table) => !table.isUnused, isLarge: true },
+  // Since feature level 10.
+  kafkaProducers: {
+    tag: 8,
+    codec: codecOf(KafkaProducerTable),
+    isUsed: (table) => !table.isEmpty,
+    isLarge: true,
+  },
+  kafkaOffsets: {
+    tag: 9,
+    codec: codecOf(KafkaOffsetTable),
+    isUsed: (table) => !table.isUnused,
+    isLarge: true,
+  },
+  // Since feature level 12.
+  archived: {
+    tag: 10,
+    codec: ARCHIVED_POINT,
+    isUsed: (point) => point !== NOT_ARCHIVED,
+    isOmittedFromBackups: true,
+  },
+  erasure: { tag: 11, codec: ERASURE, isUsed: ({ id }) => id > 0 },
+};
+
+/** By rising tag. */
+const SECTION_NAMES = (Object.keys(SECTIONS) as SectionName[]).sort(
+  (left, right) => SECTIONS[left].tag - SECTIONS[right].tag,
+);
+
+/** Returns the codec of a class that encodes itself. */
+function codecOf<T extends { encode(writer: ByteWriter): void }>(type: {
+  decode(reader: ByteReader): T;
+}): Codec<T> {
+  return { write: (writer, value) => value.encode(writer), read: (reader) => type.decode(reader) };
+}
+
+const VERSION_PLAIN = 1;
+/** The version of states with time resets, which exist since feature level 2. */
+const VERSION_RESETS = 2;
+/** The version of states with sections, which exist since feature level 4. */
+const VERSION_SECTIONS = 3;
+
+/** The bits that say which optional fields are present. */
+const HAS_APPEND_TIME = 1;
+const HAS_FENCING_TOKEN = 2;
+
+const TIME_RESETS = listOf(INTEGER);
+const ENCODED_SECTION = struct({ tag: INTEGER, bytes: BYTES });
+const ENCODED_SECTIONS = listOf(ENCODED_SECTION);
+
+type EncodedSection = Decoded<typeof ENCODED_SECTION>;
+
+export type EncodingPurpose = "replica" | "backup";
+
+/**
+ * Encodes a topic's state. The same state gives the same bytes on every replica.
+ *
+ *     [version u8: 1; 2 with time resets; 3 with sections][present u8: 1 append time, 2 fencing token]
+ *     [start offset varint][next offset varint]
+ *     [last append time varint]? [fencing token varint]?
+ *     [settings: see TOPIC_SETTING_TABLE.write][producers: see ProducerTable.encode]
+ *     [time reset count varint][offset varint] per time reset, from version 2 on
+ *     [section count varint][tag varint][length varint][bytes] per section, by rising tag, with version 3 only
+ */
+export function encodeTopicData(data: TopicData, purpose: EncodingPurpose): Uint8Array {
+  const { lastAppendTimeUs, fencingToken, timeResets } = data;
+  const present =
+    (lastAppendTimeUs === undefined ? 0 : HAS_APPEND_TIME) |
+    (fencingToken === undefined ? 0 : HAS_FENCING_TOKEN);
+  const sections = SECTION_NAMES.flatMap((name) => encodeSection(data, name, purpose) ?? []);
+  const olderVersion = timeResets.length > 0 ? VERSION_RESETS : VERSION_PLAIN;
+  const version = sections.length > 0 ? VERSION_SECTIONS : olderVersion;
+  const writer = new ByteWriter().u8(version).u8(present);
+  writer.varint(data.startOffset).varint(data.nextOffset);
+  if (lastAppendTimeUs !== undefined) writer.varint(lastAppendTimeUs);
+  if (fencingToken !== undefined) writer.varint(fencingToken);
+  TOPIC_SETTING_TABLE.write(writer, data.settings);
+  data.producers.encode(writer);
+  if (version >= VERSION_RESETS) TIME_RESETS.write(writer, timeResets);
+  if (version >= VERSION_SECTIONS) ENCODED_SECTIONS.write(writer, sections);
+  return writer.finish();
+}
+
+function encodeSection<Name extends SectionName>(
+  data: SectionData,
+  name: Name,
+  purpose: EncodingPurpose,
+): EncodedSection | undefined {
+  const { tag, codec, isUsed, isOmittedFromBackups } = SECTIONS[name];
+  const value = data[name];
+  if (value === undefined || !isUsed(value)) return undefined;
+  if (purpose === "backup" && isOmittedFromBackups) return undefined;
+  const writer = new ByteWriter();
+  codec.write(writer, value);
+  return { tag, bytes: writer.finish() };
+}
+
+/** Reads what {@link encodeTopicData} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version or section */
+export function decodeTopicData(bytes: Uint8Array, { skipsLargeSections = false } = {}): TopicData {
+  const reader = new ByteReader(bytes);
+  const version = reader.u8();
+  if (version < VERSION_PLAIN || version > VERSION_SECTIONS) {
+    throw new NewerFormatError(`A topic's state has the unknown version ${version}`);
+  }
+  const present = reader.u8();
+  const startOffset = reader.varint();
+  const nextOffset = reader.varint();
+  const lastAppendTimeUs = present & HAS_APPEND_TIME ? reader.varint() : undefined;
+  const fencingToken = present & HAS_FENCING_TOKEN ? reader.varint() : undefined;
+  const settings = TOPIC_SETTING_TABLE.read(reader);
+  const data = newTopicData({ settings, startOffset, nextOffset, lastAppendTimeUs });
+  data.fencingToken = fencingToken;
+  data.producers = ProducerTable.decode(reader);
+  if (version >= VERSION_RESETS) data.timeResets = TIME_RESETS.read(reader);
+  const sections = version >= VERSION_SECTIONS ? ENCODED_SECTIONS.read(reader) : [];
+  for (const { tag, bytes: section } of sections) {
+    const name = SECTION_NAMES.find((one) => SECTIONS[one].tag === tag);
+    if (name === undefined)
+      throw new NewerFormatError(`A topic's state has the unknown section ${tag}`);
+    if (!(skipsLargeSections && SECTIONS[name].isLarge)) decodeSection(data, name, section);
+  }
+  if (reader.remaining > 0) {
+    throw new MalformedBytesError(`A topic's state has ${reader.remaining} trailing bytes`);
+  }
+  return data;
+}
+
+function decodeSection<Name extends SectionName>(
+  data: SectionData,
+  name: Name,
+  bytes: Uint8Array,
+): void {
+  const { tag, codec } = SECTIONS[name];
+  const reader = new ByteReader(bytes);
+  data[name] = codec.read(reader);
+  if (reader.remaining > 0) {
+    throw new MalformedBytesError(`Section ${tag} of a topic's state has trailing bytes`);
+  }
+}
