@@ -13,8 +13,13 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { KIB, parseSize } from "../src/base/units.ts";
-import { EXECUTABLE, makeFolder, removeFolder, ServerProcess } from "../test/e2e/server-process.ts";
 import { setAwsVariables } from "../test/support/aws-variables.ts";
+import {
+  EXECUTABLE,
+  makeFolder,
+  removeFolder,
+  ServerProcess,
+} from "../test/support/child-process/server.ts";
 import { Garage } from "../test/support/garage.ts";
 import { printBanner } from "./support/banner.ts";
 

@@ -11,7 +11,12 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { makeFolder, removeFolder, runCommand, ServerProcess } from "../test/e2e/server-process.ts";
+import {
+  makeFolder,
+  removeFolder,
+  runCommand,
+  ServerProcess,
+} from "../test/support/child-process/server.ts";
 import { printBanner } from "./support/banner.ts";
 
 const TOPIC = "default";

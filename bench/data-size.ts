@@ -10,7 +10,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { parseSize } from "../src/base/units.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../test/e2e/server-process.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../test/support/child-process/server.ts";
 import { printBanner } from "./support/banner.ts";
 
 const RECORD_BYTES = 1024;

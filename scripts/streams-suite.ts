@@ -16,7 +16,7 @@ import { execFileSync } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { ClusterProcesses } from "../test/e2e/cluster-processes.ts";
+import { ClusterProcesses } from "../test/support/child-process/cluster.ts";
 import { type Count, collect, runAll, skip } from "./lib-suite.ts";
 
 const PACKAGES = {

@@ -16,8 +16,8 @@ import {
   GrantSchema,
 } from "../../src/gen/proglog/v1/access_service_pb.ts";
 import { findAdministratorToken } from "../../src/server/access-files.ts";
-import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
-import { failsWith, GRPC, WAYS } from "../rpc/api.ts";
+import { failsWith, GRPC, WAYS } from "../support/in-process/api.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 const USAGE = 2;
 const DAY_US = DAY_MS * 1_000;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { until } from "../rpc/api.ts";
-import { request } from "../rpc/ports.ts";
+import { until } from "../support/in-process/api.ts";
+import { request } from "../support/in-process/ports.ts";
 import { startServer } from "./real-access.ts";
 
 test("each change of a consumer group is logged with its name, and its members' work is not", async (t) => {

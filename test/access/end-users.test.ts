@@ -5,8 +5,8 @@ import { test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { connect } from "proglog";
 import { AccessService, Action } from "../../src/gen/proglog/v1/access_service_pb.ts";
-import { clientsOf, failsWith, GRPC } from "../rpc/api.ts";
-import { startGuarded } from "../rpc/guarded-api.ts";
+import { clientsOf, failsWith, GRPC } from "../support/in-process/api.ts";
+import { startGuarded } from "../support/in-process/guarded-api.ts";
 import { Issuer } from "./matrix/callers.ts";
 import { startServer } from "./real-access.ts";
 

@@ -10,7 +10,7 @@ import { API_VERSIONS, METADATA } from "../../src/kafka/gen/messages.ts";
 import { ACCESS_RULES, type AccessRule } from "../../src/service/access/rules.ts";
 import { fetchFrom } from "../kafka/support/batches.ts";
 import { startKafka } from "../kafka/support/server.ts";
-import { failsWith } from "../rpc/api.ts";
+import { failsWith } from "../support/in-process/api.ts";
 import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { ENTRANCES } from "./matrix/entrances.ts";
 import { HANDSHAKE_APIS, KAFKA_CASES, KAFKA_GUARD_NAMES } from "./matrix/kafka-cases.ts";

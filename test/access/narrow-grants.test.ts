@@ -8,7 +8,7 @@ import { AccessService, Action } from "../../src/gen/proglog/v1/access_service_p
 import { LogService, type ProduceRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { hashOfKey } from "../../src/topics/keys/hash.ts";
-import { collect, failsWith, infoOf } from "../rpc/api.ts";
+import { collect, failsWith, infoOf } from "../support/in-process/api.ts";
 import { bearer, type Grant } from "./matrix/callers.ts";
 import { GuardedCluster } from "./matrix/cluster.ts";
 import { newName } from "./matrix/requests.ts";

@@ -2,7 +2,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import type { LogFields } from "../../src/base/environment.ts";
-import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 export type HeaderFields = Readonly<Record<string, string>>;
 

@@ -11,9 +11,9 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { DAY_MS } from "../../src/base/units.ts";
 import { ConsumeRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
-import { infoOf } from "../rpc/api.ts";
-import { connect2 } from "../rpc/ports.ts";
-import { callOn, envelope, produceRequest } from "../rpc/raw-calls.ts";
+import { infoOf } from "../support/in-process/api.ts";
+import { connect2 } from "../support/in-process/ports.ts";
+import { callOn, envelope, produceRequest } from "../support/raw-calls.ts";
 import { Issuer } from "./matrix/callers.ts";
 import { type HeaderFields, startServer } from "./real-access.ts";
 

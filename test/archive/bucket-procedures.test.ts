@@ -5,10 +5,10 @@ import { join } from "node:path";
 import { after, before, describe, type TestContext, test } from "node:test";
 import type { ArchiveStore } from "../../src/archive/store.ts";
 import { openStore } from "../../src/archive/target.ts";
-import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
-import { until } from "../e2e/cluster-processes.ts";
 import { setAwsVariables } from "../support/aws-variables.ts";
+import { until } from "../support/child-process/cluster.ts";
 import { Garage } from "../support/garage.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 // Goal: the procedures of the manual for verification, repair and restore work with a real S3 service.
 

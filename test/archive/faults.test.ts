@@ -9,9 +9,9 @@ import type { Node } from "../../src/cluster/node.ts";
 import { decodeBlock } from "../../src/storage/record-block.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import type { RestoreProgress } from "../../src/topics/topics.ts";
-import { startNode, texts } from "../cluster/harness.ts";
-import { liveThrough, tryToStart } from "../cluster/lives.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
+import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
+import { startNode, texts } from "../support/simulated/node.ts";
 import { contentOf, restoreAll, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

@@ -16,9 +16,9 @@ import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { KafkaOffsetTable } from "../../src/topics/kafka-offsets.ts";
-import { nodeOptions, texts } from "../cluster/harness.ts";
 import { commit, committed } from "../kafka/support/offsets.ts";
 import { makeRandom } from "../support/prng.ts";
+import { nodeOptions, texts } from "../support/simulated/node.ts";
 import { partitionsOf, restoreAll, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

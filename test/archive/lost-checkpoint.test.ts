@@ -7,10 +7,10 @@ import type { ArchivedTopic } from "../../src/archive/topic-archive.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
-import { startNode, texts } from "../cluster/harness.ts";
-import { liveThrough, tryToStart } from "../cluster/lives.ts";
-import { flip, startOn } from "../cluster/stopped-node.ts";
 import { makeRandom } from "../support/prng.ts";
+import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
+import { startNode, texts } from "../support/simulated/node.ts";
+import { flip, startOn } from "../support/simulated/stopped-node.ts";
 import { contentOf, endingAt, restoreAll, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

@@ -30,9 +30,9 @@ import {
   type TopicSettings,
 } from "../../src/topics/settings.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
-import { nodeOptions, SMALL } from "../cluster/harness.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { makeRandom } from "../support/prng.ts";
+import { nodeOptions, SMALL } from "../support/simulated/node.ts";
 import { contentOf, partitionsOf, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 import { archivedCluster } from "./saved-list.ts";

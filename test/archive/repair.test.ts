@@ -15,7 +15,7 @@ import { DAY_MS, MIB } from "../../src/base/units.ts";
 import { archivedEndOf } from "../../src/cluster/backup/led-archive.ts";
 import { encodeBlock } from "../../src/storage/record-block.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
-import { startNode, texts } from "../cluster/harness.ts";
+import { startNode, texts } from "../support/simulated/node.ts";
 import { toBody } from "../topics/compaction/mirror.ts";
 import { contentOf, sourceOf, targetOf } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";

@@ -8,8 +8,8 @@ import { deferred } from "../../src/base/deferred.ts";
 import { pause } from "../../src/base/pause.ts";
 import { KIB } from "../../src/base/units.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
-import { texts } from "../cluster/harness.ts";
-import { Several, type StartOptions } from "../cluster/several.ts";
+import { Several, type StartOptions } from "../support/simulated/cluster.ts";
+import { texts } from "../support/simulated/node.ts";
 import { MemoryStore } from "./memory-store.ts";
 import { archivedCluster } from "./saved-list.ts";
 

@@ -7,7 +7,7 @@ import { AbortSource } from "../../src/base/abortable.ts";
 import { OUTCOME_DONE } from "../../src/topics/groups/commands.ts";
 import { ORDER_TOTAL } from "../../src/topics/settings.ts";
 import type { Topic } from "../../src/topics/topics.ts";
-import { startNode, texts } from "../cluster/harness.ts";
+import { startNode, texts } from "../support/simulated/node.ts";
 import { toBody } from "../topics/compaction/mirror.ts";
 import { contentOf, restoreAll, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";

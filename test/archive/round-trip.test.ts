@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { backUpTopic } from "../../src/archive/upload.ts";
-import { startNode, texts } from "../cluster/harness.ts";
+import { startNode, texts } from "../support/simulated/node.ts";
 import { contentOf, restoreAll, sourceOf } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

@@ -7,9 +7,9 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { emptyBlock } from "../../src/archive/slices.ts";
 import { KAFKA_CODES } from "../../src/base/kafka-errors.ts";
-import { makeFolder, removeFolder } from "../cli/support/real-server.ts";
 import { batchOf, produce } from "../kafka/support/batches.ts";
 import { startKafka, until } from "../kafka/support/server.ts";
+import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 const { NOT_LEADER_OR_FOLLOWER, OUT_OF_ORDER_SEQUENCE_NUMBER } = KAFKA_CODES;
 

@@ -14,8 +14,8 @@ import { DAY_MS, HOUR_MS, KIB, MIB } from "../../src/base/units.ts";
 import { integerFrom, makeRandom } from "../../src/testing/random.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
-import { startNode, texts } from "../cluster/harness.ts";
 import { seedsFromEnv } from "../support/prng.ts";
+import { startNode, texts } from "../support/simulated/node.ts";
 import { contentOf, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

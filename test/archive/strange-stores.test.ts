@@ -6,7 +6,7 @@ import { archivedClusters, archivedTopics, restoreTopic } from "../../src/archiv
 import type { StoredObject } from "../../src/archive/store.ts";
 import { TopicArchive } from "../../src/archive/topic-archive.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
-import { startNode, texts } from "../cluster/harness.ts";
+import { startNode, texts } from "../support/simulated/node.ts";
 import { contentOf, restoreAll, sourceOf, targetOf } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

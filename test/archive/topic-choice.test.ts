@@ -8,7 +8,7 @@ import { restoreTopic } from "../../src/archive/restore.ts";
 import { TopicChoice } from "../../src/archive/topic-choice.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { DAY_MS, printTime } from "../../src/base/units.ts";
-import { startNode, texts } from "../cluster/harness.ts";
+import { startNode, texts } from "../support/simulated/node.ts";
 import { sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 import { archivedCluster } from "./saved-list.ts";

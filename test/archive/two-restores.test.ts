@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { emptyBlock } from "../../src/archive/slices.ts";
 import { EMPTY_BYTES } from "../../src/base/bytes.ts";
-import { startNode, texts } from "../cluster/harness.ts";
+import { startNode, texts } from "../support/simulated/node.ts";
 
 // Goal: two restores of one topic cannot end it by what one sends between the reading and the end of the other. Method:
 // the end is asked for while a piece of another state, which no version can read, is not applied yet.

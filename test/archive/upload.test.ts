@@ -8,7 +8,7 @@ import type { TopicSource } from "../../src/archive/topic-source.ts";
 import { backUpTopic, Upload } from "../../src/archive/upload.ts";
 import { EMPTY_BYTES } from "../../src/base/bytes.ts";
 import { type CapturedTopic, encodeBlock } from "../../src/storage/record-block.ts";
-import { startNode, texts } from "../cluster/harness.ts";
+import { startNode, texts } from "../support/simulated/node.ts";
 import { contentOf, restoreAll, sourceOf } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

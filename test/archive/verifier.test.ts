@@ -12,8 +12,8 @@ import { Node } from "../../src/cluster/node.ts";
 import { nodeMetrics } from "../../src/cluster/status/metrics.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
-import { nodeOptions, SMALL, startNode, texts } from "../cluster/harness.ts";
 import { makeRandom } from "../support/prng.ts";
+import { nodeOptions, SMALL, startNode, texts } from "../support/simulated/node.ts";
 import { contentOf, restoreAll } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

@@ -6,7 +6,7 @@ import { BareMessage } from "../../src/frontend/bare-message.ts";
 import { EnvelopeReader } from "../../src/rpc/calls/envelope.ts";
 import { EnvelopedMessage } from "../../src/rpc/calls/single-request-call.ts";
 import { withSlack } from "../../src/service/limits.ts";
-import { envelope } from "../rpc/raw-calls.ts";
+import { envelope } from "../support/raw-calls.ts";
 
 const BYTES = Uint8Array.from({ length: 5_000 }, (_, at) => at % 251);
 

@@ -8,9 +8,9 @@ import { setTimeout as pause } from "node:timers/promises";
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { PeerService } from "../../src/gen/proglog/internal/v1/peer_service_pb.ts";
-import { failsWith } from "../rpc/api.ts";
-import { LocalServer, makeFolder, RealServer, removeFolder } from "./support/real-server.ts";
-import { CliProcess, killLeftovers, runCli } from "./support/run-cli.ts";
+import { CliProcess, killLeftovers, runCli } from "../support/child-process/cli.ts";
+import { failsWith } from "../support/in-process/api.ts";
+import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
 
 let dir = "";
 before(() => {

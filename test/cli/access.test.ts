@@ -11,10 +11,10 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { SignJWT } from "jose";
-import { MemoryLogger, until } from "../rpc/api.ts";
+import { CliProcess, type CliResult, killLeftovers, runCli } from "../support/child-process/cli.ts";
 import { freePort } from "../support/free-port.ts";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
-import { CliProcess, type CliResult, killLeftovers, runCli } from "./support/run-cli.ts";
+import { MemoryLogger, until } from "../support/in-process/api.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 let dir = "";
 before(() => {

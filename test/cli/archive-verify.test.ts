@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { until } from "../kafka/support/server.ts";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 test("archive verify reports damaged objects and missing topics, and a backup repairs them", async (t) => {
   const dir = makeFolder();

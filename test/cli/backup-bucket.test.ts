@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setAwsVariables } from "../support/aws-variables.ts";
+import { type CliResult, killLeftovers, runProcess } from "../support/child-process/cli.ts";
 import { Garage } from "../support/garage.ts";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
-import { type CliResult, killLeftovers, runProcess } from "./support/run-cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 // Goal: backups in a bucket. Method: a real service for it, and `proglog` in a process of its own, as it is installed.
 describe("a backup in a bucket", { skip: Garage.whyNot() ?? false }, () => {

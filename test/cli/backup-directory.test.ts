@@ -6,9 +6,9 @@ import { cpSync, readdirSync, readFileSync, statSync, writeFileSync } from "node
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
+import { killLeftovers, runCli } from "../support/child-process/cli.ts";
+import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
 import { flipByte } from "./support/log-folder.ts";
-import { LocalServer, makeFolder, RealServer, removeFolder } from "./support/real-server.ts";
-import { killLeftovers, runCli } from "./support/run-cli.ts";
 
 let dir = "";
 before(() => {

@@ -11,9 +11,9 @@ import { remoteTarget, remoteTopic } from "../../src/cli/backup-client.ts";
 import { PRODUCER_ID } from "../../src/topics/names.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
+import { killLeftovers } from "../support/child-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { applyCommand } from "../topics/apply-command.ts";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
-import { killLeftovers } from "./support/run-cli.ts";
 
 // Goal: backups and restores by the command line alone. Method: a server with topics, and another one, empty.
 let dir = "";

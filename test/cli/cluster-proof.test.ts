@@ -9,10 +9,10 @@ import { setTimeout as pause } from "node:timers/promises";
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { PeerService } from "../../src/gen/proglog/internal/v1/peer_service_pb.ts";
-import { failsWith, MemoryLogger } from "../rpc/api.ts";
+import { runCli } from "../support/child-process/cli.ts";
 import { freePort } from "../support/free-port.ts";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
-import { runCli } from "./support/run-cli.ts";
+import { failsWith, MemoryLogger } from "../support/in-process/api.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 let dir = "";
 before(() => {

@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { ProglogError } from "../../src/base/errors.ts";
 import type { ReplicaInfo } from "../../src/cluster/cluster-view.ts";
-import { REPORT } from "../rpc/peer-world.ts";
-import { startServer } from "../rpc/servers.ts";
+import { REPORT } from "../rpc/peer/peer-world.ts";
+import { runCli } from "../support/child-process/cli.ts";
 import { memberAt } from "../support/fake-cluster.ts";
+import { startServer } from "../support/in-process/fake-cluster-api.ts";
 import { ignoreStalls } from "../support/stalls.ts";
-import { runCli } from "./support/run-cli.ts";
 
 // Goal: what people are told of a cluster, and what is asked of it. Method: the commands against
 // the real API over a cluster that a test makes up.

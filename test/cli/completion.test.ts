@@ -3,8 +3,8 @@
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { installPackages } from "../support/install-packages.ts";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
 import { HAS_TERMINAL, Terminal, writeProgram } from "./support/terminal.ts";
 
 // Goal: the completion works in shells as people have them. Method: type in a real pseudo-terminal, and press Tab.

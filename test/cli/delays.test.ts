@@ -5,8 +5,8 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
-import { killLeftovers } from "./support/run-cli.ts";
+import { killLeftovers } from "../support/child-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 const dir = makeFolder();
 let first: LocalServer;

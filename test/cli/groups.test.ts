@@ -4,10 +4,10 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { GroupsHandle } from "../../src/topics/groups/groups.ts";
+import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { freePort } from "../support/free-port.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { ignoreStalls } from "../support/stalls.ts";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
-import { CliProcess, killLeftovers } from "./support/run-cli.ts";
 
 // Goal: groups by the command line alone, as an operator and a script use them. Method: one server, a topic for each
 // test; processes of their own where signals and restarts matter.

@@ -10,8 +10,8 @@ import { ImportPositions } from "../../src/cli/import-positions.ts";
 import { ImportTopic } from "../../src/cli/import-topic.ts";
 import type { ServerConnection } from "../../src/cli/server-connection.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
-import { killLeftovers } from "./support/run-cli.ts";
+import { killLeftovers } from "../support/child-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 // Goal: HTTP streams read after `log import` as they did before. Method: the topics of a stopped server are imported into
 // another one, and the same requests are sent to both.

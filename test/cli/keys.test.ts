@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
-import { CliProcess, killLeftovers, runCli } from "./support/run-cli.ts";
+import { CliProcess, killLeftovers, runCli } from "../support/child-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { StubServer } from "./support/stub-server.ts";
 
 // Goal: reading by key on the command line. Method: against a real server, and against one that has never heard of keys.

@@ -11,8 +11,8 @@ import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
 import { writeCheckpoint } from "../../src/storage/checkpoint.ts";
 import { decodeRecord } from "../../src/storage/frame.ts";
 import { Log } from "../../src/storage/log.ts";
+import { runCli } from "../support/child-process/cli.ts";
 import { flipByte, LogFolder, NUMBERED, SEGMENT_RECORDS } from "./support/log-folder.ts";
-import { runCli } from "./support/run-cli.ts";
 import { StubServer } from "./support/stub-server.ts";
 
 // Goal: the offline tools tell the truth about a log, and repair mends what it can and never loses

@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { freePort } from "../support/free-port.ts";
-import { makeFolder, removeFolder } from "./support/real-server.ts";
+import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { writeProgram } from "./support/terminal.ts";
 
 // Goal: whoever follows the pages about operations gets what they say. Method: their blocks are run as they stand

@@ -6,10 +6,10 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { until } from "../e2e/cluster-processes.ts";
+import { until } from "../support/child-process/cluster.ts";
 import { freePort } from "../support/free-port.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { ignoreStalls } from "../support/stalls.ts";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
 
 test("commands name a partition without a leader, and doctor finds the changes that it has missed", async (t) => {
   const dir = makeFolder();

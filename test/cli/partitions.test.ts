@@ -6,8 +6,8 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { partitionOfId, partitionOfKey } from "../../src/base/partitions.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { ignoreStalls } from "../support/stalls.ts";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
 
 const dir = makeFolder();
 let server: LocalServer;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { until } from "../e2e/cluster-processes.ts";
-import { CliProcess, killLeftovers } from "./support/run-cli.ts";
+import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
+import { until } from "../support/child-process/cluster.ts";
 import { StubServer } from "./support/stub-server.ts";
 
 test("produce sends the end of a burst without waiting for more input", async (t) => {

@@ -6,9 +6,9 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { until } from "../e2e/cluster-processes.ts";
-import { LocalServer, makeFolder, removeFolder } from "./support/real-server.ts";
-import { killLeftovers } from "./support/run-cli.ts";
+import { killLeftovers } from "../support/child-process/cli.ts";
+import { until } from "../support/child-process/cluster.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 const dir = makeFolder();
 let first: LocalServer;

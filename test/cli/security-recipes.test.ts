@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
 import { freePort } from "../support/free-port.ts";
-import { makeFolder, removeFolder } from "./support/real-server.ts";
+import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { writeProgram } from "./support/terminal.ts";
 
 // Goal: whoever follows docs/operations/authentication.md gets what it says. Method: its blocks are run as they stand there, by a

@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Rates } from "../../src/cluster/cluster-view.ts";
-import { REPORT } from "../rpc/peer-world.ts";
-import { startServer } from "../rpc/servers.ts";
+import { REPORT } from "../rpc/peer/peer-world.ts";
+import { runCli } from "../support/child-process/cli.ts";
 import { memberAt } from "../support/fake-cluster.ts";
-import { runCli } from "./support/run-cli.ts";
+import { startServer } from "../support/in-process/fake-cluster-api.ts";
 
 const RATES: Rates = {
   appends: 250.4,

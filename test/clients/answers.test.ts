@@ -10,9 +10,9 @@ import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
 import type { BrowserContext, Page } from "playwright-core";
 import { connect } from "proglog";
-import { ClusterProcesses } from "../e2e/cluster-processes.ts";
-import { EXECUTABLE, makeFolder, removeFolder } from "../e2e/server-process.ts";
 import { collect } from "../sim/product/collect.ts";
+import { ClusterProcesses } from "../support/child-process/cluster.ts";
+import { EXECUTABLE, makeFolder, removeFolder } from "../support/child-process/server.ts";
 import { freePort } from "../support/free-port.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import {

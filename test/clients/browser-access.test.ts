@@ -5,7 +5,12 @@ import { execFileSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { EXECUTABLE, makeFolder, removeFolder, ServerProcess } from "../e2e/server-process.ts";
+import {
+  EXECUTABLE,
+  makeFolder,
+  removeFolder,
+  ServerProcess,
+} from "../support/child-process/server.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 

@@ -6,9 +6,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { ownKeys, Provider, writeIssuers } from "../access/issuers.ts";
-import { makeFolder, RealServer, removeFolder } from "../cli/support/real-server.ts";
-import { killLeftovers } from "../cli/support/run-cli.ts";
+import { killLeftovers } from "../support/child-process/cli.ts";
 import { lastingAddress } from "../support/free-port.ts";
+import { makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 

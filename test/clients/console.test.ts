@@ -27,7 +27,12 @@ import {
   ListTopicsResponseSchema,
 } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { connect } from "../../src/sdk/node.ts";
-import { makeFolder, removeFolder, runCommand, ServerProcess } from "../e2e/server-process.ts";
+import {
+  makeFolder,
+  removeFolder,
+  runCommand,
+  ServerProcess,
+} from "../support/child-process/server.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { installKcat } from "./kafka/install.ts";
 import { skipWithout } from "./support/test-client.ts";

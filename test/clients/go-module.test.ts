@@ -7,7 +7,7 @@ import { cpSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { removeFolder, runCommand } from "../e2e/server-process.ts";
+import { removeFolder, runCommand } from "../support/child-process/server.ts";
 import { MODULE_DIR, startServer } from "./support/go-module.ts";
 import { runBuildStep, skipWithout } from "./support/test-client.ts";
 

@@ -5,7 +5,7 @@ import { spawnSync } from "node:child_process";
 import { globSync, mkdirSync } from "node:fs";
 import { resolve } from "node:path";
 import { type TestContext, test } from "node:test";
-import { makeFolder, removeFolder, ServerProcess } from "../e2e/server-process.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
 import { IS_CI } from "../support/install-packages.ts";
 import { skipWithout } from "./support/test-client.ts";
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../e2e/server-process.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
 import { IS_CI, installPackages } from "../support/install-packages.ts";
 import { nginx, PROXIES, startProxy } from "./proxies/proxy.ts";
 import { type Client, SharedServer } from "./support/shared-server.ts";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { makeFolder, removeFolder, ServerProcess } from "../e2e/server-process.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
 import { checkDocumentProgram, documentProgram } from "./support/document-program.ts";
 import { SharedServer } from "./support/shared-server.ts";
 import { typeScriptClient } from "./typescript/client.ts";

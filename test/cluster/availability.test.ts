@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason, ProglogError } from "../../src/base/errors.ts";
 import { FakeCall } from "../support/fake-call.ts";
-import { readAll, texts } from "./harness.ts";
-import { Several } from "./several.ts";
+import { Several } from "../support/simulated/cluster.ts";
+import { readAll, texts } from "../support/simulated/node.ts";
 
 async function three(seed = 1): Promise<Several> {
   const cluster = await Several.three(seed);

@@ -3,8 +3,8 @@ import { ProglogError } from "../../src/base/errors.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
 import type { Topic } from "../../src/topics/topics.ts";
 import { integerFrom } from "../support/prng.ts";
+import type { Life } from "../support/simulated/node.ts";
 import { attempt, type Failed } from "./attempt.ts";
-import type { Life } from "./harness.ts";
 import { type SentBatch, TopicModel, type World } from "./world.ts";
 
 /** What a client remembers of its producer on one topic. */

@@ -11,11 +11,11 @@ import { encodeEntry } from "../../src/topics/commands.ts";
 import type { ProduceBatch, Topic } from "../../src/topics/topics.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
+import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
+import { type Life, texts } from "../support/simulated/node.ts";
+import { flip, startOn, stoppedNode, withEntries } from "../support/simulated/stopped-node.ts";
 import { KeyTwin } from "../topics/key-twin.ts";
-import { type Life, texts } from "./harness.ts";
-import { liveThrough, tryToStart } from "./lives.ts";
 import { refused } from "./refusals.ts";
-import { flip, startOn, stoppedNode, withEntries } from "./stopped-node.ts";
 
 const LIVES = 8;
 /** Some lives have a checkpoint in their middle, and all have entries after it, which the next life applies again. */

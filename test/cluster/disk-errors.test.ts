@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { writeFile } from "../storage/fixture.ts";
-import { type Life, readAll, startNode, texts } from "./harness.ts";
+import { type Life, readAll, startNode, texts } from "../support/simulated/node.ts";
 
 /** A node with a topic that holds `one`; its folder is `dir`. */
 async function withTopic(): Promise<Life & { readonly dir: string }> {

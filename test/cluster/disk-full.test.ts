@@ -7,8 +7,14 @@ import type { NodeSettings } from "../../src/cluster/node-options.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
 import { makeRandom } from "../support/prng.ts";
-import { type Life, type LifeOptions, readAll, startNode, texts } from "./harness.ts";
-import { liveThrough, tryToStart } from "./lives.ts";
+import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
+import {
+  type Life,
+  type LifeOptions,
+  readAll,
+  startNode,
+  texts,
+} from "../support/simulated/node.ts";
 
 /** Appends batches of 10 to a topic until the disk is full. @returns what was acknowledged */
 async function fill(life: Life, name: string): Promise<string[]> {

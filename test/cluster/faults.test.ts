@@ -6,9 +6,9 @@ import { hasReason, ProglogError } from "../../src/base/errors.ts";
 import type { SimOperation } from "../../src/testing/sim-faults.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom } from "../support/prng.ts";
+import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
+import { texts } from "../support/simulated/node.ts";
 import { Client } from "./client.ts";
-import { texts } from "./harness.ts";
-import { liveThrough, tryToStart } from "./lives.ts";
 import { TopicModel, World } from "./world.ts";
 
 /** What the node does to change the disk. */

@@ -9,8 +9,8 @@ import { Journal } from "../../src/journal/journal.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { PlacementModel } from "../../src/metadata/placement-model.ts";
 import { countCalls } from "../support/count-calls.ts";
-import { type Life, startNode, texts } from "./harness.ts";
-import { Several } from "./several.ts";
+import { Several } from "../support/simulated/cluster.ts";
+import { type Life, startNode, texts } from "../support/simulated/node.ts";
 
 /** Longer than between two rounds of what a node does for its cluster, shorter than until leaders are spread. */
 const WRITTEN_MS = 3_000;

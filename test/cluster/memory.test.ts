@@ -6,7 +6,7 @@ import { hasReason } from "../../src/base/errors.ts";
 import { KIB } from "../../src/base/units.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import type { Topic } from "../../src/topics/topics.ts";
-import { startNode } from "./harness.ts";
+import { startNode } from "../support/simulated/node.ts";
 
 const RECORD = new Uint8Array(KIB).fill(120);
 const TOPICS = ["one", "two", "three", "four"];

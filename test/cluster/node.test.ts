@@ -8,8 +8,8 @@ import { SimClock, settle } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
 import { makeRandom, SeededRandom } from "../support/prng.ts";
+import { nodeOptions, readAll, startNode, texts } from "../support/simulated/node.ts";
 import { recordsBeyond } from "../support/topic-reads.ts";
-import { nodeOptions, readAll, startNode, texts } from "./harness.ts";
 
 test("what was appended is there after a clean stop, which the next start neither scans nor applies", async () => {
   const first = await startNode();

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { hasReason } from "../../src/base/errors.ts";
 import type { Reason } from "../../src/base/reasons.ts";
-import type { Life } from "./harness.ts";
+import type { Life } from "../support/simulated/node.ts";
 
 /** Awaits a refusal for `reason`. @returns its metadata */
 export async function refused(work: Promise<unknown> | (() => unknown), reason: Reason) {

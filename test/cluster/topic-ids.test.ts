@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { Node } from "../../src/cluster/node.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { makeRandom } from "../support/prng.ts";
-import { nodeOptions, readAll, texts } from "./harness.ts";
+import { nodeOptions, readAll, texts } from "../support/simulated/node.ts";
 
 const CATALOGUE_CHECKPOINT = "topics/0/checkpoint";
 

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { settle } from "../../src/testing/sim-clock.ts";
+import { startNode, textOf, texts } from "../support/simulated/node.ts";
 import { readRecords, readToEnd, recordsBeyond } from "../support/topic-reads.ts";
-import { startNode, textOf, texts } from "./harness.ts";
 import { refused, stop } from "./refusals.ts";
 
 const LIMITS = { recordsMax: 1_000, bytesMax: 100_000 };

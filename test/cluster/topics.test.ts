@@ -8,9 +8,9 @@ import { ENVELOPE_BYTES_MAX } from "../../src/storage/frame.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
 import { FakeCall } from "../support/fake-call.ts";
+import { liveThrough } from "../support/simulated/crashes.ts";
+import { readAll, startNode, texts } from "../support/simulated/node.ts";
 import { recordsBeyond } from "../support/topic-reads.ts";
-import { readAll, startNode, texts } from "./harness.ts";
-import { liveThrough } from "./lives.ts";
 import { refused, stop } from "./refusals.ts";
 
 test("names, ids and settings decide which topic is meant, and errors say what is wrong", async () => {

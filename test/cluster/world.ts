@@ -3,8 +3,8 @@ import type { Node } from "../../src/cluster/node.ts";
 import type { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import type { TopicSettings } from "../../src/topics/settings.ts";
 import type { Acknowledgement, Topic } from "../../src/topics/topics.ts";
+import { textOf } from "../support/simulated/node.ts";
 import { readRecords } from "../support/topic-reads.ts";
-import { textOf } from "./harness.ts";
 
 /** A batch that some client sent; its records are `NUMBER:0/SIZE`, `NUMBER:1/SIZE`, ... */
 export interface SentBatch {

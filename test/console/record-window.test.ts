@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { RecordWindow } from "../../src/console/record-window.ts";
 import type { PartitionPlace as Place } from "../../src/console/search.ts";
-import { clientsOf, startApi } from "../rpc/api.ts";
+import { clientsOf, startApi } from "../support/in-process/api.ts";
 
 const utf8 = (text: string) => new TextEncoder().encode(text);
 const signal = new AbortController().signal;

@@ -8,8 +8,8 @@ import { archivedClusters, archivedTopics } from "../../src/archive/restore.ts";
 import { openStore } from "../../src/archive/target.ts";
 import { Outcome } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency } from "../../src/gen/proglog/v1/record_pb.ts";
-import { ClusterProcesses, until } from "./cluster-processes.ts";
-import { makeFolder, removeFolder } from "./server-process.ts";
+import { ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import { makeFolder, removeFolder } from "../support/child-process/server.ts";
 
 // Goal: when all servers and their folders are gone, the archive has what was acknowledged up to its lag, and groups go on
 // where they were. Method: writers and a member of a group at work, the topic's leader killed on the way, then kill -9

@@ -6,7 +6,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
-import { makeFolder, removeFolder, ServerProcess } from "./server-process.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
 
 // Goal: a tail goes on though others of its connection are cancelled in the middle of what they read. Bun kept its
 // records and heartbeats back, for as long as the client said nothing, after 4 to 8 cancels. Needs a client whose

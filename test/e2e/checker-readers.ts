@@ -1,9 +1,9 @@
 import { setTimeout as pause } from "node:timers/promises";
 import { type ConsumedRecord, ReadConsistency } from "../../src/gen/proglog/v1/record_pb.ts";
+import type { ClusterNode } from "../support/child-process/cluster-node.ts";
 import type { History } from "./checker-history.ts";
 import { idOf } from "./checker-records.ts";
 import type { Targets } from "./checker-targets.ts";
-import type { ClusterNode } from "./cluster-node.ts";
 
 const RETRY_MS = 50;
 const READ_MS_MAX = 10_000;

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from "node:timers/promises";
 import { type Failure, failureOf } from "../../src/cli/client/failure.ts";
+import type { ClusterNode, NodeClients } from "../support/child-process/cluster-node.ts";
 import { integerFrom } from "../support/prng.ts";
-import type { ClusterNode, NodeClients } from "./cluster-node.ts";
 
 const RETRY_MS = 20;
 

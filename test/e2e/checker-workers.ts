@@ -8,10 +8,10 @@ import {
   type ReceiveResponse,
   type SettlementSchema,
 } from "../../src/gen/proglog/v1/group_service_pb.ts";
+import { until } from "../support/child-process/cluster.ts";
 import { integerFrom } from "../support/prng.ts";
 import { CALL_MS_MAX } from "./checker-producers.ts";
 import type { Targets } from "./checker-targets.ts";
-import { until } from "./cluster-processes.ts";
 
 const TOPIC = "work";
 const GROUP = "workers";

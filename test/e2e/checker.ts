@@ -1,5 +1,7 @@
 import { createWriteStream, type WriteStream } from "node:fs";
 import { failureOf } from "../../src/cli/client/failure.ts";
+import { until } from "../support/child-process/cluster.ts";
+import type { ClusterNode } from "../support/child-process/cluster-node.ts";
 import { makeRandom } from "../support/prng.ts";
 import { History, type Tally } from "./checker-history.ts";
 import {
@@ -13,8 +15,6 @@ import { type ReaderOptions, readWhole, runEndReader, runTail } from "./checker-
 import { runSequencedStreams, runStreams } from "./checker-streams.ts";
 import { Targets } from "./checker-targets.ts";
 import { WorkLoad } from "./checker-workers.ts";
-import type { ClusterNode } from "./cluster-node.ts";
-import { until } from "./cluster-processes.ts";
 
 /** Topics that the checker writes to; the last has one writer alone. */
 export const CHECKED_TOPICS = ["default", "orders", "expecting"];

@@ -5,12 +5,12 @@ import { spawn } from "node:child_process";
 import { cpSync, existsSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import type { ClusterNode } from "../support/child-process/cluster-node.ts";
+import { makeFolder, removeFolder, runCommand } from "../support/child-process/server.ts";
 import { freePort } from "../support/free-port.ts";
 import { CHECKED_TOPICS, Checker } from "./checker.ts";
-import type { ClusterNode } from "./cluster-node.ts";
-import { ClusterProcesses, until } from "./cluster-processes.ts";
 import { ALL_FAULTS, runFaults, whyNot } from "./faults-run.ts";
-import { makeFolder, removeFolder, runCommand } from "./server-process.ts";
 
 // Goal: three executables are one log that keeps what it acknowledged. Method: steady load from
 // producers and readers of all kinds while servers are killed, stopped and cut off; `npm run

@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
+import { until } from "../support/child-process/cluster.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
 import { makeRandom } from "../support/prng.ts";
-import { until } from "./cluster-processes.ts";
-import { makeFolder, removeFolder, ServerProcess } from "./server-process.ts";
 
 // Goal: a server that is killed while it compacts loses no key and brings back no deleted one. Method: the real
 // executable, writers that update and delete their keys, kill -9 at random moments, then read everything and compare.

@@ -8,15 +8,15 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { skipWithout } from "../clients/support/test-client.ts";
 import { Collector } from "../observability/collector.ts";
-import { findProgram, installProgram } from "../support/conda-forge.ts";
-import { until } from "./cluster-processes.ts";
+import { until } from "../support/child-process/cluster.ts";
 import {
   EXECUTABLE,
   makeFolder,
   removeFolder,
   runCommand,
   ServerProcess,
-} from "./server-process.ts";
+} from "../support/child-process/server.ts";
+import { findProgram, installProgram } from "../support/conda-forge.ts";
 
 const ROOM_MS_MAX = 60_000;
 const GRPCURL = { name: "grpcurl", version: "1.9", check: "-version" };

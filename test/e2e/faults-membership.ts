@@ -1,6 +1,6 @@
+import { until } from "../support/child-process/cluster.ts";
+import type { ClusterNode } from "../support/child-process/cluster-node.ts";
 import { integerFrom } from "../support/prng.ts";
-import type { ClusterNode } from "./cluster-node.ts";
-import { until } from "./cluster-processes.ts";
 import { expectRefusal, type Fault, type FaultContext, faultPause, leaderOf } from "./faults.ts";
 
 const REMOVED_MS_MAX = 300_000;

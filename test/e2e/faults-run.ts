@@ -1,10 +1,10 @@
+import { ClusterProcesses } from "../support/child-process/cluster.ts";
+import { FakeClock } from "../support/child-process/cluster-clock.ts";
+import { SmallDisk } from "../support/child-process/cluster-disk.ts";
+import { ClusterNetwork } from "../support/child-process/cluster-network.ts";
 import { makeRandom } from "../support/prng.ts";
 import { Checker } from "./checker.ts";
 import type { Tally } from "./checker-history.ts";
-import { FakeClock } from "./cluster-clock.ts";
-import { SmallDisk } from "./cluster-disk.ts";
-import { ClusterNetwork } from "./cluster-network.ts";
-import { ClusterProcesses } from "./cluster-processes.ts";
 import { FAULTS, type Fault } from "./faults.ts";
 import { MEMBERSHIP_FAULTS } from "./faults-membership.ts";
 

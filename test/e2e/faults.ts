@@ -1,8 +1,8 @@
 import { setTimeout as pause } from "node:timers/promises";
+import { type ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import type { ClusterNetwork } from "../support/child-process/cluster-network.ts";
+import type { ClusterNode } from "../support/child-process/cluster-node.ts";
 import { integerFrom } from "../support/prng.ts";
-import type { ClusterNetwork } from "./cluster-network.ts";
-import type { ClusterNode } from "./cluster-node.ts";
-import { type ClusterProcesses, until } from "./cluster-processes.ts";
 
 export interface FaultContext {
   readonly cluster: ClusterProcesses;

@@ -5,9 +5,9 @@ import { existsSync, readdirSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ConnectError } from "@connectrpc/connect";
+import { DISK_KINDS, type DiskKind, SmallDisk } from "../support/child-process/cluster-disk.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
 import { installPackages } from "../support/install-packages.ts";
-import { DISK_KINDS, type DiskKind, SmallDisk } from "./cluster-disk.ts";
-import { makeFolder, removeFolder, ServerProcess } from "./server-process.ts";
 
 installPackages(["btrfs-progs", "xfsprogs"], () =>
   ["/usr/sbin/mkfs.btrfs", "/usr/sbin/mkfs.xfs"].every((path) => existsSync(path)),

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
 import { integerFrom, makeRandom } from "../support/prng.ts";
-import { makeFolder, removeFolder, ServerProcess } from "./server-process.ts";
 
 // Goal: a killed server forgets nothing that it acknowledged. Method: load the
 // real executable from several clients at once, kill -9 it at a random moment,

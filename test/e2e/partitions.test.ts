@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "proglog";
-import { ClusterProcesses, until } from "./cluster-processes.ts";
+import { ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import { makeFolder, removeFolder } from "../support/child-process/server.ts";
 import { KeyedFlow } from "./keyed-flow.ts";
-import { makeFolder, removeFolder } from "./server-process.ts";
 
 // Goal: keyed records pass through a partitioned topic and a consumer group while the cluster changes: none is lost,
 // duplicated in the log, or out of order for its key. Method: applications use the TypeScript client, while leaders are

@@ -11,8 +11,13 @@ import * as AT_E9E6049C from "../released/e9e6049c/checks.ts";
 import * as AT_ED8A2095 from "../released/ed8a2095/checks.ts";
 import * as AT_F699ABC4 from "../released/f699abc4/checks.ts";
 import { Session } from "../released/session.ts";
+import {
+  makeFolder,
+  removeFolder,
+  runCommand,
+  ServerProcess,
+} from "../support/child-process/server.ts";
 import { IS_SHORT_RUN } from "../support/test-scope.ts";
-import { makeFolder, removeFolder, runCommand, ServerProcess } from "./server-process.ts";
 
 // Goal: the state of every feature that a release wrote is intact, in its data directory and in its archive. Method:
 // the executable opens the one and restores the other. What it then returns is compared with what that release returned.

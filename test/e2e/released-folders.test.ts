@@ -7,7 +7,12 @@ import { fileURLToPath } from "node:url";
 import { extract } from "tar";
 import { compactOn, goOn, openTransport, readBack, readOn } from "../released/read-back.ts";
 import { FOLDERS } from "../released/releases.ts";
-import { makeFolder, removeFolder, runCommand, ServerProcess } from "./server-process.ts";
+import {
+  makeFolder,
+  removeFolder,
+  runCommand,
+  ServerProcess,
+} from "../support/child-process/server.ts";
 
 // Goal: the executable opens the data directories of every released version. test/released/README.md describes them.
 

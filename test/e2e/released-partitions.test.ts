@@ -3,15 +3,15 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { ClusterProcesses } from "./cluster-processes.ts";
-import { releasedExecutable } from "./released-executable.ts";
+import { ClusterProcesses } from "../support/child-process/cluster.ts";
 import {
   EXECUTABLE,
   makeFolder,
   removeFolder,
   runCommand,
   ServerProcess,
-} from "./server-process.ts";
+} from "../support/child-process/server.ts";
+import { releasedExecutable } from "./released-executable.ts";
 
 // Goal: a version that knows nothing of partitions never takes a part of a topic for the whole, as a client or as a
 // server. Method: released executables work with today's.

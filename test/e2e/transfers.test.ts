@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import { makeFolder, removeFolder } from "../support/child-process/server.ts";
 import { makeRandom } from "../support/prng.ts";
-import { ClusterProcesses, until } from "./cluster-processes.ts";
-import { makeFolder, removeFolder } from "./server-process.ts";
 import { Bank } from "./transfers.ts";
 
 // Goal: conditions over keys are a lock over several entities, also while leaders die. Method: two programs transfer

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from "node:timers/promises";
+import type { ClusterNode, NodeClients } from "../support/child-process/cluster-node.ts";
 import { integerFrom } from "../support/prng.ts";
 import { Targets, writeFailureOf } from "./checker-targets.ts";
-import type { ClusterNode, NodeClients } from "./cluster-node.ts";
 
 const CALL_MS_MAX = 5_000;
 const FIRST_BALANCE = 1_000;

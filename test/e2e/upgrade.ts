@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { FEATURE_LEVEL, KEYS_LEVEL } from "../../src/metadata/feature-levels.ts";
+import { ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import type { ClusterNode } from "../support/child-process/cluster-node.ts";
+import { EXECUTABLE, makeFolder, removeFolder } from "../support/child-process/server.ts";
 import { Checker } from "./checker.ts";
-import type { ClusterNode } from "./cluster-node.ts";
-import { ClusterProcesses, until } from "./cluster-processes.ts";
 import { releasedExecutable } from "./released-executable.ts";
-import { EXECUTABLE, makeFolder, removeFolder } from "./server-process.ts";
 
 // Goal: a cluster is upgraded without a stop, and goes back the same way until its feature level is raised. Method:
 // servers of a released version under steady load are replaced one after the other, by today's and back.

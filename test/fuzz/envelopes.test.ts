@@ -6,8 +6,8 @@ import { concat } from "../../src/base/bytes.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { EnvelopeReader } from "../../src/rpc/calls/envelope.ts";
 import { REQUEST_SLACK_BYTES, withSlack } from "../../src/service/limits.ts";
-import { envelope } from "../rpc/raw-calls.ts";
 import fc from "../support/fast-check.ts";
+import { envelope } from "../support/raw-calls.ts";
 import { changes, cuts, mutate, split } from "./support/mutations.ts";
 import { runs } from "./support/runs.ts";
 

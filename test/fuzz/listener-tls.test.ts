@@ -2,7 +2,7 @@ import net from "node:net";
 import { test } from "node:test";
 import tls from "node:tls";
 import type { PortOptions } from "../../src/http/port.ts";
-import { makeCertificates } from "../rpc/certificates.ts";
+import { makeCertificates } from "../support/certificates.ts";
 import fc from "../support/fast-check.ts";
 import { changes, cuts, mutate, split } from "./support/mutations.ts";
 import { runs } from "./support/runs.ts";

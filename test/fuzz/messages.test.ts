@@ -9,8 +9,8 @@ import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { ProduceScanner, type ScannedBatch } from "../../src/rpc/log/produce-request.ts";
 import { REQUEST_LIMITS } from "../../src/service/limits.ts";
 import { findRecordFault } from "../../src/topics/record.ts";
-import { records } from "../rpc/arbitrary-records.ts";
-import { merged, PRODUCE, PRODUCE_STREAM, produceRequests } from "../rpc/arbitrary-requests.ts";
+import { records } from "../rpc/log/arbitrary-records.ts";
+import { merged, PRODUCE, PRODUCE_STREAM, produceRequests } from "../rpc/log/arbitrary-requests.ts";
 import fc from "../support/fast-check.ts";
 import { listOf } from "../support/spans.ts";
 import { changes, mutate } from "./support/mutations.ts";
@@ -134,7 +134,7 @@ function scanAll(message: Uint8Array): ScannedBatch[] | "unknown field" {
   return found;
 }
 
-// The verdict on records themselves is compared in test/rpc/record-wire.test.ts.
+// The verdict on records themselves is compared in test/rpc/log/record-wire.test.ts.
 test("a damaged record is judged by its own bytes alone, and what is valid decodes", () => {
   fc.assert(
     fc.property(damaged(records), fc.nat(255), (record, byte) => {

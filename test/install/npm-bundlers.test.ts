@@ -10,7 +10,7 @@ import { after, before, test } from "node:test";
 import { connect } from "proglog";
 import { CHROMIUM, withChromium } from "../clients/browser/chromium.ts";
 import { servePages } from "../clients/browser/page-server.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../e2e/server-process.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
 import { ClientProject } from "./client-project.ts";
 
 // Goal: the client works with Vite and Next.js.

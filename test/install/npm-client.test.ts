@@ -5,7 +5,7 @@ import { writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { before, test } from "node:test";
 import { fetchRuntime } from "../../scripts/lib-build.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../e2e/server-process.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
 import { ClientProject } from "./client-project.ts";
 
 // Goal: the client works with Node.js 20, TypeScript and Bun's bundler. Method: install it in a project, and use that.

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { extract } from "tar";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { API_VERSIONS, METADATA } from "../../src/kafka/gen/messages.ts";
-import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { alter, describe } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
 import { startKafka, until } from "./support/server.ts";

@@ -4,7 +4,7 @@
 // whole nodes in simulated time.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Several } from "../cluster/several.ts";
+import { Several } from "../support/simulated/cluster.ts";
 import { commit, committed } from "./support/offsets.ts";
 
 const COUNT = 6;

@@ -10,7 +10,7 @@ import { DESCRIBE_CONFIGS, METADATA } from "../../src/kafka/gen/messages.ts";
 import { KAFKA_SETTINGS_LEVEL } from "../../src/metadata/feature-levels.ts";
 import { KAFKA_CONFIG_NAMES } from "../../src/topics/kafka-configs.ts";
 import { levelOfSetting } from "../../src/topics/settings.ts";
-import { makeFolder, removeFolder } from "../cli/support/real-server.ts";
+import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 import {
   alter,
   BROKER_RESOURCE,

@@ -8,7 +8,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
-import { startNode, texts } from "../cluster/harness.ts";
+import { startNode, texts } from "../support/simulated/node.ts";
 import { commit } from "./support/offsets.ts";
 import { secretOf, startKafka } from "./support/server.ts";
 

@@ -11,7 +11,7 @@ import {
 } from "../../src/cluster/kafka/missing-topics.ts";
 import { METADATA } from "../../src/kafka/gen/messages.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
-import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { startKafka, until } from "./support/server.ts";
 import { WireClient } from "./support/wire-client.ts";
 

@@ -6,7 +6,7 @@ import { hasReason } from "../../src/base/errors.ts";
 import { KIB } from "../../src/base/units.ts";
 import { PRODUCER_IDLE_MS } from "../../src/cluster/kafka/state-memory.ts";
 import { KAFKA_PRODUCER_BYTES } from "../../src/topics/kafka-producers.ts";
-import { startNode, texts } from "../cluster/harness.ts";
+import { startNode, texts } from "../support/simulated/node.ts";
 import { commit } from "./support/offsets.ts";
 
 const settings = { kafkaStateBytesMax: 64 * KIB, retentionIntervalMs: 60_000 };

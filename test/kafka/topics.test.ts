@@ -17,7 +17,7 @@ import {
   METADATA,
   SHARE_GROUP_HEARTBEAT,
 } from "../../src/kafka/gen/messages.ts";
-import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { alter, createTopic, deleteRecords, describe, entriesOf } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
 import { startKafka, until } from "./support/server.ts";

@@ -10,7 +10,7 @@ import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { openOtlpSender } from "../../src/observability/exporters.ts";
 import { resolveSettings } from "../../src/server/load-settings.ts";
 import { Server } from "../../src/server/server.ts";
-import { makeFolder, removeFolder } from "../cli/support/real-server.ts";
+import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { readFileWithoutNames, whyNoNames } from "../support/silent-names.ts";
 import { Collector, type SentSpan } from "./collector.ts";
 

@@ -17,7 +17,7 @@ import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { type ConsumedRecord, ReadDirection } from "../../src/gen/proglog/v1/record_pb.ts";
 import { TopicService, TopicSettingsSchema } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { KEYS_LEVEL } from "../../src/metadata/feature-levels.ts";
-import { failsWith } from "../rpc/api.ts";
+import { failsWith } from "../support/in-process/api.ts";
 import { callAsMember, compareGroups, workOff } from "./read-groups.ts";
 import {
   type Attempt,

@@ -9,7 +9,7 @@ import {
   ReachedLimitSchema,
   type ReceiveResponse,
 } from "../../src/gen/proglog/v1/group_service_pb.ts";
-import { failsWith } from "../rpc/api.ts";
+import { failsWith } from "../support/in-process/api.ts";
 import {
   type Delivered,
   type GroupProgress,

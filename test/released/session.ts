@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { runCli } from "../cli/support/run-cli.ts";
-import { runCommand } from "../e2e/server-process.ts";
 import { WireClient } from "../kafka/support/wire-client.ts";
+import { runCli } from "../support/child-process/cli.ts";
+import { runCommand } from "../support/child-process/server.ts";
 
 export type Json = { readonly [field: string]: unknown };
 

@@ -5,8 +5,8 @@ import { test } from "node:test";
 import { brotliCompressSync, gzipSync } from "node:zlib";
 import { Code } from "@connectrpc/connect";
 import { concat } from "../../src/base/bytes.ts";
-import { infoOf, MemoryLogger, startApi, text } from "./api.ts";
-import { connect2, request2 } from "./ports.ts";
+import { infoOf, MemoryLogger, startApi, text } from "../support/in-process/api.ts";
+import { connect2, request2 } from "../support/in-process/ports.ts";
 import {
   assertReason,
   callOn,
@@ -14,7 +14,7 @@ import {
   envelope,
   produceRequest,
   RAW_PROTOCOLS,
-} from "./raw-calls.ts";
+} from "../support/raw-calls.ts";
 
 const PRODUCE = "/proglog.v1.LogService/Produce";
 const PRODUCE_STREAM = "/proglog.v1.LogService/ProduceStream";

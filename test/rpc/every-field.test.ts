@@ -11,14 +11,14 @@ import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import { Code, type ConnectError } from "@connectrpc/connect";
 import { PeerService } from "../../src/gen/proglog/internal/v1/peer_service_pb.ts";
 import { ClusterService } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
-import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
-import { runCli } from "../cli/support/run-cli.ts";
+import { SERVICES } from "../support/all-services.ts";
+import { runCli } from "../support/child-process/cli.ts";
 import { freePort } from "../support/free-port.ts";
-import { SERVICES } from "./all-services.ts";
-import { infoOf, MemoryLogger } from "./api.ts";
-import { connect2 } from "./ports.ts";
-import { proveServer } from "./prove-server.ts";
-import { callOn, envelope, type RawAnswer } from "./raw-calls.ts";
+import { infoOf, MemoryLogger } from "../support/in-process/api.ts";
+import { connect2 } from "../support/in-process/ports.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { callOn, envelope, type RawAnswer } from "../support/raw-calls.ts";
+import { proveServer } from "./peer/prove-server.ts";
 import { casesOf, type RequestCase, type Samples } from "./request-cases.ts";
 
 // Goal: no request harms a server, and a limit is the same wherever a request comes in. Method: every

@@ -7,9 +7,9 @@ import * as grpc from "@grpc/grpc-js";
 import { Health } from "../../src/gen/health/v1/health_pb.ts";
 import { type ConsumeStreamResponse, LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { recordOfValue } from "../../src/topics/record.ts";
+import { makeCertificates } from "../support/certificates.ts";
 import { type Method, marshal, toConnectError } from "../support/grpc-js.ts";
-import { infoOf, startApi, text, until } from "./api.ts";
-import { makeCertificates } from "./certificates.ts";
+import { infoOf, startApi, text, until } from "../support/in-process/api.ts";
 
 // Goal: the most used gRPC client of JavaScript, which shares no code with the
 // server, understands every kind of answer.

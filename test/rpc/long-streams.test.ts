@@ -13,10 +13,10 @@ import {
   ProduceStreamResponseSchema,
 } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { HTTP_LIMITS } from "../../src/http/limits.ts";
-import { startApi, until } from "./api.ts";
-import { callFrame, dataFrame, FRAMES_HELLO } from "./direct-wire.ts";
-import { connect2, RawConnection } from "./ports.ts";
-import { envelope, produceRequest } from "./raw-calls.ts";
+import { startApi, until } from "../support/in-process/api.ts";
+import { connect2, RawConnection } from "../support/in-process/ports.ts";
+import { envelope, produceRequest } from "../support/raw-calls.ts";
+import { callFrame, dataFrame, FRAMES_HELLO } from "./calls/direct-wire.ts";
 import {
   carry2,
   encode,

@@ -17,7 +17,7 @@ import { SimClock } from "../../src/testing/sim-clock.ts";
 import { FakeCall } from "../support/fake-call.ts";
 import { FakeCluster } from "../support/fake-cluster.ts";
 import { FakeTopics } from "../support/fake-topics.ts";
-import { encode } from "./hot-bench.ts";
+import { encode } from "./log/handler-fixture.ts";
 
 test("the first batches of a forwarded stream count even if no response arrives", async () => {
   const clock = new SimClock();

@@ -11,9 +11,18 @@ import {
 } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { Durability } from "../../src/gen/proglog/v1/record_pb.ts";
 import { messagesIn } from "../../src/sdk/envelopes.ts";
+import {
+  clientsOf,
+  collect,
+  failsWith,
+  LEAN,
+  startApi,
+  text,
+  until,
+  WAYS,
+} from "../support/in-process/api.ts";
+import { envelope } from "../support/raw-calls.ts";
 import { ignoreStalls } from "../support/stalls.ts";
-import { clientsOf, collect, failsWith, LEAN, startApi, text, until, WAYS } from "./api.ts";
-import { envelope } from "./raw-calls.ts";
 
 // Goal: every protocol, version and encoding gives the same answers. Method: the
 // same calls by each of them, with the library's own clients.

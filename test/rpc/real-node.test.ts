@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { Log } from "../../src/gen/log/v1/log_pb.ts";
-import { clientsOf, collect, failsWith, GRPC, text, WAYS } from "./api.ts";
-import { startNode } from "./real-node.ts";
+import { clientsOf, collect, failsWith, GRPC, text, WAYS } from "../support/in-process/api.ts";
+import { startNode } from "../support/in-process/node-api.ts";
 
 // Goal: the API over the real topics behaves as over those in memory, on which the
 // other tests of this folder rely. Method: the calls whose answers depend on the

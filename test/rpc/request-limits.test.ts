@@ -7,7 +7,7 @@ import { type DescField, type DescMessage, type DescService, fromBinary } from "
 import { type FileDescriptorProto, FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
 import { FIELD_LIMITS, limitOf } from "../../src/rpc/check-request.ts";
 import * as limits from "../../src/service/limits.ts";
-import { SERVICES } from "./all-services.ts";
+import { SERVICES } from "../support/all-services.ts";
 
 // Goal: what the proto files promise of a field is what the server checks. Method: the comments are
 // read from the files, and must have the numbers of the limits.

@@ -11,10 +11,10 @@ import { sizeOf } from "../../src/rpc/request-size.ts";
 import { jsonValueCountOf } from "../../src/rpc/value-count.ts";
 import { isPublic } from "../../src/service/access/rules.ts";
 import { REQUEST_LIMITS } from "../../src/service/limits.ts";
-import { SERVICES } from "./all-services.ts";
-import { startApi, until } from "./api.ts";
-import { connect2, request } from "./ports.ts";
-import { assertReason, callOn, callRaw, envelope, produceRequest } from "./raw-calls.ts";
+import { SERVICES } from "../support/all-services.ts";
+import { startApi, until } from "../support/in-process/api.ts";
+import { connect2, request } from "../support/in-process/ports.ts";
+import { assertReason, callOn, callRaw, envelope, produceRequest } from "../support/raw-calls.ts";
 
 const CHECK = "/grpc.health.v1.Health/Check";
 const PRODUCE = "/proglog.v1.LogService/Produce";

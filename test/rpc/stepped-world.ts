@@ -12,8 +12,8 @@ import { ConsumeStreamRequestSchema } from "../../src/gen/proglog/v1/log_service
 import type { ApiServerOptions } from "../../src/server/api-server.ts";
 import type { RequestContext } from "../../src/service/context.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
-import { type Api, startApi } from "./api.ts";
-import { envelope } from "./raw-calls.ts";
+import { type Api, startApi } from "../support/in-process/api.ts";
+import { envelope } from "../support/raw-calls.ts";
 
 export const SERVICE = "/proglog.v1.LogService";
 export const HEARTBEAT_S = 60;

@@ -10,9 +10,9 @@ import { fileURLToPath } from "node:url";
 import { createClient } from "@connectrpc/connect";
 import { createConnectTransport } from "@connectrpc/connect-node";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
-import { clientsOf, collect, failsWith, text, WAYS } from "../rpc/api.ts";
-import { makeCertificates } from "../rpc/certificates.ts";
-import { RawConnection, request } from "../rpc/ports.ts";
+import { makeCertificates } from "../support/certificates.ts";
+import { clientsOf, collect, failsWith, text, WAYS } from "../support/in-process/api.ts";
+import { RawConnection, request } from "../support/in-process/ports.ts";
 
 // Goal: the server answers on Deno as it does on Bun and Node. Method: the same
 // calls against a server that Deno runs; the clients run where the test does.

@@ -7,9 +7,9 @@ import { join } from "node:path";
 import { after, before, mock, test } from "node:test";
 import { connect, type Log } from "proglog";
 import { TopicHandle } from "../../src/topics/topic.ts";
-import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
-import { CliProcess, killLeftovers } from "../cli/support/run-cli.ts";
+import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { freePort } from "../support/free-port.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { textsOf, withFetch } from "./support.ts";
 
 /** More than a message has, and less than all records. */

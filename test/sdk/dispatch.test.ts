@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { after, before, type TestContext, test } from "node:test";
 import { connect, LogError } from "proglog";
 import { FetchCalls } from "../../src/sdk/fetch-calls.ts";
-import { until } from "../e2e/cluster-processes.ts";
+import { until } from "../support/child-process/cluster.ts";
 import { ServerForTests, textsOf, withFetch } from "./support.ts";
 
 // Goal: large bodies go out on Node.js without the copies of `fetch`, and nobody sees a difference. Method: what a program

@@ -5,10 +5,10 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { type ConnectOptions, connect, type Log } from "proglog";
-import { LocalServer, makeFolder, RealServer, removeFolder } from "../cli/support/real-server.ts";
-import { CliProcess, killLeftovers } from "../cli/support/run-cli.ts";
-import { until } from "../e2e/cluster-processes.ts";
+import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
+import { until } from "../support/child-process/cluster.ts";
 import { freePort } from "../support/free-port.ts";
+import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
 import { textsOf, withFetch } from "./support.ts";
 
 // Goal: both clients reach the leader of a real cluster, and append every record once and in order while it changes.

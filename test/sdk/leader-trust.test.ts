@@ -16,10 +16,10 @@ import { type ConnectOptions, connect } from "proglog";
 import { Health } from "../../src/gen/health/v1/health_pb.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
-import { makeFolder, removeFolder } from "../cli/support/real-server.ts";
-import { CliProcess, killLeftovers } from "../cli/support/run-cli.ts";
 import { refusal } from "../cli/support/stub-server.ts";
-import { type Certificate, makeCertificates } from "../rpc/certificates.ts";
+import { type Certificate, makeCertificates } from "../support/certificates.ts";
+import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
+import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 // Goal: credentials and records go only to servers that the configured trust covers. Method: a mock server names a second
 // mock as the leader, and the second one records everything that reaches it.

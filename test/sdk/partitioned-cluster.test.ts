@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
-import { makeFolder, RealServer, removeFolder } from "../cli/support/real-server.ts";
-import { until } from "../e2e/cluster-processes.ts";
+import { until } from "../support/child-process/cluster.ts";
 import { freePort } from "../support/free-port.ts";
+import { makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
 import { textsOf, withFetch } from "./support.ts";
 
 // Goal: no append of the library is forwarded, and a follower and a writer outlive a server with some partitions.

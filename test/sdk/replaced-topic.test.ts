@@ -18,8 +18,8 @@ import type { FetchCalls } from "../../src/sdk/fetch-calls.ts";
 import { LogError } from "../../src/sdk/log-error.ts";
 import { resumePoint } from "../../src/sdk/outbox-sender.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
-import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
-import { CliProcess, killLeftovers } from "../cli/support/run-cli.ts";
+import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { textsOf } from "./support.ts";
 
 let dir = "";

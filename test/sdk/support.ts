@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { after, before } from "node:test";
 import { connect, type Log, type LogRecord } from "proglog";
 import { findAdministratorToken } from "../../src/server/access-files.ts";
-import { LocalServer } from "../cli/support/real-server.ts";
+import { LocalServer } from "../support/in-process/server.ts";
 
 type Settings = Readonly<Record<string, string>>;
 

@@ -7,7 +7,7 @@ import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { resolveSettings } from "../../src/server/load-settings.ts";
 import { METRIC_TABLES, Server } from "../../src/server/server.ts";
-import { makeFolder, removeFolder } from "../cli/support/real-server.ts";
+import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 /** @returns its address, and that of its port for probes */
 async function startServer(t: TestContext): Promise<{ address: string; probeAddress: string }> {

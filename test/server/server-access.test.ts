@@ -18,7 +18,7 @@ import { markOfFiles } from "../../src/server/access-files.ts";
 import { resolveSettings } from "../../src/server/load-settings.ts";
 import { requestLogLevel } from "../../src/server/log-level-request.ts";
 import { ServerAccess } from "../../src/server/server-access.ts";
-import { makeFolder, RealServer, removeFolder } from "../cli/support/real-server.ts";
+import { makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
 
 const MODEL = [
   "[request_definition]\nr = sub, obj, act\n[policy_definition]\np = sub, obj, act",

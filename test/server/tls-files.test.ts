@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { resolveSettings, SettingError } from "../../src/server/load-settings.ts";
 import { readTlsFiles, warnOfDates, warnOfUsage } from "../../src/server/tls-files.ts";
-import { type Certificates, makeCertificates } from "../rpc/certificates.ts";
+import { type Certificates, makeCertificates } from "../support/certificates.ts";
 
 // Goal: files as people save them are used whole or refused with the cause, never in part.
 

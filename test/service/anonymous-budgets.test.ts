@@ -18,11 +18,11 @@ import type { HttpLimits } from "../../src/http/limits.ts";
 import type { HttpStream } from "../../src/http/stream.ts";
 import type { RequestContext } from "../../src/service/context.ts";
 import type { RequestLimits } from "../../src/service/limits.ts";
-import { bodies, until } from "../rpc/api.ts";
-import { startGuarded } from "../rpc/guarded-api.ts";
-import { connect2 } from "../rpc/ports.ts";
-import { assertReason, callOn, envelope, produceRequest } from "../rpc/raw-calls.ts";
 import { FakeCluster } from "../support/fake-cluster.ts";
+import { bodies, until } from "../support/in-process/api.ts";
+import { startGuarded } from "../support/in-process/guarded-api.ts";
+import { connect2 } from "../support/in-process/ports.ts";
+import { assertReason, callOn, envelope, produceRequest } from "../support/raw-calls.ts";
 
 // Each test fills one resource without credentials. The holder of a token must still be served.
 

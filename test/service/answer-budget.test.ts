@@ -22,9 +22,9 @@ import { ResponseBudget, type ResponseShare } from "../../src/service/admission/
 import type { Entrance } from "../../src/service/context.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { recordOfValue } from "../../src/topics/record.ts";
-import { clientsOf, collect, failsWith, LEAN, startApi, until } from "../rpc/api.ts";
-import { connect2 } from "../rpc/ports.ts";
-import { envelope } from "../rpc/raw-calls.ts";
+import { clientsOf, collect, failsWith, LEAN, startApi, until } from "../support/in-process/api.ts";
+import { connect2 } from "../support/in-process/ports.ts";
+import { envelope } from "../support/raw-calls.ts";
 import { ignoreStalls } from "../support/stalls.ts";
 
 const PATH = "/proglog.v1.LogService/ConsumeStream";

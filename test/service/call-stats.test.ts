@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { Histogram } from "../../src/base/environment.ts";
 import { CallStats } from "../../src/service/stats.ts";
 import { recordOfValue } from "../../src/topics/record.ts";
-import { clientsOf, failsWith, startApi, text, until, WAYS } from "../rpc/api.ts";
+import { clientsOf, failsWith, startApi, text, until, WAYS } from "../support/in-process/api.ts";
 
 /** What is counted now, by name and labels; of histograms how many values they have. */
 function countsOf(stats: CallStats): ReadonlyMap<string, number> {

@@ -14,11 +14,11 @@ import type { RequestContext } from "../../src/service/context.ts";
 import type { RequestLimits } from "../../src/service/limits.ts";
 import { Responder } from "../../src/topics/groups/responder.ts";
 import { TopicHandle } from "../../src/topics/topic.ts";
-import { collect, GRPC, until } from "../rpc/api.ts";
-import { connect2 } from "../rpc/ports.ts";
-import { callOn, envelope, produceRequest } from "../rpc/raw-calls.ts";
-import { startNode } from "../rpc/real-node.ts";
-import { startServer } from "../rpc/servers.ts";
+import { collect, GRPC, until } from "../support/in-process/api.ts";
+import { startServer } from "../support/in-process/fake-cluster-api.ts";
+import { startNode } from "../support/in-process/node-api.ts";
+import { connect2 } from "../support/in-process/ports.ts";
+import { callOn, envelope, produceRequest } from "../support/raw-calls.ts";
 
 // The budgets must not stop clients that behave well.
 

@@ -12,11 +12,11 @@ import { connect } from "proglog";
 import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { RecordSchema, type Record as WireRecord } from "../../src/gen/proglog/v1/record_pb.ts";
 import { ENVELOPE_BYTES_MAX } from "../../src/storage/frame.ts";
-import { LocalServer, makeFolder, removeFolder } from "../cli/support/real-server.ts";
 import { batchOf, fetchFrom, produce, type TestRecord } from "../kafka/support/batches.ts";
 import { until } from "../kafka/support/server.ts";
 import { WireClient } from "../kafka/support/wire-client.ts";
-import { clientsOf, collect, text, WAYS } from "../rpc/api.ts";
+import { clientsOf, collect, text, WAYS } from "../support/in-process/api.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 /** A record as Kafka's clients have it, with the time only if the read has returned one. */
 type Plain = Omit<TestRecord, "timeMs"> & { readonly timeMs?: number };

@@ -3,9 +3,9 @@ import { ProglogError } from "../../src/base/errors.ts";
 import { pause } from "../../src/base/pause.ts";
 import { DEFAULT_NODE_SETTINGS } from "../../src/cluster/node-options.ts";
 import type { CatalogueEntry } from "../../src/metadata/catalogue-topics.ts";
-import { readAll, texts } from "../cluster/harness.ts";
-import { type Server, Several } from "../cluster/several.ts";
 import { makeRandom } from "../support/prng.ts";
+import { type Server, Several } from "../support/simulated/cluster.ts";
+import { readAll, texts } from "../support/simulated/node.ts";
 
 export interface ClusterSize {
   /** At least five. */

@@ -1,6 +1,6 @@
 import { Node } from "../../src/cluster/node.ts";
 import type { ServerParts, SimulatedServer } from "../../src/testing/sim-machine.ts";
-import { SMALL } from "../cluster/harness.ts";
+import { SMALL } from "../support/simulated/node.ts";
 
 /** The real thing: a node, as the server of this program opens it. */
 export async function openNode(parts: ServerParts): Promise<SimulatedServer> {

@@ -4,8 +4,8 @@ import { looksLikeJson, messagesOfJson, messagesOfLines } from "../../src/stream
 import type { StreamState } from "../../src/streams/state.ts";
 import { decodeState, encodeState, evictionOf, withProducer } from "../../src/streams/state.ts";
 import { EventText } from "../../src/streams/text.ts";
-import { text } from "../rpc/api.ts";
 import fc from "../support/fast-check.ts";
+import { text } from "../support/in-process/api.ts";
 
 const MAX = 1_000;
 const decode = (bytes: Uint8Array) => new TextDecoder().decode(bytes);

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { clientsOf, text } from "../rpc/api.ts";
-import { startNode } from "../rpc/real-node.ts";
+import { clientsOf, text } from "../support/in-process/api.ts";
+import { startNode } from "../support/in-process/node-api.ts";
 
 // The official suite has the protocol (scripts/streams-suite.ts). Here is what is proglog's own.
 

@@ -15,7 +15,7 @@ import { TopicState } from "../../src/topics/topic-state.ts";
 import type { ProduceBatch } from "../../src/topics/topics.ts";
 import { contentOf, restoreAll, sourceOf } from "../archive/local-topics.ts";
 import { MemoryStore } from "../archive/memory-store.ts";
-import { type Life, startNode } from "../cluster/harness.ts";
+import { type Life, startNode } from "../support/simulated/node.ts";
 import { readToEnd } from "../support/topic-reads.ts";
 import { applyCommand } from "./apply-command.ts";
 

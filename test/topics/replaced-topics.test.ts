@@ -19,7 +19,7 @@ import { TopicState } from "../../src/topics/topic-state.ts";
 import type { Topic } from "../../src/topics/topics.ts";
 import { endingAt, sourceOf, targetOf, topicsIn } from "../archive/local-topics.ts";
 import { MemoryStore } from "../archive/memory-store.ts";
-import { readAll, startNode, texts } from "../cluster/harness.ts";
+import { readAll, startNode, texts } from "../support/simulated/node.ts";
 import { toBody } from "./compaction/mirror.ts";
 
 async function start(t: TestContext, seed = 1) {

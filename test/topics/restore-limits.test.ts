@@ -18,9 +18,9 @@ import { ORDER_TOTAL } from "../../src/topics/settings.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
 import { restoreAll, sourceOf } from "../archive/local-topics.ts";
 import { MemoryStore } from "../archive/memory-store.ts";
-import { type Life, readAll, startNode, texts } from "../cluster/harness.ts";
 import { stop } from "../cluster/refusals.ts";
 import { keyed } from "../support/keyed-records.ts";
+import { type Life, readAll, startNode, texts } from "../support/simulated/node.ts";
 
 const MAX = Number.MAX_SAFE_INTEGER;
 const EMPTY_STATE = TopicState.empty({}).encode();

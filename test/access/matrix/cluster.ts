@@ -16,8 +16,8 @@ import {
   ListGroupsResponseSchema,
 } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../cli/support/real-server.ts";
-import { infoOf } from "../../rpc/api.ts";
+import { infoOf } from "../../support/in-process/api.ts";
+import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 import { Provider, writeIssuers } from "../issuers.ts";
 import {
   bearer,

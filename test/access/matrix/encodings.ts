@@ -1,7 +1,7 @@
 import { gzipSync } from "node:zlib";
 import { type DescMethod, type Message, toBinary, toJsonString } from "@bufbuild/protobuf";
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
-import { envelope } from "../../rpc/raw-calls.ts";
+import { envelope } from "../../support/raw-calls.ts";
 import type { HttpRequest } from "./sender.ts";
 
 /** One way to send a request. Together they take both paths of the server, and both versions of HTTP. */

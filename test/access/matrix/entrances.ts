@@ -5,7 +5,7 @@ import { GroupService } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { ACCESS_RULES } from "../../../src/service/access/rules.ts";
 import { STREAM_VERBS } from "../../../src/streams/stream-server.ts";
-import { SERVICES } from "../../rpc/all-services.ts";
+import { SERVICES } from "../../support/all-services.ts";
 import { ENCODINGS, GRPC } from "./encodings.ts";
 import { type Fields, HARMLESS_ERRORS, KEY, requestOf, type Scene, SECRET } from "./requests.ts";
 import {

@@ -4,7 +4,7 @@ import { SERVER_ID_HEADER } from "../../../src/base/routing-headers.ts";
 import { FORWARDED_HEADER, PARTITION_HEADER } from "../../../src/frontend/http-origin.ts";
 import { AccessService } from "../../../src/gen/proglog/v1/access_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
-import { proveServer } from "../../rpc/prove-server.ts";
+import { proveServer } from "../../rpc/peer/prove-server.ts";
 import { type Credential, KINDS, type Kind, TOPIC_ACTIONS } from "./callers.ts";
 import { CLUSTER_SECRET, GuardedCluster } from "./cluster.ts";
 import { type Encoded, type Entrance, hasSecret } from "./entrances.ts";

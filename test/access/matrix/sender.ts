@@ -2,8 +2,8 @@ import type { IncomingHttpHeaders } from "node:http";
 import { type ClientHttp2Session, connect } from "node:http2";
 import { Agent, request as requestHttp1 } from "node:https";
 import type { Readable } from "node:stream";
-import { infoOf } from "../../rpc/api.ts";
-import { errorOf, toHeaders } from "../../rpc/raw-calls.ts";
+import { infoOf } from "../../support/in-process/api.ts";
+import { errorOf, toHeaders } from "../../support/raw-calls.ts";
 import type { Credential } from "./callers.ts";
 
 export interface HttpRequest {

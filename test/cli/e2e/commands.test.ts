@@ -4,11 +4,16 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { until } from "../../e2e/cluster-processes.ts";
+import { CliProcess, killLeftovers, runCli } from "../../support/child-process/cli.ts";
+import { until } from "../../support/child-process/cluster.ts";
 import { lastingAddress } from "../../support/free-port.ts";
+import {
+  LocalServer,
+  makeFolder,
+  RealServer,
+  removeFolder,
+} from "../../support/in-process/server.ts";
 import { appendRaw, newLog } from "../../support/raw-log.ts";
-import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/real-server.ts";
-import { CliProcess, killLeftovers, runCli } from "../support/run-cli.ts";
 
 // Goal: every command against the real server, faults first. Method: one server for all tests,
 // each with topics of its own.

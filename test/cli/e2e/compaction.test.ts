@@ -5,8 +5,8 @@ import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { LocalServer, makeFolder, removeFolder } from "../support/real-server.ts";
-import { killLeftovers, runCli } from "../support/run-cli.ts";
+import { killLeftovers, runCli } from "../../support/child-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 
 // Goal: compaction as its users see it, from the command line.
 let dir = "";

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { makeFolder, RealServer, removeFolder } from "../support/real-server.ts";
-import { killLeftovers, runProcess } from "../support/run-cli.ts";
+import { killLeftovers, runProcess } from "../../support/child-process/cli.ts";
+import { makeFolder, RealServer, removeFolder } from "../../support/in-process/server.ts";
 
 // Goal: a defect is told from a failure, and never ends with 0. Method: code that runs before the
 // program and breaks something.

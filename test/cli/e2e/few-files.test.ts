@@ -3,8 +3,8 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { test } from "node:test";
-import { makeFolder, removeFolder } from "../support/real-server.ts";
-import { PROGLOG } from "../support/run-cli.ts";
+import { PROGLOG } from "../../support/child-process/cli.ts";
+import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
 
 // Goal: neither clients nor topics use up the files that a process may have open. Method: a server that may open 160,
 // more connections than that, and among them topics with two files each.

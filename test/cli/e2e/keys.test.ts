@@ -8,9 +8,9 @@ import { setTimeout as pause } from "node:timers/promises";
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
+import { killLeftovers } from "../../support/child-process/cli.ts";
+import { makeFolder, RealServer, removeFolder } from "../../support/in-process/server.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
-import { makeFolder, RealServer, removeFolder } from "../support/real-server.ts";
-import { killLeftovers } from "../support/run-cli.ts";
 
 // Goal: a server that is killed while it writes key files finds the same records afterwards. Method: reads of a key that
 // no record has make all key files; the server is killed meanwhile, several times, at moments from the seed.

@@ -17,9 +17,19 @@ import { after, afterEach, before, beforeEach, test } from "node:test";
 import { surveyNode, surveyTopics } from "../../../src/cli/commands/log-inspect.ts";
 import { openFolder } from "../../../src/cli/data-folder.ts";
 import { verifyFolder } from "../../../src/cli/verify-folder.ts";
+import {
+  type CliResult,
+  killLeftovers,
+  runCli,
+  runProcess,
+} from "../../support/child-process/cli.ts";
+import {
+  LocalServer,
+  makeFolder,
+  RealServer,
+  removeFolder,
+} from "../../support/in-process/server.ts";
 import { readOnly } from "../../support/read-only.ts";
-import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/real-server.ts";
-import { type CliResult, killLeftovers, runCli, runProcess } from "../support/run-cli.ts";
 
 // Goal: the offline tools and the server agree about a folder. Method: a real server's folder,
 // stopped cleanly, of which things are taken away.

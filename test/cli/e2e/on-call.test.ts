@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { makeFolder, RealServer, removeFolder } from "../support/real-server.ts";
-import { killLeftovers, runCli } from "../support/run-cli.ts";
+import { killLeftovers, runCli } from "../../support/child-process/cli.ts";
+import { makeFolder, RealServer, removeFolder } from "../../support/in-process/server.ts";
 
 // Goal: what somebody on call types at a running server. Method: one server for all tests.
 let dir = "";

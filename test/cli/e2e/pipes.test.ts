@@ -7,7 +7,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { promisify } from "node:util";
-import { LocalServer, makeFolder, removeFolder } from "../support/real-server.ts";
+import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 import { writeProgram } from "../support/terminal.ts";
 
 // Goal: what a shell passes to the program and takes from it stays the same bytes. Method: files and pipes of bash.

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { LocalServer, makeFolder, removeFolder } from "../support/real-server.ts";
+import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 import { HAS_TERMINAL, Terminal, writeProgram } from "../support/terminal.ts";
 
 // Goal: what people see. Method: the program in a real pseudo-terminal.

@@ -5,9 +5,14 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { type Certificates, makeCertificates } from "../../rpc/certificates.ts";
-import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/real-server.ts";
-import { killLeftovers, runCli } from "../support/run-cli.ts";
+import { type Certificates, makeCertificates } from "../../support/certificates.ts";
+import { killLeftovers, runCli } from "../../support/child-process/cli.ts";
+import {
+  LocalServer,
+  makeFolder,
+  RealServer,
+  removeFolder,
+} from "../../support/in-process/server.ts";
 
 // Goal: TLS from flags and files to the command line. Method: certificates of a CA made for the test.
 let dir = "";

@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { PROGLOG } from "./run-cli.ts";
+import { PROGLOG } from "../../support/child-process/cli.ts";
 
 const PATIENCE_MS = 20_000;
 

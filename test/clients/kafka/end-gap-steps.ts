@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { globSync, readFileSync, writeFileSync } from "node:fs";
-import { EXECUTABLE } from "../../e2e/server-process.ts";
+import { EXECUTABLE } from "../../support/child-process/server.ts";
 import { runBuildStep } from "../support/test-client.ts";
 import type { Session, Step } from "./step.ts";
 import { readPastEnd, type Servers } from "./steps.ts";

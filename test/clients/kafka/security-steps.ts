@@ -4,7 +4,12 @@ import { generateKeyPairSync } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { SignJWT } from "jose";
-import { makeFolder, removeFolder, runCommand, ServerProcess } from "../../e2e/server-process.ts";
+import {
+  makeFolder,
+  removeFolder,
+  runCommand,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import type { Security } from "./driver.ts";
 import { plainRecord, type Session, type Step } from "./step.ts";
 

@@ -1,6 +1,6 @@
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { type ClusterOptions, ClusterProcesses } from "../../e2e/cluster-processes.ts";
+import { type ClusterOptions, ClusterProcesses } from "../../support/child-process/cluster.ts";
 import { BUILT } from "./install.ts";
 
 /**

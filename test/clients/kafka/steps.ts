@@ -6,8 +6,8 @@ import {
   Partitioning,
   type TopicSettingsSchema,
 } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
-import type { ClusterNode } from "../../e2e/cluster-node.ts";
-import { type ClusterProcesses, until } from "../../e2e/cluster-processes.ts";
+import { type ClusterProcesses, until } from "../../support/child-process/cluster.ts";
+import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
 import { runBuildStep } from "../support/test-client.ts";
 import {
   type Codec,

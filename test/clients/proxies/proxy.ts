@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join, resolve } from "node:path";
-import { makeFolder, removeFolder } from "../../e2e/server-process.ts";
+import { makeFolder, removeFolder } from "../../support/child-process/server.ts";
 import { freePort } from "../../support/free-port.ts";
 import { installPython } from "../support/python-packages.ts";
 

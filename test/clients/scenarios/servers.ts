@@ -5,9 +5,14 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { connect, type Log } from "proglog";
 import { type Admin, createAdmin } from "proglog/admin";
-import type { ClusterNode } from "../../e2e/cluster-node.ts";
-import { ClusterProcesses, until } from "../../e2e/cluster-processes.ts";
-import { EXECUTABLE, makeFolder, removeFolder, ServerProcess } from "../../e2e/server-process.ts";
+import { ClusterProcesses, until } from "../../support/child-process/cluster.ts";
+import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
+import {
+  EXECUTABLE,
+  makeFolder,
+  removeFolder,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import { runBuildStep } from "../support/test-client.ts";
 import { PATIENCE_MS, type Shared } from "./scenario.ts";
 

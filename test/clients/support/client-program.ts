@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
-import { makeFolder, removeFolder, ServerProcess } from "../../e2e/server-process.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
 import { lastingAddress } from "../../support/free-port.ts";
 
 /** What every client program checks; test/clients/README.md says what each one means. */

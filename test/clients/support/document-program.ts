@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { makeFolder, removeFolder, ServerProcess } from "../../e2e/server-process.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
 
 const ADDRESS_THERE = "127.0.0.1:8400";
 const WAIT_MS_MAX = 60_000;

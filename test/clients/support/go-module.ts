@@ -1,7 +1,7 @@
 /** Runs the tests of the Go library against a server. */
 import { resolve } from "node:path";
 import type { TestContext } from "node:test";
-import { makeFolder, removeFolder, ServerProcess } from "../../e2e/server-process.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
 import { runBuildStep } from "./test-client.ts";
 
 export const MODULE_DIR = resolve("clients/go");

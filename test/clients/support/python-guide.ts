@@ -7,7 +7,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { VERSION } from "../../../scripts/lib-build.ts";
-import { makeFolder, removeFolder, runCommand, ServerProcess } from "../../e2e/server-process.ts";
+import {
+  makeFolder,
+  removeFolder,
+  runCommand,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import { libraryEnvironment } from "./python-packages.ts";
 import { runBuildStep } from "./test-client.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
-import { makeFolder, removeFolder, ServerProcess } from "../../e2e/server-process.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
 import { lastingAddress } from "../../support/free-port.ts";
 
 /** A client library that is called in one way. */

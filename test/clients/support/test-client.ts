@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process";
 import { accessSync, constants } from "node:fs";
 import { delimiter, join } from "node:path";
 import { test } from "node:test";
-import { runCommand } from "../../e2e/server-process.ts";
+import { runCommand } from "../../support/child-process/server.ts";
 import {
   CHECKS,
   type CheckResult,

@@ -11,8 +11,8 @@ import { contentOf, restoreAll } from "../../archive/local-topics.ts";
 import { MemoryStore } from "../../archive/memory-store.ts";
 import { testCore } from "../../support/raft-core.ts";
 import { readOnly } from "../../support/read-only.ts";
-import { nodeOptions, readAll, startNode, texts } from "../harness.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { nodeOptions, readAll, startNode, texts } from "../../support/simulated/node.ts";
 
 /** Archives a stopped server, whose disk refuses every write. */
 async function rescue(cluster: Several, name: string) {

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readAll } from "../harness.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { readAll } from "../../support/simulated/node.ts";
 
 async function three(seed = 1): Promise<Several> {
   const cluster = await Several.three(seed);

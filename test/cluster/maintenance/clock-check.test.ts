@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isClockFar } from "../../../src/cluster/clock-watch.ts";
 import { nodeMetrics } from "../../../src/cluster/status/metrics.ts";
-import { readAll, startNode, texts } from "../harness.ts";
+import { readAll, startNode, texts } from "../../support/simulated/node.ts";
 import { stop } from "../refusals.ts";
 
 const HOUR_US = 3_600_000_000;

@@ -4,10 +4,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import type { TopicSettings } from "../../../src/topics/settings.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { startNode, texts } from "../../support/simulated/node.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
 import { toBody, toText, type Written } from "../../topics/compaction/mirror.ts";
-import { startNode, texts } from "../harness.ts";
-import { Several } from "../several.ts";
 
 const SECOND_MS = 1_000;
 

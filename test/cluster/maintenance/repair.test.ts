@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
-import { readAll } from "../harness.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { readAll } from "../../support/simulated/node.ts";
 
 /** Nothing is answered from memory. */
 const NO_TAIL = { recentBytesMax: 0, topicRecentBytesMax: 0 };

@@ -6,9 +6,9 @@ import { NO_LIMITS } from "../../../src/access/access-state.ts";
 import { DAY_MS, HOUR_MS } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { encodeCatalogueCommand } from "../../../src/metadata/catalogue-state.ts";
-import { startNode, texts } from "../harness.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { startNode, texts } from "../../support/simulated/node.ts";
 import { stop } from "../refusals.ts";
-import { Several } from "../several.ts";
 
 const JUMP_US = 25 * HOUR_MS * 1_000;
 const settings = { retentionIntervalMs: 1_000 };

@@ -9,9 +9,9 @@ import type { NodeSettings } from "../../../src/cluster/node-options.ts";
 import { SimCrash } from "../../../src/testing/sim-file-system.ts";
 import { GOOD_LINK } from "../../../src/testing/sim-network.ts";
 import { keyed } from "../../support/keyed-records.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { readAll, texts } from "../../support/simulated/node.ts";
 import { recordsBeyond } from "../../support/topic-reads.ts";
-import { readAll, texts } from "../harness.ts";
-import { Several } from "../several.ts";
 
 const BATCHES = 60;
 const BATCH_RECORDS = 10;

@@ -6,8 +6,8 @@ import { hasReason } from "../../../src/base/errors.ts";
 import { KIB } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { GOOD_LINK } from "../../../src/testing/sim-network.ts";
-import { readAll, texts } from "../harness.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { readAll, texts } from "../../support/simulated/node.ts";
 
 // Goal: a copy to a replica that has nothing ends, however often servers stop meanwhile, since each attempt goes on where
 // the last one was synced. Method: links so slow that a copy takes many seconds; what is copied is counted.

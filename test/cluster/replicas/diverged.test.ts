@@ -10,8 +10,8 @@ import { checkFrame, decodeRecord } from "../../../src/storage/frame.ts";
 import { Log } from "../../../src/storage/log.ts";
 import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { makeRandom } from "../../support/prng.ts";
-import { readAll, textOf } from "../harness.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { readAll, textOf } from "../../support/simulated/node.ts";
 
 // Server `a` is put back to a snapshot, and forms a majority with `b`, which has missed what `a` and `c` acknowledged.
 

@@ -10,10 +10,10 @@ import { decodeEntry, encodeEntry } from "../../../src/topics/commands.ts";
 import { TopicReplica } from "../../../src/topics/replica.ts";
 import fc from "../../support/fast-check.ts";
 import { readPackedFolder } from "../../support/packed-folder.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { readAll, startNode, texts } from "../../support/simulated/node.ts";
+import { startOn, withEntries } from "../../support/simulated/stopped-node.ts";
 import { damaged, TOPIC_ENTRIES } from "../../topics/damaged-entries.ts";
-import { readAll, startNode, texts } from "../harness.ts";
-import { Several } from "../several.ts";
-import { startOn, withEntries } from "../stopped-node.ts";
 
 /** Of `default` on the node that founds a cluster. */
 const DEFAULT_REPLICA_ID = 2;

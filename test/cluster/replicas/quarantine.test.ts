@@ -6,9 +6,9 @@ import { assertShared, InvariantError } from "../../../src/base/errors.ts";
 import { restartBlockers } from "../../../src/cluster/status/restart-gate.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { TopicState } from "../../../src/topics/topic-state.ts";
-import { readAll, texts } from "../harness.ts";
-import type { StartOptions } from "../several.ts";
-import { Several } from "../several.ts";
+import type { StartOptions } from "../../support/simulated/cluster.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { readAll, texts } from "../../support/simulated/node.ts";
 
 const NAMES = ["a", "b", "c"];
 const QUARANTINE = { onBrokenInvariant: "quarantine" } as const;

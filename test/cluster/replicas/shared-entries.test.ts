@@ -10,8 +10,8 @@ import { settle } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { ProduceBatch, Topic } from "../../../src/topics/topics.ts";
 import { makeRandom } from "../../support/prng.ts";
+import { readAll, startNode, texts } from "../../support/simulated/node.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
-import { readAll, startNode, texts } from "../harness.ts";
 
 const CHECKPOINT = "topics/1/checkpoint";
 const STORE = "topics/1/00000000000000000000.log";

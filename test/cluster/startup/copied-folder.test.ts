@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
 
 test("A server that others take another process for ends, unless that ends before", async () => {
   const cluster = await Several.three();

@@ -7,9 +7,9 @@ import type { NodeSettings } from "../../../src/cluster/node-options.ts";
 import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import { liveThrough, tryToStart } from "../../support/simulated/crashes.ts";
+import { type Life, readAll, startNode, texts } from "../../support/simulated/node.ts";
 import { Client } from "../client.ts";
-import { type Life, readAll, startNode, texts } from "../harness.ts";
-import { liveThrough, tryToStart } from "../lives.ts";
 import { TopicModel, World } from "../world.ts";
 
 const LIVES = 5;

@@ -5,8 +5,8 @@ import { test } from "node:test";
 import { writeNodeFile } from "../../../src/storage/node-file.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { makeRandom } from "../../support/prng.ts";
-import { readAll } from "../harness.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { readAll } from "../../support/simulated/node.ts";
 
 const SEEDS = ["a:7420", "b:7420", "c:7420"];
 const TOGETHER = { join: SEEDS, bootstrapExpect: 3 };

@@ -5,8 +5,8 @@ import { test } from "node:test";
 import { FEATURE_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { makeRandom } from "../../support/prng.ts";
-import { readAll } from "../harness.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { readAll } from "../../support/simulated/node.ts";
 
 test("A second and a third server join: all topics come to have three voters", async () => {
   const cluster = new Several();

@@ -7,8 +7,8 @@ import { settle } from "../../../src/testing/sim-clock.ts";
 import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { ProduceBatch, Topic } from "../../../src/topics/topics.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
-import type { Life } from "../harness.ts";
-import { liveThrough, tryToStart } from "../lives.ts";
+import { liveThrough, tryToStart } from "../../support/simulated/crashes.ts";
+import type { Life } from "../../support/simulated/node.ts";
 import { type SentBatch, TopicModel, verifyRecords } from "../world.ts";
 
 const LIVES = 6;

@@ -10,9 +10,15 @@ import { settle } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { ProduceBatch } from "../../../src/topics/topics.ts";
 import { makeRandom } from "../../support/prng.ts";
+import { readAll, startNode, texts } from "../../support/simulated/node.ts";
+import {
+  expectedTexts,
+  flip,
+  type Started,
+  startOn,
+  stoppedNode,
+} from "../../support/simulated/stopped-node.ts";
 import { toBody } from "../../topics/compaction/mirror.ts";
-import { readAll, startNode, texts } from "../harness.ts";
-import { expectedTexts, flip, type Started, startOn, stoppedNode } from "../stopped-node.ts";
 
 const CHECKPOINT = "topics/1/checkpoint";
 

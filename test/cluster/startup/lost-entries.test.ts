@@ -10,9 +10,9 @@ import { settle } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { GOOD_LINK } from "../../../src/testing/sim-network.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
-import { readAll, startNode, texts } from "../harness.ts";
-import { type Server, Several } from "../several.ts";
-import { startOn } from "../stopped-node.ts";
+import { type Server, Several } from "../../support/simulated/cluster.ts";
+import { readAll, startNode, texts } from "../../support/simulated/node.ts";
+import { startOn } from "../../support/simulated/stopped-node.ts";
 
 // What was acknowledged is synced in the journal. When its end is damaged, cut or deleted, nothing in the journal says so:
 // it looks like one that ended there. The topic's own files have the records still.

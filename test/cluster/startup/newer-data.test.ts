@@ -12,8 +12,13 @@ import { decodeCheckpoint, encodeCheckpoint } from "../../../src/storage/checkpo
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { serverOf } from "../../metadata/catalogue-arbitrary.ts";
 import { makeRandom } from "../../support/prng.ts";
-import { startNode } from "../harness.ts";
-import { journalOn, startOn, stoppedNode, withEntries } from "../stopped-node.ts";
+import { startNode } from "../../support/simulated/node.ts";
+import {
+  journalOn,
+  startOn,
+  stoppedNode,
+  withEntries,
+} from "../../support/simulated/stopped-node.ts";
 
 // Goal: what a newer version wrote is neither passed over nor taken for damage. Method: a stopped node's folder with
 // one thing in it as a newer version could leave it, checksums right; the start says so.

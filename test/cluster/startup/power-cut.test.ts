@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { LeaderPlace } from "../../../src/cluster/cluster-view.ts";
 import { readRange } from "../../sim/content.ts";
-import { type Server, Several } from "../several.ts";
+import { type Server, Several } from "../../support/simulated/cluster.ts";
 
 // With `--sync none` a power cut takes what was written last, though it was acknowledged. What several servers
 // have acknowledged together is only lost when the power of all of them is cut.

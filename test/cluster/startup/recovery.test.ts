@@ -9,9 +9,9 @@ import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
 import { readPackedFolder } from "../../support/packed-folder.ts";
 import { makeRandom } from "../../support/prng.ts";
+import { readAll, startNode, texts } from "../../support/simulated/node.ts";
+import { expectedTexts, flip, startOn, stoppedNode } from "../../support/simulated/stopped-node.ts";
 import { readRecords } from "../../support/topic-reads.ts";
-import { readAll, startNode, texts } from "../harness.ts";
-import { expectedTexts, flip, startOn, stoppedNode } from "../stopped-node.ts";
 
 const FIRST_STORE = "topics/1/00000000000000000000.log";
 

@@ -9,7 +9,7 @@ import { LoadMeter } from "../../../src/cluster/status/load.ts";
 import { LoadHistory } from "../../../src/cluster/status/load-history.ts";
 import { Recent } from "../../../src/cluster/status/recent.ts";
 import { TopicUsage } from "../../../src/topics/usage.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
 
 test("a history is bounded, and an interval without a sample is unknown", () => {
   const recent = new Recent<number>();

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Rates } from "../../../src/cluster/cluster-view.ts";
 import { quantile, ratesOfAll } from "../../../src/cluster/status/load.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
 
 test("a quantile lies in its bucket, and above the last limit it is that", () => {
   const limits = [1, 2, 4];

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { NODE_METRICS, nodeMetrics } from "../../../src/cluster/status/metrics.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
 
 /** What one server says, by name and labels. */
 function readings(cluster: Several, name: string): Map<string, number> {

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TopicMetrics } from "../../../src/cluster/status/metrics.ts";
 import { CounterSums } from "../../../src/cluster/status/partition-sums.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
 
 test("the load, its history and the metrics of a topic add up its partitions", async () => {
   const cluster = new Several();

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { restartBlockers } from "../../../src/cluster/status/restart-gate.ts";
 import { FakeCluster, memberAt } from "../../support/fake-cluster.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
 
 test("while a server is down, a rollout may replace that server and no other", async () => {
   const cluster = await Several.three();

@@ -6,10 +6,10 @@ import { AbortSource } from "../../../src/base/abortable.ts";
 import type { ClusterStatus, MemberInfo, ServerReport } from "../../../src/cluster/cluster-view.ts";
 import { type Answer, problemsOf } from "../../../src/cluster/status/problems.ts";
 import { OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
-import { REPORT } from "../../rpc/peer-world.ts";
+import { REPORT } from "../../rpc/peer/peer-world.ts";
 import { memberAt } from "../../support/fake-cluster.ts";
-import { texts } from "../harness.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { texts } from "../../support/simulated/node.ts";
 
 const CALLER = new AbortSource();
 const NOT_DRAINING = new AbortController().signal;

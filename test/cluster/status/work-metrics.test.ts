@@ -7,7 +7,7 @@ import { Histogram, type MetricSource } from "../../../src/base/environment.ts";
 import { nodeMetrics, TopicMetrics } from "../../../src/cluster/status/metrics.ts";
 import { OUTCOME_DONE, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import { keyed } from "../../support/keyed-records.ts";
-import { Several } from "../several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
 
 /** By name and labels; of histograms how many values they have. */
 function read(source: MetricSource): ReadonlyMap<string, number> {

@@ -1,7 +1,7 @@
 import { create, toBinary } from "@bufbuild/protobuf";
 import { concat } from "../../../src/base/bytes.ts";
 import { ProduceStreamRequestSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
-import { envelope } from "../../rpc/raw-calls.ts";
+import { envelope } from "../../support/raw-calls.ts";
 import * as h2 from "./http2-bytes.ts";
 
 /** A client that never stops: what it says first, and what it then says for ever. */

@@ -1,5 +1,11 @@
 import { concat } from "../../../src/base/bytes.ts";
-import { frame, FRAME as KNOWN, reset, settings, windowUpdate } from "../../rpc/http2-frames.ts";
+import {
+  frame,
+  FRAME as KNOWN,
+  reset,
+  settings,
+  windowUpdate,
+} from "../../http/http2/raw-frames.ts";
 
 /** HTTP/2 by hand: right frames, out of which tests make wrong ones. */
 export const PREFACE: Uint8Array = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");

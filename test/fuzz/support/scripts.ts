@@ -6,7 +6,7 @@ import {
   ProduceRequestSchema,
   ProduceStreamRequestSchema,
 } from "../../../src/gen/proglog/v1/log_service_pb.ts";
-import { envelope } from "../../rpc/raw-calls.ts";
+import { envelope } from "../../support/raw-calls.ts";
 import {
   continuation,
   data,

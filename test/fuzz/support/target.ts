@@ -4,9 +4,9 @@ import type { TestContext } from "node:test";
 import { KIB } from "../../../src/base/units.ts";
 import type { PortOptions } from "../../../src/http/port.ts";
 import type { ApiServerOptions } from "../../../src/server/api-server.ts";
-import { type Api, MemoryLogger, startApi } from "../../rpc/api.ts";
-import { request } from "../../rpc/ports.ts";
-import { envelope, produceRequest } from "../../rpc/raw-calls.ts";
+import { type Api, MemoryLogger, startApi } from "../../support/in-process/api.ts";
+import { request } from "../../support/in-process/ports.ts";
+import { envelope, produceRequest } from "../../support/raw-calls.ts";
 
 /** Limits so low that anything which is not given back is missed soon. */
 const LIMITS = { callsMax: 64, streamsMax: 32, bodyBytesMax: 16 * KIB };

@@ -5,8 +5,8 @@ import {
   type HttpStream,
   type StreamHandler,
 } from "../../../src/http/stream.ts";
-import { FrameClient } from "../../rpc/http2-frames.ts";
 import { Http2Port, type PortOptions } from "./ports.ts";
+import { FrameClient } from "./raw-frames.ts";
 
 export const OK = new FieldSection(200, {});
 

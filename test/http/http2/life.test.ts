@@ -8,11 +8,11 @@ import { MIB } from "../../../src/base/units.ts";
 import { FieldSection, type HttpStream, type StreamHandler } from "../../../src/http/stream.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import * as h2 from "../../fuzz/support/http2-bytes.ts";
-import { makeCertificates } from "../../rpc/certificates.ts";
-import { FrameClient, request } from "../../rpc/http2-frames.ts";
-import { connect2, request2 } from "../../rpc/ports.ts";
+import { makeCertificates } from "../../support/certificates.ts";
+import { connect2, request2 } from "../../support/in-process/ports.ts";
 import { answer, Body, OK, OpenStreams, openFrames, until } from "./handlers.ts";
 import { Http2Port, type PortOptions } from "./ports.ts";
+import { FrameClient, request } from "./raw-frames.ts";
 
 const { ca, server: certificate } = makeCertificates();
 

@@ -6,15 +6,9 @@ import { KIB, MIB } from "../../../src/base/units.ts";
 import { HTTP2_LIMITS } from "../../../src/http/limits.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
 import * as h2 from "../../fuzz/support/http2-bytes.ts";
-import {
-  FrameClient,
-  initialWindow,
-  request,
-  reset,
-  windowUpdate,
-} from "../../rpc/http2-frames.ts";
 import { answer, Body, OK, OpenStreams, openFrames, until } from "./handlers.ts";
 import type { PortOptions } from "./ports.ts";
+import { FrameClient, initialWindow, request, reset, windowUpdate } from "./raw-frames.ts";
 
 const ENHANCE_YOUR_CALM = 11;
 const CANCEL = 8;

@@ -4,9 +4,9 @@ import net, { type AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
 import type { HttpStream } from "../../../src/http/stream.ts";
 import * as h2 from "../../fuzz/support/http2-bytes.ts";
-import { FrameClient } from "../../rpc/http2-frames.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { answer, Body, OK, openFrames } from "./handlers.ts";
+import { FrameClient } from "./raw-frames.ts";
 
 /** `FUZZ_RUNS=10000` is for a night. */
 const RUNS = Number(process.env["FUZZ_RUNS"] ?? 20);

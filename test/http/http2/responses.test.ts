@@ -8,8 +8,8 @@ import { HTTP_LIMITS } from "../../../src/http/limits.ts";
 import { FieldSection, type HttpStream } from "../../../src/http/stream.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import * as h2 from "../../fuzz/support/http2-bytes.ts";
-import { initialWindow, request, reset, windowUpdate } from "../../rpc/http2-frames.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import { initialWindow, request, reset, windowUpdate } from "./raw-frames.ts";
 
 /** `FUZZ_RUNS=100000` is for a night. */
 const RUNS = Number(process.env["FUZZ_RUNS"] ?? 100);

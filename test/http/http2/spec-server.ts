@@ -5,7 +5,7 @@
  *   spec-server.ts [tls]
  */
 import { FieldSection, type HttpStream } from "../../../src/http/stream.ts";
-import { makeCertificates } from "../../rpc/certificates.ts";
+import { makeCertificates } from "../../support/certificates.ts";
 import { Http2Port } from "./ports.ts";
 
 const HEADER = new FieldSection(200, { "content-type": "text/plain" });

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HttpStream } from "../../../src/http/stream.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
-import { FrameClient, request } from "../../rpc/http2-frames.ts";
 import { answer, openFrames, until } from "./handlers.ts";
+import { FrameClient, request } from "./raw-frames.ts";
 
 const COUNT = 200;
 

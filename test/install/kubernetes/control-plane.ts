@@ -5,7 +5,7 @@ import { closeSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
 import { dirname, join } from "node:path";
 import { text } from "node:stream/consumers";
-import { until } from "../../e2e/cluster-processes.ts";
+import { until } from "../../support/child-process/cluster.ts";
 import { findProgram, installProgram, type Program } from "../../support/conda-forge.ts";
 import { freePort } from "../../support/free-port.ts";
 

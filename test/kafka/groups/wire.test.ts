@@ -19,7 +19,7 @@ import {
   OFFSET_DELETE,
   OFFSET_FETCH,
 } from "../../../src/kafka/gen/messages.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../cli/support/real-server.ts";
+import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 import { createTopic } from "../support/admin.ts";
 import { batchOf, produce } from "../support/batches.ts";
 import { commit, committed, heartbeat, join, joinAlone } from "../support/groups.ts";

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { REQUEST_LIMITS } from "../../../src/service/limits.ts";
-import { makeFolder, removeFolder } from "../../cli/support/real-server.ts";
+import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
 import { MemoryCap } from "./memory-cap.ts";
 import { withoutTestRunner } from "./probed-server.ts";
 import { prepareServer, type Scale, Scene } from "./scene.ts";

@@ -2,8 +2,8 @@ import { type IncomingHttpHeaders, request as requestHttp1 } from "node:http";
 import { connect, type Socket } from "node:net";
 import { KIB } from "../../../src/base/units.ts";
 import { decodeText, type HttpRequest } from "../../access/matrix/sender.ts";
-import { infoOf } from "../../rpc/api.ts";
-import { errorOf, toHeaders } from "../../rpc/raw-calls.ts";
+import { infoOf } from "../../support/in-process/api.ts";
+import { errorOf, toHeaders } from "../../support/raw-calls.ts";
 import { Http2Client, type ResponseReader } from "./http2-client.ts";
 import type { Caller, Flood, Manner, Outcome, Sender } from "./row.ts";
 

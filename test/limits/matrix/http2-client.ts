@@ -9,7 +9,7 @@ import {
   headers,
   settingsAck,
 } from "../../fuzz/support/http2-bytes.ts";
-import { frame, initialWindow, windowUpdate } from "../../rpc/http2-frames.ts";
+import { frame, initialWindow, windowUpdate } from "../../http/http2/raw-frames.ts";
 
 /** Receives one response. */
 export interface ResponseReader {

@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { KIB, MIB } from "../../../src/base/units.ts";
-import { makeFolder, removeFolder } from "../../cli/support/real-server.ts";
+import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
 import type { Omission } from "./omissions.ts";
 import type { Measurement, ProbeRequest } from "./probe.ts";
 import { prepareServer, type Scale, Scene } from "./scene.ts";

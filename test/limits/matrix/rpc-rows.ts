@@ -15,7 +15,7 @@ import { ReadDirection } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { SETTLED_OFFSETS_MAX, SUBSCRIPTIONS_MAX } from "../../../src/service/limits.ts";
 import type { HttpRequest } from "../../access/matrix/sender.ts";
-import { SERVICES } from "../../rpc/all-services.ts";
+import { SERVICES } from "../../support/all-services.ts";
 import type { Row } from "./row.ts";
 import { rpc } from "./rpc-row.ts";
 import { KEY, type Scene } from "./scene.ts";

@@ -7,9 +7,9 @@ import { actionsOf, GrantSet } from "../../../src/access/grants.ts";
 import { SystemRandom } from "../../../src/platform/runtime.ts";
 import { FairTurns } from "../../../src/service/admission/fair-turns.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
-import { clientsOf } from "../../rpc/api.ts";
-import { startNode } from "../../rpc/real-node.ts";
 import { FakeCluster } from "../../support/fake-cluster.ts";
+import { clientsOf } from "../../support/in-process/api.ts";
+import { startNode } from "../../support/in-process/node-api.ts";
 
 class FakeCall {
   isOver = false;

@@ -9,9 +9,9 @@ import { Intake } from "../../../src/service/admission/intake.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
 import type { RequestLimits } from "../../../src/service/limits.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
-import { clientsOf, collect, GRPC, startApi, until, WAYS } from "../../rpc/api.ts";
-import { connect2, request } from "../../rpc/ports.ts";
-import { assertReason, callOn, envelope, produceRequest } from "../../rpc/raw-calls.ts";
+import { clientsOf, collect, GRPC, startApi, until, WAYS } from "../../support/in-process/api.ts";
+import { connect2, request } from "../../support/in-process/ports.ts";
+import { assertReason, callOn, envelope, produceRequest } from "../../support/raw-calls.ts";
 import { ignoreStalls } from "../../support/stalls.ts";
 
 const VALUE = new Uint8Array(600 * KIB);

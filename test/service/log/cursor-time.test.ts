@@ -5,10 +5,10 @@ import { measureConsumed } from "../../../src/rpc/log/responses.ts";
 import { ReadCursor } from "../../../src/service/log/cursor.ts";
 import type { MeasuredRun } from "../../../src/service/log/slices.ts";
 import { SimClock, settle } from "../../../src/testing/sim-clock.ts";
-import { bodies } from "../../rpc/api.ts";
 import { FakeCall } from "../../support/fake-call.ts";
 import type { FakeTopic } from "../../support/fake-topic.ts";
 import { FakeTopics } from "../../support/fake-topics.ts";
+import { bodies } from "../../support/in-process/api.ts";
 
 const HEARTBEAT_MS = 10_000;
 

@@ -5,9 +5,9 @@ import { test } from "node:test";
 import { spansOf } from "../../../src/base/bytes.ts";
 import { encodeBlock } from "../../../src/storage/record-block.ts";
 import { TopicState } from "../../../src/topics/topic-state.ts";
-import { startNode } from "../../cluster/harness.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
+import { startNode } from "../../support/simulated/node.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
 
 test("the gap of a quarantined record does not make a restore compact its topic", async () => {

@@ -10,11 +10,11 @@ import { RECORD_OPTIONS_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { OUTCOME_RELEASED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import type { TopicSettings } from "../../../src/topics/settings.ts";
-import { startNode } from "../../cluster/harness.ts";
 import { refused, stop } from "../../cluster/refusals.ts";
-import { Several } from "../../cluster/several.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { makeRandom } from "../../support/prng.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { startNode } from "../../support/simulated/node.ts";
 import { recordsOf } from "../../support/topic-reads.ts";
 import { append, drain, jobsOf, readValues, receive, settle, toJob, withTime } from "./jobs.ts";
 

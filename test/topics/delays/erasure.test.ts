@@ -12,9 +12,9 @@ import type { TopicSettings } from "../../../src/topics/settings.ts";
 import type { Topic } from "../../../src/topics/topics.ts";
 import { restoreAll, sourceOf } from "../../archive/local-topics.ts";
 import { MemoryStore } from "../../archive/memory-store.ts";
-import { startNode } from "../../cluster/harness.ts";
 import { stop } from "../../cluster/refusals.ts";
-import { Several } from "../../cluster/several.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { startNode } from "../../support/simulated/node.ts";
 import { toBody } from "../compaction/mirror.ts";
 import { append, drain, jobsOf, receive, settle, withTime } from "./jobs.ts";
 

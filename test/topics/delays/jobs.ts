@@ -4,8 +4,8 @@ import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import type { SimClock } from "../../../src/testing/sim-clock.ts";
 import { OUTCOME_DONE } from "../../../src/topics/groups/commands.ts";
 import type { ReceiveResult, Topic } from "../../../src/topics/topics.ts";
-import { textOf } from "../../cluster/harness.ts";
 import { keyed } from "../../support/keyed-records.ts";
+import { textOf } from "../../support/simulated/node.ts";
 import { readToEnd, recordsOf, type StoredRecord } from "../../support/topic-reads.ts";
 
 const CALLER = new AbortSource();

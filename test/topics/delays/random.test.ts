@@ -6,10 +6,10 @@ import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { OUTCOME_DONE, OUTCOME_RELEASED } from "../../../src/topics/groups/commands.ts";
 import { ORDER_PER_KEY, ORDER_TOTAL } from "../../../src/topics/settings.ts";
 import type { ReceiveResult } from "../../../src/topics/topics.ts";
-import { startNode } from "../../cluster/harness.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import { startNode } from "../../support/simulated/node.ts";
 import { drain, jobsOf, readValues, receive, settle, withTime } from "./jobs.ts";
 
 const MEMBERS = ["a", "b", "c"];

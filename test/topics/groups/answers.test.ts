@@ -5,9 +5,9 @@ import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
 import { OUTCOME_DONE, type Settlement } from "../../../src/topics/groups/commands.ts";
-import { texts } from "../../cluster/harness.ts";
-import { type Server, Several } from "../../cluster/several.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import { type Server, Several } from "../../support/simulated/cluster.ts";
+import { texts } from "../../support/simulated/node.ts";
 
 const GROUP = "workers";
 const NOT_DRAINING = new AbortController().signal;

@@ -12,9 +12,9 @@ import {
   OUTCOME_FAILED,
   OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
-import { type Life, startNode } from "../../cluster/harness.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
+import { type Life, startNode } from "../../support/simulated/node.ts";
 
 const NOT_DRAINING = new AbortController().signal;
 const CALL = { group: "g", member: "m", sequence: 0 };

@@ -9,10 +9,10 @@ import { SimFileNode } from "../../../src/testing/sim-disk.ts";
 import type { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { OUTCOME_DONE, type Settlement } from "../../../src/topics/groups/commands.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
-import { type Life, startNode } from "../../cluster/harness.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { makeRandom } from "../../support/prng.ts";
+import { type Life, startNode } from "../../support/simulated/node.ts";
 
 const VALUE = "x".repeat(200);
 const SETTINGS = {

@@ -13,10 +13,10 @@ import {
   type Settlement,
 } from "../../../src/topics/groups/commands.ts";
 import { ORDER_PER_KEY, ORDER_TOTAL } from "../../../src/topics/settings.ts";
-import { startNode } from "../../cluster/harness.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import { startNode } from "../../support/simulated/node.ts";
 
 const ROUNDS = 100;
 const END_MS_MAX = 200_000;

@@ -8,9 +8,9 @@ import { pause } from "../../../src/base/pause.ts";
 import { settle } from "../../../src/testing/sim-clock.ts";
 import { OUTCOME_DONE, type Settlement } from "../../../src/topics/groups/commands.ts";
 import { type GroupSettings, ORDER_TOTAL } from "../../../src/topics/settings.ts";
-import { startNode } from "../../cluster/harness.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
+import { startNode } from "../../support/simulated/node.ts";
 
 const NOT_DRAINING = new AbortController().signal;
 const CALL = { group: "g", sequence: 0, recordsMax: 100, bytesMax: 100_000, waitMs: 10_000 };

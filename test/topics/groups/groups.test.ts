@@ -14,9 +14,9 @@ import {
 } from "../../../src/topics/groups/commands.ts";
 import { TopicReader } from "../../../src/topics/reader.ts";
 import type { ReceiveCall, ReceiveResult } from "../../../src/topics/topics.ts";
-import { type Life, startNode, texts } from "../../cluster/harness.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
+import { type Life, startNode, texts } from "../../support/simulated/node.ts";
 
 const CALLER = new AbortSource();
 const NOT_DRAINING = new AbortController().signal;

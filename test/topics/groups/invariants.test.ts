@@ -21,9 +21,9 @@ import { PendingSettlements } from "../../../src/topics/groups/pending-settlemen
 import { Picker } from "../../../src/topics/groups/picker.ts";
 import { GroupState } from "../../../src/topics/groups/state.ts";
 import { effectiveGroupSettings } from "../../../src/topics/settings.ts";
-import { nodeOptions } from "../../cluster/harness.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { makeRandom } from "../../support/prng.ts";
+import { nodeOptions } from "../../support/simulated/node.ts";
 import { MemoryLog } from "./memory-log.ts";
 
 type Recipient = DeliverCommand["recipients"][number];

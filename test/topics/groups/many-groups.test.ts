@@ -13,9 +13,9 @@ import { Members } from "../../../src/topics/groups/members.ts";
 import { GROUPS_MAX, SHARE, SHARED_MAX } from "../../../src/topics/groups/shared-limits.ts";
 import { GroupTable } from "../../../src/topics/groups/table.ts";
 import { ORDER_NONE } from "../../../src/topics/settings.ts";
-import { type Life, startNode } from "../../cluster/harness.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
+import { type Life, startNode } from "../../support/simulated/node.ts";
 
 const NOT_DRAINING = new AbortController().signal;
 const LARGE = { order: ORDER_NONE, openMax: 10_000, asideMax: 10_000 };

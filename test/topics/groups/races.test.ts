@@ -12,10 +12,10 @@ import { OUTCOME_DONE, OUTCOME_RELEASED } from "../../../src/topics/groups/comma
 import { LedGroups } from "../../../src/topics/groups/led-groups.ts";
 import { TopicReader } from "../../../src/topics/reader.ts";
 import type { ReceiveCall, ReceiveResult, Topic } from "../../../src/topics/topics.ts";
-import { startNode } from "../../cluster/harness.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { makeRandom } from "../../support/prng.ts";
+import { startNode } from "../../support/simulated/node.ts";
 
 const NOT_DRAINING = new AbortController().signal;
 const CALL = { group: "g", sequence: 0, settlements: [], recordsMax: 100, bytesMax: 100_000 };

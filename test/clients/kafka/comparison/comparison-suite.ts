@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { ClusterProcesses } from "../../../e2e/cluster-processes.ts";
+import type { ClusterProcesses } from "../../../support/child-process/cluster.ts";
 import { CLIENTS } from "../clients.ts";
 import type { Driver } from "../driver.ts";
 import { installKcat } from "../install.ts";

@@ -10,9 +10,9 @@ import {
   PRODUCE,
 } from "../../../../src/kafka/gen/messages.ts";
 import type { ApiSpec, Init } from "../../../../src/kafka/wire/schema.ts";
-import type { ClusterNode } from "../../../e2e/cluster-node.ts";
 import { batchOf, readBatches, type TestRecord } from "../../../kafka/support/batches.ts";
 import { ConnectionClosed } from "../../../kafka/support/wire-client.ts";
+import type { ClusterNode } from "../../../support/child-process/cluster-node.ts";
 import type { Driver } from "../driver.ts";
 import { createTopic, request } from "../tools/requests.ts";
 

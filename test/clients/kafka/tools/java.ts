@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Program } from "../../../../bench/compare/install.ts";
 import { ServerProcess } from "../../../../bench/compare/server-process.ts";
-import { until } from "../../../e2e/cluster-processes.ts";
+import { until } from "../../../support/child-process/cluster.ts";
 import { installJars, JVM_FLAGS, KAFKA_VERSION } from "../install.ts";
 
 /** The file connectors, MirrorMaker 2 and the examples of Streams come from this release. */

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { runCommand } from "../../../e2e/server-process.ts";
+import { runCommand } from "../../../support/child-process/server.ts";
 import { runBuildStep } from "../../support/test-client.ts";
 import { BUILT, GO_FLAGS, GO_MODULE } from "../install.ts";
 import { withServers } from "../servers.ts";

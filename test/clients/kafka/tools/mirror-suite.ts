@@ -8,7 +8,7 @@ import {
   INCREMENTAL_ALTER_CONFIGS,
   OFFSET_COMMIT,
 } from "../../../../src/kafka/gen/messages.ts";
-import type { ClusterProcesses } from "../../../e2e/cluster-processes.ts";
+import type { ClusterProcesses } from "../../../support/child-process/cluster.ts";
 import { installKcat } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";

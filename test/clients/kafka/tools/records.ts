@@ -1,5 +1,5 @@
 /** Writes and reads records with kcat, which treats proglog and Kafka alike and starts faster than a JVM. */
-import { runCommand } from "../../../e2e/server-process.ts";
+import { runCommand } from "../../../support/child-process/server.ts";
 
 const KCAT_SECONDS_MAX = 120;
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { ClusterProcesses } from "../../../e2e/cluster-processes.ts";
+import type { ClusterProcesses } from "../../../support/child-process/cluster.ts";
 import { installKcat } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Program } from "../../../../bench/compare/install.ts";
 import type { ServerProcess } from "../../../../bench/compare/server-process.ts";
-import { type ClusterProcesses, until } from "../../../e2e/cluster-processes.ts";
+import { type ClusterProcesses, until } from "../../../support/child-process/cluster.ts";
 import { installKcat } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
