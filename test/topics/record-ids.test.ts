@@ -182,7 +182,7 @@ test("every append behind the update that turns on stamps is stamped or refused"
   };
   const entry = encodeEntry([{ kind: "append", ...conditions, records: spansOf([sha(0)]) }], 1);
   const [command = assert.fail()] = decodeEntry(entry).commands;
-  assert.equal(TopicState.empty({ stampWriter: 1 }).apply(command, 2).kind, "refused");
+  assert.equal(applyCommand(TopicState.empty({ stampWriter: 1 }), command, 2).kind, "refused");
 });
 
 /** Stands in for the hash of ID number `number`. */
