@@ -9,6 +9,7 @@ import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { extract, list } from "tar";
 import { fetchRuntime } from "../../scripts/lib-build.ts";
+import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { runFirstApplication } from "./first-application.ts";
 import { type Installed, outside, tailFirstRecord } from "./first-record.ts";
 import { checksums, RELEASE } from "./release-folder.ts";
@@ -46,7 +47,7 @@ async function tryBun(dir: string, source: string): Promise<void> {
 describe("the npm package", { concurrency: true }, () => {
   const name = [...checksums().keys()].find((file) => file.endsWith(".tgz")) ?? "";
   const tarball = join(RELEASE, name);
-  const skip = !existsSync(".git") && "this is no git checkout";
+  const skip = FULL_RUN_ONLY.skip || (!existsSync(".git") && "this is no git checkout");
 
   test("is small, and has only what runs, with the licences of what is in it", async () => {
     assert.ok(statSync(tarball).size < PACKED_BYTES_MAX);

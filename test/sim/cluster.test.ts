@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../support/prng.ts";
+import { FULL_RUN_ONLY } from "../support/test-scope.ts";
 import { describeScenario, scenarioOf } from "./scenario.ts";
 import { runSeed, type SeedResult } from "./sim.ts";
 
@@ -31,7 +32,7 @@ for (const seed of seedsFromEnv(SEEDS)) {
   });
 }
 
-test("a run is a function of its seed", async () => {
+test("a run is a function of its seed", FULL_RUN_ONLY, async () => {
   // Together they have nearly all kinds of faults, all changes, and workers.
   for (const seed of seedsFromEnv(REPEATED).slice(0, REPEATED.length)) {
     const { summary, digest } = runs.get(seed) ?? (await runSeed(seed));

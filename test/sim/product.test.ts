@@ -3,12 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../support/prng.ts";
-import { FULL_RUN_ONLY } from "../support/test-scope.ts";
+import { FULL_RUN_ONLY, IS_SHORT_RUN } from "../support/test-scope.ts";
 import { FEATURES, KAFKA_FEATURES } from "./product/features.ts";
 import { type ProductResult, runProduct, serverCountOf } from "./product/run.ts";
 
 /** Odd seeds have one server, even ones three. */
-const SEEDS = [1, 2];
+const SEEDS = IS_SHORT_RUN ? [2] : [1, 2];
 
 /** Every change of the product changes all runs. These seeds run only as long as a rare operation has not happened. */
 const SPARE_SEEDS = [3, 5, 7, 9, 11, 13, 15, 17, 19, 21];

@@ -1,4 +1,5 @@
 /** The suites that run the steps with each client. The clients run at the same time, and share the servers. */
+import { IS_SHORT_RUN } from "../../support/test-scope.ts";
 import { CLIENTS } from "./clients.ts";
 import { createTopicsWithEndGap, END_GAP_STEPS } from "./end-gap-steps.ts";
 import { installKcat } from "./install.ts";
@@ -11,7 +12,8 @@ import type { Suite, SuiteRun } from "./suite.ts";
 
 export const CLIENTS_SUITE: Suite = {
   name: "clients",
-  sizes: [1, 3],
+  // The other suites run the same clients against one server.
+  sizes: IS_SHORT_RUN ? [3] : [1, 3],
   hasSmoke: true,
   async run(run) {
     const plan = await planSteps(run, STEPS);
