@@ -1,9 +1,9 @@
 /** The retry tables of the Python and Go libraries, from the server's table of errors and the TypeScript client's rules. */
 import { REASONS } from "../src/base/reasons.ts";
 import { LATE, OF_THE_SERVER } from "../src/client-core/leaders.ts";
+import { FAILED_CONDITIONS, OUT_OF_STEP } from "../src/client-core/producer-state.ts";
 import { ELSEWHERE, OPEN_REASONS } from "../src/client-core/servers.ts";
 import { TOO_MUCH } from "../src/sdk/appender.ts";
-import { OUT_OF_STEP, REFUSALS } from "../src/sdk/batch-sender.ts";
 import { PASSING_CODES } from "../src/sdk/log-error.ts";
 import { REPLACED } from "../src/sdk/partitioned-appends.ts";
 
@@ -29,7 +29,7 @@ const RULES: readonly (readonly [name: string, text: string, reasons: Iterable<u
   [
     "IS_FAILED_CONDITION",
     "a condition failed, which proves that no attempt was appended",
-    REFUSALS,
+    FAILED_CONDITIONS,
   ],
   [
     "IS_PRODUCER_OUT_OF_STEP",

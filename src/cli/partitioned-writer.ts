@@ -1,4 +1,5 @@
 import type { Clock } from "../base/environment.ts";
+import { elementAt } from "../base/errors.ts";
 import { partitionOfId, partitionOfKey } from "../base/partitions.ts";
 import { KIB, MIB } from "../base/units.ts";
 import { Wakeup } from "../base/wakeup.ts";
@@ -85,7 +86,7 @@ export class WrongPartitionError extends LineError {
 }
 
 /** The batches of one partition. */
-interface Lane {
+interface PartitionQueue {
   readonly partition: number;
   readonly writer: PipelinedWriter;
   readonly encoder: BatchEncoder;
@@ -102,13 +103,13 @@ export class PartitionedWriter implements TopicWriter {
   readonly #options: PartitionedWriterOptions;
   readonly #limits: BatchLimits;
   /** By partition. */
-  readonly #lanes: (Lane | undefined)[];
-  /** The lanes with gathered records, those that have waited longest first. */
-  readonly #gathering = new Set<Lane>();
-  /** The lanes with batches in flight. A failed one has none. */
-  readonly #busy = new Set<Lane>();
+  readonly #queues: (PartitionQueue | undefined)[];
+  /** The queues with gathered records, those that have waited longest first. */
+  readonly #gathering = new Set<PartitionQueue>();
+  /** The queues with batches in flight. A failed one has none. */
+  readonly #busy = new Set<PartitionQueue>();
   readonly #retrying = new Set<number>();
-  readonly #failed = new Map<Lane, WriteError>();
+  readonly #failed = new Map<PartitionQueue, WriteError>();
   readonly #room = new Wakeup();
   #inFlightBytes = 0;
   /** The index in `spread` of the partition whose turn it is. */
@@ -121,7 +122,7 @@ export class PartitionedWriter implements TopicWriter {
   constructor(options: PartitionedWriterOptions) {
     const { layout, limits, partition, clock } = options;
     this.#options = options;
-    this.#lanes = Array.from({ length: layout.partitionCount });
+    this.#queues = Array.from({ length: layout.partitionCount });
     const share = Math.max(BYTES_MAX, limits.bytesMax) / layout.partitionCount;
     const bytesMax = Math.min(limits.bytesMax, Math.max(BATCH_BYTES_MIN, Math.floor(share)));
     this.#limits = partition === undefined ? { ...limits, bytesMax } : limits;
@@ -134,17 +135,17 @@ export class PartitionedWriter implements TopicWriter {
 
   /** What each partition that was given a record has acknowledged. */
   get summaries() {
-    return this.#lanes.flatMap((lane) =>
-      lane === undefined ? [] : [{ partition: lane.partition, ...lane.writer.summary }],
+    return this.#queues.flatMap((queue) =>
+      queue === undefined ? [] : [{ partition: queue.partition, ...queue.writer.summary }],
     );
   }
 
   add(record: InputRecord): Promise<void> | undefined {
     if (this.#failed.size > 0) return this.finish();
-    const lane = this.#laneOf(this.#partitionOf(record));
-    if (this.#gather(lane, record)) return undefined;
-    if (this.#options.isOneBatch) throw batchOverflow(lane.encoder.recordCount);
-    return this.#sendInTurn(lane).then(() => this.add(record));
+    const queue = this.#queueOf(this.#partitionOf(record));
+    if (this.#gather(queue, record)) return undefined;
+    if (this.#options.isOneBatch) throw batchOverflow(queue.encoder.recordCount);
+    return this.#sendInTurn(queue).then(() => this.add(record));
   }
 
   pause(): undefined {
@@ -166,14 +167,14 @@ export class PartitionedWriter implements TopicWriter {
   async finish(): Promise<void> {
     this.resume();
     // A partition that is retrying must not delay the others.
-    const isSlow = ({ partition }: Lane) => Number(this.#retrying.has(partition));
-    for (const lane of [...this.#gathering].sort((one, other) => isSlow(one) - isSlow(other)))
-      await this.#sendInTurn(lane);
-    await Promise.allSettled(this.#lanes.map((lane) => lane?.writer.finish()));
+    const isSlow = ({ partition }: PartitionQueue) => Number(this.#retrying.has(partition));
+    for (const queue of [...this.#gathering].sort((one, other) => isSlow(one) - isSlow(other)))
+      await this.#sendInTurn(queue);
+    await Promise.allSettled(this.#queues.map((queue) => queue?.writer.finish()));
     if (this.#failed.size === 0) return;
     const [first] = this.#failed.values();
     throw new PartitionsError(
-      [...this.#failed].map(([lane, error]) => outcomeOf(lane, error)),
+      [...this.#failed].map(([queue, error]) => outcomeOf(queue, error)),
       first,
     );
   }
@@ -191,45 +192,45 @@ export class PartitionedWriter implements TopicWriter {
     }
     if (ofKey !== undefined) return ofKey;
     if (options?.id) return partitionOfId(options.id, layout.partitionCount);
-    return spread[this.#turn] ?? 0;
+    return elementAt(spread, this.#turn);
   }
 
-  /** @returns false if the lane's batch has to be sent first */
-  #gather(lane: Lane, { frame, bytes, start, end, options }: InputRecord): boolean {
-    if (!lane.encoder.add(frame, bytes, start, end)) return false;
-    lane.batch.set(options);
-    if (lane.gathered.push(this.recordCount) === 1) this.#gathering.add(lane);
+  /** @returns false if the queue's batch has to be sent first */
+  #gather(queue: PartitionQueue, { frame, bytes, start, end, options }: InputRecord): boolean {
+    if (!queue.encoder.add(frame, bytes, start, end)) return false;
+    queue.batch.set(options);
+    if (queue.gathered.push(this.recordCount) === 1) this.#gathering.add(queue);
     this.recordCount += 1;
     return true;
   }
 
-  #hasRoom(lane: Lane): boolean {
-    const hasStream = this.#busy.has(lane) || this.#busy.size < STREAMS_MAX;
-    return hasStream && lane.writer.hasRoom && this.#inFlightBytes < BYTES_MAX;
+  #hasRoom(queue: PartitionQueue): boolean {
+    const hasStream = this.#busy.has(queue) || this.#busy.size < STREAMS_MAX;
+    return hasStream && queue.writer.hasRoom && this.#inFlightBytes < BYTES_MAX;
   }
 
-  async #sendInTurn(lane: Lane): Promise<void> {
-    while (!this.#failed.has(lane) && !this.#hasRoom(lane)) await this.#room.wait();
-    this.#send(lane);
+  async #sendInTurn(queue: PartitionQueue): Promise<void> {
+    while (!this.#failed.has(queue) && !this.#hasRoom(queue)) await this.#room.wait();
+    this.#send(queue);
   }
 
   #sendEagerly(): void {
     this.#flushedMs = this.#options.clock.monotonicMs();
-    for (const lane of this.#gathering) {
-      if (lane.writer.inFlight < EAGER_BATCHES && this.#hasRoom(lane)) this.#send(lane);
+    for (const queue of this.#gathering) {
+      if (queue.writer.inFlight < EAGER_BATCHES && this.#hasRoom(queue)) this.#send(queue);
     }
   }
 
-  #send(lane: Lane): void {
-    if (!this.#gathering.delete(lane) || this.#failed.has(lane)) return;
-    const batch = lane.batch.take();
-    lane.sent.push({ numbers: lane.gathered, byteCount: batch.bytes.length });
-    lane.gathered = [];
+  #send(queue: PartitionQueue): void {
+    if (!this.#gathering.delete(queue) || this.#failed.has(queue)) return;
+    const batch = queue.batch.take();
+    queue.sent.push({ numbers: queue.gathered, byteCount: batch.bytes.length });
+    queue.gathered = [];
     this.#inFlightBytes += batch.bytes.length;
-    this.#busy.add(lane);
+    this.#busy.add(queue);
     // `onFailed` reports the error.
-    lane.writer.send(batch).catch(() => {});
-    if (lane.partition === this.#options.spread[this.#turn]) this.#passTurn();
+    queue.writer.send(batch).catch(() => {});
+    if (queue.partition === this.#options.spread[this.#turn]) this.#passTurn();
   }
 
   /** Skips the partitions that are retrying, unless all are. */
@@ -237,15 +238,15 @@ export class PartitionedWriter implements TopicWriter {
     const { spread } = this.#options;
     for (let tried = 0; tried < spread.length; tried += 1) {
       this.#turn = (this.#turn + 1) % spread.length;
-      if (!this.#retrying.has(spread[this.#turn] ?? 0)) return;
+      if (!this.#retrying.has(elementAt(spread, this.#turn))) return;
     }
   }
 
-  #laneOf(partition: number): Lane {
-    return this.#lanes[partition] ?? this.#createLane(partition);
+  #queueOf(partition: number): PartitionQueue {
+    return this.#queues[partition] ?? this.#createQueue(partition);
   }
 
-  #createLane(partition: number): Lane {
+  #createQueue(partition: number): PartitionQueue {
     const { layout, optionsOf, onLost, onResumed, onFailed } = this.#options;
     const writer = new PipelinedWriter({
       ...optionsOf(partition),
@@ -258,31 +259,31 @@ export class PartitionedWriter implements TopicWriter {
         if (this.#retrying.delete(partition) && this.#retrying.size === 0) onResumed();
       },
       onAnswered: () => {
-        this.#release(lane, lane.sent.splice(0, lane.sent.length - writer.inFlight));
+        this.#release(queue, queue.sent.splice(0, queue.sent.length - writer.inFlight));
         if (this.#isIdle) this.#sendEagerly();
       },
       onFailed: (error) => {
-        this.#failed.set(lane, error);
-        this.#release(lane, lane.sent);
+        this.#failed.set(queue, error);
+        this.#release(queue, queue.sent);
         onFailed();
       },
     });
     const encoder = new BatchEncoder(this.#limits);
     const batch = new BatchOptions(encoder);
-    const lane: Lane = { partition, writer, encoder, batch, gathered: [], sent: [] };
-    this.#lanes[partition] = lane;
-    return lane;
+    const queue: PartitionQueue = { partition, writer, encoder, batch, gathered: [], sent: [] };
+    this.#queues[partition] = queue;
+    return queue;
   }
 
-  #release(lane: Lane, batches: Lane["sent"]): void {
+  #release(queue: PartitionQueue, batches: PartitionQueue["sent"]): void {
     for (const { byteCount } of batches) this.#inFlightBytes -= byteCount;
-    if (lane.sent.length === 0 || this.#failed.has(lane)) this.#busy.delete(lane);
+    if (queue.sent.length === 0 || this.#failed.has(queue)) this.#busy.delete(queue);
     this.#room.wake();
   }
 }
 
 function outcomeOf(
-  { partition, writer, sent, gathered }: Lane,
+  { partition, writer, sent, gathered }: PartitionQueue,
   error: WriteError,
 ): FailedPartition {
   const open = [...sent.flatMap(({ numbers }) => numbers), ...gathered];

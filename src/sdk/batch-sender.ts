@@ -19,16 +19,6 @@ import type { FetchCalls } from "./fetch-calls.ts";
 import { LogError, toReport, withMore } from "./log-error.ts";
 import type { Partitions } from "./waiting.ts";
 
-/** Reasons for which a condition does not hold. */
-export const REFUSALS: readonly unknown[] = ["OFFSET_MISMATCH", "KEY_CHANGED", "CONDITION_EXPIRED"];
-
-/** The topic does not have the producer's epoch and sequence: it has forgotten them, or another topic has its name. */
-export const OUT_OF_STEP: readonly unknown[] = [
-  "PRODUCER_UNKNOWN",
-  "SEQUENCE_GAP",
-  "SEQUENCE_TOO_OLD",
-];
-
 /** What must be so when a batch is appended. @property topicId 0, or absent: any topic of that name */
 interface Conditions extends AppendConditions {
   readonly topicId?: number;
@@ -54,10 +44,8 @@ export class BatchSender {
   /** The memory of the appends that wait to be sent, here or to a partition. */
   waitingBytes = 0;
   /** Only work that runs {@link inTurn} may use this state. */
-  readonly producer = new ProducerState();
+  readonly producer: ProducerState;
   readonly #id: string;
-  /** True if other clients may open a producer with this ID, and so fence this one. */
-  readonly #isShared: boolean;
   /** The append time of the last batch of this epoch. */
   #timeUs = 0;
   #last: Promise<unknown> = Promise.resolve();
@@ -66,7 +54,7 @@ export class BatchSender {
   #failure: LogError | undefined;
 
   /**
-   * @param topic is referred to, and so not forgotten, as long as a batch is under way
+   * @param topic is referred to, and so not forgotten, as long as a batch is in flight
    * @param timeoutMs how long a batch may take, including the wait for its turn
    * @param id of a producer that is shared with others; default: a random one
    */
@@ -75,7 +63,7 @@ export class BatchSender {
     this.topic = topic;
     this.timeoutMs = timeoutMs;
     this.#id = id ?? randomId();
-    this.#isShared = id !== undefined;
+    this.producer = new ProducerState(id === undefined ? "private" : "shared");
   }
 
   get isIdle(): boolean {
@@ -105,7 +93,7 @@ export class BatchSender {
   /** Starts a new epoch, so that the server refuses batches with this ID that are still in flight. @throws {LogError} */
   fence(): Promise<void> {
     return this.inTurn(() => {
-      this.producer.close();
+      this.producer.fence();
       return this.open(this.deadlineMs());
     }).catch((thrown) => {
       throw this.calls.failureOf(thrown);
@@ -167,16 +155,10 @@ export class BatchSender {
       } catch (thrown) {
         error = toReport(calls.failureOf(thrown), error);
         this.#failure = error.isRetryable ? error : undefined;
-        // If the producer is not open, the error is that of OpenProducer, and the batch was not sent.
-        if (producer.isOpen && error.mayBeDone) producer.markUnknown(0, 1);
-        // Only a restored topic has a higher epoch for an ID that no other client uses.
-        const isRestored = error.reason === "PRODUCER_FENCED" && !this.#isShared;
-        const isForgotten =
-          (isRestored || OUT_OF_STEP.includes(error.reason)) && producer.canRenumber;
-        if (isForgotten) producer.close();
+        const mayRetry = producer.callFailed(error);
         const delayMs = backoff.nextDelayMs();
         const isLate = calls.clock.monotonicMs() + delayMs > endMs;
-        if (isLate || !(error.isRetryable || isForgotten)) throw this.#giveUp(error);
+        if (isLate || !mayRetry) throw withMore(error, { mayBeDone: producer.giveUp(error) });
         await pause(calls.clock, delayMs);
       }
     }
@@ -221,13 +203,5 @@ export class BatchSender {
 
   protected call(method: string, request: Uint8Array, endMs: number): Promise<Uint8Array> {
     return this.calls.callOnce(method, request, endMs - this.calls.clock.monotonicMs());
-  }
-
-  /** Gives up the oldest batch, and returns the error for its caller. */
-  #giveUp(error: LogError): LogError {
-    const mayBeDone = this.producer.mayBeAppended(0);
-    if (mayBeDone) this.producer.close();
-    // The server recognizes a retry before it checks conditions, so a failed condition proves that no attempt succeeded.
-    return withMore(error, { mayBeDone: mayBeDone && !REFUSALS.includes(error.reason) });
   }
 }

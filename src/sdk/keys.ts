@@ -2,7 +2,7 @@ import { concat } from "../base/bytes.ts";
 import { warnUnknown } from "../base/option-names.ts";
 import { partitionName, topicOfName } from "../base/partitions.ts";
 import { layoutOf } from "../client-core/partition-layout.ts";
-import { REFUSALS } from "./batch-sender.ts";
+import { FAILED_CONDITIONS } from "../client-core/producer-state.ts";
 import { toCount } from "./input.ts";
 import type { LogError } from "./log-error.ts";
 import { partitionRequired } from "./partition-errors.ts";
@@ -75,7 +75,7 @@ async function checkRecords(
 
 /**
  * Appends what `decide` makes of the last records of the keys, if none of them has changed meanwhile. Otherwise it reads
- * and decides again: then somebody else has got on.
+ * and decides again. A conflict means that another writer has succeeded, so some writer always makes progress.
  *
  * @throws {LogError} and what `decide` throws
  */
@@ -120,7 +120,7 @@ export async function transact(
       if (partition === undefined || count === 0) return result;
       return { ...result, partitions: [{ partition, count, firstOffset, lastOffset }] };
     } catch (thrown) {
-      if (!REFUSALS.includes((thrown as LogError).reason)) throw thrown;
+      if (!FAILED_CONDITIONS.includes((thrown as LogError).reason)) throw thrown;
     }
   }
 }

@@ -1,11 +1,43 @@
 // Generated from src/client-core/producer-state.ts by "npm run generate". Do not edit.
+/** Reasons for which a condition does not hold. */
+export const FAILED_CONDITIONS = [
+    "OFFSET_MISMATCH",
+    "KEY_CHANGED",
+    "CONDITION_EXPIRED",
+];
+/** The topic does not have the producer's epoch and sequence: it has forgotten them, or another topic has its name. */
+export const OUT_OF_STEP = [
+    "PRODUCER_UNKNOWN",
+    "SEQUENCE_GAP",
+    "SEQUENCE_TOO_OLD",
+];
+/** The reasons for which each kind of producer is reopened. */
+const REOPENING_REASONS = {
+    /** No other client uses its ID, so only a restored topic can have a higher epoch for it. */
+    private: [...OUT_OF_STEP, "PRODUCER_FENCED"],
+    /** Another client may open the same ID, and this one must then stay fenced. */
+    shared: OUT_OF_STEP,
+    /** The command line keeps a stream open, and finds the topic again when it reopens the producer. */
+    streaming: ["TOPIC_REPLACED", "PRODUCER_UNKNOWN"],
+};
+/** The producer's state is gone, so the refusal of a repeated batch says nothing about its earlier attempts. */
+const STATE_LOST = [
+    "TOPIC_REPLACED",
+    "PRODUCER_UNKNOWN",
+    "TOPIC_NOT_FOUND",
+    "PARTITION_REQUIRED",
+];
 export class ProducerState {
+    #reopeningReasons;
     /** This is undefined while the state is closed. */
     #producer;
     /** The sequence number of the oldest unacknowledged batch. */
     #sequence = 0;
     /** The sequence numbers of the batches that may have been appended. Invariant: none is below `#sequence`. */
     #unknown = new Set();
+    constructor(kind) {
+        this.#reopeningReasons = REOPENING_REASONS[kind];
+    }
     get isOpen() {
         return this.#producer !== undefined;
     }
@@ -19,7 +51,7 @@ export class ProducerState {
         this.#sequence = 0;
     }
     /** Ends the epoch, and forgets the batches whose outcome is unknown. The writer must not send those again. */
-    close() {
+    fence() {
         this.#producer = undefined;
         this.#unknown.clear();
     }
@@ -40,5 +72,52 @@ export class ProducerState {
     /** True if any attempt to send this batch had an unknown outcome. A later refusal does not change that. */
     mayBeAppended(index) {
         return this.#unknown.has(this.#sequence + index);
+    }
+    /** True if this failure calls for a new epoch, and the unacknowledged batches can safely be sent in it. */
+    needsReopening({ reason, mayBeDone }) {
+        return this.#reopeningReasons.includes(reason) && !mayBeDone && this.canRenumber;
+    }
+    /**
+     * Records the failure of a call for the oldest batch, and closes the producer if it has to be reopened.
+     * @returns true if another attempt may succeed
+     */
+    callFailed(failure) {
+        // If the producer is not open, the failure is that of OpenProducer, and the batch was not sent.
+        if (this.isOpen && failure.mayBeDone)
+            this.markUnknown(0, 1);
+        if (!this.needsReopening(failure))
+            return failure.isRetryable;
+        this.fence();
+        return true;
+    }
+    /**
+     * Records the failure of a stream that has taken `sentCount` batches without acknowledging them.
+     * @param isRefusal the server has refused the oldest batch. It may still append those behind it
+     */
+    streamFailed({ mayBeDone }, sentCount, isRefusal) {
+        if (mayBeDone || isRefusal)
+            this.markUnknown(mayBeDone ? 0 : 1, sentCount);
+    }
+    /** True if an earlier attempt may have appended the oldest batch, and this refusal cannot tell. */
+    isInDoubt({ reason }) {
+        return STATE_LOST.includes(reason) && this.mayBeAppended(0);
+    }
+    /** Gives up the oldest batch after its last failure. @returns true if it may have been appended */
+    giveUp({ reason }) {
+        if (!this.mayBeAppended(0))
+            return false;
+        this.fence();
+        // The server recognizes a retry before it checks conditions, so a failed condition proves that no attempt succeeded.
+        return !FAILED_CONDITIONS.includes(reason);
+    }
+    /**
+     * Gives up the oldest batch after a failed call, so that another partition can take its records.
+     * @returns false, and changes nothing, if the batch may have been appended
+     */
+    release({ mayBeDone }) {
+        if (!this.canRenumber || (this.isOpen && mayBeDone))
+            return false;
+        this.fence();
+        return true;
     }
 }

@@ -7,14 +7,6 @@ import { ProducerState } from "../client-core/producer-state.js";
 import { randomId } from "../client-core/random.js";
 import { numberIn, splitFields } from "../client-core/wire.js";
 import { LogError, toReport, withMore } from "./log-error.js";
-/** Reasons for which a condition does not hold. */
-export const REFUSALS = ["OFFSET_MISMATCH", "KEY_CHANGED", "CONDITION_EXPIRED"];
-/** The topic does not have the producer's epoch and sequence: it has forgotten them, or another topic has its name. */
-export const OUT_OF_STEP = [
-    "PRODUCER_UNKNOWN",
-    "SEQUENCE_GAP",
-    "SEQUENCE_TOO_OLD",
-];
 /**
  * Sends batches to one topic, one after the other, and retries each until it is appended or refused, or its deadline has
  * passed. It is an idempotent producer, so a batch that is sent again is appended once.
@@ -23,10 +15,8 @@ export class BatchSender {
     /** The memory of the appends that wait to be sent, here or to a partition. */
     waitingBytes = 0;
     /** Only work that runs {@link inTurn} may use this state. */
-    producer = new ProducerState();
+    producer;
     #id;
-    /** True if other clients may open a producer with this ID, and so fence this one. */
-    #isShared;
     /** The append time of the last batch of this epoch. */
     #timeUs = 0;
     #last = Promise.resolve();
@@ -34,7 +24,7 @@ export class BatchSender {
     /** Why the last attempt failed, if a retry may succeed. */
     #failure;
     /**
-     * @param topic is referred to, and so not forgotten, as long as a batch is under way
+     * @param topic is referred to, and so not forgotten, as long as a batch is in flight
      * @param timeoutMs how long a batch may take, including the wait for its turn
      * @param id of a producer that is shared with others; default: a random one
      */
@@ -43,7 +33,7 @@ export class BatchSender {
         this.topic = topic;
         this.timeoutMs = timeoutMs;
         this.#id = id ?? randomId();
-        this.#isShared = id !== undefined;
+        this.producer = new ProducerState(id === undefined ? "private" : "shared");
     }
     get isIdle() {
         return this.#waitingCount === 0;
@@ -68,7 +58,7 @@ export class BatchSender {
     /** Starts a new epoch, so that the server refuses batches with this ID that are still in flight. @throws {LogError} */
     fence() {
         return this.inTurn(() => {
-            this.producer.close();
+            this.producer.fence();
             return this.open(this.deadlineMs());
         }).catch((thrown) => {
             throw this.calls.failureOf(thrown);
@@ -121,18 +111,11 @@ export class BatchSender {
             catch (thrown) {
                 error = toReport(calls.failureOf(thrown), error);
                 this.#failure = error.isRetryable ? error : undefined;
-                // If the producer is not open, the error is that of OpenProducer, and the batch was not sent.
-                if (producer.isOpen && error.mayBeDone)
-                    producer.markUnknown(0, 1);
-                // Only a restored topic has a higher epoch for an ID that no other client uses.
-                const isRestored = error.reason === "PRODUCER_FENCED" && !this.#isShared;
-                const isForgotten = (isRestored || OUT_OF_STEP.includes(error.reason)) && producer.canRenumber;
-                if (isForgotten)
-                    producer.close();
+                const mayRetry = producer.callFailed(error);
                 const delayMs = backoff.nextDelayMs();
                 const isLate = calls.clock.monotonicMs() + delayMs > endMs;
-                if (isLate || !(error.isRetryable || isForgotten))
-                    throw this.#giveUp(error);
+                if (isLate || !mayRetry)
+                    throw withMore(error, { mayBeDone: producer.giveUp(error) });
                 await pause(calls.clock, delayMs);
             }
         }
@@ -173,13 +156,5 @@ export class BatchSender {
     }
     call(method, request, endMs) {
         return this.calls.callOnce(method, request, endMs - this.calls.clock.monotonicMs());
-    }
-    /** Gives up the oldest batch, and returns the error for its caller. */
-    #giveUp(error) {
-        const mayBeDone = this.producer.mayBeAppended(0);
-        if (mayBeDone)
-            this.producer.close();
-        // The server recognizes a retry before it checks conditions, so a failed condition proves that no attempt succeeded.
-        return withMore(error, { mayBeDone: mayBeDone && !REFUSALS.includes(error.reason) });
     }
 }

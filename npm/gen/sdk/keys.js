@@ -3,7 +3,7 @@ import { concat } from "../base/bytes.js";
 import { warnUnknown } from "../base/option-names.js";
 import { partitionName, topicOfName } from "../base/partitions.js";
 import { layoutOf } from "../client-core/partition-layout.js";
-import { REFUSALS } from "./batch-sender.js";
+import { FAILED_CONDITIONS } from "../client-core/producer-state.js";
 import { toCount } from "./input.js";
 import { partitionRequired } from "./partition-errors.js";
 import { readLatest } from "./read-latest.js";
@@ -58,7 +58,7 @@ async function checkRecords(schema, records) {
 }
 /**
  * Appends what `decide` makes of the last records of the keys, if none of them has changed meanwhile. Otherwise it reads
- * and decides again: then somebody else has got on.
+ * and decides again. A conflict means that another writer has succeeded, so some writer always makes progress.
  *
  * @throws {LogError} and what `decide` throws
  */
@@ -103,7 +103,7 @@ export async function transact(call, keys, decide) {
             return { ...result, partitions: [{ partition, count, firstOffset, lastOffset }] };
         }
         catch (thrown) {
-            if (!REFUSALS.includes(thrown.reason))
+            if (!FAILED_CONDITIONS.includes(thrown.reason))
                 throw thrown;
         }
     }

@@ -80,7 +80,7 @@ export class PartitionSender extends BatchSender {
         // `inTurn` handles the rejection, and `call` has noted the outcome.
         void this.inTurn(() => {
             this.#failedMs = clock.monotonicMs();
-            this.producer.close();
+            this.producer.fence();
             return this.open(this.#failedMs + TEST_MS);
         });
     }
@@ -114,9 +114,8 @@ export class PartitionSender extends BatchSender {
             this.onUnavailable();
             // If no server can be reached, another partition is no better.
             const isOwn = isLate || error.reason !== undefined;
-            if (!isOwn || (producer.isOpen && error.mayBeDone) || !mayGiveUp())
+            if (!isOwn || !mayGiveUp() || !producer.release(error))
                 throw thrown;
-            producer.close();
             throw withMore(error, { isRetryable: false, cause: GIVEN_UP });
         }
         finally {

@@ -22,7 +22,7 @@ const RAW_PRODUCE_STREAM = { ...LogService.method.produceStream, input: EmptySch
 
 /** Batches without an answer, unless the producer's own limit is lower. */
 const IN_FLIGHT_MAX = 16;
-/** Bytes without an answer; one batch may always be under way. */
+/** Bytes without an answer; one batch may always be in flight. */
 const IN_FLIGHT_BYTES_MAX = 16 * 2 ** 20;
 
 /** A batch of many MiB may need longer than any wait for an answer: 1 MiB a second is a slow line. */
@@ -61,12 +61,6 @@ export interface PipelinedWriterOptions extends WriteRoute {
 }
 
 export type WriteTarget = Pick<PipelinedWriterOptions, "topicId" | "producer">;
-
-/** Reasons that refuse a batch and all that follow it, until the target is opened again. */
-const STALE_TARGET: readonly unknown[] = ["TOPIC_REPLACED", "PRODUCER_UNKNOWN"];
-
-/** The producer's state is gone, so the refusal of a repeated batch says nothing about its earlier attempts. */
-const LOST_TARGET: readonly unknown[] = [...STALE_TARGET, "TOPIC_NOT_FOUND", "PARTITION_REQUIRED"];
 
 export interface WriteSummary {
   /** The acknowledged records, including duplicates. */
@@ -129,7 +123,7 @@ export class PipelinedWriter {
   readonly summary: WriteSummary = { records: 0, firstOffset: undefined, lastOffset: 0 };
   readonly #options: PipelinedWriterOptions;
   #inFlightMax = IN_FLIGHT_MAX;
-  readonly #producer = new ProducerState();
+  readonly #producer = new ProducerState("streaming");
   #topicId: number;
   /** The unacknowledged batches, oldest first. `#producer` names them by their index here. */
   readonly #pending: Pending[] = [];
@@ -212,8 +206,7 @@ export class PipelinedWriter {
    */
   async #reopen(failure: Failure): Promise<boolean> {
     const { reopen } = this.#options;
-    if (reopen === undefined || !STALE_TARGET.includes(failure.reason)) return false;
-    if (failure.mayBeDone || !this.#producer.canRenumber) return false;
+    if (reopen === undefined || !this.#producer.needsReopening(failure)) return false;
     try {
       const target = await reopen(failure);
       if (target === undefined) return false;
@@ -274,7 +267,7 @@ export class PipelinedWriter {
       if (isUntaken && stream.leader !== undefined && this.#hasMoved(stream)) continue;
       const isLate = lostAt !== undefined && now - lostAt > this.#options.retryMs;
       const isReopened = !isLate && (await this.#reopen(failure));
-      if (!isReopened) this.#noteOutcome(failure);
+      if (!isReopened) this.#producer.streamFailed(failure, this.#sentCount, isRefusal(failure));
       if (this.#pending.length === 0 && (this.#isFinishing || failure.isRetryable)) {
         // Nothing was lost: the next send opens another stream.
         this.#running = undefined;
@@ -403,16 +396,8 @@ export class PipelinedWriter {
     this.summary.lastOffset = Number(acknowledgement.lastOffset);
   }
 
-  /** Notes which of the batches that the stream took and did not answer may have been appended. */
-  #noteOutcome(failure: Failure): void {
-    // A refused batch is the oldest one. The server may still append the batches behind it.
-    const settledCount = failure.mayBeDone ? 0 : isRefusal(failure) ? 1 : this.#sentCount;
-    this.#producer.markUnknown(settledCount, this.#sentCount);
-  }
-
   #fail(failure: Failure, cause: unknown): void {
-    const isInDoubt = LOST_TARGET.includes(failure.reason) && this.#producer.mayBeAppended(0);
-    const refusedCount = isRefusal(failure) && !isInDoubt ? 1 : 0;
+    const refusedCount = isRefusal(failure) && !this.#producer.isInDoubt(failure) ? 1 : 0;
     const unknown = this.#pending.filter(
       (_, index) => index >= refusedCount && this.#producer.mayBeAppended(index),
     );
