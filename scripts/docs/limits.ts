@@ -1,5 +1,9 @@
 /** The page of limits. Every number comes from the constant or setting that enforces it; `text` refuses any other. */
 import { GRANTS_PER_HOLDER_MAX, HOLDER_COUNT_MAX } from "../../src/access/access-state.ts";
+import {
+  GROUP_SETTINGS as GROUP,
+  TOPIC_SETTINGS as TOPIC,
+} from "../../src/base/setting-definitions.ts";
 import { CATALOGUE_BYTES_MAX } from "../../src/cluster/topic-registry.ts";
 import { HTTP_LIMITS, HTTP2_LIMITS } from "../../src/http/limits.ts";
 import * as kafka from "../../src/kafka/api.ts";
@@ -42,7 +46,6 @@ import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
 import { CONFLICT_BYTES_MAX } from "../../src/topics/replica.ts";
 import { COPY_OVERHEAD_BYTES } from "../../src/topics/server-headers.ts";
-import { GROUP_SETTINGS as GROUP, TOPIC_SETTINGS as TOPIC } from "../../src/topics/settings.ts";
 import { REPLICATED_BATCH_BYTES_MAX } from "../../src/topics/topic.ts";
 import { code, page } from "./markdown.ts";
 import { bytes, count, field, range, serverSetting, size, text, time } from "./quantities.ts";

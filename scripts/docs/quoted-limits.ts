@@ -1,5 +1,9 @@
 /** The limits that handwritten pages state in passing. Each page must contain its phrases, with the values of the code. */
 import { PARTITION_COUNT_MAX } from "../../src/base/partitions.ts";
+import {
+  GROUP_SETTINGS as GROUP,
+  TOPIC_SETTINGS as TOPIC,
+} from "../../src/base/setting-definitions.ts";
 import { HTTP_LIMITS } from "../../src/http/limits.ts";
 import { DELAY_MS_MAX, REASON_BYTES_MAX } from "../../src/service/groups.ts";
 import * as calls from "../../src/service/limits.ts";
@@ -12,7 +16,6 @@ import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
 import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
 import { CONFLICT_BYTES_MAX } from "../../src/topics/replica.ts";
-import { GROUP_SETTINGS as GROUP, TOPIC_SETTINGS as TOPIC } from "../../src/topics/settings.ts";
 import { bytes, field, range, serverSetting, size, text, time } from "./quantities.ts";
 
 const RECORD_SIZE = size(TOPIC.maxRecordBytes.fallback);

@@ -2,42 +2,6 @@ import { useState } from "preact/hooks";
 import { Confirmation, Form } from "./parts.tsx";
 import type { Setting } from "./settings.ts";
 
-/** What each setting does, in the order of the page. */
-const HELP: Readonly<Record<string, string>> = {
-  partitions:
-    "Number of partitions. It cannot be changed. The other settings apply to each partition.",
-  partitioning: "Whether the key or the client selects a record's partition. It cannot be changed.",
-  "retention-age": "Remove records older than this. 0 keeps them for ever.",
-  "retention-bytes": "Remove the oldest records beyond this size on disk. 0 means no limit.",
-  "replication-factor": "Number of servers that store the topic.",
-  "max-record-bytes": "Maximum size of a record.",
-  "max-delay": "Longest delay that an append may ask for.",
-  "deduplication-window": "How long a repeated record ID appends nothing.",
-  "stamp-writer": "Store the authenticated writer on each record.",
-  compaction: "Keep only the latest record of each key.",
-  "compaction-min-lag": "Minimum age of a record before it can be compacted.",
-  "compaction-max-lag": "Maximum time before a record is compacted. 0 means no limit.",
-  "deletion-retention": "How long tombstones remain readable.",
-  "conflict-window-records": "How many recent records a conditional append can check.",
-  "max-segment-bytes": "Size at which a segment is closed.",
-  "max-segment-records": "Number of records at which a segment is closed.",
-  order: "Delivery order. It cannot be changed after the group is created.",
-  lease: "How long a member has to acknowledge the records that it receives.",
-  "max-attempts": "Failed attempts after which a record becomes a dead letter.",
-  "retry-delay": "Delay before the first retry. It doubles after each further failure.",
-  "continue-past-aside": "Deliver a key's later records although one of them is a dead letter.",
-  "holds-retention": "Keep records from retention until this group has processed them.",
-  "max-open-records": "Maximum number of records in flight or awaiting a retry.",
-  "max-aside-records": "Maximum number of dead letters. The group stops at this limit.",
-  "max-keys-behind": "Maximum number of blocked keys.",
-};
-
-/** These are set at creation. */
-const FIXED = ["partitions", "partitioning", "order"];
-
-/** A slip in these settings loses records, so a change must be confirmed. */
-const REMOVING = ["retention-age", "retention-bytes", "compaction", "holds-retention"];
-
 /** Edits settings. Only those that were changed are sent, so that the changes of others are kept. */
 export function SettingsForm(props: {
   readonly all: readonly Setting[];
@@ -46,10 +10,7 @@ export function SettingsForm(props: {
 }) {
   const [typed, setTyped] = useState<ReadonlyMap<string, string>>(new Map());
   const [state, setState] = useState<"confirming" | "saved">();
-  const names = Object.keys(HELP);
-  const all = props.all.toSorted(
-    (one, other) => names.indexOf(one.name) - names.indexOf(other.name),
-  );
+  const { all } = props;
   const changed = all.filter(({ name, own }) => (typed.get(name)?.trim() ?? own) !== own);
   const save = async () => {
     await props.onSave(new Map(changed.map(({ name }) => [name, typed.get(name) ?? ""])));
@@ -57,7 +18,7 @@ export function SettingsForm(props: {
     setState("saved");
   };
   const send = async () => {
-    if (changed.some(({ name }) => REMOVING.includes(name))) setState("confirming");
+    if (changed.some(({ definition }) => definition.canRemoveRecords)) setState("confirming");
     else await save();
   };
   const edit = (name: string, text: string) => {
@@ -109,7 +70,7 @@ function Field(props: {
   readonly text: string;
   readonly onEdit: (text: string) => void;
 }) {
-  const { name, kind, own, effective } = props.setting;
+  const { name, definition, own, effective } = props.setting;
   const fallback = own === "" ? `${effective} (default)` : "default";
   const shared = {
     id: `setting-${name}`,
@@ -123,10 +84,10 @@ function Field(props: {
       <div>
         <label for={shared.id}>{name}</label>
         <p id={`help-${name}`} class="soft">
-          {HELP[name]}
+          {definition.hint}
         </p>
       </div>
-      {kind === "switch" ? (
+      {definition.kind === "switch" ? (
         <select {...shared}>
           <option value="">{fallback}</option>
           <option value="on">on</option>
@@ -136,7 +97,7 @@ function Field(props: {
         <input
           {...shared}
           placeholder={fallback}
-          disabled={FIXED.includes(name)}
+          disabled={definition.isFixed === true}
           autocomplete="off"
         />
       )}

@@ -8,26 +8,27 @@ import {
   ScalarType,
 } from "@bufbuild/protobuf";
 import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
+import {
+  flagOf,
+  GROUP_SETTINGS,
+  type SettingDefinition,
+  TOPIC_SETTINGS,
+} from "../base/setting-definitions.ts";
 import { parseDuration, parseSize, printDuration, printSize } from "../base/units.ts";
-import { GroupOrder } from "../gen/proglog/v1/group_service_pb.ts";
-import { Partitioning } from "../gen/proglog/v1/topic_service_pb.ts";
+import { type GroupOrder, GroupSettingsSchema } from "../gen/proglog/v1/group_service_pb.ts";
 
-/* The settings of topics and groups as text, with the names and units of the CLI. Their types come from the schema. */
+/* The settings of topics and groups as text, with the names and units of the CLI. */
 
 const UINT32_MAX = 2 ** 32 - 1;
 
-export const ORDERS: ReadonlyMap<GroupOrder, string> = new Map([
-  [GroupOrder.PER_KEY, "key"],
-  [GroupOrder.TOTAL, "total"],
-  [GroupOrder.NONE, "none"],
-]);
-
-export type SettingKind = "duration" | "size" | "count" | "switch" | "order" | "partitioning";
+export const ORDERS: ReadonlyMap<GroupOrder, string> = new Map(
+  GROUP_SETTINGS.order.choices.map((word, index) => [(index + 1) as GroupOrder, word]),
+);
 
 export interface Setting {
   /** The name of its flag, such as `retention-age`. */
   readonly name: string;
-  readonly kind: SettingKind;
+  readonly definition: SettingDefinition;
   /** Empty if the default applies. */
   readonly own: string;
   readonly effective: string;
@@ -39,12 +40,12 @@ export function settingsOf(
   own: Message | undefined,
   effective: Message | undefined,
 ): readonly Setting[] {
-  return schema.fields
-    .map((field) => ({
-      name: nameOf(field),
-      kind: kindOf(field),
-      own: print(field, own),
-      effective: print(field, effective),
+  return fieldsOf(schema)
+    .map((setting) => ({
+      name: setting.name,
+      definition: setting.definition,
+      own: print(setting, own),
+      effective: print(setting, effective),
     }))
     .filter((setting) => setting.effective !== "");
 }
@@ -58,13 +59,14 @@ export function updateOf<Schema extends DescMessage>(
   schema: Schema,
   edits: ReadonlyMap<string, string>,
 ) {
-  const edited = schema.fields.filter((field) => edits.has(nameOf(field)));
-  const values = edited.flatMap((field) => {
-    const text = edits.get(nameOf(field))?.trim() ?? "";
-    return text === "" ? [] : [[field.localName, named(nameOf(field), () => parse(field, text))]];
+  const edited = fieldsOf(schema).filter(({ name }) => edits.has(name));
+  const values = edited.flatMap((setting) => {
+    const { name, field } = setting;
+    const text = edits.get(name)?.trim() ?? "";
+    return text === "" ? [] : [[field.localName, named(name, () => parse(setting, text))]];
   });
   const settings = create(schema, Object.fromEntries(values) as MessageInitShape<Schema>);
-  return { settings, updateMask: { paths: edited.map(({ name }) => name) } };
+  return { settings, updateMask: { paths: edited.map(({ field }) => field.name) } };
 }
 
 /** Reads a value, and names its field in the error. @throws {RangeError} */
@@ -88,38 +90,43 @@ export function atMost(value: number, max = Number.MAX_SAFE_INTEGER): number {
   throw new RangeError("the value is too large");
 }
 
-function nameOf({ name }: DescField): string {
-  return name.replaceAll("_", "-");
+interface SettingField {
+  readonly name: string;
+  readonly definition: SettingDefinition;
+  readonly field: DescField;
 }
 
-function kindOf({ fieldKind, scalar, name }: DescField): SettingKind {
-  if (fieldKind === "message") return "duration";
-  if (fieldKind === "enum") return name === "partitioning" ? name : "order";
-  if (scalar === ScalarType.BOOL) return "switch";
-  return name.endsWith("_bytes") ? "size" : "count";
+/** Returns the settings of a topic's or a group's message, in the order of the page. */
+function fieldsOf(schema: DescMessage): SettingField[] {
+  const all: SettingDefinition[] = Object.values(
+    schema === GroupSettingsSchema ? GROUP_SETTINGS : TOPIC_SETTINGS,
+  );
+  const ordered = [...all.filter((one) => !one.isAdvanced), ...all.filter((one) => one.isAdvanced)];
+  return ordered.flatMap((definition) =>
+    schema.fields
+      .filter((field) => field.name === definition.field)
+      .map((field) => ({ name: flagOf(definition), definition, field })),
+  );
 }
 
-function print(field: DescField, message: Message | undefined): string {
+function print({ definition, field }: SettingField, message: Message | undefined): string {
   if (message === undefined || !isFieldSet(message, field)) return "";
   const value: unknown = Reflect.get(message, field.localName);
-  switch (kindOf(field)) {
+  switch (definition.kind) {
     case "duration":
       return printDuration(durationMs(value as Duration));
     case "size":
       return printSize(Number(value));
     case "switch":
       return value ? "on" : "off";
-    case "order":
-      return ORDERS.get(value as GroupOrder) ?? `${value}`;
-    case "partitioning":
-      return value === Partitioning.CLIENT ? "client" : "key";
+    case "choice":
+      return definition.choices?.[Number(value) - 1] ?? `${value}`;
     case "count":
       return `${value}`;
   }
 }
 
-function parse(field: DescField, text: string): unknown {
-  const kind = kindOf(field);
+function parse({ definition: { kind }, field }: SettingField, text: string): unknown {
   if (kind === "duration") return durationFromMs(atMost(parseDuration(text)));
   if (kind === "switch") return text === "on";
   const value = kind === "size" ? parseSize(text) : parseCount(text);

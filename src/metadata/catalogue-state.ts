@@ -17,11 +17,12 @@ import {
 } from "../base/codec.ts";
 import { never } from "../base/errors.ts";
 import { parsePartitionName, partitionName } from "../base/partitions.ts";
+import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import { isServerTopic } from "../base/topic-names.ts";
 import { type Refusal, refuse } from "../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME, DEFAULT_TOPIC_NAME } from "../topics/names.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
-import { TOPIC_SETTING_TABLE, TOPIC_SETTINGS, type TopicSettings } from "../topics/settings.ts";
+import { TOPIC_SETTING_TABLE, type TopicSettings } from "../topics/settings.ts";
 import type { TopicFilter } from "../topics/topics.ts";
 import { ArchiveState, SERVER_ARCHIVE } from "./archive-state.ts";
 import { type CatalogueEntry, TOPIC_ENTRY, TopicTable } from "./catalogue-topics.ts";

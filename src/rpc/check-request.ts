@@ -11,6 +11,11 @@ import { GRANTS_PER_HOLDER_MAX } from "../access/access-state.ts";
 import { isCallerName } from "../access/caller.ts";
 import { isTopicPattern } from "../access/grants.ts";
 import { PARTITION_COUNT_MAX } from "../base/partitions.ts";
+import {
+  GROUP_SETTINGS,
+  type SettingDefinitions,
+  TOPIC_SETTINGS,
+} from "../base/setting-definitions.ts";
 import { parseHostPort } from "../base/text.ts";
 import { KIB } from "../base/units.ts";
 import { SERVER_TEXTS } from "../metadata/members.ts";
@@ -32,7 +37,6 @@ import {
   TOPIC_NAME_LENGTH,
   ZONE,
 } from "../topics/names.ts";
-import { GROUP_SETTINGS, TOPIC_SETTINGS } from "../topics/settings.ts";
 import { toMilliseconds, unknownFieldError } from "./fields.ts";
 import { decodeRequest } from "./protobuf.ts";
 import { hasTooManyFields, tooManyValues } from "./value-count.ts";
@@ -117,8 +121,14 @@ const CALLER_NAME = {
 const RESTORE_SOURCE = { min: 1, max: 200 };
 const GRANTS = { min: 1, max: GRANTS_PER_HOLDER_MAX };
 
-/** Checked with the other settings of the topic or group. */
-const setting = ({ min, max }: FieldLimit): FieldLimit => ({ min, max, isCheckedLater: true });
+/** The ranges of the numeric settings, which are checked with the other settings of the topic or group. */
+function settingLimits(definitions: SettingDefinitions): Record<string, FieldLimit> {
+  const limits: Record<string, FieldLimit> = {};
+  for (const { field, kind, min, max } of Object.values(definitions)) {
+    if (kind !== "switch" && kind !== "choice") limits[field] = { min, max, isCheckedLater: true };
+  }
+  return limits;
+}
 
 /** By message and field. */
 export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, FieldLimit>>>> = {
@@ -146,21 +156,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   },
 
   "proglog.v1.CreateTopicRequest": { topic: { ...TOPIC_NAME_LENGTH, check: checkTopicName } },
-  "proglog.v1.TopicSettings": {
-    max_record_bytes: setting(TOPIC_SETTINGS.maxRecordBytes),
-    max_segment_bytes: setting(TOPIC_SETTINGS.maxSegmentBytes),
-    max_segment_records: setting(TOPIC_SETTINGS.maxSegmentRecords),
-    retention_age: setting(TOPIC_SETTINGS.retentionAgeMs),
-    retention_bytes: setting(TOPIC_SETTINGS.retentionBytes),
-    replication_factor: setting(TOPIC_SETTINGS.replicationFactor),
-    conflict_window_records: setting(TOPIC_SETTINGS.conflictWindowRecords),
-    compaction_min_lag: setting(TOPIC_SETTINGS.compactionMinLagMs),
-    compaction_max_lag: setting(TOPIC_SETTINGS.compactionMaxLagMs),
-    deletion_retention: setting(TOPIC_SETTINGS.deletionRetentionMs),
-    deduplication_window: setting(TOPIC_SETTINGS.deduplicationWindowMs),
-    max_delay: setting(TOPIC_SETTINGS.maxDelayMs),
-    partitions: setting(TOPIC_SETTINGS.partitions),
-  },
+  "proglog.v1.TopicSettings": settingLimits(TOPIC_SETTINGS),
   "proglog.v1.GetTopicRequest": { topic: TOPIC },
   "proglog.v1.ListTopicsRequest": { page_token: PAGE_TOKEN },
   "proglog.v1.UpdateTopicRequest": { topic: TOPIC },
@@ -169,14 +165,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.FindOffsetRequest": { topic: TOPIC, last_records: ANY, append_time_unix_us: ANY },
 
   "proglog.v1.CreateGroupRequest": { ...IN_GROUP, ...START },
-  "proglog.v1.GroupSettings": {
-    lease: setting(GROUP_SETTINGS.leaseMs),
-    retry_delay: setting(GROUP_SETTINGS.retryDelayMs),
-    max_attempts: setting(GROUP_SETTINGS.attemptsMax),
-    max_open_records: setting(GROUP_SETTINGS.openMax),
-    max_aside_records: setting(GROUP_SETTINGS.asideMax),
-    max_keys_behind: setting(GROUP_SETTINGS.keysBehindMax),
-  },
+  "proglog.v1.GroupSettings": settingLimits(GROUP_SETTINGS),
   "proglog.v1.GetGroupRequest": IN_GROUP,
   "proglog.v1.ListGroupsRequest": { topic: TOPIC, page_token: PAGE_TOKEN },
   "proglog.v1.ListKafkaGroupsRequest": { topic: TOPIC },

@@ -1,6 +1,6 @@
+import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import { DAY_MS, GIB, HOUR_MS, KIB, MIB } from "../base/units.ts";
 import type { TopicSettingName } from "../topics/settings.ts";
-import { TOPIC_SETTINGS } from "../topics/settings.ts";
 import {
   ARCHIVE_PLACE,
   BOOTSTRAP_COUNT,

@@ -1,9 +1,9 @@
 import { ProglogError } from "../base/errors.ts";
+import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import { KIB, parseDuration } from "../base/units.ts";
 import { fieldText, type HttpHeaders } from "../http/stream.ts";
 import { idOfIdempotencyKey } from "../service/log/idempotency-key.ts";
 import { fieldError } from "../service/request-errors.ts";
-import { TOPIC_SETTINGS } from "../topics/settings.ts";
 import type { RecordOptions } from "../topics/topics.ts";
 import { isJson } from "./json-syntax.ts";
 import type { ProducerPlace, StreamPlace } from "./state.ts";

@@ -1,7 +1,11 @@
 import { type ByteReader, type ByteWriter, NewerFormatError } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
-import { PARTITION_COUNT_MAX } from "../base/partitions.ts";
-import { DAY_MS, GIB, KIB, MIB, printSetting } from "../base/units.ts";
+import {
+  GROUP_SETTINGS,
+  type SettingDefinition,
+  TOPIC_SETTINGS,
+} from "../base/setting-definitions.ts";
+import { printSetting } from "../base/units.ts";
 import {
   isKafkaConfigName,
   KAFKA_CONFIG_NAMES,
@@ -9,19 +13,6 @@ import {
   type KafkaConfigs,
   kafkaConfigLengthMax,
 } from "./kafka-configs.ts";
-
-interface SettingRule {
-  /** What stands for it in commands and states: never changed, never used again. */
-  readonly tag: number;
-  /** The range, both ends included. */
-  readonly min: number;
-  readonly max: number;
-  /** 0 is allowed too, and means off. */
-  readonly orZero?: true;
-  readonly fallback: number;
-  /** Feature level without which it cannot be set; default 1. */
-  readonly level?: number;
-}
 
 /** A setting whose value is a text of printable ASCII characters. It has no default. */
 interface TextRule {
@@ -39,23 +30,21 @@ class SettingTable<N extends string, T extends string = never> {
   /** By rising tag. */
   readonly names: readonly (N | T)[];
   readonly fallbacks: Readonly<Record<N, number>>;
-  readonly #rules: Readonly<Record<N | T, SettingRule | TextRule>>;
+  readonly #rules: Readonly<Record<N | T, SettingDefinition | TextRule>>;
   readonly #owner: string;
 
-  /**
-   * @param rules by rising tag
-   * @param owner "topic" or "group", for errors
-   * @param textRules by rising tag, after those of `rules`
-   */
+  /** @param owner "topic" or "group", for errors */
   constructor(
-    rules: Readonly<Record<N, SettingRule>>,
+    rules: Readonly<Record<N, SettingDefinition>>,
     owner: string,
     textRules: Readonly<Record<T, TextRule>>,
   ) {
     this.#rules = { ...rules, ...textRules };
     this.#owner = owner;
-    this.names = Object.keys(this.#rules) as (N | T)[];
-    const fallbacks = (Object.keys(rules) as N[]).map((name) => [name, rules[name].fallback]);
+    const byTag = (one: N | T, other: N | T) => this.#rules[one].tag - this.#rules[other].tag;
+    this.names = (Object.keys(this.#rules) as (N | T)[]).sort(byTag);
+    const numeric = (Object.keys(rules) as N[]).sort(byTag);
+    const fallbacks = numeric.map((name) => [name, rules[name].fallback]);
     this.fallbacks = Object.fromEntries(fallbacks) as Record<N, number>;
   }
 
@@ -75,7 +64,7 @@ class SettingTable<N extends string, T extends string = never> {
     for (const name of this.names) {
       const value: unknown = settings[name];
       if (value === undefined) continue;
-      const rule: SettingRule | TextRule = this.#rules[name];
+      const rule: SettingDefinition | TextRule = this.#rules[name];
       if ("lengthMax" in rule) checkText(name, rule, value as string);
       else if (!isAllowed(rule, value as number)) throw settingError(name, rule, value as number);
       result[name] = value;
@@ -131,13 +120,13 @@ function checkText(name: string, { lengthMax }: TextRule, value: string): void {
   throw new ProglogError("SETTING_INVALID", message, { metadata: { field: name } });
 }
 
-function isAllowed(rule: SettingRule, value: number): boolean {
+function isAllowed(rule: SettingDefinition, value: number): boolean {
   if (!Number.isSafeInteger(value)) return false;
   if (value === 0 && rule.orZero === true) return true;
   return value >= rule.min && value <= rule.max;
 }
 
-function settingError(name: string, rule: SettingRule, value: number): ProglogError {
+function settingError(name: string, rule: SettingDefinition, value: number): ProglogError {
   const off = rule.orZero === true ? "0 or " : "";
   const [given, min, max] = [value, rule.min, rule.max].map((one) => printSetting(name, one));
   return new ProglogError(
@@ -147,53 +136,9 @@ function settingError(name: string, rule: SettingRule, value: number): ProglogEr
   );
 }
 
-/** 100,000 days: no sum of a time and an age leaves the safe integers. */
-const AGE = { min: 1_000, max: 100_000 * DAY_MS, orZero: true } as const;
-
 /** The hash of a key determines its partition; clients choose the partitions. */
 export const PARTITIONED_BY_KEY = 0;
 export const PARTITIONED_BY_CLIENT = 1;
-
-/**
- * Every setting of a topic, its range (both ends included) and the default unless configured. The
- * server's settings for topics that do not say take the same ranges from here.
- */
-export const TOPIC_SETTINGS = {
-  /** Largest record in bytes, with what the server adds to it (ENVELOPE_BYTES_MAX). */
-  maxRecordBytes: { tag: 1, min: KIB, max: 100 * MIB, fallback: MIB },
-  /** A segment is closed when its store reaches so many bytes, or when it has so many records. */
-  maxSegmentBytes: { tag: 2, min: KIB, max: GIB, fallback: 64 * MIB },
-  maxSegmentRecords: { tag: 3, min: 1, max: 16_777_216, fallback: 1_048_576 },
-  /** Records may be removed so many milliseconds after they were appended; 0: never by age. */
-  retentionAgeMs: { tag: 4, ...AGE, fallback: 0 },
-  /** The oldest records may be removed when the topic is larger on disk; 0: never by size. */
-  retentionBytes: { tag: 5, min: 0, max: Number.MAX_SAFE_INTEGER, fallback: 0 },
-  /** Servers that hold the topic: a target. */
-  replicationFactor: { tag: 6, min: 1, max: 7, fallback: 3 },
-  /**
-   * Conditions over keys can look back on so many of the last records. Outcomes depend on it, so the fallback never
-   * changes, and no server can be configured to another one.
-   */
-  conflictWindowRecords: { tag: 7, min: 1, max: 1_048_576, fallback: 32_768, level: 4 },
-  /** 1: of each key only the latest record is kept; 0: all are. */
-  compaction: { tag: 8, min: 0, max: 1, fallback: 0, level: 4 },
-  /** Records that are younger, in milliseconds, are not compacted. */
-  compactionMinLagMs: { tag: 9, ...AGE, fallback: 0, level: 4 },
-  /** Compaction begins when a record has waited for it so long, in milliseconds; 0: only when it is worth while. */
-  compactionMaxLagMs: { tag: 10, ...AGE, fallback: 7 * DAY_MS, level: 4 },
-  /** How long a deletion mark stays for readers, in milliseconds, after what it deletes is gone. */
-  deletionRetentionMs: { tag: 11, ...AGE, fallback: DAY_MS, level: 4 },
-  /** How long record IDs are remembered, in milliseconds. Outcomes depend on it, so the fallback never changes. */
-  deduplicationWindowMs: { tag: 12, min: AGE.min, max: AGE.max, fallback: DAY_MS, level: 9 },
-  /** 1: every record gets a header that names its writer. Outcomes depend on it, so the fallback never changes. */
-  stampWriter: { tag: 13, min: 0, max: 1, fallback: 0, level: 9 },
-  /** The longest delay of a record, in milliseconds; 0: delayed records are refused. */
-  maxDelayMs: { tag: 14, ...AGE, fallback: 30 * DAY_MS, level: 9 },
-  /** It never changes. Only the partitions of a partitioned topic have this setting and the next. */
-  partitions: { tag: 15, min: 1, max: PARTITION_COUNT_MAX, fallback: 1, level: 9 },
-  /** {@link PARTITIONED_BY_KEY} or {@link PARTITIONED_BY_CLIENT}. It never changes. */
-  partitioning: { tag: 16, min: 0, max: 1, fallback: PARTITIONED_BY_KEY, level: 9 },
-} as const satisfies Record<string, SettingRule>;
 
 export type TopicSettingName = keyof typeof TOPIC_SETTINGS;
 
@@ -234,7 +179,7 @@ export function effectiveSettings(
 /** The feature level without which the setting cannot be set. */
 export function levelOfSetting(name: StoredSettingName): number {
   if (isKafkaConfigName(name)) return KAFKA_CONFIGS.level;
-  const rule: SettingRule = TOPIC_SETTINGS[name];
+  const rule: SettingDefinition = TOPIC_SETTINGS[name];
   return rule.level ?? 1;
 }
 
@@ -242,27 +187,6 @@ export function levelOfSetting(name: StoredSettingName): number {
 export const ORDER_PER_KEY = 0;
 export const ORDER_TOTAL = 1;
 export const ORDER_NONE = 2;
-
-/** Every setting of a group, its range (both ends included) and its default. Switches are 0 or 1. */
-export const GROUP_SETTINGS = {
-  /** {@link ORDER_PER_KEY} and so on. Never changes. */
-  order: { tag: 1, min: 0, max: 2, fallback: ORDER_PER_KEY },
-  leaseMs: { tag: 2, min: 1_000, max: 12 * 3_600_000, fallback: 30_000 },
-  /** Failed attempts after which a record is set aside. */
-  attemptsMax: { tag: 3, min: 1, max: 100, fallback: 5 },
-  /** Delay after the first failed attempt. */
-  retryDelayMs: { tag: 4, min: 0, max: 600_000, fallback: 1_000 },
-  /** Records in flight or waiting to be delivered again. */
-  openMax: { tag: 5, min: 1, max: 10_000, fallback: 1_000 },
-  /** With so many records set aside, nothing is delivered. */
-  asideMax: { tag: 6, min: 1, max: 10_000, fallback: 1_000 },
-  /** Keys of which records behind the position were not delivered yet. */
-  keysBehindMax: { tag: 7, min: 1, max: 100_000, fallback: 10_000 },
-  /** A record that is set aside lets its key go on. */
-  continuesPastAside: { tag: 8, min: 0, max: 1, fallback: 0 },
-  /** Retention waits for the group. */
-  holdsRetention: { tag: 9, min: 0, max: 1, fallback: 0 },
-} as const satisfies Record<string, SettingRule>;
 
 export type GroupSettingName = keyof typeof GROUP_SETTINGS;
 

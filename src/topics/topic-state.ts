@@ -1,4 +1,5 @@
 import { assert, InvariantError } from "../base/errors.ts";
+import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import type { AppendCommand, UnchangedHashes } from "./batches.ts";
 import type { CommandOf, TopicCommand } from "./commands.ts";
 import { type Erasure, erasureAfter } from "./delays/erasure.ts";
@@ -16,7 +17,7 @@ import { clientIdOf } from "./producer-owners.ts";
 import { type AppendedBatch, ProducerTable } from "./producers.ts";
 import type { RestoredOutcome, RestorePoint } from "./restore.ts";
 import { endRestore, restoreBlock, restoreStatePiece } from "./restore-commands.ts";
-import { TOPIC_SETTING_TABLE, TOPIC_SETTINGS, type TopicSettings } from "./settings.ts";
+import { TOPIC_SETTING_TABLE, type TopicSettings } from "./settings.ts";
 import {
   type ArchivedPoint,
   type CompactionPoint,

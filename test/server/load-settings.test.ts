@@ -3,6 +3,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { TOPIC_SETTINGS } from "../../src/base/setting-definitions.ts";
 import {
   isLoopback,
   loadSettings,
@@ -12,7 +13,7 @@ import {
 } from "../../src/server/load-settings.ts";
 import { envNameOf, SETTING_NAMES, settingOf } from "../../src/server/settings.ts";
 import type { TopicSettingName } from "../../src/topics/settings.ts";
-import { TOPIC_SETTING_TABLE, TOPIC_SETTINGS } from "../../src/topics/settings.ts";
+import { TOPIC_SETTING_TABLE } from "../../src/topics/settings.ts";
 
 function failure(run: () => unknown): string {
   try {

@@ -3,17 +3,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MalformedBytesError, type RecordSpans, spansOf } from "../../src/base/bytes.ts";
+import { TOPIC_SETTINGS } from "../../src/base/setting-definitions.ts";
 import {
   type CatalogueCommand,
   decodeCatalogueCommand,
   encodeCatalogueCommand,
 } from "../../src/metadata/catalogue-state.ts";
 import { decodeEntry, encodeEntry, type ProposedCommand } from "../../src/topics/commands.ts";
-import {
-  TOPIC_SETTINGS,
-  type TopicSettingName,
-  type TopicSettings,
-} from "../../src/topics/settings.ts";
+import type { TopicSettingName, TopicSettings } from "../../src/topics/settings.ts";
 import { commandsOf } from "../metadata/catalogue-arbitrary.ts";
 import fc, { anyText } from "../support/fast-check.ts";
 import { runGolden } from "../support/golden.ts";

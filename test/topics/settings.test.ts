@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../../src/base/bytes.ts";
 import { hasReason } from "../../src/base/errors.ts";
+import { TOPIC_SETTINGS } from "../../src/base/setting-definitions.ts";
 import { isServerTopic } from "../../src/base/topic-names.ts";
 import { checkProducerId, checkTopicName } from "../../src/topics/names.ts";
 import type { TopicSettingName } from "../../src/topics/settings.ts";
@@ -11,7 +12,6 @@ import {
   DEFAULT_TOPIC_SETTINGS,
   effectiveSettings,
   TOPIC_SETTING_TABLE,
-  TOPIC_SETTINGS,
 } from "../../src/topics/settings.ts";
 import fc from "../support/fast-check.ts";
 

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { TOPIC_SETTINGS } from "../../src/base/setting-definitions.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { TOPIC_ENTRY_BYTES_MAX } from "../../src/metadata/catalogue-topics.ts";
 import { KNOWN_SERVER_COUNT_MAX, MEMBER_COUNT_MAX } from "../../src/metadata/members.ts";
@@ -10,7 +11,6 @@ import { FENCING_SCOPES_MAX } from "../../src/topics/fencing.ts";
 import { FENCING_SCOPE } from "../../src/topics/names.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
-import { TOPIC_SETTINGS } from "../../src/topics/settings.ts";
 import { TIME_RESETS_MAX, TopicState } from "../../src/topics/topic-state.ts";
 import { applyCommand } from "./apply-command.ts";
 

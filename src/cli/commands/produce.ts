@@ -1,11 +1,11 @@
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
+import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { KIB, MIB, printSize } from "../../base/units.ts";
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
 import { encodedBytes, encodeFrame, type RecordFrame } from "../../client-core/records.ts";
 import { choice, duration, integer, size } from "../../server/setting-types.ts";
 import { idOfRecord, RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
 import { clientTimeBytesOf } from "../../topics/record.ts";
-import { TOPIC_SETTINGS } from "../../topics/settings.ts";
 import type { OptionFields } from "../batch-options.ts";
 import type { Failure } from "../client/failure.ts";
 import { WriteError } from "../client/pipelined-writer.ts";

@@ -1,3 +1,4 @@
+import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import type { TopicEnvironment } from "../../service/kafka/topics.ts";
 import {
   cleanupPolicyOf,
@@ -6,11 +7,7 @@ import {
   type KafkaConfigName,
   SEGMENT_MS_DEFAULT,
 } from "../../topics/kafka-configs.ts";
-import {
-  type EffectiveSettings,
-  TOPIC_SETTINGS,
-  type TopicSettingName,
-} from "../../topics/settings.ts";
+import type { EffectiveSettings, TopicSettingName } from "../../topics/settings.ts";
 
 /* Kafka's topic settings ("configs"), and what each of them means here. docs/reference/kafka-settings.md explains it. */
 

@@ -1,10 +1,10 @@
 import { KafkaError } from "../../base/kafka-errors.ts";
+import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { CHECK_CREATION, PREPARE_TOPIC } from "../../service/kafka/topics.ts";
 import { CREATE_TOPIC } from "../../service/topics.ts";
 import {
   effectiveSettings,
   PARTITIONED_BY_CLIENT,
-  TOPIC_SETTINGS,
   type TopicSettings,
 } from "../../topics/settings.ts";
 import { uuidOf } from "../addressing.ts";

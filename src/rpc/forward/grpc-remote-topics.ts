@@ -16,7 +16,7 @@ import type { CreateRequest, UpdateRequest } from "../../service/topics.ts";
 import { DEFAULT_TOPIC_SETTINGS, effectiveSettings } from "../../topics/settings.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
 import { readKafkaConfigs, toKafkaConfigsField } from "../services/kafka-configs-field.ts";
-import { toSettings, toSettingsMessage, toUpdateMask } from "../services/topic-service.ts";
+import { TOPIC_FIELDS } from "../services/setting-fields.ts";
 import type { ForwardingClient } from "./forwarding-client.ts";
 import { toConsistencyField } from "./grpc-remote-log.ts";
 
@@ -33,7 +33,7 @@ export class GrpcRemoteTopics implements RemoteTopics {
   async create(attempt: Attempt, { settings, topic }: CreateRequest): Promise<TopicInfo> {
     const fields = {
       topic,
-      settings: toSettingsMessage(settings),
+      settings: TOPIC_FIELDS.toMessage(settings),
       kafkaConfigs: toKafkaConfigsField(settings),
     };
     return toInfo(await this.#call(attempt, METHODS.createTopic, fields));
@@ -45,9 +45,9 @@ export class GrpcRemoteTopics implements RemoteTopics {
   }
 
   async update(attempt: Attempt, { changes, cleared, topic }: UpdateRequest): Promise<TopicInfo> {
-    const updateMask = toUpdateMask(changes, cleared);
+    const updateMask = TOPIC_FIELDS.toUpdateMask(changes, cleared);
     const kafkaConfigs = toKafkaConfigsField(changes, cleared);
-    const fields = { topic, settings: toSettingsMessage(changes), updateMask, kafkaConfigs };
+    const fields = { topic, settings: TOPIC_FIELDS.toMessage(changes), updateMask, kafkaConfigs };
     return toInfo(await this.#call(attempt, METHODS.updateTopic, fields));
   }
 
@@ -74,9 +74,9 @@ function toInfo({ topic }: { readonly topic?: Topic | undefined }): TopicInfo {
     name: topic.name,
     id: Number(topic.id),
     createTimeUs: Number(seconds) * 1_000_000 + Math.floor(nanos / 1_000),
-    settings: { ...toSettings(topic.settings), ...configs },
+    settings: { ...TOPIC_FIELDS.read(topic.settings), ...configs },
     effectiveSettings: effectiveSettings(
-      { ...toSettings(topic.effectiveSettings), ...configs },
+      { ...TOPIC_FIELDS.read(topic.effectiveSettings), ...configs },
       DEFAULT_TOPIC_SETTINGS,
     ),
   };

@@ -2,11 +2,8 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import { fromBinary } from "@bufbuild/protobuf";
 import { RECEIVE_RESPONSE_RECORDS_NUMBER } from "../../gen/fields.ts";
 import {
-  GroupOrder,
   type GroupSchema,
   GroupService,
-  type GroupSettings as GroupSettingsMessage,
-  type GroupSettingsSchema,
   Outcome,
   ReachedLimit,
   ReceiveRequestSchema,
@@ -35,7 +32,6 @@ import type { TopicRequest } from "../../service/operation.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import type { Settlement } from "../../topics/groups/commands.ts";
 import type { Halt } from "../../topics/groups/state.ts";
-import type { GroupSettingName, GroupSettings } from "../../topics/settings.ts";
 import type { GroupInfo } from "../../topics/topics.ts";
 import { checkKnownFields, readRequest } from "../check-request.ts";
 import {
@@ -44,7 +40,6 @@ import {
   toDuration,
   toMilliseconds,
   toSafeInteger,
-  toSetting,
   toStart,
   toTimestamp,
   toTopicRequest,
@@ -68,7 +63,7 @@ import {
 } from "./partitioned-groups.ts";
 import { findReadyPartitions } from "./ready-partitions.ts";
 import { encodeReceiveResponse, takeSettlements } from "./receive-messages.ts";
-import { toChanges, withFieldNames } from "./topic-service.ts";
+import { GROUP_FIELDS } from "./setting-fields.ts";
 
 /** `proglog.v1.GroupService`, by the local names of its methods. */
 export function groupService(forwarding: ForwardingClient): Readonly<Record<string, Method>> {
@@ -77,8 +72,7 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
     group: toMessage(topic, info),
   });
   return {
-    createGroup: withFieldNames(
-      FIELDS,
+    createGroup: GROUP_FIELDS.withFieldNames(
       spanning(
         messages(
           method.createGroup,
@@ -86,7 +80,7 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
           (message) => ({
             ...toGroupRequest(message),
             start: toStart(message.start),
-            settings: toSettings(message.settings),
+            settings: GROUP_FIELDS.read(message.settings),
           }),
           toResponse,
         ),
@@ -149,15 +143,14 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
       }),
     ),
 
-    updateGroup: withFieldNames(
-      FIELDS,
+    updateGroup: GROUP_FIELDS.withFieldNames(
       spanning(
         messages(
           method.updateGroup,
           UPDATE_GROUP,
           (message) => ({
             ...toGroupRequest(message),
-            ...toChanges(FIELDS, toSettings(message.settings), message.updateMask),
+            ...GROUP_FIELDS.readUpdate(message.settings, message.updateMask),
           }),
           toResponse,
         ),
@@ -314,58 +307,6 @@ function toOffsets(offsets: readonly bigint[], field: string): readonly number[]
   return offsets.map((offset) => toSafeInteger(offset, field));
 }
 
-/** By the values of `ORDER_PER_KEY` and so on: 0, 1 and 2. */
-const ORDERS: readonly GroupOrder[] = [GroupOrder.PER_KEY, GroupOrder.TOTAL, GroupOrder.NONE];
-
-/** Names of settings in the proto file, as in errors and field masks. */
-const FIELDS = {
-  order: "order",
-  leaseMs: "lease",
-  attemptsMax: "max_attempts",
-  retryDelayMs: "retry_delay",
-  openMax: "max_open_records",
-  asideMax: "max_aside_records",
-  keysBehindMax: "max_keys_behind",
-  continuesPastAside: "continue_past_aside",
-  holdsRetention: "holds_retention",
-} as const satisfies Record<GroupSettingName, string>;
-
-/** Settings of a request. Ranges are checked below. */
-function toSettings(message: GroupSettingsMessage | undefined): GroupSettings {
-  if (message === undefined) return {};
-  const { order, lease, maxAttempts, retryDelay, maxOpenRecords } = message;
-  const { maxAsideRecords, maxKeysBehind, continuePastAside, holdsRetention } = message;
-  const settings: Record<GroupSettingName, number | undefined> = {
-    order: order === GroupOrder.UNSPECIFIED ? undefined : ORDERS.indexOf(order),
-    leaseMs: lease && toSetting(toMilliseconds, lease, "settings.lease"),
-    attemptsMax: maxAttempts,
-    retryDelayMs: retryDelay && toSetting(toMilliseconds, retryDelay, "settings.retry_delay"),
-    openMax: maxOpenRecords,
-    asideMax: maxAsideRecords,
-    keysBehindMax: maxKeysBehind,
-    continuesPastAside: continuePastAside === undefined ? undefined : Number(continuePastAside),
-    holdsRetention: holdsRetention === undefined ? undefined : Number(holdsRetention),
-  };
-  const set = Object.entries(settings).filter(([, value]) => value !== undefined);
-  return Object.fromEntries(set) as GroupSettings;
-}
-
-function toSettingsMessage(settings: GroupSettings): MessageInitShape<typeof GroupSettingsSchema> {
-  const { order, leaseMs, attemptsMax, retryDelayMs, openMax, asideMax, keysBehindMax } = settings;
-  const { continuesPastAside, holdsRetention } = settings;
-  return {
-    ...(order !== undefined && { order: ORDERS[order] ?? GroupOrder.UNSPECIFIED }),
-    ...(leaseMs !== undefined && { lease: toDuration(leaseMs) }),
-    ...(attemptsMax !== undefined && { maxAttempts: attemptsMax }),
-    ...(retryDelayMs !== undefined && { retryDelay: toDuration(retryDelayMs) }),
-    ...(openMax !== undefined && { maxOpenRecords: openMax }),
-    ...(asideMax !== undefined && { maxAsideRecords: asideMax }),
-    ...(keysBehindMax !== undefined && { maxKeysBehind: keysBehindMax }),
-    ...(continuesPastAside !== undefined && { continuePastAside: continuesPastAside === 1 }),
-    ...(holdsRetention !== undefined && { holdsRetention: holdsRetention === 1 }),
-  };
-}
-
 const REACHED_LIMITS = {
   moving: ReachedLimit.UNSPECIFIED,
   aside: ReachedLimit.ASIDE_RECORDS,
@@ -380,8 +321,8 @@ function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof Grou
     topic,
     name,
     createTime: toTimestamp(createTimeUs),
-    settings: toSettingsMessage(settings),
-    effectiveSettings: toSettingsMessage(effectiveSettings),
+    settings: GROUP_FIELDS.toMessage(settings),
+    effectiveSettings: GROUP_FIELDS.toMessage(effectiveSettings),
     status: {
       position: BigInt(status.position),
       lagRecords: BigInt(status.lagRecords),

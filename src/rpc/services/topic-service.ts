@@ -1,14 +1,5 @@
-import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { FieldMask } from "@bufbuild/protobuf/wkt";
-import { hasReason, ProglogError } from "../../base/errors.ts";
 import type { ArchiveStatus, PartitionRoute } from "../../cluster/cluster-view.ts";
-import {
-  Partitioning,
-  TopicService,
-  type TopicSettings as TopicSettingsMessage,
-  type TopicSettingsSchema,
-} from "../../gen/proglog/v1/topic_service_pb.ts";
-import { fieldError } from "../../service/request-errors.ts";
+import { TopicService } from "../../gen/proglog/v1/topic_service_pb.ts";
 import {
   CREATE_TOPIC,
   DELETE_TOPIC,
@@ -18,23 +9,13 @@ import {
   TRIM_TOPIC,
   UPDATE_TOPIC,
 } from "../../service/topics.ts";
-import {
-  PARTITIONED_BY_CLIENT,
-  PARTITIONED_BY_KEY,
-  type StoredSettingName,
-  type TopicSettingName,
-  type TopicSettings,
-} from "../../topics/settings.ts";
 import type { DeduplicationStatus, TopicInfo } from "../../topics/topics.ts";
 import {
   pageOf,
   readPage,
   toConsistency,
   toDuration,
-  toMilliseconds,
   toOffsetValue,
-  toSafeInteger,
-  toSetting,
   toStart,
   toTimestamp,
   toTopicRequest,
@@ -44,6 +25,7 @@ import type { Method } from "../method.ts";
 import { spanning } from "../spanning.ts";
 import { readKafkaConfigs, toKafkaConfigsField } from "./kafka-configs-field.ts";
 import { getPartitionedTopic, updatePartitionedTopic } from "./partitioned-topics.ts";
+import { TOPIC_FIELDS } from "./setting-fields.ts";
 
 export interface ServerSelf {
   readonly serverId: string;
@@ -59,14 +41,13 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
   const { method } = TopicService;
   const toResponse = (info: TopicInfo) => ({ topic: toTopicMessage(info) });
   return {
-    createTopic: withFieldNames(
-      FIELDS,
+    createTopic: TOPIC_FIELDS.withFieldNames(
       messages(
         method.createTopic,
         CREATE_TOPIC,
         ({ topic, settings, kafkaConfigs }) => ({
           topic,
-          settings: { ...toSettings(settings), ...readKafkaConfigs(kafkaConfigs).changes },
+          settings: { ...TOPIC_FIELDS.read(settings), ...readKafkaConfigs(kafkaConfigs).changes },
         }),
         toResponse,
       ),
@@ -124,14 +105,13 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
       },
     ),
 
-    updateTopic: withFieldNames(
-      FIELDS,
+    updateTopic: TOPIC_FIELDS.withFieldNames(
       spanning(
         messages(
           method.updateTopic,
           UPDATE_TOPIC,
           ({ topic, settings, updateMask, kafkaConfigs }) => {
-            const ours = toChanges<TopicSettingName>(FIELDS, toSettings(settings), updateMask);
+            const ours = TOPIC_FIELDS.readUpdate(settings, updateMask);
             const { changes, cleared } = readKafkaConfigs(kafkaConfigs);
             return {
               topic,
@@ -193,149 +173,15 @@ function leaderOf(route: PartitionRoute, self: ServerSelf | undefined) {
   return { ...self, term: BigInt(route.term ?? 0) };
 }
 
-/** Names of settings in the proto file, as in errors and field masks. */
-const FIELDS = {
-  maxRecordBytes: "max_record_bytes",
-  maxSegmentBytes: "max_segment_bytes",
-  maxSegmentRecords: "max_segment_records",
-  retentionAgeMs: "retention_age",
-  retentionBytes: "retention_bytes",
-  replicationFactor: "replication_factor",
-  conflictWindowRecords: "conflict_window_records",
-  compaction: "compaction",
-  compactionMinLagMs: "compaction_min_lag",
-  compactionMaxLagMs: "compaction_max_lag",
-  deletionRetentionMs: "deletion_retention",
-  deduplicationWindowMs: "deduplication_window",
-  stampWriter: "stamp_writer",
-  maxDelayMs: "max_delay",
-  partitions: "partitions",
-  partitioning: "partitioning",
-} as const satisfies Record<TopicSettingName, string>;
-
-const NUMBERS = [
-  ...["maxRecordBytes", "maxSegmentBytes", "maxSegmentRecords"],
-  ...["replicationFactor", "conflictWindowRecords", "partitions"],
-] as const satisfies readonly TopicSettingName[];
-
-/** Settings that are durations, by their fields. */
-const AGES = [
-  ["retentionAgeMs", "retentionAge"],
-  ["compactionMinLagMs", "compactionMinLag"],
-  ["compactionMaxLagMs", "compactionMaxLag"],
-  ["deletionRetentionMs", "deletionRetention"],
-  ["deduplicationWindowMs", "deduplicationWindow"],
-  ["maxDelayMs", "maxDelay"],
-] as const satisfies (readonly [TopicSettingName, keyof TopicSettingsMessage])[];
-
-/** Settings of a request. Ranges are checked later. @throws SETTING_INVALID */
-export function toSettings(message: TopicSettingsMessage | undefined): TopicSettings {
-  const settings: { -readonly [N in TopicSettingName]?: number } = {};
-  if (message === undefined) return settings;
-  const { compaction, partitioning, retentionBytes, stampWriter } = message;
-  if (partitioning !== undefined) {
-    const isByClient = partitioning === Partitioning.CLIENT;
-    settings.partitioning = isByClient ? PARTITIONED_BY_CLIENT : PARTITIONED_BY_KEY;
-  }
-  if (stampWriter !== undefined) settings.stampWriter = Number(stampWriter);
-  if (compaction !== undefined) settings.compaction = Number(compaction);
-  if (retentionBytes !== undefined) {
-    const field = "settings.retention_bytes";
-    settings.retentionBytes = toSetting(toSafeInteger, retentionBytes, field);
-  }
-  for (const name of NUMBERS) {
-    const value = message[name];
-    if (value !== undefined) settings[name] = value;
-  }
-  for (const [name, field] of AGES) {
-    const age = message[field];
-    if (age === undefined) continue;
-    settings[name] = toSetting(toMilliseconds, age, `settings.${FIELDS[name]}`);
-  }
-  return settings;
-}
-
-export function toSettingsMessage(
-  settings: TopicSettings,
-): MessageInitShape<typeof TopicSettingsSchema> {
-  const { retentionBytes, compaction, partitioning, stampWriter, ...rest } = settings;
-  const message: MessageInitShape<typeof TopicSettingsSchema> = {
-    ...rest,
-    ...(retentionBytes !== undefined && { retentionBytes: BigInt(retentionBytes) }),
-    ...(compaction !== undefined && { compaction: compaction === 1 }),
-    ...(stampWriter !== undefined && { stampWriter: stampWriter === 1 }),
-  };
-  if (partitioning !== undefined) {
-    const isByClient = partitioning === PARTITIONED_BY_CLIENT;
-    message.partitioning = isByClient ? Partitioning.CLIENT : Partitioning.KEY;
-  }
-  for (const [name, field] of AGES) {
-    const ageMs = settings[name];
-    if (ageMs !== undefined) message[field] = toDuration(ageMs);
-  }
-  return message;
-}
-
-/** The inverse of {@link toChanges}. */
-export function toUpdateMask(changes: TopicSettings, cleared: readonly StoredSettingName[]) {
-  const names = namesOf(FIELDS).filter((name) => name in changes || cleared.includes(name));
-  return { paths: names.map((name) => FIELDS[name]) };
-}
-
 function toTopicMessage(info: TopicInfo) {
   return {
     name: info.name,
     id: BigInt(info.id),
     createTime: toTimestamp(info.createTimeUs),
-    settings: toSettingsMessage(info.settings),
-    effectiveSettings: toSettingsMessage(info.effectiveSettings),
+    settings: TOPIC_FIELDS.toMessage(info.settings),
+    effectiveSettings: TOPIC_FIELDS.toMessage(info.effectiveSettings),
     kafkaConfigs: toKafkaConfigsField(info.settings),
   };
-}
-
-/** By the names of settings: those in the proto file, as in errors and field masks. */
-type FieldNames<N extends string> = Readonly<Record<N, string>>;
-
-/**
- * The changes of an update. Without a mask: all settings of the request.
- * @param given settings of the request
- * @returns in `cleared` those that the mask names and the request does not set: they get their defaults back
- * @throws FIELD_INVALID for an unknown path
- */
-export function toChanges<N extends string>(
-  fields: FieldNames<N>,
-  given: Readonly<Partial<Record<N, number>>>,
-  updateMask: FieldMask | undefined,
-) {
-  const paths = updateMask?.paths ?? [];
-  const changes: Partial<Record<N, number>> = paths.length === 0 ? given : {};
-  const cleared: N[] = [];
-  for (const path of new Set(paths)) {
-    const name = namesOf(fields).find((candidate) => fields[candidate] === path);
-    if (name === undefined) throw fieldError("update_mask", `"${path}" is not a setting`);
-    const value = given[name];
-    if (value === undefined) cleared.push(name);
-    else changes[name] = value;
-  }
-  return { changes, cleared };
-}
-
-/** Makes the errors of a method name a setting as the proto file does. */
-export function withFieldNames<N extends string>(fields: FieldNames<N>, method: Method): Method {
-  const explain = (thrown: unknown) => {
-    if (!hasReason(thrown, "SETTING_INVALID")) return thrown;
-    const name = namesOf(fields).find((candidate) => candidate === thrown.metadata["field"]);
-    if (name === undefined) return thrown;
-    return new ProglogError("SETTING_INVALID", thrown.message.replace(name, fields[name]), {
-      metadata: { ...thrown.metadata, field: `settings.${fields[name]}` },
-      cause: thrown,
-    });
-  };
-  return { ...method, explain };
-}
-
-function namesOf<N extends string>(fields: FieldNames<N>): readonly N[] {
-  return Object.keys(fields) as N[];
 }
 
 const DAMAGED_RANGES_MAX = 10;

@@ -1,0 +1,346 @@
+/**
+ * The settings of topics and groups. The replicated state, the API, the CLI and the console derive their lists from these
+ * tables, so a new setting needs a field in the proto file and an entry here. Each client library has public types of its
+ * own, and a test that fails until they have the new field.
+ */
+import { PARTITION_COUNT_MAX } from "./partitions.ts";
+import { DAY_MS, GIB, KIB, MIB } from "./units.ts";
+
+/** Every value is stored as an integer: a duration in milliseconds, a switch as 0 or 1, and a choice as its index. */
+export type SettingKind = "count" | "size" | "duration" | "switch" | "choice";
+
+export interface SettingDefinition {
+  /** Identifies the setting in commands and states. It is never changed or reused. */
+  readonly tag: number;
+  /** The name in the proto file, in errors and in field masks. */
+  readonly field: string;
+  readonly kind: SettingKind;
+  /** The words of a choice. The enum in the proto file numbers them from 1. */
+  readonly choices?: readonly string[];
+  /** The range, with both ends included. */
+  readonly min: number;
+  readonly max: number;
+  /** 0 is allowed too, and turns the setting off. */
+  readonly orZero?: true;
+  /** The default, unless the server's configuration overrides it. */
+  readonly fallback: number;
+  /** The feature level without which it cannot be set. The default is 1. */
+  readonly level?: number;
+  /** It cannot be changed after creation. */
+  readonly isFixed?: true;
+  /** A wrong value loses records, so the console asks before it saves a change. */
+  readonly canRemoveRecords?: true;
+  /** The console lists it after the others. */
+  readonly isAdvanced?: true;
+  /** What the CLI prints in place of 0. */
+  readonly zeroText?: string;
+  /** The CLI's help states no default, and leaves it to the server. */
+  readonly hidesFallback?: true;
+  /** A second flag with the usual term, where the released name uses other words. */
+  readonly alias?: string;
+  /** The description in the CLI's help. */
+  readonly help: string;
+  /** The shorter description in the console. */
+  readonly hint: string;
+}
+
+export type SettingDefinitions<Name extends string = string> = Readonly<
+  Record<Name, SettingDefinition>
+>;
+
+/** The name of a setting in the CLI and the console: the field `max_record_bytes` is `max-record-bytes`. */
+export function flagOf({ field }: SettingDefinition): string {
+  return field.replaceAll("_", "-");
+}
+
+const SWITCH = { kind: "switch", min: 0, max: 1 } as const;
+
+/** With at most 100,000 days, the sum of a time and an age is always a safe integer. */
+const AGE = { kind: "duration", min: 1_000, max: 100_000 * DAY_MS, orZero: true } as const;
+
+/** The settings of a topic, in the order in which the CLI lists them. */
+export const TOPIC_SETTINGS = {
+  /** Only the partitions of a partitioned topic store this setting and the next. */
+  partitions: {
+    tag: 15,
+    field: "partitions",
+    kind: "count",
+    min: 1,
+    max: PARTITION_COUNT_MAX,
+    fallback: 1,
+    level: 9,
+    isFixed: true,
+    help: "Number of partitions. It cannot be changed after the topic is created.",
+    hint: "Number of partitions. It cannot be changed. The other settings apply to each partition.",
+  },
+  partitioning: {
+    tag: 16,
+    field: "partitioning",
+    kind: "choice",
+    choices: ["key", "client"],
+    min: 0,
+    max: 1,
+    fallback: 0,
+    level: 9,
+    isFixed: true,
+    help: "Whether the hash of a record's key or the client selects its partition. It cannot be changed after the topic is created.",
+    hint: "Whether the key or the client selects a record's partition. It cannot be changed.",
+  },
+  /** It includes what the server adds to a record (ENVELOPE_BYTES_MAX). */
+  maxRecordBytes: {
+    tag: 1,
+    field: "max_record_bytes",
+    kind: "size",
+    min: KIB,
+    max: 100 * MIB,
+    fallback: MIB,
+    hidesFallback: true,
+    help: "Maximum size of a record, including about 30 bytes that the server adds.",
+    hint: "Maximum size of a record.",
+  },
+  maxSegmentBytes: {
+    tag: 2,
+    field: "max_segment_bytes",
+    kind: "size",
+    min: KIB,
+    max: GIB,
+    fallback: 64 * MIB,
+    hidesFallback: true,
+    isAdvanced: true,
+    help: "Size at which a segment is closed and a new one starts. Retention removes whole segments.",
+    hint: "Size at which a segment is closed.",
+  },
+  maxSegmentRecords: {
+    tag: 3,
+    field: "max_segment_records",
+    kind: "count",
+    min: 1,
+    max: 16_777_216,
+    fallback: 1_048_576,
+    hidesFallback: true,
+    isAdvanced: true,
+    help: "Number of records at which a segment is closed and a new one starts.",
+    hint: "Number of records at which a segment is closed.",
+  },
+  retentionAgeMs: {
+    tag: 4,
+    field: "retention_age",
+    ...AGE,
+    fallback: 0,
+    canRemoveRecords: true,
+    zeroText: "for ever",
+    hidesFallback: true,
+    help: "Remove records older than this. 0 disables the age limit.",
+    hint: "Remove records older than this. 0 keeps them for ever.",
+  },
+  retentionBytes: {
+    tag: 5,
+    field: "retention_bytes",
+    kind: "size",
+    min: 0,
+    max: Number.MAX_SAFE_INTEGER,
+    fallback: 0,
+    canRemoveRecords: true,
+    zeroText: "for ever",
+    hidesFallback: true,
+    help: "Remove the oldest records when the topic exceeds this size on disk. 0 disables the size limit.",
+    hint: "Remove the oldest records beyond this size on disk. 0 means no limit.",
+  },
+  /** A target, which a cluster with fewer servers does not reach. */
+  replicationFactor: {
+    tag: 6,
+    field: "replication_factor",
+    kind: "count",
+    min: 1,
+    max: 7,
+    fallback: 3,
+    hidesFallback: true,
+    help: "Number of servers that store the topic. 4 is rounded down to 3, and 6 to 5, because an even number tolerates no additional failure.",
+    hint: "Number of servers that store the topic.",
+  },
+  /** Outcomes depend on it, so the fallback never changes and no server can override it. */
+  conflictWindowRecords: {
+    tag: 7,
+    field: "conflict_window_records",
+    kind: "count",
+    min: 1,
+    max: 1_048_576,
+    fallback: 32_768,
+    level: 4,
+    hidesFallback: true,
+    isAdvanced: true,
+    help: "How many of the most recent records a conditional append can check for changes to its keys.",
+    hint: "How many recent records a conditional append can check.",
+  },
+  compaction: {
+    tag: 8,
+    field: "compaction",
+    ...SWITCH,
+    fallback: 0,
+    level: 4,
+    canRemoveRecords: true,
+    hidesFallback: true,
+    help: "Keep only the latest record of each key.",
+    hint: "Keep only the latest record of each key.",
+  },
+  compactionMinLagMs: {
+    tag: 9,
+    field: "compaction_min_lag",
+    ...AGE,
+    fallback: 0,
+    level: 4,
+    hidesFallback: true,
+    help: "Minimum age of a record before it can be compacted.",
+    hint: "Minimum age of a record before it can be compacted.",
+  },
+  compactionMaxLagMs: {
+    tag: 10,
+    field: "compaction_max_lag",
+    ...AGE,
+    fallback: 7 * DAY_MS,
+    level: 4,
+    hidesFallback: true,
+    help: "Maximum time before a record is compacted, even if few new records have arrived. 0 means no limit.",
+    hint: "Maximum time before a record is compacted. 0 means no limit.",
+  },
+  deletionRetentionMs: {
+    tag: 11,
+    field: "deletion_retention",
+    ...AGE,
+    fallback: DAY_MS,
+    level: 4,
+    hidesFallback: true,
+    alias: "tombstone-retention",
+    help: "How long tombstones remain readable after the records that they delete have been removed.",
+    hint: "How long tombstones remain readable.",
+  },
+  maxDelayMs: {
+    tag: 14,
+    field: "max_delay",
+    ...AGE,
+    fallback: 30 * DAY_MS,
+    level: 9,
+    help: "Longest delay that a record may have. 0 means that the topic accepts no delayed records.",
+    hint: "Longest delay that an append may ask for.",
+  },
+  /** Outcomes depend on it, so the fallback never changes. */
+  deduplicationWindowMs: {
+    tag: 12,
+    field: "deduplication_window",
+    kind: "duration",
+    min: AGE.min,
+    max: AGE.max,
+    fallback: DAY_MS,
+    level: 9,
+    help: "How long the topic remembers a record's ID, and does not append a record with the same key and ID.",
+    hint: "How long a repeated record ID appends nothing.",
+  },
+  /** Outcomes depend on it, so the fallback never changes. */
+  stampWriter: {
+    tag: 13,
+    field: "stamp_writer",
+    ...SWITCH,
+    fallback: 0,
+    level: 9,
+    help: "Add the header proglog-writer to every record, which names the caller that appended it.",
+    hint: "Store the authenticated writer on each record.",
+  },
+} as const satisfies SettingDefinitions;
+
+/** The settings of a group, in the order in which the CLI lists them. */
+export const GROUP_SETTINGS = {
+  order: {
+    tag: 1,
+    field: "order",
+    kind: "choice",
+    choices: ["key", "total", "none"],
+    min: 0,
+    max: 2,
+    fallback: 0,
+    isFixed: true,
+    help: "Delivery order: `key` delivers the records of each key in order, `total` delivers all records in order, and `none` guarantees no order. Cannot be changed later.",
+    hint: "Delivery order. It cannot be changed after the group is created.",
+  },
+  leaseMs: {
+    tag: 2,
+    field: "lease",
+    kind: "duration",
+    min: 1_000,
+    max: 12 * 3_600_000,
+    fallback: 30_000,
+    help: "How long a member has to acknowledge the records that it receives. `proglog consume` renews the lease while it works.",
+    hint: "How long a member has to acknowledge the records that it receives.",
+  },
+  attemptsMax: {
+    tag: 3,
+    field: "max_attempts",
+    kind: "count",
+    min: 1,
+    max: 100,
+    fallback: 5,
+    help: "Number of failed attempts after which a record is dead-lettered (set aside).",
+    hint: "Failed attempts after which a record becomes a dead letter.",
+  },
+  retryDelayMs: {
+    tag: 4,
+    field: "retry_delay",
+    kind: "duration",
+    min: 0,
+    max: 600_000,
+    fallback: 1_000,
+    help: "Delay before a failed record is retried. It doubles after each further failure.",
+    hint: "Delay before the first retry. It doubles after each further failure.",
+  },
+  openMax: {
+    tag: 5,
+    field: "max_open_records",
+    kind: "count",
+    min: 1,
+    max: 10_000,
+    fallback: 1_000,
+    isAdvanced: true,
+    help: "Maximum number of pending (open) records: those in flight or waiting for a retry.",
+    hint: "Maximum number of records in flight or awaiting a retry.",
+  },
+  asideMax: {
+    tag: 6,
+    field: "max_aside_records",
+    kind: "count",
+    min: 1,
+    max: 10_000,
+    fallback: 1_000,
+    isAdvanced: true,
+    alias: "max-dead-letters",
+    help: "Maximum number of dead letters (records set aside). The group stops at this limit.",
+    hint: "Maximum number of dead letters. The group stops at this limit.",
+  },
+  keysBehindMax: {
+    tag: 7,
+    field: "max_keys_behind",
+    kind: "count",
+    min: 1,
+    max: 100_000,
+    fallback: 10_000,
+    isAdvanced: true,
+    help: "Maximum number of blocked keys (keys behind): keys that still have older records to deliver while the group delivers newer ones.",
+    hint: "Maximum number of blocked keys.",
+  },
+  continuesPastAside: {
+    tag: 8,
+    field: "continue_past_aside",
+    ...SWITCH,
+    fallback: 0,
+    alias: "continue-past-dead-letters",
+    help: "Continue to deliver a key's later records after one of its records is dead-lettered.",
+    hint: "Deliver a key's later records although one of them is a dead letter.",
+  },
+  holdsRetention: {
+    tag: 9,
+    field: "holds_retention",
+    ...SWITCH,
+    fallback: 0,
+    canRemoveRecords: true,
+    help: "Prevent retention from removing records that the group has not yet processed.",
+    hint: "Keep records from retention until this group has processed them.",
+  },
+} as const satisfies SettingDefinitions;
