@@ -542,7 +542,7 @@ const TABLE = {
   CLUSTER_UNPROVEN: {
     code: "failed_precondition",
     when: "Access control requires peer authentication, but the servers of this cluster do not authenticate each other. Any client could pose as a server.",
-    fix: "Set `--cluster-secret-file` or `--cluster-ca` on all servers first. See docs/operations/security.md.",
+    fix: "Set `--cluster-secret-file` or `--cluster-ca` on all servers first. See docs/operations/authentication.md.",
   },
   TOKEN_EXISTS: {
     code: "already_exists",
