@@ -132,7 +132,6 @@ func (p *producer) retry(deadline time.Time, try func() *Error, givesUp func(*Er
 // deliver sends the oldest unacknowledged batch until it is appended or rejected, or its deadline has passed.
 func (p *producer) deliver(b *batch, givesUp func(*Error) bool) (*pb.ProduceResponse, *Error) {
 	response := &pb.ProduceResponse{}
-	isReopened := false
 	send := func() *Error {
 		if err := p.open(b.deadline); err != nil {
 			return err
@@ -145,16 +144,7 @@ func (p *producer) deliver(b *batch, givesUp func(*Error) bool) (*pb.ProduceResp
 		return p.appended(response)
 	}
 	var err *Error
-	b.isGivenUp, err = p.retry(b.deadline, func() *Error {
-		err := send()
-		// No other client has this ID, so only a restored topic can have fenced it.
-		isForgotten := err != nil && (err.Reason == ReasonProducerFenced || err.Reason.isProducerOutOfStep())
-		if isForgotten && !b.mayBeAppended && !isReopened {
-			p.isOpen, isReopened = false, true
-			return send()
-		}
-		return err
-	}, givesUp)
+	b.isGivenUp, err = p.retry(b.deadline, func() *Error { return p.reopening(b, send) }, givesUp)
 	if err == nil {
 		return response, nil
 	}
@@ -163,6 +153,27 @@ func (p *producer) deliver(b *batch, givesUp func(*Error) bool) (*pb.ProduceResp
 	}
 	// The server recognizes a retry before it checks conditions, so a failed condition proves that no attempt succeeded.
 	return nil, err.withOutcome(b.mayBeAppended && !err.Reason.isFailedCondition())
+}
+
+// reopening calls send again in a new epoch for as long as the topic does not know the producer, until the batch's
+// deadline. The first repetition has no delay, because a topic normally forgets only a producer that was idle.
+func (p *producer) reopening(b *batch, send func() *Error) *Error {
+	var delays backoff
+	for delay := time.Duration(0); ; delay = delays.next() {
+		err := send()
+		// No other client has this ID, so only a restored topic can have fenced it.
+		isForgotten := err != nil && (err.Reason == ReasonProducerFenced || err.Reason.isProducerOutOfStep())
+		if !isForgotten || b.mayBeAppended {
+			return err
+		}
+		p.isOpen = false
+		if time.Until(b.deadline) < delay {
+			return err
+		}
+		if !sleep(p.client.life, delay) {
+			return closedError()
+		}
+	}
 }
 
 // stream sends several batches at once, so that the server does not idle between them. It returns those that were not
