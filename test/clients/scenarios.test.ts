@@ -4,13 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ADMINISTRATION } from "./scenarios/cases/administration.ts";
-import { APPENDS } from "./scenarios/cases/appends.ts";
-import { CONNECTIONS } from "./scenarios/cases/connections.ts";
-import { FAILOVERS } from "./scenarios/cases/failovers.ts";
-import { PARTITIONS } from "./scenarios/cases/partitions.ts";
-import { READS } from "./scenarios/cases/reads.ts";
-import { WORKERS } from "./scenarios/cases/workers.ts";
+import { SCENARIOS } from "./scenarios/cases/all.ts";
 import type { DriverProcess } from "./scenarios/driver-process.ts";
 import { skipLanguage, startDriver } from "./scenarios/drivers.ts";
 import { runScenario } from "./scenarios/runner.ts";
@@ -22,9 +16,7 @@ const SCENARIOS_AT_ONCE = 4;
 
 const selected = (process.env["LANGUAGES"]?.split(",") ?? LANGUAGES) as readonly Language[];
 const pattern = new RegExp(process.env["SCENARIOS"] ?? "");
-const scenarios = [WORKERS, APPENDS, CONNECTIONS, READS, PARTITIONS, ADMINISTRATION, FAILOVERS]
-  .flat()
-  .filter(({ name }) => pattern.test(name));
+const scenarios = SCENARIOS.filter(({ name }) => pattern.test(name));
 
 type Run = readonly [Scenario, Language];
 

@@ -169,10 +169,15 @@ class Run {
       return this.#proxies.dropResponses(step.afterBytes, server);
     }
     if ("request" in step) {
-      if (step.request === "hold") return this.#proxies.hold(`${this.#topic}~0`);
+      if (step.request === "hold") return this.#proxies.hold(step.containing ?? `${this.#topic}~0`);
       if (step.request === "release") return this.#proxies.release();
       while (!this.#proxies.isHolding) await pause(POLL_MS_MIN);
       return;
+    }
+    if ("repeat" in step) {
+      return await this.#repeat(async () => {
+        for (const one of step.repeat) await this.#dispatch(one);
+      });
     }
     if ("route" in step) return await this.#checkRoute(step.route);
     if ("together" in step) return await this.#setting.party.arrive(step.together, this.#topic);

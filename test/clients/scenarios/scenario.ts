@@ -7,6 +7,9 @@ export type Language = (typeof LANGUAGES)[number];
 /** The time limit of steps and calls. It only ends one that hangs. */
 export const PATIENCE_MS = 120_000;
 
+/** The servers' `--batch-records-max`. It is below the size of the libraries' largest batches. */
+export const BATCH_RECORDS_MAX = 3_000;
+
 export type Fields = Readonly<Record<string, unknown>>;
 
 export interface NewRecord extends Fields {
@@ -102,8 +105,12 @@ export type Step =
   | { readonly proxy: "pass" | "refuse" }
   /** The proxy relays only requests, and keeps its connections open. `of` limits this to the topic's leader. */
   | { readonly proxy: "drop-responses"; readonly of?: "leader"; readonly afterBytes?: number }
-  /** Holds back the next request for partition 0, waits until there is one, or relays it. */
-  | { readonly request: "hold" | "await" | "release" }
+  /** Holds back the next request that contains this text, which by default is the name of partition 0. */
+  | { readonly request: "hold"; readonly containing?: string }
+  /** Waits until a request is held back, or relays it. */
+  | { readonly request: "await" | "release" }
+  /** Repeats these steps until all succeed. This is for steps that must fit within a client's timeout. */
+  | { readonly repeat: readonly Step[] }
   /**
    * Appends until a record bypasses the proxy (`advertised`) or goes through it to the leader (`listed`), or checks that
    * each of many goes through it to a follower (`forwarded`).

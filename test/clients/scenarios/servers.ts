@@ -14,7 +14,7 @@ import {
   ServerProcess,
 } from "../../support/child-process/server.ts";
 import { runBuildStep } from "../support/test-client.ts";
-import { PATIENCE_MS, type Shared } from "./scenario.ts";
+import { BATCH_RECORDS_MAX, PATIENCE_MS, type Shared } from "./scenario.ts";
 
 /** Anonymous callers may use the topics whose names begin with this. */
 export const PUBLIC_PREFIX = "public-";
@@ -51,6 +51,7 @@ export class Servers {
     writeFileSync(secret, randomBytes(32).toString("hex"), { mode: 0o600 });
     // A killed process loses nothing without fsync, and a busy disk then delays no response.
     const flags = ["--cluster-secret-file", secret, "--sync", "none"];
+    flags.push("--batch-records-max", `${BATCH_RECORDS_MAX}`);
     const servers = new Servers(
       await ClusterProcesses.start({ dir, size, flags, hasPings: false, isClosed: true }),
     );

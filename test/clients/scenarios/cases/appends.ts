@@ -1,9 +1,22 @@
-import { numbered, plain, type Scenario, warmUp } from "../scenario.ts";
+import {
+  BATCH_RECORDS_MAX,
+  numbered,
+  plain,
+  type Scenario,
+  type Step,
+  warmUp,
+} from "../scenario.ts";
 
 const MANY = numbered("r", 300, 7);
 const BULK = numbered("bulk", 3_000);
+const OVER_LIMIT = numbered("r", BATCH_RECORDS_MAX + 500);
 const HALF_MIB = 2 ** 19;
 const UNREACHED = { kind: "log", mayBeDone: false };
+const REPLACE_TOPIC_OF_HELD_REQUEST: readonly Step[] = [
+  { request: "await" },
+  { admin: "deleteTopic", args: ["$topic"] },
+  { admin: "createTopic", args: ["$topic"] },
+];
 
 export const APPENDS: readonly Scenario[] = [
   {
@@ -149,6 +162,21 @@ export const APPENDS: readonly Scenario[] = [
     ],
   },
   {
+    name: "a batch that is too large for the server is split",
+    connect: { direct: false },
+    steps: [
+      warmUp("first"),
+      // The records that arrive while this one is in flight form one batch.
+      { request: "hold", containing: "in flight" },
+      { op: "append", record: { value: "in flight" }, start: "held" },
+      { request: "await" },
+      { op: "appendEach", records: OVER_LIMIT, start: "each" },
+      { pauseMs: 1_000 },
+      { request: "release" },
+      { finish: "each", ok: { results: OVER_LIMIT.map((_, at) => ({ ok: { offset: at + 2 } })) } },
+    ],
+  },
+  {
     name: "a conditional append fails on a conflict, but not on its own lost response",
     connect: { direct: false },
     steps: [
@@ -290,6 +318,22 @@ export const APPENDS: readonly Scenario[] = [
       { together: "restore" },
       { op: "append", record: { value: "same" }, ok: { offset: 3 } },
       { stored: plain("same", "same", "same", "same") },
+    ],
+  },
+  {
+    name: "a producer is reopened as often as the topic forgets it",
+    connect: { direct: false },
+    steps: [
+      warmUp("first"),
+      { request: "hold", containing: "persistent" },
+      { op: "append", record: { value: "persistent" }, start: "append" },
+      ...REPLACE_TOPIC_OF_HELD_REQUEST,
+      { request: "hold", containing: "persistent" },
+      { request: "release" },
+      ...REPLACE_TOPIC_OF_HELD_REQUEST,
+      { request: "release" },
+      { finish: "append", ok: { offset: 0 } },
+      { stored: plain("persistent") },
     ],
   },
   {

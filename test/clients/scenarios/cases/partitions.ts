@@ -13,6 +13,8 @@ const partitionOf = (key = "") => partitionOfKey(new TextEncoder().encode(key), 
 const KEYS = ["a", "ab", "abc", "abcd", "abcde", "ü", "ключ", "✓", "order-17"];
 const APART = KEYS.find((key) => partitionOf(key) !== partitionOf("a"));
 
+const UNAVAILABLE = { isRetryable: true, mayBeDone: false, metadata: { partition: "1" } };
+
 const createdAgain = (settings: TopicSettings): Step[] => [
   { admin: "deleteTopic", args: ["$topic"] },
   { admin: "createTopic", args: ["$topic", settings] },
@@ -181,6 +183,37 @@ export const PARTITIONS: readonly Scenario[] = [
       { next: "update" },
       { reply: "update", with: { records: [{ key: "a", value: "2" }] } },
       { finish: "update", ok: { count: 1 } },
+    ],
+  },
+  {
+    name: "records without a key are spread over the partitions",
+    topic: { partitions: COUNT },
+    steps: [1, 2].map((partition) => ({
+      op: "append",
+      record: { value: "anywhere" },
+      repeats: true,
+      ok: { partition },
+    })),
+  },
+  {
+    name: "a partition that stays unavailable refuses appends before they fill the buffer",
+    topic: { partitions: 2 },
+    connect: { direct: false, timeoutMs: 2_000 },
+    steps: [
+      { op: "append", record: { value: "first" }, partition: 1, repeats: true },
+      { proxy: "refuse" },
+      { op: "append", record: { value: "timed out" }, partition: 1, error: UNAVAILABLE },
+      {
+        repeat: [
+          // This is more than three quarters of the buffer.
+          { op: "append", record: { value: "", size: 49 * 2 ** 20 }, partition: 1, start: "large" },
+          { pauseMs: 300 },
+          { op: "append", record: { value: "refused" }, partition: 1, error: UNAVAILABLE },
+          // An append that had waited in the queue would have failed after the large one.
+          { pauseMs: 200 },
+          { pending: "large" },
+        ],
+      },
     ],
   },
   {

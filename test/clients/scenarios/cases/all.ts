@@ -1,0 +1,18 @@
+import type { Scenario } from "../scenario.ts";
+import { ADMINISTRATION } from "./administration.ts";
+import { APPENDS } from "./appends.ts";
+import { CONNECTIONS } from "./connections.ts";
+import { FAILOVERS } from "./failovers.ts";
+import { PARTITIONS } from "./partitions.ts";
+import { READS } from "./reads.ts";
+import { WORKERS } from "./workers.ts";
+
+export const SCENARIOS: readonly Scenario[] = [
+  WORKERS,
+  APPENDS,
+  CONNECTIONS,
+  READS,
+  PARTITIONS,
+  ADMINISTRATION,
+  FAILOVERS,
+].flat();
