@@ -77,7 +77,7 @@ function checkLanes(state: GroupState): void {
   // A dead letter that has left its lane counts too, because it is retried without a lane.
   const withoutLane = state.openRecords().filter(({ within }) => within === undefined);
   checkDistinct([...new Set([...withoutLane, ...state.unordered])]);
-  for (const { lane, open, next } of state.lanes()) {
+  for (const { lane, open, next } of state.lanes.all()) {
     // No delivery advances lane 0, so the leader would propose one after the other without a pause.
     if (lane === 0) throw new MalformedBytesError("A consumer group orders records without a key");
     checkDistinct(open);

@@ -338,7 +338,7 @@ export class TopicState {
     const state = isSkipping ? data.groups.get(change.group)?.state : undefined;
     const from = state?.position ?? 0;
     const outcome = data.groups.apply(change, clock, clockUs);
-    state?.skipped(data.delays.originals.countBetween(from, state.position));
+    state?.passed.skipped(data.delays.originals.countBetween(from, state.position));
     return outcome;
   }
 
@@ -355,7 +355,7 @@ export class TopicState {
     data.nextOffset += copies.length;
     if (copies.length > 0) data.lastAppendTimeUs = appendTimeUs;
     const lostCount = data.delays.drop(lost);
-    if (lostCount > 0) for (const { state } of data.groups.all()) state.overtaken += lostCount;
+    if (lostCount > 0) for (const { state } of data.groups.all()) state.loseDelayed(lostCount);
     return { ...outcome, copies, lostCount };
   }
 
@@ -545,11 +545,10 @@ export class TopicState {
   #trimDelays(beforeOffset: number): number {
     const states = Array.from(this.#data.groups.all(), ({ state }) => state);
     for (const state of states) {
-      // The trim of the consumer groups counts all offsets from the position on.
-      state.overtaken -= this.#data.delays.originals.countBetween(state.position, beforeOffset);
+      state.discountOriginals(this.#data.delays.originals.countBetween(state.position, beforeOffset));
     }
     const count = this.#data.delays.trim(beforeOffset);
-    for (const state of states) state.overtaken += count;
+    for (const state of states) state.loseDelayed(count);
     return count;
   }
 

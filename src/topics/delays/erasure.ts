@@ -126,7 +126,7 @@ function unfinishedOf({ groups }: ErasedTopic, mayBeCopy: (offset: number) => bo
   const open = new Set<number>();
   for (const { state } of groups.all()) {
     from = Math.min(from, state.position);
-    for (const { next } of state.lanesBehind()) from = Math.min(from, next);
+    for (const { next } of state.lanes.behind()) from = Math.min(from, next);
     for (const { offset } of state.openRecords()) if (mayBeCopy(offset)) open.add(offset);
   }
   return { from, open };

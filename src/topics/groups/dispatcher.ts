@@ -368,7 +368,7 @@ export class Dispatcher implements WaitingReader {
     const indexed = this.#indexed;
     if (indexed?.state !== state || indexed.revision !== state.revision) this.#index.clear();
     if (this.#index.size > 2 * state.behind + INDEX_SLACK) {
-      this.#index.prune((lane) => state.isBehind(lane));
+      this.#index.prune((lane) => state.lanes.isBehind(lane));
     }
     this.#indexed = { state, revision: state.revision };
     return new Picker(state, this.#index, this.settling, nowMs, state.members.withRoom(this.polls));

@@ -83,7 +83,7 @@ export function assertPicks(
       }
       see(lane, ordered.length, 0);
       ordered.push(pick);
-      const next = state.laneOf(lane)?.next ?? -1;
+      const next = state.lanes.get(lane)?.next ?? -1;
       for (let at = next < 0 ? firstNew : firstFrom(run, next); at < firstNew; at += 1) {
         passedLanes.set(run[at] ?? 0, lane);
       }
@@ -149,7 +149,7 @@ function isPicked(
 ): boolean {
   const slot = lanesSeen.find(lane);
   if (slot < 0) {
-    if (state.isBehind(lane)) return false;
+    if (state.lanes.isBehind(lane)) return false;
   } else if (lanesSeen.holderAt(slot) === SINGLE) {
     if (lanesSeen.placeAt(slot) === offset) return true;
   } else {
@@ -176,15 +176,15 @@ export function assertLanesFree(
   const isSettling = ({ offset, deliveryId }: OpenRecord) => settling.includes(offset, deliveryId);
 
   const assertNotInFlight = (lane: Lane): void => {
-    const slot = state.singles.find(lane);
+    const slot = state.lanes.singles.find(lane);
     if (slot < 0) return;
-    const offset = state.singles.placeAt(slot);
-    if (settling.includes(offset, state.singles.holderAt(slot))) return;
+    const offset = state.lanes.singles.placeAt(slot);
+    if (settling.includes(offset, state.lanes.singles.holderAt(slot))) return;
     broken(`Lane ${lane} is picked while its offset ${offset} is in flight`);
   };
 
   const assertFree = (lane: Lane, run: readonly number[]): void => {
-    const { open = [], next = -1 } = state.laneOf(lane) ?? {};
+    const { open = [], next = -1 } = state.lanes.get(lane) ?? {};
     let at = 0;
     while (open[at]?.status === WAITING && open[at]?.offset === run[at]) at += 1;
     const following = run[at];
@@ -202,8 +202,8 @@ export function assertLanesFree(
     for (let at = 0; at < lanes.length; at += 1) {
       const lane = lanes[at] ?? 0;
       assertNotInFlight(lane);
-      if (state.laneOf(lane) === undefined) continue;
-      if (state.isBehind(lane))
+      if (state.lanes.get(lane) === undefined) continue;
+      if (state.lanes.isBehind(lane))
         broken(`Offset ${offsets[at]} overtakes passed records of lane ${lane}`);
       assertFree(lane, [offsets[at] ?? 0]);
     }

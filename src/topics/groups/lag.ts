@@ -16,7 +16,8 @@ export interface Lag {
  * @param originals see `DelayTable`. A delayed record counts by its copy.
  */
 export function lagOf(state: GroupState, nextOffset: number, originals?: OffsetRanges): Lag {
-  const { passedRecords, position } = state;
+  const { position } = state;
+  const passedRecords = state.passed.count;
   const newCount = nextOffset - position - (originals?.countBetween(position, nextOffset) ?? 0);
   const others = newCount + state.inFlight + state.waiting;
   if (passedRecords === undefined) {
@@ -45,7 +46,7 @@ export function oldestLaggingOf(state: GroupState): number {
 function oldestOf(state: GroupState, records: readonly Readonly<OpenRecord>[]): number {
   let oldest = state.position;
   for (const { offset } of records) oldest = Math.min(oldest, offset);
-  for (const { next } of state.lanesBehind()) oldest = Math.min(oldest, next);
+  for (const { next } of state.lanes.behind()) oldest = Math.min(oldest, next);
   return oldest;
 }
 

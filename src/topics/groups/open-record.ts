@@ -61,7 +61,7 @@ export interface LaneState {
    * Invariant: it is above all open records of the lane, and below the position.
    */
   next: number;
-  /** Whether the lane is in `GroupState.ready`. */
+  /** Whether the lane is in `Lanes.ready`. */
   isReady: boolean;
 }
 
@@ -72,9 +72,7 @@ export function newRecord(
   within: LaneState | undefined,
   deliveryId: number,
 ): OpenRecord {
-  const status = IN_FLIGHT;
-  const open = { offset, lane: Math.max(lane, 0), within, deliveryId, status } as const;
-  return { ...open, attempts: 0, readyMs: 0, reason: "", isPostponed: false, isOverdue: false };
+  return { offset, lane: Math.max(lane, 0), within, deliveryId, status: IN_FLIGHT, attempts: 0, readyMs: 0, reason: "", isPostponed: false, isOverdue: false };
 }
 
 export function isInFlight({ status, deliveryId }: OpenRecord, id: number): boolean {

@@ -2,7 +2,8 @@ import { pause } from "../../base/pause.ts";
 import { oldestOpenOf } from "./lag.ts";
 import { laneReader } from "./lane-reader.ts";
 import type { LedGroups } from "./led-groups.ts";
-import type { GroupState, PassedRange } from "./state.ts";
+import type { PassedRange } from "./passed-tally.ts";
+import type { GroupState } from "./state.ts";
 
 const READ_LIMITS = { recordsMax: 10_000, bytesMax: 1_000_000 };
 
@@ -15,7 +16,7 @@ const CORRECTION_PAUSE_MS_MIN = 10_000;
 
 /**
  * Counts the passed records of one group in the log, on the topic's leader. The state keeps their number up to date
- * without reading anything, so this is needed only when the number is not known (see `GroupState.passedRecords`), or
+ * without reading anything, so this is needed only when the number is not known (see `PassedTally.count`), or
  * may include records that compaction has removed.
  */
 export class PassedCounter {
@@ -45,7 +46,7 @@ export class PassedCounter {
     const { clock, replica } = this.#groups;
     const state = this.#state;
     const pausedMs = clock.monotonicMs() - this.#endedMs;
-    if (state.passedRecords === undefined) return pausedMs >= PAUSE_FACTOR * this.#durationMs;
+    if (state.passed.count === undefined) return pausedMs >= PAUSE_FACTOR * this.#durationMs;
     const pauseMs = Math.max(CORRECTION_PAUSE_MS_MIN, CORRECTION_PAUSE_FACTOR * this.#durationMs);
     if (state.behind === 0 || pausedMs < pauseMs) return false;
     return oldestOpenOf(state) < replica.state.compaction.endOffset;
@@ -57,7 +58,7 @@ export class PassedCounter {
     const startMs = clock.monotonicMs();
     this.#isCounting = true;
     try {
-      await this.#read(this.#state.passedRange(), onRead);
+      await this.#read(this.#state.passed.rangeBelow(this.#state.position), onRead);
     } catch {
       // The number stays unknown. Deliveries and the scrubber report records that cannot be read.
     }

@@ -158,7 +158,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     this.#room = state.settings.openMax - state.openCount + settling.count;
     this.#keysRoom = state.settings.keysBehindMax - state.behind;
     this.#pickUnordered();
-    if (state.ready.size > 0 || state.behind > 0) this.#pickLanes();
+    if (state.lanes.ready.size > 0 || state.behind > 0) this.#pickLanes();
   }
 
   /** Whether the state's revision has changed since the picking began, so that the delivery would be ignored. */
@@ -270,9 +270,9 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   #pickLanes(): void {
     const free = new Map<Lane, FreeLane>();
     const freeMax = COMPARED_LANES * this.waiting.reduce((sum, one) => sum + one.recordsMax, 0);
-    for (const lane of this.#state.ready) {
+    for (const lane of this.#state.lanes.ready) {
       if (this.#isFull || free.size >= freeMax) break;
-      const known = this.#state.laneOf(lane);
+      const known = this.#state.lanes.get(lane);
       if (known?.open.length === 0) free.set(lane, known);
       else this.#pickWaiting(lane);
     }
@@ -280,7 +280,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     this.#settling.forEach(({ offset, deliveryId }) => {
       const lane = this.#state.recordAt(offset, deliveryId)?.lane ?? 0;
       const isNew = lane !== 0 && !this.#picks.has(lane) && !free.has(lane);
-      const known = isNew ? this.#state.laneOf(lane) : undefined;
+      const known = isNew ? this.#state.lanes.get(lane) : undefined;
       if (known === undefined || known.next < 0) return;
       if (this.#isSettling(known.open)) free.set(lane, known);
     });
@@ -289,7 +289,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
 
   /** Picks from a lane whose open records wait for redelivery. */
   #pickWaiting(lane: Lane): void {
-    const known = this.#state.laneOf(lane);
+    const known = this.#state.lanes.get(lane);
     const [first] = known?.open ?? [];
     if (known === undefined || first === undefined) return;
     if (!this.#isReady(first) || !this.#mayGo(first)) return;
@@ -411,9 +411,9 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     }
     let pick = this.#pickOf(lane);
     if (pick === undefined) {
-      const { singles } = this.#state;
+      const { singles } = this.#state.lanes;
       const slot = singles.find(lane);
-      const known = slot < 0 ? this.#state.laneOf(lane) : undefined;
+      const known = slot < 0 ? this.#state.lanes.get(lane) : undefined;
       if (known !== undefined && known.next >= 0) {
         this.#pass(lane, offset, bytes, false);
         return;

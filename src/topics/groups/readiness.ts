@@ -46,7 +46,7 @@ export class Readiness implements WaitingReader {
     const round = this.#emptyRound;
     const seenOffset = Math.max(state.position, round?.seenOffset ?? 0);
     if (halt === undefined && this.#groups.replica.state.nextOffset > seenOffset) return true;
-    if (state.ready.size === 0 && state.unordered.size === 0) return false;
+    if (state.lanes.ready.size === 0 && state.unordered.size === 0) return false;
     return round === undefined || state.soonestReadyMs(round.atMs) <= this.#groups.nowMs;
   }
 

@@ -13,13 +13,14 @@ import {
   type SinglePicks,
 } from "./commands.ts";
 import type { Lane } from "./lane.ts";
-import { LaneTable } from "./lane-table.ts";
+import { Lanes, type LaneView, ownLane } from "./lanes.ts";
+import { Leases } from "./leases.ts";
+import { PassedTally } from "./passed-tally.ts";
 import { Members, NOTHING_SETTLED, type SettledCall } from "./members.ts";
 import {
   ASIDE,
   DONE,
   IN_FLIGHT,
-  indexOfOffset,
   isInFlight,
   isRising,
   type LaneState,
@@ -58,21 +59,6 @@ export interface GroupCounters {
   lastFencingToken: number;
 }
 
-/** The records that one member got together. They share a lease. */
-interface Delivery {
-  readonly member: string;
-  endsMs: number;
-  /**
-   * The records that were delivered as singles, by rising offset. Only those that are still in `GroupState.singles` count.
-   * `lanes` is empty if none of them has a lane: each is then in its {@link ownLane}.
-   */
-  readonly singles: SinglePicks;
-  /** The other records, by rising offset. Only those that are still in flight with this delivery's ID count. */
-  readonly records: OpenRecord[];
-  /** The number of records that count. Invariant: it is positive, because an empty delivery is removed. */
-  inFlight: number;
-}
-
 const NO_SINGLES: SinglePicks = { lanes: [], offsets: [] };
 
 /** The records that one member got from a delivery. */
@@ -93,24 +79,13 @@ export interface Settled extends SettledCall {
   readonly leaseEndMs: number | undefined;
 }
 
-/** A snapshot of where the passed records are, so that they can be counted while the consumer group continues. */
-export interface PassedRange {
-  readonly startOffset: number;
-  readonly endOffset: number;
-  /** For each lane that is behind, the offset from which its records count. */
-  readonly firstOffsets: ReadonlyMap<Lane, number>;
-  /** Returns false once a trim or a seek has made the count useless. */
-  isValid(): boolean;
-  /** Stores the count, corrected for the records that were passed and delivered meanwhile. */
-  report(count: number): void;
-}
-
 /** The reason for which a consumer group delivers no new records. */
 export type Halt = "moving" | "aside" | "open" | "keys";
 
 /**
  * The replicated progress of one consumer group. It is deterministic, does no I/O, and has no clock of its own.
- * `lane.ts` defines lanes, and `open-record.ts` shows the states of a record.
+ * `lane.ts` defines lanes, and `open-record.ts` shows the states of a record. This class moves records between those
+ * states, and keeps {@link Lanes} and {@link Leases} consistent with them.
  *
  * Invariant: every record below `position` is finished, open, or a passed record of a lane that is behind.
  *
@@ -120,49 +95,31 @@ export type Halt = "moving" | "aside" | "open" | "keys";
  */
 export class GroupState {
   settings: EffectiveGroupSettings;
-  /** The first offset that has been neither delivered nor passed. */
-  position = 0;
-  /** Rises with each change that voids earlier picks: a delivery, a seek, a trim, or leaving records behind. */
-  revision = 0;
-  /** The number of records that retention removed unfinished. The passed records of a lane count as one. */
-  overtaken = 0;
-  /** The number of open records with each status. */
-  inFlight = 0;
-  waiting = 0;
-  aside = 0;
+  #position: number;
+  #revision = 0;
+  #overtaken = 0;
+  #inFlight = 0;
+  #waiting = 0;
+  #aside = 0;
   /** The number of waiting records that are postponed. */
   #postponed = 0;
-  /** The number of lanes that are behind. */
-  behind = 0;
   readonly members: Members;
   readonly #counters: GroupCounters;
-  /** See {@link passedRecords}. It is not saved, so no command may depend on it. A reset replaces the object. */
-  #passed = { count: 0, isKnown: true };
+  readonly #leases: Leases;
+  readonly #lanes = new Lanes();
+  /** It is not replicated, so no command may depend on it. */
+  readonly passed = new PassedTally(this.#lanes);
   /** Retention has removed the records below this offset. */
   #firstKept = 0;
   /** The member that has the current fencing token. It is empty if the next delivery needs a new token. */
   #tokenHolder = "";
-  /** Invariant: no lease expires before this time. */
-  #soonestMs = Number.POSITIVE_INFINITY;
   /** The target of a seek that waits until nothing is in flight, or -1. */
   #moveTo = -1;
   /** The waiting records and the dead letters, by offset. Records in flight are in their deliveries. */
   readonly #kept = new Map<number, OpenRecord>();
-  /** Invariant: each of these lanes has open records or is behind, and none of them is in {@link singles}. */
-  readonly #lanes = new Map<Lane, LaneState>();
-  /**
-   * The compact form of the usual case. A *single* is a record that is in flight for the first time, and is the only
-   * unfinished one of its lane. The table has its delivery ID as the holder, and its offset as the place. It gets an
-   * {@link OpenRecord} and a {@link LaneState} only if something happens to it other than a renewal or being done. A
-   * record without a lane is stored under its {@link ownLane}.
-   */
-  readonly singles = new LaneTable();
-  readonly #deliveries = new Map<number, Delivery>();
   /** A cached list of ones for `Delivered.attempts`. Most deliveries have the same size, and only first attempts. */
   #firstAttempts: readonly number[] = [];
-  /** Indexes for the picker: the free lanes with waiting or passed records, and the waiting records without a lane. */
-  readonly ready = new Set<Lane>();
-  readonly unordered = new Set<OpenRecord>();
+  readonly #unordered = new Set<OpenRecord>();
 
   constructor(
     settings: EffectiveGroupSettings,
@@ -172,8 +129,53 @@ export class GroupState {
   ) {
     this.members = members;
     this.settings = settings;
-    this.position = position;
+    this.#position = position;
     this.#counters = counters;
+    this.#leases = new Leases(members);
+  }
+
+  /** The first offset that has been neither delivered nor passed. */
+  get position(): number {
+    return this.#position;
+  }
+
+  /** Rises with each change that voids earlier picks: a delivery, a seek, a trim, or leaving records behind. */
+  get revision(): number {
+    return this.#revision;
+  }
+
+  /** The number of records that retention removed unfinished. The passed records of a lane count as one. */
+  get overtaken(): number {
+    return this.#overtaken;
+  }
+
+  /** The number of open records that are in flight. */
+  get inFlight(): number {
+    return this.#inFlight;
+  }
+
+  /** The number of open records that wait for a delivery. */
+  get waiting(): number {
+    return this.#waiting;
+  }
+
+  /** The number of dead letters. */
+  get aside(): number {
+    return this.#aside;
+  }
+
+  /** The number of lanes that are behind. */
+  get behind(): number {
+    return this.#lanes.behindCount;
+  }
+
+  get lanes(): LaneView {
+    return this.#lanes;
+  }
+
+  /** An index for the picker: the waiting records without a lane. */
+  get unordered(): ReadonlySet<OpenRecord> {
+    return this.#unordered;
   }
 
   get isMoving(): boolean {
@@ -183,23 +185,23 @@ export class GroupState {
   /** The records that count against `openMax`. Members that ask for late retries must not stop the other lanes. */
   get openCount(): number {
     const exemptMax = Math.min(POSTPONED_FACTOR * this.settings.openMax, POSTPONED_MAX);
-    return this.inFlight + this.waiting - Math.min(this.#postponed, exemptMax);
+    return this.#inFlight + this.#waiting - Math.min(this.#postponed, exemptMax);
   }
 
   /** Whether a lease or a retry delay may be running. */
   get needsClock(): boolean {
-    return this.inFlight > 0 || this.waiting > 0;
+    return this.#inFlight > 0 || this.#waiting > 0;
   }
 
   /** No lease expires before this time. */
   get soonestLeaseEndMs(): number {
-    return this.#soonestMs;
+    return this.#leases.soonestEndMs;
   }
 
   /** Returns the first end of a retry delay after `afterMs`. */
   soonestReadyMs(afterMs: number): number {
     let soonest = Number.POSITIVE_INFINITY;
-    if (this.waiting === 0) return soonest;
+    if (this.#waiting === 0) return soonest;
     for (const { status, readyMs } of this.#kept.values()) {
       if (status === WAITING && readyMs > afterMs && readyMs < soonest) soonest = readyMs;
     }
@@ -209,89 +211,35 @@ export class GroupState {
   get halt(): Halt | undefined {
     const { openMax, asideMax, keysBehindMax } = this.settings;
     if (this.isMoving) return "moving";
-    if (this.aside >= asideMax) return "aside";
+    if (this.#aside >= asideMax) return "aside";
     if (this.openCount >= openMax) return "open";
     return this.behind >= keysBehindMax ? "keys" : undefined;
-  }
-
-  /**
-   * The number of passed records. It is undefined after a restore, and after retention has removed some of them, until
-   * the leader has counted them in the log: see {@link passedRange}.
-   */
-  get passedRecords(): number | undefined {
-    const { count, isKnown } = this.#passed;
-    // A count in the log omits compacted records, which the leader may still pick afterwards.
-    return isKnown && count >= 0 ? count : undefined;
-  }
-
-  passedRange(): PassedRange {
-    const passed = this.#passed;
-    const countBefore = passed.count;
-    const firstOffsets = new Map<Lane, number>();
-    let startOffset = this.position;
-    for (const { lane, next } of this.lanesBehind()) {
-      firstOffsets.set(lane, next);
-      startOffset = Math.min(startOffset, next);
-    }
-    return {
-      startOffset,
-      endOffset: this.position,
-      firstOffsets,
-      isValid: () => this.#passed === passed,
-      report: (count) => {
-        passed.count += count - countBefore;
-        passed.isKnown = true;
-      },
-    };
-  }
-
-  /** Notes that the last delivery moved the position past this many delayed records, which were not passed. */
-  skipped(count: number): void {
-    if (this.behind > 0) this.#passed.count -= count;
-  }
-
-  /** Forgets the number of passed records. Without lanes that are behind it is known to be 0. */
-  #resetPassed(): void {
-    this.#passed = { count: 0, isKnown: this.behind === 0 };
   }
 
   /** Finds an open record. The search for a record in flight is faster with its `deliveryId`. */
   recordAt(offset: number, deliveryId?: number): Readonly<OpenRecord> | undefined {
     const kept = this.#kept.get(offset);
     if (kept !== undefined) return kept;
-    for (const id of deliveryId === undefined ? this.#deliveries.keys() : [deliveryId]) {
+    for (const id of deliveryId === undefined ? this.#leases.all.keys() : [deliveryId]) {
       const slot = this.#singleAt(offset, id);
-      if (slot >= 0) return newRecord(offset, this.singles.laneAt(slot), undefined, id);
-      const record = this.#inFlightAt(offset, id);
+      if (slot >= 0) return newRecord(offset, this.#lanes.singles.laneAt(slot), undefined, id);
+      const record = this.#leases.recordAt(offset, id);
       if (record !== undefined) return record;
     }
     return undefined;
   }
 
-  /** Returns the record's slot in {@link singles}, or -1 if it is not a single. */
+  /** Returns the record's slot in `Lanes.singles`, or -1 if it is not a single. */
   #singleAt(offset: number, deliveryId: number): number {
-    const { lanes, offsets } = this.#deliveries.get(deliveryId)?.singles ?? NO_SINGLES;
+    const { lanes, offsets } = this.#leases.get(deliveryId)?.singles ?? NO_SINGLES;
     const place = firstFrom(offsets, offset);
     if (offsets[place] !== offset) return -1;
-    return this.#slotOf(lanes[place] ?? ownLane(offset), deliveryId, offset);
-  }
-
-  #slotOf(lane: Lane, deliveryId: number, offset: number): number {
-    const slot = this.singles.find(lane);
-    if (slot < 0 || this.singles.placeAt(slot) !== offset) return -1;
-    return this.singles.holderAt(slot) === deliveryId ? slot : -1;
-  }
-
-  #inFlightAt(offset: number, deliveryId: number): OpenRecord | undefined {
-    const records = this.#deliveries.get(deliveryId)?.records ?? [];
-    const record = records[indexOfOffset(records, offset)];
-    if (record === undefined || record.offset !== offset) return undefined;
-    return isInFlight(record, deliveryId) ? record : undefined;
+    return this.#lanes.slotOf(lanes[place] ?? ownLane(offset), deliveryId, offset);
   }
 
   /** Whether a record that has failed before, and that `matches`, is in flight. */
   hasInFlight(matches: (record: Readonly<OpenRecord>) => boolean): boolean {
-    for (const { records } of this.#deliveries.values()) {
+    for (const { records } of this.#leases.all.values()) {
       for (const record of records) {
         if (record.status === IN_FLIGHT && record.attempts > 0 && matches(record)) return true;
       }
@@ -304,35 +252,17 @@ export class GroupState {
     return this.#kept.values();
   }
 
-  /** Returns the lanes that have open records or are behind, except those in {@link singles}. */
-  lanes(): Iterable<Readonly<LaneState>> {
-    return this.#lanes.values();
-  }
-
-  lanesBehind(): Readonly<LaneState>[] {
-    return [...this.#lanes.values()].filter(({ next }) => next >= 0);
-  }
-
   /** Returns all open records, in no particular order. */
   openRecords(): Readonly<OpenRecord>[] {
     const found = [...this.#kept.values()];
-    for (const id of this.#deliveries.keys()) found.push(...this.#inFlightOf(id));
+    for (const id of this.#leases.all.keys()) found.push(...this.#inFlightOf(id));
     return found;
-  }
-
-  /** Returns the state of a lane. A lane in {@link singles} has none. */
-  laneOf(lane: Lane): Readonly<LaneState> | undefined {
-    return this.#lanes.size === 0 ? undefined : this.#lanes.get(lane);
-  }
-
-  isBehind(lane: Lane): boolean {
-    return (this.#lanes.get(lane)?.next ?? -1) >= 0;
   }
 
   /** Returns the dead letters, by rising offset. */
   asideRecords(): Readonly<OpenRecord>[] {
     const found: OpenRecord[] = [];
-    if (this.aside === 0) return found;
+    if (this.#aside === 0) return found;
     for (const record of this.#kept.values()) if (record.status === ASIDE) found.push(record);
     return found.sort((left, right) => left.offset - right.offset);
   }
@@ -346,32 +276,24 @@ export class GroupState {
   /** Takes back the records whose leases have expired. It must be called before each command. */
   endLeases(): void {
     const { nowMs } = this.#counters;
-    if (nowMs < this.#soonestMs) return;
-    for (const [id, { endsMs, singles }] of this.#deliveries) {
-      if (endsMs > nowMs) continue;
+    if (nowMs < this.#leases.soonestEndMs) return;
+    this.#leases.expire(nowMs, (id, singles) => {
       for (const offset of singles.offsets) this.#openSingle(this.#singleAt(offset, id));
       for (const record of this.#inFlightOf(id)) {
         // It may have come back already, together with an earlier record of its lane.
         if (record.status === IN_FLIGHT) this.#takeBack(record, LEASE_EXPIRY);
       }
-    }
-    this.#soonestMs = this.#findSoonest();
+    });
     this.moveIfIdle();
-  }
-
-  #findSoonest(): number {
-    let soonest = Number.POSITIVE_INFINITY;
-    for (const { endsMs } of this.#deliveries.values()) if (endsMs < soonest) soonest = endsMs;
-    return soonest;
   }
 
   /** Returns a delivery's records in flight, by rising offset. The records of singles are temporary copies. */
   #inFlightOf(id: number): OpenRecord[] {
-    const { records = [], singles = NO_SINGLES } = this.#deliveries.get(id) ?? {};
+    const { records = [], singles = NO_SINGLES } = this.#leases.get(id) ?? {};
     const found = records.filter((record) => isInFlight(record, id));
     for (const [place, offset] of singles.offsets.entries()) {
       const lane = singles.lanes[place] ?? ownLane(offset);
-      if (this.#slotOf(lane, id, offset) >= 0) found.push(newRecord(offset, lane, undefined, id));
+      if (this.#lanes.slotOf(lane, id, offset) >= 0) found.push(newRecord(offset, lane, undefined, id));
     }
     return isRising(found) ? found : found.sort((left, right) => left.offset - right.offset);
   }
@@ -382,7 +304,7 @@ export class GroupState {
       deliveryId: id,
       offsets: records.map(({ offset }) => offset),
       attempts: records.map(({ attempts }) => attempts + 1),
-      leaseEndMs: this.#deliveries.get(id)?.endsMs ?? 0,
+      leaseEndMs: this.#leases.get(id)?.endsMs ?? 0,
       fencingToken,
     };
   }
@@ -396,13 +318,15 @@ export class GroupState {
     const isRepeated = sequence !== 0 && sequence === last.sequence;
     const settled = isRepeated ? last : this.#settleAll(sequence, settlements);
     if (!isRepeated && sequence !== 0) this.#remember(name, isReceive, settled);
-    return { ...settled, leaseEndMs: this.#renewedEnd(settlements) };
+    return { ...settled, leaseEndMs: this.#leases.renewedEnd(settlements) };
   }
 
   #settleAll(sequence: number, settlements: readonly Settlement[]): SettledCall {
     const lost: number[] = [];
     for (const settlement of settlements) {
-      if (settlement.outcome === OUTCOME_RENEWED) this.#renew(settlement.deliveryId);
+      if (settlement.outcome === OUTCOME_RENEWED) {
+ this.#leases.renew(settlement.deliveryId, this.#counters.nowMs + this.settings.leaseMs);
+}
       if (settlement.outcome === OUTCOME_DONE) this.#finishAll(settlement, lost);
       else {
         for (const offset of settlement.offsets) {
@@ -417,7 +341,7 @@ export class GroupState {
 
   /** Finishes records that are done, and adds those that come too late to `lost`. This is the hot path. */
   #finishAll({ deliveryId, offsets }: Settlement, lost: number[]): void {
-    const { records = [], singles = NO_SINGLES } = this.#deliveries.get(deliveryId) ?? {};
+    const { records = [], singles = NO_SINGLES } = this.#leases.get(deliveryId) ?? {};
     let atSingle = 0;
     let at = 0;
     let count = 0;
@@ -426,9 +350,9 @@ export class GroupState {
       while ((singles.offsets[atSingle] ?? offset) < offset) atSingle += 1;
       if (singles.offsets[atSingle] === offset) {
         const lane = singles.lanes[atSingle] ?? ownLane(offset);
-        const slot = this.#slotOf(lane, deliveryId, offset);
+        const slot = this.#lanes.slotOf(lane, deliveryId, offset);
         if (slot >= 0) {
-          this.singles.removeAt(slot);
+          this.#lanes.singles.removeAt(slot);
           count += 1;
           continue;
         }
@@ -448,7 +372,7 @@ export class GroupState {
         if (lane === undefined) continue;
         lane.open.shift();
         lane.busy -= 1;
-        this.#updateLane(lane);
+        this.#lanes.update(lane);
       } else this.#finish(record);
     }
     this.#leaveDelivery(deliveryId, count);
@@ -462,29 +386,13 @@ export class GroupState {
     else member.settledBySettle = settled;
   }
 
-  /** Returns when the first lease expires that a call has renewed, also if this request is a retry. */
-  #renewedEnd(settlements: readonly Settlement[]): number | undefined {
-    let end: number | undefined;
-    for (const { outcome, deliveryId } of settlements) {
-      const endsMs = this.#deliveries.get(deliveryId)?.endsMs;
-      if (outcome !== OUTCOME_RENEWED || endsMs === undefined) continue;
-      end = Math.min(end ?? endsMs, endsMs);
-    }
-    return end;
-  }
-
-  #renew(deliveryId: number): void {
-    const delivery = this.#deliveries.get(deliveryId);
-    if (delivery !== undefined) delivery.endsMs = this.#counters.nowMs + this.settings.leaseMs;
-  }
-
   /** Applies any outcome but done to one record. @returns false if it comes too late */
   #settleOne(offset: number, settlement: Settlement): boolean {
     const { deliveryId, outcome, delayMs, reason } = settlement;
     const slot = this.#singleAt(offset, deliveryId);
     if (slot >= 0 && outcome === OUTCOME_RENEWED) return true;
     this.#openSingle(slot);
-    const record = this.#kept.get(offset) ?? this.#inFlightAt(offset, deliveryId);
+    const record = this.#kept.get(offset) ?? this.#leases.recordAt(offset, deliveryId);
     if (record === undefined || record.deliveryId !== deliveryId) return false;
     const isHeld = record.status === IN_FLIGHT;
     if (outcome === OUTCOME_RENEWED) return isHeld;
@@ -508,12 +416,12 @@ export class GroupState {
    * @returns undefined if the picks are stale. Nothing has changed then, and the leader picks again.
    */
   deliver({ revision, to, recipients }: DeliverCommand): Delivered[] | undefined {
-    if (this.isMoving || revision !== this.revision || this.aside >= this.settings.asideMax) {
+    if (this.isMoving || revision !== this.#revision || this.#aside >= this.settings.asideMax) {
       return undefined;
     }
     if (!this.#fits(recipients)) return undefined;
     const result: Delivered[] = [];
-    const openBefore = this.inFlight + this.waiting;
+    const openBefore = this.#inFlight + this.#waiting;
     for (const { member: name, sequence, picks, singles } of recipients) {
       const id = this.#counters.lastDeliveryId + 1;
       const taken: OpenRecord[] = [];
@@ -530,11 +438,11 @@ export class GroupState {
       }
       result.push(this.#begin(name, sequence, id, alone, taken));
     }
-    const openedCount = this.inFlight + this.waiting - openBefore;
-    if (this.behind === 0) this.#resetPassed();
-    else this.#passed.count += to - this.position - openedCount;
-    this.position = to;
-    this.revision += 1;
+    const openedCount = this.#inFlight + this.#waiting - openBefore;
+    if (this.behind === 0) this.passed.reset();
+    else this.passed.add(to - this.#position - openedCount);
+    this.#position = to;
+    this.#revision += 1;
     return result;
   }
 
@@ -577,12 +485,12 @@ export class GroupState {
     let count = 0;
     for (const { picks, singles } of recipients) {
       for (const [at, lane] of singles?.lanes.entries() ?? []) {
-        const isNew = (singles?.offsets[at] ?? -1) >= this.position;
-        if (isNew && !this.isBehind(lane)) count += 1;
+        const isNew = (singles?.offsets[at] ?? -1) >= this.#position;
+        if (isNew && !this.#lanes.isBehind(lane)) count += 1;
       }
       for (const { lane, run, next } of picks) {
-        const isNew = lane > 0 && Math.max(next, run.at(-1) ?? -1) >= this.position;
-        if (isNew && !this.isBehind(lane)) count += 1;
+        const isNew = lane > 0 && Math.max(next, run.at(-1) ?? -1) >= this.#position;
+        if (isNew && !this.#lanes.isBehind(lane)) count += 1;
       }
     }
     return count;
@@ -603,18 +511,14 @@ export class GroupState {
     }
     counters.lastDeliveryId = id;
     if (!isRising(taken)) taken.sort((left, right) => left.offset - right.offset);
-    if (leaseEndMs < this.#soonestMs) this.#soonestMs = leaseEndMs;
-    const delivery = { member: name, endsMs: leaseEndMs, singles, records: taken, inFlight: count };
-    this.#deliveries.set(id, delivery);
     const fencingToken = this.#tokenFor(name);
+    // The member must be known before its lease begins, which counts its records.
     const member = this.members.touch(name);
-    if (member !== undefined) {
-      member.inFlight += count;
-      if (sequence !== 0) {
-        member.receivedSequence = sequence;
-        member.deliveryId = id;
-        member.fencingToken = fencingToken;
-      }
+    this.#leases.begin(id, { member: name, endsMs: leaseEndMs, singles, records: taken, inFlight: count });
+    if (member !== undefined && sequence !== 0) {
+      member.receivedSequence = sequence;
+      member.deliveryId = id;
+      member.fencingToken = fencingToken;
     }
     if (taken.length > 0) return this.#delivered(id, fencingToken);
     if (this.#firstAttempts.length !== count) this.#firstAttempts = new Array(count).fill(1);
@@ -625,13 +529,13 @@ export class GroupState {
   /** Whether the lane is free, and still starts with the picked records. */
   #isFree({ run }: LanePick, state: LaneState | undefined): boolean {
     // A run rises, so its first offset decides.
-    if (state === undefined) return (run[0] ?? 0) >= this.position;
+    if (state === undefined) return (run[0] ?? 0) >= this.#position;
     if (state.busy > 0) return false;
     const { open, next } = state;
     return run.every((offset, at) => {
       const record = open[at];
       if (record !== undefined) return record.offset === offset && this.#isReady(record);
-      return offset >= this.position || (next >= 0 && offset >= next);
+      return offset >= this.#position || (next >= 0 && offset >= next);
     });
   }
 
@@ -639,12 +543,12 @@ export class GroupState {
   #takeSingles(picks: SinglePicks, id: number, taken: OpenRecord[]): SinglePicks {
     const { lanes, offsets } = picks;
     const others = new Set<number>();
-    let last = this.position - 1;
+    let last = this.#position - 1;
     for (let at = 0; at < lanes.length; at += 1) {
       const lane = lanes[at] ?? 0;
       const offset = offsets[at] ?? 0;
-      const isNew = offset > last && (this.#lanes.size === 0 || !this.#lanes.has(lane));
-      if (isNew && this.singles.add(lane, id, offset)) {
+      const isNew = offset > last && this.#lanes.get(lane) === undefined;
+      if (isNew && this.#lanes.singles.add(lane, id, offset)) {
         last = offset;
         continue;
       }
@@ -655,7 +559,7 @@ export class GroupState {
       else if (state === undefined) this.#takeNew(pick, id, taken);
       else this.#take(pick, state, id, taken);
     }
-    this.inFlight += lanes.length - others.size;
+    this.#inFlight += lanes.length - others.size;
     if (others.size === 0) return picks;
     const isAlone = (_: number, at: number) => !others.has(at);
     return { lanes: lanes.filter(isAlone), offsets: offsets.filter(isAlone) };
@@ -663,14 +567,14 @@ export class GroupState {
 
   /** Takes a pick of a lane that has no state yet. */
   #takeNew({ lane, run, next }: LanePick, id: number, taken: OpenRecord[]): void {
-    const state = this.#addLane(lane);
+    const state = this.#lanes.add(lane);
     for (const offset of run) taken.push(this.#open(offset, lane, state, id));
-    if (run.length === 0 || next >= 0) this.#setNext(state, next);
+    if (run.length === 0 || next >= 0) this.#lanes.setNext(state, next);
   }
 
   #take({ run, next }: LanePick, state: LaneState, id: number, taken: OpenRecord[]): void {
     for (const offset of run) taken.push(this.#hold(offset, state, id));
-    this.#setNext(state, next);
+    this.#lanes.setNext(state, next);
   }
 
   /**
@@ -679,20 +583,20 @@ export class GroupState {
    */
   #takeUnordered(run: readonly number[], id: number, taken: OpenRecord[]): SinglePicks {
     const others = new Set<number>();
-    let last = this.position - 1;
+    let last = this.#position - 1;
     for (const offset of run) {
       const record = this.#kept.size === 0 ? undefined : this.#kept.get(offset);
       const isNew = record === undefined && offset > last;
-      if (isNew && this.singles.add(ownLane(offset), id, offset)) {
+      if (isNew && this.#lanes.singles.add(ownLane(offset), id, offset)) {
         last = offset;
         continue;
       }
       others.add(offset);
-      const isFree = record === undefined ? offset >= this.position : this.#isReady(record);
+      const isFree = record === undefined ? offset >= this.#position : this.#isReady(record);
       if (isFree) taken.push(this.#hold(offset, undefined, id));
     }
     const offsets = others.size === 0 ? run : run.filter((offset) => !others.has(offset));
-    this.inFlight += offsets.length;
+    this.#inFlight += offsets.length;
     return { lanes: [], offsets };
   }
 
@@ -713,7 +617,7 @@ export class GroupState {
 
   #open(offset: number, lane: Lane, within: LaneState | undefined, deliveryId: number): OpenRecord {
     const record = newRecord(offset, lane, within, deliveryId);
-    this.inFlight += 1;
+    this.#inFlight += 1;
     if (within !== undefined) {
       within.open.push(record);
       within.busy += 1;
@@ -723,9 +627,9 @@ export class GroupState {
 
   /** Passes the new records of a pick whose lane turned out not to be free. */
   #pass({ lane, run, next }: LanePick): void {
-    const from = this.position;
+    const from = this.#position;
     const first = run.find((offset) => offset >= from) ?? next;
-    if (first >= from && !this.isBehind(lane)) this.#setNext(this.#laneFor(lane), first);
+    if (first >= from && !this.#lanes.isBehind(lane)) this.#lanes.setNext(this.#laneFor(lane), first);
   }
 
   #tokenFor(name: string): number {
@@ -769,12 +673,12 @@ export class GroupState {
     record.reason = reason;
     this.#setStatus(record, ASIDE);
     this.#takeBackBehind(record);
-    if (this.settings.continuesPastAside === 1) this.#leaveLane(record);
+    if (this.settings.continuesPastAside === 1) this.#lanes.leave(record);
   }
 
   /** Whether every record below the position is finished, is a dead letter, or waits for a dead letter. */
   get isQuiet(): boolean {
-    return this.inFlight === 0 && this.ready.size === 0 && this.unordered.size === 0;
+    return this.#inFlight === 0 && this.#lanes.ready.size === 0 && this.#unordered.size === 0;
   }
 
   /** How many records {@link leaveBehind} would close. */
@@ -788,11 +692,11 @@ export class GroupState {
    */
   leaveBehind(): void {
     for (const { lane, records } of this.#strandedRuns()) {
-      this.#setNext(lane, records[0]?.offset ?? lane.next);
+      this.#lanes.setNext(lane, records[0]?.offset ?? lane.next);
       for (const record of records) this.#finish(record);
-      this.#passed.count += records.length;
+      this.passed.add(records.length);
     }
-    this.revision += 1;
+    this.#revision += 1;
   }
 
   /** Selects the records to leave behind, oldest dead letter first, without reaching the limit on lanes behind. */
@@ -836,15 +740,15 @@ export class GroupState {
   #finish(record: OpenRecord): void {
     this.#count(record, -1);
     this.#kept.delete(record.offset);
-    if (record.lane === 0) this.unordered.delete(record);
-    else this.#leaveLane(record);
+    if (record.lane === 0) this.#unordered.delete(record);
+    else this.#lanes.leave(record);
     record.status = DONE;
   }
 
   #setStatus(record: OpenRecord, status: OpenRecord["status"], isPostponed = false): void {
     if (status !== IN_FLIGHT && record.offset < this.#firstKept) {
       // Retention removed the record while it was in flight, so it cannot be delivered again.
-      this.overtaken += 1;
+      this.#overtaken += 1;
       this.#finish(record);
       return;
     }
@@ -858,18 +762,18 @@ export class GroupState {
     this.#count(record, 1);
     if (status === IN_FLIGHT) this.#kept.delete(record.offset);
     else this.#kept.set(record.offset, record);
-    if (lane !== undefined) this.#updateLane(lane);
+    if (lane !== undefined) this.#lanes.update(lane);
     else if (record.lane > 0) return;
-    else if (status === WAITING) this.unordered.add(record);
-    else this.unordered.delete(record);
+    else if (status === WAITING) this.#unordered.add(record);
+    else this.#unordered.delete(record);
   }
 
   #count(record: OpenRecord, change: 1 | -1): void {
     if (record.isPostponed) this.#postponed += change;
-    if (record.status === WAITING) this.waiting += change;
-    else if (record.status === ASIDE) this.aside += change;
+    if (record.status === WAITING) this.#waiting += change;
+    else if (record.status === ASIDE) this.#aside += change;
     else {
-      if (change > 0) this.inFlight += 1;
+      if (change > 0) this.#inFlight += 1;
       // A new delivery counts its own records, in `#begin`.
       if (change < 0) this.#leaveDelivery(record.deliveryId, 1);
     }
@@ -877,134 +781,99 @@ export class GroupState {
 
   /** Notes that `count` records of a delivery are no longer in flight. */
   #leaveDelivery(id: number, count: number): void {
-    this.inFlight -= count;
-    const delivery = this.#deliveries.get(id);
-    if (delivery === undefined) return;
-    const member = this.members.get(delivery.member);
-    if (member !== undefined) member.inFlight -= count;
-    delivery.inFlight -= count;
-    if (delivery.inFlight === 0) this.#deliveries.delete(id);
+    this.#inFlight -= count;
+    this.#leases.release(id, count);
   }
 
   #laneFor(lane: Lane): LaneState {
-    return this.#laneAt(lane) ?? this.#addLane(lane);
+    return this.#laneAt(lane) ?? this.#lanes.add(lane);
   }
 
   /** Returns the state of a lane, and creates it if the lane has a single. */
   #laneAt(lane: Lane): LaneState | undefined {
-    this.#openSingle(this.singles.find(lane));
-    return this.#lanes.size === 0 ? undefined : this.#lanes.get(lane);
+    this.#openSingle(this.#lanes.singles.find(lane));
+    return this.#lanes.get(lane);
   }
 
   /** Converts the single in `slot` to an open record. It does nothing if `slot` is -1. */
   #openSingle(slot: number): void {
-    if (slot < 0) return;
-    const lane = this.singles.laneAt(slot);
-    const deliveryId = this.singles.holderAt(slot);
-    const offset = this.singles.placeAt(slot);
-    this.singles.removeAt(slot);
-    const state = lane > 0 ? this.#addLane(lane) : undefined;
-    const record = newRecord(offset, lane, state, deliveryId);
-    state?.open.push(record);
-    if (state !== undefined) state.busy = 1;
-    const records = this.#deliveries.get(deliveryId)?.records;
-    records?.splice(indexOfOffset(records, offset), 0, record);
-  }
-
-  #addLane(lane: Lane): LaneState {
-    const made: LaneState = { lane, open: [], busy: 0, next: -1, isReady: false };
-    this.#lanes.set(lane, made);
-    return made;
-  }
-
-  #setNext(state: LaneState, next: number): void {
-    this.behind += Number(next >= 0) - Number(state.next >= 0);
-    state.next = next;
-    this.#updateLane(state);
-  }
-
-  #leaveLane(record: OpenRecord): void {
-    const state = record.within;
-    if (state === undefined) return;
-    record.within = undefined;
-    // Nearly always the first.
-    state.open.splice(state.open.indexOf(record), 1);
-    if (record.status !== WAITING) state.busy -= 1;
-    this.#updateLane(state);
-  }
-
-  /** Removes the lane if it has no unfinished records, and updates {@link ready}. */
-  #updateLane(state: LaneState): void {
-    const isEmpty = state.open.length === 0 && state.next < 0;
-    if (isEmpty) this.#lanes.delete(state.lane);
-    const isReady = state.busy === 0 && !isEmpty;
-    if (isReady === state.isReady) return;
-    state.isReady = isReady;
-    if (isReady) this.ready.add(state.lane);
-    else this.ready.delete(state.lane);
+    if (slot >= 0) this.#leases.insert(this.#lanes.openSingle(slot));
   }
 
   /** Seeks to `offset` as soon as nothing is in flight. */
   move(offset: number): void {
     this.#moveTo = offset;
-    this.revision += 1;
+    this.#revision += 1;
   }
 
   /** Completes a seek, which keeps only the dead letters below its target. It must be called after each command. */
   moveIfIdle(): void {
-    if (this.#moveTo < 0 || this.inFlight > 0) return;
+    if (this.#moveTo < 0 || this.#inFlight > 0) return;
     const to = Math.max(this.#moveTo, this.#firstKept);
     this.#moveTo = -1;
-    this.position = to;
-    this.revision += 1;
+    this.#position = to;
+    this.#revision += 1;
     for (const record of [...this.#kept.values()]) {
       if (record.status === WAITING || record.offset >= to) this.#finish(record);
     }
-    for (const state of [...this.#lanes.values()]) this.#setNext(state, -1);
-    this.#resetPassed();
+    for (const state of [...this.#lanes.all()]) this.#lanes.setNext(state, -1);
+    this.passed.reset();
+  }
+
+  /** Notes that `count` delayed records were removed before they were due. */
+  loseDelayed(count: number): void {
+    this.#overtaken += count;
+  }
+
+  /**
+   * Must precede a {@link trim}, which counts every offset from the position on as overtaken.
+   * @param count the originals of delayed records among those offsets. A consumer group gets only their copies.
+   */
+  discountOriginals(count: number): void {
+    this.#overtaken -= count;
   }
 
   /** Notes that retention has removed the records below `before`. */
   trim(before: number): void {
     if (before <= this.#firstKept) return;
     this.#firstKept = before;
-    this.revision += 1;
+    this.#revision += 1;
     for (const record of [...this.#kept.values()]) {
       if (record.offset >= before || record.status === IN_FLIGHT) continue;
-      this.overtaken += 1;
+      this.#overtaken += 1;
       this.#finish(record);
     }
-    for (const state of [...this.#lanes.values()]) {
+    for (const state of [...this.#lanes.all()]) {
       if (state.next < 0 || state.next >= before) continue;
-      this.overtaken += 1;
+      this.#overtaken += 1;
       // Only the log knows where the lane continues. The leader searches it, and may find nothing.
-      this.#setNext(state, before < this.position ? before : -1);
-      this.#resetPassed();
+      this.#lanes.setNext(state, before < this.#position ? before : -1);
+      this.passed.reset();
     }
-    if (this.position >= before) return;
-    this.overtaken += before - this.position;
-    this.position = before;
+    if (this.#position >= before) return;
+    this.#overtaken += before - this.#position;
+    this.#position = before;
   }
 
   /** Returns everything that later commands depend on, in an order that is the same on every replica. */
   save(): SavedState {
     const records = this.openRecords().sort((left, right) => left.offset - right.offset);
     return {
-      position: this.position,
-      revision: this.revision,
-      overtaken: this.overtaken,
+      position: this.#position,
+      revision: this.#revision,
+      overtaken: this.#overtaken,
       firstKept: this.#firstKept,
       tokenHolder: this.#tokenHolder,
       moveTo: this.#moveTo,
       members: Array.from(this.members, ([name, member]) => ({ name, ...member })),
-      deliveries: Array.from(this.#deliveries, ([id, { member, endsMs }]) => {
+      deliveries: Array.from(this.#leases.all, ([id, { member, endsMs }]) => {
         return { id, member, endsMs };
       }),
       records: records.map(({ within, isOverdue: _, ...record }) => {
         const isOrdered = within !== undefined || (record.status === IN_FLIGHT && record.lane > 0);
         return { ...record, isOrdered };
       }),
-      behind: this.lanesBehind().sort((left, right) => left.lane - right.lane),
+      behind: this.#lanes.behind().sort((left, right) => left.lane - right.lane),
     };
   }
 
@@ -1017,8 +886,8 @@ export class GroupState {
       saved.members.map(({ name, ...member }) => [name, { ...member, inFlight: 0 }]),
     );
     const state = new GroupState(settings, saved.position, counters, members);
-    state.revision = saved.revision;
-    state.overtaken = saved.overtaken;
+    state.#revision = saved.revision;
+    state.#overtaken = saved.overtaken;
     state.#firstKept = saved.firstKept;
     state.#tokenHolder = saved.tokenHolder;
     state.#moveTo = saved.moveTo;
@@ -1026,14 +895,11 @@ export class GroupState {
     for (const { id, member, endsMs } of saved.deliveries) {
       const records = recordsOf.get(id) ?? [];
       const inFlight = records.length;
-      state.#deliveries.set(id, { member, endsMs, singles: NO_SINGLES, records, inFlight });
-      const known = state.members.get(member);
-      if (known !== undefined) known.inFlight += inFlight;
+      state.#leases.begin(id, { member, endsMs, singles: NO_SINGLES, records, inFlight });
     }
-    for (const { lane, next } of saved.behind) state.#setNext(state.#laneFor(lane), next);
-    for (const lane of [...state.#lanes.values()]) state.#updateLane(lane);
-    state.#soonestMs = state.#findSoonest();
-    state.#resetPassed();
+    for (const { lane, next } of saved.behind) state.#lanes.setNext(state.#laneFor(lane), next);
+    for (const lane of [...state.#lanes.all()]) state.#lanes.update(lane);
+    state.passed.reset();
     return state;
   }
 
@@ -1049,7 +915,7 @@ export class GroupState {
         within.open.push(record);
         within.busy += Number(status !== WAITING);
       }
-      if (lane === 0 && status === WAITING) this.unordered.add(record);
+      if (lane === 0 && status === WAITING) this.#unordered.add(record);
       if (status !== IN_FLIGHT) {
         this.#kept.set(offset, record);
         continue;
@@ -1060,11 +926,6 @@ export class GroupState {
     }
     return recordsOf;
   }
-}
-
-/** Returns the key in {@link GroupState.singles} of a record without a lane. No other record has this key. */
-function ownLane(offset: number): Lane {
-  return -1 - offset;
 }
 
 /** Merges two lists that are sorted by offset. */

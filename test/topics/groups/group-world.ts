@@ -197,7 +197,7 @@ export class GroupWorld {
   /** The state counts what is below the position, unfinished and not open. A count in the log finds the same. */
   #checkPassed(): void {
     const state = this.#state;
-    const range = state.passedRange();
+    const range = state.passed.rangeBelow(state.position);
     const run = this.#log.run(0, state.position);
     let expected = 0;
     let counted = 0;
@@ -206,9 +206,9 @@ export class GroupWorld {
       const first = range.firstOffsets.get(this.#log.laneAt(run, offset));
       if (first !== undefined && offset >= first) counted += 1;
     }
-    if (state.passedRecords === undefined) range.report(counted);
-    if (state.passedRecords !== expected || counted !== expected) {
-      this.#fail(`${expected} records are passed, not ${state.passedRecords} or ${counted}`);
+    if (state.passed.count === undefined) range.report(counted);
+    if (state.passed.count !== expected || counted !== expected) {
+      this.#fail(`${expected} records are passed, not ${state.passed.count} or ${counted}`);
     }
   }
 

@@ -16,7 +16,7 @@ test("the blocked records are unknown when more are delivered than were counted"
   deliver([], 0);
   assert.deepEqual(lagOf(state, 12), { lagRecords: 12, blockedRecords: 10 });
   // Compaction has left one of them.
-  state.passedRange().report(1);
+  state.passed.rangeBelow(state.position).report(1);
   assert.deepEqual(lagOf(state, 12), { lagRecords: 3, blockedRecords: 1 });
   deliver([0, 1], 2);
   assert.deepEqual(lagOf(state, 12), { lagRecords: 5, blockedRecords: undefined });

@@ -1,0 +1,113 @@
+import type { Lane } from "./lane.ts";
+import { LaneTable } from "./lane-table.ts";
+import { type LaneState, newRecord, type OpenRecord, WAITING } from "./open-record.ts";
+
+/** What code outside `GroupState` may know about the lanes. */
+export interface LaneView {
+  readonly singles: Pick<LaneTable, "find" | "holderAt" | "placeAt">;
+  /** An index for the picker: the free lanes with waiting or passed records. */
+  readonly ready: ReadonlySet<Lane>;
+  readonly behindCount: number;
+  /** Returns the state of a lane. A lane in {@link singles} has none. */
+  get(lane: Lane): Readonly<LaneState> | undefined;
+  /** Returns the lanes that have open records or are behind, except those in {@link singles}. */
+  all(): Iterable<Readonly<LaneState>>;
+  behind(): Readonly<LaneState>[];
+  isBehind(lane: Lane): boolean;
+}
+
+/** The lanes of one consumer group that have unfinished records: a part of `GroupState`. `lane.ts` defines lanes. */
+export class Lanes implements LaneView {
+  /** Invariant: each of these lanes has open records or is behind, and none of them is in {@link singles}. */
+  readonly #states = new Map<Lane, LaneState>();
+  /**
+   * The compact form of the usual case. A *single* is a record that is in flight for the first time, and is the only
+   * unfinished one of its lane. The table has its delivery ID as the holder, and its offset as the place. It gets an
+   * {@link OpenRecord} and a {@link LaneState} only if something happens to it other than a renewal or being done. A
+   * record without a lane is stored under its {@link ownLane}.
+   */
+  readonly singles = new LaneTable();
+  readonly ready = new Set<Lane>();
+  #behindCount = 0;
+
+  get behindCount(): number {
+    return this.#behindCount;
+  }
+
+  get(lane: Lane): LaneState | undefined {
+    return this.#states.size === 0 ? undefined : this.#states.get(lane);
+  }
+
+  all(): Iterable<LaneState> {
+    return this.#states.values();
+  }
+
+  behind(): LaneState[] {
+    return [...this.#states.values()].filter(({ next }) => next >= 0);
+  }
+
+  isBehind(lane: Lane): boolean {
+    return (this.#states.get(lane)?.next ?? -1) >= 0;
+  }
+
+  /** Adds a lane that has no state yet. */
+  add(lane: Lane): LaneState {
+    const state: LaneState = { lane, open: [], busy: 0, next: -1, isReady: false };
+    this.#states.set(lane, state);
+    return state;
+  }
+
+  /** Sets where the lane's passed records start. With -1, the lane is not behind. */
+  setNext(state: LaneState, next: number): void {
+    this.#behindCount += Number(next >= 0) - Number(state.next >= 0);
+    state.next = next;
+    this.update(state);
+  }
+
+  /** Removes a record from the lane that lists it, if there is one. */
+  leave(record: OpenRecord): void {
+    const state = record.within;
+    if (state === undefined) return;
+    record.within = undefined;
+    // It is nearly always the first.
+    state.open.splice(state.open.indexOf(record), 1);
+    if (record.status !== WAITING) state.busy -= 1;
+    this.update(state);
+  }
+
+  /** Removes the lane if it has no unfinished records, and updates {@link ready}. */
+  update(state: LaneState): void {
+    const isEmpty = state.open.length === 0 && state.next < 0;
+    if (isEmpty) this.#states.delete(state.lane);
+    const isReady = state.busy === 0 && !isEmpty;
+    if (isReady === state.isReady) return;
+    state.isReady = isReady;
+    if (isReady) this.ready.add(state.lane);
+    else this.ready.delete(state.lane);
+  }
+
+  /** Returns the record's slot in {@link singles}, or -1 if it is not a single of that delivery. */
+  slotOf(lane: Lane, deliveryId: number, offset: number): number {
+    const slot = this.singles.find(lane);
+    if (slot < 0 || this.singles.placeAt(slot) !== offset) return -1;
+    return this.singles.holderAt(slot) === deliveryId ? slot : -1;
+  }
+
+  /** Converts the single in `slot` to an open record. */
+  openSingle(slot: number): OpenRecord {
+    const lane = this.singles.laneAt(slot);
+    const deliveryId = this.singles.holderAt(slot);
+    const offset = this.singles.placeAt(slot);
+    this.singles.removeAt(slot);
+    const state = lane > 0 ? this.add(lane) : undefined;
+    const record = newRecord(offset, lane, state, deliveryId);
+    state?.open.push(record);
+    if (state !== undefined) state.busy = 1;
+    return record;
+  }
+}
+
+/** Returns the key in {@link Lanes.singles} of a record without a lane. No other record has this key. */
+export function ownLane(offset: number): Lane {
+  return -1 - offset;
+}

@@ -1,0 +1,101 @@
+import { OUTCOME_RENEWED, type Settlement, type SinglePicks } from "./commands.ts";
+import type { Members } from "./members.ts";
+import { indexOfOffset, isInFlight, type OpenRecord } from "./open-record.ts";
+
+/** The records that one member got together. They share a lease. */
+interface Delivery {
+  readonly member: string;
+  endsMs: number;
+  /**
+   * The records that were delivered as singles, by rising offset. Only those that are still in `Lanes.singles` count.
+   * `lanes` is empty if none of them has a lane: each is then in its `ownLane`.
+   */
+  readonly singles: SinglePicks;
+  /** The other records, by rising offset. Only those that are still in flight with this delivery's ID count. */
+  readonly records: OpenRecord[];
+  /** The number of records that count. Invariant: it is positive, because an empty delivery is removed. */
+  inFlight: number;
+}
+
+/** The deliveries of one consumer group that have records in flight: a part of `GroupState`. Times are by the groups' clock. */
+export class Leases {
+  readonly #members: Members;
+  /** By delivery ID, oldest first. */
+  readonly #deliveries = new Map<number, Delivery>();
+  #soonestEndMs = Number.POSITIVE_INFINITY;
+
+  /** @param members the leases maintain each member's number of records in flight */
+  constructor(members: Members) {
+    this.#members = members;
+  }
+
+  get all(): ReadonlyMap<number, Readonly<Delivery>> {
+    return this.#deliveries;
+  }
+
+  /** No lease expires before this time. */
+  get soonestEndMs(): number {
+    return this.#soonestEndMs;
+  }
+
+  get(id: number): Readonly<Delivery> | undefined {
+    return this.#deliveries.get(id);
+  }
+
+  begin(id: number, delivery: Delivery): void {
+    this.#deliveries.set(id, delivery);
+    if (delivery.endsMs < this.#soonestEndMs) this.#soonestEndMs = delivery.endsMs;
+    const member = this.#members.get(delivery.member);
+    if (member !== undefined) member.inFlight += delivery.inFlight;
+  }
+
+  renew(id: number, endsMs: number): void {
+    const delivery = this.#deliveries.get(id);
+    if (delivery !== undefined) delivery.endsMs = endsMs;
+  }
+
+  /** Returns when the first lease expires that a call has renewed, also if this request is a retry. */
+  renewedEnd(settlements: readonly Settlement[]): number | undefined {
+    let end: number | undefined;
+    for (const { outcome, deliveryId } of settlements) {
+      const endsMs = this.#deliveries.get(deliveryId)?.endsMs;
+      if (outcome !== OUTCOME_RENEWED || endsMs === undefined) continue;
+      end = Math.min(end ?? endsMs, endsMs);
+    }
+    return end;
+  }
+
+  /** Calls `takeBack` for each expired delivery, oldest first. It must {@link release} all records of that delivery. */
+  expire(nowMs: number, takeBack: (id: number, singles: SinglePicks) => void): void {
+    for (const [id, { endsMs, singles }] of this.#deliveries) {
+      if (endsMs <= nowMs) takeBack(id, singles);
+    }
+    let soonest = Number.POSITIVE_INFINITY;
+    for (const { endsMs } of this.#deliveries.values()) if (endsMs < soonest) soonest = endsMs;
+    this.#soonestEndMs = soonest;
+  }
+
+  /** Notes that `count` records of a delivery are no longer in flight. */
+  release(id: number, count: number): void {
+    const delivery = this.#deliveries.get(id);
+    if (delivery === undefined) return;
+    const member = this.#members.get(delivery.member);
+    if (member !== undefined) member.inFlight -= count;
+    delivery.inFlight -= count;
+    if (delivery.inFlight === 0) this.#deliveries.delete(id);
+  }
+
+  /** Adds a record that was a single to the other records of its delivery. */
+  insert(record: OpenRecord): void {
+    const records = this.#deliveries.get(record.deliveryId)?.records;
+    records?.splice(indexOfOffset(records, record.offset), 0, record);
+  }
+
+  /** Finds a record that is in flight with this delivery, and is not a single. */
+  recordAt(offset: number, id: number): OpenRecord | undefined {
+    const records = this.#deliveries.get(id)?.records ?? [];
+    const record = records[indexOfOffset(records, offset)];
+    if (record === undefined || record.offset !== offset) return undefined;
+    return isInFlight(record, id) ? record : undefined;
+  }
+}
