@@ -15,7 +15,7 @@ import {
   struct,
   TEXT,
 } from "../base/codec.ts";
-import { never } from "../base/errors.ts";
+import { assertShared, never } from "../base/errors.ts";
 import { parsePartitionName, partitionName } from "../base/partitions.ts";
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import { isServerTopic } from "../base/topic-names.ts";
@@ -68,7 +68,7 @@ const COMMAND_VERSION = 2;
  *
  *     [version u8 = 2][kind u8][leader's clock, us since 1970: varint]
  *
- * and goes on with the fields of its kind, in this order.
+ * and continues with the fields of its kind, in this order.
  *
  * Decoding is as strict as that of topic commands, for the same reason.
  */
@@ -232,7 +232,7 @@ const SNAPSHOT_VERSION_BEFORE_KAFKA = 5;
 const SNAPSHOT_VERSION_BEFORE_ARCHIVE = 6;
 const SNAPSHOT_VERSION = 7;
 const FIRST_REPLICA_ID = CATALOGUE_REPLICA_ID + 1;
-/** Of a topic: no other replication factor can be set. */
+/** The highest replication factor that a topic can have. */
 const REPLICA_COUNT_MAX = TOPIC_SETTINGS.replicationFactor.max;
 
 /** No cluster makes so many topics, and ids remain for those of the next thousand years. */
@@ -433,9 +433,19 @@ export class CatalogueState {
     return this.#topics.list(options);
   }
 
-  /** Carries out a command. They come in order, each once. */
+  /** Applies a command. Commands come in order, each once. */
   apply(command: CatalogueCommand): CatalogueOutcome {
+    const { featureLevel, nextTopicId, nextReplicaId, clusterId } = this;
     this.revision += 1;
+    const outcome = this.#apply(command);
+    assertShared(this.#featureLevel >= featureLevel, "The cluster's feature level fell");
+    assertShared(this.#nextTopicId >= nextTopicId, "A topic ID would be assigned twice");
+    assertShared(this.#nextReplicaId >= nextReplicaId, "A replica ID would be assigned twice");
+    assertShared(clusterId === "" || this.#clusterId === clusterId, "The cluster's ID changed");
+    return outcome;
+  }
+
+  #apply(command: CatalogueCommand): CatalogueOutcome {
     switch (command.kind) {
       case "found":
         return this.#found(command);
@@ -673,7 +683,7 @@ export class CatalogueState {
     return { kind: "left" };
   }
 
-  /** The others decide without it, so they must be a majority, and no change may be under way. */
+  /** The others decide without it, so they must be a majority, and no change may be in progress. */
   #replace({ partitionId, placementVersion, replicaId }: CommandOf<"replace">): CatalogueOutcome {
     const entry = this.#topics.byId(partitionId);
     const lost = entry?.replicas.find((place) => place.replicaId === replicaId);
@@ -749,6 +759,8 @@ export class CatalogueState {
 
   #setPartition(partitionId: number, partition: PartitionPlacement): void {
     const entry = this.#topics.byId(partitionId);
+    const isKnown = entry !== undefined || partitionId === CATALOGUE_PARTITION_ID;
+    assertShared(isKnown, "Partition %s was placed, but does not exist", partitionId);
     if (entry === undefined) this.#cluster = partition;
     else this.#topics.set({ ...entry, ...partition });
   }

@@ -1,5 +1,6 @@
 import { ByteWriter } from "../base/bytes.ts";
 import { type Codec, type Decoded, INTEGER, struct, TEXT } from "../base/codec.ts";
+import { assertShared, elementAt } from "../base/errors.ts";
 import { parsePartitionName, partitionName } from "../base/partitions.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { type PartitionedTopic, partitionOf } from "../topics/partitioning.ts";
@@ -46,7 +47,7 @@ const MEASURED = new ByteWriter();
 export class TopicTable {
   readonly #topics = new Map<string, CatalogueEntry>();
   readonly #namesById = new Map<number, string>();
-  /** Of `#topics`, in order: a page is a slice. */
+  /** The keys of `#topics`, sorted so that a page is a slice. */
   readonly #names = new SortedNames();
   readonly #partitioned = new Map<string, PartitionedTopic>();
   /** The names of topics, where a partitioned topic has one name. */
@@ -126,6 +127,7 @@ export class TopicTable {
 
   delete(entry: CatalogueEntry): void {
     const { name, id } = entry;
+    assertShared(this.#topics.get(name) === entry, "A stale entry of topic %s was deleted", name);
     this.#count(entry, -1);
     this.#topics.delete(name);
     this.#namesById.delete(id);
@@ -149,8 +151,10 @@ export class TopicTable {
     this.#all = undefined;
     TOPIC_ENTRY.write(MEASURED.reset(), entry);
     this.#encodedBytes += change * MEASURED.bytes.length;
+    assertShared(this.#encodedBytes >= 0, "The topics have a negative encoded size");
     for (const { nodeId } of entry.replicas) {
       const count = this.replicaCount(nodeId) + change;
+      assertShared(count >= 0, "Server %s has a negative number of replicas", nodeId);
       if (count === 0) this.#replicaCounts.delete(nodeId);
       else this.#replicaCounts.set(nodeId, count);
     }
@@ -189,6 +193,6 @@ class SortedNames {
   /** Place of the first name that is not before `name`. */
   #placeOf(name: string): number {
     const names = this.#names;
-    return firstNotBefore(0, names.length, (at) => (names[at] ?? "") < name);
+    return firstNotBefore(0, names.length, (at) => elementAt(names, at) < name);
   }
 }

@@ -1,5 +1,6 @@
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { BYTES, type Decoded, FLAG, listOf, struct, TEXT } from "../base/codec.ts";
+import { assertShared } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 
 const PARTS = listOf(struct({ key: TEXT, value: BYTES }));
@@ -53,6 +54,13 @@ export class KafkaGroups {
     if (parts.size === 0) this.#groups.delete(group);
     else this.#groups.set(group, parts);
     this.#bytes = bytes;
+    const { size } = this.#groups;
+    assertShared(
+      size === 0 ? bytes === 0 : bytes >= 0,
+      "%s Kafka groups are counted as %s bytes",
+      size,
+      bytes,
+    );
     return undefined;
   }
 

@@ -1,5 +1,6 @@
 import { type ByteReader, type ByteWriter, encodeText } from "../base/bytes.ts";
 import { type Decoded, INTEGER, listOf, optional, struct, TEXT } from "../base/codec.ts";
+import { assert } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 
 /** The consumer groups of Kafka's protocol that may have an offset in one partition. */
@@ -35,7 +36,7 @@ const STORED_OFFSET = struct({
   offset: INTEGER,
   metadata: TEXT,
   commitTimeUs: INTEGER,
-  /** Of its last change in the table's term; 0 if there was none. */
+  /** The sequence number of its last change in the table's term; 0 if there was none. */
   sequence: INTEGER,
 });
 
@@ -45,9 +46,9 @@ const TABLE = struct({ term: INTEGER, deletedSequence: INTEGER, offsets: listOf(
 
 /** The offsets that the consumer groups of Kafka's protocol have committed in one partition. */
 export class KafkaOffsetTable {
-  /** Of the latest coordinator that has written. */
+  /** The term of the latest coordinator that has written. */
   #term = 0;
-  /** Of that coordinator's latest deletion. It stands for the deleted offsets, which are not remembered. */
+  /** The sequence number of that coordinator's latest deletion. It stands for the deleted offsets, which are not remembered. */
   #deletedSequence = 0;
   readonly #offsets = new Map<string, StoredKafkaOffset>();
   #bytes = 0;
@@ -95,6 +96,8 @@ export class KafkaOffsetTable {
       this.#deletedSequence = Math.max(this.#deletedSequence, sequence);
       this.#bytes -= bytesOf(before);
       this.#offsets.delete(group);
+      const isCounted = this.#offsets.size === 0 ? this.#bytes === 0 : this.#bytes >= 0;
+      assert(isCounted, "%s Kafka offsets are counted as %s bytes", this.count, this.#bytes);
       return "done";
     }
     if (before === undefined && sequence < this.#deletedSequence) return "overtaken";

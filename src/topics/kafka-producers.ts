@@ -1,5 +1,6 @@
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../base/codec.ts";
+import { assert } from "../base/errors.ts";
 import { refuse } from "./errors.ts";
 import { clientIdOf } from "./producer-owners.ts";
 import { ProducerSlots } from "./producer-slots.ts";
@@ -89,6 +90,7 @@ export class KafkaProducerTable {
   /** Remembers a batch that {@link judge} has accepted. */
   appended({ id, epoch, sequence }: KafkaProducerBatch, answer: AppendedBatch): void {
     const producer = this.#slots.all.get(id);
+    assert(epoch >= (producer?.epoch ?? 0), "A fenced Kafka producer has appended a batch");
     const earlier = epoch === producer?.epoch ? producer.batches.slice(1 - BATCHES_KEPT) : [];
     const batches = [...earlier, { sequence, ...answer }];
     this.#slots.use(id, { epoch, isRestored: false, batches });

@@ -6,6 +6,7 @@ import {
   readU32,
   readU48,
 } from "../base/bytes.ts";
+import { assert } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { sha256 } from "../platform/sha256.ts";
 import { earliestTimeUs, type IdClock } from "./id-clock.ts";
@@ -136,6 +137,9 @@ export class RecordIdTable {
     if (this.count === RECORD_IDS_MAX) this.#evict();
     else if (this.#end === this.#offsets.length) this.#rebuild(() => true);
     const at = this.#end;
+    assert(this.count < RECORD_IDS_MAX, "A full table of record IDs has evicted none");
+    // A typed array ignores a write beyond its end.
+    assert(at < this.#offsets.length, "The table of record IDs has no room at position %s", at);
     for (let word = 0; word < HASH_WORDS; word += 1) {
       this.#hashes[at * HASH_WORDS + word] = readU32(hash, 4 * word);
     }
@@ -258,6 +262,7 @@ export class RecordIdTable {
       this.#evictedTimeUs = Math.max(this.#evictedTimeUs, this.#timesUs[at] ?? 0);
       return false;
     });
+    assert(left === 0, "An eviction has removed %s record IDs too few", left);
     this.#evictedCount += EVICTED_IDS;
   }
 
@@ -280,6 +285,7 @@ export class RecordIdTable {
       owners[end] = this.#owners[at] ?? 0;
       end += 1;
     }
+    assert(end <= capacity, "%s record IDs exceed the capacity of %s", end, capacity);
     this.#hashes = hashes;
     this.#offsets = offsets;
     this.#timesUs = timesUs;

@@ -1,4 +1,5 @@
 import { type ByteReader, type ByteWriter, MalformedBytesError } from "../../base/bytes.ts";
+import { assert, elementAt } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 
 /** With more ranges, the older half is merged in pairs. */
@@ -27,6 +28,7 @@ export class OffsetRanges {
 
   /** @param offset is at least {@link end} */
   add(offset: number): void {
+    assert(offset >= this.end, "Offset %s was added to a set that ends at %s", offset, this.end);
     const last = this.#ranges.at(-1);
     if (last?.end === offset) {
       last.end += 1;
@@ -60,7 +62,7 @@ export class OffsetRanges {
   /** The index of the first range that ends after `offset`. */
   #indexOf(offset: number): number {
     const ranges = this.#ranges;
-    return firstNotBefore(0, ranges.length, (at) => (ranges[at]?.end ?? 0) <= offset);
+    return firstNotBefore(0, ranges.length, (at) => elementAt(ranges, at).end <= offset);
   }
 
   /** Returns false only if [from, end) has no member. */

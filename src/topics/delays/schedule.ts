@@ -1,4 +1,5 @@
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
+import { assert, elementAt } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 
 const CHUNK_RECORDS = 1_024;
@@ -20,6 +21,8 @@ class Chunk {
   soonestMs = NEVER;
 
   add(offset: number, dueMs: number): void {
+    // A typed array ignores a write beyond its end.
+    assert(this.count < CHUNK_RECORDS, "A full chunk of waiting records got another one");
     this.offsets[this.count] = offset;
     this.duesMs[this.count] = dueMs;
     this.count += 1;
@@ -99,7 +102,13 @@ export class Schedule {
   /** The index of the last chunk that begins at or before `offset`, or -1. */
   #chunkOf(offset: number): number {
     const chunks = this.#chunks;
-    return firstNotBefore(0, chunks.length, (at) => (chunks[at]?.offsets[0] ?? 0) <= offset) - 1;
+    return (
+      firstNotBefore(
+        0,
+        chunks.length,
+        (at) => elementAt(elementAt(chunks, at).offsets, 0) <= offset,
+      ) - 1
+    );
   }
 
   has(offset: number): boolean {
@@ -113,7 +122,7 @@ export class Schedule {
   remove(offset: number): boolean {
     if (!this.has(offset)) return false;
     const index = this.#chunkOf(offset);
-    const at = this.#chunks[index]?.indexOf(offset) ?? 0;
+    const at = elementAt(this.#chunks, index).indexOf(offset);
     this.#removeFrom(index, at, at + 1);
     return true;
   }
@@ -122,13 +131,18 @@ export class Schedule {
   removeBefore(offset: number): number {
     const before = this.#count;
     while (this.oldestOffset < offset)
-      this.#removeFrom(0, 0, this.#chunks[0]?.indexOf(offset) ?? 0);
+      this.#removeFrom(0, 0, elementAt(this.#chunks, 0).indexOf(offset));
     return before - this.#count;
   }
 
   #removeFrom(index: number, first: number, end: number): void {
-    const chunk = this.#chunks[index];
-    if (chunk === undefined) return;
+    const chunk = elementAt(this.#chunks, index);
+    assert(
+      first < end && end <= chunk.count,
+      "A chunk has no waiting records from %s to %s",
+      first,
+      end,
+    );
     chunk.remove(first, end);
     this.#count -= end - first;
     this.#soonestMs = undefined;
