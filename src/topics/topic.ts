@@ -67,6 +67,22 @@ export const REPLICATED_BATCH_BYTES_MAX = 120 * MIB;
 const PROPOSAL_BYTES = 256;
 const RECORD_OVERHEAD_BYTES = 64;
 
+interface TopicHandleOptions {
+  readonly entry: Pick<TopicInfo, "name" | "id" | "createTimeUs" | "settings">;
+  readonly replica: TopicReplica;
+  readonly raft: Replica<TopicOutcome, ProposedCommand>;
+  /** Whether records are synced before they are acknowledged: see `--sync`. */
+  readonly isSynced: boolean;
+  /** The usage of all topics together. */
+  readonly usage: TopicUsage;
+  readonly clock: Clock;
+  readonly levels: TopicLevels;
+  /** The number of topics that the cluster created before this one. */
+  readonly topicsBefore: number;
+  readonly onGroupBug: GroupBugListener;
+  readonly delayHost: DelayHost;
+}
+
 /** The API of one topic. It turns calls into commands, and their outcomes into responses. */
 export class TopicHandle implements Topic {
   readonly usage: TopicUsage;
@@ -89,23 +105,9 @@ export class TopicHandle implements Topic {
   /** Proposed updates that turn on `stampWriter`. The appends that follow them are stamped already. */
   #stampingUpdates = 0;
 
-  /**
-   * @param isSynced records are synced before they are acknowledged, see `--sync`
-   * @param usage of all topics together
-   * @param topicsBefore how many topics the cluster made before this one
-   */
-  constructor(
-    entry: Pick<TopicInfo, "name" | "id" | "createTimeUs" | "settings">,
-    replica: TopicReplica,
-    raft: Replica<TopicOutcome, ProposedCommand>,
-    isSynced: boolean,
-    usage: TopicUsage,
-    clock: Clock,
-    levels: TopicLevels,
-    topicsBefore: number,
-    onGroupBug: GroupBugListener,
-    delayHost: DelayHost,
-  ) {
+  constructor(options: TopicHandleOptions) {
+    const { entry, replica, raft, isSynced, usage, clock, levels, topicsBefore, delayHost } =
+      options;
     this.#delayHost = delayHost;
     this.#releaser = new Releaser(replica, raft, clock, delayHost);
     this.#dueTimes = new DueTimes(entry.name);
@@ -120,16 +122,16 @@ export class TopicHandle implements Topic {
     this.#isSynced = isSynced;
     const idBase = idBaseOf(entry.createTimeUs, topicsBefore);
     this.idBase = idBase;
-    this.groups = new GroupsHandle(
-      entry.name,
+    this.groups = new GroupsHandle({
+      topic: entry.name,
       replica,
       raft,
       clock,
       levels,
       topicsBefore,
       idBase,
-      onGroupBug,
-    );
+      onBug: options.onGroupBug,
+    });
   }
 
   get info(): TopicInfo {

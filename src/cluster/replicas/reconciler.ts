@@ -516,18 +516,18 @@ export class Reconciler {
       logger.error(message, { topic: entry.name, group }, error);
       if (!containsBugs) listener.failed(error);
     };
-    const handle = new TopicHandle(
+    const handle = new TopicHandle({
       entry,
-      machine,
+      replica: machine,
       raft,
       isSynced,
       usage,
       clock,
       levels,
-      before,
+      topicsBefore: before,
       onGroupBug,
-      delayHostOf(this.#context, entry.name),
-    );
+      delayHost: delayHostOf(this.#context, entry.name),
+    });
     this.#topics.set(entry.id, { entry, partition, handle });
     // Calls that wait for the topic continue now.
     this.#context.listener.partitionChanged(entry.id);

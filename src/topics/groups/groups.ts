@@ -50,6 +50,19 @@ interface LaterSettling {
   readonly result: Promise<SettleResult>;
 }
 
+interface GroupsHandleOptions {
+  readonly topic: string;
+  readonly replica: TopicReplica;
+  readonly raft: Replica<TopicOutcome, ProposedCommand>;
+  readonly clock: Clock;
+  readonly levels: TopicLevels;
+  /** The number of topics that the cluster created before this one. */
+  readonly topicsBefore: number;
+  /** See `id-base.ts`. */
+  readonly idBase: number;
+  readonly onBug: GroupBugListener;
+}
+
 /** The API of one topic's consumer groups. It turns calls into commands, and their outcomes into responses. */
 export class GroupsHandle implements TopicGroups {
   readonly #led: LedGroups;
@@ -67,17 +80,8 @@ export class GroupsHandle implements TopicGroups {
   /** The signals that end waiting polls, each with the function that removes its listener. */
   readonly #watched = new Map<AbortSignal, () => void>();
 
-  /** See `TopicHandle` for the parameters, and `id-base.ts` for `idBase`. */
-  constructor(
-    topic: string,
-    replica: TopicReplica,
-    raft: Replica<TopicOutcome, ProposedCommand>,
-    clock: Clock,
-    levels: TopicLevels,
-    topicsBefore: number,
-    idBase: number,
-    onBug: GroupBugListener,
-  ) {
+  constructor(options: GroupsHandleOptions) {
+    const { topic, replica, raft, clock, levels, topicsBefore, idBase, onBug } = options;
     this.#replica = replica;
     this.#idBase = idBase;
     this.#topicsBefore = topicsBefore;
