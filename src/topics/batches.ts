@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import type { Allocate } from "../base/buffer-pool.ts";
 import {
   ByteReader,
@@ -130,10 +132,10 @@ export function encodeBatches(
 function sizeOf({ bytes, starts, ends, count }: RecordSpans): number {
   let size = 0;
   for (let record = 0; record < count; record += 1) {
-    const end = ends[record] ?? 0;
+    const end = ends[record]!;
     // Its copy would be cut short, and leave earlier contents of a reused buffer in the entry.
     if (end > bytes.length) throw new UnfitValueError("Cannot encode a record beyond its source");
-    const length = end - (starts[record] ?? 0);
+    const length = end - starts[record]!;
     size += varintSize(length) + length;
   }
   return size;
@@ -144,11 +146,11 @@ function writeRecords(target: Uint8Array, start: number, records: RecordSpans): 
   const { bytes, starts, ends, count } = records;
   let at = writeVarint(target, start, count);
   for (let record = 0; record < count; record += 1) {
-    at = writeVarint(target, at, (ends[record] ?? 0) - (starts[record] ?? 0));
+    at = writeVarint(target, at, ends[record]! - starts[record]!);
   }
   for (let record = 0; record < count; record += 1) {
-    const from = starts[record] ?? 0;
-    const end = ends[record] ?? 0;
+    const from = starts[record]!;
+    const end = ends[record]!;
     copyBytes(bytes, from, end, target, at);
     at += end - from;
   }
@@ -280,7 +282,7 @@ export class BatchReader {
     }
     let at = this.#varint.next;
     for (let record = first; record < end; record += 1) {
-      const length = this.#starts[record] ?? 0;
+      const length = this.#starts[record]!;
       this.#starts[record] = at;
       at += length;
       this.#ends[record] = at;

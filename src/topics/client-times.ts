@@ -1,5 +1,5 @@
 import type { Abortable } from "../base/abortable.ts";
-import { hasReason } from "../base/errors.ts";
+import { elementAt, hasReason } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
 import { RecordLayout } from "./record-layout.ts";
 import type { RecordSource } from "./topics.ts";
@@ -102,7 +102,7 @@ export class ClientTimeIndex {
         layout.read(run, at);
         timeMsMax = Math.max(timeMsMax, layout.timeMs);
         if (layout.timeMs >= timeMs)
-          first ??= { offset: run.offsets[at] ?? 0, timeMs: layout.timeMs };
+          first ??= { offset: elementAt(run.offsets, at), timeMs: layout.timeMs };
       }
       next = run.resumeOffset;
       run.giveBack?.();

@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import { hasReason } from "../base/errors.ts";
 import { KIB, MIB, type Offset, toOffset } from "../base/units.ts";
 import { storeCorrupt } from "../storage/errors.ts";
@@ -410,16 +412,16 @@ const copy: FoundCopy = { originalOffset: 0, start: 0 };
 function visitKeys(run: FrameRun, end: number, visit: VisitKey): number {
   const { bytes, starts, ends, offsets, count } = run;
   let record = 0;
-  for (; record < count && (offsets[record] ?? 0) < end; record += 1) {
-    const start = starts[record] ?? 0;
-    const recordEnd = ends[record] ?? 0;
-    if (findKey(bytes, start, recordEnd, key)) visit(bytes, key, offsets[record] ?? 0);
+  for (; record < count && offsets[record]! < end; record += 1) {
+    const start = starts[record]!;
+    const recordEnd = ends[record]!;
+    if (findKey(bytes, start, recordEnd, key)) visit(bytes, key, offsets[record]!);
     else if (
       findCopy(bytes, start, recordEnd, copy) &&
       findKey(bytes, copy.start, recordEnd, key)
     ) {
       key.isDeletion = false;
-      visit(bytes, key, offsets[record] ?? 0, true);
+      visit(bytes, key, offsets[record]!, true);
     }
   }
   return record;

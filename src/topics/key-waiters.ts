@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import type { RecordSpans } from "../base/bytes.ts";
 import type { ProglogError } from "../base/errors.ts";
 import { HASHED_RECORDS, hashRecordKeys, KEYLESS, type KeyHash, toNumber } from "./keys/hash.ts";
@@ -64,7 +66,7 @@ export class KeyWaiters {
       const end = Math.min(records.count, first + HASHED_RECORDS);
       hashRecordKeys(records, first, end, hashes);
       for (let at = 0; at < 2 * (end - first); at += 2) {
-        this.appended(hashes[at] ?? KEYLESS, hashes[at + 1] ?? 0);
+        this.appended(hashes[at] ?? KEYLESS, hashes[at + 1]!);
       }
     }
   }
@@ -108,7 +110,7 @@ export class KeyWaiters {
   #setBit(low: number): void {
     if (this.#bits === NO_BITS) this.#bits = new Int32Array(BITS / 32);
     const at = (low & (BITS - 1)) >>> 5;
-    const bits = this.#bits[at] ?? 0;
+    const bits = this.#bits[at]!;
     const bit = 1 << (low & 31);
     if ((bits & bit) !== 0) return;
     this.#bits[at] = bits | bit;

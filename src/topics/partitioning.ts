@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import type { RecordSpans } from "../base/bytes.ts";
 import { ProglogError, shortened } from "../base/errors.ts";
 import { parsePartitionName, partitionOfKey } from "../base/partitions.ts";
@@ -72,7 +74,7 @@ export function checkRecordsBelong(partition: Partition, records: RecordSpans): 
   if (!partition.topic.isByKey) return;
   const { bytes, starts, ends, count } = records;
   for (let at = 0; at < count; at += 1) {
-    if (findKey(bytes, starts[at] ?? 0, ends[at] ?? 0, found))
+    if (findKey(bytes, starts[at]!, ends[at]!, found))
       checkKeyBelongs(partition, bytes, found.start, found.end);
   }
 }

@@ -1,5 +1,5 @@
 import type { Clock } from "../base/environment.ts";
-import { hasReason } from "../base/errors.ts";
+import { elementAt, hasReason } from "../base/errors.ts";
 import { KIB, MIB, type Offset, toOffset } from "../base/units.ts";
 import { decodeRecord } from "../storage/frame.ts";
 import { decodeFrames } from "../storage/frame-run.ts";
@@ -89,7 +89,7 @@ export class TopicReader {
       for (let next = start; next < end; ) {
         const run = await this.readVisible(next, { ...SEARCH_LIMITS, endOffset: end });
         for (let record = 0; record < run.count; record += 1)
-          offsets.push(run.offsets[record] ?? 0);
+          offsets.push(elementAt(run.offsets, record));
         next = run.resumeOffset;
       }
       const found = offsets[offsets.length - left];

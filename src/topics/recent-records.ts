@@ -1,4 +1,7 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import { concat } from "../base/bytes.ts";
+import { elementAt } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { KIB } from "../base/units.ts";
 import type { EncodedBatch } from "../storage/frame.ts";
@@ -170,8 +173,8 @@ export class RecentRecords {
     return {
       count: 1,
       bytes: forReaders(entry),
-      starts: Uint32Array.of((place === 0 ? 0 : (ends[place - 1] ?? 0)) + headBytes),
-      ends: Uint32Array.of(ends[place] ?? 0),
+      starts: Uint32Array.of((place === 0 ? 0 : elementAt(ends, place - 1)) + headBytes),
+      ends: Uint32Array.of(elementAt(ends, place)),
       offsets: Float64Array.of(offset),
       appendTimesUs: Float64Array.of(entry.appendTimeUs),
       resumeOffset: offset + 1,
@@ -277,9 +280,9 @@ function runOf(entries: readonly Entry[], bytes: Uint8Array, offset: number): Re
   let entryStart = 0;
   for (const { batch, appendTimeUs } of entries) {
     const skip = Math.max(0, offset - batch.firstOffset);
-    let start = skip === 0 ? 0 : (batch.ends[skip - 1] ?? 0);
+    let start = skip === 0 ? 0 : batch.ends[skip - 1]!;
     for (let record = skip; record < batch.count; record += 1) {
-      const end = batch.ends[record] ?? 0;
+      const end = batch.ends[record]!;
       starts[at] = entryStart + start + batch.headBytes;
       ends[at] = entryStart + end;
       offsets[at] = batch.firstOffset + record;
@@ -302,22 +305,22 @@ function cutRun(run: RecordRun, limits: ReadLimits): RecordRun {
   const endOffset = limits.endOffset ?? Number.POSITIVE_INFINITY;
   let count = Math.min(run.count, limits.recordsMax);
   const bytesEnd = (starts[0] ?? 0) - gapOf(run) + limits.bytesMax;
-  if (count > 1 && (ends[count - 1] ?? 0) > bytesEnd) {
+  if (count > 1 && ends[count - 1]! > bytesEnd) {
     count = Math.max(
       1,
-      firstNotBefore(0, count, (at) => (ends[at] ?? 0) <= bytesEnd),
+      firstNotBefore(0, count, (at) => ends[at]! <= bytesEnd),
     );
   }
-  if (count > 0 && (offsets[count - 1] ?? 0) >= endOffset) {
-    count = firstNotBefore(0, count, (at) => (offsets[at] ?? 0) < endOffset);
+  if (count > 0 && offsets[count - 1]! >= endOffset) {
+    count = firstNotBefore(0, count, (at) => offsets[at]! < endOffset);
   }
   const isWhole = count === run.count && run.resumeOffset <= endOffset;
   if (isWhole) return run;
-  const next = count < run.count ? (offsets[count] ?? 0) : run.resumeOffset;
+  const next = count < run.count ? offsets[count]! : run.resumeOffset;
   return { ...run, count, resumeOffset: Math.min(next, endOffset) };
 }
 
 /** The size of a frame's head, computed from the second record. */
 function gapOf({ count, starts, ends }: RecordRun): number {
-  return count < 2 ? 0 : (starts[1] ?? 0) - (ends[0] ?? 0);
+  return count < 2 ? 0 : starts[1]! - ends[0]!;
 }

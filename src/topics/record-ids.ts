@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import {
   type ByteReader,
   ByteWriter,
@@ -83,7 +85,7 @@ export class RecordIdTable {
 
   /** 0 if the table is empty. */
   get newestTimeUs(): number {
-    return this.count === 0 ? 0 : (this.#timesUs[this.#end - 1] ?? 0);
+    return this.count === 0 ? 0 : this.#timesUs[this.#end - 1]!;
   }
 
   get isUnused(): boolean {
@@ -105,7 +107,7 @@ export class RecordIdTable {
   find(hash: Uint8Array): RememberedId | undefined {
     if (this.count === 0) return undefined;
     for (let word = 0; word < HASH_WORDS; word += 1) sought[word] = readU32(hash, 4 * word);
-    const at = (this.#slots[this.#slotOf(sought, 0)] ?? 0) - 1;
+    const at = this.#slots[this.#slotOf(sought, 0)]! - 1;
     return at < this.#first ? undefined : this.#at(at);
   }
 
@@ -144,7 +146,7 @@ export class RecordIdTable {
       this.#hashes[at * HASH_WORDS + word] = readU32(hash, 4 * word);
     }
     this.#offsets[at] = offset;
-    this.#timesUs[at] = this.count === 0 ? timeUs : Math.max(timeUs, this.#timesUs[at - 1] ?? 0);
+    this.#timesUs[at] = this.count === 0 ? timeUs : Math.max(timeUs, this.#timesUs[at - 1]!);
     this.#owners[at] = owner;
     this.#index(at);
     this.#end += 1;
@@ -153,7 +155,7 @@ export class RecordIdTable {
   /** Forgets the IDs that are older than the window, whichever time is right. */
   expire(clock: IdClock, windowMs: number): void {
     const sinceUs = earliestTimeUs(clock) - windowMs * 1_000;
-    if (this.count === 0 || (this.#timesUs[this.#first] ?? 0) >= sinceUs) return;
+    if (this.count === 0 || this.#timesUs[this.#first]! >= sinceUs) return;
     this.#first = this.#firstSince(sinceUs);
     if (8 * this.count < this.#offsets.length) this.#rebuild(() => true);
   }
@@ -169,7 +171,7 @@ export class RecordIdTable {
    * which has those of the restored records.
    */
   restored(endOffset: number, restored: RecordIdTable): void {
-    this.#rebuild((at) => (this.#offsets[at] ?? 0) < endOffset);
+    this.#rebuild((at) => this.#offsets[at]! < endOffset);
     for (let at = restored.#first; at < restored.#end; at += 1) {
       const id = restored.#at(at);
       if (id.offset < endOffset) continue;
@@ -224,22 +226,22 @@ export class RecordIdTable {
 
   #at(at: number): RememberedId {
     return {
-      offset: this.#offsets[at] ?? 0,
-      timeUs: this.#timesUs[at] ?? 0,
-      owner: this.#owners[at] ?? 0,
+      offset: this.#offsets[at]!,
+      timeUs: this.#timesUs[at]!,
+      owner: this.#owners[at]!,
     };
   }
 
   #writeHash(writer: ByteWriter, at: number): ByteWriter {
     for (let word = 0; word < HASH_WORDS; word += 1) {
-      writer.u32(this.#hashes[at * HASH_WORDS + word] ?? 0);
+      writer.u32(this.#hashes[at * HASH_WORDS + word]!);
     }
     return writer;
   }
 
   /** The position of the first ID that was appended at or after `sinceUs`. */
   #firstSince(sinceUs: number): number {
-    return firstNotBefore(this.#first, this.#end, (at) => (this.#timesUs[at] ?? 0) < sinceUs);
+    return firstNotBefore(this.#first, this.#end, (at) => this.#timesUs[at]! < sinceUs);
   }
 
   #evict(): void {
@@ -254,12 +256,12 @@ export class RecordIdTable {
     const share = firstNotBefore(0, RECORD_IDS_MAX, (size) => excessOver(size + 1) >= EVICTED_IDS);
     let left = EVICTED_IDS;
     this.#rebuild((at) => {
-      const owner = this.#owners[at] ?? 0;
+      const owner = this.#owners[at]!;
       const count = left === 0 ? 0 : (counts.get(owner) ?? 0);
       if (count <= share) return true;
       counts.set(owner, count - 1);
       left -= 1;
-      this.#evictedTimeUs = Math.max(this.#evictedTimeUs, this.#timesUs[at] ?? 0);
+      this.#evictedTimeUs = Math.max(this.#evictedTimeUs, this.#timesUs[at]!);
       return false;
     });
     assert(left === 0, "An eviction has removed %s record IDs too few", left);
@@ -278,11 +280,11 @@ export class RecordIdTable {
     for (let at = this.#first; at < this.#end; at += 1) {
       if (!keeps(at)) continue;
       for (let word = 0; word < HASH_WORDS; word += 1) {
-        hashes[end * HASH_WORDS + word] = this.#hashes[at * HASH_WORDS + word] ?? 0;
+        hashes[end * HASH_WORDS + word] = this.#hashes[at * HASH_WORDS + word]!;
       }
-      offsets[end] = this.#offsets[at] ?? 0;
-      timesUs[end] = this.#timesUs[at] ?? 0;
-      owners[end] = this.#owners[at] ?? 0;
+      offsets[end] = this.#offsets[at]!;
+      timesUs[end] = this.#timesUs[at]!;
+      owners[end] = this.#owners[at]!;
       end += 1;
     }
     assert(end <= capacity, "%s record IDs exceed the capacity of %s", end, capacity);
@@ -306,11 +308,11 @@ export class RecordIdTable {
     // Multiply-shift hashing.
     let mixed = 0;
     for (let word = 0; word < HASH_WORDS; word += 1) {
-      mixed += Math.imul(words[start + word] ?? 0, (SALT[word] ?? 0) | 1);
+      mixed += Math.imul(words[start + word]!, SALT[word]! | 1);
     }
     let slot = mixed >>> (Math.clz32(slots.length) + 1);
     for (; slots[slot] !== 0; slot = (slot + 1) % slots.length) {
-      const other = ((slots[slot] ?? 0) - 1) * HASH_WORDS;
+      const other = (slots[slot]! - 1) * HASH_WORDS;
       let word = 0;
       while (word < HASH_WORDS && hashes[other + word] === words[start + word]) word += 1;
       if (word === HASH_WORDS) break;

@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import {
   HEADER_IS_NULL_TAG,
   HEADER_NAME_TAG,
@@ -37,13 +39,13 @@ export class RecordLayout {
 
   read({ appendTimesUs, bytes, ends, starts }: RecordRun, index: number): void {
     this.#bytes = bytes;
-    this.#at = starts[index] ?? 0;
+    this.#at = starts[index]!;
     this.keyLength = -1;
     this.valueLength = 0;
     this.isTombstone = false;
     this.headerCount = 0;
     let timeUs = Number.POSITIVE_INFINITY;
-    for (const end = ends[index] ?? 0; this.#at < end; ) {
+    for (const end = ends[index]!; this.#at < end; ) {
       const tag = this.#field();
       const value = this.#value | 0;
       if (tag === RECORD_VALUE_TAG) {
@@ -56,7 +58,7 @@ export class RecordLayout {
       else if (tag === RECORD_HEADERS_TAG) this.#readHeader(this.#at - value, this.#at);
       else if (tag === RECORD_DELETION_TAG) this.isTombstone = this.#value !== 0;
     }
-    if (timeUs > Number.MAX_SAFE_INTEGER) timeUs = appendTimesUs[index] ?? 0;
+    if (timeUs > Number.MAX_SAFE_INTEGER) timeUs = appendTimesUs[index]!;
     this.timeMs = Math.floor(timeUs / 1_000);
   }
 

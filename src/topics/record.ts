@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import type { RecordSpans } from "../base/bytes.ts";
 import { ByteWriter, EMPTY_BYTES, varintSize, writeVarint } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
@@ -344,7 +346,7 @@ function findNameFault(bytes: Uint8Array, start: number, end: number): string | 
     return `a header name begins with "${RESERVED_HEADER_PREFIX}"`;
   }
   let at = start;
-  while (at < end && (bytes[at] ?? 0) < 128) at += 1;
+  while (at < end && bytes[at]! < 128) at += 1;
   if (at === end) return undefined; // ASCII, as nearly all are
   try {
     decoder.decode(bytes.subarray(start, end));
@@ -361,7 +363,7 @@ function isServerName(bytes: Uint8Array, start: number, end: number): boolean {
   if (end - start <= prefix.length || end - start > SERVER_HEADER_BYTES_MAX) return false;
   // Only ASCII letters have the case of these. Nearly all names differ in the first one.
   for (let at = 0; at < prefix.length; at += 1)
-    if (((bytes[start + at] ?? 0) | 32) !== prefix.charCodeAt(at)) return false;
+    if ((bytes[start + at]! | 32) !== prefix.charCodeAt(at)) return false;
   return isServerHeader(lenientDecoder.decode(bytes.subarray(start, end)));
 }
 
@@ -390,7 +392,7 @@ function skipField(bytes: Uint8Array, at: number, end: number, wireType: number)
 /** @returns the place after the varint at `at`, or -1 when it is not one of 64 bits. */
 function skipVarint(bytes: Uint8Array, at: number, end: number): number {
   for (let next = at; next < end && next < at + VARINT_BYTES_MAX; next += 1) {
-    const byte = bytes[next] ?? 0;
+    const byte = bytes[next]!;
     if (byte < 128) return next === at + VARINT_BYTES_MAX - 1 && byte > 1 ? -1 : next + 1;
   }
   return -1;
@@ -404,7 +406,7 @@ function readSmall(bytes: Uint8Array, at: number, end: number): number {
   const next = skipVarint(bytes, at, end);
   let value = 0;
   for (let place = next - 1; place >= at; place -= 1) {
-    value = value * 128 + ((bytes[place] ?? 0) & 127);
+    value = value * 128 + (bytes[place]! & 127);
   }
   found.value = value;
   return next;

@@ -1,6 +1,8 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import type { Allocate, BufferPool } from "../base/buffer-pool.ts";
 import { isMalformed, type RecordSpans, spansOf } from "../base/bytes.ts";
-import { assert, hasReason, ProglogError } from "../base/errors.ts";
+import { assert, elementAt, hasReason, ProglogError } from "../base/errors.ts";
 import { MIB, toOffset } from "../base/units.ts";
 import type {
   Captured,
@@ -523,7 +525,7 @@ function olderSnapshot(startOffset: number): ProglogError {
 function withoutFirst(batch: FrameBatch, count: number): FrameBatch | undefined {
   if (count <= 0) return batch;
   if (count >= batch.count) return undefined;
-  const start = batch.ends[count - 1] ?? 0;
+  const start = elementAt(batch.ends, count - 1);
   return {
     bytes: batch.bytes.subarray(start),
     ends: batch.ends.slice(count).map((end) => end - start),
@@ -583,8 +585,8 @@ class AcceptedRecords implements RecordSpans<Uint32Array> {
     for (let at = first; at < this.#judgedCount; at += 1) {
       if (duplicates[skipped]?.index === at - first) skipped += 1;
       else {
-        this.starts[this.count] = this.starts[at] ?? 0;
-        this.ends[this.count] = this.ends[at] ?? 0;
+        this.starts[this.count] = this.starts[at]!;
+        this.ends[this.count] = this.ends[at]!;
         this.count += 1;
       }
     }

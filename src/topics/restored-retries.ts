@@ -1,5 +1,5 @@
 import { bytesEqual, EMPTY_BYTES, type RecordSpans } from "../base/bytes.ts";
-import { hasReason } from "../base/errors.ts";
+import { elementAt, hasReason } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import { refuse } from "./errors.ts";
 import { ID_BASE_MIN } from "./id-base.ts";
@@ -68,7 +68,7 @@ async function compare(
     for (let offset = firstOffset; offset < limits.endOffset; ) {
       const run = await topic.readRun(offset, limits);
       for (let at = 0; at < run.count; at += 1) {
-        const number = (run.offsets[at] ?? 0) - firstOffset;
+        const number = elementAt(run.offsets, at) - firstOffset;
         const stored = withoutServerHeaders(run.bytes.subarray(run.starts[at], run.ends[at]));
         if (!bytesEqual(stored, records[number] ?? EMPTY_BYTES)) return "different";
       }

@@ -1,6 +1,8 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import { type RecordSpans, spansOf } from "../base/bytes.ts";
 import type { Clock } from "../base/environment.ts";
-import { hasReason, ProglogError } from "../base/errors.ts";
+import { elementAt, hasReason, ProglogError } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import type { Replica } from "../raft/replica.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
@@ -503,7 +505,7 @@ export class TopicHandle implements Topic {
     let bytes = 0;
     let largest = 0;
     for (let record = 0; record < count; record += 1) {
-      const length = (ends[record] ?? 0) - (starts[record] ?? 0);
+      const length = ends[record]! - starts[record]!;
       bytes += length;
       if (length > largest) largest = length;
     }
@@ -585,7 +587,7 @@ function checkRecordSizes(records: RecordSpans, sent: RecordSpans, maxRecordByte
     const bytes = record.length + ENVELOPE_BYTES_MAX;
     if (bytes <= maxRecordBytes) continue;
     if (bytes <= Math.min(maxRecordBytes + clientTimeBytesOf(record), RECORD_BYTES_MAX)) continue;
-    const addedBytes = bytes - ((sent.ends[number] ?? 0) - (sent.starts[number] ?? 0));
+    const addedBytes = bytes - (elementAt(sent.ends, number) - elementAt(sent.starts, number));
     const added = addedBytes > ENVELOPE_BYTES_MAX ? " and proglog- headers" : "";
     throw new ProglogError(
       "RECORD_TOO_LARGE",

@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import { viewOf } from "../../base/bytes.ts";
 import type { RecordKey } from "../keys/hash.ts";
 
@@ -50,7 +52,7 @@ export class Entries {
     this.update(this.end, key, offset);
     const to = this.end + ENTRY_HEADER_BYTES;
     if (end - start > LOOP_BYTES_MAX) bytes.set(source.subarray(start, end), to);
-    else for (let at = start; at < end; at += 1) bytes[to + at - start] = source[at] ?? 0;
+    else for (let at = start; at < end; at += 1) bytes[to + at - start] = source[at]!;
     this.end = to + end - start;
   }
 
@@ -97,7 +99,7 @@ export function entryBytesOf({ start, end }: RecordKey): number {
 export function seededHash(bytes: Uint8Array, { start, end }: RecordKey, seed: number): number {
   let hash = Math.imul(seed, 0x85ebca6b);
   for (let at = start; at < end; at += 1) {
-    hash = Math.imul(hash ^ (bytes[at] ?? 0), 0x9e3779b1);
+    hash = Math.imul(hash ^ bytes[at]!, 0x9e3779b1);
     hash ^= hash >>> 15;
   }
   hash = Math.imul(hash, 0xc2b2ae35);

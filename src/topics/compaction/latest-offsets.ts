@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import type { RecordKey } from "../keys/hash.ts";
 import { Entries, entryBytesOf, seededHash, type VisitKey } from "./entries.ts";
 
@@ -37,7 +39,7 @@ export class LatestOffsets {
   /** @returns the latest offset of the key, or {@link ABSENT} */
   get(bytes: Uint8Array, key: RecordKey): number {
     const slot = this.#find(bytes, key, seededHash(bytes, key, this.#seed));
-    const position = (this.#slots[slot] ?? 0) - 1;
+    const position = this.#slots[slot]! - 1;
     return position < 0 ? ABSENT : this.#entries.offsetAt(position);
   }
 
@@ -45,7 +47,7 @@ export class LatestOffsets {
   set(bytes: Uint8Array, key: RecordKey, offset: number): number {
     const hash = seededHash(bytes, key, this.#seed);
     const slot = this.#find(bytes, key, hash);
-    const position = (this.#slots[slot] ?? 0) - 1;
+    const position = this.#slots[slot]! - 1;
     if (position >= 0) {
       const previous = this.#entries.offsetAt(position);
       this.#entries.update(position, key, offset);
@@ -77,7 +79,7 @@ export class LatestOffsets {
     const slots = this.#slots;
     const mask = slots.length - 1;
     for (let slot = (hash << 1) & mask; ; slot = (slot + 2) & mask) {
-      const position = (slots[slot] ?? 0) - 1;
+      const position = slots[slot]! - 1;
       if (position < 0) return slot;
       if (slots[slot + 1] === hash && this.#entries.hasKey(position, bytes, key)) return slot;
     }
@@ -99,10 +101,10 @@ export class LatestOffsets {
     const mask = slots.length - 1;
     for (let from = 0; from < old.length; from += 2) {
       if (old[from] === 0) continue;
-      const hash = old[from + 1] ?? 0;
+      const hash = old[from + 1]!;
       let slot = (hash << 1) & mask;
       while (slots[slot] !== 0) slot = (slot + 2) & mask;
-      slots[slot] = old[from] ?? 0;
+      slots[slot] = old[from]!;
       slots[slot + 1] = hash;
     }
     this.#slots = slots;

@@ -1,4 +1,5 @@
 import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { elementAt } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { KIB } from "../../base/units.ts";
 import type { RecordKey } from "../keys/hash.ts";
@@ -115,7 +116,7 @@ export class SpilledKeys {
 
   #segmentOf(offset: number): number {
     const { bases } = this.#options;
-    return firstNotBefore(1, bases.length, (at) => (bases[at] ?? 0) <= offset) - 1;
+    return firstNotBefore(1, bases.length, (at) => elementAt(bases, at) <= offset) - 1;
   }
 
   #newPartitions(count: number): Partitions {

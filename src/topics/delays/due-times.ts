@@ -1,4 +1,4 @@
-import { ProglogError } from "../../base/errors.ts";
+import { elementAt, ProglogError } from "../../base/errors.ts";
 import { printDuration } from "../../base/units.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
 import { COPY_OVERHEAD_BYTES, type MarkedBatch } from "../server-headers.ts";
@@ -56,7 +56,7 @@ export class DueTimes {
 /** The copy of a delayed record must stay within the topic's limit too. @throws RECORD_TOO_LARGE */
 export function checkRoomForCopies({ records, marks }: MarkedBatch, recordBytesMax: number): void {
   for (const { index: recordNumber } of marks.dueTimes) {
-    const stored = (records.ends[recordNumber] ?? 0) - (records.starts[recordNumber] ?? 0);
+    const stored = elementAt(records.ends, recordNumber) - elementAt(records.starts, recordNumber);
     const recordBytes = stored + ENVELOPE_BYTES_MAX + COPY_OVERHEAD_BYTES;
     if (recordBytes <= recordBytesMax) continue;
     throw new ProglogError(

@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { assert, elementAt } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
@@ -31,7 +33,7 @@ class Chunk {
 
   /** The index of the first record at or after `offset`. */
   indexOf(offset: number): number {
-    return firstNotBefore(0, this.count, (at) => (this.offsets[at] ?? 0) < offset);
+    return firstNotBefore(0, this.count, (at) => this.offsets[at]! < offset);
   }
 
   /** Removes the records with the indexes from `first` to below `end`. */
@@ -49,8 +51,7 @@ class Chunk {
   }
 
   absorb(next: Chunk): void {
-    for (let at = 0; at < next.count; at += 1)
-      this.add(next.offsets[at] ?? 0, next.duesMs[at] ?? 0);
+    for (let at = 0; at < next.count; at += 1) this.add(next.offsets[at]!, next.duesMs[at]!);
   }
 }
 
@@ -94,8 +95,7 @@ export class Schedule {
   /** Yields the records by rising offset. */
   *[Symbol.iterator](): Generator<Waiting, undefined, void> {
     for (const { offsets, duesMs, count } of this.#chunks) {
-      for (let at = 0; at < count; at += 1)
-        yield { offset: offsets[at] ?? 0, dueMs: duesMs[at] ?? 0 };
+      for (let at = 0; at < count; at += 1) yield { offset: offsets[at]!, dueMs: duesMs[at]! };
     }
   }
 
@@ -167,11 +167,11 @@ export class Schedule {
     // A record must come before this one to be among the first `max`.
     let bound: Waiting = { dueMs: nowMs, offset: NEVER };
     for (const { offsets, duesMs, count, soonestMs } of chunks) {
-      if (byDueTime({ dueMs: soonestMs, offset: offsets[0] ?? 0 }, bound) > 0) break;
+      if (byDueTime({ dueMs: soonestMs, offset: offsets[0]! }, bound) > 0) break;
       for (let at = 0; at < count; at += 1) {
         const dueMs = duesMs[at] ?? NEVER;
         if (dueMs > bound.dueMs) continue;
-        const offset = offsets[at] ?? 0;
+        const offset = offsets[at]!;
         if (!skipped.has(offset)) found.push({ offset, dueMs });
       }
       if (found.length < 2 * max) continue;
@@ -190,8 +190,8 @@ export class Schedule {
     let [lastOffset, lastMs] = [0, 0];
     for (const { offsets, duesMs, count } of this.#chunks) {
       for (let at = 0; at < count; at += 1) {
-        const offset = offsets[at] ?? 0;
-        const stepMs = (duesMs[at] ?? 0) - lastMs;
+        const offset = offsets[at]!;
+        const stepMs = duesMs[at]! - lastMs;
         writer.varint(offset - lastOffset).varint(stepMs < 0 ? -2 * stepMs - 1 : 2 * stepMs);
         lastOffset = offset;
         lastMs += stepMs;

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 /* The two views of a log with delayed records: readers see the originals, and consumer groups the copies (`copies.ts`). */
 import { spansOf } from "../../base/bytes.ts";
 import type { ReadLimits, RecordRun } from "../topics.ts";
@@ -25,7 +26,7 @@ const sharedViews = new WeakMap<RecordRun, RecordRun>();
 /** Returns `run` without copies. If it has only copies, the result also skips those that follow, up to `endOffset`. */
 export function withoutCopies(run: RecordRun, delays: DelayTable, endOffset?: number): RecordRun {
   const { copies } = delays;
-  if (run.count === 0 || !copies.mayHaveBetween(run.offsets[0] ?? 0, run.resumeOffset)) return run;
+  if (run.count === 0 || !copies.mayHaveBetween(run.offsets[0]!, run.resumeOffset)) return run;
   const view = sharedViews.get(run) ?? select(run, forReaders);
   if (run.isOwn !== true) sharedViews.set(run, view);
   if (view.count > 0) return view;
@@ -78,13 +79,13 @@ function select(run: RecordRun, startOf: Select): RecordRun {
   const [offsets, appendTimesUs] = [new Float64Array(run.count), new Float64Array(run.count)];
   let count = 0;
   for (let at = 0; at < run.count; at += 1) {
-    const end = run.ends[at] ?? 0;
-    const start = startOf(run.bytes, run.starts[at] ?? 0, end);
+    const end = run.ends[at]!;
+    const start = startOf(run.bytes, run.starts[at]!, end);
     if (start === HIDDEN) continue;
     starts[count] = start;
     ends[count] = end;
-    offsets[count] = run.offsets[at] ?? 0;
-    appendTimesUs[count] = run.appendTimesUs[at] ?? 0;
+    offsets[count] = run.offsets[at]!;
+    appendTimesUs[count] = run.appendTimesUs[at]!;
     count += 1;
   }
   return { ...run, count, starts, ends, offsets, appendTimesUs };

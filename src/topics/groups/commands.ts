@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import {
   type ByteReader,
   type ByteWriter,
@@ -320,7 +322,7 @@ function encodeSingles({ lanes, offsets }: SinglePicks, to: number): Uint8Array 
   const bytes = room <= scratch.length ? scratch : new Uint8Array(room);
   let at = 0;
   for (let place = 0; place < lanes.length; place += 1) {
-    const lane = lanes[place] ?? 0;
+    const lane = lanes[place]!;
     const low = lane | 0;
     const high = Math.floor(lane / 2 ** 32) | 0;
     writeU32(bytes, at, low);
@@ -328,7 +330,7 @@ function encodeSingles({ lanes, offsets }: SinglePicks, to: number): Uint8Array 
     bytes[at + 5] = high >>> 8;
     bytes[at + 6] = 0;
     bytes[at + 7] = 1;
-    at = writeVarint(bytes, at + 8, to - (offsets[place] ?? 0));
+    at = writeVarint(bytes, at + 8, to - offsets[place]!);
   }
   return bytes.subarray(0, at);
 }
@@ -410,7 +412,7 @@ export function firstFrom(offsets: readonly number[], offset: number): number {
   let high = offsets.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if ((offsets[middle] ?? 0) < offset) low = middle + 1;
+    if (offsets[middle]! < offset) low = middle + 1;
     else high = middle;
   }
   return low;

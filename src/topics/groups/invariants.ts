@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 /*
  * The invariants of a delivery. The leader asserts them, and replicas do not: a failed assertion while an entry is
  * applied would stop every replica, again after each restart. The checks share no logic with the picker.
@@ -70,7 +71,7 @@ export function assertPicks(
   let newCount = 0;
   for (const { picks, singles } of recipients) {
     const { lanes = [], offsets = [] } = singles ?? {};
-    for (let at = 0; at < lanes.length; at += 1) see(lanes[at] ?? 0, SINGLE, offsets[at] ?? 0);
+    for (let at = 0; at < lanes.length; at += 1) see(lanes[at]!, SINGLE, offsets[at]!);
     newCount += lanes.length;
     for (const pick of picks) {
       const { lane, run } = pick;
@@ -85,7 +86,7 @@ export function assertPicks(
       ordered.push(pick);
       const next = state.lanes.get(lane)?.next ?? -1;
       for (let at = next < 0 ? firstNew : firstFrom(run, next); at < firstNew; at += 1) {
-        passedLanes.set(run[at] ?? 0, lane);
+        passedLanes.set(run[at]!, lane);
       }
     }
   }
@@ -200,12 +201,12 @@ export function assertLanesFree(
   for (const { picks, singles } of recipients) {
     const { lanes = [], offsets = [] } = singles ?? {};
     for (let at = 0; at < lanes.length; at += 1) {
-      const lane = lanes[at] ?? 0;
+      const lane = lanes[at]!;
       assertNotInFlight(lane);
       if (state.lanes.get(lane) === undefined) continue;
       if (state.lanes.isBehind(lane))
         broken(`Offset ${offsets[at]} overtakes passed records of lane ${lane}`);
-      assertFree(lane, [offsets[at] ?? 0]);
+      assertFree(lane, [offsets[at]!]);
     }
     for (const { lane, run } of picks) {
       if (lane === 0 || run.length === 0) continue;
@@ -228,7 +229,7 @@ export function assertPassedLanes(
   if (passedLanes.size === 0) return;
   for (const { run, first, end } of parts) {
     for (let at = first; at < end; at += 1) {
-      const offset = run.offsets[at] ?? 0;
+      const offset = run.offsets[at]!;
       const lane = passedLanes.get(offset);
       if (lane === undefined || lane === laneAt(run, at)) continue;
       broken(`Offset ${offset} of lane ${laneAt(run, at)} was delivered in lane ${lane}`);

@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import type { RecordRun } from "../topics.ts";
 import { firstFrom } from "./commands.ts";
 import type { Lane } from "./lane.ts";
@@ -142,7 +144,7 @@ export class LaneIndex {
     }
     const count = run?.count ?? 0;
     for (let at = 0; run !== undefined && at < count; at += 1) {
-      const offset = run.offsets[at] ?? 0;
+      const offset = run.offsets[at]!;
       if (offset >= end) break;
       const known = found.get(laneAt(run, at));
       if (known === undefined || offset < known.from) continue;

@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import { HASHED_RECORDS, hashRecordKeys, KEYLESS } from "../keys/hash.ts";
 import { ORDER_PER_KEY, ORDER_TOTAL } from "../settings.ts";
 import type { RecordRun } from "../topics.ts";
@@ -31,6 +33,6 @@ function keyLanes(aheadCount: number): LaneReader {
     const place = 2 * (at - first);
     const high = hashes[place] ?? KEYLESS;
     if (high === KEYLESS) return 0;
-    return (high & 0xffff) * 2 ** 32 + ((hashes[place + 1] ?? 0) >>> 0) || 1;
+    return (high & 0xffff) * 2 ** 32 + (hashes[place + 1]! >>> 0) || 1;
   };
 }

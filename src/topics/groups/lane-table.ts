@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import { spread } from "../keys/block.ts";
 import type { Lane } from "./lane.ts";
 
@@ -36,11 +38,11 @@ export class LaneTable {
   }
 
   holderAt(slot: number): number {
-    return this.#values[2 * slot] ?? 0;
+    return this.#values[2 * slot]!;
   }
 
   placeAt(slot: number): number {
-    return this.#values[2 * slot + 1] ?? 0;
+    return this.#values[2 * slot + 1]!;
   }
 
   /** @returns false if the lane is present already, in which case nothing changes */
@@ -64,7 +66,7 @@ export class LaneTable {
     this.#count = 0;
     for (let slot = 0; slot < lanes.length; slot += 1) {
       const lane = lanes[slot] ?? FREE;
-      if (lane !== FREE) this.add(lane, values[2 * slot] ?? 0, values[2 * slot + 1] ?? 0);
+      if (lane !== FREE) this.add(lane, values[2 * slot]!, values[2 * slot + 1]!);
     }
   }
 
@@ -78,8 +80,8 @@ export class LaneTable {
       // A lane must not move before its first slot.
       if (((next - firstSlotOf(lane)) & last) < ((next - free) & last)) continue;
       lanes[free] = lane;
-      values[2 * free] = values[2 * next] ?? 0;
-      values[2 * free + 1] = values[2 * next + 1] ?? 0;
+      values[2 * free] = values[2 * next]!;
+      values[2 * free + 1] = values[2 * next + 1]!;
       free = next;
     }
     lanes[free] = FREE;

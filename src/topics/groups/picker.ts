@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import { firstNotBefore } from "../../base/search.ts";
 import { MIB } from "../../base/units.ts";
 import type { RecordRun } from "../topics.ts";
@@ -388,8 +390,8 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     let at = placeOf(run, this.to);
     let portion = this.#portion;
     for (; at < count && this.#room > 0 && this.#keysRoom > 0; at += 1) {
-      const offset = offsets[at] ?? 0;
-      const bytes = (ends[at] ?? 0) - (starts[at] ?? 0);
+      const offset = offsets[at]!;
+      const bytes = ends[at]! - starts[at]!;
       if (portion?.fits(bytes) === false) {
         portion.isClosed = true;
         portion = this.#portion;
@@ -464,7 +466,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     const place = this.#singles.placeAt(slot);
     this.#singles.removeAt(slot);
     if (portion === undefined) return undefined;
-    const run = [portion.offsets[place] ?? 0];
+    const run = [portion.offsets[place]!];
     portion.lanes[place] = NO_LANE;
     portion.hasGrown = true;
     const pick = { lane, run, next: -1, portion, isFull: false };

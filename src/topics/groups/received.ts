@@ -1,4 +1,6 @@
-import { hasReason } from "../../base/errors.ts";
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
+import { elementAt, hasReason } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import type { TopicReader } from "../reader.ts";
 import type { Received, ReceivedRecords, RecordRun, RunPart, StoredRecord } from "../topics.ts";
@@ -97,7 +99,7 @@ class TakenRecords {
     const { offsets } = this.#delivered;
     let part = this.#parts.at(-1);
     for (; this.#at < offsets.length; this.#at += 1) {
-      const offset = offsets[this.#at] ?? 0;
+      const offset = offsets[this.#at]!;
       let run = part?.run;
       let place = part?.end ?? 0;
       // Nearly always it follows the last one.
@@ -108,7 +110,7 @@ class TakenRecords {
         run = found.run;
         place = found.place;
       }
-      this.#bytes += (run.ends[place] ?? 0) - (run.starts[place] ?? 0);
+      this.#bytes += run.ends[place]! - run.starts[place]!;
       if (this.#bytes > this.#bytesMax && part !== undefined) {
         this.releaseRest();
         return undefined;
@@ -125,9 +127,9 @@ class TakenRecords {
   /** The offset after the last record that is worth reading together with the next one. */
   get nearbyEnd(): number {
     const { offsets } = this.#delivered;
-    let end = (offsets[this.#at] ?? 0) + 1;
+    let end = elementAt(offsets, this.#at) + 1;
     for (let at = this.#at + 1; at < offsets.length; at += 1) {
-      const offset = offsets[at] ?? 0;
+      const offset = offsets[at]!;
       if (offset - end > GAP_RECORDS_MAX) break;
       end = offset + 1;
     }
@@ -137,12 +139,12 @@ class TakenRecords {
   /** @returns false when the next record is not among these */
   add(more: RecordRun): boolean {
     this.#read = new RecordFinder([more]);
-    return this.#read.find(this.#delivered.offsets[this.#at] ?? 0);
+    return this.#read.find(elementAt(this.#delivered.offsets, this.#at));
   }
 
   /** Leaves out the next record. */
   leave(why: "removed" | "damaged"): void {
-    this.#left[why].push(this.#delivered.offsets[this.#at] ?? 0);
+    this.#left[why].push(elementAt(this.#delivered.offsets, this.#at));
     this.#leftOut.add(this.#at);
     this.#at += 1;
   }
@@ -186,7 +188,7 @@ export async function readRecord(
   if (run === undefined || run === "damaged" || run.count === 0) return undefined;
   if (run.offsets[0] !== offset) return undefined;
   const bytes = new Uint8Array(run.bytes.subarray(run.starts[0], run.ends[0]));
-  return { offset, appendTimeUs: run.appendTimesUs[0] ?? 0, bytes };
+  return { offset, appendTimeUs: elementAt(run.appendTimesUs, 0), bytes };
 }
 
 async function readAt(
@@ -209,7 +211,7 @@ export function placeOf({ offsets, count }: RecordRun, offset: number): number {
   // Mostly no record is missing, so that it is at the highest possible place.
   const highest = Math.min(Math.max(0, offset - (offsets[0] ?? 0)), count);
   if (highest < count && offsets[highest] === offset) return highest;
-  return firstNotBefore(0, highest, (at) => (offsets[at] ?? 0) < offset);
+  return firstNotBefore(0, highest, (at) => offsets[at]! < offset);
 }
 
 /** Finds records in runs, both with rising offsets. */

@@ -1,3 +1,6 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
+import { elementAt } from "../../base/errors.ts";
 import { type EffectiveGroupSettings, ORDER_TOTAL } from "../settings.ts";
 import {
   type DeliverCommand,
@@ -15,7 +18,6 @@ import {
 import type { Lane } from "./lane.ts";
 import { Lanes, type LaneView, ownLane } from "./lanes.ts";
 import { Leases } from "./leases.ts";
-import { PassedTally } from "./passed-tally.ts";
 import { Members, NOTHING_SETTLED, type SettledCall } from "./members.ts";
 import {
   ASIDE,
@@ -28,6 +30,7 @@ import {
   type OpenRecord,
   WAITING,
 } from "./open-record.ts";
+import { PassedTally } from "./passed-tally.ts";
 import type { SavedRecord, SavedState } from "./state-format.ts";
 
 /** A response lists at most this many lost offsets, and only counts the others. */
@@ -293,7 +296,8 @@ export class GroupState {
     const found = records.filter((record) => isInFlight(record, id));
     for (const [place, offset] of singles.offsets.entries()) {
       const lane = singles.lanes[place] ?? ownLane(offset);
-      if (this.#lanes.slotOf(lane, id, offset) >= 0) found.push(newRecord(offset, lane, undefined, id));
+      if (this.#lanes.slotOf(lane, id, offset) >= 0)
+        found.push(newRecord(offset, lane, undefined, id));
     }
     return isRising(found) ? found : found.sort((left, right) => left.offset - right.offset);
   }
@@ -325,8 +329,8 @@ export class GroupState {
     const lost: number[] = [];
     for (const settlement of settlements) {
       if (settlement.outcome === OUTCOME_RENEWED) {
- this.#leases.renew(settlement.deliveryId, this.#counters.nowMs + this.settings.leaseMs);
-}
+        this.#leases.renew(settlement.deliveryId, this.#counters.nowMs + this.settings.leaseMs);
+      }
       if (settlement.outcome === OUTCOME_DONE) this.#finishAll(settlement, lost);
       else {
         for (const offset of settlement.offsets) {
@@ -514,7 +518,13 @@ export class GroupState {
     const fencingToken = this.#tokenFor(name);
     // The member must be known before its lease begins, which counts its records.
     const member = this.members.touch(name);
-    this.#leases.begin(id, { member: name, endsMs: leaseEndMs, singles, records: taken, inFlight: count });
+    this.#leases.begin(id, {
+      member: name,
+      endsMs: leaseEndMs,
+      singles,
+      records: taken,
+      inFlight: count,
+    });
     if (member !== undefined && sequence !== 0) {
       member.receivedSequence = sequence;
       member.deliveryId = id;
@@ -529,7 +539,7 @@ export class GroupState {
   /** Whether the lane is free, and still starts with the picked records. */
   #isFree({ run }: LanePick, state: LaneState | undefined): boolean {
     // A run rises, so its first offset decides.
-    if (state === undefined) return (run[0] ?? 0) >= this.#position;
+    if (state === undefined) return elementAt(run, 0) >= this.#position;
     if (state.busy > 0) return false;
     const { open, next } = state;
     return run.every((offset, at) => {
@@ -545,8 +555,8 @@ export class GroupState {
     const others = new Set<number>();
     let last = this.#position - 1;
     for (let at = 0; at < lanes.length; at += 1) {
-      const lane = lanes[at] ?? 0;
-      const offset = offsets[at] ?? 0;
+      const lane = lanes[at]!;
+      const offset = offsets[at]!;
       const isNew = offset > last && this.#lanes.get(lane) === undefined;
       if (isNew && this.#lanes.singles.add(lane, id, offset)) {
         last = offset;
@@ -629,7 +639,8 @@ export class GroupState {
   #pass({ lane, run, next }: LanePick): void {
     const from = this.#position;
     const first = run.find((offset) => offset >= from) ?? next;
-    if (first >= from && !this.#lanes.isBehind(lane)) this.#lanes.setNext(this.#laneFor(lane), first);
+    if (first >= from && !this.#lanes.isBehind(lane))
+      this.#lanes.setNext(this.#laneFor(lane), first);
   }
 
   #tokenFor(name: string): number {
@@ -936,7 +947,7 @@ function merged(left: SinglePicks, right: SinglePicks): SinglePicks {
   const offsets: number[] = [];
   let at = 0;
   const take = ({ lanes: own, offsets: from }: SinglePicks, place: number) => {
-    const offset = from[place] ?? 0;
+    const offset = from[place]!;
     lanes.push(own[place] ?? ownLane(offset));
     offsets.push(offset);
   };

@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import type { RecordSpans } from "../../base/bytes.ts";
 import { SystemRandom } from "../../platform/runtime.ts";
 import { hashRecordKeys, KEYLESS } from "./hash.ts";
@@ -72,7 +74,7 @@ export class KeyBlock {
 
   /** The place of the previous record with the same hash as the one at `place`, which {@link latest} has led to. */
   before(place: number): number {
-    if (place <= this.#indexed) return this.#before[place - 1] ?? 0;
+    if (place <= this.#indexed) return this.#before[place - 1]!;
     return this.#latestFrom(place - 1, this.high(place), this.low(place));
   }
 
@@ -86,7 +88,7 @@ export class KeyBlock {
     }
     this.#compared += newest - place;
     if (place > indexed) return place;
-    return indexed === 0 ? 0 : (this.#slots[this.#slotOf(high, low)] ?? 0);
+    return indexed === 0 ? 0 : this.#slots[this.#slotOf(high, low)]!;
   }
 
   /** 21 bits, or negative when the record has no key. */
@@ -95,7 +97,7 @@ export class KeyBlock {
   }
 
   low(place: number): number {
-    return this.#hashes[2 * place - 1] ?? 0;
+    return this.#hashes[2 * place - 1]!;
   }
 
   /** Removes all records. The memory is reused. */
@@ -127,7 +129,7 @@ export class KeyBlock {
       const high = this.high(place);
       if (high === KEYLESS) continue;
       const slot = this.#slotOf(high, this.low(place));
-      this.#before[place - 1] = this.#slots[slot] ?? 0;
+      this.#before[place - 1] = this.#slots[slot]!;
       this.#slots[slot] = place;
     }
   }
@@ -139,7 +141,7 @@ export class KeyBlock {
     const mask = slots.length - 1;
     let slot = spread(high, low) & mask;
     for (;;) {
-      const place = slots[slot] ?? 0;
+      const place = slots[slot]!;
       if (place === 0) return slot;
       if (hashes[2 * place - 1] === low && hashes[2 * place - 2] === high) return slot;
       slot = (slot + 1) & mask;

@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import { KeyFileWriter, type KeyRange } from "./key-file.ts";
 import { FILE_HASH_BITS } from "./key-filter.ts";
 
@@ -60,8 +62,8 @@ export class KeyEntries {
     const { highs, lows, places } = one;
     const { first } = range;
     for (let at = 0; at < count; at += 1) {
-      const hash = (highs[at] ?? 0) * 2 ** LOW_BITS + ((lows[at] ?? 0) >>> (32 - LOW_BITS));
-      writer.add(hash, first + (places[at] ?? 0));
+      const hash = highs[at]! * 2 ** LOW_BITS + (lows[at]! >>> (32 - LOW_BITS));
+      writer.add(hash, first + places[at]!);
     }
     spare = this.#columns;
     return writer.finish();
@@ -78,20 +80,20 @@ function distribute(
 ): void {
   const starts = new Uint32Array(DIGIT + 2);
   for (let at = 0; at < count; at += 1) {
-    const digit = ((numbers[at] ?? 0) >>> shift) & DIGIT;
-    starts[digit + 1] = (starts[digit + 1] ?? 0) + 1;
+    const digit = (numbers[at]! >>> shift) & DIGIT;
+    starts[digit + 1] = starts[digit + 1]! + 1;
   }
   for (let digit = 1; digit <= DIGIT; digit += 1) {
-    starts[digit] = (starts[digit] ?? 0) + (starts[digit - 1] ?? 0);
+    starts[digit] = starts[digit]! + starts[digit - 1]!;
   }
   const { highs, lows, places } = from;
   const { highs: toHighs, lows: toLows, places: toPlaces } = to;
   for (let at = 0; at < count; at += 1) {
-    const digit = ((numbers[at] ?? 0) >>> shift) & DIGIT;
-    const place = starts[digit] ?? 0;
+    const digit = (numbers[at]! >>> shift) & DIGIT;
+    const place = starts[digit]!;
     starts[digit] = place + 1;
-    toHighs[place] = highs[at] ?? 0;
-    toLows[place] = lows[at] ?? 0;
-    toPlaces[place] = places[at] ?? 0;
+    toHighs[place] = highs[at]!;
+    toLows[place] = lows[at]!;
+    toPlaces[place] = places[at]!;
   }
 }

@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import {
   readU64,
   readVarint,
@@ -329,7 +331,7 @@ export class KeyFile {
     if (!this.#filter.mayHave(hash)) return found;
     let block = this.#blockOf(hash, newestFirst ? before - 1 : from);
     for (; block >= 0 && block < this.footer.blocks; block += newestFirst ? -1 : 1) {
-      const blockHash = this.#hashes[block] ?? 0;
+      const blockHash = this.#hashes[block]!;
       if (blockHash > hash) break;
       const offsets = await this.#offsetsIn(block, hash);
       if (newestFirst) offsets.reverse();
@@ -378,8 +380,8 @@ export class KeyFile {
   /** The last block that begins at or before this hash and offset. */
   #blockOf(hash: number, offset: number): number {
     const isBefore = (at: number) => {
-      const start = this.#hashes[at] ?? 0;
-      return start < hash || (start === hash && (this.#offsets[at] ?? 0) <= offset);
+      const start = this.#hashes[at]!;
+      return start < hash || (start === hash && this.#offsets[at]! <= offset);
     };
     return firstNotBefore(1, this.footer.blocks, isBefore) - 1;
   }

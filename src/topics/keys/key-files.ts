@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import { concat, readVarint, type Varint } from "../../base/bytes.ts";
 import type { Logger } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
@@ -389,7 +391,7 @@ function placeOfLeast(hashes: Float64Array): number {
   let place = 0;
   let least = hashes[0] ?? 0;
   for (let at = 1; at < hashes.length; at += 1) {
-    const hash = hashes[at] ?? 0;
+    const hash = hashes[at]!;
     if (hash < least) {
       least = hash;
       place = at;
@@ -437,7 +439,7 @@ class Cursor {
 
   /** Passes the list to `writer`, and goes to the next one. */
   moveTo(writer: KeyFileWriter, startOffset: number): void {
-    const hash = this.#hashes[this.#place] ?? 0;
+    const hash = this.#hashes[this.#place]!;
     const chunk = this.#chunk;
     let offset = this.#file.footer.first - 1;
     let at = this.#at;

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 /** Key files have the highest bits of a hash only, which makes them a byte or two a key smaller. */
 export const FILE_HASH_BITS = 42;
 
@@ -18,12 +19,12 @@ export class KeyFilter {
 
   add(hash: number): void {
     const word = this.#wordOf(hash);
-    this.words[word] = (this.words[word] ?? 0) | bitsOf(hash);
+    this.words[word] = this.words[word]! | bitsOf(hash);
   }
 
   mayHave(hash: number): boolean {
     const bits = bitsOf(hash);
-    return ((this.words[this.#wordOf(hash)] ?? 0) & bits) === bits;
+    return (this.words[this.#wordOf(hash)]! & bits) === bits;
   }
 
   /** The same filter in the size for `keys` hashes, if it was made for many more: neighbouring words are joined. */
@@ -32,7 +33,7 @@ export class KeyFilter {
     while (words.length > 1 && words.length * 2 >= keys) {
       const half = new Int32Array(words.length / 2);
       for (let at = 0; at < half.length; at += 1) {
-        half[at] = (words[2 * at] ?? 0) | (words[2 * at + 1] ?? 0);
+        half[at] = words[2 * at]! | words[2 * at + 1]!;
       }
       words = half;
     }

@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import type { RecordSpans } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { MIB, toOffset } from "../../base/units.ts";
@@ -352,7 +354,7 @@ export class KeyIndex implements Evictable {
         for (let record = from, at = 0; record < to; record += 1, at += 2) {
           const high = hashes[at] ?? KEYLESS;
           if (high === KEYLESS) continue;
-          entries.add(high, hashes[at + 1] ?? 0, (run.offsets[record] ?? 0) - first);
+          entries.add(high, hashes[at + 1]!, run.offsets[record]! - first);
         }
       }
       next = run.resumeOffset;

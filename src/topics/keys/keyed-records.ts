@@ -13,7 +13,7 @@
  */
 
 import type { Clock } from "../../base/environment.ts";
-import { hasReason } from "../../base/errors.ts";
+import { elementAt, hasReason } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import type { TopicReader } from "../reader.ts";
 import type {
@@ -207,7 +207,7 @@ export class TopicKeyedRecords implements KeyedRecords {
       const starts: number[] = [];
       let left = result.recordsFor(READ_BYTES);
       while (at < offsets.length && reads.length < READS_MAX && left > 0) {
-        const first = offsets[at] ?? 0;
+        const first = elementAt(offsets, at);
         const known = this.#reader.readOne(first);
         const end = known === undefined ? endOfStretch(offsets, at, left, gapMax) : at + 1;
         starts.push(at);
@@ -257,11 +257,11 @@ function endOfStretch(
   recordsMax: number,
   gapMax: number,
 ): number {
-  const first = offsets[at] ?? 0;
+  const first = elementAt(offsets, at);
   let end = at + 1;
   for (; end < offsets.length; end += 1) {
-    const offset = offsets[end] ?? 0;
-    const isNear = Math.abs(offset - (offsets[end - 1] ?? 0)) <= gapMax;
+    const offset = elementAt(offsets, end);
+    const isNear = Math.abs(offset - elementAt(offsets, end - 1)) <= gapMax;
     if (!isNear || Math.abs(offset - first) >= recordsMax) break;
   }
   return end;

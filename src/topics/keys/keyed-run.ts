@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import { isCopy } from "../delays/copies.ts";
 import type { ReadLimits, RecordRun } from "../topics.ts";
 import { findKey, type RecordKey } from "./hash.ts";
@@ -44,8 +46,8 @@ export class KeyedRun {
     const { bytes, starts, ends, offsets, appendTimesUs, count } = run;
     for (let number = 0; number < count && !this.isFull; number += 1) {
       const at = this.#newestFirst ? count - 1 - number : number;
-      const start = starts[at] ?? 0;
-      const end = ends[at] ?? 0;
+      const start = starts[at]!;
+      const end = ends[at]!;
       this.#seenCount += 1;
       this.#seenBytes += end - start;
       if (!this.#isWanted(bytes, start, end)) continue;
@@ -56,8 +58,8 @@ export class KeyedRun {
       }
       this.#bytes += end - start;
       this.#bodies.push(bytes.subarray(start, end));
-      this.#offsets.push(offsets[at] ?? 0);
-      this.#timesUs.push(appendTimesUs[at] ?? 0);
+      this.#offsets.push(offsets[at]!);
+      this.#timesUs.push(appendTimesUs[at]!);
       if (this.count === this.#limits.recordsMax) this.isFull = true;
     }
   }

@@ -1,3 +1,5 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
 import type { RecordSpans } from "../../base/bytes.ts";
 import type { KeyWaiters } from "../key-waiters.ts";
 import type { RecordRun } from "../topics.ts";
@@ -49,9 +51,9 @@ export class RecentKeys {
   /** Adds records that were read at {@link nextOffset}. What was removed between them has no key. */
   addRun({ bytes, starts, ends, offsets, count, resumeOffset }: RecordRun): void {
     for (let first = 0; first < count; ) {
-      this.skipTo(offsets[first] ?? 0);
+      this.skipTo(offsets[first]!);
       let end = first + 1;
-      while (end < count && offsets[end] === (offsets[end - 1] ?? 0) + 1) end += 1;
+      while (end < count && offsets[end] === offsets[end - 1]! + 1) end += 1;
       const some = { starts: starts.subarray(first, end), ends: ends.subarray(first, end) };
       this.add({ bytes, ...some, count: end - first });
       first = end;
@@ -93,7 +95,7 @@ export class RecentKeys {
       const blockEnd = Math.min(before, this.#offsetOf(at + 1, 1));
       const newestFirst = this.newestFirst(hash, blockStart, blockEnd, BLOCK_RECORDS);
       for (let place = newestFirst.length - 1; place >= 0 && found.length < max; place -= 1) {
-        found.push(newestFirst[place] ?? 0);
+        found.push(newestFirst[place]!);
       }
     }
     return found;
