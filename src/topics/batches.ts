@@ -41,13 +41,13 @@ const HAS_FENCING_SCOPE = 8;
 const HAS_UNCHANGED_KEYS = 16;
 const HAS_MARKS = 32;
 const HAS_KAFKA_PRODUCER = 64;
-/** Of kinds 1 and 5. */
+/** The conditions that are allowed in entries of kinds 1 and 5. */
 export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
-/** Of kind 7. */
+/** The conditions that are allowed in entries of kind 7. */
 export const CONDITIONS_OF_KEYS = CONDITIONS_OF_APPEND | HAS_FENCING_SCOPE | HAS_UNCHANGED_KEYS;
-/** Of kind 15. */
+/** The conditions that are allowed in entries of kind 15. */
 export const CONDITIONS_OF_MARKS = CONDITIONS_OF_KEYS | HAS_MARKS;
-/** Of kind 17. */
+/** The conditions that are allowed in entries of kind 17. */
 export const CONDITIONS_ALL = CONDITIONS_OF_MARKS | HAS_KAFKA_PRODUCER;
 
 const NO_CONDITIONS = Uint8Array.of(0);

@@ -43,7 +43,7 @@ import { type StoredSettingName, TOPIC_SETTING_TABLE } from "./settings.ts";
  *
  *     [version u8 = 1][kind u8][leader's clock, us since 1970: varint]
  *
- * and goes on by kind: with the fields that {@link SINGLE_COMMANDS} lists, or with appends and commands of groups, of
+ * and continues by kind: with the fields that {@link SINGLE_COMMANDS} lists, or with appends and commands of groups, of
  * which several may share an entry:
  *
  *     1 append    [batch: see `batches.ts`]
@@ -380,7 +380,7 @@ export function decodeEntry(payload: Uint8Array): DecodedEntry {
 /** Shared by all calls, which are synchronous. */
 const varint: Varint = { value: 0, next: -1 };
 
-/** Of nearly every entry, so without a reader. Undefined when it is another command, or damaged. */
+/** Decodes nearly every entry, and so avoids a reader. Returns undefined for another command or a corrupt header. */
 function decodeIfAppends(payload: Uint8Array): DecodedEntry | undefined {
   const kind = payload[1] ?? 0;
   const conditions = CONDITIONS_BY_KIND[kind];

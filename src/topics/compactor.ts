@@ -50,7 +50,7 @@ interface Step {
 
 /** What a step has found in a group of segments. */
 interface Removal {
-  /** Of the records to remove, ascending. */
+  /** The offsets of the records to remove, ascending. */
   readonly offsets: ArrayLike<number>;
   /** Records that the replica that sent these segments had already removed. */
   readonly goneBefore: number;
@@ -118,7 +118,7 @@ export class Compactor {
         continue;
       }
       const { endOffset, marksBefore } = this.#topic.state.compaction;
-      // The open segment takes appends. Others can be written anew.
+      // The open segment takes appends. Others can be rewritten.
       if ((this.#log.segments().at(-1)?.base ?? endOffset) < endOffset) this.#log.roll();
       this.#log.repairedFrom = Number.POSITIVE_INFINITY;
       const whole = { end: endOffset, marksEnd: Math.min(marksBefore, endOffset) };

@@ -14,7 +14,7 @@ import type { TopicState } from "./topic-state.ts";
  * has a replica. No topic that was backed up comes near these limits.
  */
 
-/** Of a number that continues to rise in the restored topic, and must stay below 2^53. */
+/** The limit on a number that continues to rise in the restored topic, and must stay below 2^53. */
 const COUNTER_MAX = 2 ** 53 - 2 ** 49;
 /** A block stores twice the difference of two times. */
 const TIME_US_MAX = 2 ** 52 - 1;

@@ -9,7 +9,7 @@ import { ID_BASE_MIN, IDS_LOST_MAX } from "./id-base.ts";
 const POINT = struct({
   /** Names the archived topic, and up to when: a restore that is begun again must be of the same one. Empty before the first block. */
   source: TEXT,
-  /** False while the restore is under way: nobody else may use the topic. */
+  /** False while the restore is in progress: the topic refuses all other commands. */
   isDone: FLAG,
   /** Epochs of producers begin above it; 0 until the restore is done. */
   epochFloor: INTEGER,

@@ -9,7 +9,7 @@ const DIGIT = 2 ** DIGIT_BITS - 1;
 /** The part of a hash that key files have: 21 high bits, and so many of the low ones. */
 const LOW_BITS = FILE_HASH_BITS - 21;
 
-/** Of each record its hash and its place, counted from the first record of the range. */
+/** The hash and the place of each record. Places are counted from the first record of the range. */
 interface Columns {
   readonly highs: Int32Array;
   readonly lows: Int32Array;

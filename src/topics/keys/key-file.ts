@@ -150,7 +150,7 @@ export class KeyFileWriter {
   #blockEnd = 0;
   #at = 0;
   #hash = -1;
-  /** Of the last list in the block: the next one is written as the difference. */
+  /** The hash of the last list in the block. The next one is written as the difference. */
   #blockHash = 0;
   #offset = 0;
   #records = 0;

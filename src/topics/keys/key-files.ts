@@ -120,7 +120,7 @@ export class KeyFiles {
   #isClosed = false;
 
   /**
-   * @param dir folder of the topic
+   * @param dir the topic's directory
    * @param fileRecords of a file of level 0
    */
   constructor(
@@ -386,7 +386,7 @@ async function* mergeKeyFiles(
   yield writer.finish();
 }
 
-/** Of equal hashes the first, which is that of the oldest file. */
+/** Among equal hashes it chooses the first, which belongs to the oldest file. */
 function placeOfLeast(hashes: Float64Array): number {
   let place = 0;
   let least = hashes[0] ?? 0;
@@ -403,7 +403,7 @@ function placeOfLeast(hashes: Float64Array): number {
 /** Reads the lists of a key file, one after the other. */
 class Cursor {
   readonly #file: KeyFile;
-  /** Of all cursors: the hash of the list that each is at; infinite at the end of the file. */
+  /** For each cursor, the hash of its current list. It is infinite at the end of the file. */
   readonly #hashes: Float64Array;
   readonly #place: number;
   readonly #chunk = new Uint8Array(CHUNK_BLOCKS * BLOCK_BYTES);

@@ -18,7 +18,7 @@ import { RecentKeys } from "./recent-keys.ts";
 /** Key files that one look-up reads at the same time. */
 const READS_MAX = 8;
 
-/** Of one read while a key file is made. */
+/** The limits of one read while a key file is built. */
 const READ_BYTES = MIB;
 
 /** With more damaged records, the topic cannot be read by key there. */

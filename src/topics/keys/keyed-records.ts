@@ -167,7 +167,7 @@ export class TopicKeyedRecords implements KeyedRecords {
         const isShort = result.count - count < matches.offsets.length && result.count < max;
         hasMissed = isShort && !result.isFull && this.#clock.monotonicMs() < dueMs;
         at = matches.resumeOffset;
-        // Key files go on naming what compaction has removed, which may be millions of records in a row.
+        // Key files still list what compaction has removed, which may be millions of records in a row.
         const isGone = matches.offsets.length > 0 && result.count === 0 && !newestFirst;
         if (isGone && at < before) at = Math.min(before, await this.#reader.firstKeptFrom(at));
       }
