@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { until } from "../support/in-process/api.ts";
+import { eventually } from "../support/eventually.ts";
 import { request } from "../support/in-process/ports.ts";
 import { startServer } from "./real-access.ts";
 
@@ -20,7 +20,9 @@ test("each change of a consumer group is logged with its name, and its members' 
   for (const [method, fields] of calls)
     await call(`GroupService/${method}`, { ...group, ...fields });
   const changes = () => lines.filter(({ outcome }) => outcome !== undefined);
-  await until(() => changes().some(({ method }) => `${method}`.endsWith("DeleteGroup")));
+  await eventually("the audit entry of the deletion", () =>
+    changes().some(({ method }) => `${method}`.endsWith("DeleteGroup")),
+  );
   assert.deepEqual(
     changes().map(
       ({ method, subject, group, outcome }) =>

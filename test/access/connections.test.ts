@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { connect as connectHttp2 } from "node:http2";
 import { connect } from "node:net";
 import { test } from "node:test";
-import { until } from "../kafka/support/server.ts";
+import { eventually } from "../support/eventually.ts";
 import { startServer } from "./real-access.ts";
 
 test("HTTP connections of a revoked token give way at the limit, and those of others stay", async (t) => {
@@ -35,11 +35,13 @@ test("HTTP connections of a revoked token give way at the limit, and those of ot
 
   // The port learns that these three are authenticated, while it closes anonymous ones.
   const anonymous = Array.from({ length: 6 }, open);
-  await until(async () => anonymous.some(({ destroyed }) => destroyed));
+  await eventually("an anonymous connection to close", () =>
+    anonymous.some(({ destroyed }) => destroyed),
+  );
   assert.deepEqual([first.destroyed, second.destroyed], [false, false]);
 
   await call("AccessService/RevokeToken", { name: "leaked" });
-  await until(async () => {
+  await eventually("both connections to close", async () => {
     open();
     return first.destroyed && second.destroyed;
   });

@@ -6,11 +6,11 @@ import { writeFile } from "node:fs/promises";
 import { connect } from "node:http2";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { setTimeout as pause } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { DAY_MS } from "../../src/base/units.ts";
 import { ConsumeRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
+import { eventually } from "../support/eventually.ts";
 import { infoOf } from "../support/in-process/api.ts";
 import { connect2 } from "../support/in-process/ports.ts";
 import { callOn, envelope, produceRequest } from "../support/raw-calls.ts";
@@ -101,14 +101,13 @@ function endedWith(reason: string) {
 
 /** Resolves when all requests of {@link openCalls} are open. */
 async function untilWaiting({ admin, url }: Started): Promise<void> {
-  for (;;) {
+  await eventually("eight open requests", async () => {
     const page = await (await fetch(`${url}/metrics`, { headers: admin })).text();
     const counts = [...page.matchAll(/^proglog_rpc_\w+_active\{.*\} (\d+)$/gm)].map(([, count]) =>
       Number(count),
     );
-    if (counts.reduce((sum, count) => sum + count, 0) >= 8) return;
-    await pause(10);
-  }
+    return counts.reduce((sum, count) => sum + count, 0) >= 8;
+  });
 }
 
 function advanceWallClock(t: TestContext, byMs: number): void {

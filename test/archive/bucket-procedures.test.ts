@@ -6,7 +6,7 @@ import { after, before, describe, type TestContext, test } from "node:test";
 import type { ArchiveStore } from "../../src/archive/store.ts";
 import { openStore } from "../../src/archive/target.ts";
 import { setAwsVariables } from "../support/aws-variables.ts";
-import { until } from "../support/child-process/cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { Garage } from "../support/garage.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
@@ -104,9 +104,9 @@ describe("an archive in a bucket", { skip: Garage.whyNot() ?? false }, () => {
     let content = "";
     try {
       await printed(source, ["produce", "default"], "a\nb\n");
-      await until("the first upload", 30_000, isUploaded);
+      await eventually("the first upload", isUploaded);
       for (const key of await keysIn(store)) await store.delete(key);
-      await until("the second upload", 30_000, isUploaded);
+      await eventually("the second upload", isUploaded);
       await printed(source, ["produce", "default"], "last\n");
       content = await contentOf(source, "default");
     } finally {

@@ -8,7 +8,8 @@ import { type TestContext, test } from "node:test";
 import { emptyBlock } from "../../src/archive/slices.ts";
 import { KAFKA_CODES } from "../../src/base/kafka-errors.ts";
 import { batchOf, produce } from "../kafka/support/batches.ts";
-import { startKafka, until } from "../kafka/support/server.ts";
+import { startKafka } from "../kafka/support/server.ts";
+import { eventually } from "../support/eventually.ts";
 import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 const { NOT_LEADER_OR_FOLLOWER, OUT_OF_ORDER_SEQUENCE_NUMBER } = KAFKA_CODES;
@@ -168,7 +169,7 @@ test("the producers of HTTP streams, and record IDs", async (t) => {
     const { stdout } = await server.run(["consume", topic, "--format", "json"]);
     const count = stdout.toString().trimEnd().split("\n").length;
     // The server writes the files of a topic some time after its acknowledgement.
-    await until(async () => {
+    await eventually("a complete import", async () => {
       await run("topic", "delete", name, "--yes");
       await create(name);
       await server.run(["log", "import", dir, name]);

@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { setTimeout as pause } from "node:timers/promises";
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { PeerService } from "../../src/gen/proglog/internal/v1/peer_service_pb.ts";
 import { CliProcess, killLeftovers, runCli } from "../support/child-process/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { failsWith } from "../support/in-process/api.ts";
 import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
 
@@ -55,7 +55,11 @@ test("a token counts on every server, its end too, and only servers speak as suc
   }
   // The administrator of one server is that of the cluster.
   const [, own = ""] = (await readFile(join(dir, "1", "admin-token"), "utf8")).split("\n");
-  while ((await second.run(["whoami"], "", { PROGLOG_TOKEN: own })).code !== 0) await pause(100);
+  await eventually(
+    "the command to succeed",
+    async () => (await second.run(["whoami"], "", { PROGLOG_TOKEN: own })).code,
+    { is: 0 },
+  );
   assert.match(await run(second, ["whoami"], { PROGLOG_TOKEN: own }), /^name +administrator$/m);
 
   const tail = new CliProcess(["consume", "default", "--follow"], {
@@ -116,15 +120,17 @@ test("a server that is cut off refuses tokens until it is back, also when it sta
   const third = await RealServer.start(join(dir, "cut3"), flags);
   const [, own = ""] = (await readFile(join(dir, "cut3", "admin-token"), "utf8")).split("\n");
   const kindOf = async () => await run(first, ["whoami"], { PROGLOG_TOKEN: own });
-  while (!/administrator/.test(await kindOf())) await pause(100);
+  await eventually("the token to count as the administrator's", async () =>
+    /administrator/.test(await kindOf()),
+  );
   // The last entry of the log: a server that starts does not know by itself that it is committed.
   const token = (await run(first, ["token", "create", "t", "--may", "produce,consume"])).trim();
-  while ((await refusalOf(third, token)) !== "") await pause(50);
+  await eventually("the token to be accepted", () => refusalOf(third, token), { is: "" });
 
   // They run on, and neither hear nor say anything.
   const others = [first.process.child, second.process.child];
   for (const child of others) child.kill("SIGSTOP");
-  while ((await refusalOf(third, token)) === "") await pause(200);
+  await eventually("the token to be refused", async () => (await refusalOf(third, token)) !== "");
   assert.equal(await refusalOf(third, token), "ACCESS_UNKNOWN");
   assert.equal(await refusalOf(third, own), "", "the administrator must be able to look");
 
@@ -134,14 +140,17 @@ test("a server that is cut off refuses tokens until it is back, also when it sta
   assert.equal((await fetch(`http://${again.address}/metrics`)).status, 401);
 
   for (const child of others) child.kill("SIGCONT");
-  while ((await refusalOf(again, token)) !== "") await pause(100);
+  await eventually("the token to be accepted", () => refusalOf(again, token), { is: "" });
   const { code, stderr } = await again.run(["produce", "default"], "x\n", { PROGLOG_TOKEN: token });
   assert.equal(code, 0, stderr);
   await again.kill();
   const last = await RealServer.start(join(dir, "cut3"), flags);
   assert.equal((await fetch(`http://${last.address}/metrics`)).status, 401);
   // The first calls wait for a majority, but not as long as an election may take.
-  while ((await refusalOf(last, token)) === "ACCESS_UNKNOWN") await pause(100);
+  await eventually(
+    "the server to learn the access rules",
+    async () => (await refusalOf(last, token)) !== "ACCESS_UNKNOWN",
+  );
   assert.equal(await refusalOf(last, token), "");
   for (const server of [last, second, first]) assert.equal((await server.stop()).code, 0);
 });

@@ -9,11 +9,11 @@ import { request } from "node:https";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { setTimeout as pause } from "node:timers/promises";
 import { SignJWT } from "jose";
 import { CliProcess, type CliResult, killLeftovers, runCli } from "../support/child-process/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
-import { MemoryLogger, until } from "../support/in-process/api.ts";
+import { MemoryLogger } from "../support/in-process/api.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 let dir = "";
@@ -169,11 +169,13 @@ test("certificates are known by their names, next to tokens, and a policy file c
   done(await server.run(["produce", "default", ...as("guest")], "two\n"));
 
   await writeFile(policyFile, "p, root, *\n");
-  await until(() => hasSaid(logger, /Cannot load a changed file/));
+  await eventually("the log entry", () => hasSaid(logger, /Cannot load a changed file/));
   assert.ok(hasSaid(logger, /line 1 of the policy is invalid: expected 3 values, got 2/));
   done(await server.run(["produce", "default", ...as("root")], "three\n"));
   await writeFile(policyFile, "p, root, *, consume\n");
-  await until(() => hasSaid(logger, /Reloaded the TLS and access control files because/));
+  await eventually("the log entry", () =>
+    hasSaid(logger, /Reloaded the TLS and access control files because/),
+  );
   assert.equal(
     (await server.run(["produce", "default", ...as("root")], "four\n")).code,
     NOT_ALLOWED,
@@ -221,7 +223,7 @@ test("renewed certificates count at once, beside a policy with a slip too, and s
   }
   const isNew = async () =>
     (await server.run(["produce", "default", ...by(next)], "two\n")).code === 0;
-  while (!(await isNew())) await pause(100);
+  await eventually("the new file to be loaded", isNew);
   assert.ok(hasSaid(logger, /line 1 of the policy is invalid/));
   await tail.until(() => tail.stdout === "one\ntwo\n");
   const trust = ["--tls-ca", join(next, "ca.pem")];
@@ -257,9 +259,9 @@ test("JWTs are checked with the keys that an identity provider publishes, as soo
     refused.stderr,
     /the issuer's signing keys cannot be fetched: expected HTTP status 200, got 503/,
   );
-  await until(() => hasSaid(logger, /Cannot fetch the JWT signing keys/));
+  await eventually("the log entry", () => hasSaid(logger, /Cannot fetch the JWT signing keys/));
   keys = { keys: [{ ...publicKey.export({ format: "jwk" }), kid: "1" }] };
-  while ((await whoAmI()).code !== 0) await pause(100);
+  await eventually("the command to succeed", async () => (await whoAmI()).code, { is: 0 });
   assert.match(done(await whoAmI()), /^name +Doe, "JD"\nknown +by a JWT/m);
   await server.stop();
 });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { until } from "../kafka/support/server.ts";
+import { eventually } from "../support/eventually.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 test("archive verify reports damaged objects and missing topics, and a backup repairs them", async (t) => {
@@ -90,7 +90,7 @@ test("the status commands show when a continuous archive was verified, and its l
   });
   const output = async (...args: string[]) => (await server.run(args)).stdout.toString();
   const shows = (text: RegExp, ...args: string[]) =>
-    until(async () => text.test(await output(...args)));
+    eventually("the expected output", async () => text.test(await output(...args)));
   await server.run(["produce", "default"], "a\nb\n");
   await shows(/^default +0 +2 /m, "restore", archive, "--list");
   await server.run(["topic", "trim", "default", "--before", "2", "--yes"]);

@@ -5,8 +5,8 @@ import { createHash } from "node:crypto";
 import { cpSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { setTimeout as pause } from "node:timers/promises";
 import { killLeftovers, runCli } from "../support/child-process/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
 import { flipByte } from "./support/log-folder.ts";
 
@@ -53,8 +53,15 @@ test("the survivor of three killed servers is restored with offsets, settings, g
   await run(first, "topic create orders --retention-age 30d");
   const hasVoters = async (topic: string) =>
     (await run(first, `topic describe ${topic}`)).match(/:\d+ +(voter|leader)/g)?.length === 3;
-  while (!(await hasVoters("orders")) || !(await hasVoters("default"))) await pause(200);
-  while ((await first.run(["cluster", "status", "--check"])).code !== 0) await pause(200);
+  await eventually(
+    "all voters",
+    async () => (await hasVoters("orders")) && (await hasVoters("default")),
+  );
+  await eventually(
+    "a healthy cluster",
+    async () => (await first.run(["cluster", "status", "--check"])).code,
+    { is: 0 },
+  );
   // From here on the survivor is part of every majority.
   await second.kill();
   const lines = Array.from({ length: 100 }, (_, at) => `${at}\n`).join("");

@@ -5,11 +5,11 @@ import { readFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { setTimeout as pause } from "node:timers/promises";
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { PeerService } from "../../src/gen/proglog/internal/v1/peer_service_pb.ts";
 import { runCli } from "../support/child-process/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { failsWith, MemoryLogger } from "../support/in-process/api.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
@@ -29,9 +29,9 @@ async function run(server: LocalServer, args: readonly string[], input = "") {
 /** Until then the end of one server could be that of a topic. */
 async function whenSettled(server: LocalServer): Promise<void> {
   const isWell = /^servers +3\n(?:.*\n)*topics +\d+\n/m;
-  while (!isWell.test((await server.run(["cluster", "status"])).stdout.toString())) {
-    await pause(100);
-  }
+  await eventually("a healthy cluster", async () =>
+    isWell.test((await server.run(["cluster", "status"])).stdout.toString()),
+  );
 }
 
 test("servers know each other by their certificates, and a client's is none of a server", async () => {
@@ -95,7 +95,7 @@ test("a running cluster gets a secret server by server, and serves all the time"
     logger.lines.some(({ message }) =>
       /any client that reaches.*--cluster-secret-file/.test(message),
     );
-  while (!isWarned()) await pause(100);
+  await eventually("the log entry", isWarned);
   let records = 0;
   for (const settings of [{ ...proof, "cluster-auth": "optional" }, proof]) {
     for (const [index, server] of servers.entries()) {

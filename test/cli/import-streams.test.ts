@@ -11,6 +11,7 @@ import { ImportTopic } from "../../src/cli/import-topic.ts";
 import type { ServerConnection } from "../../src/cli/server-connection.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { killLeftovers } from "../support/child-process/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 // Goal: HTTP streams read after `log import` as they did before. Method: the topics of a stopped server are imported into
@@ -108,7 +109,7 @@ before(async () => {
   for (const topic of ["trimmed", "compacted", "damaged"]) await writeStreams(old, topic);
   await old.run(["produce", "compacted"], "filler\n".repeat(30));
   const lastRemoved = async () => (await readAll(old, "compacted"))["open"] === "text/plain c";
-  while (!(await lastRemoved())) await new Promise((resolve) => setTimeout(resolve, 100));
+  await eventually("the removal of the last record", lastRemoved);
   for (const topic of ["trimmed", "compacted"]) expected.set(topic, await readAll(old, topic));
   ids = await old.topicIds();
   await old.stop();

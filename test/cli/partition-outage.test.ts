@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { until } from "../support/child-process/cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { ignoreStalls } from "../support/stalls.ts";
@@ -30,7 +30,7 @@ test("commands name a partition without a leader, and doctor finds the changes t
     return { code, text: `${stdout}${stderr}` };
   };
   const untilSaid = (args: string, pattern: RegExp) =>
-    until(`${pattern}`, 30_000, async () => pattern.exec((await run(args)).text) ?? undefined);
+    eventually(`${pattern}`, async () => pattern.exec((await run(args)).text) ?? undefined);
   await untilSaid("cluster status", /active.* up .*\n.*active.* up /);
   await run("topic create events --partitions 2 --replication-factor 1");
   await run("produce events --batch-records 1", "a\nb\n");

@@ -7,8 +7,9 @@ import { join, resolve } from "node:path";
 import { after, test } from "node:test";
 import type { BrowserContext } from "playwright-core";
 import { connect } from "proglog";
-import { ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import { ClusterProcesses } from "../support/child-process/cluster.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
+import { eventually } from "../support/eventually.ts";
 import { lastingAddress } from "../support/free-port.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
@@ -105,8 +106,10 @@ async function checkEightTabs(browser: BrowserContext, origin: string, url: stri
 
 /** The server sees a little later that a call has begun or that a tab has gone. */
 async function haveCalls(url: string, method: string, count: number): Promise<void> {
-  await until(`${count} calls of ${method}`, CALLS_MS_MAX, async () =>
-    (await activeCalls(url, method)) === count ? true : undefined,
+  await eventually(
+    `${count} calls of ${method}`,
+    async () => ((await activeCalls(url, method)) === count ? true : undefined),
+    { deadlineMs: CALLS_MS_MAX },
   );
 }
 

@@ -11,6 +11,7 @@ import {
   removeFolder,
   ServerProcess,
 } from "../support/child-process/server.ts";
+import { eventually } from "../support/eventually.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
@@ -94,19 +95,18 @@ test("a tab tails with a token, and its streams end when that is revoked on anot
     }
     const look = (name: string) =>
       page.evaluate((key) => (globalThis as unknown as Record<string, Seen>)[key], name);
-    const until = async (isSo: (seen: Seen) => boolean) => {
+    const inEveryWay = async (isSo: (seen: Seen) => boolean) => {
       for (const { name } of WAYS) {
-        for (;;) {
+        await eventually(`the state of the read over ${name}`, async () => {
           const seen = await look(name);
-          if (seen !== undefined && isSo(seen)) break;
-          await page.waitForTimeout(50);
-        }
+          return seen !== undefined && isSo(seen);
+        });
       }
     };
     // As text, or as base64 in JSON.
-    await until(({ text }) => text.includes("hello tab") || text.includes(btoa("hello tab")));
+    await inEveryWay(({ text }) => text.includes("hello tab") || text.includes(btoa("hello tab")));
     proglog(first, join(dir, "1"), ["token", "revoke", "tab"]);
-    await until(({ isOpen }) => !isOpen);
+    await inEveryWay(({ isOpen }) => !isOpen);
     for (const { name, ending } of WAYS) assert.match((await look(name))?.text ?? "", ending, name);
   });
 });

@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { setTimeout as pause } from "node:timers/promises";
 import { ownKeys, Provider, writeIssuers } from "../access/issuers.ts";
 import { killLeftovers } from "../support/child-process/cli.ts";
+import { eventually } from "../support/eventually.ts";
 import { lastingAddress } from "../support/free-port.ts";
 import { makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
@@ -56,20 +56,21 @@ test("EventSource follows a stream with a ticket through the death of the leader
   // The topic and the cluster metadata must both survive the loss of a server.
   const voterCount = async (topic: string) =>
     (await call("ClusterService/ListReplicas", { topic })).match(/_(?:LEADER|VOTER)"/g)?.length;
-  while ((await voterCount("default")) !== 3 || (await voterCount("_cluster")) !== 3)
-    await pause(100);
+  await eventually(
+    "all voters",
+    async () => (await voterCount("default")) === 3 && (await voterCount("_cluster")) === 3,
+  );
   const { status } = JSON.parse(await call("TopicService/GetTopic", { topic: "default" }));
   const leader = servers.find(({ address }) => address === status.leader.address) ?? assert.fail();
   const others = servers.filter((server) => server !== leader).map(({ address }) => address);
   const ann = await auth0.user("ann");
   const write = async (method: string, body: string, seq: string) => {
     const headers = { ...ann, "content-type": "text/plain", "stream-seq": seq };
-    for (;;) {
+    await eventually("a server to accept the write", async () => {
       const url = `http://${others[0]}/streams/default/ann/1`;
       const { status: code } = await fetch(url, { method, headers, body });
-      if (code < 500) return;
-      await pause(100);
-    }
+      return code < 500;
+    });
   };
   await write("PUT", "before ", "1");
 

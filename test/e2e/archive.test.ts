@@ -8,8 +8,9 @@ import { archivedClusters, archivedTopics } from "../../src/archive/restore.ts";
 import { openStore } from "../../src/archive/target.ts";
 import { Outcome } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency } from "../../src/gen/proglog/v1/record_pb.ts";
-import { ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import { ClusterProcesses } from "../support/child-process/cluster.ts";
 import { makeFolder, removeFolder } from "../support/child-process/server.ts";
+import { eventually } from "../support/eventually.ts";
 
 // Goal: when all servers and their folders are gone, the archive has what was acknowledged up to its lag, and groups go on
 // where they were. Method: writers and a member of a group at work, the topic's leader killed on the way, then kill -9
@@ -45,15 +46,15 @@ test("a cluster that is lost with all its folders is restored from its archive",
       ...Array.from({ length: WRITERS }, (_, writer) => write(lost, writer, told, () => isOver)),
       settle(lost, settled, () => isOver),
     ];
-    await until("records", 60_000, async () => (told.size > 200 ? true : undefined));
+    await eventually("records", () => told.size > 200);
     const leader = await lost.leaderOf("orders");
     await leader.kill();
     const before = told.size;
-    await until("a new leader", 60_000, async () => (told.size > before + 200 ? true : undefined));
+    await eventually("a new leader", () => told.size > before + 200);
     await lost.restart(leader);
     // The archive has something of the new leader.
     const enough = [...told.keys()].length;
-    await until("the archive", 60_000, async () =>
+    await eventually("the archive", async () =>
       (await archivedTo(archive)) >= enough ? true : undefined,
     );
     isOver = true;
@@ -87,23 +88,27 @@ test("a cluster that is lost with all its folders is restored from its archive",
       if (offset < nextOffset) assert.equal(restored.get(offset), value, `offset ${offset}`);
     }
     const received = new Set<number>();
-    await until("the rest", 90_000, async () => {
-      const answer = await groups.receive({
-        topic: "orders",
-        group: "g",
-        member: "n",
-        maxRecords: 1_000,
-        wait: { seconds: 1n, nanos: 0 },
-      });
-      const { records, deliveryId } = answer;
-      const offsets = records.map(({ record }) => record?.offset ?? 0n);
-      for (const offset of offsets) received.add(Number(offset));
-      if (offsets.length > 0) {
-        const settlements = [{ deliveryId, offsets, outcome: Outcome.DONE }];
-        await groups.settle({ topic: "orders", group: "g", member: "n", settlements });
-      }
-      return answer.allSettled ? true : undefined;
-    });
+    await eventually(
+      "the rest",
+      async () => {
+        const answer = await groups.receive({
+          topic: "orders",
+          group: "g",
+          member: "n",
+          maxRecords: 1_000,
+          wait: { seconds: 1n, nanos: 0 },
+        });
+        const { records, deliveryId } = answer;
+        const offsets = records.map(({ record }) => record?.offset ?? 0n);
+        for (const offset of offsets) received.add(Number(offset));
+        if (offsets.length > 0) {
+          const settlements = [{ deliveryId, offsets, outcome: Outcome.DONE }];
+          await groups.settle({ topic: "orders", group: "g", member: "n", settlements });
+        }
+        return answer.allSettled ? true : undefined;
+      },
+      { deadlineMs: 90_000 },
+    );
     assert.ok(settled.size > 50, `${settled.size} were settled before`);
     assert.ok(received.size < nextOffset, "the group began anew");
     for (let offset = 0; offset < nextOffset; offset += 1) {

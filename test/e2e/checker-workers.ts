@@ -8,7 +8,7 @@ import {
   type ReceiveResponse,
   type SettlementSchema,
 } from "../../src/gen/proglog/v1/group_service_pb.ts";
-import { until } from "../support/child-process/cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { integerFrom } from "../support/prng.ts";
 import { CALL_MS_MAX } from "./checker-producers.ts";
 import type { Targets } from "./checker-targets.ts";
@@ -90,12 +90,17 @@ export class WorkLoad {
       }
     };
     const call = { timeoutMs: 10_000 };
-    await until(`topic ${TOPIC}`, CREATE_MS_MAX, () =>
-      attempt(() => targets.clients.topics.createTopic({ topic: TOPIC }, call), "TOPIC_EXISTS"),
+    await eventually(
+      `topic ${TOPIC}`,
+      () =>
+        attempt(() => targets.clients.topics.createTopic({ topic: TOPIC }, call), "TOPIC_EXISTS"),
+      { deadlineMs: CREATE_MS_MAX },
     );
     const request = { topic: TOPIC, group: GROUP, settings };
-    await until(`group ${GROUP}`, CREATE_MS_MAX, () =>
-      attempt(() => targets.clients.groups.createGroup(request, call), "GROUP_EXISTS"),
+    await eventually(
+      `group ${GROUP}`,
+      () => attempt(() => targets.clients.groups.createGroup(request, call), "GROUP_EXISTS"),
+      { deadlineMs: CREATE_MS_MAX },
     );
   }
 
@@ -109,7 +114,7 @@ export class WorkLoad {
   async finish(): Promise<void> {
     const open = () => this.#appended.filter((count, key) => count > (this.#done[key] ?? 0)).length;
     try {
-      await until("the end of the work", END_MS_MAX, async () => open() === 0 || undefined);
+      await eventually("the end of the work", () => open() === 0, { deadlineMs: END_MS_MAX });
     } catch {
       const key = this.#appended.findIndex((count, at) => count > (this.#done[at] ?? 0));
       const first = `${this.#done[key]} of ${this.#appended[key]} records of key ${key}`;

@@ -1,7 +1,7 @@
 import { createWriteStream, type WriteStream } from "node:fs";
 import { failureOf } from "../../src/cli/client/failure.ts";
-import { until } from "../support/child-process/cluster.ts";
 import type { ClusterNode } from "../support/child-process/cluster-node.ts";
+import { eventually } from "../support/eventually.ts";
 import { makeRandom } from "../support/prng.ts";
 import { History, type Tally } from "./checker-history.ts";
 import {
@@ -124,7 +124,9 @@ export class Checker {
   /** Resolves when so many more batches are acknowledged. @throws when it takes too long */
   async whenAcknowledged(count: number, msMax: number): Promise<void> {
     const wanted = this.#acks + count;
-    await until(`${count} acknowledgements`, msMax, async () => this.#acks >= wanted || undefined);
+    await eventually(`${count} acknowledgements`, () => this.#acks >= wanted, {
+      deadlineMs: msMax,
+    });
   }
 
   /**
@@ -141,7 +143,7 @@ export class Checker {
         while (place() < end) {
           const seen = place();
           const what = `record ${seen} of ${end} of ${topic} at ${node.name}`;
-          await until(what, msMax, async () => (place() > seen ? true : undefined));
+          await eventually(what, () => place() > seen, { deadlineMs: msMax });
         }
       }
     }
@@ -188,15 +190,19 @@ export class Checker {
 
   async #endOf(topic: string): Promise<number> {
     const { targets } = this.#readers;
-    return until(`the end of ${topic}`, SEEN_MS_MAX, async () => {
-      try {
-        const { status } = await targets.clients.topics.getTopic({ topic }, { timeoutMs: 5_000 });
-        return Number(status?.nextOffset ?? 0);
-      } catch {
-        await targets.next();
-        return undefined;
-      }
-    });
+    return eventually(
+      `the end of ${topic}`,
+      async () => {
+        try {
+          const { status } = await targets.clients.topics.getTopic({ topic }, { timeoutMs: 5_000 });
+          return Number(status?.nextOffset ?? 0);
+        } catch {
+          await targets.next();
+          return undefined;
+        }
+      },
+      { deadlineMs: SEEN_MS_MAX },
+    );
   }
 
   async #createTopics(): Promise<void> {
@@ -205,16 +211,20 @@ export class Checker {
       if (topic === "default") continue;
       // Small segments, so that faults also meet their rotation.
       const settings = { maxSegmentBytes: 256 * 1024 };
-      await until(`topic ${topic}`, TOPIC_MS_MAX, async () => {
-        try {
-          await targets.clients.topics.createTopic({ topic, settings }, { timeoutMs: 10_000 });
-          return true;
-        } catch (error) {
-          if (failureOf(error).reason === "TOPIC_EXISTS") return true;
-          await targets.next();
-          return undefined;
-        }
-      });
+      await eventually(
+        `topic ${topic}`,
+        async () => {
+          try {
+            await targets.clients.topics.createTopic({ topic, settings }, { timeoutMs: 10_000 });
+            return true;
+          } catch (error) {
+            if (failureOf(error).reason === "TOPIC_EXISTS") return true;
+            await targets.next();
+            return undefined;
+          }
+        },
+        { deadlineMs: TOPIC_MS_MAX },
+      );
     }
   }
 

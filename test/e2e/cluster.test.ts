@@ -5,9 +5,10 @@ import { spawn } from "node:child_process";
 import { cpSync, existsSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import { ClusterProcesses } from "../support/child-process/cluster.ts";
 import type { ClusterNode } from "../support/child-process/cluster-node.ts";
 import { makeFolder, removeFolder, runCommand } from "../support/child-process/server.ts";
+import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { CHECKED_TOPICS, Checker } from "./checker.ts";
 import { ALL_FAULTS, runFaults, whyNot } from "./faults-run.ts";
@@ -91,10 +92,14 @@ test("a server on a copy of another one's data folder is kept out, and ends", {
     const [original, ...others] = cluster.nodes;
     assert.ok(original !== undefined);
     const leads = ({ id }: ClusterNode) =>
-      until("it leads", TRANSFER_MS_MAX, async () => {
-        const { code } = await cluster.command("cluster", "transfer", "_cluster", id);
-        return code === 0 ? true : undefined;
-      });
+      eventually(
+        "the transfer of the leadership",
+        async () => {
+          const { code } = await cluster.command("cluster", "transfer", "_cluster", id);
+          return code === 0 ? true : undefined;
+        },
+        { deadlineMs: TRANSFER_MS_MAX },
+      );
     // All have votes: a copy of the only voter is a cluster by itself.
     for (const node of others) await leads(node);
     await original.stop();

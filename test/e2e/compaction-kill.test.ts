@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { until } from "../support/child-process/cluster.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
+import { eventually } from "../support/eventually.ts";
 import { makeRandom } from "../support/prng.ts";
 
 // Goal: a server that is killed while it compacts loses no key and brings back no deleted one. Method: the real
@@ -90,10 +90,14 @@ test(`compacted keys survive ${KILLS} kills, and deleted ones stay away (seed ${
     }
   }
   const { topics } = server.clients();
-  await until("compaction", COMPACTION_MS_MAX, async () => {
-    const { status } = await topics.getTopic({ topic: "t" });
-    return (status?.compaction?.removedRecords ?? 0n) > 0n || undefined;
-  });
+  await eventually(
+    "compaction",
+    async () => {
+      const { status } = await topics.getTopic({ topic: "t" });
+      return (status?.compaction?.removedRecords ?? 0n) > 0n || undefined;
+    },
+    { deadlineMs: COMPACTION_MS_MAX },
+  );
   assert.equal(await server.stop(), 0, server.errors);
 });
 

@@ -8,7 +8,6 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { skipWithout } from "../clients/support/test-client.ts";
 import { Collector } from "../observability/collector.ts";
-import { until } from "../support/child-process/cluster.ts";
 import {
   EXECUTABLE,
   makeFolder,
@@ -17,6 +16,7 @@ import {
   ServerProcess,
 } from "../support/child-process/server.ts";
 import { findProgram, installProgram } from "../support/conda-forge.ts";
+import { eventually } from "../support/eventually.ts";
 
 const ROOM_MS_MAX = 60_000;
 const GRPCURL = { name: "grpcurl", version: "1.9", check: "-version" };
@@ -175,8 +175,10 @@ test("a full disk refuses writes, keeps reads, and goes on by itself", async (co
     const status = await topics.getTopic({ topic: "default" });
     assert.ok(Number(status.status?.nextOffset) >= acknowledged);
     execFileSync("mount", ["-o", "remount,size=64m", mount]);
-    const answer = await until("an append", ROOM_MS_MAX, () =>
-      log.produce({ topic: "default", records: [{ value }] }).catch(() => undefined),
+    const answer = await eventually(
+      "an append",
+      () => log.produce({ topic: "default", records: [{ value }] }).catch(() => undefined),
+      { deadlineMs: ROOM_MS_MAX },
     );
     assert.ok(Number(answer.firstOffset) >= acknowledged);
     assert.equal(await server.stop(), 0, server.errors);

@@ -1,5 +1,5 @@
-import { until } from "../support/child-process/cluster.ts";
 import type { ClusterNode } from "../support/child-process/cluster-node.ts";
+import { eventually } from "../support/eventually.ts";
 import { integerFrom } from "../support/prng.ts";
 import { expectRefusal, type Fault, type FaultContext, faultPause, leaderOf } from "./faults.ts";
 
@@ -112,12 +112,16 @@ async function moveLeaders(context: FaultContext): Promise<void> {
 /** Tries a command until it succeeds. */
 async function untilDone({ cluster, note }: FaultContext, words: readonly string[]) {
   let last = "";
-  await until(words.join(" "), REMOVED_MS_MAX, async () => {
-    const { code, text } = await cluster.command(...words);
-    if (code !== 0 && text !== last) note(`${words.join(" ")}: ${text.trim().slice(0, 300)}`);
-    last = text;
-    return code === 0 ? true : undefined;
-  }).catch((error: Error) => {
+  await eventually(
+    words.join(" "),
+    async () => {
+      const { code, text } = await cluster.command(...words);
+      if (code !== 0 && text !== last) note(`${words.join(" ")}: ${text.trim().slice(0, 300)}`);
+      last = text;
+      return code === 0 ? true : undefined;
+    },
+    { deadlineMs: REMOVED_MS_MAX },
+  ).catch((error: Error) => {
     throw new Error(`${error.message}: ${last.slice(0, 1_000)}`);
   });
 }

@@ -1,7 +1,8 @@
 import { setTimeout as pause } from "node:timers/promises";
-import { type ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import type { ClusterProcesses } from "../support/child-process/cluster.ts";
 import type { ClusterNetwork } from "../support/child-process/cluster-network.ts";
 import type { ClusterNode } from "../support/child-process/cluster-node.ts";
+import { eventually } from "../support/eventually.ts";
 import { integerFrom } from "../support/prng.ts";
 
 export interface FaultContext {
@@ -259,7 +260,7 @@ async function jumpClocks(context: FaultContext): Promise<void> {
 /** Ends with an error, and says why, when it starts with this data. */
 export async function expectRefusal({ cluster, note }: FaultContext, node: ClusterNode) {
   cluster.launch(node);
-  const code = await until("a refusal to start", 20_000, async () =>
+  const code = await eventually("a refusal to start", async () =>
     node.isRunning ? undefined : node.exitCode,
   ).catch(async (error: unknown) => {
     await node.kill();

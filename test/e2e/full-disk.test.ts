@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { ConnectError } from "@connectrpc/connect";
 import { DISK_KINDS, type DiskKind, SmallDisk } from "../support/child-process/cluster-disk.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
+import { eventually, succeeds } from "../support/eventually.ts";
 import { installPackages } from "../support/install-packages.ts";
 
 installPackages(["btrfs-progs", "xfsprogs"], () =>
@@ -27,20 +28,6 @@ async function fill({ log }: Clients, topic: string): Promise<number> {
     } catch (error) {
       assert.match(ConnectError.from(error).message, /no disk space|no room|disk is full/);
       return acknowledged;
-    }
-  }
-}
-
-/** Tries until it works: what a full disk refuses is refused at once. */
-async function eventually(work: () => Promise<unknown>): Promise<void> {
-  const endMs = performance.now() + 60_000;
-  for (;;) {
-    try {
-      await work();
-      return;
-    } catch (error) {
-      if (performance.now() > endMs) throw error;
-      await new Promise((resolve) => setTimeout(resolve, 200));
     }
   }
 }
@@ -66,14 +53,21 @@ for (const kind of Object.keys(DISK_KINDS) as DiskKind[]) {
       const status = async () => (await topics.getTopic({ topic: "large" })).status;
       assert.ok(Number((await status())?.nextOffset) >= acknowledged);
       const beforeOffset = BigInt(acknowledged - 100);
-      await eventually(() =>
-        topics.trimTopic({ topic: "large", beforeOffset }, { timeoutMs: 10_000 }),
+      await eventually(
+        "a trim",
+        succeeds(() => topics.trimTopic({ topic: "large", beforeOffset }, { timeoutMs: 10_000 })),
       );
       const produce = () => log.produce({ topic: "other", records: [{ value: Buffer.from("x") }] });
-      await eventually(produce);
-      await eventually(async () => assert.ok((await fill({ log, topics }, "large")) > 0));
-      await eventually(() => topics.deleteTopic({ topic: "large" }, { timeoutMs: 10_000 }));
-      await eventually(produce);
+      await eventually("an append", succeeds(produce));
+      await eventually(
+        "room for more records",
+        succeeds(async () => assert.ok((await fill({ log, topics }, "large")) > 0)),
+      );
+      await eventually(
+        "the deletion",
+        succeeds(() => topics.deleteTopic({ topic: "large" }, { timeoutMs: 10_000 })),
+      );
+      await eventually("an append", succeeds(produce));
       assert.equal(await server.stop(), 0);
     } catch (error) {
       throw new Error(`The server said:\n${server.errors.slice(-4_000)}`, { cause: error });
@@ -100,15 +94,30 @@ test("with the default settings a trim to the end makes room, and a deletion giv
     const { status } = await topics.getTopic({ topic: "big" });
     const beforeOffset = status?.nextOffset ?? 0n;
     assert.ok(Number(beforeOffset) >= acknowledged);
-    await eventually(() => topics.trimTopic({ topic: "big", beforeOffset }, { timeoutMs: 10_000 }));
-    await eventually(async () => assert.ok(disk.usedMib < usedMib - 40, `${disk.usedMib} MiB`));
+    await eventually(
+      "a trim",
+      succeeds(() => topics.trimTopic({ topic: "big", beforeOffset }, { timeoutMs: 10_000 })),
+    );
+    await eventually(
+      "space to be freed",
+      succeeds(async () => assert.ok(disk.usedMib < usedMib - 40, `${disk.usedMib} MiB`)),
+    );
     const produce = () => log.produce({ topic: "big", records: [{ value: Buffer.from("x") }] });
-    await eventually(produce);
-    await eventually(async () => assert.ok((await fill({ log, topics }, "big")) > 0));
+    await eventually("an append", succeeds(produce));
+    await eventually(
+      "room for more records",
+      succeeds(async () => assert.ok((await fill({ log, topics }, "big")) > 0)),
+    );
     const { status: last } = await topics.getTopic({ topic: "big" });
     const end = last?.nextOffset ?? 0n;
-    await eventually(() => topics.trimTopic({ topic: "big", beforeOffset: end }));
-    await eventually(() => topics.deleteTopic({ topic: "big" }, { timeoutMs: 10_000 }));
+    await eventually(
+      "a trim",
+      succeeds(() => topics.trimTopic({ topic: "big", beforeOffset: end })),
+    );
+    await eventually(
+      "the deletion",
+      succeeds(() => topics.deleteTopic({ topic: "big" }, { timeoutMs: 10_000 })),
+    );
     const open = readdirSync(`/proc/${server.pid}/fd`).map((fd) => {
       const link = `/proc/${server.pid}/fd/${fd}`;
       return existsSync(link) ? "" : readlinkSync(link);

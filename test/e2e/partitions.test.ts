@@ -4,8 +4,9 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "proglog";
-import { ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import { ClusterProcesses } from "../support/child-process/cluster.ts";
 import { makeFolder, removeFolder } from "../support/child-process/server.ts";
+import { eventually } from "../support/eventually.ts";
 import { IS_SHORT_RUN } from "../support/test-scope.ts";
 import { KeyedFlow } from "./keyed-flow.ts";
 
@@ -44,7 +45,7 @@ test("keyed records pass through 12 partitions and ten workers while the servers
       await flow.appendDuring(count, change);
       t.diagnostic(`${seconds()} s: ${flow.sentCount} appended, ${flow.handledCount} handled`);
     }
-    await until("the workers", WAIT_MS_MAX, async () => flow.isHandled() || undefined);
+    await eventually("the workers", () => flow.isHandled(), { deadlineMs: WAIT_MS_MAX });
     t.diagnostic(`${seconds()} s: all handled`);
 
     const report = await flow.finish();
@@ -72,12 +73,16 @@ async function drainWhileKilling(cluster: ClusterProcesses): Promise<void> {
   const [leaving = assert.fail(), staying = assert.fail()] = cluster.nodes;
   await succeed(cluster, "cluster", "drain", leaving.id);
   await killLeader(cluster, PARTITIONS - 1);
-  await until("the end of the drain", WAIT_MS_MAX, async () => {
-    const request = { serverId: leaving.id };
-    const response = await staying.calls.cluster.listReplicas(request).catch(() => undefined);
-    // Every member holds the cluster metadata until it is removed.
-    return response?.replicas.every(({ topic }) => topic === "_cluster") || undefined;
-  });
+  await eventually(
+    "the end of the drain",
+    async () => {
+      const request = { serverId: leaving.id };
+      const response = await staying.calls.cluster.listReplicas(request).catch(() => undefined);
+      // Every member holds the cluster metadata until it is removed.
+      return response?.replicas.every(({ topic }) => topic === "_cluster") || undefined;
+    },
+    { deadlineMs: WAIT_MS_MAX },
+  );
   await succeed(cluster, "cluster", "remove", leaving.id, "--yes");
   await cluster.forget(leaving);
 }
@@ -85,9 +90,13 @@ async function drainWhileKilling(cluster: ClusterProcesses): Promise<void> {
 /** Repeats a command until it succeeds. */
 async function succeed(cluster: ClusterProcesses, ...words: readonly string[]): Promise<void> {
   let last = "";
-  await until(words.join(" "), WAIT_MS_MAX, async () => {
-    const { code, text } = await cluster.command(...words);
-    last = text;
-    return code === 0 || undefined;
-  }).catch((error: Error) => assert.fail(`${error.message}: ${last}`));
+  await eventually(
+    words.join(" "),
+    async () => {
+      const { code, text } = await cluster.command(...words);
+      last = text;
+      return code === 0 || undefined;
+    },
+    { deadlineMs: WAIT_MS_MAX },
+  ).catch((error: Error) => assert.fail(`${error.message}: ${last}`));
 }

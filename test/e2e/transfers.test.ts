@@ -3,8 +3,9 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import { ClusterProcesses } from "../support/child-process/cluster.ts";
 import { makeFolder, removeFolder } from "../support/child-process/server.ts";
+import { eventually } from "../support/eventually.ts";
 import { makeRandom } from "../support/prng.ts";
 import { Bank } from "./transfers.ts";
 
@@ -37,8 +38,10 @@ test("two programs transfer money while leaders are killed, and the sum stays", 
     working.catch(() => {}); // it is awaited below, unless the test has failed before
     for (let kill = 1; kill <= KILLS; kill += 1) {
       const wanted = (TRANSFERS * kill) / (KILLS + 1);
-      await until(`transfer ${wanted}`, WAIT_MS_MAX, async () =>
-        acknowledged.size >= wanted ? true : undefined,
+      await eventually(
+        `transfer ${wanted}`,
+        async () => (acknowledged.size >= wanted ? true : undefined),
+        { deadlineMs: WAIT_MS_MAX },
       );
       const leader = await cluster.leaderOf();
       await leader.kill();

@@ -2,9 +2,10 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { FEATURE_LEVEL, KEYS_LEVEL } from "../../src/metadata/feature-levels.ts";
-import { ClusterProcesses, until } from "../support/child-process/cluster.ts";
+import { ClusterProcesses } from "../support/child-process/cluster.ts";
 import type { ClusterNode } from "../support/child-process/cluster-node.ts";
 import { EXECUTABLE, makeFolder, removeFolder } from "../support/child-process/server.ts";
+import { eventually } from "../support/eventually.ts";
 import { Checker } from "./checker.ts";
 import { releasedExecutable } from "./released-executable.ts";
 
@@ -105,11 +106,15 @@ async function replaceProgram(
   await cluster.restart(node);
   await cluster.whenSettled();
   const wanted = executable === EXECUTABLE ? FEATURE_LEVEL : release.featureLevel;
-  await until("it has said what it knows", SAID_MS_MAX, async () => {
-    const answer = await node.calls.cluster.listServers({}).catch(() => undefined);
-    const said = answer?.servers.find(({ id }) => id === node.id);
-    return said?.featureLevel === wanted || undefined;
-  });
+  await eventually(
+    "the server to report its feature level",
+    async () => {
+      const answer = await node.calls.cluster.listServers({}).catch(() => undefined);
+      const said = answer?.servers.find(({ id }) => id === node.id);
+      return said?.featureLevel === wanted || undefined;
+    },
+    { deadlineMs: SAID_MS_MAX },
+  );
   const seconds = ((performance.now() - beganMs) / 1_000).toFixed(1);
   t.diagnostic(
     `${node.name} runs ${executable === EXECUTABLE ? "today's" : release.revision}: ${seconds} s`,

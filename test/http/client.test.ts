@@ -12,6 +12,7 @@ import { HttpClient } from "../../src/http/client.ts";
 import type { ClientStream, ResponseEnding } from "../../src/http/http2/client-connection.ts";
 import type { HttpClientLimits } from "../../src/http/limits.ts";
 import { SystemClock } from "../../src/platform/runtime.ts";
+import { eventually } from "../support/eventually.ts";
 import { startRelay } from "../support/held-relay.ts";
 import { ignoreStalls } from "../support/stalls.ts";
 
@@ -91,10 +92,6 @@ const WAYS = [
   ["dedicated", openDedicated],
 ] as const;
 
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 5));
-}
-
 const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** Takes connections and says nothing. */
@@ -157,7 +154,7 @@ for (const [name, openOne] of WAYS) {
       }
     });
     const one = await openOne(openClient(t), address);
-    await until(() => one.byteCount > 0);
+    await eventually("more bytes to arrive", () => one.byteCount > 0);
     one.call.pause();
     let before = -1;
     while (sent !== before) {
@@ -168,7 +165,7 @@ for (const [name, openOne] of WAYS) {
     // The window, what the stream here holds, and what waits at the server.
     assert.ok(sent - received < 2 * one.call.windowBytes + MIB, `${sent - received}`);
     one.call.resume();
-    await until(() => one.byteCount > received + 4 * MIB);
+    await eventually("more bytes to arrive", () => one.byteCount > received + 4 * MIB);
     one.call.cancel();
     assert.equal(one.ending, undefined, "who breaks off is told nothing");
   });
@@ -299,7 +296,7 @@ test("a connection on which calls wait for nobody is found out", async (t) => {
   assert.equal(one.ending, undefined, "it answers");
   assert.equal(one.call.isSilent, false);
   relay.hold();
-  await until(() => one.call.isSilent);
+  await eventually("the call to count as silent", () => one.call.isSilent);
   assert.equal(one.ending, undefined, "it may come back yet");
   await one.ended;
   assert.equal(sessions.length, 1);
@@ -319,7 +316,7 @@ test("a connection is not given up because this process stood still", async (t) 
   const client = openClient(t, { pingIntervalMs: 40, pingTimeoutMs: 400 }, clock);
   const one = await open(client, relay.address);
   relay.hold();
-  await until(() => relay.heldCount() > 0);
+  await eventually("the calls to be held", () => relay.heldCount() > 0);
   skewMs = 1_000; // what was asked before is answered, and read, after that
   await pause(100);
   relay.letGo();
@@ -334,7 +331,7 @@ test("a connection that nobody needs is closed", async (t) => {
   await pause(200);
   assert.equal(sessions[0]?.destroyed, false, "a call is on it");
   one.call.cancel();
-  await until(() => sessions[0]?.destroyed === true);
+  await eventually("a connection to close", () => sessions[0]?.destroyed === true);
 });
 
 test("a dedicated connection ends with its call", async (t) => {
@@ -344,7 +341,11 @@ test("a dedicated connection ends with its call", async (t) => {
   const two = await openDedicated(client, address);
   assert.equal(sessions.length, 2);
   one.call.cancel();
-  await until(() => sessions.filter(({ destroyed }) => destroyed).length === 1);
+  await eventually(
+    "a connection to close",
+    () => sessions.filter(({ destroyed }) => destroyed).length,
+    { is: 1 },
+  );
   assert.equal(two.ending, undefined);
 });
 

@@ -6,10 +6,11 @@ import { test } from "node:test";
 import { extract } from "tar";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { API_VERSIONS, METADATA } from "../../src/kafka/gen/messages.ts";
+import { eventually } from "../support/eventually.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { alter, describe } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
-import { startKafka, until } from "./support/server.ts";
+import { startKafka } from "./support/server.ts";
 import { ConnectionClosed, WireClient } from "./support/wire-client.ts";
 
 test("an upgraded server refuses Kafka's protocol until the feature level is raised", async (t) => {
@@ -45,7 +46,7 @@ test("only the leader serves a partition, and its successor recognizes a retry",
   const leaderAt = async (number: number, brokerCount: number) => {
     const client = await connect(number);
     let leader: number | undefined;
-    await until(async () => {
+    await eventually("the brokers and the leader in the metadata", async () => {
       const { brokers, topics } = await client.call(METADATA, { topics: [{ name: "orders" }] });
       const advertised = brokers.filter(({ host }) => host === "kafka.test");
       assert.equal(new Set(brokers.map(({ nodeId }) => nodeId)).size, brokers.length);
@@ -59,7 +60,7 @@ test("only the leader serves a partition, and its successor recognizes a retry",
   const batch = batchOf(["a", "b"], { producer: { id: 9, sequence: 0 } });
   const produceAtLeader = async (asked: number, brokerCount: number) => {
     let leader = 0;
-    await until(async () => {
+    await eventually("the leader to accept the batch", async () => {
       leader = await leaderAt(asked, brokerCount);
       const { baseOffset, errorCode } = await produce(await connect(leader), "orders", batch);
       assert.equal(baseOffset, errorCode === 0 ? 0 : -1);
@@ -68,7 +69,9 @@ test("only the leader serves a partition, and its successor recognizes a retry",
     return leader;
   };
   const check = ["cluster", "status", "--check"];
-  await until(async () => (await servers.get(1)?.run(check))?.code === 0);
+  await eventually("a healthy cluster", async () => (await servers.get(1)?.run(check))?.code, {
+    is: 0,
+  });
   const first = await produceAtLeader(2, 3);
   const follower = (first % 3) + 1;
   const client = await connect(follower);

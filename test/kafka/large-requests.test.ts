@@ -13,9 +13,10 @@ import {
 } from "../../src/kafka/gen/messages.ts";
 import { ItemBudget } from "../../src/service/admission/item-budget.ts";
 import { Pacer } from "../../src/service/admission/pacer.ts";
+import { eventually } from "../support/eventually.ts";
 import { TOPIC_RESOURCE } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce, readBatches } from "./support/batches.ts";
-import { startKafka, until } from "./support/server.ts";
+import { startKafka } from "./support/server.ts";
 import { encodeRequest, type WireClient } from "./support/wire-client.ts";
 
 const PARTITIONS = Array.from({ length: 24 }, (_, index) => index);
@@ -96,7 +97,7 @@ test("a Produce is read batch by batch", async (t) => {
       client.socket.write(encodeRequest(PRODUCE, requestOf([large, large]), 12).subarray(0, -100));
       const isWaiting = (call: KafkaCall) =>
         call.hasEffects && call.giveUpMs === Number.POSITIVE_INFINITY;
-      await until(async () => calls.some(isWaiting));
+      await eventually("a call to wait for its budget", () => calls.some(isWaiting));
       assert.ok(Number.isFinite(calls.find(isWaiting)?.dueMs), "a silent client must time out");
       client.close();
     },
@@ -156,7 +157,10 @@ test("a Fetch of many partitions", async (t) => {
   await t.test("does not hold the memory of other requests while it waits", async (t) => {
     const calls = watchCalls(t);
     const waiting = client.call(FETCH, fetchOf(PARTITIONS, 60_000), 12);
-    await until(async () => (calls[0]?.itemBudgets?.waiting.bytes ?? 0) > 0);
+    await eventually(
+      "a call to wait for its budget",
+      () => (calls[0]?.itemBudgets?.waiting.bytes ?? 0) > 0,
+    );
     const { served, waiting: budget } = calls[0]?.itemBudgets ?? assert.fail();
     assert.equal(served.bytes, 0);
     await produce(await connect(), "wide", batchOf(["x"]), 23);
@@ -204,9 +208,9 @@ test("requests that wait behind another one count in a budget until their connec
   client.send(FETCH, { maxWaitMs: 60_000, minBytes: 1, topics }, 12);
   // The server reads a socket only up to 16 KiB ahead, and would not notice its end beyond that.
   client.send(METADATA, { topics: [{ name: "x".repeat(10_000) }] }, 12);
-  await until(async () => (await queuedBytes()) > 10_000);
+  await eventually("the queue to fill", async () => (await queuedBytes()) > 10_000);
   client.close();
-  await until(async () => (await queuedBytes()) === 0);
+  await eventually("the queue to empty", () => queuedBytes(), { is: 0 });
 });
 
 test("a client can authenticate while anonymous callers use all of their calls", async (t) => {

@@ -4,8 +4,9 @@ import { gzipSync } from "node:zlib";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { partitionOfKey } from "../../src/base/partitions.ts";
 import { FETCH, LIST_OFFSETS, METADATA, PRODUCE } from "../../src/kafka/gen/messages.ts";
+import { eventually } from "../support/eventually.ts";
 import { batchOf, fetchFrom, produce, readBatches, withChecksum } from "./support/batches.ts";
-import { startKafka, until } from "./support/server.ts";
+import { startKafka } from "./support/server.ts";
 import { ConnectionClosed, type WireClient } from "./support/wire-client.ts";
 
 const valuesOf = ({ records }: Pick<ReturnType<typeof readBatches>, "records">) =>
@@ -82,7 +83,9 @@ test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
     const leaving = await connect();
     for (let count = 0; count < 500; count += 1) leaving.send(PRODUCE, request("zero"), 12);
     leaving.socket.end();
-    await until(async () => (await offsetAt(client, "zero", -1))[0] === 500);
+    await eventually("the end offset", async () => (await offsetAt(client, "zero", -1))[0], {
+      is: 500,
+    });
     await assert.rejects((await connect()).call(PRODUCE, request("none"), 12), ConnectionClosed);
   });
 
@@ -167,7 +170,9 @@ test("Produce, Fetch, ListOffsets and Metadata", async (t) => {
     await create("delayed");
     const delayed = { records: [{ value: "eA==" }], recordOptions: [{ delay: "0.01s" }] };
     await call("LogService/Produce", { topic: "delayed", ...delayed });
-    await until(async () => (await offsetAt(client, "delayed", -1))[0] === 2);
+    await eventually("the end offset", async () => (await offsetAt(client, "delayed", -1))[0], {
+      is: 2,
+    });
     for (const offset of [0, 1]) {
       const { highWatermark, position, records } = await fetchFrom(client, "delayed", offset);
       assert.deepEqual([records.length, position, highWatermark], [1 - offset, 1 + offset, 2]);

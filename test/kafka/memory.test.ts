@@ -12,8 +12,9 @@ import { Failures } from "../../src/service/failures.ts";
 import { ClientTimeIndex } from "../../src/topics/client-times.ts";
 import { TopicHandle } from "../../src/topics/topic.ts";
 import type { RecordRun } from "../../src/topics/topics.ts";
+import { eventually } from "../support/eventually.ts";
 import { batchOf, fetchFrom, produce, withChecksum } from "./support/batches.ts";
-import { startKafka, until } from "./support/server.ts";
+import { startKafka } from "./support/server.ts";
 import { ConnectionClosed, encodeRequest } from "./support/wire-client.ts";
 
 const zstd = { attributes: 4, compress: (body: Buffer) => zstdCompressSync(body) };
@@ -132,7 +133,7 @@ test("a server with little memory", async (t) => {
       stalled.send(FETCH, { topics: [{ topic: "wide", partitions }] }, 12);
     const isBlocked = (one: KafkaCall) =>
       !one.isOver && (one.session.socket as Socket).writableNeedDrain;
-    await until(async () => calls.some(isBlocked));
+    await eventually("a call to wait for its budget", () => calls.some(isBlocked));
     assert.equal(calls.find(isBlocked)?.index, -1, "the deadline is still watched");
     stalled.close();
   });
@@ -155,7 +156,9 @@ test("a server with little memory", async (t) => {
     const silent = await connect();
     calls.length = 0;
     silent.socket.write(encodeRequest(PRODUCE, {}, 12).subarray(0, 8));
-    await until(async () => calls.some(({ method }) => method === "kafka/Produce"));
+    await eventually("the Produce request to arrive", () =>
+      calls.some(({ method }) => method === "kafka/Produce"),
+    );
     assert.ok(Number.isFinite(calls.at(-1)?.dueMs));
   });
 

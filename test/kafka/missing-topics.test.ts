@@ -11,8 +11,9 @@ import {
 } from "../../src/cluster/kafka/missing-topics.ts";
 import { METADATA } from "../../src/kafka/gen/messages.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
+import { eventually } from "../support/eventually.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
-import { startKafka, until } from "./support/server.ts";
+import { startKafka } from "./support/server.ts";
 import { WireClient } from "./support/wire-client.ts";
 
 function newList() {
@@ -73,7 +74,7 @@ test("only a client with a grant that expects creation is reported, and only to 
   await ask(client, ["foreign", "shop.<b>\n", "shop.orders"]);
 
   const missing = async () => (await call("ClusterService/GetStatus", {})).body["missingTopics"];
-  await until(async () => `${await missing()}` !== "");
+  await eventually("the missing topic to be reported", async () => `${await missing()}` !== "");
   assert.deepEqual(await missing(), ["shop.orders"]);
   assert.equal((await call("ClusterService/GetStatus", {}, shop)).outcome, "ACCESS_DENIED");
   const logged = lines.filter(({ message }) => message.startsWith("A Kafka client is waiting"));
@@ -94,7 +95,9 @@ test("each token has its own part of the list", async (t) => {
     await ask(scanner, [`guess-${number}`]);
   const missing = async () =>
     `${(await call("ClusterService/GetStatus", {})).body["missingTopics"]}`;
-  await until(async () => (await missing()).includes(`guess-${MISSING_TOPICS_MAX - 1}`));
+  await eventually("the missing topic to be reported", async () =>
+    (await missing()).includes(`guess-${MISSING_TOPICS_MAX - 1}`),
+  );
   assert.match(await missing(), /orders/);
 });
 
@@ -109,7 +112,7 @@ test("doctor names a topic that a client has requested from another server", asy
     removeFolder(dir);
   });
   let output = "";
-  await until(async () => {
+  await eventually("doctor to report the missing topic", async () => {
     await ask(client, ["orders"]);
     output = `${(await first.run(["doctor", first.address])).stdout}`;
     return output.includes("Kafka");

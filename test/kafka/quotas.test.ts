@@ -3,8 +3,9 @@ import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { METADATA, PRODUCE } from "../../src/kafka/gen/messages.ts";
+import { eventually } from "../support/eventually.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
-import { secretOf, startKafka, until } from "./support/server.ts";
+import { secretOf, startKafka } from "./support/server.ts";
 import { ConnectionClosed, encodeRequest, type WireClient } from "./support/wire-client.ts";
 
 test("a caller that has exceeded its quota", async (t) => {
@@ -26,14 +27,14 @@ test("a caller that has exceeded its quota", async (t) => {
     const logged = () =>
       lines.filter((line) => line["reason"] === "RATE_LIMITED").map(({ message }) => message);
     const metrics = async () => (await fetch(`${url}/metrics`, { headers: admin })).text();
-    await until(async () => logged().length > 0);
+    await eventually("the log entry", () => logged().length > 0);
     assert.deepEqual(logged(), ["Delayed a Kafka request"]);
     assert.doesNotMatch(await metrics(), /RATE_LIMITED|RESOURCE_EXHAUSTED/);
     assert.match(await metrics(), /calls_active\{rpc_method="kafka\/Produce"\} 0/);
 
     // A request that is dropped because its client has left is a failure.
     client.close();
-    await until(async () => logged().includes("Closed a Kafka connection"));
+    await eventually("the log entry", () => logged().includes("Closed a Kafka connection"));
     assert.match(await metrics(), /errors_total\{reason="RATE_LIMITED"\} 1/);
   });
 });
@@ -118,7 +119,9 @@ test("one Produce cannot outrun a rate limit", async (t) => {
     };
     const frame = encodeRequest(PRODUCE, request, 12);
     for (const { socket } of clients) socket.write(frame.subarray(0, -100));
-    await until(async () => /calls_active\{rpc_method="kafka\/Produce"\} 5/.test(await metrics()));
+    await eventually("five active Produce requests", async () =>
+      /calls_active\{rpc_method="kafka\/Produce"\} 5/.test(await metrics()),
+    );
     for (const { socket } of clients) socket.write(frame.subarray(-100));
     await Promise.all(clients.map((client) => client.nextFrame()));
     assert.equal(await storedCount(), before + 1);
@@ -152,7 +155,9 @@ test("a server that stops does not wait for delayed requests", async (t) => {
   const [first, second] = [await connect(header), await connect(header)];
   await produce(first, "default", batchOf(Array(3_600).fill("x")));
   for (const client of [first, second]) client.send(PRODUCE, { acks: -1 }, 12);
-  await until(async () => lines.some(({ message }) => message === "Delayed a Kafka request"));
+  await eventually("the log entry", () =>
+    lines.some(({ message }) => message === "Delayed a Kafka request"),
+  );
   await server.stop();
   await Promise.all([first.closed, second.closed]);
 });

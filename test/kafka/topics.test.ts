@@ -17,10 +17,11 @@ import {
   METADATA,
   SHARE_GROUP_HEARTBEAT,
 } from "../../src/kafka/gen/messages.ts";
+import { eventually } from "../support/eventually.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { alter, createTopic, deleteRecords, describe, entriesOf } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
-import { startKafka, until } from "./support/server.ts";
+import { startKafka } from "./support/server.ts";
 import { WireClient } from "./support/wire-client.ts";
 
 async function metadataOf(client: WireClient, name: string, allowAutoTopicCreation = true) {
@@ -217,7 +218,10 @@ test("every server of three administers topics", async (t) => {
   const configs = entriesOf({ "retention.ms": "60000", "segment.bytes": "2000000" });
   const layout = { numPartitions: 3, replicationFactor: 1 };
   const { topicId } = await createTopic(second, "wide", { ...layout, configs });
-  await until(async () => (await metadataOf(third, "wide")).topicId === topicId);
+  await eventually(
+    "the topic's ID in the metadata",
+    async () => (await metadataOf(third, "wide")).topicId === topicId,
+  );
   assert.equal((await createTopic(third, "wide")).errorCode, CODES.TOPIC_ALREADY_EXISTS);
   const changes = { "retention.ms": null, "retention.bytes": "5000000" };
   assert.equal((await alter(third, "wide", changes)).errorCode, 0);
@@ -254,7 +258,7 @@ test("every server of three administers topics", async (t) => {
   const moving = async () =>
     (await first.call(LIST_PARTITION_REASSIGNMENTS, { topics: null })).topics;
   await createTopic(first, "moved", { replicationFactor: 1 });
-  await until(async () => (await moving()).length === 0);
+  await eventually("the moves to end", async () => (await moving()).length, { is: 0 });
   const { brokers, topics } = await first.call(METADATA, { topics: [{ name: "moved" }] });
   const ids = servers.map(
     ({ address }) => brokers.find(({ port }) => address.endsWith(`:${port}`))?.nodeId,
@@ -265,7 +269,7 @@ test("every server of three administers topics", async (t) => {
   await servers.splice(to, 1)[0]?.stop();
   const moved = await servers[0]?.run(["cluster", "move", "moved", source, target]);
   assert.equal(moved?.code, 0, moved?.stderr);
-  await until(async () => (await moving()).length > 0);
+  await eventually("a move to begin", async () => (await moving()).length > 0);
   const { removingReplicas, replicas } = (await moving())[0]?.partitions[0] ?? assert.fail();
   assert.deepEqual([replicas, removingReplicas], [[ids[to], ids[from]], [ids[from]]]);
 });

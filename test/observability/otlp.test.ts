@@ -10,6 +10,7 @@ import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { openOtlpSender } from "../../src/observability/exporters.ts";
 import { resolveSettings } from "../../src/server/load-settings.ts";
 import { Server } from "../../src/server/server.ts";
+import { eventually } from "../support/eventually.ts";
 import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { readFileWithoutNames, whyNoNames } from "../support/silent-names.ts";
 import { Collector, type SentSpan } from "./collector.ts";
@@ -50,10 +51,6 @@ function clientsOf({ address }: Server) {
   };
 }
 
-async function until(isSo: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await isSo())) await new Promise((resolve) => setTimeout(resolve, 10));
-}
-
 /** Names of the steps below one, each with those below it. */
 function below(spans: readonly SentSpan[], parentId: string): string[] {
   return spans
@@ -75,7 +72,7 @@ test("a record is one trace from its caller by a follower and the leader to all 
   ];
   const { cluster } = clientsOf(first);
   let leader: string | undefined;
-  await until(async () => {
+  await eventually("a leader and three voters", async () => {
     const { replicas } = await cluster.listReplicas({ topic: "default" });
     leader = replicas.find(({ role }) => role === ReplicaRole.LEADER)?.serverId;
     const voters = replicas.filter(({ role }) => role !== ReplicaRole.LEARNER);
@@ -91,7 +88,10 @@ test("a record is one trace from its caller by a follower and the leader to all 
   const method = "proglog.v1.LogService/Produce";
   const replicate = "proglog.replicate (proglog.receive (proglog.apply, proglog.sync))";
   const whole = `${method} (${method} (proglog.apply, ${replicate}, ${replicate}, proglog.sync))`;
-  await until(() => collector.trace(PRODUCER.traceId).length >= 12);
+  await eventually(
+    "the spans to be exported",
+    () => collector.trace(PRODUCER.traceId).length >= 12,
+  );
   assert.deepEqual(below(collector.trace(PRODUCER.traceId), PRODUCER.spanId), [whole]);
   assert.equal(collector.resource.get("service.name"), "proglog");
 });
@@ -108,7 +108,7 @@ test("a consumer is linked to who produced its records, and callers decide what 
     headersOf(CONSUMER),
   ));
   await assert.rejects(log.consume({ topic: "nowhere" }, headersOf(CONSUMER)));
-  await until(() => collector.spans.length >= 3);
+  await eventually("the spans to be exported", () => collector.spans.length >= 3);
   // They come in any order: each is sent when it has ended.
   const named = (name: string) =>
     collector.trace(CONSUMER.traceId).find((span) => span.name === name);

@@ -6,6 +6,7 @@ import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { isAlive, processIdentity } from "../../src/platform/process.ts";
+import { eventually } from "../support/eventually.ts";
 
 const me = processIdentity();
 const isLinux = process.platform === "linux";
@@ -59,7 +60,7 @@ test("a process that ended is not alive, although its parent has not asked yet",
     const pid = Number(String(line));
     assert.ok(pid > 0);
     const stat = () => readFile(`/proc/${pid}/stat`, "utf8");
-    while (!/\) Z /.test(await stat())) await new Promise((resolve) => setTimeout(resolve, 5));
+    await eventually("the process to become a zombie", async () => /\) Z /.test(await stat()));
     assert.equal(isAlive({ ...me, pid, startTime: "" }), false);
   } finally {
     await end(parent);

@@ -8,8 +8,9 @@ import { Health } from "../../src/gen/health/v1/health_pb.ts";
 import { type ConsumeStreamResponse, LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { recordOfValue } from "../../src/topics/record.ts";
 import { makeCertificates } from "../support/certificates.ts";
+import { eventually } from "../support/eventually.ts";
 import { type Method, marshal, toConnectError } from "../support/grpc-js.ts";
-import { infoOf, startApi, text, until } from "../support/in-process/api.ts";
+import { infoOf, startApi, text } from "../support/in-process/api.ts";
 
 // Goal: the most used gRPC client of JavaScript, which shares no code with the
 // server, understands every kind of answer.
@@ -104,12 +105,12 @@ test("a tail, a client that leaves it, and one that is told to go", async (t) =>
   const seen: [bigint[], bigint[]] = [[], []];
   const leaving = tail(seen[0]);
   const staying = tail(seen[1]);
-  await until(() => topic.openWaits === 2);
+  await eventually("the readers to wait", () => topic.openWaits, { is: 2 });
   topic.append(recordOfValue(text("x")));
-  await until(() => seen[0].length === 1 && seen[1].length === 1);
+  await eventually("the calls to arrive", () => seen[0].length === 1 && seen[1].length === 1);
   leaving.stream.cancel();
   assert.equal((await leaving.end).code, grpc.status.CANCELLED);
-  await until(() => topic.openWaits === 1);
+  await eventually("one reader to wait", () => topic.openWaits, { is: 1 });
   state.drain();
   const end = await staying.end;
   assert.equal(end.code, grpc.status.UNAVAILABLE);

@@ -13,7 +13,8 @@ import {
   ProduceStreamResponseSchema,
 } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { HTTP_LIMITS } from "../../src/http/limits.ts";
-import { startApi, until } from "../support/in-process/api.ts";
+import { eventually } from "../support/eventually.ts";
+import { startApi } from "../support/in-process/api.ts";
 import { connect2, RawConnection } from "../support/in-process/ports.ts";
 import { envelope, produceRequest } from "../support/raw-calls.ts";
 import { callFrame, dataFrame, FRAMES_HELLO } from "./calls/direct-wire.ts";
@@ -50,7 +51,7 @@ async function produceOne(session: ClientHttp2Session) {
   });
   const answers = () => stream.messages(ProduceStreamResponseSchema).length;
   stream.write(batch);
-  await until(() => answers() === 1);
+  await eventually("the responses", () => answers(), { is: 1 });
   return { stream, batch, answers };
 }
 
@@ -63,15 +64,15 @@ for (const direct of [true, false]) {
     const tail = new Stream2(session, "ConsumeStream");
     tail.end(TAIL);
     const count = () => tail.messages(ConsumeStreamResponseSchema).length;
-    await until(() => count() === 1);
+    await eventually("the first message", () => count(), { is: 1 });
     await pass(world, 2 * HOUR_MS, () => carry2(session));
-    await until(() => count() >= 1 + (2 * HOUR_MS) / 1000 / HEARTBEAT_S);
+    await eventually("all heartbeats", () => count() >= 1 + (2 * HOUR_MS) / 1000 / HEARTBEAT_S);
     assertTail(tail.messages(ConsumeStreamResponseSchema), 2 * HOUR_MS);
 
     const produce = new Stream2(session, "Produce");
     produce.end(envelope(produceRequest(10)));
     await produce.closed;
-    await until(() => {
+    await eventually("the record to reach the tail", () => {
       const last = tail.messages(ConsumeStreamResponseSchema).at(-1);
       return last?.records.length === 1;
     });
@@ -96,9 +97,12 @@ for (const direct of [true, false]) {
       ]),
     );
     const messages = () => messagesOf(ConsumeStreamResponseSchema, unchunked(bytes));
-    await until(() => messages().length === 1);
+    await eventually("the first message", () => messages().length, { is: 1 });
     await pass(world, 2 * HOUR_MS, async () => {});
-    await until(() => messages().length >= 1 + (2 * HOUR_MS) / 1000 / HEARTBEAT_S);
+    await eventually(
+      "all heartbeats",
+      () => messages().length >= 1 + (2 * HOUR_MS) / 1000 / HEARTBEAT_S,
+    );
     assertTail(messages(), 2 * HOUR_MS);
     assert.equal(world.openCalls(), 1);
   });
@@ -135,13 +139,16 @@ for (const direct of [true, false]) {
         dataFrame(1, TAIL, true),
       ]),
     );
-    await until(() => world.openCalls() === 1);
+    await eventually("one call to be open", () => world.openCalls(), { is: 1 });
     const { pingIntervalMs, pingTimeoutMs } = HTTP_LIMITS;
     await pass(world, pingIntervalMs + pingTimeoutMs - STEP_MS, async () => {});
     assert.equal(world.openCalls(), 1, "as long as it may still answer");
     await pass(world, 4 * STEP_MS, async () => {});
     await mute.closed;
-    await until(() => world.openCalls() === 0 && world.listener.connectionCount === 0);
+    await eventually(
+      "the calls and connections to close",
+      () => world.openCalls() === 0 && world.listener.connectionCount === 0,
+    );
   });
 
   test(`a drain tells a tail and its connection to go (${path})`, async (t) => {
@@ -151,7 +158,9 @@ for (const direct of [true, false]) {
     const closed = new Promise((resolve) => session.once("close", resolve));
     const tail = new Stream2(session, "ConsumeStream");
     tail.end(TAIL);
-    await until(() => tail.messages(ConsumeStreamResponseSchema).length === 1);
+    await eventually("the first message", () => tail.messages(ConsumeStreamResponseSchema).length, {
+      is: 1,
+    });
     world.state.drain();
     const stopped = world.listener.close(HOUR_MS);
     await tail.closed;
@@ -182,7 +191,7 @@ test("the kernel asks clients of HTTP/1.1 whether they are there", async (t) => 
       .find(([, local, remote]) => local?.endsWith(hex(port)) && remote?.endsWith(hex(clientPort)))
       ?.at(5);
   // "02": a timer of keep-alive runs; "01": bytes wait for an acknowledgement.
-  await until(() => timerOf()?.startsWith("01") === false);
+  await eventually("the timer to change", () => timerOf()?.startsWith("01") === false);
   assert.match(timerOf() ?? "no such connection", /^02:/);
 });
 

@@ -11,6 +11,7 @@ import {
 } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { Durability } from "../../src/gen/proglog/v1/record_pb.ts";
 import { messagesIn } from "../../src/sdk/envelopes.ts";
+import { eventually } from "../support/eventually.ts";
 import {
   clientsOf,
   collect,
@@ -18,7 +19,6 @@ import {
   LEAN,
   startApi,
   text,
-  until,
   WAYS,
 } from "../support/in-process/api.ts";
 import { envelope } from "../support/raw-calls.ts";
@@ -121,10 +121,10 @@ for (const way of WAYS) {
       { signal: leaving.signal },
     );
     const ended = [assert.rejects(stream), assert.rejects(poll)];
-    await until(() => topic.openWaits === 2);
+    await eventually("the readers to wait", () => topic.openWaits, { is: 2 });
     leaving.abort();
     await Promise.all(ended);
-    await until(() => topic.openWaits === 0);
+    await eventually("no reader to wait", () => topic.openWaits, { is: 0 });
   });
 
   test(`the deadline ends a call, with a reason (${way.name})`, async (t) => {
@@ -159,7 +159,7 @@ for (const way of WAYS) {
         yield { batches: [{ topic: "default", records: [{ value: text("a") }] }] };
         yield { batches: [] };
         yield { batches: [{ records: [{}, {}] }, { topic: "default", records: [{}] }] };
-        await until(() => topic.batches.length === 3);
+        await eventually("the batches to reach the topic", () => topic.batches.length, { is: 3 });
         release();
       }
       const answers = await collect(log.produceStream(requests()));

@@ -12,7 +12,8 @@ import { jsonValueCountOf } from "../../src/rpc/value-count.ts";
 import { isPublic } from "../../src/service/access/rules.ts";
 import { REQUEST_LIMITS } from "../../src/service/limits.ts";
 import { SERVICES } from "../support/all-services.ts";
-import { startApi, until } from "../support/in-process/api.ts";
+import { eventually } from "../support/eventually.ts";
+import { startApi } from "../support/in-process/api.ts";
 import { connect2, request } from "../support/in-process/ports.ts";
 import { assertReason, callOn, callRaw, envelope, produceRequest } from "../support/raw-calls.ts";
 
@@ -138,7 +139,7 @@ test("a decompressed message is charged to the budget for requests as long as it
   const body = gzipSync(produceRequest(600 * KIB));
   const send = () => callOn(session, { path: PRODUCE, type: "application/proto", body, headers });
   const held = send();
-  await until(() => heldCount === 1);
+  await eventually("the calls to be held", () => heldCount, { is: 1 });
   assertReason(await send(), "RATE_LIMITED", Code.ResourceExhausted);
   gate.resolve();
   assert.ifError((await held).error);

@@ -3,10 +3,9 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { setTimeout as pause } from "node:timers/promises";
 import { type ConnectOptions, connect, type Log } from "proglog";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
-import { until } from "../support/child-process/cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
 import { textsOf, withFetch } from "./support.ts";
@@ -54,7 +53,7 @@ async function roles() {
     const response = await post(addresses[0] ?? "", `proglog.v1.ClusterService/${method}`, request);
     return (await response.json()) as { problems?: object[]; transfers?: object[] };
   };
-  await until("a balanced cluster", 60_000, async () => {
+  await eventually("a balanced cluster", async () => {
     if ((await ask("GetStatus")).problems?.length !== 0) return undefined;
     // The cluster's own transfers back off after a failure.
     const { transfers } = await ask("Rebalance", { validateOnly: true });
@@ -62,7 +61,7 @@ async function roles() {
     return transfers?.length === 0 || undefined;
   });
   const { offset } = await admin.topic(TOPIC).append("first");
-  const leader = await until("a leader", 60_000, async () => {
+  const leader = await eventually("a leader", async () => {
     const response = await post(addresses[0] ?? "", "proglog.v1.TopicService/GetTopic", {
       topic: TOPIC,
     });
@@ -111,7 +110,7 @@ function counter(log: Log) {
     await log.topic(TOPIC).append(texts.at(-1) ?? "");
   };
   const appendUntil = (isDone: () => boolean) =>
-    until("a route", 60_000, async () => {
+    eventually("a route", async () => {
       await append();
       return isDone() || undefined;
     });
@@ -207,7 +206,7 @@ async function produceAt(follower: string, flags: readonly string[]) {
     for (let left = count; left > 0; left -= 1)
       command.write(`${texts.push(`${texts.length}`) - 1}\n`);
   };
-  await until("the end of the forwarded stream", 60_000, async () => {
+  await eventually("the end of the forwarded stream", async () => {
     feed(50);
     return (await callsAt(follower, "ProduceStream")) > streamCount || undefined;
   });
@@ -233,8 +232,10 @@ for (const signal of ["SIGKILL", "SIGSTOP"] as const) {
     const { leader, follower, offset } = await roles();
     const { feed, finish, texts } = await produceAt(follower, ["--producer-id=p"]);
     feed(1);
-    while ((await servers.get(leader)?.nextOffset(TOPIC)) !== offset + texts.length)
-      await pause(20);
+    await eventually(
+      "the records to reach the leader",
+      async () => (await servers.get(leader)?.nextOffset(TOPIC)) === offset + texts.length,
+    );
     feed(200);
     servers.get(leader)?.process.child.kill(signal);
     const { stderr } = await finish();

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
-import { until } from "../support/child-process/cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
 import { textsOf, withFetch } from "./support.ts";
@@ -41,7 +41,7 @@ test("appends go straight to the leader of each partition, and others work while
     return (await response.json()) as { problems?: object[]; transfers?: object[] };
   };
   const whenBalanced = () =>
-    until("a balanced cluster", 60_000, async () => {
+    eventually("a balanced cluster", async () => {
       if ((await ask("GetStatus", {})).problems?.length !== 0) return undefined;
       const { transfers } = await ask("Rebalance", { validateOnly: true });
       for (const transfer of transfers ?? []) await ask("TransferLeadership", transfer);
@@ -81,7 +81,7 @@ test("appends go straight to the leader of each partition, and others work while
 
   await servers[2]?.kill();
   const topic = setup.topic("r1");
-  const lost = await until("partitions without a leader", 60_000, async () => {
+  const lost = await eventually("partitions without a leader", async () => {
     const { partitions = [], diskBytes } = await admin.getTopic("r1");
     return diskBytes === undefined ? partitions.filter(({ error }) => error) : undefined;
   });

@@ -8,15 +8,8 @@ import {
   Health,
   HealthCheckResponse_ServingStatus as Status,
 } from "../../src/gen/health/v1/health_pb.ts";
-import {
-  clientsOf,
-  collect,
-  failsWith,
-  GRPC,
-  startApi,
-  until,
-  WAYS,
-} from "../support/in-process/api.ts";
+import { eventually } from "../support/eventually.ts";
+import { clientsOf, collect, failsWith, GRPC, startApi, WAYS } from "../support/in-process/api.ts";
 import { connect2, request, request2 } from "../support/in-process/ports.ts";
 
 /** Long enough that a test fails by it, not by chance. */
@@ -63,8 +56,11 @@ test("nothing that lasts holds up a drain, and nothing is cut off", async (t) =>
   ];
   const poll = log.consume({ ...TOPIC, wait: { seconds: 60n } });
   const write = log.produce({ ...TOPIC, records: [{}] });
-  await until(() => topic.openWaits === 2 && topic.batches.length === 2);
-  await until(() => seen.length === 1 && asked === 1);
+  await eventually(
+    "the batches to reach the topic",
+    () => topic.openWaits === 2 && topic.batches.length === 2,
+  );
+  await eventually("the calls to arrive", () => seen.length === 1 && asked === 1);
 
   state.drain();
   const closed = listener.close(FOR_EVER_MS);
@@ -98,7 +94,7 @@ test("while a call is under way, the port says that it drains, and refuses other
     release = resolve;
   });
   const write = clientsOf(port).log.produce({ ...TOPIC, records: [{}] });
-  await until(() => topic.batches.length === 1);
+  await eventually("the batches to reach the topic", () => topic.batches.length, { is: 1 });
   state.drain();
   const closed = listener.close(FOR_EVER_MS);
   for (const way of WAYS) {

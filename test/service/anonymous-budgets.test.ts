@@ -18,8 +18,9 @@ import type { HttpLimits } from "../../src/http/limits.ts";
 import type { HttpStream } from "../../src/http/stream.ts";
 import type { RequestContext } from "../../src/service/context.ts";
 import type { RequestLimits } from "../../src/service/limits.ts";
+import { eventually } from "../support/eventually.ts";
 import { FakeCluster } from "../support/fake-cluster.ts";
-import { bodies, until } from "../support/in-process/api.ts";
+import { bodies } from "../support/in-process/api.ts";
 import { startGuarded } from "../support/in-process/guarded-api.ts";
 import { connect2 } from "../support/in-process/ports.ts";
 import { assertReason, callOn, envelope, produceRequest } from "../support/raw-calls.ts";
@@ -77,7 +78,7 @@ test("anonymous streams and calls leave a quarter of the limits to the others", 
   assert.ifError((await callOn(session, { ...watch, headers })).error);
   assert.ifError((await callOn(session, { ...check, headers })).error);
   waiting[0]?.close();
-  await until(() => calls.filter(({ isOver }) => !isOver).length === 5);
+  await eventually("the open calls", () => calls.filter(({ isOver }) => !isOver).length, { is: 5 });
   assert.ifError((await callOn(session, check)).error);
 });
 
@@ -122,7 +123,7 @@ test("requests that wait in a connection for a paused anonymous stream are charg
   const path = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
   const stream = open(session, path);
   for (let count = 0; count < 1_000; count += 1) stream.write(message);
-  await until(() => calls[0]?.reason !== undefined);
+  await eventually("the call to fail", () => calls[0]?.reason !== undefined);
   assert.equal(calls[0]?.reason?.reason, "RATE_LIMITED");
 });
 
@@ -134,7 +135,7 @@ test("responses that anonymous callers do not read are limited, and do not delay
   );
   const session = await connect2(t, port, NO_WINDOW);
   for (let count = 0; count < 50; count += 1) open(session, CONSUME).end(body);
-  await until(() => calls.length === 50);
+  await eventually("the calls to arrive", () => calls.length, { is: 50 });
   const answer = await callOn(await connect2(t, port), {
     path: CONSUME,
     type: GRPC,
@@ -169,7 +170,7 @@ test("pages and refusals that are not read are dropped, the oldest first", async
       .resume();
     await once(stream, "response");
   }
-  await until(() => closed.length === 2);
+  await eventually("the close", () => closed.length, { is: 2 });
   assert.deepEqual(closed, paths.slice(0, 2));
   const call = { path: PRODUCE, type: GRPC, body: envelope(produceRequest(1)), headers };
   assert.ifError((await callOn(await connect2(t, port), call)).error);
@@ -185,7 +186,11 @@ test("anonymous connections make room for new ones, and authenticated ones stay"
   for (let count = 0; count < 12; count += 1) anonymous.push(await connect2(t, port));
   assert.ifError((await callOn(await connect2(t, port), call)).error);
   assert.ifError((await callOn(oldest, call)).error);
-  await until(() => anonymous.filter(({ destroyed }) => !destroyed).length === 1);
+  await eventually(
+    "an anonymous connection to close",
+    () => anonymous.filter(({ destroyed }) => !destroyed).length,
+    { is: 1 },
+  );
 });
 
 test("many anonymous readers that read their responses all get a page", async (t) => {

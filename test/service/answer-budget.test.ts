@@ -22,7 +22,8 @@ import { ResponseBudget, type ResponseShare } from "../../src/service/admission/
 import type { Entrance } from "../../src/service/context.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { recordOfValue } from "../../src/topics/record.ts";
-import { clientsOf, collect, failsWith, LEAN, startApi, until } from "../support/in-process/api.ts";
+import { eventually } from "../support/eventually.ts";
+import { clientsOf, collect, failsWith, LEAN, startApi } from "../support/in-process/api.ts";
 import { connect2 } from "../support/in-process/ports.ts";
 import { envelope } from "../support/raw-calls.ts";
 import { ignoreStalls } from "../support/stalls.ts";
@@ -304,7 +305,7 @@ test("small messages that nobody takes fill no memory", { skip: !LEAN }, async (
     stream.on("close", () => (endCount += 1));
     return stream;
   });
-  await until(() => topic.openWaits === 20);
+  await eventually("the readers to wait", () => topic.openWaits, { is: 20 });
   const { log } = clientsOf(port);
   const reading = collect(log.consumeStream({ topic: "default", endOffset: 100n }));
   for (let n = 0; n < 100; n += 1) {
@@ -319,7 +320,7 @@ test("small messages that nobody takes fill no memory", { skip: !LEAN }, async (
     unread.map(async (stream) => {
       let bytes = 0;
       stream.on("data", (chunk: Buffer) => (bytes += chunk.length));
-      await until(() => bytes > 100 * KIB);
+      await eventually("more bytes to arrive", () => bytes > 100 * KIB);
     }),
   );
 });
@@ -338,14 +339,14 @@ test("clients that never read neither fill the memory nor stop one that reads", 
     const stream = openUnread(session);
     stream.on("close", () => ends.push(stream.rstCode));
   }
-  await until(() => topic.readCount >= 4);
+  await eventually("the reads of the topic", () => topic.readCount >= 4);
   let seen = 0;
   const { log } = clientsOf(port);
   for await (const { records } of log.consumeStream({ topic: "default", endOffset: 4n })) {
     seen += records.length;
   }
   assert.equal(seen, 4);
-  await until(() => ends.length >= 16);
+  await eventually("the calls to end", () => ends.length >= 16);
   assert.deepEqual([...new Set(ends)], [constants.NGHTTP2_ENHANCE_YOUR_CALM]);
 });
 
@@ -359,7 +360,7 @@ test("subscriptions of clients that never read share the memory with all streams
   topic.tailFrom = ON_DISK;
   const session = await connect2(t, port);
   for (let n = 0; n < 10; n += 1) openUnreadFollow(session);
-  await until(() => topic.readCount >= 4);
+  await eventually("the reads of the topic", () => topic.readCount >= 4);
   const { log } = clientsOf(port);
   const late = collect(log.consumeStream({ topic: "default" }, { timeoutMs: 200 }));
   await assert.rejects(late, { code: Code.DeadlineExceeded });
@@ -375,7 +376,7 @@ test("a client that does not read its subscriptions is ended when others need th
   topic.tailFrom = ON_DISK;
   const unread = openUnreadFollow(await connect2(t, port));
   const closed = new Promise((resolve) => unread.on("close", resolve));
-  await until(() => topic.readCount >= 2);
+  await eventually("the reads of the topic", () => topic.readCount >= 2);
   const { log } = clientsOf(port);
   const messages = await collect(log.consumeStream({ topic: "default", endOffset: 4n }));
   assert.equal(messages.flatMap(({ records }) => records).length, 4);
@@ -459,7 +460,7 @@ test("a stream that waits for its turn ends with a drain and at its deadline", a
   for (let n = 0; n < 4; n += 1) topic.append(recordOfValue(new Uint8Array(900 * KIB)));
   const session = await connect2(t, port);
   openUnread(session);
-  await until(() => topic.readCount === 1);
+  await eventually("the reads of the topic", () => topic.readCount, { is: 1 });
   const { log } = clientsOf(port);
   const late = collect(log.consumeStream({ topic: "default" }, { timeoutMs: 100 }));
   await assert.rejects(late, { code: Code.DeadlineExceeded });
@@ -491,7 +492,7 @@ test("over HTTP/1.1 the connection of a client that never reads is closed", asyn
   const [response] = (await once(request, "response")) as [IncomingMessage];
   response.on("error", () => {});
   response.pause();
-  await until(() => topic.readCount > 1);
+  await eventually("the reads of the topic", () => topic.readCount > 1);
   const { log } = clientsOf(port);
   await collect(log.consumeStream({ topic: "default", endOffset: 16n }));
   const closed = new Promise((resolve) => response.once("close", resolve));

@@ -3,7 +3,8 @@ import { test } from "node:test";
 import { Histogram } from "../../src/base/environment.ts";
 import { CallStats } from "../../src/service/stats.ts";
 import { recordOfValue } from "../../src/topics/record.ts";
-import { clientsOf, failsWith, startApi, text, until, WAYS } from "../support/in-process/api.ts";
+import { eventually } from "../support/eventually.ts";
+import { clientsOf, failsWith, startApi, text, WAYS } from "../support/in-process/api.ts";
 
 /** What is counted now, by name and labels; of histograms how many values they have. */
 function countsOf(stats: CallStats): ReadonlyMap<string, number> {
@@ -28,7 +29,7 @@ test("calls of every protocol are counted by method and code, and errors by reas
   }
   const method = "proglog.v1.LogService/Produce";
   const ended = () => countsOf(stats).get(`proglog_rpc_calls_active ${method}`) === 0;
-  await until(ended);
+  await eventually("the calls to end", ended);
   const counts = countsOf(stats);
   const name = "rpc_server_call_duration_seconds";
   assert.equal(counts.get(`${name} connectrpc ${method} OK`), 4);
@@ -59,7 +60,7 @@ test("a tail is active until its client leaves, and records count for each reade
   assert.equal(topic.usage.readRecords, 4);
   abort.abort();
   await assert.rejects(messages.next());
-  await until(() => countsOf(stats).get(active) === 0);
+  await eventually("no call to be active", () => countsOf(stats).get(active), { is: 0 });
   assert.equal(topic.usage.tails.size, 0);
   assert.equal(countsOf(stats).get("proglog_rpc_errors_total CANCELED"), 1);
 });

@@ -14,7 +14,8 @@ import type { RequestContext } from "../../src/service/context.ts";
 import type { RequestLimits } from "../../src/service/limits.ts";
 import { Responder } from "../../src/topics/groups/responder.ts";
 import { TopicHandle } from "../../src/topics/topic.ts";
-import { collect, GRPC, until } from "../support/in-process/api.ts";
+import { eventually } from "../support/eventually.ts";
+import { collect, GRPC } from "../support/in-process/api.ts";
 import { startServer } from "../support/in-process/fake-cluster-api.ts";
 import { startNode } from "../support/in-process/node-api.ts";
 import { connect2 } from "../support/in-process/ports.ts";
@@ -78,7 +79,7 @@ test("members that wait for records reserve no memory for responses", async (t) 
   await groups.createGroup({ topic, group: "g", start: { case: "offset", value: 1n } });
   const request = { topic, group: "g", member: "m", wait: { seconds: 60n } };
   const receiving = groups.receive(request);
-  await until(() => calls[2]?.share !== undefined);
+  await eventually("the call to get a share of the budget", () => calls[2]?.share !== undefined);
   assert.equal(calls[2]?.share?.spareBytes, 4 * MIB);
   await log.produce({ topic, records: recordsOf(1, 1) });
   assert.equal((await receiving).records.length, 1);
@@ -125,5 +126,8 @@ test("a tail that is aborted keeps its reservation until its read has ended", as
   await Promise.allSettled([collect(log.consumeStream({ topic }))]);
   TopicHandle.prototype.readRun = readRun;
   assert.ok(spareBytes < SMALLEST.answerBytesMax);
-  await until(() => calls.at(-1)?.share?.spareBytes === SMALLEST.answerBytesMax);
+  await eventually(
+    "the budget for responses to be free",
+    () => calls.at(-1)?.share?.spareBytes === SMALLEST.answerBytesMax,
+  );
 });

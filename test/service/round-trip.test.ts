@@ -13,8 +13,8 @@ import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { RecordSchema, type Record as WireRecord } from "../../src/gen/proglog/v1/record_pb.ts";
 import { ENVELOPE_BYTES_MAX } from "../../src/storage/frame.ts";
 import { batchOf, fetchFrom, produce, type TestRecord } from "../kafka/support/batches.ts";
-import { until } from "../kafka/support/server.ts";
 import { WireClient } from "../kafka/support/wire-client.ts";
+import { eventually } from "../support/eventually.ts";
 import { clientsOf, collect, text, WAYS } from "../support/in-process/api.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
@@ -99,7 +99,7 @@ test("every append path accepts the records of every read", async (t) => {
     call: (client: WireClient) => Promise<T>,
   ) => {
     let results: T[] = [];
-    await until(async () => {
+    await eventually("a response from the leader", async () => {
       results = [];
       for (const client of kafka) {
         const result = await call(client);
@@ -147,7 +147,7 @@ test("every append path accepts the records of every read", async (t) => {
     reads.push(...records.map(({ record }) => fromWire(record)));
   const { results } = await log.getLatest({ topic, keys: ["full", "id", "late"].map(text) });
   reads.push(...results.map(({ record }) => fromWire(record?.record)));
-  await until(async () => {
+  await eventually("the copy of the delayed record", async () => {
     const call = { topic, group: "workers", member: "one", maxRecords: 10 };
     const { records } = await createClient(GroupService, transport).receive(call);
     reads.push(...records.map(({ record }) => fromWire(record?.record)));
@@ -204,7 +204,10 @@ test("every append path accepts the records of every read", async (t) => {
   await check("consume | produce", stored, dueTime);
   const folder = join(dir, "1", "topics", (await first.topicIds()).get(topic) ?? "");
   // Acknowledged records reach their segment a little later. The fifth is the copy of the delayed one.
-  await until(async () => JSON.parse(await run(`log inspect ${folder} -o json`)).nextOffset >= 5);
+  await eventually(
+    "the records to reach their segment",
+    async () => JSON.parse(await run(`log inspect ${folder} -o json`)).nextOffset >= 5,
+  );
   await run(`log import ${folder} target`);
   await check("log import", stored, dueTime);
 

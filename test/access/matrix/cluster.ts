@@ -16,6 +16,7 @@ import {
   ListGroupsResponseSchema,
 } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { eventually } from "../../support/eventually.ts";
 import { infoOf } from "../../support/in-process/api.ts";
 import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 import { Provider, writeIssuers } from "../issuers.ts";
@@ -161,7 +162,7 @@ export class GuardedCluster {
   }
 
   async #untilEqual(read: (server: number) => Promise<string>): Promise<void> {
-    while ((await read(0)) !== (await read(1))) await pause(5);
+    await eventually("both servers to agree", async () => (await read(0)) === (await read(1)));
   }
 
   async #startServers(): Promise<void> {

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { CliProcess, killLeftovers, runCli } from "../../support/child-process/cli.ts";
-import { until } from "../../support/child-process/cluster.ts";
+import { eventually } from "../../support/eventually.ts";
 import { lastingAddress } from "../../support/free-port.ts";
 import {
   LocalServer,
@@ -178,7 +178,7 @@ test("after kill -9 verify finds no damage; a flipped bit is found, and reading 
   const killed = await RealServer.start(data);
   await killed.run(["produce", "default"], "one\ntwo\nthree\n");
   // An acknowledged record is in the journal, and reaches its segment a little later.
-  await until("verify to count three records", 60_000, async () => {
+  await eventually("verify to count three records", async () => {
     const busy = await runCli(["log", "verify", data]);
     assert.equal(busy.code, 0, busy.stdout.toString());
     return /Checked 3 records/.test(busy.stderr) || undefined;

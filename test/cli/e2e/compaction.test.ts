@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { setTimeout as pause } from "node:timers/promises";
 import { killLeftovers, runCli } from "../../support/child-process/cli.ts";
+import { eventually } from "../../support/eventually.ts";
 import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 
 // Goal: compaction as its users see it, from the command line.
@@ -49,14 +49,8 @@ test("old values and deleted keys go, and a reader that has missed a deletion is
   await run("produce", "orders", "-m", "no key");
   // Not earlier, because the reads above expect records that compaction removes.
   await run("topic", "update", "orders", ...settings);
-  const endMs = Date.now() + 30_000;
   const expected = "2 o-1=sent\n5 =no key\n";
-  let found = "";
-  while (found !== expected && Date.now() < endMs) {
-    await pause(200);
-    found = await run("consume", "orders", ...PRINTED);
-  }
-  assert.equal(found, expected);
+  await eventually("compaction", () => run("consume", "orders", ...PRINTED), { is: expected });
   assert.equal(await run("consume", "orders", "--offset", "-2", ...PRINTED), expected);
   assert.match(await run("topic", "describe", "orders"), /compacted +4 records removed, .* freed/);
   const late = await server.run(["consume", "orders", "--offset", "4"]);

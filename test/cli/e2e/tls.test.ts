@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { setTimeout as pause } from "node:timers/promises";
 import { type Certificates, makeCertificates } from "../../support/certificates.ts";
 import { killLeftovers, runCli } from "../../support/child-process/cli.ts";
+import { eventually } from "../../support/eventually.ts";
 import {
   LocalServer,
   makeFolder,
@@ -129,7 +129,7 @@ test("SIGHUP reads certificates and log level again, and keeps the old ones when
   put("server.key", made.server.key);
   writeFileSync(config, 'log-level = "error"\nlog-format = "json"\n');
   server.process.child.kill("SIGHUP");
-  while ((await call()).code !== 0) await pause(50);
+  await eventually("the command to succeed", async () => (await call()).code, { is: 0 });
   const { code, stderr } = await server.stop();
   assert.equal(code, 0);
   assert.doesNotMatch(stderr, /is stopping/, "the level was raised");

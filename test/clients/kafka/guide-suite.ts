@@ -3,8 +3,9 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
-import { type ClusterProcesses, until } from "../../support/child-process/cluster.ts";
+import type { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import { EXECUTABLE } from "../../support/child-process/server.ts";
+import { eventually } from "../../support/eventually.ts";
 import { confluentPackages, javaCommand } from "./clients.ts";
 import { RESPONSE_MS_MAX } from "./driver.ts";
 import { buildGo, installKcat } from "./install.ts";
@@ -104,8 +105,10 @@ async function runExample(
   child.stdout.on("data", (chunk) => (output += chunk));
   child.stderr.on("data", (chunk) => (log += chunk));
   try {
-    await until("the output", RESPONSE_MS_MAX, async () =>
-      output.endsWith(example.prints) ? true : undefined,
+    await eventually(
+      "the output",
+      async () => (output.endsWith(example.prints) ? true : undefined),
+      { deadlineMs: RESPONSE_MS_MAX },
     );
   } catch {
     assert.fail(`The example printed:\n${output}${log}`);

@@ -6,8 +6,9 @@ import {
   Partitioning,
   type TopicSettingsSchema,
 } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
-import { type ClusterProcesses, until } from "../../support/child-process/cluster.ts";
+import type { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
+import { eventually } from "../../support/eventually.ts";
 import { runBuildStep } from "../support/test-client.ts";
 import {
   type Codec,
@@ -297,14 +298,18 @@ async function readCompactedTopic(session: Session, servers: Servers): Promise<v
   });
   await servers.append(name, appended);
   for (const node of servers.cluster.nodes) {
-    await until(`compaction on ${node.name}`, RESPONSE_MS_MAX, async () => {
-      const { status } = await node.calls.topics.getTopic({
-        topic: name,
-        consistency: ReadConsistency.COMMITTED,
-      });
-      const removed = Number(status?.compaction?.removedRecords);
-      return removed === appended.length - offsets.length ? true : undefined;
-    });
+    await eventually(
+      `compaction on ${node.name}`,
+      async () => {
+        const { status } = await node.calls.topics.getTopic({
+          topic: name,
+          consistency: ReadConsistency.COMMITTED,
+        });
+        const removed = Number(status?.compaction?.removedRecords);
+        return removed === appended.length - offsets.length ? true : undefined;
+      },
+      { deadlineMs: RESPONSE_MS_MAX },
+    );
   }
 
   const range = { offset: 0, count: offsets.length + 1, endOffset: appended.length };
@@ -332,10 +337,14 @@ async function readDelayedRecords(session: Session, servers: Servers): Promise<v
       due: { case: "delay", value: { nanos: 1e8 } },
     })),
   });
-  await until("the copies of the delayed records", RESPONSE_MS_MAX, async () => {
-    const { status } = await servers.node.calls.topics.getTopic({ topic: `${name}~0` });
-    return Number(status?.nextOffset) === endOffset ? true : undefined;
-  });
+  await eventually(
+    "the copies of the delayed records",
+    async () => {
+      const { status } = await servers.node.calls.topics.getTopic({ topic: `${name}~0` });
+      return Number(status?.nextOffset) === endOffset ? true : undefined;
+    },
+    { deadlineMs: RESPONSE_MS_MAX },
+  );
 
   const group = { group: name, protocol: "classic", count: values.length + 1 } as const;
   const reading = session.perform({ operation: "group", ...group });
@@ -371,8 +380,11 @@ async function appendAtEnd(
   const end = Buffer.alloc(8);
   end.writeBigInt64BE(BigInt(endOffset));
   const append = async () => {
-    await until("a fetch at the end of the log", RESPONSE_MS_MAX, async () =>
-      servers.relays.requests(session.name, "Fetch").find(({ bytes }) => bytes.includes(end)),
+    await eventually(
+      "a fetch at the end of the log",
+      async () =>
+        servers.relays.requests(session.name, "Fetch").find(({ bytes }) => bytes.includes(end)),
+      { deadlineMs: RESPONSE_MS_MAX },
     );
     await servers.append(topic, [{ key: bytes("later") }]);
   };

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
 import type { AnyRecord } from "proglog";
+import { eventually } from "../../support/eventually.ts";
 import type { DriverProcess } from "./driver-process.ts";
 import { byKey, checkRecords, Handlings, Operation } from "./operation.ts";
 import { assertMatch, show, substitute } from "./patterns.ts";
@@ -171,7 +172,7 @@ class Run {
     if ("request" in step) {
       if (step.request === "hold") return this.#proxies.hold(step.containing ?? `${this.#topic}~0`);
       if (step.request === "release") return this.#proxies.release();
-      while (!this.#proxies.isHolding) await pause(POLL_MS_MIN);
+      await eventually("the proxy to hold a request", () => this.#proxies.isHolding);
       return;
     }
     if ("repeat" in step) {

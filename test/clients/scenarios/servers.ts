@@ -5,7 +5,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { connect, type Log } from "proglog";
 import { type Admin, createAdmin } from "proglog/admin";
-import { ClusterProcesses, until } from "../../support/child-process/cluster.ts";
+import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
 import {
   EXECUTABLE,
@@ -13,6 +13,7 @@ import {
   removeFolder,
   ServerProcess,
 } from "../../support/child-process/server.ts";
+import { eventually } from "../../support/eventually.ts";
 import { runBuildStep } from "../support/test-client.ts";
 import { BATCH_RECORDS_MAX, PATIENCE_MS, type Shared } from "./scenario.ts";
 
@@ -104,12 +105,16 @@ export class Servers {
         await response.arrayBuffer();
         return response.ok;
       };
-      await until(`${url} to require and accept a token`, PATIENCE_MS, async () => {
-        if (await call("ClusterService/GetStatus")) return undefined;
-        return (
-          (await call("AccessService/WhoAmI", { authorization: `Bearer ${token}` })) || undefined
-        );
-      });
+      await eventually(
+        `${url} to require and accept a token`,
+        async () => {
+          if (await call("ClusterService/GetStatus")) return undefined;
+          return (
+            (await call("AccessService/WhoAmI", { authorization: `Bearer ${token}` })) || undefined
+          );
+        },
+        { deadlineMs: PATIENCE_MS },
+      );
     }
   }
 
@@ -117,14 +122,18 @@ export class Servers {
   async lead(topic: string): Promise<void> {
     const name = (await this.admin.getTopic(topic)).partitions ? `${topic}~0` : topic;
     const first = this.#first;
-    await until(`the first server to lead ${name}`, PATIENCE_MS, async () => {
-      if ((await this.#cluster.leaderOf(name)) === first) return true;
-      // It is refused until the server has caught up.
-      await first.calls.cluster
-        .transferLeadership({ topic: name, serverId: first.id })
-        .catch(() => {});
-      return undefined;
-    });
+    await eventually(
+      `the first server to lead ${name}`,
+      async () => {
+        if ((await this.#cluster.leaderOf(name)) === first) return true;
+        // It is refused until the server has caught up.
+        await first.calls.cluster
+          .transferLeadership({ topic: name, serverId: first.id })
+          .catch(() => {});
+        return undefined;
+      },
+      { deadlineMs: PATIENCE_MS },
+    );
   }
 
   async perform(action: Shared, topics: readonly string[]): Promise<void> {

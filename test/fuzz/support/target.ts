@@ -4,6 +4,7 @@ import type { TestContext } from "node:test";
 import { KIB } from "../../../src/base/units.ts";
 import type { PortOptions } from "../../../src/http/port.ts";
 import type { ApiServerOptions } from "../../../src/server/api-server.ts";
+import { eventually } from "../../support/eventually.ts";
 import { type Api, MemoryLogger, startApi } from "../../support/in-process/api.ts";
 import { request } from "../../support/in-process/ports.ts";
 import { envelope, produceRequest } from "../../support/raw-calls.ts";
@@ -64,13 +65,12 @@ export class Target {
 
   /** Resolves when nothing is left of clients that are gone; fails when something stays. */
   async settled(): Promise<void> {
-    const untilMs = performance.now() + SETTLE_MS;
     const left = () =>
       `${this.api.listener.connectionCount} connections, ${this.#openCalls()} calls`;
-    while (left() !== "0 connections, 0 calls") {
-      assert.ok(performance.now() < untilMs, `Still open: ${left()}`);
-      await new Promise((resolve) => setTimeout(resolve, 2));
-    }
+    await eventually("connections and calls to close", left, {
+      is: "0 connections, 0 calls",
+      deadlineMs: SETTLE_MS,
+    });
   }
 
   /** The server answers as ever, and met no defect of its own. */

@@ -5,6 +5,7 @@ import {
   type HttpStream,
   type StreamHandler,
 } from "../../../src/http/stream.ts";
+import { eventually } from "../../support/eventually.ts";
 import { Http2Port, type PortOptions } from "./ports.ts";
 import { FrameClient } from "./raw-frames.ts";
 
@@ -60,7 +61,7 @@ export class OpenStreams {
   };
 
   async count(count: number): Promise<void> {
-    await until(() => this.streams.length >= count);
+    await eventually("the streams to open", () => this.streams.length >= count);
   }
 }
 
@@ -74,8 +75,4 @@ export async function openFrames(
   const port = await Http2Port.open(onStream, options);
   t.after(() => port.close());
   return { port, client: await FrameClient.open(t, port.port, ca) };
-}
-
-export async function until(isSo: () => boolean): Promise<void> {
-  while (!isSo()) await new Promise((resolve) => setTimeout(resolve, 2));
 }

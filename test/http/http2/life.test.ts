@@ -9,8 +9,9 @@ import { FieldSection, type HttpStream, type StreamHandler } from "../../../src/
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import * as h2 from "../../fuzz/support/http2-bytes.ts";
 import { makeCertificates } from "../../support/certificates.ts";
+import { eventually } from "../../support/eventually.ts";
 import { connect2, request2 } from "../../support/in-process/ports.ts";
-import { answer, Body, OK, OpenStreams, openFrames, until } from "./handlers.ts";
+import { answer, Body, OK, OpenStreams, openFrames } from "./handlers.ts";
 import { Http2Port, type PortOptions } from "./ports.ts";
 import { FrameClient, request } from "./raw-frames.ts";
 
@@ -37,7 +38,7 @@ for (const scheme of ["plaintext", "TLS"]) {
     deaf.send(FrameClient.opening);
     port.connections.close();
     await closed;
-    await until(() => port.connectionCount === 0);
+    await eventually("all connections to close", () => port.connectionCount, { is: 0 });
   });
 
   test(`${scheme}: close() lets calls under way finish, to their last byte`, async (t) => {
@@ -52,7 +53,7 @@ for (const scheme of ["plaintext", "TLS"]) {
     calls.streams[0]?.end(Buffer.alloc(20 * MIB, "a"), new FieldSection(undefined, { "x-b": "c" }));
     const { body, trailers } = await response;
     assert.deepEqual([body.length, trailers["x-b"]], [20 * MIB, "c"]);
-    await until(() => port.connectionCount === 0);
+    await eventually("all connections to close", () => port.connectionCount, { is: 0 });
   });
 
   test(`${scheme}: destroy() ends everything`, async (t) => {
@@ -63,7 +64,7 @@ for (const scheme of ["plaintext", "TLS"]) {
     port.connections.destroy();
     assert.equal(calls.closed, 1);
     assert.equal((await response).status, 0);
-    await until(() => port.connectionCount === 0);
+    await eventually("all connections to close", () => port.connectionCount, { is: 0 });
   });
 
   test(`${scheme}: a client that vanishes ends its calls`, async (t) => {
@@ -72,7 +73,10 @@ for (const scheme of ["plaintext", "TLS"]) {
     client.request({ ":path": "/" }).on("error", () => {});
     await calls.count(1);
     client.destroy();
-    await until(() => calls.closed === 1 && port.connectionCount === 0);
+    await eventually(
+      "the call and its connection to close",
+      () => calls.closed === 1 && port.connectionCount === 0,
+    );
   });
 
   test(`${scheme}: who does not answer PING is dropped, who does stays`, async (t) => {
@@ -204,7 +208,7 @@ test("what was written is sent, then who waits for room is told, once each time"
   sent.on("data", (chunk: Buffer) => {
     bytes += chunk.length;
   });
-  await until(() => told.length === 3);
+  await eventually("the notification", () => told.length, { is: 3 });
   assert.deepEqual([told, stream?.pendingBytes], [["small", "large", "drained"], 0]);
   stream?.end();
   await new Promise((resolve) => sent.once("close", resolve));

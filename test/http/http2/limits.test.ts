@@ -6,7 +6,8 @@ import { KIB, MIB } from "../../../src/base/units.ts";
 import { HTTP2_LIMITS } from "../../../src/http/limits.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
 import * as h2 from "../../fuzz/support/http2-bytes.ts";
-import { answer, Body, OK, OpenStreams, openFrames, until } from "./handlers.ts";
+import { eventually } from "../../support/eventually.ts";
+import { answer, Body, OK, OpenStreams, openFrames } from "./handlers.ts";
 import type { PortOptions } from "./ports.ts";
 import { FrameClient, initialWindow, request, reset, windowUpdate } from "./raw-frames.ts";
 
@@ -111,7 +112,7 @@ test("cancelled calls are allowed again for the time in which the process stood 
   await client.settle();
   stoodMs = 10_000;
   lookCount = 0;
-  await until(() => lookCount > 2); // there was a scan
+  await eventually("a scan of the connections", () => lookCount > 2); // there was a scan
   for (let at = 0; at < 15; at += 1) {
     client.send(Buffer.from(h2.headers(streamId(at), HEAD)), reset(streamId(at), CANCEL));
   }
@@ -293,7 +294,7 @@ test("a connection whose client takes nothing is dropped", async (t) => {
   client.socket.pause();
   calls.streams[0]?.respond(OK);
   calls.streams[0]?.write(Buffer.alloc(64 * MIB));
-  await until(() => port.connectionCount === 0);
+  await eventually("all connections to close", () => port.connectionCount, { is: 0 });
   assert.equal(calls.closed, 1);
 });
 
@@ -320,7 +321,7 @@ test("unread bodies keep no more memory than they have bytes", async (t) => {
   await client.settle();
   const body = new Body();
   calls.streams[0]?.read(body);
-  await until(() => body.isWhole);
+  await eventually("the end of the body", () => body.isWhole);
   assert.ok(body.pieces.length < 20, `${body.pieces.length} pieces`);
   const kept = new Set(body.pieces.map(({ buffer }) => buffer));
   const keptBytes = [...kept].reduce((sum, { byteLength }) => sum + byteLength, 0);

@@ -4,6 +4,7 @@ import net, { type AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
 import type { HttpStream } from "../../../src/http/stream.ts";
 import * as h2 from "../../fuzz/support/http2-bytes.ts";
+import { eventually } from "../../support/eventually.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { answer, Body, OK, openFrames } from "./handlers.ts";
 import { FrameClient } from "./raw-frames.ts";
@@ -269,10 +270,26 @@ test("CONNECT and OPTIONS have targets that are no paths", async (t) => {
 });
 
 test("a client that half-closes its connection harms nobody", async (t) => {
-  const { port } = await openFrames(t, answer("hello"));
+  const { port, client: earlier } = await openFrames(t, answer("hello"));
+  earlier.send(FrameClient.opening);
+  await earlier.settle();
   const socket = net.connect({ port: port.port, host: "127.0.0.1", allowHalfOpen: true });
+  t.after(() => socket.destroy());
   socket.on("error", () => {});
   socket.resume().end(Buffer.concat([h2.PREFACE, h2.settings()]));
-  await new Promise((resolve) => socket.once("end", resolve));
-  socket.destroy();
+  await eventually("the server to end the half-closed connection", () => socket.readableEnded);
+
+  const later = await FrameClient.open(t, port.port);
+  later.send(FrameClient.opening);
+  const get = [
+    [":method", "GET"],
+    [":scheme", "http"],
+    [":path", "/"],
+  ] as const;
+  for (const client of [earlier, later]) {
+    client.send(Buffer.from(h2.headers(1, blockOf(get), { endStream: true })));
+    await client.until(() => client.ended.has(1));
+    assert.equal(client.dataBytes(1), "hello".length);
+  }
+  await eventually("only the other connections to remain", () => port.connectionCount, { is: 2 });
 });

@@ -4,7 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HttpStream } from "../../../src/http/stream.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
-import { answer, openFrames, until } from "./handlers.ts";
+import { eventually } from "../../support/eventually.ts";
+import { answer, openFrames } from "./handlers.ts";
 import { FrameClient, request } from "./raw-frames.ts";
 
 const COUNT = 200;
@@ -37,13 +38,13 @@ test("a request does not wait for the rest of many that came before on other con
   for (const one of [client, second, calm]) await one.settle();
 
   calm.send(request(1));
-  await until(() => ids.length === 1);
+  await eventually("the streams to arrive", () => ids.length, { is: 1 });
   ids.length = 0;
   const [manyIds, otherIds, calmId] = [idsFrom(1), idsFrom(1001), 9001];
   client.send(...manyIds.map(request));
   second.send(...otherIds.map(request));
   calm.send(request(calmId));
-  await until(() => ids.length === 2 * COUNT + 1);
+  await eventually("the streams to arrive", () => ids.length, { is: 2 * COUNT + 1 });
   assert.ok(ids.indexOf(calmId) < COUNT / 2, `${ids.indexOf(calmId)} came before it`);
   const ofOne = (firstId: number) => ids.filter((id) => id >= firstId && id < firstId + 1000);
   assert.deepEqual(ofOne(1), manyIds);
@@ -67,7 +68,7 @@ test("connections that all send many requests are read in full", async (t) => {
     ids.length = 0;
     client.send(...idsFrom(firstId).map(request));
     second.send(...idsFrom(firstId + 1000).map(request));
-    await until(() => ids.length === 2 * COUNT);
+    await eventually("the streams to arrive", () => ids.length, { is: 2 * COUNT });
     clock.nowMs += 100;
   }
   const switches = ids.filter((id, at) => at > 0 && id !== (ids[at - 1] ?? 0) + 2);

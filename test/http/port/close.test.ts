@@ -7,7 +7,7 @@ import { type TestContext, test } from "node:test";
 import tls from "node:tls";
 import type { HttpStream, StreamHandler } from "../../../src/http/stream.ts";
 import { makeCertificates } from "../../support/certificates.ts";
-import { until } from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
 import {
   answer,
   connect2,
@@ -31,7 +31,7 @@ class OpenRequests {
   };
 
   async arrived(count: number): Promise<void> {
-    while (this.streams.length < count) await new Promise((resolve) => setTimeout(resolve, 2));
+    await eventually("the streams to open", () => this.streams.length >= count);
   }
 
   answerAll(): void {
@@ -81,7 +81,7 @@ test("close() does not wait for idle clients that keep their side open", async (
   const one = await KeptOpen.open(t, listener.port, "GET / HTTP/1.1\r\nHost: x\r\n\r\n");
   const two = await KeptOpen.open(t, listener.port, HTTP2_HELLO);
   const half = await KeptOpen.open(t, listener.port, "GET / HTTP/1.1\r\nHos", false);
-  await until(() => listener.connectionCount === 3);
+  await eventually("the number of connections", () => listener.connectionCount, { is: 3 });
   await listener.close(FOR_EVER_MS);
   for (const { socket } of [one, two, half]) socket.destroy();
   assert.equal(listener.connectionCount, 0);
@@ -100,7 +100,7 @@ for (const protocol of ["http/1.1", "h2", "none"]) {
       socket.on("error", () => {});
       await new Promise((resolve) => socket.once("secureConnect", resolve));
     }
-    await until(() => listener.connectionCount === 1);
+    await eventually("the number of connections", () => listener.connectionCount, { is: 1 });
     await listener.close(FOR_EVER_MS);
     assert.equal(listener.connectionCount, 0);
   });
@@ -198,8 +198,8 @@ test("a client that vanishes ends its calls", async (t) => {
   two.on("error", () => {});
   two.request({ ":path": "/" }).on("error", () => {});
   two.request({ ":path": "/" }).on("error", () => {});
-  while (begun < 3) await new Promise((resolve) => setTimeout(resolve, 2));
+  await eventually("the requests to begin", () => begun >= 3);
   one.destroy();
   two.destroy();
-  while (ended < 3) await new Promise((resolve) => setTimeout(resolve, 2));
+  await eventually("the requests to end", () => ended >= 3);
 });

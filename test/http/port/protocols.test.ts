@@ -8,6 +8,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import tls from "node:tls";
 import { FieldSection, type StreamHandler } from "../../../src/http/stream.ts";
 import { makeCertificates } from "../../support/certificates.ts";
+import { eventually } from "../../support/eventually.ts";
 import {
   answer,
   bodyOf,
@@ -189,7 +190,7 @@ test("connections over the limit are closed, and let in when there is room", asy
   await RawConnection.open(t, listener.port);
   await (await RawConnection.open(t, listener.port)).closed;
   first.socket.destroy();
-  while (listener.connectionCount > 1) await new Promise((resolve) => setTimeout(resolve, 5));
+  await eventually("the other connections to close", () => listener.connectionCount <= 1);
   assert.equal((await request(listener.port, "/in")).body, "1.1 /in 0");
 });
 
@@ -277,5 +278,5 @@ test("a client of TLS that sent more than its request and left takes its stream 
   client.end();
   await pause(50);
   client.destroy();
-  while (listener.connectionCount > 0) await pause(5);
+  await eventually("all connections to close", () => listener.connectionCount, { is: 0 });
 });

@@ -5,8 +5,8 @@ import { closeSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
 import { dirname, join } from "node:path";
 import { text } from "node:stream/consumers";
-import { until } from "../../support/child-process/cluster.ts";
 import { findProgram, installProgram, type Program } from "../../support/conda-forge.ts";
+import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
 
 const ETCD: Program = { name: "etcd", version: "3.4.16", check: "--version" };
@@ -123,8 +123,10 @@ export class ControlPlane {
       // Both cost CPU time, and only help with many clients.
       ...["--enable-priority-and-fairness=false", "--watch-cache=false"],
     ]);
-    await until("the readiness of the API server", START_MS_MAX, () =>
-      this.#send("GET", "/readyz").catch(() => undefined),
+    await eventually(
+      "the readiness of the API server",
+      () => this.#send("GET", "/readyz").catch(() => undefined),
+      { deadlineMs: START_MS_MAX },
     );
 
     this.#writeConfig(this.kubeconfig, this.#token);

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { until } from "../../support/child-process/cluster.ts";
 import { makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { eventually } from "../../support/eventually.ts";
 import { helm } from "../chart-tools.ts";
 import { ControlPlane, installControlPlane, run } from "./control-plane.ts";
 import { Kubelet, PODS } from "./kubelet.ts";
@@ -61,7 +61,7 @@ test("the chart in Kubernetes", { skip }, async (t) => {
     written.push(`${value}\n`);
   };
   const waitFor = (what: string, isSo: () => boolean | Promise<boolean>) =>
-    until(what, WAIT_MS_MAX, async () => (await isSo()) || undefined);
+    eventually(what, async () => await isSo(), { deadlineMs: WAIT_MS_MAX });
   const allReady = () => waitFor("all pods to be ready", () => kubelet.ready.size === ALL.length);
   const crash = async (...names: readonly string[]) => {
     for (const name of names) kubelet.broken.add(name);

@@ -19,11 +19,12 @@ import {
   OFFSET_DELETE,
   OFFSET_FETCH,
 } from "../../../src/kafka/gen/messages.ts";
+import { eventually } from "../../support/eventually.ts";
 import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 import { createTopic } from "../support/admin.ts";
 import { batchOf, produce } from "../support/batches.ts";
 import { commit, committed, heartbeat, join, joinAlone } from "../support/groups.ts";
-import { startKafka, until } from "../support/server.ts";
+import { startKafka } from "../support/server.ts";
 import { WireClient } from "../support/wire-client.ts";
 
 async function start(t: TestContext) {
@@ -266,27 +267,37 @@ test("the next coordinator keeps the generation and the offsets", async (t) => {
   const [client, other] = [await connect(first), await connect(second)];
   await createTopic(client, "orders");
   const check = ["cluster", "status", "--check"];
-  await until(async () => (await servers.get(first)?.run(check))?.code === 0);
+  await eventually("a healthy cluster", async () => (await servers.get(first)?.run(check))?.code, {
+    is: 0,
+  });
   const member = await joinAlone(client, "g", ["orders"]);
-  await until(async () => (await commit(client, member, "orders", 5)) === 0);
+  await eventually("the commit to be accepted", () => commit(client, member, "orders", 5), {
+    is: 0,
+  });
   assert.equal(await heartbeat(other, member), CODES.NOT_COORDINATOR);
   assert.deepEqual(await committed(other, "g", "orders"), [CODES.NOT_COORDINATOR, -1]);
   assert.deepEqual(await listed(other), []);
 
   await joinAlone(client, "busy", ["orders"]);
   const waiting = join(await connect(first), "busy", ["orders"]);
-  await until(async () => (await listed(client, ["PreparingRebalance"])).length === 1);
+  await eventually(
+    "the rebalance to begin",
+    async () => (await listed(client, ["PreparingRebalance"])).length,
+    { is: 1 },
+  );
   await servers.get(first)?.stop();
   servers.delete(first);
   assert.equal((await waiting).errorCode, CODES.NOT_COORDINATOR);
 
   let next = other;
-  await until(async () => {
+  await eventually("a new coordinator", async () => {
     const { port } = await other.call(FIND_COORDINATOR, { key: "g" }, 3);
     if (servers.has(port)) next = await connect(port);
     return (await heartbeat(next, member)) !== CODES.NOT_COORDINATOR;
   });
   assert.equal(await heartbeat(next, member), 0);
-  await until(async () => (await committed(next, "g", "orders"))[0] === 0);
+  await eventually("the committed offset", async () => (await committed(next, "g", "orders"))[0], {
+    is: 0,
+  });
   assert.deepEqual(await committed(next, "g", "orders"), [0, 5]);
 });

@@ -17,7 +17,3 @@ export async function startKafka(t: TestContext, flags?: Parameters<typeof start
 export function secretOf({ authorization }: { readonly authorization: string }): string {
   return authorization.replace("Bearer ", "");
 }
-
-export async function until(isDone: () => Promise<boolean>): Promise<void> {
-  while (!(await isDone())) await new Promise((resolve) => setTimeout(resolve, 20));
-}

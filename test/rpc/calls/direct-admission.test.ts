@@ -9,7 +9,8 @@ import { FairTurns } from "../../../src/service/admission/fair-turns.ts";
 import type { Guard, RequestContext } from "../../../src/service/context.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { makeCertificates } from "../../support/certificates.ts";
-import { text, until } from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
+import { text } from "../../support/in-process/api.ts";
 import { connect2 } from "../../support/in-process/ports.ts";
 import { envelope } from "../../support/raw-calls.ts";
 import { ignoreStalls } from "../../support/stalls.ts";
@@ -106,7 +107,7 @@ for (const { name, direct } of WAYS) {
       });
       const knocks = await knock(t, served);
       for (const one of knocks) assert.doesNotMatch(said(one), /"code"|grpc-status(?:: |":")[1-9]/);
-      await until(() => ended.length === CALLS_OF_A_KNOCK);
+      await eventually("the calls to end", () => ended.length, { is: CALLS_OF_A_KNOCK });
       assert.equal(begun.length, CALLS_OF_A_KNOCK);
       assert.deepEqual(served.counts, {
         direct: direct ? CALLS_OF_A_KNOCK : 0,
@@ -156,7 +157,9 @@ for (const { name, direct } of WAYS) {
     const deaf = { path: UNARY, type, pieces: [envelope(unaryRequest("deaf"))] };
     const headers = { "grpc-timeout": "200m" };
     const second = call2(session, { ...deaf, headers });
-    await until(() => served.counts.direct + served.counts.library === 2);
+    await eventually("the calls to arrive", () => served.counts.direct + served.counts.library, {
+      is: 2,
+    });
     const fine = { path: UNARY, type, pieces: [envelope(unaryRequest(""))] };
     assert.match(
       String((await call2(session, fine)).fields["grpc-message"]),
@@ -164,7 +167,7 @@ for (const { name, direct } of WAYS) {
     );
     first.destroy();
     if (direct) await second;
-    await until(() => first.closed);
+    await eventually("the close", () => first.closed);
     await new Promise((resolve) => setTimeout(resolve, 20));
     assert.equal((await call2(session, fine)).fields["grpc-status"], "0");
   });
@@ -229,7 +232,7 @@ for (const { name, direct } of WAYS) {
     const closed = served.listener.close(60_000).then(() => {
       isClosed = true;
     });
-    await until(() => isTold);
+    await eventually("the notification", () => isTold);
     assert.equal(isClosed, false);
     stream.end(envelope(bidiRequest("", text("more"))));
     await closed;

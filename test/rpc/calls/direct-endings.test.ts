@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ProglogError } from "../../../src/base/errors.ts";
-import { text, until } from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
+import { text } from "../../support/in-process/api.ts";
 import { connect2, RawConnection, request2 } from "../../support/in-process/ports.ts";
 import { envelope } from "../../support/raw-calls.ts";
 import { ignoreStalls } from "../../support/stalls.ts";
@@ -103,7 +104,7 @@ test("a client that leaves is noticed by whoever waits, reads or writes", async 
   stream.write(envelope(new Uint8Array(3)));
   await begun.promise;
   stream.session?.destroy();
-  await until(() => seen.length === 2);
+  await eventually("the calls to arrive", () => seen.length, { is: 2 });
   assert.deepEqual(seen, ["read: CANCELED", "signal: CANCELED"]);
 });
 
@@ -125,7 +126,7 @@ test("a reset with NO_ERROR ends a call whose answer waits for the client", asyn
     await new Promise((resolve) => setTimeout(resolve, 30));
     connection.socket.write(resetFrame(1, code));
   }
-  await until(() => seen.length === 2);
+  await eventually("the calls to arrive", () => seen.length, { is: 2 });
   assert.deepEqual(seen, ["CANCELED", "CANCELED"]);
 });
 
@@ -177,11 +178,11 @@ test("a handler that fails after its answer was cut off harms nobody", async (t)
     const stream = session.request({ ...GRPC, ":path": UNARY });
     stream.on("error", () => {});
     stream.end(envelope(text("x")));
-    await until(() => begun === (isSlow ? 1 : 2));
+    await eventually("the calls to begin", () => begun === (isSlow ? 1 : 2));
     if (isSlow) stream.close(8);
     else stream.destroy();
   }
-  await until(() => finished === 2);
+  await eventually("the calls to end", () => finished, { is: 2 });
 });
 
 test("fields that no header can hold end the call, and not the server", async (t) => {

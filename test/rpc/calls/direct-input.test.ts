@@ -5,7 +5,8 @@ import { concat } from "../../../src/base/bytes.ts";
 import { ProduceStreamResponseSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
 import { REQUEST_SLACK_BYTES } from "../../../src/service/limits.ts";
-import { text, until } from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
+import { text } from "../../support/in-process/api.ts";
 import { connect2, RawConnection } from "../../support/in-process/ports.ts";
 import { envelope } from "../../support/raw-calls.ts";
 import {
@@ -122,7 +123,7 @@ for (const form of FORMS) {
         connection.socket.destroy();
       }
     }
-    await until(() => ends.length === 4);
+    await eventually("the calls to end", () => ends.length, { is: 4 });
     assert.deepEqual(
       ends.map(({ outcome }) => outcome?.reason),
       ["CANCELED", "CANCELED", "CANCELED", "CANCELED"],

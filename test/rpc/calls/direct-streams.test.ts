@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KIB, MIB } from "../../../src/base/units.ts";
-import { until } from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
 import { envelope } from "../../support/raw-calls.ts";
 import { bidi, message, open, serverStream } from "./direct-methods.ts";
 import { BIDI, SERVER_STREAM, serveBothWays, serverStreamRequest } from "./direct-service.ts";
@@ -65,7 +65,7 @@ test("what a slow handler has taken does not count as in flight, what waits does
   stream.resume();
   for (let n = 1; n <= 20; n += 1) {
     stream.write(envelope(new Uint8Array(50 * KIB)));
-    await until(() => rounds === n);
+    await eventually("the next round", () => rounds, { is: n });
   }
   stream.end();
   await new Promise((resolve) => stream.once("close", resolve));
@@ -91,7 +91,7 @@ test("a client that is slow makes the handler wait, and then gets everything", a
     if (isHttp2) {
       const stream = await open(t, port, SERVER_STREAM);
       stream.end(envelope(serverStreamRequest("", 0)));
-      await until(() => written > 0);
+      await eventually("more bytes to arrive", () => written > 0);
       const ahead = await settled(() => written);
       assert.ok(ahead * messageBytes < 2 * MIB, `${ahead} messages ahead`);
       stream.on("data", (chunk: Buffer) => {

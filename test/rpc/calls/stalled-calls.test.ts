@@ -6,13 +6,8 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { ConsumeStreamRequestSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
 import { recordOfValue } from "../../../src/topics/record.ts";
-import {
-  clientsOf,
-  failsWith,
-  MemoryLogger,
-  startApi,
-  until,
-} from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
+import { clientsOf, failsWith, MemoryLogger, startApi } from "../../support/in-process/api.ts";
 import { connect2, RawConnection, request, request2 } from "../../support/in-process/ports.ts";
 import { envelope } from "../../support/raw-calls.ts";
 import { ignoreStalls } from "../../support/stalls.ts";
@@ -80,7 +75,7 @@ test("a request whose body stalls ends, over HTTP/2 too", async (t) => {
     body += chunk;
   });
   stream.on("error", () => {});
-  await until(() => body.endsWith("}"));
+  await eventually("the end of the body", () => body.endsWith("}"));
   assert.match(body, /"reason":"DEADLINE_EXCEEDED"/);
 });
 
@@ -107,7 +102,7 @@ test("calls are limited in number, and an ended one makes room", async (t) => {
   const topic = topics.topic("default");
   const wait = { seconds: 60n };
   const polls = [log.consume({ ...TOPIC, wait }), log.consume({ ...TOPIC, wait })];
-  await until(() => topic.openWaits === 2);
+  await eventually("the readers to wait", () => topic.openWaits, { is: 2 });
   const metadata = await failsWith(log.consume(TOPIC), "RATE_LIMITED");
   assert.deepEqual(metadata, { callCountMax: "2" });
   topic.append(recordOfValue(new Uint8Array(1)));
@@ -149,7 +144,7 @@ test("a call that is refused by its status alone has an outcome too", async (t) 
   const send = async (status: number, options: Parameters<typeof request>[2], at = path) => {
     const before = ended.length;
     assert.equal((await request(port, at, options)).status, status);
-    await until(() => ended.length > before);
+    await eventually("the calls to end", () => ended.length > before);
     return ended.at(-1);
   };
   const type = (name: string) => ({ "content-type": name });

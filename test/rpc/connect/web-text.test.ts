@@ -9,7 +9,8 @@ import {
   ProduceResponseSchema,
 } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
-import { startApi, text, until } from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
+import { startApi, text } from "../../support/in-process/api.ts";
 import { envelope, produceRequest } from "../../support/raw-calls.ts";
 import {
   ANSWER_TYPE,
@@ -169,7 +170,7 @@ for (const version of VERSIONS) {
       topic.append(
         toBinary(RecordSchema, create(RecordSchema, { value: text("x".repeat(number)) })),
       );
-      await until(() => {
+      await eventually("the record to reach the tail", () => {
         const whole = framesOf(decodeGroups(tail.body));
         const offsets = whole.filter(({ flags }) => flags === 0).flatMap(offsetsOf);
         return offsets.at(-1) === BigInt(number);

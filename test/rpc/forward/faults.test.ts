@@ -8,6 +8,7 @@ import { ProglogError } from "../../../src/base/errors.ts";
 import { GroupService } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { ProduceStreamResponseSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { recordOfValue } from "../../../src/topics/record.ts";
+import { eventually } from "../../support/eventually.ts";
 import { startRelay } from "../../support/held-relay.ts";
 import {
   clientsOf,
@@ -15,7 +16,6 @@ import {
   failsWith,
   serverDeadline,
   text,
-  until,
   WAYS,
 } from "../../support/in-process/api.ts";
 import {
@@ -51,7 +51,7 @@ test("a call that waits for a leader is served when there is one", async (t) => 
   const { leader, other } = await startPair(t);
   other.cluster.lead("default", UNKNOWN);
   const produced = other.clients().log.produce({ topic: "default", records: RECORDS });
-  await until(() => other.cluster.waiterCount === 1);
+  await eventually("the calls to wait for a leader", () => other.cluster.waiterCount, { is: 1 });
   other.cluster.lead("default", leader.route());
   assert.equal((await produced).firstOffset, 0n);
   assert.equal(leader.topics.topic("default").nextOffset, 1);
@@ -64,11 +64,11 @@ test("who gives up waiting for a leader leaves nothing behind", async (t) => {
   const { log } = other.clients();
   const produced = log.produce({ topic: "default", records: RECORDS }, { signal: gone.signal });
   const tail = collect(log.consumeStream({ topic: "default" }, { signal: gone.signal }));
-  await until(() => other.cluster.waiterCount === 2);
+  await eventually("the calls to wait for a leader", () => other.cluster.waiterCount, { is: 2 });
   gone.abort();
   await assert.rejects(produced);
   await assert.rejects(tail);
-  await until(() => other.cluster.waiterCount === 0);
+  await eventually("no call to wait for a leader", () => other.cluster.waiterCount, { is: 0 });
 });
 
 test("a call is not forwarded twice, although two servers each think that the other leads", async (t) => {
@@ -189,14 +189,14 @@ test("a write that was sent to the leader is never reported as not done", async 
     const request = { topic: "default", records: RECORDS };
     const written = await failsWith(log.produce(request, serverDeadline(150)), "DEADLINE_EXCEEDED");
     assert.equal(written["outcome"], "unknown", way.name);
-    await until(() => outcomes.length === 1);
+    await eventually("the outcomes of the calls", () => outcomes.length, { is: 1 });
     const gone = new AbortController();
     const { callCount } = stub;
     const left = log.produce(request, { signal: gone.signal });
-    await until(() => stub.callCount > callCount);
+    await eventually("more calls to the stub", () => stub.callCount > callCount);
     gone.abort();
     await assert.rejects(left);
-    await until(() => outcomes.length === 2);
+    await eventually("the outcomes of the calls", () => outcomes.length, { is: 2 });
     assert.deepEqual(outcomes.splice(0), ["unknown", undefined], way.name);
   }
 });
@@ -246,7 +246,7 @@ test("when the connection to the leader breaks, the outcome of a write is unknow
   assert.equal(metadata["leaderId"], "stub");
   assert.equal(stub.callCount, 1);
   const status = topics.getTopic({ topic: "default" });
-  await until(() => stub.callCount >= 3);
+  await eventually("more calls to the stub", () => stub.callCount >= 3);
   other.cluster.lead("default", leader.route());
   assert.equal((await status).status?.nextOffset, 0n);
 });
@@ -339,7 +339,7 @@ test("a server that stops hands its clients on, and those who wait are told", as
   other.cluster.lead("default", UNKNOWN);
   const { log } = other.clients();
   const waiting = log.produce({ topic: "default", records: RECORDS });
-  await until(() => other.cluster.waiterCount === 1);
+  await eventually("the calls to wait for a leader", () => other.cluster.waiterCount, { is: 1 });
   other.state.drain();
   const metadata = await failsWith(waiting, "DRAINING");
   assert.equal(metadata["outcome"], "none");
@@ -348,7 +348,7 @@ test("a server that stops hands its clients on, and those who wait are told", as
   third.cluster.lead("default", leader.route());
   leader.state.drain();
   const produced = clientsOf(third.port).log.produce({ topic: "default", records: RECORDS });
-  await until(() => third.cluster.waiterCount === 1);
+  await eventually("the calls to wait for a leader", () => third.cluster.waiterCount, { is: 1 });
   third.cluster.lead("default", { kind: "here" });
   assert.equal((await produced).firstOffset, 0n);
   assert.equal(third.topics.topic("default").nextOffset, 1);
@@ -365,7 +365,7 @@ test("a server that stops does not wait for records that a member waits for at a
   const wait = { seconds: 60n, nanos: 0 };
   const call = { topic: "default", group: "billing", member: "m", sequence: 1n, wait };
   const waiting = groups.receive(call, { timeoutMs: 90_000 });
-  await until(() => callCount === 1);
+  await eventually("the calls to arrive", () => callCount, { is: 1 });
   other.state.drain();
   const metadata = await failsWith(waiting, "DRAINING");
   assert.equal(metadata["outcome"], "unknown", "the same call again gets what it had got");

@@ -7,6 +7,7 @@ import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { ProglogError } from "../../../src/base/errors.ts";
 import { Log } from "../../../src/gen/log/v1/log_pb.ts";
 import { ReadConsistency } from "../../../src/gen/proglog/v1/record_pb.ts";
+import { eventually } from "../../support/eventually.ts";
 import {
   bodies,
   collect,
@@ -15,7 +16,6 @@ import {
   infoOf,
   serverDeadline,
   text,
-  until,
   WAYS,
 } from "../../support/in-process/api.ts";
 import { startPair, startServer } from "../../support/in-process/fake-cluster-api.ts";
@@ -105,7 +105,7 @@ test("batches of a stream reach the leader in order, and answers come back while
       for (let number = 0; number < 20; number += 1) {
         const records = [{ value: text(`${number}`) }];
         yield { batches: [{ topic: number === 0 ? "default" : "", records }] };
-        await until(() => offsets.length > number);
+        await eventually("the next acknowledgement", () => offsets.length > number);
       }
     }
     for await (const { acknowledgements } of other.clients(way).log.produceStream(batches())) {
@@ -126,7 +126,7 @@ test("a stream of batches ends with the error of the first that is refused, afte
     let answers = 0;
     async function* batches() {
       yield { batches: [{ topic: "default", records: [{ value: text("x") }] }] };
-      await until(() => answers === 1);
+      await eventually("the responses", () => answers, { is: 1 });
       leader.topics.topic("default").refuseNext = new ProglogError("NOT_LEADER", "Lost it");
       yield { batches: [{ records: [{ value: text("y") }] }] };
       await new Promise(() => {}); // the client's side stays open
@@ -233,34 +233,39 @@ test("the leader learns of the deadline and of a client that gives up", async (t
   assert.equal(metadata["outcome"], "unknown");
   const gone = new AbortController();
   const tail = collect(log.consumeStream({ topic: "default" }, { signal: gone.signal }));
-  await until(() => topic.openWaits === 1);
+  await eventually("one reader to wait", () => topic.openWaits, { is: 1 });
   gone.abort();
   await assert.rejects(tail);
-  await until(() => topic.openWaits === 0);
+  await eventually("no reader to wait", () => topic.openWaits, { is: 0 });
 });
 
 test("a client that does not read stops the leader from reading", async (t) => {
-  const { leader, other } = await startPair(t);
-  const topic = leader.topics.topic("default");
-  topic.tailFrom = 1_000_000;
-  topic.append(...bodies(300, 128 * 1024));
-  const gone = new AbortController();
-  const stream = other.clients().log.consumeStream({ topic: "default" }, { signal: gone.signal });
-  const items = stream[Symbol.asyncIterator]();
-  await items.next();
-  let before = -1;
-  while (topic.readCount !== before) {
-    before = topic.readCount;
-    await new Promise((resolve) => setTimeout(resolve, 200));
+  /** Opens a forwarded stream over 300 large records, and takes its first message. */
+  async function openStream() {
+    const { leader, other } = await startPair(t);
+    const topic = leader.topics.topic("default");
+    topic.tailFrom = 1_000_000;
+    topic.append(...bodies(300, 128 * 1024));
+    const gone = new AbortController();
+    const stream = other.clients().log.consumeStream({ topic: "default" }, { signal: gone.signal });
+    const items = stream[Symbol.asyncIterator]();
+    let records = (await items.next()).value.records.length;
+    const readToEnd = async () => {
+      while (records < 300) records += (await items.next()).value.records.length;
+      gone.abort();
+    };
+    return { topic, readToEnd };
   }
-  assert.ok(topic.readCount < 50, `${topic.readCount} of 150 reads or more`);
-  let records = 0;
-  for (let item = await items.next(); item.done !== true; item = await items.next()) {
-    records += item.value.records.length;
-    if (item.value.resumeOffset === 300n) break;
-  }
-  assert.ok(records >= 290);
-  gone.abort();
+  const stalled = await openStream();
+  // While a later stream delivers everything, the first one has had the time to do so too, however slow this process is.
+  const control = await openStream();
+  await control.readToEnd();
+  const { readCount } = stalled.topic;
+  assert.ok(
+    readCount < control.topic.readCount / 3,
+    `${readCount} of ${control.topic.readCount} reads`,
+  );
+  await stalled.readToEnd();
 });
 
 test("what is committed is read from the replica here, with how far it is", async (t) => {

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { ProglogError } from "../../../src/base/errors.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { makeCertificates } from "../../support/certificates.ts";
+import { eventually } from "../../support/eventually.ts";
 import {
   bodies,
   collect,
@@ -12,7 +13,6 @@ import {
   GRPC,
   serverDeadline,
   text,
-  until,
   WAYS,
 } from "../../support/in-process/api.ts";
 import { startPair, startServer } from "../../support/in-process/fake-cluster-api.ts";
@@ -30,14 +30,14 @@ test("a client that sends faster than the leader takes is stopped", async (t) =>
     for (; sent < count; sent += 1) {
       yield { batches: [{ topic: "default", records }] };
       if (sent > 0) continue;
-      await until(() => topic.nextOffset === 1); // the stream is open: from now on nothing is answered
+      await eventually("the first append", () => topic.nextOffset, { is: 1 }); // the stream is open: from now on nothing is answered
       topic.hold = new Promise((resolve) => {
         release = resolve;
       });
     }
   }
   const answers = collect(other.clients().log.produceStream(batches()));
-  await until(() => topic.batches.length > 1);
+  await eventually("the batches to reach the topic", () => topic.batches.length > 1);
   let before = -1;
   while (sent !== before) {
     before = sent;
@@ -63,10 +63,14 @@ test("a client that gives up its stream of batches gives it up at the leader", a
     }
     const { signal } = gone;
     const stream = collect(other.clients(way).log.produceStream(batches(), { signal }));
-    await until(() => leader.topics.topic("default").batches.length === 1);
+    await eventually(
+      "the batches to reach the topic",
+      () => leader.topics.topic("default").batches.length,
+      { is: 1 },
+    );
     gone.abort();
     await assert.rejects(stream);
-    await until(() => over === 2); // here and there
+    await eventually("the calls to end", () => over, { is: 2 }); // here and there
   }
 });
 
@@ -77,13 +81,13 @@ test("a server that stops answers what it forwarded of a stream, then says so", 
     let answers = 0;
     async function* batches() {
       yield { batches: [{ topic: "default", records: [{ value: text("x") }] }] };
-      await until(() => answers === 1);
+      await eventually("the responses", () => answers, { is: 1 });
       let release = () => {};
       topic.hold = new Promise((resolve) => {
         release = resolve;
       });
       yield { batches: [{ records: [{ value: text("y") }] }] };
-      await until(() => topic.batches.length === 2);
+      await eventually("the batches to reach the topic", () => topic.batches.length, { is: 2 });
       other.state.drain();
       release();
       await new Promise(() => {});
@@ -111,7 +115,9 @@ test("a server that stops ends the streams that others serve", async (t) => {
     };
     await failsWith(reading(), "DRAINING");
     assert.equal(records, 1);
-    await until(() => leader.topics.topic("default").openWaits === 0);
+    await eventually("no reader to wait", () => leader.topics.topic("default").openWaits, {
+      is: 0,
+    });
   }
 });
 
@@ -120,7 +126,7 @@ test("an input that cannot be read ends the stream with that error, after the an
   let answers = 0;
   async function* batches() {
     yield { batches: [{ topic: "default", records: [{ value: text("x") }] }] };
-    await until(() => answers === 1);
+    await eventually("the responses", () => answers, { is: 1 });
     yield { batches: [{ topic: "default", records: [{ value: new Uint8Array(9 * MIB) }] }] };
   }
   const reading = async () => {

@@ -4,13 +4,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { ConsumeStreamRequestSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
+import { eventually } from "../../support/eventually.ts";
 import {
   bodies,
   clientsOf,
   collect,
   failsWith,
   startApi,
-  until,
   WAYS,
 } from "../../support/in-process/api.ts";
 import { connect2 } from "../../support/in-process/ports.ts";
@@ -43,7 +43,7 @@ for (const way of WAYS) {
     const { log } = clientsOf(port, way);
     const stream = collect(log.consumeStream(TOPIC));
     const ended = failsWith(stream, "DRAINING");
-    await until(() => topics.topic("default").openWaits === 1);
+    await eventually("one reader to wait", () => topics.topic("default").openWaits, { is: 1 });
     state.drain();
     await ended;
   });
@@ -89,13 +89,13 @@ test("streams are limited in number, and a closed one makes room", async (t) => 
   const open = [0, 1].map(() =>
     assert.rejects(collect(log.consumeStream(TOPIC, { signal: leaving.signal }))),
   );
-  await until(() => topic.openWaits === 2);
+  await eventually("the readers to wait", () => topic.openWaits, { is: 2 });
   const third = collect(log.consumeStream(TOPIC));
   const metadata = await failsWith(third, "RATE_LIMITED");
   assert.equal(metadata["streamCountMax"], "2");
   leaving.abort();
   await Promise.all(open);
-  await until(() => topic.openWaits === 0);
+  await eventually("no reader to wait", () => topic.openWaits, { is: 0 });
   await collect(log.consumeStream({ ...TOPIC, endOffset: 0n }));
 });
 
@@ -106,7 +106,7 @@ test("many tails share a topic", async (t) => {
   const tails = Array.from({ length: 100 }, () =>
     collect(log.consumeStream({ ...TOPIC, endOffset: 1n })),
   );
-  await until(() => topic.openWaits === 100);
+  await eventually("the readers to wait", () => topic.openWaits, { is: 100 });
   topic.append(...bodies(1));
   for (const messages of await Promise.all(tails)) {
     assert.equal(messages.flatMap(({ records }) => records).length, 1);

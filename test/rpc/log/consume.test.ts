@@ -15,6 +15,7 @@ import { longPoll } from "../../../src/service/log/long-poll.ts";
 import { NodeSource, type ServedNode } from "../../../src/service/node-source.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { recordOfValue } from "../../../src/topics/record.ts";
+import { eventually } from "../../support/eventually.ts";
 import { FakeCall } from "../../support/fake-call.ts";
 import { FakeCluster } from "../../support/fake-cluster.ts";
 import { FakeTopics } from "../../support/fake-topics.ts";
@@ -24,7 +25,6 @@ import {
   collect,
   failsWith,
   startApi,
-  until,
   WAYS,
 } from "../../support/in-process/api.ts";
 import { startPair } from "../../support/in-process/fake-cluster-api.ts";
@@ -207,7 +207,7 @@ test("a long poll returns when a record comes", async (t) => {
   const { log } = clientsOf(port);
   const topic = topics.topic("default");
   const poll = log.consume({ ...TOPIC, wait: { seconds: 60n } });
-  await until(() => topic.openWaits === 1);
+  await eventually("one reader to wait", () => topic.openWaits, { is: 1 });
   topic.append(...bodies(1));
   assert.equal((await poll).records[0]?.offset, 0n);
   assert.equal(topic.waitCount, 1);
@@ -218,7 +218,7 @@ test("a long poll of a topic that is deleted ends", async (t) => {
   const { log } = clientsOf(port);
   await topics.create("brief", {});
   const poll = log.consume({ topic: "brief", wait: { seconds: 60n } });
-  await until(() => topics.topic("brief").openWaits === 1);
+  await eventually("one reader to wait", () => topics.topic("brief").openWaits, { is: 1 });
   await topics.delete("brief");
   await failsWith(poll, "TOPIC_NOT_FOUND");
 });
@@ -227,7 +227,7 @@ test("a long poll ends at a drain, with an answer", async (t) => {
   const { port, topics, state } = await startApi(t);
   const { log } = clientsOf(port);
   const poll = log.consume({ ...TOPIC, wait: { seconds: 60n } });
-  await until(() => topics.topic("default").openWaits === 1);
+  await eventually("one reader to wait", () => topics.topic("default").openWaits, { is: 1 });
   state.drain();
   assert.equal((await poll).records.length, 0);
   await failsWith(log.consume(TOPIC), "DRAINING");
@@ -304,7 +304,7 @@ test("the hook sees every call at its begin and its end, and may refuse it", asy
   const headers = { "x-token": "good" };
   await log.consume(TOPIC, { headers });
   await failsWith(log.consume({ topic: "nope" }, { headers }), "TOPIC_NOT_FOUND");
-  await until(() => seen.length === 2);
+  await eventually("the calls to arrive", () => seen.length, { is: 2 });
   assert.deepEqual(seen, [
     "grpc proglog.v1.LogService/Consume ok",
     "grpc proglog.v1.LogService/Consume TOPIC_NOT_FOUND",

@@ -1,13 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  clientsOf,
-  collect,
-  failsWith,
-  startApi,
-  text,
-  until,
-} from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
+import { clientsOf, collect, failsWith, startApi, text } from "../../support/in-process/api.ts";
 
 const TOPIC = { topic: "default" };
 
@@ -86,7 +80,7 @@ test("a client that vanishes stops its stream", async (t) => {
     await new Promise(() => {});
   }
   const ended = assert.rejects(collect(log.produceStream(requests(), { signal: leaving.signal })));
-  await until(() => topic.batches.length === 1);
+  await eventually("the batches to reach the topic", () => topic.batches.length, { is: 1 });
   leaving.abort();
   await ended;
   assert.equal(topic.nextOffset, 0);

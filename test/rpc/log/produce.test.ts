@@ -11,7 +11,8 @@ import { MIB } from "../../../src/base/units.ts";
 import { PreconditionFailureSchema } from "../../../src/gen/google/rpc/error_details_pb.ts";
 import { ProduceRequestSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import type { Topic } from "../../../src/topics/topics.ts";
-import { clientsOf, failsWith, startApi, text, until } from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
+import { clientsOf, failsWith, startApi, text } from "../../support/in-process/api.ts";
 import { startPair } from "../../support/in-process/fake-cluster-api.ts";
 import { request } from "../../support/in-process/ports.ts";
 import { callRaw, envelope, RAW_PROTOCOLS } from "../../support/raw-calls.ts";
@@ -259,7 +260,7 @@ test("bytes of requests in flight are limited, and given back", async (t) => {
   });
   const records = [{ value: new Uint8Array(60_000) }];
   const first = log.produce({ ...TOPIC, records });
-  await until(() => topic.batches.length === 1);
+  await eventually("the batches to reach the topic", () => topic.batches.length, { is: 1 });
   await failsWith(log.produce({ ...TOPIC, records }), "RATE_LIMITED");
   release();
   await first;

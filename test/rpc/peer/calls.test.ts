@@ -11,6 +11,7 @@ import type { CopyPiece, CopyRequest, JoinRequest } from "../../../src/cluster/p
 import { IDLE } from "../../../src/cluster/status/load.ts";
 import { limitRate } from "../../../src/rpc/peer/server.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
+import { eventually } from "../../support/eventually.ts";
 import { FakeCall } from "../../support/fake-call.ts";
 import { PeerWorld, QUICK, REPORT, type TestNode } from "./peer-world.ts";
 
@@ -41,8 +42,6 @@ const reason = (wanted: string) => (thrown: unknown) => {
   assert.equal(thrown.reason, wanted);
   return true;
 };
-
-const soon = () => new Promise<void>((resolve) => setTimeout(resolve, 5));
 
 test("a call that is refused rejects with the reason and the metadata of the refusal", async (t) => {
   const [one, two] = await pair(t);
@@ -83,7 +82,7 @@ test("a call is given up by its signal, before it is connected and after", async
   const joining = one.network.peers.join(two.address, JOIN, { signal: later.signal });
   setTimeout(() => later.abort(), 30);
   await assert.rejects(joining, reason("CANCELED"));
-  while (two.listener.connectionCount > 0) await soon();
+  await eventually("all connections to close", () => two.listener.connectionCount, { is: 0 });
 });
 
 test("what a joining node says comes, and what it is answered", async (t) => {
@@ -238,7 +237,7 @@ test("who takes a copy slowly is sent no more than can wait", async (t) => {
   // Two MiB here, a window and the sockets' buffers between.
   assert.ok(asked < 100, `${asked}`);
   await pieces.return?.();
-  while (!state.isLeft) await soon();
+  await eventually("the source to be closed", () => state.isLeft);
 });
 
 test("who leaves a copy frees what it was read from", async (t) => {
@@ -248,8 +247,8 @@ test("who leaves a copy frees what it was read from", async (t) => {
   for await (const { firstOffset } of one.network.peers.copyRange("two", COPY)) {
     if (firstOffset === 20) break;
   }
-  while (!state.isLeft) await soon();
-  while (two.listener.connectionCount > 0) await soon();
+  await eventually("the source to be closed", () => state.isLeft);
+  await eventually("all connections to close", () => two.listener.connectionCount, { is: 0 });
 });
 
 test("copies share the bytes a second that they may have", async () => {

@@ -10,7 +10,7 @@ import { SystemClock } from "../../../src/platform/runtime.ts";
 import { ForwardedError } from "../../../src/rpc/forward/forwarded-error.ts";
 import { type GrpcStream, openGrpc, toCallError } from "../../../src/rpc/peer/client.ts";
 import { AttemptError } from "../../../src/service/routing/errors.ts";
-import { until } from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
 import { GRPC_HEADER, startStub } from "../../support/in-process/fake-cluster-api.ts";
 import { envelope } from "../../support/raw-calls.ts";
 
@@ -141,7 +141,7 @@ test("a call ends with its caller, whose reason it tells", async (t) => {
   assert.ok(failure instanceof AttemptError && failure.isSent);
   assert.equal(toCallError(failure, "there").reason, "DEADLINE_EXCEEDED");
   assert.equal(call.send([MESSAGE]), true, "nobody has to wait");
-  await until(() => isClosed);
+  await eventually("the close", () => isClosed);
 });
 
 test("a response that cannot be read is a defect, and is not held", async (t) => {

@@ -18,7 +18,7 @@ import { SystemClock } from "../../../src/platform/runtime.ts";
 import { type GrpcStream, openGrpc, toCallError } from "../../../src/rpc/peer/client.ts";
 import { helloOf } from "../../../src/rpc/peer/identity.ts";
 import { encodeMessage, encodeRequest, toOutgoing } from "../../../src/rpc/peer/messages.ts";
-import { until } from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
 import { openPort } from "../../support/in-process/ports.ts";
 import { append, heartbeat, PeerWorld, QUICK, type TestNode } from "./peer-world.ts";
 
@@ -101,7 +101,7 @@ test("the stream of a server that is removed meanwhile ends, with what came befo
   const message = concat(encodeRequest(new Uint8Array(0), [toOutgoing(append(1))]));
   call.write(greeting());
   call.write(message);
-  await until(() => two.host.received.length === 1);
+  await eventually("the message to arrive", () => two.host.received.length, { is: 1 });
   two.host.admits = () => false;
   call.write(message);
   assert.equal(await reason, "PEER_UNKNOWN");
@@ -202,7 +202,7 @@ test("a second process with a server's id gets nothing through while the first i
     reason: "SERVER_ID_IN_USE",
   });
   assert.equal(copy.network.isUp("two"), undefined);
-  await until(() => copy.network.hasDuplicateId());
+  await eventually("the duplicate ID to be noticed", () => copy.network.hasDuplicateId());
   assert.equal(two.host.received.length, 1);
   first.call.cancel();
   let answer: JoinAnswer | undefined;
@@ -212,7 +212,7 @@ test("a second process with a server's id gets nothing through while the first i
   }
   assert.equal(answer?.clusterReplicaId, 7, "the first one has gone");
   home.places.set("one", copy.address);
-  await until(() => copy.network.isUp("two") === true);
+  await eventually("the peers to connect", () => copy.network.isUp("two") === true);
   assert.equal(copy.network.hasDuplicateId(), false);
 });
 
@@ -259,7 +259,7 @@ test("a peer that is gone and comes back on another port is found", async (t) =>
     one.network.send("two", append(2, Uint8Array.of(2)));
     await soon();
   }
-  while (one.network.isUp("two") !== true) await soon();
+  await eventually("the peer to be up", () => one.network.isUp("two") === true);
 });
 
 test("nobody at a peer's address: what is sent is dropped, and the host is told each time", async (t) => {
@@ -280,7 +280,7 @@ test("a member that is removed is not dialled any more", async (t) => {
   one.network.send("two", heartbeat());
   await two.host.until(() => two.host.received.length === 1);
   world.places.delete("two");
-  while (two.listener.connectionCount > 0) await soon();
+  await eventually("all connections to close", () => two.listener.connectionCount, { is: 0 });
   assert.equal(one.network.send("two", heartbeat()), false);
   assert.deepEqual(one.host.lost, []);
 });
@@ -335,13 +335,13 @@ test("a connection that carries nothing any more is found, though nobody closes 
   await two.host.until(() => two.host.received.length === 2);
   proxy.freeze();
   await one.host.until(() => one.host.lost.length >= 2);
-  while (one.network.isUp("two") !== false) await soon();
+  await eventually("the peer to be down", () => one.network.isUp("two") === false);
   proxy.thaw();
   while (two.host.received.length < 3) {
     one.network.send("two", heartbeat(2));
     await soon();
   }
-  while (one.network.isUp("two") !== true) await soon();
+  await eventually("the peer to be up", () => one.network.isUp("two") === true);
 });
 
 test("a peer that answers nonsense is given up", async (t) => {
@@ -365,7 +365,10 @@ test("a network that is closed sends and takes nothing", async (t) => {
   await one.host.until(() => one.host.received.length === 1);
   await one.network.close();
   assert.equal(one.network.send("two", heartbeat()), false);
-  while (one.listener.connectionCount > 0 || two.listener.connectionCount > 0) await soon();
+  await eventually(
+    "all connections to close",
+    () => one.listener.connectionCount === 0 && two.listener.connectionCount === 0,
+  );
   await two.host.until(() => two.host.lost.length > 0);
 });
 

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { messageIndex } from "../../../src/raft/core-messages.ts";
+import { eventually } from "../../support/eventually.ts";
 import fc from "../../support/fast-check.ts";
-import { until } from "../../support/in-process/api.ts";
 import { append, heartbeat, PeerWorld, QUICK, type TestNode } from "./peer-world.ts";
 
 async function pair(t: TestContext): Promise<readonly [TestNode, TestNode]> {
@@ -16,7 +16,7 @@ const nextTurn = () => new Promise<void>((resolve) => setImmediate(resolve));
 test("a peer that nobody had anything to say to is looked at by who asks", async (t) => {
   const [one] = await pair(t);
   assert.equal(one.network.isUp("two"), undefined);
-  while (one.network.isUp("two") !== true) await nextTurn();
+  await eventually("the peer to be up", () => one.network.isUp("two") === true);
 });
 
 test("a node is up for itself, and does not dial itself", async (t) => {
@@ -144,7 +144,7 @@ test("who is not at home is told back, and the stream goes on", async (t) => {
   one.network.send("two", { ...heartbeat(), toReplica: 77 });
   one.network.send("two", heartbeat());
   await two.host.until(() => two.host.received.length === 1);
-  while (lines.length === 0) await nextTurn();
+  await eventually("the log entry", () => lines.length !== 0);
   assert.deepEqual(lines, ["A peer does not have a replica 77"]);
 });
 
@@ -162,8 +162,11 @@ test("health and clock of a peer are known when something came of it", async (t)
   assert.equal(one.network.isUp("two"), undefined);
   one.network.send("two", heartbeat());
   await two.host.until(() => two.host.received.length === 1);
-  while (one.network.clockOffsetUs("two") === undefined) await nextTurn();
-  while (one.network.isUp("two") !== true) await nextTurn();
+  await eventually(
+    "the clock offset of the peer",
+    () => one.network.clockOffsetUs("two") !== undefined,
+  );
+  await eventually("the peer to be up", () => one.network.isUp("two") === true);
   assert.ok(Math.abs(one.network.clockOffsetUs("two") ?? 1e9) < 1e6);
 });
 
@@ -172,17 +175,17 @@ test("a peer that is idle stays up: it answers when it is asked", async (t) => {
   one.network.send("two", heartbeat());
   one.network.send("two", append(1));
   await two.host.until(() => two.host.received.length === 2);
-  while (one.network.isUp("two") !== true) await nextTurn();
+  await eventually("the peer to be up", () => one.network.isUp("two") === true);
   const { pingIntervalMs = 0, pingTimeoutMs = 0 } = QUICK;
   // Longer than a peer may be silent.
   const silentMs = 2 * (pingIntervalMs + pingTimeoutMs);
   await new Promise((resolve) => setTimeout(resolve, silentMs));
-  while (one.network.isUp("two") !== true) await nextTurn();
+  await eventually("the peer to be up", () => one.network.isUp("two") === true);
   assert.deepEqual(one.host.lost, []);
 });
 
 async function sendAll(node: TestNode, envelope: ReturnType<typeof append>): Promise<void> {
-  while (!node.network.send("two", envelope)) await nextTurn();
+  await eventually("room in the send queue", () => node.network.send("two", envelope));
 }
 
 /** So long that no frame begins where another one of the same bytes does. */
@@ -204,7 +207,7 @@ test("a peer that answers and cannot reach this server is down, and the log says
   });
   one.network.send("two", heartbeat());
   await two.host.until(() => two.host.received.length === 1);
-  while (one.network.isUp("two") !== false) await nextTurn();
+  await eventually("the peer to be down", () => one.network.isUp("two") === false);
   one.network.isUp("two");
   const said = () => lines.filter((line) => line.includes("reach"));
   assert.equal(said().length, 1);
@@ -213,7 +216,7 @@ test("a peer that answers and cannot reach this server is down, and the log says
     /^A peer is reachable but cannot connect to this server, so it is considered down/,
   );
   isOpen.forOne = true;
-  while (one.network.isUp("two") !== true) await nextTurn();
+  await eventually("the peer to be up", () => one.network.isUp("two") === true);
   one.network.isUp("two");
   assert.deepEqual(said().slice(1), ["A peer can reach this server again"]);
 });
@@ -226,7 +229,10 @@ test("a peer that starts anew is dialled at once, whatever pause was due", async
   const one = await world.start("one", { limits: PATIENT });
   for (let start = 0; start < 3; start += 1) {
     const two = await world.start("two");
-    await until(() => two.network.isUp("one") === true && one.network.isUp("two") === true);
+    await eventually(
+      "the peers to connect",
+      () => two.network.isUp("one") === true && one.network.isUp("two") === true,
+    );
     assert.equal(one.network.send("two", append(start)), true);
     await two.host.until(() => two.host.received.length === 1);
     const losses = one.host.lost.length;

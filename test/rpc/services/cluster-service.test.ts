@@ -11,8 +11,9 @@ import {
   ServerHealth,
   ServerState,
 } from "../../../src/gen/proglog/v1/cluster_service_pb.ts";
+import { eventually } from "../../support/eventually.ts";
 import { memberAt } from "../../support/fake-cluster.ts";
-import { failsWith, GRPC, until, WAYS } from "../../support/in-process/api.ts";
+import { failsWith, GRPC, WAYS } from "../../support/in-process/api.ts";
 import {
   startPair,
   startServer,
@@ -261,5 +262,5 @@ test("a call that gives up is given up in the cluster", async (t) => {
     });
   const call = clientOf(leader).addServer({ address: "a:1" }, { timeoutMs: 100 });
   await assert.rejects(call);
-  await until(() => isGivenUp);
+  await eventually("the call to be canceled", () => isGivenUp);
 });

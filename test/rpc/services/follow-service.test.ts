@@ -12,13 +12,13 @@ import {
   FollowService,
 } from "../../../src/gen/proglog/v1/follow_service_pb.ts";
 import { recordOfValue } from "../../../src/topics/record.ts";
+import { eventually } from "../../support/eventually.ts";
 import {
   bodies,
   clientsOf,
   failsWith,
   startApi,
   text,
-  until,
   WAYS,
   type Way,
 } from "../../support/in-process/api.ts";
@@ -94,7 +94,7 @@ for (const way of WAYS) {
     topics.topic("other").append(record("c"));
     assert.equal(await stream.nextText(), "3 c");
     await stream.change([1]);
-    await until(() => topics.topic("default").openWaits === 0);
+    await eventually("no reader to wait", () => topics.topic("default").openWaits, { is: 0 });
     topics.topic("default").append(record("unseen"));
     await topics.delete("other");
     assert.equal(await stream.nextText(), "3 end TOPIC_NOT_FOUND");
@@ -193,7 +193,7 @@ test("subscriptions are limited, and those that end make room", async (t) => {
   const other = new Followed(port, { subscriptions: many.slice(0, 11) });
   assert.deepEqual(await failsWith(other.next(), "RATE_LIMITED"), { subscriptionCountMax: "1010" });
   stream.close();
-  await until(() => topics.topic("default").openWaits === 0);
+  await eventually("no reader to wait", () => topics.topic("default").openWaits, { is: 0 });
   const again = new Followed(port, { subscriptions: many.slice(0, 11) });
   await again.next();
   again.close();
@@ -246,11 +246,11 @@ test("any server changes a stream, and topics that others lead are read there", 
   leader.topics.topic("default").append(record("b"));
   assert.equal(await stream.nextText(), "1 b");
   await stream.change([1], [], elsewhere);
-  await until(() => leader.topics.topic("default").openWaits === 0);
+  await eventually("no reader to wait", () => leader.topics.topic("default").openWaits, { is: 0 });
   await stream.change([], [of(2, "default")], elsewhere);
-  await until(() => leader.topics.topic("default").openWaits === 1);
+  await eventually("one reader to wait", () => leader.topics.topic("default").openWaits, { is: 1 });
   stream.close();
-  await until(() => leader.topics.topic("default").openWaits === 0);
+  await eventually("no reader to wait", () => leader.topics.topic("default").openWaits, { is: 0 });
   await failsWith(stream.change([], [of(2, "default")], elsewhere), "FOLLOW_NOT_FOUND");
   stream.id = "nobody/0";
   await failsWith(stream.change([]), "FOLLOW_NOT_FOUND");
@@ -280,11 +280,11 @@ export async function run(transport, text, printed) {${lines.join("\n")}}\n`;
   const { run } = await import(pathToFileURL(program).href).finally(() => rmSync(program));
   const printed: string[] = [];
   const ended = failsWith(run(transport, text, printed), "DRAINING");
-  await until(() => topics.topic("default").openWaits === 2);
+  await eventually("the readers to wait", () => topics.topic("default").openWaits, { is: 2 });
   for (const key of ["order-18", "order-19", "order-17"]) {
     await log.produce({ topic: "default", records: [{ key: text(key), value: text(key) }] });
   }
-  await until(() => printed.length === 2);
+  await eventually("the printed records", () => printed.length, { is: 2 });
   assert.deepEqual(printed.toSorted(), ["1: order-17", "2: order-18"]);
   state.drain();
   await ended;
@@ -295,7 +295,7 @@ test("a drain ends the stream with its reason, and not each subscription", async
   const stream = new Followed(port, { subscriptions: [of(1, "default")] });
   await stream.next();
   await stream.next();
-  await until(() => topics.topic("default").openWaits === 1);
+  await eventually("one reader to wait", () => topics.topic("default").openWaits, { is: 1 });
   const ended = failsWith(stream.next(), "DRAINING");
   state.drain();
   await ended;

@@ -12,7 +12,8 @@ import {
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { PollQueue } from "../../../src/topics/groups/poll-queue.ts";
-import { failsWith, GRPC, until, WAYS } from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
+import { failsWith, GRPC, WAYS } from "../../support/in-process/api.ts";
 import { startNode } from "../../support/in-process/node-api.ts";
 
 interface World {
@@ -284,7 +285,9 @@ test("a member that waits gets a record with the entry that appends it", async (
   const polls = t.mock.method(PollQueue.prototype, "add").mock;
   for (const value of ["1", "2", "3"]) {
     const waiting = groups.receive({ ...IN_GROUP, member: `m${value}`, wait: { seconds: 60n } });
-    await until(() => polls.calls.some(({ arguments: [poll] }) => poll.member === `m${value}`));
+    await eventually("the poll of the member", () =>
+      polls.calls.some(({ arguments: [poll] }) => poll.member === `m${value}`),
+    );
     const before = node.appliedEntries;
     await log.produce({ topic: "default", records: [{ value: new TextEncoder().encode(value) }] });
     const { records } = await waiting;

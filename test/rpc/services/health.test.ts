@@ -6,7 +6,8 @@ import {
   HealthCheckResponse_ServingStatus as Status,
 } from "../../../src/gen/health/v1/health_pb.ts";
 import { ServingState } from "../../../src/service/serving-state.ts";
-import { failsWith, GRPC, startApi, until, WAYS } from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
+import { failsWith, GRPC, startApi, WAYS } from "../../support/in-process/api.ts";
 import { request } from "../../support/in-process/ports.ts";
 
 const SERVICES = [
@@ -65,7 +66,7 @@ test("a server that recovers says so, and then that it serves", async (t) => {
       if (status === Status.SERVING) return;
     }
   })();
-  await until(() => seen.length === 1);
+  await eventually("the calls to arrive", () => seen.length, { is: 1 });
   recovered();
   assert.deepEqual(await ready(port), [503, "waiting for: listener\n"]);
   published();

@@ -12,7 +12,7 @@ import {
   ProduceStreamRequestSchema,
 } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { killLeftovers } from "../../support/child-process/cli.ts";
-import { until } from "../../support/child-process/cluster.ts";
+import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
 import { makeFolder, RealServer, removeFolder } from "../../support/in-process/server.ts";
 
@@ -31,7 +31,7 @@ before(async () => {
     RealServer.start(join(dir, `${at}`), ["--listen", address, ...flags]),
   );
   servers.push(...(await Promise.all(started)));
-  await until("a healthy cluster", 60_000, async () => {
+  await eventually("a healthy cluster", async () => {
     const { problems, servers: count } = await call("ClusterService/GetStatus", {});
     return (problems?.length === 0 && count === 3) || undefined;
   });
@@ -328,11 +328,7 @@ test("while a partition has no leader the others work, and errors name it", asyn
     );
     return partitions.filter(({ status }: Json) => status !== undefined).length;
   };
-  await until(
-    "all partitions to have leaders",
-    60_000,
-    async () => (await countKnown()) === 240 || undefined,
-  );
+  await eventually("all partitions to have leaders", async () => (await countKnown()) === 240);
   const get = (headers = {}) =>
     call("TopicService/GetTopic", { topic, includePartitions: true }, headers);
   const lost = (await get()).partitions.flatMap(({ partition, status }: Json) =>
@@ -357,7 +353,7 @@ test("while a partition has no leader the others work, and errors name it", asyn
   }
   assert.match(updated.message, new RegExp(`except partitions ${lost.join(", ")}; repeat it`));
   assert.equal(updated.metadata.outcome, "unknown");
-  await until("the server to be seen as down", 60_000, async () => {
+  await eventually("the server to be seen as down", async () => {
     return (await call("ClusterService/GetStatus", {})).serversDown === 1 || undefined;
   });
   const known = await countKnown({ "connect-timeout-ms": "6000" });

@@ -2,30 +2,31 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { request as httpRequest } from "node:http";
 import { type TestContext, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "@connectrpc/connect";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { Intake } from "../../../src/service/admission/intake.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
 import type { RequestLimits } from "../../../src/service/limits.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
-import { clientsOf, collect, GRPC, startApi, until, WAYS } from "../../support/in-process/api.ts";
+import { eventually } from "../../support/eventually.ts";
+import { clientsOf, collect, GRPC, startApi, WAYS } from "../../support/in-process/api.ts";
 import { connect2, request } from "../../support/in-process/ports.ts";
 import { assertReason, callOn, envelope, produceRequest } from "../../support/raw-calls.ts";
-import { ignoreStalls } from "../../support/stalls.ts";
+import { advanceThrough } from "../../support/simulated/clock.ts";
 
 const VALUE = new Uint8Array(600 * KIB);
 const RECORDS = [{ value: VALUE }];
 const PRODUCE = { path: "/proglog.v1.LogService/Produce", type: "application/grpc" };
 
-/** A server with room for a few large messages. Its appends wait for `open`. */
+/** A server with room for a few large messages. Its appends wait for `open`, and its clock for the test. */
 async function start(t: TestContext, more: Partial<RequestLimits> = {}) {
   const calls: RequestContext[] = [];
+  const clock = new SimClock();
   const limits = { intakeBytesMax: 2 * MIB, bodyBytesMax: 20 * MIB, ...more };
   const http = { streamWindowBytes: 64 * KIB };
   const api = await startApi(
     t,
-    { limits, hook: (call) => void calls.push(call) },
+    { clock, limits, hook: (call) => void calls.push(call) },
     { limits: http },
   );
   const topic = api.topics.topic("default");
@@ -39,7 +40,7 @@ async function start(t: TestContext, more: Partial<RequestLimits> = {}) {
     held.count -= 1;
     return await produce(...args);
   };
-  return { ...api, calls, held, open: gate.resolve, topic };
+  return { ...api, calls, clock, held, open: gate.resolve, topic };
 }
 
 type Started = Awaited<ReturnType<typeof start>>;
@@ -53,7 +54,10 @@ async function checkBackPressure(
   send: () => Promise<unknown>,
 ) {
   const sent = Promise.all(Array.from({ length: MESSAGES }, send));
-  await until(() => calls.length === MESSAGES && held.count >= 2);
+  await eventually(
+    "all calls to arrive and two appends to be held",
+    () => calls.length === MESSAGES && held.count >= 2,
+  );
   open();
   await sent;
   assert.equal(topic.status().nextOffset, MESSAGES);
@@ -62,7 +66,6 @@ async function checkBackPressure(
 
 for (const way of WAYS) {
   test(`large messages wait for room instead of being refused: ${way.name}`, async (t) => {
-    ignoreStalls(t);
     const api = await start(t);
     const { log } = clientsOf(api.port, way);
     await checkBackPressure(api, () => log.produce({ topic: "default", records: RECORDS }));
@@ -79,14 +82,16 @@ test("so do those of streams of batches", async (t) => {
   const sent = Promise.all(
     Array.from({ length: MESSAGES }, () => collect(log.produceStream(requests()))),
   );
-  await until(() => api.calls.length === MESSAGES && api.held.count >= 2);
+  await eventually(
+    "all calls to arrive and two appends to be held",
+    () => api.calls.length === MESSAGES && api.held.count >= 2,
+  );
   api.open();
   await sent;
   assert.equal(api.topic.status().nextOffset, MESSAGES);
 });
 
 test("so do JSON and the bodies of /streams", async (t) => {
-  ignoreStalls(t);
   const json = JSON.stringify({
     topic: "default",
     records: [{ value: Buffer.from(VALUE).toString("base64") }],
@@ -103,30 +108,43 @@ test("so do JSON and the bodies of /streams", async (t) => {
 });
 
 test("the body of a waiting HTTP/1.1 request stays in the socket", async (t) => {
-  ignoreStalls(t);
-  const { calls, held, open, port } = await start(t);
   const body = produceRequest(1000 * KIB);
   const headers = { "content-type": "application/proto", "content-length": body.length };
-  // Many clients send the header in a packet of its own.
-  const requests = Array.from({ length: MESSAGES }, () =>
-    httpRequest({
-      port,
-      host: "127.0.0.1",
-      path: PRODUCE.path,
-      method: "POST",
-      headers,
-      agent: false,
-    }),
-  );
-  for (const one of requests) one.flushHeaders();
-  await until(() => calls.length === MESSAGES);
-  const sent = requests.map((one) => once(one.end(body), "response"));
-  await until(() => held.count === 2);
-  await sleep(200);
-  const complete = calls.filter(({ origin }) => origin.connection.bytesRead > body.length);
-  open();
-  for (const [response] of await Promise.all(sent)) assert.equal(response.resume().statusCode, 200);
-  assert.ok(complete.length <= 4, `${complete.length} bodies were read`);
+  /** Sends the bodies to a new server, and waits until it holds `heldCount` appends. */
+  async function send(limits: Partial<RequestLimits>, heldCount: number) {
+    const { calls, held, open, port } = await start(t, limits);
+    const requests = Array.from({ length: MESSAGES }, () =>
+      httpRequest({
+        port,
+        host: "127.0.0.1",
+        path: PRODUCE.path,
+        method: "POST",
+        headers,
+        agent: false,
+      }),
+    );
+    // Many clients send the header in a packet of its own.
+    for (const one of requests) one.flushHeaders();
+    await eventually("the calls to arrive", () => calls.length, { is: MESSAGES });
+    const sent = requests.map((one) => once(one.end(body), "response"));
+    await eventually("the appends to be held", () => held.count, { is: heldCount });
+    return {
+      countRead: () =>
+        calls.filter(({ origin }) => origin.connection.bytesRead > body.length).length,
+      async finish() {
+        open();
+        for (const [response] of await Promise.all(sent))
+          assert.equal(response.resume().statusCode, 200);
+      },
+    };
+  }
+  const full = await send({}, 2);
+  // While a server with room reads later bodies, the first one has had the time to do so too, however slow this process is.
+  const control = await send({ intakeBytesMax: 16 * MIB, bodyBytesMax: 64 * MIB }, MESSAGES);
+  const counts = [full.countRead(), control.countRead()];
+  await full.finish();
+  await control.finish();
+  assert.deepEqual(counts, [2, MESSAGES]);
 });
 
 test("a small request does not wait behind large ones", async (t) => {
@@ -135,33 +153,44 @@ test("a small request does not wait behind large ones", async (t) => {
   const sent = Promise.all(
     Array.from({ length: 5 }, () => log.produce({ topic: "default", records: RECORDS })),
   );
-  await until(() => calls.length === 5 && held.count >= 2);
+  await eventually(
+    "all calls to arrive and two appends to be held",
+    () => calls.length === 5 && held.count >= 2,
+  );
   assert.equal((await topics.getTopic({ topic: "default" })).status?.nextOffset, 0n);
   open();
   await sent;
 });
 
 test("a message that finds no room in time is refused, and the room is not lost", async (t) => {
-  ignoreStalls(t);
-  const { held, open, port } = await start(t, { intakeBytesMax: 700 * KIB, intakeWaitMs: 50 });
+  const { clock, held, open, port } = await start(t, {
+    intakeBytesMax: 700 * KIB,
+    intakeWaitMs: 50,
+  });
   const session = await connect2(t, port);
   const call = { ...PRODUCE, body: envelope(produceRequest(VALUE.length)) };
   const first = callOn(session, call);
-  await until(() => held.count === 1);
-  assertReason(await callOn(session, call), "RATE_LIMITED", Code.ResourceExhausted);
+  await eventually("the calls to be held", () => held.count, { is: 1 });
+  assertReason(
+    await advanceThrough(clock, callOn(session, call)),
+    "RATE_LIMITED",
+    Code.ResourceExhausted,
+  );
   open();
   assert.ifError((await first).error);
   assert.ifError((await callOn(session, call)).error);
 });
 
 test("a message that finds no room before its deadline is refused by the name of the budget", async (t) => {
-  ignoreStalls(t);
-  const { held, open, port } = await start(t, { intakeBytesMax: 700 * KIB });
+  const { clock, held, open, port } = await start(t, { intakeBytesMax: 700 * KIB });
   const session = await connect2(t, port);
   const call = { ...PRODUCE, body: envelope(produceRequest(VALUE.length)) };
   const first = callOn(session, call);
-  await until(() => held.count === 1);
-  const late = await callOn(session, { ...call, headers: { "grpc-timeout": "1500m" } });
+  await eventually("the calls to be held", () => held.count, { is: 1 });
+  const late = await advanceThrough(
+    clock,
+    callOn(session, { ...call, headers: { "grpc-timeout": "1500m" } }),
+  );
   assertReason(late, "RATE_LIMITED", Code.ResourceExhausted);
   open();
   assert.ifError((await first).error);

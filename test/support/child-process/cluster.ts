@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as pause } from "node:timers/promises";
+import { eventually } from "../eventually.ts";
 import { freePort } from "../free-port.ts";
 import { FakeClock } from "./cluster-clock.ts";
 import { SmallDisk } from "./cluster-disk.ts";
@@ -8,7 +8,6 @@ import { ClusterNetwork } from "./cluster-network.ts";
 import { ClusterNode } from "./cluster-node.ts";
 import { runCommand } from "./server.ts";
 
-const POLL_MS = 100;
 const SETTLED_MS_MAX = 60_000;
 
 export interface ClusterOptions {
@@ -226,17 +225,7 @@ export class ClusterProcesses {
   }
 }
 
-/** Polls until there is something. @throws when it takes longer than `msMax` */
-export async function until<T>(
-  what: string,
-  msMax: number,
-  look: () => Promise<T | undefined>,
-): Promise<T> {
-  const giveUpAt = performance.now() + msMax;
-  for (;;) {
-    const found = await look();
-    if (found !== undefined) return found;
-    if (performance.now() > giveUpAt) throw new Error(`Waited ${msMax} ms for ${what}`);
-    await pause(POLL_MS);
-  }
+/** @deprecated Call {@link eventually}. */
+export function until<T>(what: string, deadlineMs: number, check: () => Promise<T | undefined>) {
+  return eventually(what, check, { deadlineMs });
 }

@@ -171,11 +171,6 @@ export async function collect<T>(stream: AsyncIterable<T>): Promise<T[]> {
   return items;
 }
 
-/** Resolves when `condition` holds; polls, since it is about another task's progress. */
-export async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setTimeout(resolve, 2));
-}
-
 export const text = (value: string): Uint8Array => new TextEncoder().encode(value);
 
 /** A logger that remembers. */

@@ -6,6 +6,7 @@ import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { openPort as open, type Port, type PortOptions } from "../../../src/http/port.ts";
 import { type HttpStream, reply, type StreamHandler } from "../../../src/http/stream.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
+import { eventually } from "../eventually.ts";
 
 /** Opens a port for one test and closes it afterwards. */
 export async function openPort(
@@ -217,9 +218,10 @@ export class RawConnection {
   }
 
   async receivesAnyOf(texts: readonly string[]): Promise<void> {
-    while (!texts.some((text) => this.#received.includes(text))) {
+    await eventually(`one of ${JSON.stringify(texts)}`, () => {
+      if (texts.some((text) => this.#received.includes(text))) return true;
       if (this.socket.destroyed) throw new Error(`Closed after: ${this.#received}`);
-      await new Promise((resolve) => setTimeout(resolve, 5));
-    }
+      return false;
+    });
   }
 }

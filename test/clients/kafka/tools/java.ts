@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Program } from "../../../../bench/compare/install.ts";
 import { ServerProcess } from "../../../../bench/compare/server-process.ts";
-import { until } from "../../../support/child-process/cluster.ts";
+import { eventually, succeeds } from "../../../support/eventually.ts";
 import { installJars, JVM_FLAGS, KAFKA_VERSION } from "../install.ts";
 
 /** The file connectors, MirrorMaker 2 and the examples of Streams come from this release. */
@@ -81,20 +81,16 @@ export class JavaPrograms {
 
   /** Repeats `check` until it does not throw. Fails with its last error, or as soon as a program has exited. */
   async eventually(what: string, check: () => Promise<unknown>): Promise<void> {
-    let last = "";
+    const attempt = succeeds(check);
     const look = async () => {
       for (const process of this.#processes) process.assertRunning();
-      try {
-        await check();
-        return true;
-      } catch (error) {
-        last = (error as Error).message.slice(0, 2_000);
-        await pause(POLL_MS);
-        return undefined;
-      }
+      const result = await attempt();
+      // Most checks start a Java program.
+      if (result !== true) await pause(POLL_MS);
+      return result;
     };
-    await until(what, WAIT_MS_MAX, look).catch((error: Error) => {
-      throw new Error(`${error.message}\n${last}\nThe logs are in ${this.#dir}`);
+    await eventually(what, look, { deadlineMs: WAIT_MS_MAX }).catch((error: Error) => {
+      throw new Error(`${error.message}\nThe logs are in ${this.#dir}`);
     });
   }
 }

@@ -9,7 +9,8 @@ import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Program } from "../../../../bench/compare/install.ts";
 import type { ServerProcess } from "../../../../bench/compare/server-process.ts";
-import { type ClusterProcesses, until } from "../../../support/child-process/cluster.ts";
+import type { ClusterProcesses } from "../../../support/child-process/cluster.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { installKcat } from "../install.ts";
 import { withServers } from "../servers.ts";
 import type { Suite } from "../suite.ts";
@@ -127,12 +128,16 @@ class FaultRun {
           restarting.map((one) => one.kill("SIGTERM").then(() => one.launch())),
         );
       }
-      const leader = await until("a leader", LEADER_MS_MAX, async () => {
-        const leaders = await findLeaders(this.#someAddress(), [TOPIC]);
-        const partition = Math.floor(count / 2) % PARTITION_COUNT;
-        const address = count % 2 === 0 ? leaders.controller : leaders.partitions[partition];
-        return this.#cluster.nodes.find((node) => node.address === address);
-      });
+      const leader = await eventually(
+        "a leader",
+        async () => {
+          const leaders = await findLeaders(this.#someAddress(), [TOPIC]);
+          const partition = Math.floor(count / 2) % PARTITION_COUNT;
+          const address = count % 2 === 0 ? leaders.controller : leaders.partitions[partition];
+          return this.#cluster.nodes.find((node) => node.address === address);
+        },
+        { deadlineMs: LEADER_MS_MAX },
+      );
       await leader.kill();
       await pause(DOWN_MS);
       await this.#cluster.restart(leader);
