@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually } from "../support/eventually.ts";
 import { request } from "../support/in-process/ports.ts";
-import { startServer } from "./real-access.ts";
+import { startServer } from "../support/in-process/start-server.ts";
 
 test("each change of a consumer group is logged with its name, and its members' work is not", async (t) => {
   const { call, lines } = await startServer(t);

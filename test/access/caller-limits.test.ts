@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Code } from "@connectrpc/connect";
 import { connect2 } from "../support/in-process/ports.ts";
+import { startServer } from "../support/in-process/start-server.ts";
 import { assertReason, callOn, envelope } from "../support/raw-calls.ts";
-import { startServer } from "./real-access.ts";
 
 /** Calls until one is refused. With a limit of one a second, a slow machine needs a few more. */
 async function untilLimited(call: () => Promise<string>, countMax: number): Promise<void> {

@@ -6,7 +6,7 @@ import { connect as connectHttp2 } from "node:http2";
 import { connect } from "node:net";
 import { test } from "node:test";
 import { eventually } from "../support/eventually.ts";
-import { startServer } from "./real-access.ts";
+import { startServer } from "../support/in-process/start-server.ts";
 
 test("HTTP connections of a revoked token give way at the limit, and those of others stay", async (t) => {
   const { call, server, token } = await startServer(t, () => ({ "connections-max": "6" }));

@@ -19,8 +19,8 @@ import { EndUser } from "../../src/service/admission/end-users.ts";
 import { ResponseBudget } from "../../src/service/admission/response-budget.ts";
 import { REQUEST_LIMITS } from "../../src/service/limits.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
+import { type HeaderFields, startServer } from "../support/in-process/start-server.ts";
 import { ownKeys, Provider } from "./issuers.ts";
-import { type HeaderFields, startServer } from "./real-access.ts";
 
 const provider = new Provider("own");
 

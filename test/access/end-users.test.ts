@@ -7,8 +7,8 @@ import { connect } from "proglog";
 import { AccessService, Action } from "../../src/gen/proglog/v1/access_service_pb.ts";
 import { clientsOf, failsWith, GRPC } from "../support/in-process/api.ts";
 import { startGuarded } from "../support/in-process/guarded-api.ts";
+import { startServer } from "../support/in-process/start-server.ts";
 import { Issuer } from "./matrix/callers.ts";
-import { startServer } from "./real-access.ts";
 
 test("one stored grant gives every user of an issuer their own keys", async (t) => {
   const issuer = await Issuer.create();

@@ -10,8 +10,8 @@ import { actionsOf } from "../../src/access/grants.ts";
 import { findSharedKeys } from "../../src/access/issuer-names.ts";
 import { parseIssuers } from "../../src/server/jwt-issuers.ts";
 import { resolveSettings } from "../../src/server/load-settings.ts";
+import { type HeaderFields, startServer } from "../support/in-process/start-server.ts";
 import { ownKeys, Provider, writeIssuers } from "./issuers.ts";
-import { type HeaderFields, startServer } from "./real-access.ts";
 
 const [own, auth0, keycloak] = ["own", "auth0", "keycloak"].map((name) => new Provider(name)) as [
   Provider,

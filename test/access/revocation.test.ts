@@ -13,9 +13,9 @@ import { ConsumeRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts
 import { eventually } from "../support/eventually.ts";
 import { infoOf } from "../support/in-process/api.ts";
 import { connect2 } from "../support/in-process/ports.ts";
+import { type HeaderFields, startServer } from "../support/in-process/start-server.ts";
 import { callOn, envelope, produceRequest } from "../support/raw-calls.ts";
 import { Issuer } from "./matrix/callers.ts";
-import { type HeaderFields, startServer } from "./real-access.ts";
 
 const HOUR_MS = 3_600_000;
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { type HeaderFields, startServer } from "../support/in-process/start-server.ts";
 import { ownKeys, Provider, writeIssuers } from "./issuers.ts";
-import { type HeaderFields, startServer } from "./real-access.ts";
 
 const auth0 = new Provider("auth0");
 

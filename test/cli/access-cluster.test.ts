@@ -7,10 +7,12 @@ import { after, before, test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { PeerService } from "../../src/gen/proglog/internal/v1/peer_service_pb.ts";
-import { CliProcess, killLeftovers, runCli } from "../support/child-process/cli.ts";
+import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
+import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
 import { failsWith } from "../support/in-process/api.ts";
-import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
+import { runCli } from "../support/in-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 let dir = "";
 before(() => {

@@ -10,10 +10,11 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { SignJWT } from "jose";
-import { CliProcess, type CliResult, killLeftovers, runCli } from "../support/child-process/cli.ts";
+import { CliProcess, type CliResult, killLeftovers } from "../support/child-process/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { MemoryLogger } from "../support/in-process/api.ts";
+import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 let dir = "";

@@ -5,9 +5,11 @@ import { createHash } from "node:crypto";
 import { cpSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { killLeftovers, runCli } from "../support/child-process/cli.ts";
+import { killLeftovers } from "../support/child-process/cli.ts";
+import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
-import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
+import { runCli } from "../support/in-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { flipByte } from "./support/log-folder.ts";
 
 let dir = "";

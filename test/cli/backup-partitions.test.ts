@@ -5,7 +5,8 @@ import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { EXIT } from "../../src/cli/errors.ts";
-import { killLeftovers, runCli } from "../support/child-process/cli.ts";
+import { killLeftovers } from "../support/child-process/cli.ts";
+import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 // Goal: the commands for backups and for data directories treat a partitioned topic as one. Method: a server is backed

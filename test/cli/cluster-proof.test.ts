@@ -8,10 +8,10 @@ import { after, before, test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { PeerService } from "../../src/gen/proglog/internal/v1/peer_service_pb.ts";
-import { runCli } from "../support/child-process/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { failsWith, MemoryLogger } from "../support/in-process/api.ts";
+import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 let dir = "";

@@ -5,9 +5,9 @@ import { type TestContext, test } from "node:test";
 import { ProglogError } from "../../src/base/errors.ts";
 import type { ReplicaInfo } from "../../src/cluster/cluster-view.ts";
 import { REPORT } from "../rpc/peer/peer-world.ts";
-import { runCli } from "../support/child-process/cli.ts";
 import { memberAt } from "../support/fake-cluster.ts";
-import { startServer } from "../support/in-process/fake-cluster-api.ts";
+import { runCli } from "../support/in-process/cli.ts";
+import { startClusterApi } from "../support/in-process/fake-cluster-api.ts";
 import { ignoreStalls } from "../support/stalls.ts";
 
 // Goal: what people are told of a cluster, and what is asked of it. Method: the commands against
@@ -16,7 +16,7 @@ import { ignoreStalls } from "../support/stalls.ts";
 const [ONE, TWO, THREE] = ["11aa-one", "11aa-two", "22bb-three"] as const;
 
 async function startCluster(t: TestContext) {
-  const server = await startServer(t, ONE);
+  const server = await startClusterApi(t, ONE);
   const { cluster } = server;
   cluster.memberList = [
     { ...memberAt(ONE, server.address), zone: "a" },

@@ -8,7 +8,7 @@ import {
 } from "../../src/cli/command.ts";
 import { UsageError } from "../../src/cli/errors.ts";
 import { COMMANDS, helpText } from "../../src/cli/main.ts";
-import { runCli } from "../support/child-process/cli.ts";
+import { runCli } from "../support/in-process/cli.ts";
 
 function refusal(line: string): string {
   try {

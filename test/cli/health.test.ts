@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
-import { runCli } from "../support/child-process/cli.ts";
+import { runCli } from "../support/in-process/cli.ts";
 
 test("health exits with 0 when the server is ready, else with 5 and the reason", async (t) => {
   let status = 200;

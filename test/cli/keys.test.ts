@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
-import { CliProcess, killLeftovers, runCli } from "../support/child-process/cli.ts";
+import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
+import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { StubServer } from "./support/stub-server.ts";
 

@@ -11,7 +11,7 @@ import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
 import { writeCheckpoint } from "../../src/storage/checkpoint.ts";
 import { decodeRecord } from "../../src/storage/frame.ts";
 import { Log } from "../../src/storage/log.ts";
-import { runCli } from "../support/child-process/cli.ts";
+import { runCli } from "../support/in-process/cli.ts";
 import { flipByte, LogFolder, NUMBERED, SEGMENT_RECORDS } from "./support/log-folder.ts";
 import { StubServer } from "./support/stub-server.ts";
 

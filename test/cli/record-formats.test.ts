@@ -10,8 +10,8 @@ import { parseStartPlace } from "../../src/cli/selection.ts";
 import { parseTime, printTime } from "../../src/cli/time.ts";
 import { ConsumedRecord } from "../../src/client-core/consumed-record.ts";
 import { ConsumedRecordSchema, RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
-import { runCli } from "../support/child-process/cli.ts";
 import fc, { anyText } from "../support/fast-check.ts";
+import { runCli } from "../support/in-process/cli.ts";
 
 /** Collects what would be printed. */
 class Collected {

@@ -6,7 +6,8 @@ import { gzipSync } from "node:zlib";
 import { create } from "@bufbuild/protobuf";
 import { type Record as LogRecord, RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { IS_BUN } from "../../src/platform/runtime.ts";
-import { CliProcess, killLeftovers, runCli, runProcess } from "../support/child-process/cli.ts";
+import { CliProcess, killLeftovers, runProcess } from "../support/child-process/cli.ts";
+import { runCli } from "../support/in-process/cli.ts";
 import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { refusal, StubServer } from "./support/stub-server.ts";
 

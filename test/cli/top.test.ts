@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Rates } from "../../src/cluster/cluster-view.ts";
 import { REPORT } from "../rpc/peer/peer-world.ts";
-import { runCli } from "../support/child-process/cli.ts";
 import { memberAt } from "../support/fake-cluster.ts";
-import { startServer } from "../support/in-process/fake-cluster-api.ts";
+import { runCli } from "../support/in-process/cli.ts";
+import { startClusterApi } from "../support/in-process/fake-cluster-api.ts";
 
 const RATES: Rates = {
   appends: 250.4,
@@ -19,7 +19,7 @@ const RATES: Rates = {
 };
 
 test("top shows calls, bytes, latency and lag by server and topic, once when it is no terminal", async (t) => {
-  const { address, cluster } = await startServer(t, "one");
+  const { address, cluster } = await startClusterApi(t, "one");
   cluster.memberList = [memberAt("one", "one:8400"), { ...memberAt("two"), isUp: false }];
   cluster.reports.set("one", {
     ...REPORT,

@@ -6,9 +6,10 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { ownKeys, Provider, writeIssuers } from "../access/issuers.ts";
 import { killLeftovers } from "../support/child-process/cli.ts";
+import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
 import { lastingAddress } from "../support/free-port.ts";
-import { makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
+import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 

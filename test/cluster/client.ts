@@ -5,7 +5,7 @@ import type { Topic } from "../../src/topics/topics.ts";
 import { integerFrom } from "../support/prng.ts";
 import type { Life } from "../support/simulated/node.ts";
 import { attempt, type Failed } from "./attempt.ts";
-import { type SentBatch, TopicModel, type World } from "./world.ts";
+import { type NodeModel, type SentBatch, TopicModel } from "./node-model.ts";
 
 /** What a client remembers of its producer on one topic. */
 interface Session {
@@ -28,11 +28,11 @@ const EXPECTED = new Set(["DRAINING", "DISK_FAILED", "DISK_FULL", "INTERNAL"]);
 /** One client: does one thing after the other, and tells the world what it learns. */
 export class Client {
   readonly #id: string;
-  readonly #world: World;
+  readonly #world: NodeModel;
   readonly #random: () => number;
   readonly #sessions = new Map<number, Session>();
 
-  constructor(id: string, world: World, random: () => number) {
+  constructor(id: string, world: NodeModel, random: () => number) {
     this.#id = id;
     this.#world = world;
     this.#random = random;

@@ -9,7 +9,7 @@ import { integerFrom, makeRandom } from "../support/prng.ts";
 import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
 import { texts } from "../support/simulated/node.ts";
 import { Client } from "./client.ts";
-import { TopicModel, World } from "./world.ts";
+import { NodeModel, TopicModel } from "./node-model.ts";
 
 /** What the node does to change the disk. */
 const CHANGES = ["write", "open", "truncate", "rename", "remove", "removeDir", "makeDir"] as const;
@@ -25,7 +25,7 @@ interface Place {
 /** Runs clients on a disk that fails once, at the operation `at` of that kind; then compares. */
 async function runWithFault({ op, at, seed }: Place, code: string): Promise<boolean> {
   const random = makeRandom(at * 31 + op.length + seed * 1_000);
-  const world = new World();
+  const world = new NodeModel();
   world.topics.set("default", new TopicModel("default", 1, {}));
   const clients = [0, 1, 2].map((number) => new Client(`c${number}`, world, random));
   let fs = new SimFileSystem(random);

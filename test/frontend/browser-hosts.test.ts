@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Code } from "@connectrpc/connect";
 import { BrowserHosts } from "../../src/frontend/browser-hosts.ts";
-import { startServer } from "../access/real-access.ts";
 import { connect2, request } from "../support/in-process/ports.ts";
+import { startServer } from "../support/in-process/start-server.ts";
 import { assertReason, callOn, produceRequest } from "../support/raw-calls.ts";
 
 const CHROME = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 Chrome/156.0.0.0 Safari/537.36";

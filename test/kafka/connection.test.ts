@@ -23,7 +23,7 @@ import {
 } from "../../src/kafka/gen/messages.ts";
 import { SystemClock } from "../../src/platform/runtime.ts";
 import { Provider } from "../access/issuers.ts";
-import { runCli } from "../support/child-process/cli.ts";
+import { runCli } from "../support/in-process/cli.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
 import { commit, heartbeat, joinAlone } from "./support/groups.ts";
 import { secretOf, startKafka } from "./support/server.ts";

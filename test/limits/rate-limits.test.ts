@@ -7,8 +7,8 @@ import { create, type DescMethod } from "@bufbuild/protobuf";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { GRPC } from "../access/matrix/encodings.ts";
 import type { HttpRequest } from "../access/matrix/sender.ts";
-import { startServer } from "../access/real-access.ts";
 import { connect2 } from "../support/in-process/ports.ts";
+import { startServer } from "../support/in-process/start-server.ts";
 
 // After one request, these limits allow no other one within the deadline, so it is refused without a wait.
 const DEADLINE = { "grpc-timeout": "60S", "connect-timeout-ms": "60000" };

@@ -21,7 +21,7 @@ const VOTERS = [1, 2, 3];
 const MESSAGES_MAX = 500;
 
 /** Five replicas, a network and disks that do as a seed says. */
-class World {
+class ReplicaSimulation {
   readonly #random: () => number;
   readonly #replicas = new Map<number, CoreReplica>();
   #network: CoreMessage[] = [];
@@ -192,7 +192,7 @@ class World {
 
 for (const seed of seedsFromEnv(SEEDS)) {
   test(`whatever happens, all apply the same; SEED=${seed}`, () => {
-    const world = new World(seed);
+    const world = new ReplicaSimulation(seed);
     for (let steps = 0; steps < STEPS; steps += 1) world.step();
     const before = world.committedCount;
     const applied = world.heal();

@@ -10,7 +10,7 @@ import { createClient } from "@connectrpc/connect";
 import { extract } from "tar";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { FEATURE_LEVEL } from "../../src/metadata/feature-levels.ts";
-import { runCli } from "../support/child-process/cli.ts";
+import { runCli } from "../support/in-process/cli.ts";
 import { ARCHIVED as WITH_ID_BASES } from "./2df47694/folders.ts";
 import { ARCHIVED as IN_PIECES } from "./b06a3a58/folders.ts";
 import { ARCHIVED, RESTORED } from "./ce4060f/folders.ts";

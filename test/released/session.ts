@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { WireClient } from "../kafka/support/wire-client.ts";
-import { runCli } from "../support/child-process/cli.ts";
 import { runCommand } from "../support/child-process/server.ts";
+import { runCli } from "../support/in-process/cli.ts";
 
 export type Json = { readonly [field: string]: unknown };
 

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { runCli } from "../support/child-process/cli.ts";
+import { runCli } from "../support/in-process/cli.ts";
 import { withServer } from "./with-server.ts";
 
 // Goal: base64 with line ends, which version 0.1.0 decoded correctly, is accepted wherever bytes are written as text.

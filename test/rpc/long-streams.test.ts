@@ -27,9 +27,9 @@ import {
   SERVICE,
   STEP_MS,
   Stream2,
-  startWorld,
+  startSteppedApi,
   TAIL,
-} from "./stepped-world.ts";
+} from "./stepped-api.ts";
 
 // Goal: what lasts may last, as long as its client is there, and no longer. Method: the
 // clock of the whole server is stepped by hand, so that hours pass within a test.
@@ -59,7 +59,7 @@ for (const direct of [true, false]) {
   const path = direct ? "direct path" : "library";
 
   test(`a tail over HTTP/2 with nothing to say lives for hours, and gets heartbeats (${path})`, async (t) => {
-    const world = await startWorld(t, { direct });
+    const world = await startSteppedApi(t, { direct });
     const session = await connect2(t, world.port);
     const tail = new Stream2(session, "ConsumeStream");
     tail.end(TAIL);
@@ -81,7 +81,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a tail over HTTP/1.1 with nothing to say lives for hours, and gets heartbeats (${path})`, async (t) => {
-    const world = await startWorld(t, { direct });
+    const world = await startSteppedApi(t, { direct });
     const connection = await RawConnection.open(t, world.port);
     let bytes: Uint8Array = new Uint8Array(0);
     connection.socket.on("data", (chunk: Buffer) => {
@@ -108,7 +108,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a stream of batches that is silent for hours goes on where it was (${path})`, async (t) => {
-    const world = await startWorld(t, { direct });
+    const world = await startSteppedApi(t, { direct });
     const session = await connect2(t, world.port);
     const { stream, batch, answers } = await produceOne(session);
     await pass(world, 2 * HOUR_MS, () => carry2(session));
@@ -119,7 +119,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a stream of batches that is silent inside of one is ended (${path})`, async (t) => {
-    const world = await startWorld(t, { direct });
+    const world = await startSteppedApi(t, { direct });
     const session = await connect2(t, world.port);
     const { stream, batch, answers } = await produceOne(session);
     stream.write(batch.subarray(0, 3));
@@ -130,7 +130,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a client that is half gone is noticed, and its tail ends (${path})`, async (t) => {
-    const world = await startWorld(t, { direct });
+    const world = await startSteppedApi(t, { direct });
     const mute = await RawConnection.open(t, world.port);
     mute.socket.write(
       concat([
@@ -152,7 +152,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a drain tells a tail and its connection to go (${path})`, async (t) => {
-    const world = await startWorld(t, { direct });
+    const world = await startSteppedApi(t, { direct });
     const session = await connect2(t, world.port);
     const goaway = new Promise((resolve) => session.once("goaway", resolve));
     const closed = new Promise((resolve) => session.once("close", resolve));

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { Log } from "../../src/gen/log/v1/log_pb.ts";
 import { clientsOf, collect, failsWith, GRPC, text, WAYS } from "../support/in-process/api.ts";
-import { startNode } from "../support/in-process/node-api.ts";
+import { startNodeApi } from "../support/in-process/node-api.ts";
 
 // Goal: the API over the real topics behaves as over those in memory, on which the
 // other tests of this folder rely. Method: the calls whose answers depend on the
@@ -15,7 +15,7 @@ const TOPIC = { topic: "default" };
 
 for (const way of WAYS) {
   test(`produce, consume, conditions and errors over a real node (${way.name})`, async (t) => {
-    const server = await startNode(t);
+    const server = await startNodeApi(t);
     const { log, topics } = clientsOf(server.port, way);
     const records = [{ value: text("a"), headers: [{ name: "h", value: text("x") }] }, {}];
     const first = await log.produce({ ...TOPIC, records, expectedNextOffset: 0n });
@@ -66,7 +66,7 @@ for (const way of WAYS) {
 }
 
 test("a tail and a pipeline over a real node, and everything there after a restart", async (t) => {
-  const server = await startNode(t);
+  const server = await startNodeApi(t);
   const before = clientsOf(server.port);
   const tail = collect(before.log.consumeStream({ ...TOPIC, endOffset: 200n }));
   async function* requests() {
@@ -94,7 +94,7 @@ test("a tail and a pipeline over a real node, and everything there after a resta
 // Ids begin anywhere below 2^40, and a codec may cut them to 32 bits.
 for (const way of WAYS) {
   test(`a position belongs to the topic with all of its id (${way.name})`, async (t) => {
-    const server = await startNode(t);
+    const server = await startNodeApi(t);
     const { log, topics } = clientsOf(server.port, way);
     const { topic } = await topics.getTopic(TOPIC);
     const topicId = topic?.id ?? assert.fail("no topic");

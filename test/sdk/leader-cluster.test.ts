@@ -5,9 +5,10 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { type ConnectOptions, connect, type Log } from "proglog";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
+import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
-import { LocalServer, makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { textsOf, withFetch } from "./support.ts";
 
 // Goal: both clients reach the leader of a real cluster, and append every record once and in order while it changes.

@@ -10,7 +10,7 @@ import { createGrpcTransport } from "@connectrpc/connect-node";
 import { connect, type LogError } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
-import { startServer } from "../access/real-access.ts";
+import { startServer } from "../support/in-process/start-server.ts";
 import { withFetch } from "./support.ts";
 
 const ONE_RECORD_A_SECOND = { limits: { recordsPerSecond: 1 } };

@@ -5,9 +5,10 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
+import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
-import { makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
+import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { textsOf, withFetch } from "./support.ts";
 
 // Goal: no append of the library is forwarded, and a follower and a writer outlive a server with some partitions.

@@ -18,7 +18,8 @@ import { markOfFiles } from "../../src/server/access-files.ts";
 import { resolveSettings } from "../../src/server/load-settings.ts";
 import { requestLogLevel } from "../../src/server/log-level-request.ts";
 import { ServerAccess } from "../../src/server/server-access.ts";
-import { makeFolder, RealServer, removeFolder } from "../support/in-process/server.ts";
+import { RealServer } from "../support/child-process/serve.ts";
+import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 const MODEL = [
   "[request_definition]\nr = sub, obj, act\n[policy_definition]\np = sub, obj, act",

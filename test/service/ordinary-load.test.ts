@@ -16,8 +16,8 @@ import { Responder } from "../../src/topics/groups/responder.ts";
 import { TopicHandle } from "../../src/topics/topic.ts";
 import { eventually } from "../support/eventually.ts";
 import { collect, GRPC } from "../support/in-process/api.ts";
-import { startServer } from "../support/in-process/fake-cluster-api.ts";
-import { startNode } from "../support/in-process/node-api.ts";
+import { startClusterApi } from "../support/in-process/fake-cluster-api.ts";
+import { startNodeApi } from "../support/in-process/node-api.ts";
 import { connect2 } from "../support/in-process/ports.ts";
 import { callOn, envelope, produceRequest } from "../support/raw-calls.ts";
 
@@ -31,7 +31,7 @@ const SMALLEST = { answerBytesMax: 8 * MIB };
 async function start(t: TestContext, limits: Partial<RequestLimits>) {
   const calls: RequestContext[] = [];
   const hook = (call: RequestContext) => void calls.push(call);
-  const { port } = await startNode(t, { limits, hook }, { recentBytesMax: 64 * KIB });
+  const { port } = await startNodeApi(t, { limits, hook }, { recentBytesMax: 64 * KIB });
   const transport = GRPC.open(port);
   const log = createClient(LogService, transport);
   return { calls, port, log, groups: createClient(GroupService, transport) };
@@ -45,8 +45,8 @@ test("a forwarded request does not wait for the items of one that its server for
   const calls: RequestContext[] = [];
   const hook = (call: RequestContext) => void calls.push(call);
   const options = { limits: { itemBytesMax: 64 * KIB, intakeWaitMs: 0 } };
-  const leader = await startServer(t, "leader", { ...options, hook });
-  const other = await startServer(t, "other", options);
+  const leader = await startClusterApi(t, "leader", { ...options, hook });
+  const other = await startClusterApi(t, "other", options);
   other.cluster.lead(topic, leader.route());
   const recordOptions = [0, 1, 2, 3, 4].map((index) => ({ index, id: `${index}` }));
   const batch = { topic, records: recordsOf(5, 1), recordOptions };

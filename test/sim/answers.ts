@@ -1,12 +1,12 @@
+import type { ClientContext, KnownTopic } from "./client-context.ts";
 import { keyOf, type RecordId } from "./content.ts";
-import type { KnownTopic, World } from "./world.ts";
 
 /**
  * What clients were told, against all records that ever were in a topic (its own numbers): acknowledged batches
  * are there once, where they were told to be; those that were refused for certain are not.
  */
 export function checkAnswers(
-  world: Pick<World, "history" | "violations">,
+  world: Pick<ClientContext, "history" | "violations">,
   topic: Pick<KnownTopic, "key">,
   all: readonly RecordId[],
 ): void {
@@ -50,7 +50,7 @@ export function checkAnswers(
  * for a record is told of one.
  */
 function checkConditions(
-  { history, violations }: Pick<World, "history" | "violations">,
+  { history, violations }: Pick<ClientContext, "history" | "violations">,
   topic: Pick<KnownTopic, "key">,
   all: readonly RecordId[],
 ): void {

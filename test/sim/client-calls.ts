@@ -2,11 +2,11 @@ import { ProglogError } from "../../src/base/errors.ts";
 import type { Machine, SimulatedServer } from "../../src/testing/sim-machine.ts";
 import type { Acknowledgement, Topic } from "../../src/topics/topics.ts";
 import { integerFrom } from "../support/prng.ts";
+import type { ClientContext, KnownTopic } from "./client-context.ts";
 import type { Invocation, Operation } from "./history.ts";
 import { checkRefusal } from "./refusals.ts";
 import { outcomeOf, type RoutedWork, routed } from "./routed.ts";
 import type { SentBatch } from "./sessions.ts";
-import type { KnownTopic, World } from "./world.ts";
 
 const BATCH_RECORDS_MAX = 4;
 const DEADLINE_MS_MIN = 500;
@@ -15,12 +15,12 @@ const DEADLINE_MS_MAX = 6_000;
 /** How a client calls servers, and writes down what comes of it. */
 export class ClientCalls {
   readonly id: string;
-  readonly world: World;
+  readonly world: ClientContext;
   readonly random: () => number;
   /** Of topics: where they end, as far as the client knows. */
   readonly ends = new Map<string, number>();
 
-  constructor(id: string, world: World, random: () => number) {
+  constructor(id: string, world: ClientContext, random: () => number) {
     this.id = id;
     this.world = world;
     this.random = random;

@@ -1,13 +1,13 @@
 import { isRunning, type Machine } from "../../src/testing/sim-machine.ts";
 import { integerFrom } from "../support/prng.ts";
 import { ClientCalls, handleOf } from "./client-calls.ts";
+import type { ClientContext, KnownTopic } from "./client-context.ts";
 import { KEYS, parseRecord, type RecordId, readRange, recordsOfBatch } from "./content.ts";
 import type { Invocation } from "./history.ts";
 import { checkRefusal } from "./refusals.ts";
 import type { RoutedWork } from "./routed.ts";
 import { SessionProducer } from "./session-producer.ts";
 import type { SentBatch } from "./sessions.ts";
-import type { KnownTopic, World } from "./world.ts";
 
 const BURST_MAX = 6;
 /** Records that a read goes back from the end. */
@@ -20,10 +20,10 @@ const PAUSE_MS_MAX = 60;
 export class Client {
   readonly #calls: ClientCalls;
   readonly #producer: SessionProducer;
-  readonly #world: World;
+  readonly #world: ClientContext;
   readonly #random: () => number;
 
-  constructor(id: string, world: World, random: () => number) {
+  constructor(id: string, world: ClientContext, random: () => number) {
     this.#calls = new ClientCalls(id, world, random);
     this.#producer = new SessionProducer(this.#calls);
     this.#world = world;

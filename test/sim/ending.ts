@@ -3,12 +3,12 @@ import { CLUSTER_TOPIC_NAME } from "../../src/topics/names.ts";
 import type { Topic } from "../../src/topics/topics.ts";
 import { checkAnswers } from "./answers.ts";
 import { Client } from "./client.ts";
+import type { ClientContext, KnownTopic } from "./client-context.ts";
 import { parseRecord, type RecordId, readRange } from "./content.ts";
 import type { PartitionViews } from "./partition-views.ts";
 import { routed } from "./routed.ts";
 import type { Scenario } from "./scenario.ts";
 import { Worker } from "./worker.ts";
-import type { KnownTopic, World } from "./world.ts";
 
 /** Within that, everything works again once nothing goes wrong any more, in simulated milliseconds. */
 const RECOVERY_MS_MAX = 60_000;
@@ -22,7 +22,10 @@ interface Replica {
 }
 
 /** Asks again until it is so, or the time is over. @returns whether it is */
-async function waitUntil(world: World, isSo: () => boolean | Promise<boolean>): Promise<boolean> {
+async function waitUntil(
+  world: ClientContext,
+  isSo: () => boolean | Promise<boolean>,
+): Promise<boolean> {
   const endMs = world.ways.nowMs() + RECOVERY_MS_MAX;
   while (!(await isSo())) {
     if (world.ways.nowMs() >= endMs) return false;
@@ -36,7 +39,7 @@ async function waitUntil(world: World, isSo: () => boolean | Promise<boolean>): 
  */
 
 /** Every machine serves again, also one that was still stopping. */
-async function checkServing(world: World): Promise<void> {
+async function checkServing(world: ClientContext): Promise<void> {
   const members = () => world.machines.filter(({ lives, isRetired }) => lives > 0 && !isRetired);
   const isSo = () => {
     for (const machine of members()) machine.start();
@@ -48,7 +51,10 @@ async function checkServing(world: World): Promise<void> {
 }
 
 /** All replicas of a topic that its catalogue names end at one offset, on machines that run. */
-async function checkEqualEnds(world: World, topic: KnownTopic): Promise<readonly Replica[]> {
+async function checkEqualEnds(
+  world: ClientContext,
+  topic: KnownTopic,
+): Promise<readonly Replica[]> {
   let replicas: readonly Replica[] = [];
   let seen = "";
   const isSo = () => {
@@ -68,7 +74,7 @@ async function checkEqualEnds(world: World, topic: KnownTopic): Promise<readonly
 }
 
 /** Undefined while some replica is not to be found. */
-function replicasOf(world: World, topic: KnownTopic): readonly Replica[] | undefined {
+function replicasOf(world: ClientContext, topic: KnownTopic): readonly Replica[] | undefined {
   const running = world.machines.filter(isRunning);
   const nodes = new Set<string>();
   for (const { server } of running) {
@@ -97,7 +103,7 @@ function handleAt({ server }: Machine, { name, id }: KnownTopic): Topic | undefi
 
 /** All records of a replica: without gaps, each one of ours, batches whole. */
 async function readReplica(
-  world: World,
+  world: ClientContext,
   topic: KnownTopic,
   { machine, handle }: Replica,
 ): Promise<readonly RecordId[]> {
@@ -143,12 +149,12 @@ function isAt(id: RecordId, wanted: { readonly batch: number; readonly place: nu
 
 /** Brings a run to its end: everything works again, nothing was lost, and all replicas are the same. */
 export class Ending {
-  readonly #world: World;
+  readonly #world: ClientContext;
   readonly #views: PartitionViews;
   readonly #scenario: Scenario;
   #workers = 0;
 
-  constructor(world: World, views: PartitionViews, scenario: Scenario) {
+  constructor(world: ClientContext, views: PartitionViews, scenario: Scenario) {
     this.#world = world;
     this.#views = views;
     this.#scenario = scenario;

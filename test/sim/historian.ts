@@ -1,8 +1,8 @@
 import { ProglogError } from "../../src/base/errors.ts";
 import { SimCrash } from "../../src/testing/sim-faults.ts";
 import { isRunning, type Machine } from "../../src/testing/sim-machine.ts";
+import type { ClientContext, KnownTopic } from "./client-context.ts";
 import { parseRecord, readRange } from "./content.ts";
-import type { KnownTopic, World } from "./world.ts";
 
 const PAUSE_MS = 150;
 
@@ -10,7 +10,7 @@ const PAUSE_MS = 150;
  * Reads everything that is committed at some machine or other, so that in the end it is known what every offset
  * held, also of records that were trimmed: nothing may be trimmed that was not seen.
  */
-export async function observe(world: World, random: () => number): Promise<void> {
+export async function observe(world: ClientContext, random: () => number): Promise<void> {
   while (!world.isStopping) {
     const running = world.machines.filter(isRunning);
     for (const topic of world.topics) {
@@ -21,7 +21,7 @@ export async function observe(world: World, random: () => number): Promise<void>
   }
 }
 
-async function see(world: World, topic: KnownTopic, machine: Machine): Promise<void> {
+async function see(world: ClientContext, topic: KnownTopic, machine: Machine): Promise<void> {
   const { life } = machine;
   try {
     const handle = life?.server?.topics.topic(topic.name, topic.id);

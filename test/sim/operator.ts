@@ -2,10 +2,10 @@ import { hasReason } from "../../src/base/errors.ts";
 import { isRunning, type Machine } from "../../src/testing/sim-machine.ts";
 import { CLUSTER_TOPIC_NAME } from "../../src/topics/names.ts";
 import { integerFrom } from "../support/prng.ts";
+import { type ClientContext, type KnownTopic, knownTopic } from "./client-context.ts";
 import { checkRefusal } from "./refusals.ts";
 import { type RoutedWork, routed } from "./routed.ts";
 import type { Change, Scenario } from "./scenario.ts";
-import { type KnownTopic, knownTopic, type World } from "./world.ts";
 
 const DEADLINE_MS = 8_000;
 /** Names of topics that come and go. */
@@ -33,14 +33,14 @@ const STALE = [
 
 /** Changes the cluster and its topics while things go wrong. */
 export class Operator {
-  readonly #world: World;
+  readonly #world: ClientContext;
   readonly #scenario: Scenario;
   readonly #random: () => number;
   /** Being emptied, to be removed. */
   #leaving: Machine | undefined;
   readonly counts = new Map<Change, number>();
 
-  constructor(world: World, scenario: Scenario, random: () => number) {
+  constructor(world: ClientContext, scenario: Scenario, random: () => number) {
     this.#world = world;
     this.#scenario = scenario;
     this.#random = random;

@@ -7,7 +7,7 @@ import { partitionOfKey } from "../../src/base/partitions.ts";
 import { GroupOrder, Outcome } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { isRunning } from "../../src/testing/sim-machine.ts";
 import { GOOD_LINK } from "../../src/testing/sim-network.ts";
-import { COUNT, failsWith, keyIn, keysIn, NAMES, simulated } from "./partitioned-world.ts";
+import { COUNT, failsWith, keyIn, keysIn, NAMES, simulated } from "./partitioned-clients.ts";
 
 // Goal: a consumer group treats a partitioned topic as one. Method: three whole servers in simulated time, with the
 // client library as the workers, and the generated client for everything that the library would hide.

@@ -7,13 +7,19 @@ import { partitionOfId, partitionOfKey } from "../../src/base/partitions.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { Partitioning, TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { CLUSTER_TOPIC_NAME } from "../../src/topics/names.ts";
-import { COUNT, failsWith, keysIn, simulated, type World } from "./partitioned-world.ts";
+import {
+  COUNT,
+  failsWith,
+  keysIn,
+  type PartitionedClients,
+  simulated,
+} from "./partitioned-clients.ts";
 
 // Goal: a server whose cluster metadata is behind does not route a request by the partitions of a deleted topic.
 // Method: the server cannot reach the leader of the catalogue until the requests have been in flight for a while.
 
 /** Creates a topic, and deletes `events` first if it has that name. One server learns of that late. */
-async function createUnseen(world: World, topic: string, settings: object) {
+async function createUnseen(world: PartitionedClients, topic: string, settings: object) {
   // The replicas of `events` are still being created.
   await world.sleep(1_000);
   const { cluster } = world;

@@ -1,6 +1,6 @@
 import { ProglogError } from "../../src/base/errors.ts";
 import { SimCrash } from "../../src/testing/sim-faults.ts";
-import type { KnownTopic, World } from "./world.ts";
+import type { ClientContext, KnownTopic } from "./client-context.ts";
 
 /** What a client may be told at any time in a cluster that machines leave and links fail in. */
 const ALWAYS = new Set([
@@ -19,7 +19,7 @@ const WHEN_DELETED = new Set(["TOPIC_NOT_FOUND", "TOPIC_REPLACED"]);
 
 /** Reports a refusal that nothing in the run explains. */
 export function checkRefusal(
-  world: World,
+  world: ClientContext,
   topic: KnownTopic | undefined,
   error: unknown,
   allowed: readonly string[],

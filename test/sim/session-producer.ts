@@ -3,11 +3,11 @@ import type { Machine } from "../../src/testing/sim-machine.ts";
 import type { Acknowledgement, ProduceBatch } from "../../src/topics/topics.ts";
 import { integerFrom } from "../support/prng.ts";
 import { type ClientCalls, handleOf } from "./client-calls.ts";
+import type { KnownTopic } from "./client-context.ts";
 import { recordsOfBatch } from "./content.ts";
 import { checkRefusal } from "./refusals.ts";
 import { outcomeOf } from "./routed.ts";
 import { type SentBatch, Sessions } from "./sessions.ts";
-import type { KnownTopic } from "./world.ts";
 
 /** A client's producers, which may send a batch again and have it appended once. */
 export class SessionProducer {

@@ -9,6 +9,7 @@ import type { SimPort } from "../../src/testing/sim-port.ts";
 import { makeRandom } from "../support/prng.ts";
 import { Chaos } from "./chaos.ts";
 import { Client } from "./client.ts";
+import type { ClientContext, KnownTopic } from "./client-context.ts";
 import { SeenContent } from "./content.ts";
 import { Ending } from "./ending.ts";
 import { observe } from "./historian.ts";
@@ -21,7 +22,6 @@ import { Trace } from "./trace.ts";
 import { Violations } from "./violation.ts";
 import { witnessCore } from "./witness.ts";
 import { Groups, Worker } from "./worker.ts";
-import type { KnownTopic, World } from "./world.ts";
 
 /** Calm before and after, and recovery; a run that takes longer hangs. */
 const CALM_MS_MAX = 600_000;
@@ -58,7 +58,7 @@ export async function simulate(options: SimulationOptions): Promise<RunResult> {
   return await simulation.run();
 }
 
-class Simulation implements World {
+class Simulation implements ClientContext {
   readonly history: History;
   readonly seen: SeenContent;
   readonly violations: Violations;

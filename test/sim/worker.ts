@@ -10,9 +10,9 @@ import type { ReceiveResult } from "../../src/topics/topics.ts";
 import { type CheckedRecord, GroupChecker } from "../support/group-checker.ts";
 import { integerFrom } from "../support/prng.ts";
 import { ClientCalls, handleOf } from "./client-calls.ts";
+import type { ClientContext, KnownTopic } from "./client-context.ts";
 import { keyOf, parseRecord } from "./content.ts";
 import { checkRefusal } from "./refusals.ts";
-import type { KnownTopic, World } from "./world.ts";
 
 const GROUP = "workers";
 const LEASE_MS = 3_000;
@@ -25,12 +25,12 @@ const NOT_DRAINING = new AbortController().signal;
 
 /** The groups of all topics, as their members see them. */
 export class Groups {
-  readonly world: World;
+  readonly world: ClientContext;
   /** Records that members got in time. */
   delivered = 0;
   readonly #checkers = new Map<string, GroupChecker>();
 
-  constructor(world: World) {
+  constructor(world: ClientContext) {
     this.world = world;
   }
 

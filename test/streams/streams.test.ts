@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { clientsOf, text } from "../support/in-process/api.ts";
-import { startNode } from "../support/in-process/node-api.ts";
+import { startNodeApi } from "../support/in-process/node-api.ts";
 
 // The official suite has the protocol (scripts/streams-suite.ts). Here is what is proglog's own.
 
@@ -15,10 +15,10 @@ interface Sent {
 }
 
 async function startStreams(
-  t: Parameters<typeof startNode>[0],
-  options: Parameters<typeof startNode>[1] = {},
+  t: Parameters<typeof startNodeApi>[0],
+  options: Parameters<typeof startNodeApi>[1] = {},
 ) {
-  const node = await startNode(t, options);
+  const node = await startNodeApi(t, options);
   const send = async (path: string, { method = "GET", ...init }: Sent = {}) => {
     const response = await fetch(`http://127.0.0.1:${node.port}/streams/${path}`, {
       method,
@@ -348,7 +348,7 @@ test("a message that is too large refuses all batches of its request", async (t)
 });
 
 /** A stream to which the producers 0 to 65 have appended once each, in epoch 1. */
-async function startCrowded(t: Parameters<typeof startNode>[0]) {
+async function startCrowded(t: Parameters<typeof startNodeApi>[0]) {
   const streams = await startStreams(t);
   const append = (id: string, seq: number, epoch = 1) =>
     streams.post("default/s", "text/plain", "x", producerFields(id, seq, epoch));

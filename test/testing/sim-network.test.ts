@@ -105,7 +105,7 @@ interface Machine {
   readonly port: SimPort;
 }
 
-class World {
+class NetworkFixture {
   readonly clock = new SimClock();
   readonly lines: string[] = [];
   readonly network: SimNetwork;
@@ -141,7 +141,7 @@ function links(settings: Partial<LinkSettings>): LinkSettings {
 }
 
 test("messages come after their time, in order, as copies", async () => {
-  const world = new World();
+  const world = new NetworkFixture();
   const [a, b] = world.three();
   const payload = new Uint8Array([9]);
   for (let number = 0; number < 20; number += 1) {
@@ -159,7 +159,7 @@ test("messages come after their time, in order, as copies", async () => {
 });
 
 test("messages are lost, repeated and overtaken as asked", async () => {
-  const world = new World();
+  const world = new NetworkFixture();
   const [a, b, c] = world.three();
   world.network.setLink("a", "b", links({ dropChance: 0.5 }));
   world.network.setLink("a", "c", links({ duplicateChance: 0.5 }));
@@ -184,7 +184,7 @@ test("messages are lost, repeated and overtaken as asked", async () => {
 });
 
 test("over a cut link nothing passes, one way; the sender learns by and by; healed, all passes", async () => {
-  const world = new World();
+  const world = new NetworkFixture();
   const [a, b] = world.three();
   a.port.transport.send("b", envelope(1));
   world.network.cut("a", "b");
@@ -203,7 +203,7 @@ test("over a cut link nothing passes, one way; the sender learns by and by; heal
 });
 
 test("a partition parts groups, and nobody else", async () => {
-  const world = new World();
+  const world = new NetworkFixture();
   const [a, b, c] = world.three();
   const d = world.machine("d");
   world.network.partition([["a", "b"], ["c"]]);
@@ -220,7 +220,7 @@ test("a partition parts groups, and nobody else", async () => {
 });
 
 test("what is on its way to a machine that stops is lost, and those who knew it are told", async () => {
-  const world = new World();
+  const world = new NetworkFixture();
   const [a, b, c] = world.three();
   a.port.transport.send("b", envelope(1));
   world.network.disconnect(b.port);
@@ -237,7 +237,7 @@ test("what is on its way to a machine that stops is lost, and those who knew it 
 });
 
 test("a machine that is down, of another cluster, or removed hears nothing, and the sender is told", async () => {
-  const world = new World();
+  const world = new NetworkFixture();
   const [a, b] = world.three();
   new SimPort(world.network, { name: "e", address: "e:1", clock: world.clock });
   assert.equal(a.port.transport.send("d", envelope(1)), false);
@@ -255,7 +255,7 @@ test("a machine that is down, of another cluster, or removed hears nothing, and 
 });
 
 test("a slow link delays what follows, and refuses what is too much", async () => {
-  const world = new World();
+  const world = new NetworkFixture();
   const [a, b] = world.three();
   world.network.setLink("a", "b", links({ bytesPerMs: 1024 }));
   const payload = new Uint8Array(1024 * 1024);
@@ -271,7 +271,7 @@ test("a slow link delays what follows, and refuses what is too much", async () =
 });
 
 test("who was heard of lately is up, and clocks are compared", async () => {
-  const world = new World();
+  const world = new NetworkFixture();
   const [a, b] = world.three();
   assert.equal(a.port.isUp("b"), undefined);
   a.port.transport.send("b", envelope(1));
@@ -287,7 +287,7 @@ test("who was heard of lately is up, and clocks are compared", async () => {
 });
 
 test("calls are answered, with the peer's own errors", async () => {
-  const world = new World();
+  const world = new NetworkFixture();
   const [a, b] = world.three();
   const joined = a.port.peers.join("b:1", REQUEST);
   const promised = a.port.peers.promiseGenesis("b:1", { founderId: "", clusterId: "", seeds: [] });
@@ -306,7 +306,7 @@ test("calls are answered, with the peer's own errors", async () => {
 });
 
 test("a call ends when the peer is not there, stops, or is cut off, or the caller gives up", async () => {
-  const world = new World();
+  const world = new NetworkFixture();
   const [a, b] = world.three();
   const failed = async (work: Promise<unknown>, afterMs: number) => {
     let error: unknown;
@@ -334,7 +334,7 @@ test("a call ends when the peer is not there, stops, or is cut off, or the calle
 });
 
 test("a copy comes piece by piece; who leaves it, or is cut off, ends it", async () => {
-  const world = new World();
+  const world = new NetworkFixture();
   const [a, b] = world.three();
   const request = { partitionId: 1, fromReplica: 1, toReplica: 2, firstOffset: 0, endOffset: 5 };
   const copy = async (stopAt: number) => {
@@ -373,7 +373,7 @@ for (const seed of seedsFromEnv(5)) {
 }
 
 async function bustle(seed: number): Promise<string[]> {
-  const world = new World(seed);
+  const world = new NetworkFixture(seed);
   const random = makeRandom(seed);
   let machines: Machine[] = world.three();
   world.network.setAll(

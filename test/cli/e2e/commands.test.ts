@@ -4,15 +4,12 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { CliProcess, killLeftovers, runCli } from "../../support/child-process/cli.ts";
+import { CliProcess, killLeftovers } from "../../support/child-process/cli.ts";
+import { RealServer } from "../../support/child-process/serve.ts";
 import { eventually } from "../../support/eventually.ts";
 import { lastingAddress } from "../../support/free-port.ts";
-import {
-  LocalServer,
-  makeFolder,
-  RealServer,
-  removeFolder,
-} from "../../support/in-process/server.ts";
+import { runCli } from "../../support/in-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 import { appendRaw, newLog } from "../../support/raw-log.ts";
 
 // Goal: every command against the real server, faults first. Method: one server for all tests,

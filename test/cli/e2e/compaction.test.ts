@@ -4,8 +4,9 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { killLeftovers, runCli } from "../../support/child-process/cli.ts";
+import { killLeftovers } from "../../support/child-process/cli.ts";
 import { eventually } from "../../support/eventually.ts";
+import { runCli } from "../../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 
 // Goal: compaction as its users see it, from the command line.

@@ -5,7 +5,8 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { killLeftovers, runProcess } from "../../support/child-process/cli.ts";
-import { makeFolder, RealServer, removeFolder } from "../../support/in-process/server.ts";
+import { RealServer } from "../../support/child-process/serve.ts";
+import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
 
 // Goal: a defect is told from a failure, and never ends with 0. Method: code that runs before the
 // program and breaks something.

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { runCli } from "../../support/child-process/cli.ts";
+import { runCli } from "../../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 
 // Goal: what `proglog doctor` has from the system and the runtime is right on each: disks, limits, clocks, certificates.

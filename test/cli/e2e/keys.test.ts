@@ -9,7 +9,8 @@ import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { killLeftovers } from "../../support/child-process/cli.ts";
-import { makeFolder, RealServer, removeFolder } from "../../support/in-process/server.ts";
+import { RealServer } from "../../support/child-process/serve.ts";
+import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 
 // Goal: a server that is killed while it writes key files finds the same records afterwards. Method: reads of a key that

@@ -17,18 +17,10 @@ import { after, afterEach, before, beforeEach, test } from "node:test";
 import { surveyNode, surveyTopics } from "../../../src/cli/commands/log-inspect.ts";
 import { openFolder } from "../../../src/cli/data-folder.ts";
 import { verifyFolder } from "../../../src/cli/verify-folder.ts";
-import {
-  type CliResult,
-  killLeftovers,
-  runCli,
-  runProcess,
-} from "../../support/child-process/cli.ts";
-import {
-  LocalServer,
-  makeFolder,
-  RealServer,
-  removeFolder,
-} from "../../support/in-process/server.ts";
+import { type CliResult, killLeftovers, runProcess } from "../../support/child-process/cli.ts";
+import { RealServer } from "../../support/child-process/serve.ts";
+import { runCli } from "../../support/in-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 import { readOnly } from "../../support/read-only.ts";
 
 // Goal: the offline tools and the server agree about a folder. Method: a real server's folder,

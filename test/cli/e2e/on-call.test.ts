@@ -4,8 +4,10 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { killLeftovers, runCli } from "../../support/child-process/cli.ts";
-import { makeFolder, RealServer, removeFolder } from "../../support/in-process/server.ts";
+import { killLeftovers } from "../../support/child-process/cli.ts";
+import { RealServer } from "../../support/child-process/serve.ts";
+import { runCli } from "../../support/in-process/cli.ts";
+import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
 
 // Goal: what somebody on call types at a running server. Method: one server for all tests.
 let dir = "";

@@ -6,14 +6,11 @@ import { rmSync, statSync, writeFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
-import { CliProcess, killLeftovers, runCli, runProcess } from "../../support/child-process/cli.ts";
+import { CliProcess, killLeftovers, runProcess } from "../../support/child-process/cli.ts";
+import { RealServer } from "../../support/child-process/serve.ts";
 import { freePort } from "../../support/free-port.ts";
-import {
-  LocalServer,
-  makeFolder,
-  RealServer,
-  removeFolder,
-} from "../../support/in-process/server.ts";
+import { runCli } from "../../support/in-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 
 // Goal: how a server's life begins and ends. Method: real processes and real signals.
 let dir = "";

@@ -5,14 +5,11 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { type Certificates, makeCertificates } from "../../support/certificates.ts";
-import { killLeftovers, runCli } from "../../support/child-process/cli.ts";
+import { killLeftovers } from "../../support/child-process/cli.ts";
+import { RealServer } from "../../support/child-process/serve.ts";
 import { eventually } from "../../support/eventually.ts";
-import {
-  LocalServer,
-  makeFolder,
-  RealServer,
-  removeFolder,
-} from "../../support/in-process/server.ts";
+import { runCli } from "../../support/in-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 
 // Goal: TLS from flags and files to the command line. Method: certificates of a CA made for the test.
 let dir = "";

@@ -10,7 +10,7 @@ import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { liveThrough, tryToStart } from "../../support/simulated/crashes.ts";
 import { type Life, readAll, startNode, texts } from "../../support/simulated/node.ts";
 import { Client } from "../client.ts";
-import { TopicModel, World } from "../world.ts";
+import { NodeModel, TopicModel } from "../node-model.ts";
 
 const LIVES = 5;
 const CLIENTS = 5;
@@ -38,7 +38,7 @@ for (const first of ["a power cut", "the end of the process"] as const) {
 async function stopEverywhere(isPowerCut: boolean): Promise<number> {
   for (let stop = 1; ; stop += 1) {
     const random = makeRandom(stop);
-    const world = new World();
+    const world = new NodeModel();
     world.topics.set("default", new TopicModel("default", 1, {}));
     const client = new Client("c", world, makeRandom(11));
     const fs = new SimFileSystem(random);
@@ -64,7 +64,7 @@ async function stopEverywhere(isPowerCut: boolean): Promise<number> {
   }
 }
 
-async function verifiedStart(world: World, fs: SimFileSystem, seed: number): Promise<Life> {
+async function verifiedStart(world: NodeModel, fs: SimFileSystem, seed: number): Promise<Life> {
   const { life, error } = await tryToStart(fs, { seed });
   if (life === undefined) throw error;
   await world.verify(life.node, fs);
@@ -134,7 +134,7 @@ for (const seed of seedsFromEnv(20)) {
   test(`with --sync none what is there is whole (seed ${seed})`, async () => {
     const random = makeRandom(seed * 104_729);
     let fs = new SimFileSystem(random);
-    let world = new World();
+    let world = new NodeModel();
     for (let number = 1; number <= LIVES; number += 1) {
       const { life, error } = await tryToStart(fs, { seed: number, settings: { sync: "none" } });
       if (life === undefined) throw error;
@@ -149,7 +149,7 @@ for (const seed of seedsFromEnv(20)) {
       if (random() < 0.8) {
         fs.crash();
         // What was acknowledged may be gone: what is left is looked at as if for the first time.
-        world = new World(world.batchNumber);
+        world = new NodeModel(world.batchNumber);
         world.mayForgetCreation = true;
       }
       fs = fs.reopen();
@@ -169,7 +169,7 @@ test("with --sync none what is there is whole wherever only what was synced is l
     });
     const { life } = await tryToStart(fs, { seed: stop, settings });
     if (life !== undefined) {
-      const world = new World();
+      const world = new NodeModel();
       learn(world, life.node);
       const client = new Client("c", world, makeRandom(11));
       await liveThrough(life, async () => {
@@ -184,14 +184,14 @@ test("with --sync none what is there is whole wherever only what was synced is l
     fs.crash(0);
     const next = await tryToStart(fs.reopen(), { seed: stop + 1, settings });
     if (next.life === undefined) throw next.error;
-    const found = new World();
+    const found = new NodeModel();
     found.mayForgetCreation = true;
     learn(found, next.life.node);
     await found.verify(next.life.node, next.life.fs);
   }
 });
 
-function learn(world: World, node: Node): void {
+function learn(world: NodeModel, node: Node): void {
   for (const { name, id, settings } of node.topics.list({ limit: 100 }).topics) {
     const model = new TopicModel(name, id, settings);
     model.isForeign = true;
@@ -206,7 +206,7 @@ test("a run is a function of its seed", async () => {
 
 async function runLives(seed: number): Promise<unknown> {
   const random = makeRandom(seed * 7919);
-  const world = new World();
+  const world = new NodeModel();
   world.topics.set("default", new TopicModel("default", 1, {}));
   const clients = Array.from({ length: CLIENTS }, (_, at) => new Client(`c${at}`, world, random));
   let fs = new SimFileSystem(random);

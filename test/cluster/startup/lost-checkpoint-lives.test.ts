@@ -9,7 +9,7 @@ import type { ProduceBatch, Topic } from "../../../src/topics/topics.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { liveThrough, tryToStart } from "../../support/simulated/crashes.ts";
 import type { Life } from "../../support/simulated/node.ts";
-import { type SentBatch, TopicModel, verifyRecords } from "../world.ts";
+import { type SentBatch, TopicModel, verifyRecords } from "../node-model.ts";
 
 const LIVES = 6;
 const CHECKPOINT = "topics/1/checkpoint";

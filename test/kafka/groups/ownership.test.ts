@@ -20,7 +20,7 @@ interface Client {
   isAlive: boolean;
 }
 
-class World {
+class GroupSimulation {
   readonly cluster = new FakeCluster();
   readonly clients = new Set<Client>();
   readonly random: () => number;
@@ -64,7 +64,7 @@ class World {
   }
 }
 
-async function runClassicMember(world: World, client: Client): Promise<void> {
+async function runClassicMember(world: GroupSimulation, client: Client): Promise<void> {
   const name = { memberId: "", instanceId: undefined, generation: -1 };
   let isAssigned = false;
   const rejoin = async () => {
@@ -98,7 +98,7 @@ async function runClassicMember(world: World, client: Client): Promise<void> {
   }
 }
 
-async function runConsumerMember(world: World, client: Client): Promise<void> {
+async function runConsumerMember(world: GroupSimulation, client: Client): Promise<void> {
   let epoch = 0;
   let told = new Set<string>();
   while (client.isAlive) {
@@ -117,7 +117,7 @@ async function runConsumerMember(world: World, client: Client): Promise<void> {
 }
 
 async function simulate(seed: number, runMember: typeof runClassicMember): Promise<void> {
-  const world = new World(seed);
+  const world = new GroupSimulation(seed);
   const { clients, cluster, random } = world;
   const failures: unknown[] = [];
   const add = (id: string) => {

@@ -1,5 +1,5 @@
 import type { TestContext } from "node:test";
-import { startServer } from "../../access/real-access.ts";
+import { startServer } from "../../support/in-process/start-server.ts";
 import { WireClient } from "./wire-client.ts";
 
 /** A real server in this process, and Kafka connections to it that end with the test. */

@@ -15,7 +15,7 @@ import {
   ProduceRequestSchema,
 } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { recordOfValue } from "../../../src/topics/record.ts";
-import { startServer } from "../../support/in-process/fake-cluster-api.ts";
+import { startClusterApi } from "../../support/in-process/fake-cluster-api.ts";
 import { envelope } from "../../support/raw-calls.ts";
 
 const CALLS = 20_000;
@@ -31,7 +31,7 @@ interface Server {
 
 /** @param leader where the topic is led; empty: here */
 async function serve(leader: string): Promise<void> {
-  const server = await startServer({ after() {} } as unknown as TestContext, "server");
+  const server = await startClusterApi({ after() {} } as unknown as TestContext, "server");
   const record = recordOfValue(new Uint8Array(64 * KIB));
   if (leader === "") server.topics.topic("default").append(...Array(STORED).fill(record));
   else {

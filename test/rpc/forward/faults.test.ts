@@ -20,8 +20,8 @@ import {
 } from "../../support/in-process/api.ts";
 import {
   GRPC_HEADER,
+  startClusterApi,
   startPair,
-  startServer,
   startStub,
 } from "../../support/in-process/fake-cluster-api.ts";
 import { envelope } from "../../support/raw-calls.ts";
@@ -72,8 +72,8 @@ test("who gives up waiting for a leader leaves nothing behind", async (t) => {
 });
 
 test("a call is not forwarded twice, although two servers each think that the other leads", async (t) => {
-  const one = await startServer(t, "one");
-  const two = await startServer(t, "two");
+  const one = await startClusterApi(t, "one");
+  const two = await startClusterApi(t, "two");
   one.cluster.lead("default", two.route(3));
   two.cluster.lead("default", one.route(2));
   let oneCalls = 0;
@@ -116,7 +116,7 @@ test("a call is not forwarded twice, although two servers each think that the ot
 
 test("a server that has lost its leadership names the new leader, who is asked at once", async (t) => {
   const { leader, other } = await startPair(t);
-  const next = await startServer(t, "next");
+  const next = await startClusterApi(t, "next");
   leader.cluster.lead("default", next.route(2));
   const { log } = other.clients();
   const answer = await log.produce({ topic: "default", records: RECORDS });
@@ -344,7 +344,7 @@ test("a server that stops hands its clients on, and those who wait are told", as
   const metadata = await failsWith(waiting, "DRAINING");
   assert.equal(metadata["outcome"], "none");
   // The leader stops: others ask again until there is another one.
-  const third = await startServer(t, "third");
+  const third = await startClusterApi(t, "third");
   third.cluster.lead("default", leader.route());
   leader.state.drain();
   const produced = clientsOf(third.port).log.produce({ topic: "default", records: RECORDS });

@@ -18,7 +18,7 @@ import {
   text,
   WAYS,
 } from "../../support/in-process/api.ts";
-import { startPair, startServer } from "../../support/in-process/fake-cluster-api.ts";
+import { startClusterApi, startPair } from "../../support/in-process/fake-cluster-api.ts";
 
 const BIDI_WAYS = WAYS.filter(({ name }) => !name.startsWith("gRPC-Web") && !name.endsWith("1.1"));
 const HERE = { kind: "here", term: 1 } as const;
@@ -144,7 +144,7 @@ test("a stream of batches ends with the error of the first that is refused, afte
 
 test("a stream of batches finds the leader before anything of it is answered", async (t) => {
   const { leader, other } = await startPair(t);
-  const next = await startServer(t, "next");
+  const next = await startClusterApi(t, "next");
   leader.cluster.lead("default", next.route(2));
   async function* batches() {
     yield { batches: [{ topic: "default", records: [{ value: text("x") }] }] };
@@ -314,7 +314,7 @@ test("only a leader that is sure of it says that an offset is out of range", asy
 });
 
 test("a leader that learns while it confirms what was acknowledged finds the offset", async (t) => {
-  const leader = await startServer(t, "leader");
+  const leader = await startClusterApi(t, "leader");
   const topic = leader.topics.topic("default");
   let confirms = 0;
   topic.onConfirm = () => {
@@ -360,7 +360,7 @@ test("on the only server nothing is asked of the cluster but where a topic is", 
 });
 
 test("before the cluster is known, calls wait as they do for the topics", async (t) => {
-  const server = await startServer(t, "late", {
+  const server = await startClusterApi(t, "late", {
     cluster: new Promise(() => {}),
     limits: { startWaitMs: 50 },
   });

@@ -15,7 +15,7 @@ import {
   text,
   WAYS,
 } from "../../support/in-process/api.ts";
-import { startPair, startServer } from "../../support/in-process/fake-cluster-api.ts";
+import { startClusterApi, startPair } from "../../support/in-process/fake-cluster-api.ts";
 
 const STREAM_WAYS = [GRPC, ...WAYS.filter(({ name }) => name === "Connect JSON HTTP/2")];
 
@@ -179,9 +179,9 @@ test("what only an outdated catalogue says is looked at again", async (t) => {
 test("servers that speak TLS call each other so, with their certificates", async (t) => {
   const { ca, client, server, stranger } = makeCertificates();
   const tls = { tls: { ...server, clientCa: ca } };
-  const leader = await startServer(t, "leader", {}, tls);
-  const other = await startServer(t, "other", { clientTls: () => ({ ca, ...client }) });
-  const foreign = await startServer(t, "foreign", { clientTls: () => ({ ca, ...stranger }) });
+  const leader = await startClusterApi(t, "leader", {}, tls);
+  const other = await startClusterApi(t, "other", { clientTls: () => ({ ca, ...client }) });
+  const foreign = await startClusterApi(t, "foreign", { clientTls: () => ({ ca, ...stranger }) });
   for (const { cluster } of [other, foreign]) cluster.lead("default", leader.route());
   const records = [{ value: text("x") }];
   const answer = await other.clients().log.produce({ topic: "default", records });

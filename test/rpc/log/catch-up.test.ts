@@ -5,7 +5,7 @@ import { createClient } from "@connectrpc/connect";
 import { MIB } from "../../../src/base/units.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { GRPC, WAYS, type Way } from "../../support/in-process/api.ts";
-import { startNode } from "../../support/in-process/node-api.ts";
+import { startNodeApi } from "../../support/in-process/node-api.ts";
 
 // Goal: memory of reads is used again, and nobody ever sees another one's records in it. Method: readers of all ways,
 // fast ones, slow ones and such that leave and come back, read a topic that is larger than what is in memory, all at
@@ -56,7 +56,7 @@ async function readAll(port: number, { way, pauseMs, messagesMax }: Reader): Pro
 }
 
 test("readers that share memory in turn get exactly what was written", async (t) => {
-  const server = await startNode(t, {}, { recentBytesMax: MIB });
+  const server = await startNodeApi(t, {}, { recentBytesMax: MIB });
   const producer = createClient(LogService, GRPC.open(server.port));
   for (let first = 0; first < RECORDS; first += BATCH) {
     const records = Array.from({ length: BATCH }, (_, at) => ({ value: valueAt(first + at) }));

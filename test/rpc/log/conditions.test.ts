@@ -3,14 +3,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { clientsOf, failsWith, text, WAYS } from "../../support/in-process/api.ts";
-import { startNode } from "../../support/in-process/node-api.ts";
+import { startNodeApi } from "../../support/in-process/node-api.ts";
 
 const TOPIC = { topic: "default" };
 const record = (key: string, value = "") => ({ key: text(key), value: text(value) });
 
 for (const way of WAYS) {
   test(`what was decided from keys is appended only if they have not changed (${way.name})`, async (t) => {
-    const server = await startNode(t);
+    const server = await startNodeApi(t);
     const { log } = clientsOf(server.port, way);
     await log.produce({ ...TOPIC, records: [record("a"), record("b"), record("c")] });
     const keys = [text("a"), text("b")];
@@ -43,7 +43,7 @@ for (const way of WAYS) {
   });
 
   test(`a condition that says too little is refused with the field (${way.name})`, async (t) => {
-    const server = await startNode(t);
+    const server = await startNodeApi(t);
     const { log } = clientsOf(server.port, way);
     const { topicId } = await log.consume(TOPIC);
     const whole = {
@@ -72,7 +72,7 @@ for (const way of WAYS) {
 }
 
 test("conditions hold for each batch of a stream, also when records must be read first", async (t) => {
-  const server = await startNode(t);
+  const server = await startNodeApi(t);
   const before = clientsOf(server.port).log;
   const { topicId } = await before.consume(TOPIC);
   const condition = { topicId, unchangedKeys: [text("a")] };
@@ -102,7 +102,7 @@ test("conditions hold for each batch of a stream, also when records must be read
 });
 
 test("tokens of one scope do not fence those of another, nor those without a scope", async (t) => {
-  const server = await startNode(t);
+  const server = await startNodeApi(t);
   const produce = (fencingScope: string, fencingToken: bigint) =>
     clientsOf(server.port).log.produce({ ...TOPIC, records: [{}], fencingScope, fencingToken });
   await produce("billing", 9n);

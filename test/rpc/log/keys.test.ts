@@ -13,7 +13,7 @@ import {
   WAYS,
 } from "../../support/in-process/api.ts";
 import { startPair } from "../../support/in-process/fake-cluster-api.ts";
-import { startNode } from "../../support/in-process/node-api.ts";
+import { startNodeApi } from "../../support/in-process/node-api.ts";
 
 const TOPIC = { topic: "default" };
 const NEWEST_FIRST = { ...TOPIC, direction: ReadDirection.NEWEST_FIRST };
@@ -35,7 +35,7 @@ const offsetsOf = (...answers: readonly Answer[]) =>
 
 for (const way of WAYS) {
   test(`Consume returns the records of a key, in both directions (${way.name})`, async (t) => {
-    const server = await startNode(t);
+    const server = await startNodeApi(t);
     const { log } = clientsOf(server.port, way);
     await log.produce({ ...TOPIC, records: records(100) });
     const ofKey = { ...TOPIC, key: text("7") };
@@ -65,7 +65,7 @@ for (const way of WAYS) {
   });
 
   test(`GetLatest returns the last record of each key as of one offset (${way.name})`, async (t) => {
-    const server = await startNode(t);
+    const server = await startNodeApi(t);
     const { log } = clientsOf(server.port, way);
     await log.produce({ ...TOPIC, records: records(100) });
     const keys = [text("3"), text("none"), text("9"), text("3")];
@@ -112,7 +112,7 @@ test("any server answers by key, and asks the leader where the end matters", asy
 });
 
 test("a tail of a key gets what was there and what comes, and confirms the key", async (t) => {
-  const server = await startNode(t);
+  const server = await startNodeApi(t);
   const { log } = clientsOf(server.port);
   await log.produce({ ...TOPIC, records: records(30) });
   const received: number[] = [];
@@ -134,7 +134,7 @@ test("a tail of a key gets what was there and what comes, and confirms the key",
 });
 
 test("a tail of a key does not notice that records of other keys are trimmed", async (t) => {
-  const { log, topics } = clientsOf((await startNode(t)).port);
+  const { log, topics } = clientsOf((await startNodeApi(t)).port);
   await log.produce({ ...TOPIC, records: records(5) });
   const received: number[] = [];
   for await (const message of log.consumeStream({ ...TOPIC, key: text("4") })) {
@@ -148,7 +148,7 @@ test("a tail of a key does not notice that records of other keys are trimmed", a
 });
 
 test("a stream of a key ends when records of other keys reach its end", async (t) => {
-  const { log } = clientsOf((await startNode(t)).port);
+  const { log } = clientsOf((await startNodeApi(t)).port);
   await log.produce({ ...TOPIC, records: records(5) });
   const received: number[] = [];
   const range = { ...TOPIC, key: text("4"), endOffset: 8n };
@@ -162,7 +162,7 @@ test("a stream of a key ends when records of other keys reach its end", async (t
 });
 
 test("a tail of a key ends with its topic", async (t) => {
-  const { log, topics } = clientsOf((await startNode(t)).port);
+  const { log, topics } = clientsOf((await startNodeApi(t)).port);
   await topics.createTopic({ topic: "short" });
   const received: unknown[] = [];
   const tail = (async () => {
@@ -176,7 +176,7 @@ test("a tail of a key ends with its topic", async (t) => {
 });
 
 test("a stream from the newest record ends after the oldest", async (t) => {
-  const server = await startNode(t);
+  const server = await startNodeApi(t);
   const { log } = clientsOf(server.port);
   await log.produce({ ...TOPIC, records: records(3000) });
   const all = await collect(log.consumeStream(NEWEST_FIRST));

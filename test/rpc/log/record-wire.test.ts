@@ -14,7 +14,7 @@ import {
 } from "../../../src/topics/record.ts";
 import fc from "../../support/fast-check.ts";
 import { clientsOf, collect } from "../../support/in-process/api.ts";
-import { startNode } from "../../support/in-process/node-api.ts";
+import { startNodeApi } from "../../support/in-process/node-api.ts";
 import { bytes, damage, records } from "./arbitrary-records.ts";
 
 const SEED = Number(process.env["SEED"] ?? 20261125);
@@ -170,7 +170,7 @@ test("fields that this server does not know are valid, and hide neither the valu
 });
 
 test("a record on disk keeps the fields that this server does not know", async (t) => {
-  const server = await startNode(t);
+  const server = await startNodeApi(t);
   // The value 5, and the fields 5 and 7 of a newer client.
   const sent = Uint8Array.from([0x12, 1, 5, 0x28, 1, 0x3a, 3, 1, 2, 3]);
   const records = [fromBinary(RecordSchema, sent)];

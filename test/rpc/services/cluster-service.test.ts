@@ -15,8 +15,8 @@ import { eventually } from "../../support/eventually.ts";
 import { memberAt } from "../../support/fake-cluster.ts";
 import { failsWith, GRPC, WAYS } from "../../support/in-process/api.ts";
 import {
+  startClusterApi,
   startPair,
-  startServer,
   type TestServer,
 } from "../../support/in-process/fake-cluster-api.ts";
 import { ignoreStalls } from "../../support/stalls.ts";
@@ -124,7 +124,7 @@ test("changes are made by the catalogue's leader, whichever server is asked", as
 
 test("leadership is handed over by who leads the topic", async (t) => {
   const { leader, other } = await startTrio(t);
-  const third = await startServer(t, "third");
+  const third = await startClusterApi(t, "third");
   other.cluster.lead("mine", third.route());
   const answer = await clientOf(other).transferLeadership({ topic: "mine", serverId: "leader" });
   assert.deepEqual([answer.leader?.serverId, answer.leader?.term], ["leader", 2n]);

@@ -14,9 +14,9 @@ import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { PollQueue } from "../../../src/topics/groups/poll-queue.ts";
 import { eventually } from "../../support/eventually.ts";
 import { failsWith, GRPC, WAYS } from "../../support/in-process/api.ts";
-import { startNode } from "../../support/in-process/node-api.ts";
+import { startNodeApi } from "../../support/in-process/node-api.ts";
 
-interface World {
+interface GroupClients {
   readonly log: Client<typeof LogService>;
   readonly groups: Client<typeof GroupService>;
   readonly topics: Client<typeof TopicService>;
@@ -24,8 +24,8 @@ interface World {
 }
 
 /** A node with a topic; records are `key=value`, or a value alone. */
-async function begin(t: TestContext, way = GRPC): Promise<World> {
-  const { port } = await startNode(t);
+async function begin(t: TestContext, way = GRPC): Promise<GroupClients> {
+  const { port } = await startNodeApi(t);
   const transport = way.open(port);
   const log = createClient(LogService, transport);
   return {
@@ -81,7 +81,7 @@ for (const way of WAYS) {
 const SECOND = { seconds: 1n, nanos: 0 };
 
 /** What a member gets now, as `key=value` or `value`, with the delivery for settlements. */
-async function receive({ groups }: World, member: string, request: object = {}) {
+async function receive({ groups }: GroupClients, member: string, request: object = {}) {
   const answer = await groups.receive({ ...IN_GROUP, member, ...request });
   const names = answer.records.map(({ record }) => {
     const key = textOf(record?.record?.key);
@@ -277,7 +277,7 @@ test("an offset that is named twice is settled once, and a long reason is cut", 
 });
 
 test("a member that waits gets a record with the entry that appends it", async (t) => {
-  const node = await startNode(t);
+  const node = await startNodeApi(t);
   const transport = GRPC.open(node.port);
   const log = createClient(LogService, transport);
   const groups = createClient(GroupService, transport);

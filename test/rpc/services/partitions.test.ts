@@ -12,9 +12,10 @@ import {
   ProduceStreamRequestSchema,
 } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { killLeftovers } from "../../support/child-process/cli.ts";
+import { RealServer } from "../../support/child-process/serve.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
-import { makeFolder, RealServer, removeFolder } from "../../support/in-process/server.ts";
+import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
 
 // Goal: a caller that knows nothing of partitions gets the right partition or a refusal, never a part of the topic.
 // Method: three servers in processes of their own. Each partition has one replica, so most calls are forwarded.

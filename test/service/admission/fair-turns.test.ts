@@ -9,7 +9,7 @@ import { FairTurns } from "../../../src/service/admission/fair-turns.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { FakeCluster } from "../../support/fake-cluster.ts";
 import { clientsOf } from "../../support/in-process/api.ts";
-import { startNode } from "../../support/in-process/node-api.ts";
+import { startNodeApi } from "../../support/in-process/node-api.ts";
 
 class FakeCall {
   isOver = false;
@@ -147,7 +147,7 @@ test("an append comes before the rest of another caller's flood, of calls and of
     isProven: () => false,
     introduce: async () => {},
   };
-  const { port } = await startNode(t, { clock, cluster, access: { control, trust, random } });
+  const { port } = await startNodeApi(t, { clock, cluster, access: { control, trust, random } });
   const callerOf = async (name: string) => {
     const { secret, hash } = newSecret(random);
     const grants = [{ actions: actionsOf(["produce"]), topic: "*" }];

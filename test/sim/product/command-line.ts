@@ -2,8 +2,8 @@ import { parseCommandLine } from "../../../src/cli/command.ts";
 import { CommandContext } from "../../../src/cli/context.ts";
 import { EXIT, endingOf } from "../../../src/cli/errors.ts";
 import { COMMANDS } from "../../../src/cli/main.ts";
+import type { ActorContext } from "./actor-context.ts";
 import { type Host, TIMEOUT_MS } from "./cluster.ts";
-import type { World } from "./world.ts";
 
 export interface CommandResult {
   readonly exitCode: number;
@@ -49,7 +49,7 @@ class SimulatedContext extends CommandContext {
 
 /** Runs `proglog WORDS...` on a simulated machine. */
 export async function proglog(
-  world: World,
+  world: ActorContext,
   host: Host,
   words: readonly string[],
   {

@@ -1,3 +1,4 @@
+import type { Feature } from "./actor-context.ts";
 import { archiveAttacks } from "./actors/archive-attacks.ts";
 import { BACKUPS } from "./actors/backups.ts";
 import { CHARTS } from "./actors/charts.ts";
@@ -22,7 +23,6 @@ import { STREAMS } from "./actors/streams.ts";
 import { TOKENS } from "./actors/tokens.ts";
 import { UPGRADE } from "./actors/upgrade.ts";
 import { WEBHOOKS } from "./actors/webhooks.ts";
-import type { Feature } from "./world.ts";
 
 const KAFKA = [KAFKA_PRODUCERS, KAFKA_CONSUMERS, KAFKA_CLASSIC_GROUP, KAFKA_CONSUMER_GROUP];
 

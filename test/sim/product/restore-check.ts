@@ -1,6 +1,6 @@
+import type { Saved } from "./actor-context.ts";
 import { findDifference } from "./compare.ts";
 import type { Entry, Layout, TopicHistory } from "./history.ts";
-import type { Saved } from "./world.ts";
 
 /** What an operator has asked `proglog restore` for. */
 export interface RestoreRequest {

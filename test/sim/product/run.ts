@@ -6,11 +6,11 @@ import { settle } from "../../../src/testing/sim-clock.ts";
 import { isRunning } from "../../../src/testing/sim-machine.ts";
 import { Trace } from "../trace.ts";
 import { Violations } from "../violation.ts";
+import { ActorContext } from "./actor-context.ts";
 import { VERIFY_INTERVAL_MS } from "./actors/archive-attacks.ts";
 import { Cluster } from "./cluster.ts";
 import { archiveFeatures, FEATURES, KAFKA_FEATURES } from "./features.ts";
 import { simulateProcess } from "./process.ts";
-import { World } from "./world.ts";
 
 /** The simulated time for which the actors work under faults. */
 const WORK_MS = 60_000;
@@ -81,7 +81,7 @@ export async function runProduct(
     logger: options.logger ?? (() => SILENT_LOGGER),
   });
   const { clock } = cluster;
-  const world = new World(cluster, random, { report, trace });
+  const world = new ActorContext(cluster, random, { report, trace });
   if (options.isKafkaOnly === true) world.kafkaSlowness = 1;
   const undo = simulateProcess(clock, new SeededRandom(seed), cluster.archives);
   try {
@@ -113,7 +113,7 @@ export async function runProduct(
   return { violations: [...violations.found], counts: world.counts, digest: lines.digest() };
 }
 
-async function play(world: World, { isKafkaOnly, attacks }: ProductOptions): Promise<void> {
+async function play(world: ActorContext, { isKafkaOnly, attacks }: ProductOptions): Promise<void> {
   const usual = isKafkaOnly === true ? KAFKA_FEATURES : FEATURES;
   const features = attacks === undefined ? usual : archiveFeatures(attacks);
   const { machines } = world.cluster;

@@ -1,8 +1,8 @@
 import type { ServerConnection } from "../../../src/cli/server-connection.ts";
 import { Partitioning } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import type { ActorContext } from "./actor-context.ts";
 import type { TopicHistory } from "./history.ts";
 import type { Sent } from "./ledger.ts";
-import type { World } from "./world.ts";
 
 const seconds = (count: number) => ({ seconds: BigInt(count) });
 
@@ -38,7 +38,12 @@ export const STREAM_TOPIC = "chats";
 export const KEYS = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
 /** Registers up to `countMax` records, most with a key and some of those as tombstones. */
-export function newRecords(world: World, topic: string, countMax: number, keys = KEYS): Sent[] {
+export function newRecords(
+  world: ActorContext,
+  topic: string,
+  countMax: number,
+  keys = KEYS,
+): Sent[] {
   return Array.from({ length: world.integer(1, countMax) }, () => {
     const key = world.chance(0.1) ? "" : world.pick(keys);
     return world.ledger.add(topic, key, key !== "" && world.chance(0.25));
@@ -49,7 +54,10 @@ export function newRecords(world: World, topic: string, countMax: number, keys =
  * Chooses the name for an atomic request, which is the topic's or a partition's, and the keys that it may use. They belong
  * to one partition, except now and then.
  */
-export function pickTarget(world: World, topic: string): { address: string; keys: string[] } {
+export function pickTarget(
+  world: ActorContext,
+  topic: string,
+): { address: string; keys: string[] } {
   const candidates = world.witness
     .usableNamed(topic)
     .filter((one) => KEYS.some((key) => one.mayHold(key)));
@@ -63,7 +71,7 @@ export function pickTarget(world: World, topic: string): { address: string; keys
 
 /** Creates a topic unless it exists. @param like the standing topic whose settings it gets */
 export async function createTopic(
-  world: World,
+  world: ActorContext,
   { topics }: ServerConnection,
   topic: string,
   like = topic,
@@ -83,7 +91,7 @@ export async function createTopic(
 
 /** Deletes the topic with all of its partitions. */
 export async function deleteTopic(
-  world: World,
+  world: ActorContext,
   { topics }: ServerConnection,
   topic: TopicHistory,
 ): Promise<void> {
@@ -98,7 +106,7 @@ export async function deleteTopic(
 }
 
 /** Deletes copies and unfinished restores, and creates the standing topics that are missing. */
-export async function tidyTopics(world: World, admin: ServerConnection): Promise<void> {
+export async function tidyTopics(world: ActorContext, admin: ServerConnection): Promise<void> {
   for (const topic of world.witness.topics) {
     const isStanding = STANDING_TOPICS.includes(topic.whole.name) && !topic.isRestoring;
     if (topic.isDeleted || isStanding || topic.name === "default") continue;

@@ -1,9 +1,6 @@
 import { type ChildProcess, spawn } from "node:child_process";
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { main } from "../../../src/cli/main.ts";
 
 const SOURCES = [process.execPath, fileURLToPath(new URL("../../../src/main.ts", import.meta.url))];
 
@@ -95,7 +92,7 @@ export class CliProcess {
   }
 }
 
-interface RunOptions {
+export interface RunOptions {
   readonly input?: string | Uint8Array;
   readonly env?: Readonly<Record<string, string>>;
 }
@@ -106,35 +103,6 @@ export function runProcess(
   { input = "", env = {} }: RunOptions = {},
 ): Promise<CliResult> {
   return new CliProcess(args, env).end(input);
-}
-
-/**
- * Runs a command to its end within this process, with files as its standard streams: to start the
- * sources takes half a second, which many cases need not pay.
- *
- * @param options `stdout`: a device to print to
- */
-export async function runCli(
-  args: readonly string[],
-  { input = "", env = {}, stdout }: RunOptions & { readonly stdout?: string } = {},
-): Promise<CliResult> {
-  const dir = mkdtempSync(join(tmpdir(), "proglog-cli-"));
-  const paths = [join(dir, "stdin"), stdout ?? join(dir, "stdout"), join(dir, "stderr")] as const;
-  writeFileSync(paths[0], input);
-  const streams = [
-    openSync(paths[0], "r"),
-    openSync(paths[1], "w"),
-    openSync(paths[2], "w"),
-  ] as const;
-  try {
-    const code = await main(args, env, streams);
-    const printed = stdout === undefined ? readFileSync(paths[1]) : Buffer.alloc(0);
-    return { code, stdout: printed, stderr: readFileSync(paths[2], "utf8") };
-  } finally {
-    // `produce` closes its input itself, maybe only now.
-    for (const stream of streams.slice(args[0] === "produce" ? 1 : 0)) closeSync(stream);
-    rmSync(dir, { recursive: true });
-  }
 }
 
 /** The settings of whoever runs the tests are not the tests'. */

@@ -21,7 +21,7 @@ export interface TestServer extends Api {
   cut(): void;
 }
 
-export async function startServer(
+export async function startClusterApi(
   t: TestContext,
   nodeId: string,
   options: ApiOptions = {},
@@ -50,8 +50,8 @@ export async function startServer(
 
 /** Two servers: `leader` leads the topic `default` and the catalogue, `other` knows that. */
 export async function startPair(t: TestContext, options: ApiOptions = {}) {
-  const leader = await startServer(t, "leader", options);
-  const other = await startServer(t, "other", options);
+  const leader = await startClusterApi(t, "leader", options);
+  const other = await startClusterApi(t, "other", options);
   for (const topic of ["default", "_cluster"]) other.cluster.lead(topic, leader.route());
   return { leader, other };
 }

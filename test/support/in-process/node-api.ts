@@ -29,7 +29,7 @@ async function openNode(root: string, settings: Partial<NodeSettings>): Promise<
 }
 
 /** The API over a real node in a folder of its own. */
-export async function startNode(
+export async function startNodeApi(
   t: TestContext,
   options: ApiOptions = {},
   settings: Partial<NodeSettings> = {},

@@ -1,9 +1,9 @@
+import type { ActorContext, Feature } from "../actor-context.ts";
 import { ATTACKS } from "../archive/attacks.ts";
 import { Audit } from "../archive/audit.ts";
 import { DAMAGE_TARGETS } from "../archive/damage.ts";
 import { LAG_MS, Site } from "../archive/site.ts";
 import { tidyTopics } from "../topics.ts";
-import type { Feature, World } from "../world.ts";
 
 const ROUNDS = 2;
 
@@ -66,13 +66,17 @@ export function archiveAttacks(names: readonly string[]): Feature {
 }
 
 /** Applications take most of the CPU time, so they pause while the model waits and restores. */
-async function letApplicationsWork(world: World, minMs: number, maxMs: number): Promise<void> {
+async function letApplicationsWork(
+  world: ActorContext,
+  minMs: number,
+  maxMs: number,
+): Promise<void> {
   world.isQuiet = false;
   await world.sleep(minMs, maxMs);
   world.isQuiet = true;
 }
 
-function chooseAttacks(world: World, all: readonly string[], round: number): string[] {
+function chooseAttacks(world: ActorContext, all: readonly string[], round: number): string[] {
   const names = all.filter((name) => round === 1 || !ATTACKS[name]?.isCostly);
   if (names.length === 0) return [];
   const pick = () => world.pick(names);

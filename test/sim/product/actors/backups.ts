@@ -1,11 +1,11 @@
+import type { ActorContext, Feature } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import type { Host } from "../cluster.ts";
 import { proglog } from "../command-line.ts";
 import type { TopicHistory } from "../history.ts";
 import { STANDING_TOPICS } from "../topics.ts";
-import type { Feature, World } from "../world.ts";
 
-/** Runs `proglog backup`, and notes in `World.saved` what it and the continuous archive have saved. */
+/** Runs `proglog backup`, and notes in `ActorContext.saved` what it and the continuous archive have saved. */
 export const BACKUPS: Feature = {
   counts: [
     "backup of all topics",
@@ -71,7 +71,11 @@ export const BACKUPS: Feature = {
 };
 
 /** Asks what an archive has. @returns the next offset of each topic, by its id */
-async function listArchive(world: World, host: Host, dir: string): Promise<Map<number, number>> {
+async function listArchive(
+  world: ActorContext,
+  host: Host,
+  dir: string,
+): Promise<Map<number, number>> {
   const { rows } = await proglog(world, host, ["restore", dir, "--list"]);
   const ends = new Map<number, number>();
   for (const { topicId, timeUs, nextOffset } of rows) {

@@ -1,5 +1,5 @@
 import { HISTORY_LENGTH } from "../../../../src/cluster/cluster-view.ts";
-import type { Feature } from "../world.ts";
+import type { Feature } from "../actor-context.ts";
 import { GROUP, GROUP_TOPICS } from "./groups.ts";
 
 /** Reads the histories that the console draws. Restarts and fail-overs may leave gaps, but no impossible values. */

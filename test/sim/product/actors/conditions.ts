@@ -1,10 +1,10 @@
 import type { Topic } from "proglog";
 import { parsePartitionName } from "../../../../src/base/partitions.ts";
+import type { ActorContext, Feature } from "../actor-context.ts";
 import { latestByKey } from "../compare.ts";
 import { describe, type Entry, fromClient, type TopicHistory } from "../history.ts";
 import type { Sent } from "../ledger.ts";
 import { pickTarget, RECORD_TOPICS } from "../topics.ts";
-import type { Feature, World } from "../world.ts";
 
 /** Appends under conditions, which are checked against the history at the offset that the record gets. */
 export const CONDITIONS: Feature = {
@@ -30,7 +30,7 @@ export const CONDITIONS: Feature = {
   },
 };
 
-async function transact(world: World, topic: Topic): Promise<void> {
+async function transact(world: ActorContext, topic: Topic): Promise<void> {
   const target = pickTarget(world, topic.name);
   const keys = [...new Set([world.pick(target.keys), world.pick(target.keys)])];
   const partition = parsePartitionName(target.address)?.partition;
@@ -81,7 +81,7 @@ function findChange(
   return `although its decision was made from ${read ? describe(read) : "no record"} and the latest is ${describe(latest)}`;
 }
 
-async function appendAt(world: World, topic: Topic): Promise<void> {
+async function appendAt(world: ActorContext, topic: Topic): Promise<void> {
   const { now, partition } = world.pick(world.witness.named(topic.name).at(-1)?.siblings ?? []);
   const ifNextOffset = now.nextOffset;
   await world.sleep(0, 300);

@@ -1,6 +1,6 @@
+import type { Feature } from "../actor-context.ts";
 import { describe, ID_HEADER, type TopicHistory } from "../history.ts";
 import { newRecords, pickTarget, RECORD_TOPICS } from "../topics.ts";
-import type { Feature } from "../world.ts";
 
 const encoder = new TextEncoder();
 

@@ -2,11 +2,11 @@ import { decodePart } from "../../../../src/archive/heads.ts";
 import { DAY_MS } from "../../../../src/base/units.ts";
 import { remoteTopic } from "../../../../src/cli/backup-client.ts";
 import { decodeBlock } from "../../../../src/storage/record-block.ts";
+import type { Feature } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import { ARCHIVE_RETENTION_MS } from "../cluster.ts";
 import { proglog } from "../command-line.ts";
 import type { TopicHistory } from "../history.ts";
-import type { Feature } from "../world.ts";
 
 /** The time between two backups, of which two fit into the retention. */
 const STEP_MS = 3 * DAY_MS;

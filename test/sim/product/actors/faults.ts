@@ -1,8 +1,8 @@
 import { isRunning } from "../../../../src/testing/sim-machine.ts";
-import type { Feature, World } from "../world.ts";
+import type { ActorContext, Feature } from "../actor-context.ts";
 
 /** Starts a fault. @returns what repairs it */
-type Fault = (world: World) => () => void;
+type Fault = (world: ActorContext) => () => void;
 
 export const SERVER_FAULTS: Readonly<Record<string, Fault>> = {
   "fault: kill -9"(world) {

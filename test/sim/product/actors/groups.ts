@@ -1,7 +1,7 @@
 import type { LogRecord } from "proglog";
+import type { Feature } from "../actor-context.ts";
 import { isSame } from "../compare.ts";
 import { describe, fromClient, type TopicHistory } from "../history.ts";
-import type { Feature } from "../world.ts";
 
 export const GROUP = "workers";
 export const GROUP_TOPICS = ["orders", "accounts"];

@@ -1,12 +1,12 @@
 import { topicDir } from "../../../../src/storage/layout.ts";
 import { makeRandom } from "../../../../src/testing/random.ts";
 import { SimFileSystem } from "../../../../src/testing/sim-file-system.ts";
+import type { ActorContext, Feature } from "../actor-context.ts";
 import { type CommandResult, proglog } from "../command-line.ts";
 import { findDifference } from "../compare.ts";
 import { describe, type Entry, type Moment, type TopicHistory } from "../history.ts";
 import { simulateDirectory } from "../process.ts";
 import { createTopic, STANDING_TOPICS, STREAM_TOPIC, tidyTopics } from "../topics.ts";
-import type { Feature, World } from "../world.ts";
 import { STATE_PREFIX } from "./streams.ts";
 
 /** The directory of a topic on a server that was stopped cleanly. */
@@ -76,7 +76,7 @@ export const IMPORTS: Feature = {
 
 /** @returns undefined when the server did not stop cleanly */
 async function stopReplica(
-  world: World,
+  world: ActorContext,
   { id }: TopicHistory,
 ): Promise<StoppedReplica | undefined> {
   const machine = world.pick(world.cluster.machines);

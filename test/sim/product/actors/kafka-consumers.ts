@@ -1,8 +1,8 @@
+import type { Feature } from "../actor-context.ts";
 import type { TopicHistory } from "../history.ts";
 import { historyOf, KafkaClient } from "../kafka/client.ts";
 import { type Cursor, Reader } from "../kafka/reader.ts";
 import { RECORD_TOPICS } from "../topics.ts";
-import type { Feature } from "../world.ts";
 
 const TOPICS = [...new Set(RECORD_TOPICS)];
 

@@ -1,10 +1,10 @@
 import type { Machine } from "../../../../src/testing/sim-machine.ts";
 import { CLUSTER_TOPIC_NAME } from "../../../../src/topics/names.ts";
+import type { Feature } from "../actor-context.ts";
 import { historyOf, KafkaClient, type Place } from "../kafka/client.ts";
 import { Producer, sendOnce } from "../kafka/producer.ts";
 import { Reader } from "../kafka/reader.ts";
 import { RECORD_TOPICS } from "../topics.ts";
-import type { Feature } from "../world.ts";
 
 const STEP_MS = 120;
 const STEP_COUNT = 12;

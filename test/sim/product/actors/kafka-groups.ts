@@ -1,10 +1,10 @@
+import type { Actor, ActorContext, Feature } from "../actor-context.ts";
 import type { TopicHistory } from "../history.ts";
 import { ClassicMember, Plans } from "../kafka/classic-member.ts";
 import { historyOf, KafkaClient } from "../kafka/client.ts";
 import { Commits } from "../kafka/commits.ts";
 import { ConsumerMember } from "../kafka/consumer-member.ts";
 import { GroupClient, type Owned } from "../kafka/group-client.ts";
-import type { Actor, Feature, World } from "../world.ts";
 
 interface Member {
   readonly isFenced: boolean;
@@ -40,7 +40,12 @@ export const KAFKA_CONSUMER_GROUP: Feature = {
 };
 
 /** Members that come, pause and go, one of them static, and a monitor that reads their offsets. */
-function groupActor(world: World, id: string, topics: string[], newMember: NewMember): Actor {
+function groupActor(
+  world: ActorContext,
+  id: string,
+  topics: string[],
+  newMember: NewMember,
+): Actor {
   const host = world.cluster.addHost(`kafka-${id}`);
   const group = { id, topics, commits: new Commits(world, id) };
   const connect = (token = world.applicationToken, names = topics) =>

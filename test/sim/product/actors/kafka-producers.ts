@@ -1,7 +1,7 @@
+import type { Feature } from "../actor-context.ts";
 import { KafkaClient } from "../kafka/client.ts";
 import { Producer, sendOnce } from "../kafka/producer.ts";
 import { RECORD_TOPICS } from "../topics.ts";
-import type { Feature } from "../world.ts";
 
 /** Idempotent Kafka producers, two for the whole run and many short-lived, and a producer that never retries. */
 export const KAFKA_PRODUCERS: Feature = {

@@ -1,4 +1,4 @@
-import type { Feature } from "../world.ts";
+import type { Feature } from "../actor-context.ts";
 
 /** Moves the leadership of partitions and of the catalogue, and slows disks so that more writes are in flight then. */
 export const LEADERSHIP: Feature = {

@@ -1,6 +1,6 @@
+import type { Feature } from "../actor-context.ts";
 import type { TopicHistory } from "../history.ts";
 import { createTopic, deleteTopic, STANDING_TOPICS, tidyTopics } from "../topics.ts";
-import type { Feature } from "../world.ts";
 
 /** Trims and updates topics, and deletes and creates them again while applications keep running. */
 export const OPERATOR: Feature = {

@@ -1,10 +1,10 @@
 import { PassThrough } from "node:stream";
+import type { ActorContext, Feature } from "../actor-context.ts";
 import { type CommandResult, proglog } from "../command-line.ts";
 import { ID_HEADER } from "../history.ts";
 import type { Sent } from "../ledger.ts";
 import { simulateInput } from "../process.ts";
 import { newRecords, RECORD_TOPICS } from "../topics.ts";
-import type { Feature, World } from "../world.ts";
 
 /** Runs `proglog produce`: with a few records as arguments, and behind a pipe that stays open while topics are replaced. */
 export const PRODUCE_COMMAND: Feature = {
@@ -87,7 +87,7 @@ function toLine({ id, key, isDeletion }: Sent): string {
 
 /** Takes the command at its word: which lines it has appended, and which it has not. */
 function noteOutcomes(
-  world: World,
+  world: ActorContext,
   records: readonly Sent[],
   { exitCode, messages }: CommandResult,
 ): void {
@@ -107,7 +107,7 @@ function noteOutcomes(
 
 /** The command lists the lines of the partitions that have failed. It has appended all others up to `lastLine`. */
 function notePartitionOutcomes(
-  world: World,
+  world: ActorContext,
   records: readonly Sent[],
   messages: string,
   lastLine: number,

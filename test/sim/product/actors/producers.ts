@@ -1,8 +1,8 @@
 import type { Log, LogError, Topic } from "proglog";
+import type { ActorContext, Feature } from "../actor-context.ts";
 import { ID_HEADER } from "../history.ts";
 import type { Sent } from "../ledger.ts";
 import { BY_CLIENT_TOPIC, newRecords, RECORD_TOPICS } from "../topics.ts";
-import type { Feature, World } from "../world.ts";
 
 const CLIENT_COUNT = 2;
 
@@ -70,7 +70,7 @@ function toRecord({ id, key, isDeletion }: Sent) {
 }
 
 /** @returns why it was not acknowledged */
-async function append(world: World, topic: Topic, sent: Sent): Promise<string | undefined> {
+async function append(world: ActorContext, topic: Topic, sent: Sent): Promise<string | undefined> {
   const usable = world.witness.usableNamed(BY_CLIENT_TOPIC).filter(({ whole }) => !whole.isByKey);
   const isChosen = topic.name === BY_CLIENT_TOPIC && usable.length > 0 && world.chance(0.5);
   const partition = isChosen ? world.pick(usable).partition : undefined;
@@ -96,7 +96,7 @@ async function append(world: World, topic: Topic, sent: Sent): Promise<string | 
   return undefined;
 }
 
-async function appendAll(world: World, topic: Topic): Promise<void> {
+async function appendAll(world: ActorContext, topic: Topic): Promise<void> {
   const records = newRecords(world, topic.name, 8);
   world.ledger.requireOrder(records);
   const { value, failure } = await world.attempt(() => topic.appendAll(records.map(toRecord)));

@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import type { Log, LogRecord } from "proglog";
 import type { ServerConnection } from "../../../../src/cli/server-connection.ts";
 import { ReadConsistency } from "../../../../src/gen/proglog/v1/record_pb.ts";
+import type { ActorContext, Feature } from "../actor-context.ts";
 import { findDifference, isSame, latestByKey } from "../compare.ts";
 import { describe, type Entry, fromClient, fromWire, type TopicHistory } from "../history.ts";
 import { KEYS, RECORD_TOPICS } from "../topics.ts";
-import type { Feature, World } from "../world.ts";
 
 /** Reads topics from the start, from an offset or a cursor, by key and as they grow, and compares them with their histories. */
 export const READERS: Feature = {
@@ -76,7 +76,7 @@ interface Selection {
  * @param topics the partitions that the selection covers
  */
 async function readAll(
-  world: World,
+  world: ActorContext,
   log: Log,
   topics: readonly TopicHistory[],
   selection: Selection,
@@ -124,7 +124,7 @@ async function readAll(
 
 /** In a topic that is partitioned by client, the latest record of a key may be in any partition. */
 async function searchLatest(
-  world: World,
+  world: ActorContext,
   log: Log,
   { siblings, whole }: TopicHistory,
 ): Promise<string | undefined> {
@@ -150,7 +150,7 @@ async function searchLatest(
 }
 
 async function readLatest(
-  world: World,
+  world: ActorContext,
   log: Log,
   topic: TopicHistory,
 ): Promise<string | undefined> {
@@ -184,7 +184,7 @@ async function readLatest(
 
 /** A reader has the records below a random offset and continues there. It catches up correctly, or is refused. */
 async function resume(
-  world: World,
+  world: ActorContext,
   { log }: ServerConnection,
   topic: TopicHistory,
 ): Promise<string | undefined> {
@@ -238,7 +238,7 @@ type Candidate = Map<TopicHistory, { readonly offset: number; readonly isExact: 
  * One loop yields the records of one topic, in order and without a gap in each partition. Now and then it continues with
  * a new read from its cursor. When it fails, another begins at the end.
  */
-async function follow(world: World, log: Log, name: string): Promise<void> {
+async function follow(world: ActorContext, log: Log, name: string): Promise<void> {
   await world.repeat(100, 1_000, async () => {
     let candidates: Candidate[] | undefined;
     const sinceUs = world.nowUs;

@@ -1,12 +1,12 @@
 import { partitionName } from "../../../../src/base/partitions.ts";
 import { EXIT } from "../../../../src/cli/errors.ts";
 import { printTime } from "../../../../src/cli/time.ts";
+import type { Feature, Saved } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import { type CommandResult, proglog } from "../command-line.ts";
 import type { Layout, TopicHistory } from "../history.ts";
 import { judgeRestore, type RestoreRequest, type RestoreVerdict } from "../restore-check.ts";
 import { deleteTopic, STANDING_TOPICS, tidyTopics } from "../topics.ts";
-import type { Feature, Saved } from "../world.ts";
 
 /** An interrupted restore continues when it is run again. */
 const ATTEMPTS_MAX = 3;

@@ -1,4 +1,4 @@
-import type { Feature } from "../world.ts";
+import type { Feature } from "../actor-context.ts";
 
 const CLIENTS = { library: "the library", command: "a command" } as const;
 

@@ -1,7 +1,7 @@
+import type { Feature } from "../actor-context.ts";
 import type { PlainRequest, PlainResponse } from "../cluster.ts";
 import { RECORD_IDS, type TopicHistory } from "../history.ts";
 import { STREAM_TOPIC } from "../topics.ts";
-import type { Feature } from "../world.ts";
 
 /** Begins the keys of the records in which servers keep the state of streams. */
 export const STATE_PREFIX = "$stream/";

@@ -3,6 +3,7 @@ import { EXIT } from "../../../../src/cli/errors.ts";
 import type { ServerConnection } from "../../../../src/cli/server-connection.ts";
 import { Action } from "../../../../src/gen/proglog/v1/access_service_pb.ts";
 import { FETCH } from "../../../../src/kafka/gen/messages.ts";
+import type { ActorContext, Feature } from "../actor-context.ts";
 import type { Host, PlainResponse } from "../cluster.ts";
 import { collect } from "../collect.ts";
 import { proglog } from "../command-line.ts";
@@ -10,7 +11,6 @@ import { fromClient } from "../history.ts";
 import { codeOf, KafkaClient } from "../kafka/client.ts";
 import { PRODUCE_BY_NAME, produceOnce } from "../kafka/produce.ts";
 import { KEYS, STANDING_TOPICS } from "../topics.ts";
-import type { Feature, World } from "../world.ts";
 import { GROUP } from "./groups.ts";
 
 const { PRODUCE, CONSUME, MANAGE, READ, APPEND, WORK } = Action;
@@ -19,7 +19,7 @@ const { PRODUCE, CONSUME, MANAGE, READ, APPEND, WORK } = Action;
 const OWN_KEY = "a";
 
 /** A revocation takes effect within a second, or on a server without a majority after 10 seconds more. */
-const revocationUs = ({ cluster }: World) => (cluster.machines.length === 1 ? 1e6 : 11e6);
+const revocationUs = ({ cluster }: ActorContext) => (cluster.machines.length === 1 ? 1e6 : 11e6);
 
 interface Grant {
   readonly actions: Action[];
@@ -57,7 +57,7 @@ interface Operation {
   readonly isHarmful?: boolean;
   /** @returns an {@link Unsuccessful}, or throws the call's error, when it has not succeeded */
   call(
-    world: World,
+    world: ActorContext,
     holder: Holder,
     topic: string,
     isAllowed: boolean,
@@ -350,7 +350,7 @@ function isGranted(
   });
 }
 
-async function tryOperation(world: World, holder: Holder): Promise<void> {
+async function tryOperation(world: ActorContext, holder: Holder): Promise<void> {
   const [name, operation] = world.pick(Object.entries(OPERATIONS));
   const key = operation.isKeyed ? world.pick([OWN_KEY, world.pick(KEYS)]) : "";
   const granted = STANDING_TOPICS.filter((one) => isGranted(holder, operation, one, key));
@@ -384,7 +384,7 @@ async function tryOperation(world: World, holder: Holder): Promise<void> {
 }
 
 /** A read that stays open gets nothing without the grant, and nothing that is appended after the revocation. */
-async function follow(world: World, holder: Holder, topic: string): Promise<void> {
+async function follow(world: ActorContext, holder: Holder, topic: string): Promise<void> {
   const key = holder.grants[0]?.key === undefined ? {} : { key: OWN_KEY };
   await world.attempt(async () => {
     for await (const record of holder.log

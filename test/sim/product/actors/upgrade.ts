@@ -1,7 +1,7 @@
 import { METADATA } from "../../../../src/kafka/gen/messages.ts";
 import { KAFKA_LEVEL } from "../../../../src/metadata/feature-levels.ts";
+import type { Feature } from "../actor-context.ts";
 import { KafkaClient } from "../kafka/client.ts";
-import type { Feature } from "../world.ts";
 
 /**
  * Begins with servers that announce the feature level before Kafka's protocol, and upgrades them while Kafka's clients

@@ -1,9 +1,9 @@
 import type { ServerConnection } from "../../../../src/cli/server-connection.ts";
 import { WRITER_HEADER } from "../../../../src/topics/server-headers.ts";
+import type { ActorContext, Feature } from "../actor-context.ts";
 import type { Entry, TopicHistory } from "../history.ts";
 import type { Sent } from "../ledger.ts";
 import { pickTarget } from "../topics.ts";
-import type { Feature, World } from "../world.ts";
 
 /** `orders` stamps its writers, and `accounts` is compacted. */
 const TOPICS = ["orders", "accounts"];
@@ -124,7 +124,7 @@ function mayHave(topic: TopicHistory, offset: number, fits: (entry: Entry) => bo
 
 /** In `orders`, also when it was restored, every record has one stamp, and it names the caller that sent the record. */
 async function checkStamps(
-  world: World,
+  world: ActorContext,
   { log }: ServerConnection,
   topic: TopicHistory,
   deliveries: ReadonlyMap<string, Delivery>,

@@ -1,4 +1,4 @@
-import type { World } from "../world.ts";
+import type { ActorContext } from "../actor-context.ts";
 import type { Damage, Holdings } from "./holdings.ts";
 import type { ArchiveObject, ObjectKind } from "./objects.ts";
 
@@ -12,7 +12,7 @@ export const DAMAGE_TARGETS: readonly DamageTarget[] = [
 const HOWS = ["changed", "changed", "truncated", "emptied", "deleted"] as const;
 
 /** Damages one object of a kind, or all objects of a topic or of the archive. */
-export function injectDamage(world: World, holdings: Holdings, target: DamageTarget): void {
+export function injectDamage(world: ActorContext, holdings: Holdings, target: DamageTarget): void {
   const damaged = new Set(holdings.openDamage.map(({ key }) => key));
   const intact = holdings.objects.filter(({ key }) => !damaged.has(key));
   const chosen = choose(world, intact, target);
@@ -31,7 +31,11 @@ export function injectDamage(world: World, holdings: Holdings, target: DamageTar
   world.count(`archive: damaged ${target}`);
 }
 
-function choose(world: World, objects: ArchiveObject[], target: DamageTarget): ArchiveObject[] {
+function choose(
+  world: ActorContext,
+  objects: ArchiveObject[],
+  target: DamageTarget,
+): ArchiveObject[] {
   if (target === "archive") return objects;
   const ofKind = objects.filter(({ kind }) => kind === (target === "topic" ? "head" : target));
   if (ofKind.length === 0) return [];
@@ -42,7 +46,7 @@ function choose(world: World, objects: ArchiveObject[], target: DamageTarget): A
   return [world.chance(target === "part" ? 0.2 : 0.7) ? newest : one];
 }
 
-function spoil(world: World, bytes: Uint8Array, how: Damage["how"]): Uint8Array | undefined {
+function spoil(world: ActorContext, bytes: Uint8Array, how: Damage["how"]): Uint8Array | undefined {
   if (how === "deleted") return undefined;
   const at = world.integer(0, bytes.length - 1);
   if (how !== "changed") return bytes.slice(0, how === "emptied" ? 0 : at);

@@ -1,5 +1,5 @@
+import type { ActorContext } from "../actor-context.ts";
 import type { TopicHistory } from "../history.ts";
-import type { World } from "../world.ts";
 import { type ArchiveObject, describeObjects, readHead } from "./objects.ts";
 
 /** The product has told an operator that an archive has everything that these topics had at `fromUs`. */
@@ -27,9 +27,9 @@ export class Holdings {
   readonly damage: Damage[] = [];
   /** The time of the copy, if this is one. Nothing that happened later can be in it. */
   copiedUs = Number.POSITIVE_INFINITY;
-  readonly #world: World;
+  readonly #world: ActorContext;
 
-  constructor(world: World, dir: string) {
+  constructor(world: ActorContext, dir: string) {
     this.#world = world;
     this.dir = dir;
   }

@@ -3,9 +3,9 @@
  * The expected result comes from the histories of the topics and from the ledger of the archive.
  */
 import { HOUR_MS } from "../../../../src/base/units.ts";
+import type { ActorContext } from "../actor-context.ts";
 import { latestByKey } from "../compare.ts";
 import { describe, type Entry, type Moment, type TopicHistory } from "../history.ts";
-import type { World } from "../world.ts";
 import type { Holdings } from "./holdings.ts";
 import { endOffsetOf, firstOffsetOf } from "./objects.ts";
 import type { RestoredLog } from "./spare.ts";
@@ -13,11 +13,11 @@ import type { RestoredLog } from "./spare.ts";
 /** What a restore of one archive must give. */
 export class Expectation {
   readonly holdings: Holdings;
-  readonly #world: World;
+  readonly #world: ActorContext;
   readonly #writtenEnds: ReadonlyMap<number, number>;
 
   /** @param holdings of a copy, which no longer changes */
-  constructor(world: World, holdings: Holdings) {
+  constructor(world: ActorContext, holdings: Holdings) {
     this.#world = world;
     this.holdings = holdings;
     this.#writtenEnds = holdings.writtenEnds();

@@ -1,11 +1,11 @@
 import type { ServerConnection } from "../../../../src/cli/server-connection.ts";
 import type { Machine } from "../../../../src/testing/sim-machine.ts";
+import type { ActorContext } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import { ARCHIVE_INTERVAL_MS, type Host } from "../cluster.ts";
 import { proglog } from "../command-line.ts";
 import type { TopicHistory } from "../history.ts";
 import { createTopic } from "../topics.ts";
-import type { World } from "../world.ts";
 import { Holdings } from "./holdings.ts";
 import { Tokens } from "./tokens.ts";
 
@@ -14,7 +14,7 @@ export const LAG_MS = 4 * ARCHIVE_INTERVAL_MS;
 
 /** The cluster under attack, with its archives and the tools of its operator. */
 export class Site {
-  readonly world: World;
+  readonly world: ActorContext;
   readonly host: Host;
   readonly admin: ServerConnection;
   readonly tokens: Tokens;
@@ -25,7 +25,7 @@ export class Site {
   readonly overtaken = new Set<TopicHistory>();
   #nameCount = 0;
 
-  constructor(world: World) {
+  constructor(world: ActorContext) {
     this.world = world;
     this.host = world.cluster.addHost("archivist");
     this.admin = this.host.services(world.cluster.administratorToken);

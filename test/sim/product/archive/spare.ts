@@ -3,9 +3,9 @@ import { openSimulatedServer } from "../../../../src/testing/open-server.ts";
 import { PassingCore } from "../../../../src/testing/passing-core.ts";
 import { isRunning, Machine } from "../../../../src/testing/sim-machine.ts";
 import { SimPort } from "../../../../src/testing/sim-port.ts";
+import type { ActorContext } from "../actor-context.ts";
 import { Host, RETENTION_INTERVAL_MS } from "../cluster.ts";
 import { type Entry, fromWire } from "../history.ts";
-import type { World } from "../world.ts";
 
 /** A topic or a partition as its readers see it. */
 export interface RestoredLog {
@@ -22,10 +22,10 @@ export class Spare {
   readonly machine: Machine;
   /** The machine on which the operator works. */
   readonly host: Host;
-  readonly #world: World;
+  readonly #world: ActorContext;
   readonly #admin: ServerConnection;
 
-  constructor(world: World, name: string) {
+  constructor(world: ActorContext, name: string) {
     const { clock, network, core } = world.cluster;
     this.#world = world;
     this.machine = new Machine({

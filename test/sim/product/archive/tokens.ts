@@ -1,6 +1,6 @@
 import type { ServerConnection } from "../../../../src/cli/server-connection.ts";
 import { Action } from "../../../../src/gen/proglog/v1/access_service_pb.ts";
-import type { World } from "../world.ts";
+import type { ActorContext } from "../actor-context.ts";
 import type { Holdings } from "./holdings.ts";
 
 interface Token {
@@ -15,11 +15,11 @@ interface Token {
 /** Creates and revokes tokens, and knows which of them a restore must bring back and which it must not. */
 export class Tokens {
   readonly #tokens: Token[] = [];
-  readonly #world: World;
+  readonly #world: ActorContext;
   readonly #access: ServerConnection["access"];
   #count = 0;
 
-  constructor(world: World, { access }: ServerConnection) {
+  constructor(world: ActorContext, { access }: ServerConnection) {
     this.#world = world;
     this.#access = access;
   }

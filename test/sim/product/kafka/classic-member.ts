@@ -5,8 +5,8 @@ import {
   LEAVE_GROUP,
   SYNC_GROUP,
 } from "../../../../src/kafka/gen/messages.ts";
+import type { ActorContext } from "../actor-context.ts";
 import { TIMEOUT_MS } from "../cluster.ts";
-import type { World } from "../world.ts";
 import type { Place } from "./client.ts";
 import {
   type Assignment,
@@ -73,7 +73,7 @@ export class ClassicMember {
   /** Another process has taken its instance ID. */
   isFenced = false;
   readonly #group: GroupClient;
-  readonly #world: World;
+  readonly #world: ActorContext;
   readonly #plans: Plans;
   readonly #groupInstanceId: string | null;
   #memberId = "";

@@ -2,9 +2,9 @@ import { KAFKA_CODES, type KafkaCodeName } from "../../../../src/base/kafka-erro
 import { METADATA } from "../../../../src/kafka/gen/messages.ts";
 import type { ApiSpec, Init } from "../../../../src/kafka/wire/schema.ts";
 import { ConnectionClosed, WireClient } from "../../../kafka/support/wire-client.ts";
+import type { ActorContext } from "../actor-context.ts";
 import { type Host, TIMEOUT_MS } from "../cluster.ts";
 import type { TopicHistory } from "../history.ts";
-import type { World } from "../world.ts";
 
 /** Much less than Java's five minutes, so that a client learns of a new leader while requests hang at the old one. */
 const METADATA_AGE_MS_MAX = 1_500;
@@ -35,7 +35,7 @@ export const RETRIABLE: readonly KafkaCodeName[] = [
 
 /** The history of a partition; undefined if no server has opened it yet. */
 export function historyOf(
-  { witness }: World,
+  { witness }: ActorContext,
   { topicId, index }: Pick<Place, "topicId" | "index">,
 ): TopicHistory | undefined {
   const id = Number.parseInt(topicId.slice(16), 16);
@@ -50,7 +50,7 @@ interface Link {
 
 /** The connections and the metadata of one Kafka client. */
 export class KafkaClient {
-  readonly world: World;
+  readonly world: ActorContext;
   /** A server has refused its token. */
   isRejected = false;
   readonly #host: Host;
@@ -63,7 +63,7 @@ export class KafkaClient {
   #refreshing: Promise<void> | undefined;
 
   /** @param topics those whose metadata it follows */
-  constructor(world: World, host: Host, token: string, topics: readonly string[] = []) {
+  constructor(world: ActorContext, host: Host, token: string, topics: readonly string[] = []) {
     this.world = world;
     this.#host = host;
     this.#token = token;

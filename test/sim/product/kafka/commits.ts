@@ -1,5 +1,5 @@
+import type { ActorContext } from "../actor-context.ts";
 import type { TopicHistory } from "../history.ts";
-import type { World } from "../world.ts";
 
 /** The commit of one offset. */
 export interface Commit {
@@ -24,12 +24,12 @@ const NEVER = Number.POSITIVE_INFINITY;
 
 /** Checks that the committed offsets of one group never go back, and that no refused commit takes effect. */
 export class Commits {
-  readonly #world: World;
+  readonly #world: ActorContext;
   readonly #group: string;
   readonly #commits = new Map<string, Commit>();
   readonly #tenures = new Map<TopicHistory, number>();
 
-  constructor(world: World, group: string) {
+  constructor(world: ActorContext, group: string) {
     this.#world = world;
     this.#group = group;
   }

@@ -1,5 +1,5 @@
 import { CONSUMER_GROUP_HEARTBEAT } from "../../../../src/kafka/gen/messages.ts";
-import type { World } from "../world.ts";
+import type { ActorContext } from "../actor-context.ts";
 import { type GroupClient, keyOf, type Owned } from "./group-client.ts";
 
 /** Much less than the coordinator's session timeout. */
@@ -18,7 +18,7 @@ export class ConsumerMember {
   /** Another process has taken its instance ID. */
   isFenced = false;
   readonly #group: GroupClient;
-  readonly #world: World;
+  readonly #world: ActorContext;
   readonly #others: Set<ConsumerMember>;
   readonly #memberId: string;
   readonly #instanceId: string | null;

@@ -5,8 +5,8 @@ import {
   OFFSET_FETCH,
 } from "../../../../src/kafka/gen/messages.ts";
 import type { ApiSpec, Init } from "../../../../src/kafka/wire/schema.ts";
+import type { ActorContext } from "../actor-context.ts";
 import { TIMEOUT_MS } from "../cluster.ts";
-import type { World } from "../world.ts";
 import { codeOf, historyOf, type KafkaClient, type Place } from "./client.ts";
 import type { Commits } from "./commits.ts";
 import { type Cursor, Reader } from "./reader.ts";
@@ -63,7 +63,7 @@ export class GroupClient {
   readonly group: Group;
   /** The address of the coordinator; undefined if it must be looked up. */
   coordinator: string | undefined;
-  readonly #world: World;
+  readonly #world: ActorContext;
   readonly #reader: Reader;
   readonly #cursors = new Map<string, Position>();
 

@@ -1,6 +1,6 @@
+import type { ActorContext } from "../actor-context.ts";
 import { describe } from "../history.ts";
 import type { Sent } from "../ledger.ts";
-import type { World } from "../world.ts";
 import { type KafkaClient, type Place, RETRIABLE } from "./client.ts";
 import { produceOnce } from "./produce.ts";
 
@@ -34,7 +34,7 @@ export class PartitionProducer {
   /** The newest topic of the name to which it has sent a batch. */
   topicId = "";
   readonly #client: KafkaClient;
-  readonly #world: World;
+  readonly #world: ActorContext;
   readonly #target: Pick<Place, "name" | "index">;
   readonly #id: number;
   readonly #version: number;

@@ -1,9 +1,9 @@
 import type { KafkaCodeName } from "../../../../src/base/kafka-errors.ts";
 import { PRODUCE } from "../../../../src/kafka/gen/messages.ts";
 import { type BatchOptions, batchOf } from "../../../kafka/support/batches.ts";
+import type { ActorContext } from "../actor-context.ts";
 import { ID_HEADER } from "../history.ts";
 import type { Sent } from "../ledger.ts";
-import type { World } from "../world.ts";
 import { codeOf, type KafkaClient, type Place } from "./client.ts";
 
 /** The last version that addresses topics by name. */
@@ -51,7 +51,12 @@ function toRecord({ id, key, isDeletion, sentUs }: Sent) {
 }
 
 /** Kafka's partition 0 is also the only log of a topic that is not partitioned. */
-function acknowledge(world: World, records: readonly Sent[], index: number, offset: number): void {
+function acknowledge(
+  world: ActorContext,
+  records: readonly Sent[],
+  index: number,
+  offset: number,
+): void {
   for (const [at, sent] of records.entries()) {
     const topics = world.witness
       .named(sent.topic, sent.sentUs)

@@ -1,9 +1,9 @@
 import { partitionOfKey } from "../../../../src/base/partitions.ts";
 import { INIT_PRODUCER_ID, PRODUCE } from "../../../../src/kafka/gen/messages.ts";
+import type { ActorContext } from "../actor-context.ts";
 import type { Host } from "../cluster.ts";
 import type { Sent } from "../ledger.ts";
 import { KEYS, RECORD_TOPICS } from "../topics.ts";
-import type { World } from "../world.ts";
 import { codeOf, historyOf, KafkaClient, type Place, RETRIABLE } from "./client.ts";
 import { PartitionProducer } from "./partition-producer.ts";
 import { PRODUCE_BY_NAME, produceOnce } from "./produce.ts";
@@ -20,7 +20,7 @@ export class Producer {
   readonly #partitions = new Map<string, PartitionProducer>();
 
   /** @param purgesTopics it counts from 0 again in a topic that was replaced, as franz-go does after `PurgeTopicsFromClient` */
-  constructor(world: World, host: Host, purgesTopics = false) {
+  constructor(world: ActorContext, host: Host, purgesTopics = false) {
     this.#purgesTopics = purgesTopics;
     this.client = new KafkaClient(world, host, world.applicationToken, RECORD_TOPICS);
     this.#version = purgesTopics ? PRODUCE.last : world.pick([PRODUCE_BY_NAME, PRODUCE.last]);
@@ -83,7 +83,7 @@ export async function sendOnce(client: KafkaClient, place: Place): Promise<void>
 }
 
 /** Records with keys that Java's partitioner sends there. Now and then one has no key, which a compacted topic refuses. */
-function newRecords(world: World, { name, index, partitionCount }: Place): Sent[] {
+function newRecords(world: ActorContext, { name, index, partitionCount }: Place): Sent[] {
   const keys = KEYS.filter((key) => partitionOfKey(Buffer.from(key), partitionCount) === index);
   return Array.from({ length: world.integer(1, 2) }, () => {
     const key = keys.length === 0 || world.chance(0.03) ? "" : world.pick(keys);

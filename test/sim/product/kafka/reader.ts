@@ -1,7 +1,7 @@
 import { FETCH, type FetchResponse, LIST_OFFSETS } from "../../../../src/kafka/gen/messages.ts";
 import { readBatches, type TestRecord } from "../../../kafka/support/batches.ts";
+import type { ActorContext } from "../actor-context.ts";
 import { describe, type Entry, fromWire, type TopicHistory } from "../history.ts";
-import type { World } from "../world.ts";
 import { codeOf, historyOf, type KafkaClient, type Place, RETRIABLE } from "./client.ts";
 
 type Fetched = FetchResponse["responses"][0]["partitions"][0];
@@ -18,7 +18,7 @@ export interface Cursor {
 /** Fetches as a consumer does, and compares every response with the history of the partition that it is about. */
 export class Reader {
   readonly #client: KafkaClient;
-  readonly #world: World;
+  readonly #world: ActorContext;
   readonly #resetTo: keyof typeof TIMESTAMPS;
 
   /** @param resetTo as `auto.offset.reset` */

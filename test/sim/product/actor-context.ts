@@ -14,7 +14,7 @@ import { Witness } from "./witness.ts";
 export interface Actor {
   /** Runs before any actor's `run`, without faults. */
   prepare?(): Promise<void>;
-  /** Works under faults, and resolves soon after `World.isEnding` has become true. */
+  /** Works under faults, and resolves soon after `ActorContext.isEnding` has become true. */
   run(): Promise<void>;
   /** Checks a topic through the API: after it was restored or imported, and at the end of the run. */
   inspect?(topic: TopicHistory): Promise<void>;
@@ -27,9 +27,9 @@ export interface Actor {
 }
 
 export interface Feature {
-  /** What its actor passes to `World.count`. The seeds of `npm test` must reach all of it. */
+  /** What its actor passes to `ActorContext.count`. The seeds of `npm test` must reach all of it. */
   readonly counts: readonly string[];
-  create(world: World): Actor;
+  create(world: ActorContext): Actor;
 }
 
 /** The result of a call that may fail under faults. */
@@ -51,7 +51,7 @@ interface Observers {
 }
 
 /** What the actors of one run share. */
-export class World {
+export class ActorContext {
   readonly cluster: Cluster;
   readonly witness: Witness;
   readonly ledger: Ledger;

@@ -21,16 +21,16 @@ export const HEARTBEAT_S = 60;
 export const STEP_MS = 5_000;
 
 /** A server whose time is stepped by the test. */
-export interface World extends Api {
+export interface SteppedApi extends Api {
   readonly clock: SimClock;
   /** Calls that are open. */
   openCalls(): number;
 }
 
-export async function startWorld(
+export async function startSteppedApi(
   t: TestContext,
   options: Partial<ApiServerOptions>,
-): Promise<World> {
+): Promise<SteppedApi> {
   const clock = new SimClock();
   t.after(() => letTimePass(clock));
   let openCalls = 0;
@@ -52,7 +52,7 @@ function letTimePass(clock: SimClock): void {
 
 /** Lets time pass for the server, and after each step lets the network carry what came of it. */
 export async function pass(
-  { clock }: World,
+  { clock }: SteppedApi,
   durationMs: number,
   carry: () => Promise<void>,
 ): Promise<void> {

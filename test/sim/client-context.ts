@@ -25,7 +25,7 @@ export function knownTopic(name: string, id: number): KnownTopic {
 }
 
 /** What clients and operators share. */
-export interface World {
+export interface ClientContext {
   readonly ways: Ways;
   readonly history: History;
   readonly seen: SeenContent;

@@ -23,7 +23,7 @@ export const keysIn = (partition: number) =>
   );
 export const keyIn = (partition: number) => keysIn(partition)[0] ?? "";
 
-export class World {
+export class PartitionedClients {
   readonly cluster: Cluster;
   readonly rpc: ServerConnection;
   readonly log: Log;
@@ -99,7 +99,7 @@ export class World {
 export async function simulated(
   seed: number,
   replicationFactor: number,
-  play: (world: World) => Promise<void>,
+  play: (world: PartitionedClients) => Promise<void>,
 ) {
   await import("../../npm/gen/sdk/group.js" as string);
   const failures: string[] = [];
@@ -112,7 +112,7 @@ export async function simulated(
     trace() {},
     logger: () => SILENT_LOGGER,
   });
-  const world = new World(cluster);
+  const world = new PartitionedClients(cluster);
   let isDone = false;
   const result = (async () => {
     for (const machine of cluster.machines) machine.start();

@@ -1,8 +1,8 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import type { LogFields } from "../../src/base/environment.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import type { LogFields } from "../../../src/base/environment.ts";
+import { LocalServer, makeFolder, removeFolder } from "./server.ts";
 
 export type HeaderFields = Readonly<Record<string, string>>;
 

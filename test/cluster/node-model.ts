@@ -68,7 +68,7 @@ export class TopicModel {
 }
 
 /** All that clients of a node know: the oracle of a simulated run. */
-export class World {
+export class NodeModel {
   /** By name; of a topic whose creation or deletion had no answer it says so. */
   readonly topics = new Map<string, TopicModel>();
   readonly maybeCreated = new Map<string, TopicSettings>();
