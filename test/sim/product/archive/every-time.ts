@@ -37,7 +37,8 @@ export async function checkEveryTime(
     const isSuspect =
       range === undefined || plan?.flaw !== undefined
         ? mustSucceed(untilUs)
-        : expected.findWrongRange(topic, range, untilUs, plan?.isAtEnd === true) !== undefined;
+        : expected.findWrongRange(topic, range, untilUs, { ofEnd: plan?.isAtEnd === true }) !==
+          undefined;
     if (!isSuspect) continue;
     world.trace(
       `the plan of ${topic} at ${untilUs} is suspect: ${JSON.stringify(range)} ${plan?.flaw}`,

@@ -68,13 +68,14 @@ export class Expectation {
 
   /**
    * Compares the offsets of a restore with those of its source.
-   * @param isToldOfEnd the command has said that the archive ends before the requested time
+   * @param told whether the command has said that the archive ends before the requested time, and that it has restored
+   *   records with later times. After a clock was set back, the archive cannot show which of the two times was right
    */
   findWrongRange(
     source: TopicHistory,
     { firstOffset, nextOffset }: Pick<RestoredLog, "firstOffset" | "nextOffset">,
     untilUs: number,
-    isToldOfEnd: boolean,
+    told: { readonly ofEnd: boolean; readonly ofLateRecords?: boolean },
   ): string | undefined {
     const endThen = endAt(source, untilUs);
     const [lacking, surplus] = [source.entries[nextOffset], source.entries[endThen]];
@@ -83,10 +84,11 @@ export class Expectation {
     if (isShort && !this.#hidesReset(source, nextOffset, untilUs))
       return `${short}, which the archive should have`;
     // If the next record has a later time, only records that are not archived show that its clock was ahead.
-    const isSilent = Number.isFinite(untilUs) && !isToldOfEnd;
+    const isSilent = Number.isFinite(untilUs) && !told.ofEnd;
     if (isSilent && lacking !== undefined && lacking.timeUs <= untilUs)
       return `${short}, and does not say so`;
-    if (nextOffset > this.#endMax(source, untilUs))
+    const mayBeLate = told.ofLateRecords === true && this.#world.cluster.hasHadWrongClock;
+    if (nextOffset > this.#endMax(source, untilUs) && !mayBeLate)
       return `it ends at offset ${nextOffset} instead of ${endThen}: it has the later ${surplus && describe(surplus)}`;
     const firstMax = this.#stateAt(source, untilUs).firstOffset;
     return firstOffset > firstMax
@@ -118,9 +120,11 @@ export class Expectation {
     untilUs: number,
     messages: string,
   ): string | undefined {
+    const ofEnd = messages.includes("its last backup");
+    const told = { ofEnd, ofLateRecords: messages.includes("are after the requested time") };
     return (
       findForeignRecord(source, log) ??
-      this.findWrongRange(source, log, untilUs, messages.includes("its last backup")) ??
+      this.findWrongRange(source, log, untilUs, told) ??
       findMissingRecord(source, log) ??
       this.#findWrongGroup(source, log, untilUs, messages)
     );
