@@ -12,7 +12,7 @@ export class Eviction {
   #nextTick = 0;
   #hasTried = false;
 
-  /** Called when this replica does not lead: if it leads again, it starts anew. */
+  /** Called when this replica does not lead: its next leadership begins without earlier attempts. */
   reset(): void {
     this.#nextTick = 0;
     this.#hasTried = false;

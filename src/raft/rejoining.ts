@@ -14,7 +14,7 @@ interface LogEnd {
   readonly index: number;
 }
 
-type RejoiningReplica = NodePartition & { readonly conf: ConfState };
+export type RejoiningReplica = NodePartition & { readonly conf: ConfState };
 
 /**
  * How a replica takes part that may have lost entries which it had acknowledged. It follows a leader and acknowledges

@@ -1,16 +1,8 @@
 import type { Abortable } from "../base/abortable.ts";
 import type { PooledBuffer } from "../base/buffer-pool.ts";
-import { EMPTY_BYTES, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
-import {
-  assert,
-  hasReason,
-  InvariantError,
-  madeByNewer,
-  ProglogError,
-  withOutcome,
-} from "../base/errors.ts";
-import { pause } from "../base/pause.ts";
+import { assert, hasReason, ProglogError, withOutcome } from "../base/errors.ts";
 import type { HardState, ReplicaJournal, StoredEntry } from "../journal/types.ts";
+import { Applier } from "./applier.ts";
 import {
   type ConfChange,
   type ConfState,
@@ -26,7 +18,6 @@ import {
   isOnlyVoter,
   isSoleMember,
   membersOf,
-  type RaftCore,
 } from "./core.ts";
 import {
   messageCommit,
@@ -40,47 +31,32 @@ import {
   messageType,
   rejectionOf,
 } from "./core-messages.ts";
-import {
-  coreTypeOf,
-  describedBytes,
-  describePayload,
-  ENTRY_COMMAND,
-  ENTRY_KIND_MAX,
-  isConfChange,
-} from "./entries.ts";
+import { CoreSlot } from "./core-slot.ts";
+import { coreTypeOf, describedBytes, describePayload, ENTRY_COMMAND } from "./entries.ts";
 import { EntryCache } from "./entry-cache.ts";
 import { EntryTraces } from "./entry-traces.ts";
 import {
   CONTRADICTED,
   commandUnfit,
-  confChangePending,
   diskFull,
   draining,
-  entryMissing,
-  entryUnknown,
   LogContradictedError,
-  notAVoter,
   notLeader,
   notStored,
   outcomeUnknown,
   partitionFailed,
   quorumSilent,
-  transferFailed,
 } from "./errors.ts";
-import { bestFollower, Eviction } from "./leadership.ts";
-import {
-  type Batch,
-  fateOf,
-  type ProposalOwner,
-  ProposalQueue,
-  type ReplacedEntry,
-} from "./proposals.ts";
+import { bestFollower } from "./leadership.ts";
+import { Lifecycle } from "./lifecycle.ts";
+import { type Batch, type ProposalOwner, ProposalQueue } from "./proposals.ts";
 import { Quiescence } from "./quiescence.ts";
 import { type AcceptedEntry, RaftLog } from "./raft-log.ts";
 import type { LogWrite } from "./raft-log-writer.ts";
 import { RaftLogWriter } from "./raft-log-writer.ts";
 import type { RaftNode } from "./raft-node.ts";
 import { Reads } from "./reads.ts";
+import { Reconfiguration } from "./reconfiguration.ts";
 import { Rejoining } from "./rejoining.ts";
 import { RaftSender, type SendingReplica } from "./sender.ts";
 import type { InstallingReplica } from "./snapshot-installer.ts";
@@ -89,18 +65,12 @@ import { SentSnapshots } from "./snapshots.ts";
 import { SoleCore } from "./sole-core.ts";
 import type { ProposeOptions, RaftEnvelope, SnapshotStore, StateMachine } from "./state-machine.ts";
 
-/** Interval of the checks whether the core can be replaced, in milliseconds. */
-const CORE_CHECK_MS = 2;
-
 const ROLE_NAMES = {
   [CoreRole.follower]: "follower",
   [CoreRole.candidate]: "candidate",
   [CoreRole.preCandidate]: "candidate",
   [CoreRole.leader]: "leader",
 } as const;
-
-const NO_OUTCOMES: readonly never[] = [];
-const NO_STATE: HardState = { term: 0, vote: 0, commit: 0 };
 
 /** The state from which a replica is opened. The journal's later entries are applied to it. */
 export interface ReplicaStart {
@@ -141,6 +111,9 @@ interface Divergence {
  * state machine gives the outcome. If it is another one, the proposal was not applied (NOT_LEADER, `outcome: none`).
  * A caller that gives up earlier gets `outcome: unknown`, and so do all when the replica stops, or gets a snapshot
  * instead of the entries.
+ *
+ * This class keeps input, persisting and sending. Its other parts are the {@link Lifecycle}, the {@link CoreSlot}, the
+ * {@link Applier} and the {@link Reconfiguration}.
  */
 export class Replica<O, C> implements SendingReplica, InstallingReplica, ProposalOwner<O, C> {
   readonly partitionId: number;
@@ -152,20 +125,17 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   readonly #mayBeOverwritten: boolean;
   divergence: Divergence | undefined;
 
+  readonly #lifecycle = new Lifecycle(() => this.#onHalted());
   readonly #proposals: ProposalQueue<O, C>;
-  #replaced: ReplacedEntry<Batch<O, C>>[] = [];
+  readonly #slot: CoreSlot;
+  readonly #applier: Applier<O, C>;
+  readonly #reconfiguration: Reconfiguration;
 
-  /** The core of etcd's Raft, or a {@link SoleCore} while the partition has one member. Undefined while none is open. */
-  #core: CorePartition | undefined;
-  /** Invariant: while a core is open, neither the term nor the commit index falls, and `commit <= #log.endIndex`. */
-  #hardState: HardState | undefined;
   /** Entries that the core has accepted: the last ones of its next Ready. */
   #accepted: AcceptedEntry<Batch<O, C>>[] = [];
   #isProcessing = false;
   /** {@link #processReady} is called at the end of the turn. */
   #isScheduled = false;
-  #replacing: Promise<void> | undefined;
-  #rejoining: Rejoining | undefined;
 
   readonly #log: RaftLog<Batch<O, C>>;
   readonly #writer: RaftLogWriter<Batch<O, C>>;
@@ -173,15 +143,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   /** Undefined: nothing is traced on this node. */
   readonly #traces: EntryTraces | undefined;
 
-  /**
-   * The last entry that the state machine includes. Invariant: it rises by one with each entry, and never passes the commit
-   * index or the last entry that is durable here. Entries up to it are never replaced.
-   */
-  appliedIndex: number;
-  /** The term of the entry at {@link appliedIndex}. Invariant: it never falls. */
-  appliedTerm: number;
-  /** Index of the last command that was applied since the start; 0: none. */
-  lastCommandIndex = 0;
   /** The node's tick at which an entry was applied last. */
   #appliedTick = 0;
   /** Membership at {@link appliedIndex}. */
@@ -190,13 +151,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   isSole = false;
   /** The partition has no other voter: an entry is committed when the journal here has it. */
   #isOnlyVoter = false;
-  /** The last entry of which the core knows that it is applied. */
-  #coreAppliedIndex = 0;
-  /** Committed entries up to `last` that are not applied yet. The core is then told that `job` is done. */
-  #committed: { readonly last: number; readonly job: number }[] = [];
-  #isApplying = false;
-  /** An apply that waits for the journal, or for room in the state machine. */
-  #applying: Promise<void> | undefined;
 
   readonly #reads: Reads;
   readonly #installer: SnapshotInstaller;
@@ -206,26 +160,14 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   #isLeader = false;
   /** Undefined when it is not known here. */
   leaderReplicaId: number | undefined;
-  /** Calls of {@link transferLeadership} that wait. */
-  #transferCount = 0;
-  readonly #eviction = new Eviction();
   readonly #quiescence = new Quiescence();
   #leaderlessTicks = 0;
 
-  /** True until {@link recover} has ended: the state may be older than what was acknowledged. */
-  isRecovering = true;
   #isDraining = false;
-  /** Nothing is applied, journalled or sent any more. */
-  #isHalted = false;
-  #stopped: ProglogError | undefined;
-  /** The error after which this replica cannot continue. */
-  #failure: { readonly error: unknown } | undefined;
   /** Role, term, leader or membership has changed since the last call of `partitionChanged`. */
   #hasNews = true;
   /** The value of {@link isLeaderReady} at that call. */
   #wasReady = false;
-  /** Callbacks of {@link #until}, called after every applied entry and every change. */
-  #watchers: (() => void)[] = [];
 
   constructor(
     node: RaftNode,
@@ -245,8 +187,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.sentSnapshots = new SentSnapshots(node, start.partitionId);
     this.#mayHaveLost = start.mayHaveLost === true;
     this.#mayBeOverwritten = start.mayBeOverwritten === true;
-    this.appliedIndex = start.appliedIndex;
-    this.appliedTerm = start.appliedTerm;
     this.conf = conf;
     this.#setConf(conf);
     const { tracer } = node.options;
@@ -272,6 +212,52 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       // If the core may not be asked now, it is asked again after some ticks.
       if (this.#mayConfirmReads) this.#step((core) => core.readIndex(context));
     });
+    const shared = { node, lifecycle: this.#lifecycle, log: this.#log };
+    const processReady = () => this.#processReady();
+    const unquiesce = () => this.#unquiesce();
+    this.#applier = new Applier({
+      ...shared,
+      start,
+      machine,
+      proposals: this.#proposals,
+      installer: this.#installer,
+      traces: this.#traces,
+      owner: {
+        applyConfChange: (kind, payload) => this.#applyConfChange(kind, payload),
+        jobDone: (job) => this.#jobDone(job),
+        applied: () => this.#onApplied(),
+        notLeader: () => this.#notLeader(),
+        fail: (error) => this.fail(error),
+      },
+    });
+    const parts = { ...shared, replica: this, writer: this.#writer, applier: this.#applier };
+    this.#slot = new CoreSlot({
+      ...parts,
+      owner: {
+        processReady,
+        unquiesce,
+        captureSnapshot: () => this.#captureSnapshot(),
+        opened: () => {
+          this.#hasNews = true;
+        },
+        closing: () => {
+          this.#accepted = [];
+          this.#log.unstage();
+          this.#sender.clear();
+        },
+      },
+    });
+    this.#reconfiguration = new Reconfiguration({
+      ...parts,
+      slot: this.#slot,
+      machine,
+      owner: {
+        step: (input) => this.#step(input),
+        processReady,
+        unquiesce,
+        notLeader: () => this.#notLeader(),
+      },
+    });
   }
 
   // --- Input: proposals ---
@@ -295,7 +281,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     // If other commands wait to share an entry, this one joins them, and is refused with them if necessary.
     if (!this.#proposals.hasShared || makesRoom || this.#isDraining) {
       // Commands that were accepted before the drain are still proposed.
-      const isRefusing = this.#isDraining && this.#stopped === undefined;
+      const isRefusing = this.#isDraining && this.#lifecycle.stopReason === undefined;
       const refusal = isRefusing ? draining() : this.refusal(makesRoom);
       if (refusal !== undefined) return Promise.reject(refusal);
     }
@@ -345,9 +331,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
    * Proposes an entry to the core, which sees only the length of the payload. @returns false when it was not accepted
    */
   #isAccepted(payloadBytes: number): boolean {
-    if (this.#isHalted || this.#core === undefined) return false;
+    const core = this.#slot.liveCore;
+    if (core === undefined) return false;
     try {
-      return this.#core.propose([describePayload(payloadBytes)]) === "ok";
+      return core.propose([describePayload(payloadBytes)]) === "ok";
     } catch (error) {
       this.fail(error);
       return false;
@@ -356,7 +343,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** The reason why nothing can be proposed now; undefined when there is none. */
   refusal(makesRoom: boolean): ProglogError | undefined {
-    if (this.#stopped !== undefined) return this.#stopped;
+    const { stopReason } = this.#lifecycle;
+    if (stopReason !== undefined) return stopReason;
     if (this.isRecovering && this.isSole) {
       return diskFull("earlier entries in the journal have not been applied yet");
     }
@@ -402,7 +390,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** Processes a message of another replica of the partition. */
   receive(fromNode: string, envelope: RaftEnvelope): void {
-    if (this.#core === undefined || this.#isHalted) return;
+    if (this.#slot.liveCore === undefined) return;
     try {
       this.#receive(fromNode, envelope);
     } catch (error) {
@@ -421,7 +409,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (type === CoreMessageType.heartbeat) {
       if (!isQuiesce) this.#node.wake(this);
     } else if (type !== CoreMessageType.heartbeatResponse) this.#unquiesce();
-    if (this.#rejoining?.admits(message) === false) return;
+    if (this.#slot.rejoining?.admits(message) === false) return;
     if (this.#isContradictingCandidate(type, message)) return;
     // The leader's commit index says nothing about the entries here.
     if (this.divergence !== undefined && type === CoreMessageType.readIndexResponse) return;
@@ -429,7 +417,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     // acknowledged. The core refuses a leader of an earlier term.
     const isPresent = type === CoreMessageType.heartbeat && messageTerm(message) >= this.term;
     if (isPresent && messageCommit(message) > this.#log.lastIndex) {
-      void this.#reopenRejoining();
+      void this.#slot.reopenRejoining();
       return;
     }
     if (type === CoreMessageType.append) this.#receiveAppend(fromNode, envelope);
@@ -530,13 +518,14 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** Steps the core. Its Ready is processed at the end of the turn of the event loop. */
   #step(input: (core: CorePartition) => void): void {
-    if (this.#core === undefined || this.#isHalted) return;
+    const core = this.#slot.liveCore;
+    if (core === undefined) return;
     try {
-      input(this.#core);
+      input(core);
     } catch (error) {
       this.fail(error);
     }
-    if (this.#isScheduled || this.#isProcessing || this.#isHalted) return;
+    if (this.#isScheduled || this.#isProcessing || this.#lifecycle.isHalted) return;
     this.#isScheduled = true;
     queueMicrotask(() => {
       this.#isScheduled = false;
@@ -546,7 +535,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** Processes Readies until the core has none. */
   #processReady(): void {
-    if (this.#isProcessing || this.#isHalted) return;
+    if (this.#isProcessing || this.#lifecycle.isHalted) return;
     this.#isProcessing = true;
     try {
       while (this.#processNext());
@@ -560,9 +549,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** Processes one Ready. @returns false when the core has none */
   #processNext(): boolean {
-    if (this.#core === undefined || this.#isHalted) return false;
+    const core = this.#slot.liveCore;
+    if (core === undefined) return false;
     const accepted = this.#accepted;
-    const ready = this.#core.ready();
+    const ready = core.ready();
     const count = ready?.entries.length ?? 0;
     assert(count >= accepted.length, "The core accepted a proposal and does not say where");
     if (ready === undefined) return false;
@@ -578,19 +568,13 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (ready.reads.length > 0) this.#reads.applied(this.appliedIndex);
     if (ready.applyJob !== 0) {
       assert(ready.commitLast <= this.hardState.commit, "An uncommitted entry would be applied");
-      this.#committed.push({ last: ready.commitLast, job: ready.applyJob });
-      this.#applyCommitted();
+      this.#applier.commit(ready.commitLast, ready.applyJob);
     }
     return true;
   }
 
   #setHardState(hardState: HardState): void {
-    const { term, commit } = this.hardState;
-    assert(hardState.term >= term, "The term went back");
-    assert(hardState.commit >= commit, "The commit index went back");
-    const isNewTerm = hardState.term !== term;
-    this.#hardState = hardState;
-    if (!isNewTerm) return;
+    if (!this.#slot.advance(hardState)) return;
     this.#hasNews = true;
     this.#changed();
   }
@@ -615,7 +599,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const cutIndex = ready.snapshot === undefined ? ready.entries[0]?.index : 0;
     if (cutIndex !== undefined) {
       for (const { index, term, batch } of this.#log.cutFrom(cutIndex)) {
-        if (batch !== undefined) this.#replaced.push({ index, term, batch });
+        if (batch !== undefined) this.#applier.replaced({ index, term, batch });
       }
     }
     const entries = this.#log.add(ready.entries, accepted);
@@ -719,135 +703,13 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   // --- Apply and answer ---
 
-  /**
-   * Applies committed entries in order: at once those that are in memory, the others as they are read from the
-   * journal.
-   */
-  #applyCommitted(): void {
-    const isBusy = this.#isApplying || this.#applying !== undefined;
-    if (isBusy || this.#installer.isBusy || this.#isHalted) return;
-    const before = this.appliedIndex;
-    let hasDone = false;
-    this.#isApplying = true;
-    try {
-      for (let [next] = this.#committed; next !== undefined; [next] = this.#committed) {
-        if (!this.#applyThrough(next.last)) break;
-        this.#committed.shift();
-        this.#jobDone(next.job);
-        this.#coreAppliedIndex = next.last;
-        hasDone = true;
-      }
-    } catch (error) {
-      this.fail(error);
-    } finally {
-      this.#isApplying = false;
-    }
-    this.#node.counts.appliedEntries += this.appliedIndex - before;
-    if (hasDone || this.appliedIndex > before) this.#onApplied();
-  }
-
-  /** @returns false when it has to wait: then {@link #applyCommitted} is called again */
-  #applyThrough(last: number): boolean {
-    while (this.appliedIndex < last) {
-      if (this.#isHalted) return false;
-      const entry = this.#log.cache.at(this.appliedIndex + 1);
-      if (entry?.payload === undefined) return this.#waitFor(this.#applyFromJournal(last));
-      // The proposal budget has limited the commands of this replica already.
-      if (entry.batch === undefined && !this.#machine.canApply()) {
-        return this.#waitFor(this.#machine.whenCanApply());
-      }
-      if (!this.#isReadyFor(entry.kind, entry.payload)) {
-        return this.#waitFor(this.#machine.whenReadyFor(entry.payload));
-      }
-      this.#applyEntry(entry.index, entry.term, entry.kind, entry.payload, entry.batch);
-    }
-    return true;
-  }
-
-  #isReadyFor(kind: number, payload: Uint8Array): boolean {
-    return kind !== ENTRY_COMMAND || this.#machine.isReadyFor(payload);
-  }
-
-  #waitFor(work: Promise<void>): false {
-    this.#applying = work.then(
-      () => {
-        this.#applying = undefined;
-        this.#applyCommitted();
-      },
-      (error) => {
-        this.#applying = undefined;
-        // Closing the state machine ends its waits with an error.
-        if (!this.#isHalted) this.fail(error);
-      },
-    );
-    return false;
-  }
-
-  async #applyFromJournal(last: number): Promise<void> {
-    const { replicaId } = this;
-    const first = this.appliedIndex + 1;
-    for await (const entry of this.#journal.entries(replicaId, first, last + 1)) {
-      const { index, term, kind, payload } = entry;
-      const wanted = this.appliedIndex + 1;
-      if (index !== wanted) throw entryMissing(replicaId, wanted, index);
-      if (kind > ENTRY_KIND_MAX) throw entryUnknown(replicaId, index, kind);
-      while (!this.#machine.canApply() && !this.#isHalted) await this.#machine.whenCanApply();
-      while (!this.#isReadyFor(kind, payload) && !this.#isHalted) {
-        await this.#machine.whenReadyFor(payload);
-      }
-      if (this.#installer.isBusy || this.#isHalted) return;
-      this.#applyEntry(index, term, kind, payload, this.#log.cache.at(index)?.batch);
-      this.#node.counts.appliedEntries += 1;
-      this.#onApplied();
-    }
-    if (this.appliedIndex < first) throw entryMissing(replicaId, first, last);
-  }
-
-  #applyEntry(
-    index: number,
-    term: number,
-    kind: number,
-    payload: Uint8Array,
-    batch: Batch<O, C> | undefined,
-  ): void {
-    assert(index === this.appliedIndex + 1, "An entry would be applied out of order");
-    assert(term >= this.appliedTerm, "An entry has a lower term than the one before it");
-    assert(index <= this.#log.lastIndex, "An entry would be applied before it is durable");
-    let outcomes: readonly O[] = NO_OUTCOMES;
-    const steps = this.#traces?.applying(index);
-    if (kind === ENTRY_COMMAND) outcomes = this.#applyCommand(index, term, payload);
-    else if (isConfChange(kind)) {
-      assert(this.#core !== undefined, "A change of membership cannot be applied without the core");
-      this.#setConf(this.#core.applyConfChange(coreTypeOf(kind), payload));
-      // A partition of one quiesces at any tick, also while it waits for this entry. A new member may not be open yet, and
-      // then only a leader that gets ticks repeats what it has missed.
-      this.#unquiesce();
-    }
-    // Before the callers get their outcomes.
-    this.appliedIndex = index;
-    this.appliedTerm = term;
-    if (steps !== undefined) this.#traces?.applied(index, steps);
-    if (batch !== undefined) this.#proposals.settle(batch, outcomes);
-    if (this.#replaced.length > 0) this.#answerReplaced(index, term, outcomes);
-  }
-
-  #applyCommand(index: number, term: number, payload: Uint8Array): readonly O[] {
-    this.lastCommandIndex = index;
-    try {
-      return this.#machine.apply(payload, index, term);
-    } catch (error) {
-      const { partitionId } = this;
-      if (error instanceof NewerFormatError) {
-        const metadata = { topicId: partitionId, index };
-        throw madeByNewer(`entry ${index} of topic ${partitionId}`, { metadata, cause: error });
-      }
-      if (!(error instanceof MalformedBytesError)) throw error;
-      // All replicas have the same entry, so all of them skip it.
-      const fields = { topicId: partitionId, index, why: error.message };
-      this.#node.refusedEntryCount += 1;
-      this.#node.options.logger.error("Skipped a Raft entry that cannot be decoded", fields);
-      return NO_OUTCOMES;
-    }
+  #applyConfChange(kind: number, payload: Uint8Array): void {
+    const { core } = this.#slot;
+    assert(core !== undefined, "A change of membership cannot be applied without the core");
+    this.#setConf(core.applyConfChange(coreTypeOf(kind), payload));
+    // A partition of one quiesces at any tick, also while it waits for this entry. A new member may not be open yet, and
+    // then only a leader that gets ticks repeats what it has missed.
+    this.#unquiesce();
   }
 
   #setConf(conf: ConfState): void {
@@ -855,19 +717,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#hasNews = true;
     this.isSole = isSoleMember(conf, this.replicaId);
     this.#isOnlyVoter = isOnlyVoter(conf, this.replicaId);
-  }
-
-  /** Answers the proposals of replaced entries whose outcome is known now that another entry is applied. */
-  #answerReplaced(index: number, term: number, outcomes: readonly O[]): void {
-    const replaced = this.#replaced;
-    this.#replaced = [];
-    for (const entry of replaced) {
-      const fate = fateOf(entry, { index, term });
-      // It is the same entry: another leader had it in its log.
-      if (fate === "applied") this.#proposals.settle(entry.batch, outcomes);
-      else if (fate === "lost") this.#proposals.reject(entry.batch, this.#notLeader());
-      else this.#replaced.push(entry);
-    }
   }
 
   /** Called once for all entries that were applied together. */
@@ -883,7 +732,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   /** Entries were applied, or the role, term or leader has changed. */
   #changed(): void {
     this.#refuseShared();
-    this.#tellWatchers();
+    this.#lifecycle.tellWatchers();
     const { isLeaderReady } = this;
     if (!this.#hasNews && isLeaderReady === this.#wasReady) return;
     this.#hasNews = false;
@@ -901,11 +750,6 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     }
   }
 
-  #tellWatchers(): void {
-    if (this.#watchers.length === 0) return;
-    for (const tell of this.#watchers.splice(0)) tell();
-  }
-
   // --- Reads ---
 
   /**
@@ -913,7 +757,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
    * @throws NO_QUORUM when no leader confirms it; the caller's reason when it gives up
    */
   async readIndex(caller?: Abortable): Promise<void> {
-    if (this.#stopped !== undefined) throw this.#stopped;
+    this.#lifecycle.checkNotStopped();
     // An only voter has applied everything that it has acknowledged.
     if (this.isLeaderReady && this.#isOnlyVoter && caller?.reason === undefined) return;
     this.#unquiesce();
@@ -932,13 +776,14 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** For the node, which ticks the cores of all partitions with one call. */
   get core(): CorePartition | undefined {
-    return this.#core instanceof SoleCore ? undefined : this.#core;
+    const { core } = this.#slot;
+    return core instanceof SoleCore ? undefined : core;
   }
 
   /** A tick of the node. @returns true when the core is to be ticked */
   beforeTick(): boolean {
     try {
-      return this.#core !== undefined && !this.#isHalted && this.#tick();
+      return this.#slot.liveCore !== undefined && this.#tick();
     } catch (error) {
       this.fail(error);
       return false;
@@ -952,7 +797,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     for (const replicaId of this.sentSnapshots.takeSilent()) {
       this.#step((core) => core.reportSnapshot(replicaId, false));
     }
-    if (this.#transferCount > 0) this.#tellWatchers();
+    if (this.#reconfiguration.isTransferring) this.#lifecycle.tellWatchers();
     // An only voter depends on its own disk alone, and learns the outcome of every entry.
     const isLeaderless = this.leaderReplicaId === undefined && !this.#isOnlyVoter;
     this.#leaderlessTicks = isLeaderless ? this.#leaderlessTicks + 1 : 0;
@@ -970,21 +815,21 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     // Its vote or first entry may wait for room on the disk.
     if (!this.isLeaderReady && this.#isOnlyVoter) this.#changed();
     if (!this.#isLeader) {
-      this.#eviction.reset();
+      this.#reconfiguration.resetEviction();
       // A read wakes the leader. Its outcome is of no interest.
       if (this.#quiescence.missesLeader()) this.readIndex().catch(() => {});
       return !this.#node.isDiskHung(this.#writer.oldestTick);
     }
-    this.#leaveJoint();
+    this.#reconfiguration.leaveJoint();
     if (this.isSole) {
       if (this.isLeaderReady && !this.#writer.isHeld && this.#reads.isIdle)
         this.#node.quiesce(this);
       return false;
     }
-    this.#evict();
+    this.#reconfiguration.evict();
     if (this.#isIdle && this.#quiescence.isDue(this.#node.idleTicks)) {
       const status = this.status();
-      const isAsked = status !== undefined && this.#transferCount === 0;
+      const isAsked = status !== undefined && !this.#reconfiguration.isTransferring;
       const isDown = (replicaId: number) => this.#node.isDown(this.partitionId, replicaId);
       if (isAsked) this.#quiescence.begin(status, this.#log.lastIndex, isDown);
     }
@@ -996,25 +841,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (this.#quiescence.hasAnnounced()) this.#node.quiesce(this, this.#quiescence.absent);
   }
 
-  /** Transfers the leadership, or steps down, when this node's disk is full or hangs. */
-  #evict(): void {
-    const isHung = this.#node.isDiskHung(this.#writer.oldestTick);
-    if (!isHung && !this.#journal.isDiskFull && !this.#machine.isDiskFull) return;
-    const { tick, limits, options } = this.#node;
-    const next = this.#eviction.next(tick, isHung, limits.electionTicks);
-    if (next === "step-down") this.stepDown();
-    const best = next === "transfer" ? this.successor : undefined;
-    if (best === undefined) return;
-    const fields = { topicId: this.partitionId, toReplica: best };
-    options.logger.warn(
-      "The disk is full or unresponsive; transferring leadership to another replica",
-      fields,
-    );
-    this.#step((core) => core.transferLeader(best));
-  }
-
   unreachable(nodeId: string): void {
-    if (this.#core === undefined || this.#isHalted) return;
+    if (this.#slot.liveCore === undefined) return;
     const node = this.#node;
     const { partitionId, leaderReplicaId } = this;
     const isQuiesced = !node.isAwake(this);
@@ -1037,7 +865,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** Ends quiescence because something may be wrong. The partition quiesces again when it is known to be up to date. */
   wake(): void {
-    if (this.#core !== undefined && !this.#isHalted) this.#unquiesce();
+    if (this.#slot.liveCore !== undefined) this.#unquiesce();
   }
 
   #unquiesce(): void {
@@ -1047,7 +875,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** Nothing is being written, applied, read or installed. */
   get #isIdle(): boolean {
-    const isDone = this.#writer.isIdle && this.#committed.length === 0 && this.#reads.isIdle;
+    const isDone = this.#writer.isIdle && this.#applier.isIdle && this.#reads.isIdle;
     return isDone && !this.#installer.isBusy && this.sentSnapshots.isIdle;
   }
 
@@ -1085,7 +913,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   }
 
   whenApplied(): Promise<void> | undefined {
-    return this.#applying;
+    return this.#applier.whenApplied();
   }
 
   stepSnapshot(message: CoreMessage): boolean {
@@ -1095,33 +923,26 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   }
 
   installEnded(): void {
-    this.#applyCommitted();
+    this.#applier.resume();
   }
 
   /** Called when the journal has the snapshot's mark. */
   async #commitSnapshot(write: LogWrite<Batch<O, C>>, snapshot: CoreSnapshot): Promise<void> {
     const { index, term, conf } = snapshot;
     await this.#installer.commit(index);
-    if (this.#isHalted) return;
-    assert(this.#applying === undefined, "A snapshot came while entries were applied");
+    if (this.#lifecycle.isHalted) return;
+    assert(this.whenApplied() === undefined, "A snapshot came while entries were applied");
     // In one turn of the event loop, so that the applied index always fits the machine's state.
     this.#installer.adopt();
     this.divergence = undefined;
-    this.appliedIndex = index;
-    this.appliedTerm = term;
     this.#setConf(conf);
-    // The outcomes of single entries up to the snapshot are not known here.
-    const unknown = withOutcome(this.#notLeader(), "unknown");
-    for (const entry of this.#replaced) {
-      if (entry.index <= index) this.#proposals.reject(entry.batch, unknown);
-    }
-    this.#replaced = this.#replaced.filter((entry) => entry.index > index);
+    this.#applier.adoptSnapshot(index, term);
     this.#onApplied();
     this.#installer.end();
     write.state = "done";
     this.#tellStored();
-    this.#coreAppliedIndex = Math.max(this.#coreAppliedIndex, index);
-    this.#tellWatchers();
+    this.#applier.snapshotReported(index);
+    this.#lifecycle.tellWatchers();
   }
 
   // --- Snapshots: others are behind ---
@@ -1153,113 +974,14 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   // --- Membership and leadership ---
 
-  /**
-   * Changes the members of the partition; call it on the leader. Resolves when the change is applied here. After several
-   * changes at once, the partition then leaves the joint membership (`conf.votersOutgoing`) by itself.
-   *
-   * @throws NOT_LEADER; CONF_CHANGE_PENDING: try again later; `CoreRefusedError` for an impossible change
-   */
-  async changeConf(changes: readonly ConfChange[]): Promise<void> {
-    if (this.#stopped !== undefined) throw this.#stopped;
-    if (!this.#isLeader) throw this.#notLeader();
-    await this.#useRaftCore();
-    const core = this.#core;
-    if (core === undefined || !this.#isLeader) throw this.#notLeader();
-    this.#unquiesce();
-    if (this.#log.confChangeAbove(this.appliedIndex) !== Number.POSITIVE_INFINITY) {
-      throw confChangePending(this.partitionId);
-    }
-    this.#processReady();
-    const { term } = this;
-    const isProposed = core.proposeConfChange(changes, EMPTY_BYTES) === "ok";
-    this.#processReady();
-    if (!this.#isLeader) throw this.#notLeader();
-    const index = this.#log.lastConfChange;
-    if (!isProposed || index === undefined) throw confChangePending(this.partitionId);
-    await this.#until(() => this.appliedIndex >= index);
-    // Undefined: a snapshot came instead of entries.
-    const appliedTerm = this.#log.termAt(index);
-    if (this.#stopped !== undefined) throw withOutcome(this.#stopped, "unknown");
-    if (appliedTerm === undefined) throw withOutcome(this.#notLeader(), "unknown");
-    if (appliedTerm !== term) throw this.#notLeader();
+  /** See {@link Reconfiguration.changeConf}. */
+  changeConf(changes: readonly ConfChange[]): Promise<void> {
+    return this.#reconfiguration.changeConf(changes);
   }
 
-  /**
-   * The core leaves a joint membership when it is told that the change is applied, but not during a transfer of the
-   * leadership. Then it does so at the next applied entry: this proposes an empty one.
-   */
-  #leaveJoint(): void {
-    if (!this.conf.autoLeave || this.conf.votersOutgoing.length === 0) return;
-    // Otherwise an entry is still to be applied, and the core checks again then.
-    const isQuiet = this.#writer.isIdle && this.#coreAppliedIndex === this.appliedIndex;
-    if (!isQuiet || this.#log.lastIndex !== this.appliedIndex) return;
-    this.#step((core) => core.propose([EMPTY_BYTES]));
-  }
-
-  /**
-   * Resolves when a majority has stored that the present membership is committed. Only then may replicas be deleted
-   * that have left the partition. A commit index is not synced by itself: after a power cut the others might know only
-   * the previous membership, whose majority may need the deleted replicas.
-   *
-   * @throws NOT_LEADER
-   */
-  async secureConf(): Promise<void> {
-    const core = this.#core;
-    if (core === undefined || !this.isLeaderReady) throw this.#stopped ?? this.#notLeader();
-    const { term } = this;
-    this.#unquiesce();
-    this.#processReady();
-    // The write of this entry includes the commit index.
-    const isProposed = core.propose([EMPTY_BYTES]) === "ok";
-    this.#processReady();
-    const index = this.#log.endIndex;
-    if (isProposed) await this.#until(() => this.appliedIndex >= index || this.term !== term);
-    if (this.#stopped !== undefined) throw this.#stopped;
-    if (!isProposed || this.term !== term) throw this.#notLeader();
-  }
-
-  /**
-   * Replaces a {@link SoleCore} by etcd's core, before the partition gets another member. Nothing is proposed meanwhile.
-   * Resolves when this replica leads again, or when work in progress took too long: then the core stays as it is.
-   */
-  #useRaftCore(): Promise<void> {
-    this.#replacing ??= this.#replaceCore().finally(() => {
-      this.#replacing = undefined;
-    });
-    return this.#replacing;
-  }
-
-  async #replaceCore(): Promise<void> {
-    if (!(this.#core instanceof SoleCore)) return;
-    const raft = await this.#node.raft();
-    const sole = this.#core;
-    if (this.#isHalted || !(sole instanceof SoleCore)) return;
-    sole.retire();
-    this.#processReady();
-    const isIdle = () => sole.isIdle && this.#writer.isIdle && this.#committed.length === 0;
-    await this.#soon(isIdle);
-    if (this.#isHalted) return;
-    if (!isIdle()) {
-      sole.resume();
-      this.#processReady();
-      return;
-    }
-    try {
-      this.#openCore(raft, this.hardState);
-      this.#unquiesce();
-      this.campaign();
-    } catch (error) {
-      this.fail(error);
-    }
-    await this.#soon(() => this.isLeaderReady);
-  }
-
-  /** Resolves when `isSo()` is true, or after an election time-out. */
-  async #soon(isSo: () => boolean): Promise<void> {
-    const endTick = this.#node.tick + this.#node.limits.electionTicks;
-    while (!this.#isHalted && !isSo() && this.#node.tick < endTick) {
-      await pause(this.#node.options.clock, CORE_CHECK_MS);
-    }
+  /** See {@link Reconfiguration.secureConf}. */
+  secureConf(): Promise<void> {
+    return this.#reconfiguration.secureConf();
   }
 
   /** The most up-to-date voter beside this one; undefined when none is active, or this one does not lead. */
@@ -1267,28 +989,9 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     return bestFollower(this.status(), this.replicaId);
   }
 
-  /**
-   * Transfers the leadership to that voter. Resolves when it is known to lead.
-   * @param toReplica default: the {@link successor}; nothing happens when there is none
-   * @throws NOT_LEADER, NOT_A_VOTER; NO_QUORUM when that voter does not lead within an election time-out
-   */
-  async transferLeadership(toReplica = this.successor): Promise<void> {
-    if (toReplica === undefined) return;
-    if (this.#stopped !== undefined) throw this.#stopped;
-    if (!this.#isLeader) throw this.#notLeader();
-    if (!this.conf.voters.includes(toReplica)) throw notAVoter(this.partitionId, toReplica);
-    if (toReplica === this.replicaId) return;
-    this.#unquiesce();
-    const endTick = this.#node.tick + this.#node.limits.electionTicks;
-    this.#transferCount += 1;
-    this.#step((core) => core.transferLeader(toReplica));
-    try {
-      await this.#until(() => this.leaderReplicaId === toReplica || this.#node.tick >= endTick);
-    } finally {
-      this.#transferCount -= 1;
-    }
-    if (this.#stopped !== undefined) throw this.#stopped;
-    if (this.leaderReplicaId !== toReplica) throw transferFailed(this.partitionId, toReplica);
+  /** See {@link Reconfiguration.transferLeadership}. */
+  transferLeadership(toReplica = this.successor): Promise<void> {
+    return this.#reconfiguration.transferLeadership(toReplica);
   }
 
   /** Starts an election at once, if this replica may lead and does not. */
@@ -1309,21 +1012,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
    * @returns false when it cannot be applied now: {@link recover} does it, or throws the reason
    */
   replay(entry: StoredEntry): boolean {
-    const { index, term, kind, payload } = entry;
-    const isCommitted = this.#isOnlyVoter || index <= this.#journalledState.commit;
-    const isNext = index === this.appliedIndex + 1;
-    // A change of the membership needs the core.
-    const canReplay = kind <= ENTRY_KIND_MAX && !isConfChange(kind);
-    if (!isCommitted || !isNext || !canReplay || this.#isHalted) return false;
-    if (!this.#machine.canApply() || !this.#isReadyFor(kind, payload)) return false;
-    try {
-      this.#applyEntry(index, term, kind, payload, undefined);
-    } catch (error) {
-      // The entry may be partly applied, so `recover` must not apply it again.
-      if (!(error instanceof InvariantError)) throw error;
-      this.fail(error);
-    }
-    return !this.#isHalted;
+    const isCommitted = this.#isOnlyVoter || entry.index <= this.#slot.journalledState.commit;
+    return isCommitted && this.#applier.replay(entry);
   }
 
   /**
@@ -1339,81 +1029,24 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const changesAt = this.#log.confChangeAbove(this.appliedIndex);
     const needsRaft = !this.isSole || changesAt !== Number.POSITIVE_INFINITY;
     const raft = needsRaft ? await this.#node.raft() : undefined;
-    if (needsRaft && this.#mayHaveLost) this.#rejoining = await Rejoining.begin(this.#node, this);
-    if (!this.#isHalted) {
-      const commit = this.#openCore(raft, this.#journalledState);
+    if (needsRaft && this.#mayHaveLost) {
+      this.#slot.beginRejoining(await Rejoining.begin(this.#node, this));
+    }
+    if (!this.#lifecycle.isHalted) {
+      const commit = this.#slot.open(raft);
       this.#node.open(this);
       this.#processReady();
       // The core does not campaign before it knows that committed changes of the membership are applied.
-      await this.#until(() => this.compactableIndex >= commit);
+      await this.#lifecycle.until(() => this.compactableIndex >= commit);
     }
-    if (this.#isOnlyVoter && this.#stopped === undefined) {
+    if (this.#isOnlyVoter && this.#lifecycle.stopReason === undefined) {
       this.campaign();
-      await this.#until(() => this.isLeaderReady || this.#journal.isDiskFull);
+      await this.#lifecycle.until(() => this.isLeaderReady || this.#journal.isDiskFull);
     }
-    if (this.#failure !== undefined) throw this.#failure.error;
-    if (this.#stopped !== undefined) return;
-    this.isRecovering = false;
+    this.#lifecycle.checkNotFailed();
+    if (this.#lifecycle.isHalted) return;
+    this.#lifecycle.recovered();
     this.#changed();
-  }
-
-  /** Resolves when `isSo()` is true, or when the replica is stopped; rejects when it cannot continue. */
-  async #until(isSo: () => boolean): Promise<void> {
-    while (this.#failure === undefined && this.#stopped === undefined && !isSo()) {
-      await new Promise<void>((resolve) => this.#watchers.push(resolve));
-    }
-    if (this.#failure !== undefined) throw this.#failure.error;
-  }
-
-  /**
-   * @param raft absent: the partition has one member, and gets a {@link SoleCore}
-   * @returns the last index that is known to be committed
-   * @throws JOURNAL_CORRUPT
-   */
-  #openCore(raft: RaftCore | undefined, stored: HardState): number {
-    const { limits } = this.#node;
-    const at = { appliedIndex: this.appliedIndex, conf: this.conf, hardState: stored };
-    const config = {
-      ...at,
-      replicaId: this.replicaId,
-      ...this.#log.start(at, () => this.#captureSnapshot()),
-      electionTicks: limits.electionTicks,
-      heartbeatTicks: limits.heartbeatTicks,
-      inflightMessagesMax: limits.inflightMessagesMax,
-      messageBytesMax: limits.messageDescriptorBytesMax,
-    };
-    this.#core = raft?.open(config) ?? new SoleCore(config);
-    this.#hardState = config.hardState;
-    this.#hasNews = true;
-    this.#writer.hardState = config.hardState;
-    this.#coreAppliedIndex = this.appliedIndex;
-    return config.hardState.commit;
-  }
-
-  /**
-   * The leader relies on entries that this replica has lost. Opens the core again, to rejoin without them. Does
-   * nothing while other work is in progress: the next heartbeat leads here again.
-   */
-  async #reopenRejoining(): Promise<void> {
-    const core = this.#core;
-    const isIdle = this.#writer.isIdle && this.#committed.length === 0;
-    if (core === undefined || !isIdle || this.#isHalted) return;
-    this.#core = undefined;
-    this.#hardState = undefined;
-    this.#accepted = [];
-    this.#log.unstage();
-    this.#sender.clear();
-    try {
-      core.close();
-      const raft = await this.#node.raft();
-      this.#rejoining = await Rejoining.begin(this.#node, this);
-      if (this.#isHalted) return;
-      this.#openCore(raft, this.#journalledState);
-      this.#unquiesce();
-      this.campaign();
-    } catch (error) {
-      this.fail(error);
-    }
   }
 
   // --- End ---
@@ -1429,26 +1062,26 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
    * Nothing is applied, acknowledged or sent afterwards.
    */
   stop(reason: ProglogError, inEntry = reason): void {
-    if (this.#stopped !== undefined) return;
-    this.#stopped = reason;
-    this.#halt();
+    if (this.#lifecycle.stopReason !== undefined) return;
+    this.#lifecycle.stop(reason, false);
+    this.#rejectWaiting(reason, inEntry);
+  }
+
+  #rejectWaiting(reason: ProglogError, inEntry: ProglogError): void {
     this.#log.cache.cutFrom(0);
     this.#reads.stop(reason);
     this.#proposals.stop(reason, inEntry);
-    this.#tellWatchers();
+    this.#lifecycle.tellWatchers();
   }
 
-  /** Nothing is applied, journalled or sent any more. */
-  #halt(): void {
-    if (this.#isHalted) return;
-    this.#isHalted = true;
+  #onHalted(): void {
     this.#node.close(this);
-    this.#committed = [];
+    this.#applier.close();
     this.#installer.stop();
     this.#writer.close();
     this.#sender.close();
     this.#traces?.close();
-    this.#core?.close();
+    this.#slot.core?.close();
   }
 
   /**
@@ -1456,7 +1089,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
    * partition that no request awaits, such as a timer, passes its errors here.
    */
   fail(error: unknown): void {
-    if (this.#stopped !== undefined) return;
+    if (this.#lifecycle.stopReason !== undefined) return;
     const { listener } = this.#node.options;
     const isDamaged = hasReason(error, "STORE_CORRUPT");
     if (
@@ -1468,32 +1101,48 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       listener.replicaFailed(this.partitionId, error);
       return;
     }
-    this.#failure ??= { error };
     // Callers may see our own errors, such as DISK_FAILED. For any other one the owner stops this replica, with a
     // reason.
-    if (error instanceof ProglogError) this.stop(error);
-    else this.#halt();
-    this.#tellWatchers();
+    if (error instanceof ProglogError) {
+      this.#lifecycle.stop(error, true);
+      this.#rejectWaiting(error, error);
+    } else this.#lifecycle.fail(error);
+    this.#lifecycle.tellWatchers();
     listener.failed(error, this.partitionId);
   }
 
   // --- State ---
+
+  /** True until {@link recover} has ended: the state may be older than what was acknowledged. */
+  get isRecovering(): boolean {
+    return !this.#lifecycle.hasRecovered;
+  }
+
+  /** See {@link Applier.index}. */
+  get appliedIndex(): number {
+    return this.#applier.index;
+  }
+
+  get appliedTerm(): number {
+    return this.#applier.term;
+  }
+
+  /** See {@link Applier.lastCommandIndex}. */
+  get lastCommandIndex(): number {
+    return this.#applier.lastCommandIndex;
+  }
 
   /**
    * Last entry that the journal may drop. The core may still read later ones, even if the state machine has applied
    * them.
    */
   get compactableIndex(): number {
-    return this.#core === undefined ? this.appliedIndex : this.#coreAppliedIndex;
+    return this.#slot.core === undefined ? this.appliedIndex : this.#applier.coreIndex;
   }
 
   /** Term, vote and commit index, as the journal has them when all writes in progress are done. */
   get hardState(): HardState {
-    return this.#hardState ?? this.#journalledState;
-  }
-
-  get #journalledState(): HardState {
-    return this.#journal.replica(this.replicaId) ?? NO_STATE;
+    return this.#slot.hardState;
   }
 
   get term(): number {
@@ -1514,16 +1163,16 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   /** True while it may lack entries that it had acknowledged: see {@link Rejoining}. */
   get isRejoining(): boolean {
-    return this.#rejoining?.isOver === false;
+    return this.#slot.rejoining?.isOver === false;
   }
 
   /** Voters of which it must know the end of the log before it votes. */
   get unknownVoters(): readonly number[] {
-    return this.#rejoining?.unknownVoters ?? [];
+    return this.#slot.rejoining?.unknownVoters ?? [];
   }
 
   /** The core's status; undefined before {@link recover} and after {@link stop}. Costs a call of the core. */
   status(): CoreStatus | undefined {
-    return this.#isHalted ? undefined : this.#core?.status();
+    return this.#slot.liveCore?.status();
   }
 }
