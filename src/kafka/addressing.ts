@@ -36,7 +36,7 @@ export function kafkaClusterId(clusterId: string): string {
  * @throws the refusal of the call; UNKNOWN_TOPIC_ID; UNKNOWN_TOPIC_OR_PARTITION for a name that no topic can have
  */
 export function resolveTopic(
-  { caller, refusal, service }: KafkaCall,
+  { access: { caller }, refusal, service }: KafkaCall,
   { name, topicId = NO_UUID }: TopicReference,
 ) {
   if (refusal !== undefined) throw refusal;

@@ -63,7 +63,7 @@ export function api<Request, Response>(
     const described = call.refusal === undefined ? (describedItems?.(request, call) ?? 0) : 0;
     const ownBytes = reader.itemCount * ITEM_BYTES + reader.textBytes * TEXT_GROWTH;
     // Half of the budget is enough to make the caller's other requests wait. More would hold up other callers too.
-    const estimateMax = Math.max(ownBytes, (call.itemBudgets?.served.bytesMax ?? 0) / 2);
+    const estimateMax = Math.max(ownBytes, (call.budgets.items?.served.bytesMax ?? 0) / 2);
     return { request, costBytes: Math.min(ownBytes + described * ITEM_BYTES, estimateMax) };
   };
   /** A request that has to wait keeps only its bytes meanwhile. */

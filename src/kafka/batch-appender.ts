@@ -128,7 +128,7 @@ export class BatchAppender {
 
   /** @throws BATCH_TOO_LARGE; as {@link Decompressor.decompress} */
   async #decompress(codec: number, compressed: Uint8Array): Promise<Uint8Array> {
-    const { isAnonymous, server } = this.#call;
+    const { access, server } = this.#call;
     const { batchBytesMax } = server.limits;
     if (this.#turnBytes > TURN_BYTES) {
       await pause(server.clock, 0);
@@ -138,7 +138,7 @@ export class BatchAppender {
       ANONYMOUS_GROWN_BYTES_MIN,
       ANONYMOUS_GROWTH_MAX * compressed.length,
     );
-    const bytesMax = isAnonymous ? Math.min(batchBytesMax, anonymousMax) : batchBytesMax;
+    const bytesMax = access.isAnonymous ? Math.min(batchBytesMax, anonymousMax) : batchBytesMax;
     let body: Uint8Array | undefined;
     try {
       body = await this.#shared.decompressor.decompress(codec, compressed, bytesMax);

@@ -147,9 +147,10 @@ export class KafkaCall extends RequestContext {
     return this.#shared.service;
   }
 
-  /** Like `isAnonymous`, but also valid for a refused call, for which the guard does not set that. */
+  /** Like `access.isAnonymous`, but also valid for a refused call, for which the guard does not set that. */
   get lacksCredentials(): boolean {
-    return this.refusal === undefined ? this.isAnonymous : this.caller?.kind === "anonymous";
+    const { caller, isAnonymous } = this.access;
+    return this.refusal === undefined ? isAnonymous : caller?.kind === "anonymous";
   }
 
   borrowBuffers(): BorrowedBuffers {

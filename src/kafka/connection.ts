@@ -176,8 +176,8 @@ export class KafkaConnection implements Session {
     const { pipelineBatchesMax, pipelineBytesMax } = this.#host.server.limits;
     if (!isPipelined || this.#inFlight.size >= pipelineBatchesMax) return false;
     let bytes = size;
-    for (const { budget, heldBytes, refusal } of this.#inFlight) {
-      if (refusal !== undefined || budget?.hasSpareRoom(size) !== true) return false;
+    for (const { budgets, heldBytes, refusal } of this.#inFlight) {
+      if (refusal !== undefined || budgets.body?.hasSpareRoom(size) !== true) return false;
       bytes += heldBytes;
     }
     return bytes <= pipelineBytesMax;

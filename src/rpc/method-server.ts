@@ -179,7 +179,7 @@ export class MethodServer {
     const request = method.decode(requests, topic, call, uncounted);
     const onSent = (message: Uint8Array) => countRecords(message, call, method.countRelayed);
     const outcome = await this.service.run(method.operation, request, call, async (attempt) => {
-      if (call.narrowUse !== undefined) {
+      if (call.access.narrowUse !== undefined) {
         assert(
           method.screenFor !== undefined,
           "A stream cannot be authorized before it is forwarded",

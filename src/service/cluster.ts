@@ -17,7 +17,7 @@ import { fieldError } from "./request-errors.ts";
 export const GET_STATUS = operation(ANYWHERE, async (node, _request: unknown, context) => {
   await node.get(context);
   const survey = await node.view.survey();
-  const { caller } = context;
+  const { caller } = context.access;
   const reported = [...survey.reports.values()].flatMap(({ missingTopics = [] }) => missingTopics);
   // A report can be older than a topic that the caller has just created.
   const missingTopics = [...new Set(reported)]

@@ -1,4 +1,4 @@
-import { ANONYMOUS, type Caller, writerOf } from "../access/caller.ts";
+import { ANONYMOUS, writerOf } from "../access/caller.ts";
 import type { Grant } from "../access/grants.ts";
 import type { Abortable } from "../base/abortable.ts";
 import type { Clock, Logger, Span } from "../base/environment.ts";
@@ -6,7 +6,8 @@ import { ProglogError, withOutcome } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
 import type { PartitionAddress } from "../cluster/cluster-view.ts";
 import type { CallerMeter } from "./access/caller-meter.ts";
-import type { AccessRule, Resource, TopicResource } from "./access/rules.ts";
+import { UNDECIDED } from "./access/request-access.ts";
+import type { Resource } from "./access/rules.ts";
 import type { TopicUse } from "./access/topic-use.ts";
 import type { BodyBudget } from "./admission/body-budget.ts";
 import type { CallAccount } from "./admission/call-budget.ts";
@@ -96,6 +97,31 @@ export interface RequestIntake {
   reserve(context: RequestContext, bytes: number, onGranted: () => void): Reservation;
 }
 
+/** The memory budgets that the admission has selected for a request, by its caller. An undefined one is not counted. */
+export interface RequestBudgets {
+  /** Counts what {@link RequestContext.retain} keeps. */
+  readonly account: CallAccount | undefined;
+  /** The request is a stream of responses, which may not use all of that account's budget. */
+  readonly isLasting: boolean;
+  /** Counts the bytes of the body. */
+  readonly body: BodyBudget | undefined;
+  /** Reserves room for large messages. Without it, they are read at once. */
+  readonly intake: RequestIntake | undefined;
+  /** Counts the decoded items of an `ItemHold`. */
+  readonly items: ItemBudgets | undefined;
+  /** Opens the share of a request that has none from the start. An append never needs one. */
+  readonly openShare: ((context: RequestContext) => ResponseShare) | undefined;
+}
+
+const NO_BUDGETS: RequestBudgets = {
+  account: undefined,
+  isLasting: false,
+  body: undefined,
+  intake: undefined,
+  items: undefined,
+  openShare: undefined,
+};
+
 /** The fields of a change that the audit log records. */
 export interface Change {
   readonly topic?: string;
@@ -150,20 +176,9 @@ export class RequestContext implements Abortable, Deadlined {
   deadlineMs: number | undefined;
   /** When the request is aborted, in monotonic time. Invariant: `giveUpMs <= startMs + deadlineMs`, up to the admission's own time. */
   giveUpMs = Number.POSITIVE_INFINITY;
-  /** Where {@link retain} counts; undefined if that is not counted. */
-  account: CallAccount | undefined;
-  /** The request is a stream of responses, which may not use all of that account's budget. */
-  isLasting = false;
-  /** The budget for the bytes of the body; undefined if they are not counted. */
-  budget: BodyBudget | undefined;
-  /** Where room for large messages is reserved; undefined if they are read at once. */
-  intake: RequestIntake | undefined;
-  /** Where an `ItemHold` counts the request's decoded items; undefined if they are not counted. */
-  itemBudgets: ItemBudgets | undefined;
+  budgets = NO_BUDGETS;
   /** The request's share of the memory for responses. Streams and the requests of untrusted callers have one from the start. */
   share: ResponseShare | undefined;
-  /** Gives any other request its share. That happens only in {@link responseShare}, because an append needs none. */
-  openShare: ((context: RequestContext) => ResponseShare) | undefined;
   /** Resolves when the guard has decided, and never rejects. It is undefined if the decision was immediate. */
   admission: Promise<void> | undefined;
   /** The error with which the request must fail before its body is read. */
@@ -173,26 +188,13 @@ export class RequestContext implements Abortable, Deadlined {
 
   // The guard sets the following fields.
 
-  /** Undefined for requests of other servers, and for anonymous requests to public entrances. */
-  caller: Caller | undefined;
-  /** The rule under which the guard admitted the request. Invariant: no operation runs while it is undefined. */
-  needs: AccessRule | undefined;
-  /** Access control is enforced and the caller has no valid credentials, so the budgets of anonymous callers apply. */
-  isAnonymous = false;
-  /** Identifies the caller, or that of a forwarded request, if it is an end user (`admission/end-users.ts`). */
-  endUser: string | undefined;
-  /** The topic that the caller was authorized to use. */
-  resource: TopicResource | undefined;
-  /** What the request uses of that topic; undefined unless the caller has only the narrow action of the method. */
-  narrowUse: TopicUse | undefined;
-  /** Set if the caller, or that of a forwarded request, has `append` but not `produce`: see `topics/producer-owners.ts`. */
-  producerOwner: string | undefined;
+  access = UNDECIDED;
   /** Counts what the request uses; undefined if the caller has no limits of its own. */
   meter: CallerMeter | undefined;
   /** Stops repeating the authorization while the request is open. */
   stopRechecks: (() => void) | undefined;
 
-  /** The partition to which `Service.run` has routed the request. An assertion that fails in the request concerns it. */
+  /** What `Service.run` has routed the request to: its partition, or the whole topic if it concerns all partitions. */
   partition: PartitionAddress | undefined;
   /** The request's span; undefined if its trace is not recorded. */
   span: Span | undefined;
@@ -237,7 +239,8 @@ export class RequestContext implements Abortable, Deadlined {
 
   /** Identifies the caller in the records that it appends. Undefined if a forwarding server has not named it. */
   get writer(): string | undefined {
-    const { caller, origin } = this;
+    const { origin } = this;
+    const { caller } = this.access;
     if (this.server.guard === undefined) return ANONYMOUS;
     // The guard admits a forwarded request without a caller only from a server that has proved its membership.
     if (caller === undefined) return origin.forwardedWriter;
@@ -259,7 +262,7 @@ export class RequestContext implements Abortable, Deadlined {
 
   /** The caller is anonymous or an end user, so all of its responses count in a budget. */
   get isUntrusted(): boolean {
-    return this.isAnonymous || this.endUser !== undefined;
+    return this.access.isAnonymous || this.access.endUser !== undefined;
   }
 
   /** Aborted, with a ProglogError as the reason, at the deadline, or when the client is gone. */
@@ -271,9 +274,12 @@ export class RequestContext implements Abortable, Deadlined {
     return this.#controller.signal;
   }
 
-  /** Converts what an operation has thrown into the error for the client. */
-  toError(thrown: unknown): ProglogError {
-    return this.server.errors.toProglogError(thrown, this.method, this.reason, this.partition);
+  /**
+   * Converts what an operation has thrown into the error for the client.
+   * @param partition the one that a failed assertion concerns. Name it if the request serves several at the same time
+   */
+  toError(thrown: unknown, partition = this.partition): ProglogError {
+    return this.server.errors.toProglogError(thrown, this.method, this.reason, partition);
   }
 
   refuse(error: ProglogError): void {
@@ -333,8 +339,8 @@ export class RequestContext implements Abortable, Deadlined {
    * @returns RATE_LIMITED if there is no room. Then the bytes are not counted, and the caller must drop them
    */
   retain(byteCount: number): ProglogError | undefined {
-    if (this.isOver || this.account === undefined || byteCount === 0) return undefined;
-    const refusal = this.account.add(byteCount, this.isLasting);
+    if (this.isOver || this.budgets.account === undefined || byteCount === 0) return undefined;
+    const refusal = this.budgets.account.add(byteCount, this.budgets.isLasting);
     if (refusal === undefined) this.#retainedBytes += byteCount;
     return refusal;
   }
@@ -342,7 +348,7 @@ export class RequestContext implements Abortable, Deadlined {
   free(byteCount: number): void {
     const freed = Math.min(byteCount, this.#retainedBytes);
     this.#retainedBytes -= freed;
-    this.account?.release(freed);
+    this.budgets.account?.release(freed);
   }
 
   /** Memory for the objects of the present step. A request has one such hold, so it never waits for itself. */
@@ -353,21 +359,21 @@ export class RequestContext implements Abortable, Deadlined {
 
   /** The share of a request that is about to read records or to send a large response. */
   get responseShare(): ResponseShare | undefined {
-    return this.share ?? this.openShare?.(this);
+    return this.share ?? this.budgets.openShare?.(this);
   }
 
   /** Counts a piece of the body. @returns RATE_LIMITED when more is in flight than may be */
   received(byteCount: number): ProglogError | undefined {
-    if (this.isOver || this.budget === undefined) return undefined;
+    if (this.isOver || this.budgets.body === undefined) return undefined;
     this.#bodyBytes += byteCount;
-    return this.budget.add(byteCount);
+    return this.budgets.body.add(byteCount);
   }
 
   /** The body received so far has been processed, or `byteCount` of it. */
   releaseBody(byteCount = this.#bodyBytes): void {
     const released = Math.min(byteCount, this.#bodyBytes);
     this.#bodyBytes -= released;
-    if (released > 0) this.budget?.release(released);
+    if (released > 0) this.budgets.body?.release(released);
   }
 
   /**
@@ -375,7 +381,9 @@ export class RequestContext implements Abortable, Deadlined {
    * released. The body is paused until it is granted; then `onGranted` is called, which must resume it.
    */
   reserveMessage(bytes: number, onGranted: () => void): Reservation | undefined {
-    return bytes > LARGE_MESSAGE_BYTES ? this.intake?.reserve(this, bytes, onGranted) : undefined;
+    return bytes > LARGE_MESSAGE_BYTES
+      ? this.budgets.intake?.reserve(this, bytes, onGranted)
+      : undefined;
   }
 
   /** {@link reserveMessage} for the only message of a request. Continues to read when there is room. */

@@ -76,6 +76,15 @@ interface Failed {
   readonly error: unknown;
 }
 
+interface SearchOptions {
+  /** Set if this server has selected the partition. */
+  readonly partition?: Partition;
+  /** The error of an attempt on this server. */
+  readonly failed?: Failed | undefined;
+  /** When the wait for a leader ends, if the partitions of a request share that. */
+  readonly waitEndMs?: number | undefined;
+}
+
 /** The `forward` of an operation that every server serves itself. */
 export const neverForward: Forward<never> = () => {
   throw new InvariantError("An operation without a target was forwarded");
@@ -189,9 +198,7 @@ export class Service {
       try {
         outcome = await operation.serve(node, request, context, target.need);
       } catch (thrown) {
-        // A failed assertion concerns this partition, and not the one that the call has started last.
-        context.partition = target;
-        throw context.toError(thrown);
+        throw context.toError(thrown, target);
       }
     } else if (
       cluster?.routePartition(target, target.need).kind !== "here" ||
@@ -225,7 +232,7 @@ export class Service {
     await node.get(call.context);
     const topic = failed === undefined ? node.view.partitioned(target.topic) : undefined;
     try {
-      if (topic === undefined) return await this.#search(call, target, undefined, failed);
+      if (topic === undefined) return await this.#search(call, target, { failed });
       return await this.#routeIn(topic, call, target);
     } catch (thrown) {
       const isKnown = node.view.partitioned(target.topic)?.id === topic?.id;
@@ -241,11 +248,16 @@ export class Service {
   ): Promise<Result | Other> {
     const { context, operation, request, span } = call;
     checkNotReplaced(request as TopicRequest, topic);
+    const addressOf = (partition: number) => ({
+      ...target,
+      topic: partitionName(topic.name, partition),
+    });
     const serve = (partition: number, waitEndMs?: number) => {
       const routed = { ...call, request: toPartition(request, topic, partition) };
-      const address = { ...target, topic: partitionName(topic.name, partition) };
-      context.partition = address;
-      return this.#search(routed, address, { topic, index: partition }, undefined, waitEndMs);
+      return this.#search(routed, addressOf(partition), {
+        partition: { topic, index: partition },
+        waitEndMs,
+      });
     };
     const choose = () => operation.partitionOf?.(request, topic);
     const chosen = this.#router.select(
@@ -254,7 +266,12 @@ export class Service {
       this.#node.view,
       choose,
     );
-    if (chosen !== undefined) return serve(chosen);
+    if (chosen !== undefined) {
+      context.partition = addressOf(chosen);
+      return serve(chosen);
+    }
+    // An earlier attempt may have selected a partition of a topic that has since been replaced.
+    context.partition = target;
     // Every server can serve such a request for the whole topic.
     if (target.orHere === true) return operation.serve(this.#node, request, context, "replica");
     if (span === undefined) throw partitionRequired(topic);
@@ -265,9 +282,7 @@ export class Service {
       try {
         return { partition, value: await serve(partition, waitEndMs) };
       } catch (thrown) {
-        // A failed assertion concerns this partition, and not the one that was started last.
-        context.partition = { topic: partitionName(topic.name, partition) };
-        return { partition, error: context.toError(thrown) };
+        return { partition, error: context.toError(thrown, addressOf(partition)) };
       }
     };
     const serveAll = () => {
@@ -277,20 +292,13 @@ export class Service {
     const items = context.entrance.reservesOnce === true ? undefined : context.items;
     const reserved = items?.reserve(topic.partitionCount * SPANNED_PARTITION_BYTES);
     const run = () => span({ topic, request, serve: settle, serveAll });
-    return (reserved?.then(run) ?? run()).finally(() => {
-      items?.release();
-      // The trace of the request must not name the partition that was started last.
-      context.partition = target;
-    });
+    return (reserved?.then(run) ?? run()).finally(() => items?.release());
   }
 
-  /** @param partition set if this server has selected it */
   async #search<Request, Result, Other>(
     { operation, request, context, forward }: AuthorizedCall<Request, Result, Other>,
     target: Target,
-    partition: Partition | undefined,
-    failed?: Failed,
-    waitEndMs?: number,
+    { partition, failed, waitEndMs }: SearchOptions,
   ): Promise<Result | Other> {
     const { isWrite, serve } = operation;
     const node = this.#node;

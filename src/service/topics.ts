@@ -70,7 +70,7 @@ interface ListRequest extends PageRequest {
 export const LIST_TOPICS = operation(
   ANYWHERE,
   async (node, { prefix, after = "", limit }: ListRequest, context) => {
-    const { caller } = context;
+    const { caller } = context.access;
     const isShown = (name: string) => caller === undefined || mayKnow(caller, name);
     return (await node.get(context)).list({ prefix, limit, after, isShown }).topics;
   },

@@ -40,7 +40,7 @@ export function tracingHook(tracer: Tracer): (context: RequestContext) => void {
   };
 }
 
-function destinationOf({ resource, partition }: RequestContext) {
+function destinationOf({ access: { resource }, partition }: RequestContext) {
   if (resource === undefined) return undefined;
   const named = parsePartitionName(partition?.topic ?? resource.topic);
   return {

@@ -10,7 +10,7 @@ const STALE_S = 300;
  * Whether anybody who reaches the server would get the same response. A request that has credentials of any kind
  * may have needed them, here or at a proxy.
  */
-export function isPublic({ caller, connection, headers, origin }: HttpCall): boolean {
+export function isPublic({ access: { caller }, connection, headers, origin }: HttpCall): boolean {
   if (origin.credentials.ticket !== undefined) return false;
   const client: ClientConnection = connection;
   const hasCertificate = client.authorized === true;

@@ -160,7 +160,7 @@ export class StreamServer {
   async #append(call: HttpCall, place: StreamPlace): Promise<void> {
     const { producer: named, ...options } = readAppend(call.headers);
     // A caller with only `append` must not fence the producers of other callers.
-    const scope = call.producerOwner === undefined ? "" : `${call.producerOwner}/`;
+    const scope = call.access.producerOwner === undefined ? "" : `${call.access.producerOwner}/`;
     const producer = named && { ...named, id: scope + named.id };
     const request = { ...options, producer };
     const body = await call.readBody();

@@ -17,7 +17,7 @@ export function ticketIn(query: string, { authorization }: HttpHeaders): string 
 
 /** Refuses a ticket for another stream. The guard checks the grants of its creator in addition. @throws ACCESS_DENIED */
 export function checkTicket(call: RequestContext, { key, topic }: StreamPlace): void {
-  const { name = "", ticketFor } = call.caller ?? {};
+  const { name = "", ticketFor } = call.access.caller ?? {};
   if (ticketFor === undefined || (ticketFor.topic === topic && ticketFor.key === key)) return;
   const error = new ProglogError(
     "ACCESS_DENIED",

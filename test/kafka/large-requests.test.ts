@@ -141,7 +141,7 @@ test("a Fetch of many partitions", async (t) => {
       ItemBudget.prototype,
       "tryTake",
       function (this: ItemBudget, caller: string, bytes: number) {
-        return this !== calls[0]?.itemBudgets?.waiting && tryTake.call(this, caller, bytes);
+        return this !== calls[0]?.budgets.items?.waiting && tryTake.call(this, caller, bytes);
       },
     );
     const { responses } = await client.call(FETCH, fetchOf(PARTITIONS, 60_000), 12);
@@ -159,9 +159,9 @@ test("a Fetch of many partitions", async (t) => {
     const waiting = client.call(FETCH, fetchOf(PARTITIONS, 60_000), 12);
     await eventually(
       "a call to wait for its budget",
-      () => (calls[0]?.itemBudgets?.waiting.bytes ?? 0) > 0,
+      () => (calls[0]?.budgets.items?.waiting.bytes ?? 0) > 0,
     );
-    const { served, waiting: budget } = calls[0]?.itemBudgets ?? assert.fail();
+    const { served, waiting: budget } = calls[0]?.budgets.items ?? assert.fail();
     assert.equal(served.bytes, 0);
     await produce(await connect(), "wide", batchOf(["x"]), 23);
     const { records } = (await waiting).responses[0]?.partitions[23] ?? assert.fail();
@@ -184,7 +184,7 @@ test("requests about several partitioned topics do not wait for their own memory
   ]);
   for (const results of [altered.responses, described.results])
     assert.deepEqual([results[0]?.errorCode, results[1]?.errorCode], [0, 0]);
-  assert.equal(calls[0]?.itemBudgets?.served.bytes, 0);
+  assert.equal(calls[0]?.budgets.items?.served.bytes, 0);
 });
 
 test("only large requests wait for their turn to be decoded", async (t) => {

@@ -45,7 +45,10 @@ test("a server with little memory", async (t) => {
   /** Fills the budget for requests but for `freeBytes`. @returns a function that empties it again */
   const fillBudget = async (freeBytes: number) => {
     await fetchFrom(await connect(), "default", 0);
-    const { budget, server } = calls.at(-1) ?? assert.fail();
+    const {
+      budgets: { body: budget },
+      server,
+    } = calls.at(-1) ?? assert.fail();
     const bytes = server.limits.bodyBytesMax - freeBytes;
     budget?.add(bytes);
     return () => budget?.release(bytes);

@@ -51,7 +51,7 @@ test("a forwarded request does not wait for the items of one that its server for
   const recordOptions = [0, 1, 2, 3, 4].map((index) => ({ index, id: `${index}` }));
   const batch = { topic, records: recordsOf(5, 1), recordOptions };
   await leader.clients().log.produce(batch);
-  assert.ok(calls[0]?.itemBudgets?.served.tryTake("another", 64 * KIB));
+  assert.ok(calls[0]?.budgets.items?.served.tryTake("another", 64 * KIB));
   await assert.rejects(leader.clients().log.produce(batch), /items of requests/);
   await other.clients().log.produce(batch);
   assert.ok(calls.at(-1)?.origin.isForwarded);

@@ -1,5 +1,6 @@
 import type { Clock } from "../../src/base/environment.ts";
 import { ProglogError } from "../../src/base/errors.ts";
+import { UNDECIDED } from "../../src/service/access/request-access.ts";
 import type { ReadingContext } from "../../src/service/context.ts";
 import type { RequestLimits } from "../../src/service/limits.ts";
 import { REQUEST_LIMITS } from "../../src/service/limits.ts";
@@ -9,6 +10,8 @@ import { SimClock } from "../../src/testing/sim-clock.ts";
 export class FakeCall implements ReadingContext {
   readonly server: ReadingContext["server"] & { readonly limits: RequestLimits };
   readonly origin = { isForwarded: false };
+  readonly access = UNDECIDED;
+  readonly budgets = {};
   readonly items = { reserve: () => undefined, release() {} };
   reason: ProglogError | undefined;
   readonly #listeners = new Set<() => void>();

@@ -111,7 +111,10 @@ async function serveMetadata(
     if (!("error" in topic)) {
       const fields = topicFields(topic, cluster.clusterId);
       if (!request.includeTopicAuthorizedOperations) return fields;
-      return { ...fields, topicAuthorizedOperations: topicOperations(call.caller, topic.name) };
+      return {
+        ...fields,
+        topicAuthorizedOperations: topicOperations(call.access.caller, topic.name),
+      };
     }
     const errorCode = refusals.get(topic.name) ?? errorFields(topic.error, TOPIC_CODES).errorCode;
     if (byName.has(topic.name)) return { name: topic.name, errorCode };
@@ -184,7 +187,7 @@ function clusterFields(
 ) {
   return {
     ...(includeClusterAuthorizedOperations && {
-      clusterAuthorizedOperations: clusterOperations(call.caller),
+      clusterAuthorizedOperations: clusterOperations(call.access.caller),
     }),
     clusterId: kafkaClusterId(clusterId),
     controllerId: controllerId ?? -1,

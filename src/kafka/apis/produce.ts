@@ -262,7 +262,7 @@ class Produce {
     const call = this.#call;
     const { pipelineBytesMax } = call.server.limits;
     const hasRoom = () =>
-      call.heldBytes + size <= pipelineBytesMax && call.budget?.hasSpareRoom(size) !== false;
+      call.heldBytes + size <= pipelineBytesMax && call.budgets.body?.hasSpareRoom(size) !== false;
     while (this.#inFlightCount > 0 && !hasRoom()) await this.#settled.wait();
     if (call.meter !== undefined) await this.#inTurn(async () => {});
     try {

@@ -32,7 +32,7 @@ export function saslApis(): Api[] {
   return [
     api(
       SASL_HANDSHAKE,
-      async ({ mechanism }, { isAnonymous, service, session, version }) => {
+      async ({ mechanism }, { access: { isAnonymous }, service, session, version }) => {
         const mechanisms = [...MECHANISMS.keys()];
         if (MECHANISMS.has(mechanism)) {
           // kafkajs reconnects if the connection ends here, but gives up if it ends during SaslAuthenticate.
@@ -86,7 +86,7 @@ export async function authenticate(message: Uint8Array, call: KafkaCall): Promis
   const origin = session.origin.withToken(token);
   const identify = async (check: KafkaCall) => {
     await check.run(AUTHORIZE, undefined);
-    return check.caller;
+    return check.access.caller;
   };
   const caller = await call.nested("Authenticate", identify, origin);
   if (caller === undefined || caller.kind === "anonymous") {

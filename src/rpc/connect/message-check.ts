@@ -93,7 +93,7 @@ export class MessageCheck {
   }
 
   #decompress(name: CompressionName, bytes: Uint8Array): Uint8Array<ArrayBuffer> {
-    const grownBytesMax = this.#call.isAnonymous
+    const grownBytesMax = this.#call.access.isAnonymous
       ? Math.max(ANONYMOUS_GROWN_BYTES_MIN, ANONYMOUS_GROWTH_MAX * bytes.length)
       : Number.POSITIVE_INFINITY;
     let message: Uint8Array<ArrayBuffer> | undefined;

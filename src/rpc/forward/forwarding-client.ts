@@ -129,11 +129,11 @@ export class ForwardingClient {
     for (const [name, value] of Object.entries({ authorization, ...trace })) {
       if (value !== undefined) fields[name] = value;
     }
-    if (context.isAnonymous) fields[ANONYMOUS_HEADER] = "true";
-    if (context.endUser !== undefined) fields[END_USER_HEADER] = "true";
+    if (context.access.isAnonymous) fields[ANONYMOUS_HEADER] = "true";
+    if (context.access.endUser !== undefined) fields[END_USER_HEADER] = "true";
     const { writer } = context;
     if (writer !== undefined) fields[WRITER_HEADER] = encodeURIComponent(writer.toWellFormed());
-    if (context.producerOwner !== undefined) fields[OWNER_HEADER] = "true";
+    if (context.access.producerOwner !== undefined) fields[OWNER_HEADER] = "true";
     if (context.span !== undefined) fields["traceparent"] = context.span.traceparent;
     const leftMs = context.giveUpMs - context.server.clock.monotonicMs();
     const timeoutMs = Math.ceil(leftMs - marginOf(leftMs, MARGIN));

@@ -51,7 +51,8 @@ export function followService(
   const streamsOfUsers = new Map<string, Set<FollowStream>>();
 
   /** A refused subscription escapes its caller's limit on streams, but keeps its place until the client has read the error. */
-  const checkUser = ({ call: { caller, endUser } }: FollowStream, addedCount: number) => {
+  const checkUser = ({ call }: FollowStream, addedCount: number) => {
+    const { caller, endUser } = call.access;
     if (caller === undefined || endUser === undefined) return;
     let count = addedCount;
     for (const own of streamsOfUsers.get(endUser) ?? []) count += own.subscriptions.size;
@@ -66,7 +67,7 @@ export function followService(
     }
     checkUser(stream, added.length);
     const countMax = Math.floor(
-      subscriptionsMax * (stream.call.isAnonymous ? ANONYMOUS_CALLS_PART : 1),
+      subscriptionsMax * (stream.call.access.isAnonymous ? ANONYMOUS_CALLS_PART : 1),
     );
     if (entrance.stats.activeCount + added.length > countMax)
       throw tooMany("this server", countMax);
@@ -103,7 +104,7 @@ export function followService(
         () => toBinary(ConsumeStreamRequestSchema, read),
         context,
       );
-    const { endUser } = call;
+    const { endUser } = call.access;
     const stream = new FollowStream(id, { entrance, open }, heartbeatMs, call, () => {
       streams.delete(id);
       if (endUser === undefined) return;

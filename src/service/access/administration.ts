@@ -142,8 +142,8 @@ export function accessOperations(
   };
 
   return {
-    whoAmI: operation(ANYWHERE, async (_node, _request: unknown, { caller }) => ({
-      caller,
+    whoAmI: operation(ANYWHERE, async (_node, _request: unknown, { access }) => ({
+      caller: access.caller,
       isGuarded: control.isGuarded,
     })),
 

@@ -1,9 +1,9 @@
-import type { Caller } from "../../access/caller.ts";
 import { describeGrant } from "../../access/grants.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { type ProglogError, shortened } from "../../base/errors.ts";
 import type { Change, RequestContext } from "../context.ts";
 import type { Origin } from "../origin.ts";
+import type { RequestAccess } from "./request-access.ts";
 
 /** Further refusals within a second share one line: refused callers must not fill the disk. */
 const REFUSALS_PER_SECOND_MAX = 20;
@@ -14,7 +14,7 @@ export interface AuditedRequest {
   /** The name of the entrance, or the path of a page. */
   readonly method: string;
   readonly origin: Origin;
-  readonly caller?: Caller | undefined;
+  readonly access: RequestAccess;
   /** See {@link RequestContext.waitsForLimits}. */
   readonly waitsForLimits?: boolean;
 }
@@ -36,7 +36,7 @@ export class AuditLog {
     if (!this.#countRefusal()) return;
     this.#logger.warn("Refused a call", {
       ...fieldsOf(context),
-      caller: metadata["caller"] ?? context.caller?.name,
+      caller: metadata["caller"] ?? context.access.caller?.name,
       topic: metadata["topic"],
       host: metadata["host"],
       origin: metadata["origin"],
@@ -51,16 +51,20 @@ export class AuditLog {
       // Every member of a consumer group may try to create it when it starts.
       if (error === "GROUP_EXISTS") return;
       // Callers that may only read can repeat a change as cheaply as a refused call, if it fails or they are anonymous.
-      const { needs } = context;
+      const { needs } = context.access;
       const isOfReader = needs !== undefined && "action" in needs && needs.action === "consume";
-      if ((error !== undefined || context.isAnonymous) && isOfReader && !this.#countRefusal())
+      if (
+        (error !== undefined || context.access.isAnonymous) &&
+        isOfReader &&
+        !this.#countRefusal()
+      )
         return;
       // After some errors the result of the change is not known.
       const message = error === undefined ? "Made a change" : "A change ended with an error";
       this.#logger.info(message, {
         ...fieldsOf(context),
-        caller: context.caller?.name,
-        callerKind: context.caller?.kind,
+        caller: context.access.caller?.name,
+        callerKind: context.access.caller?.kind,
         subject: shown(change.topic || change.name || change.serverId || change.address),
         group: shown(change.group),
         grants: grantsOf(change),

@@ -97,7 +97,10 @@ export class AuthenticatedConnections {
 
   /** A proxy's connection carries the calls of many callers, and stays authenticated while one of them has a call open. */
   #addOpenRequests(): void {
-    for (const { caller, origin } of this.#open.contexts()) {
+    for (const {
+      access: { caller },
+      origin,
+    } of this.#open.contexts()) {
       if (caller !== undefined && caller.kind !== "anonymous" && !this.has(origin.connection))
         this.add(origin, caller);
     }

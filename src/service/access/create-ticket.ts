@@ -38,7 +38,7 @@ export function createTicket(control: AccessControl, clock: Clock) {
     await node.get(context);
     const { view } = node;
     needLevel((level) => view.access.featureLevel >= level, TICKETS_LEVEL, "create a ticket");
-    const { caller } = context;
+    const { caller } = context.access;
     const signer = control.ticketSigner;
     if (caller === undefined || signer === undefined) {
       throw new ProglogError(

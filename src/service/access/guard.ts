@@ -27,6 +27,7 @@ import { type AuditedRequest, AuditLog } from "./audit-log.ts";
 import { AuthenticatedConnections } from "./authenticated-connections.ts";
 import { type CallerMeter, CallerMeters } from "./caller-meter.ts";
 import { OpenRequests } from "./open-requests.ts";
+import { type RequestAccess, UNDECIDED } from "./request-access.ts";
 import {
   ACCESS_RULES,
   type AccessRule,
@@ -56,6 +57,14 @@ export interface PeerTrust {
   refusalOf(connection: Connection): ProglogError | undefined;
   /** Whether it has shown that it is a server's. */
   isProven(connection: Connection): boolean;
+}
+
+/** What a caller asks for. The topic is absent until the request has been decoded. */
+interface Claim {
+  readonly caller: Caller;
+  readonly needs: AccessRule;
+  readonly resource?: TopicResource | undefined;
+  readonly narrowUse?: TopicUse | undefined;
 }
 
 interface AccessGuardOptions {
@@ -131,18 +140,19 @@ export class AccessGuard implements Guard {
       const needs = ACCESS_RULES[path];
       if (needs === undefined) throw undecided(path);
       const caller = await this.#identify(origin, new AbortSource());
-      this.#check(origin, caller, needs, undefined);
+      this.#check(origin, { caller, needs });
       this.#noteCaller(origin, caller);
       const meter = caller.limits === NO_LIMITS ? undefined : this.#meters.of(caller);
       meter?.begin();
       return meter;
     } catch (thrown) {
-      return this.#refuse({ method: path, origin }, thrown);
+      return this.#refuse({ method: path, origin, access: UNDECIDED }, thrown);
     }
   }
 
   allow(context: RequestContext, named: Resource, change?: Change): void {
-    const { caller, needs, reason } = context;
+    const { reason } = context;
+    const { caller, needs } = context.access;
     if (reason !== undefined) throw withOutcome(reason, "none");
     if (needs === undefined) this.#refuse(context, undecided(context.method));
     if (needs.needs === "nothing" || needs.needs === "peer") return;
@@ -160,9 +170,8 @@ export class AccessGuard implements Guard {
       const refusal = refusalFor(caller, needs, resource, use);
       if (refusal !== undefined) this.#refuse(context, refusal);
       if (use !== undefined) this.#needNarrowLevel();
-      context.resource = resource;
-      context.narrowUse = use;
-      context.producerOwner = narrow === "append" ? ownerFor(writerOf(caller)) : undefined;
+      const producerOwner = narrow === "append" ? ownerFor(writerOf(caller)) : undefined;
+      context.access = { ...context.access, resource, narrowUse: use, producerOwner };
     }
     if (change === undefined || !isAudited(needs)) return;
     this.#audit.changes(context, change);
@@ -171,7 +180,7 @@ export class AccessGuard implements Guard {
   }
 
   allowPart(context: RequestContext, use: TopicUse): void {
-    const { caller, needs, resource } = context;
+    const { caller, needs, resource } = context.access;
     const refusal =
       caller === undefined || needs === undefined || resource === undefined
         ? undecided(context.method)
@@ -213,30 +222,36 @@ export class AccessGuard implements Guard {
     const refusal =
       this.#trust.refusalOf(context.origin.connection) ?? this.#hostRefusal(context.origin);
     if (refusal !== undefined) throw refusal;
-    if (context.origin.isForOwner) context.producerOwner = ownerFor(context.writer ?? "");
-    context.needs = PEER;
-    context.isAnonymous = !context.entrance.isPeer && context.origin.isForAnonymous;
-    if (context.origin.isForEndUser) context.endUser = context.origin.forwardedWriter;
+    const { entrance, origin } = context;
+    context.access = {
+      ...UNDECIDED,
+      needs: PEER,
+      isAnonymous: !entrance.isPeer && origin.isForAnonymous,
+      endUser: origin.isForEndUser ? origin.forwardedWriter : undefined,
+      producerOwner: origin.isForOwner ? ownerFor(context.writer ?? "") : undefined,
+    };
     this.#ofPeers.add(context.origin.connection);
   }
 
   /** A public method never waits for credentials or refuses them. They only select the limits that apply. */
   #enterPublic(context: RequestContext, needs: AccessRule): undefined {
-    context.needs = needs;
     // The handshake of servers has a limit of its own.
-    if (context.entrance.isPeer) return;
+    if (context.entrance.isPeer) {
+      context.access = { ...UNDECIDED, needs };
+      return;
+    }
     const caller =
       this.#knownCaller(context.origin.credentials) ?? this.#knownCaller(NO_CREDENTIALS);
-    context.isAnonymous = caller === undefined || this.#noteCaller(context.origin, caller);
-    if (caller === undefined) return;
-    if (caller.kind !== "anonymous") {
+    const isAnonymous = caller === undefined || this.#noteCaller(context.origin, caller);
+    if (caller === undefined || caller.kind === "anonymous") {
+      context.access = { ...UNDECIDED, needs, isAnonymous };
+    } else {
+      context.access = admitted(caller, needs, isAnonymous);
       // It uses the budgets of authenticated callers only as long as its credentials are valid.
-      context.caller = caller;
-      if (caller.isEndUser === true) context.endUser = writerOf(caller);
       this.#open.add(context);
     }
-    if (caller.limits === NO_LIMITS) return;
-    (context.isAnonymous ? this.#publicMeters : this.#metersOf(context)).begin(context, caller);
+    if (caller === undefined || caller.limits === NO_LIMITS) return;
+    (isAnonymous ? this.#publicMeters : this.#metersOf(context)).begin(context, caller);
   }
 
   #metersOf({ method }: RequestContext): CallerMeters {
@@ -263,11 +278,14 @@ export class AccessGuard implements Guard {
 
   /** @returns a promise when the caller has to wait for calls of its own */
   #admit(context: RequestContext, caller: Caller, needs: AccessRule): Promise<void> | undefined {
-    context.caller = caller;
-    this.#check(context.origin, caller, needs, undefined);
-    context.needs = needs;
-    context.isAnonymous = this.#noteCaller(context.origin, caller);
-    if (caller.isEndUser === true) context.endUser = writerOf(caller);
+    try {
+      this.#check(context.origin, { caller, needs });
+    } catch (thrown) {
+      // The audit log and the front end need the caller. Without a rule, nothing is allowed.
+      context.access = { ...UNDECIDED, caller };
+      throw thrown;
+    }
+    context.access = admitted(caller, needs, this.#noteCaller(context.origin, caller));
     // This check is a part of a SASL request that was admitted already, and refusing it would close the connection.
     const isSaslCheck = context.method === "kafka/Authenticate";
     if (caller.limits !== NO_LIMITS && !isSaslCheck) this.#metersOf(context).begin(context, caller);
@@ -285,14 +303,8 @@ export class AccessGuard implements Guard {
   }
 
   /** @throws as {@link refusalFor}; ACCESS_DENIED for a browser's request for an unknown host */
-  #check(
-    origin: Origin,
-    caller: Caller,
-    needs: AccessRule,
-    resource: TopicResource | undefined,
-    use?: TopicUse,
-  ): void {
-    const refusal = this.#hostRefusal(origin) ?? refusalFor(caller, needs, resource, use);
+  #check(origin: Origin, { caller, needs, resource, narrowUse }: Claim): void {
+    const refusal = this.#hostRefusal(origin) ?? refusalFor(caller, needs, resource, narrowUse);
     if (refusal !== undefined) throw refusal;
   }
 
@@ -321,15 +333,11 @@ export class AccessGuard implements Guard {
   /** Repeats the authorization of an open call, and ends the call when it fails for any reason. */
   async #checkAgain(context: RequestContext): Promise<void> {
     try {
-      context.caller = await this.#control.identify(context.origin.credentials);
-      if (context.needs === undefined) throw undecided(context.method);
-      this.#check(
-        context.origin,
-        context.caller,
-        context.needs,
-        context.resource,
-        context.narrowUse,
-      );
+      const caller = await this.#control.identify(context.origin.credentials);
+      context.access = { ...context.access, caller };
+      const { needs, resource, narrowUse } = context.access;
+      if (needs === undefined) throw undecided(context.method);
+      this.#check(context.origin, { caller, needs, resource, narrowUse });
     } catch (thrown) {
       context.stopRechecks?.();
       if (context.isOver || context.isAnswered) return;
@@ -342,6 +350,11 @@ export class AccessGuard implements Guard {
 }
 
 const NO_CREDENTIALS: Credentials = { headers: {}, connection: {} };
+
+function admitted(caller: Caller, needs: AccessRule, isAnonymous: boolean): RequestAccess {
+  const endUser = caller.isEndUser === true ? writerOf(caller) : undefined;
+  return { ...UNDECIDED, caller, needs, isAnonymous, endUser };
+}
 
 /** The error for a call that a bug has left without a decision. */
 function undecided(method: string): ProglogError {

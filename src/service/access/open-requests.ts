@@ -64,7 +64,7 @@ export class OpenRequests {
     for (const request of this.#requests) {
       const { context } = request;
       if (context.startMs > recentMs) continue;
-      const expireTimeUs = context.caller?.expireTimeUs ?? 0;
+      const expireTimeUs = context.access.caller?.expireTimeUs ?? 0;
       if (request.stamp === stamp && (expireTimeUs === 0 || expireTimeUs > nowUs)) continue;
       request.stamp = stamp;
       this.#check(context);

@@ -85,7 +85,7 @@ export class Admission {
       context.deadlineMs = context.origin.deadlineMs();
       const decision = this.#server.guard?.enter(context);
       // The budgets depend on the caller, so a call is admitted when that is known.
-      const isIdentified = decision === undefined || context.needs !== undefined;
+      const isIdentified = decision === undefined || context.access.needs !== undefined;
       if (decision !== undefined) {
         context.admission = this.#decided(
           isIdentified ? decision : this.#admitAfter(decision, context),
@@ -142,7 +142,7 @@ export class Admission {
    * @returns RATE_LIMITED if too many responses wait. Then this one must be dropped
    */
   holdUnread(context: RequestContext, byteCount: number): ProglogError | undefined {
-    const isAnonymous = context.isAnonymous || context.leave === undefined;
+    const isAnonymous = context.access.isAnonymous || context.leave === undefined;
     const { responses } = isAnonymous ? this.#anonymous : this.#clients;
     const share = context.share ?? this.#share(context, responses, undefined);
     if (share.isOverdrawn) return tooManyUnread(responses.bytesMax);
@@ -167,34 +167,41 @@ export class Admission {
       this.#admitPeer(context);
       return;
     }
-    if (isHandshake === true && context.isAnonymous) {
+    if (isHandshake === true && context.access.isAnonymous) {
       this.#addUnadmitted(context.channel);
       this.#budgetUnadmitted(context);
       return;
     }
-    const pool = context.isAnonymous ? this.#anonymous : this.#clients;
-    if (context.isAnonymous) this.#anonymous.checkRoom(isStreaming);
+    const pool = context.access.isAnonymous ? this.#anonymous : this.#clients;
+    if (context.access.isAnonymous) this.#anonymous.checkRoom(isStreaming);
     this.#clients.checkRoom(isStreaming);
-    const { endUser } = context;
+    const { endUser } = context.access;
     const user = endUser === undefined ? undefined : this.#endUsers.enter(context, endUser);
-    context.account = pool.calls.of(user ?? context.origin.connection, user !== undefined);
-    context.isLasting = isStreaming && !isAppend(ACCESS_RULES[context.method]);
+    const account = pool.calls.of(user ?? context.origin.connection, user !== undefined);
+    const isLasting = isStreaming && !isAppend(ACCESS_RULES[context.method]);
+    // A call that its account refuses must not get the other budgets.
+    context.budgets = { ...context.budgets, account, isLasting };
     const refusal = context.retain(context.ownBytes + (context.channel.headerBytes ?? 0));
     if (refusal !== undefined) throw refusal;
     this.#count(context, 1);
     context.leave = this.#leave;
-    context.budget = user?.body ?? pool.bodies.of(context.origin.connection);
     const intake = context.origin.isForwarded ? pool.forwardedIntake : pool.intake;
-    context.intake = user?.intakeOf(intake) ?? intake;
-    context.itemBudgets = user === undefined ? pool.items : this.#endUserItems;
-    if (context.isAnonymous) chargeQueue(context, pool.bodies);
-    if (isStreaming || context.isUntrusted) this.#share(context, pool.responses, user);
-    else context.openShare = this.#openSingleShare;
+    const hasShare = isStreaming || context.isUntrusted;
+    context.budgets = {
+      account,
+      isLasting,
+      body: user?.body ?? pool.bodies.of(context.origin.connection),
+      intake: user?.intakeOf(intake) ?? intake,
+      items: user === undefined ? pool.items : this.#endUserItems,
+      openShare: hasShare ? undefined : this.#openSingleShare,
+    };
+    if (context.access.isAnonymous) chargeQueue(context, pool.bodies);
+    if (hasShare) this.#share(context, pool.responses, user);
   }
 
   #admitPeer(context: RequestContext): void {
     // Anybody may begin the handshake of servers, so it must not use up the calls of real ones.
-    if (context.needs?.needs === "nothing") {
+    if (context.access.needs?.needs === "nothing") {
       this.#addUnadmitted(context.channel);
       chargeQueue(context, this.#unadmittedBodies);
       return;
@@ -225,17 +232,17 @@ export class Admission {
 
   /** Kafka's protocol reports a refusal for each item of the request, so even such a body is read and decoded. */
   #budgetUnadmitted(context: RequestContext): void {
-    context.budget = this.#unadmittedBodies.of(context.origin.connection);
-    context.itemBudgets = this.#anonymous.items;
+    const body = this.#unadmittedBodies.of(context.origin.connection);
+    context.budgets = { ...context.budgets, body, items: this.#anonymous.items };
   }
 
   #addUnadmitted(channel: Channel, bytes = 0): void {
     this.#unadmitted.add(channel, Math.max(bytes, CALL_BYTES));
   }
 
-  #count({ isAnonymous, entrance }: RequestContext, change: 1 | -1): void {
+  #count({ access, entrance }: RequestContext, change: 1 | -1): void {
     this.#clients.count(entrance.isStreaming, change);
-    if (isAnonymous) this.#anonymous.count(entrance.isStreaming, change);
+    if (access.isAnonymous) this.#anonymous.count(entrance.isStreaming, change);
   }
 
   /** An admitted call has ended. */

@@ -25,10 +25,10 @@ export class ConnectionHold {
   }
 
   /** The connection counts as anonymous until this gets a call that was admitted with other credentials. */
-  noteCall({ isAnonymous, refusal }: RequestContext): void {
+  noteCall({ access, refusal }: RequestContext): void {
     if (refusal !== undefined) return;
     this.#budget.release(this.#bytes);
-    this.#budget = isAnonymous ? this.#ofAnonymous : this.#ofClients;
+    this.#budget = access.isAnonymous ? this.#ofAnonymous : this.#ofClients;
     this.#budget.add(this.#bytes);
   }
 

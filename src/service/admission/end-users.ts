@@ -34,7 +34,7 @@ export class EndUsers {
   enter(context: RequestContext, name: string): EndUser {
     const user = this.#users.get(name) ?? new EndUser(this.#limits, this.#clock, this.#bodies);
     // A forwarded call has no caller: the server that forwards it has checked the count.
-    const { caller } = context;
+    const { caller } = context.access;
     const callCountMax = CALLS_PER_STREAM * (caller?.limits.streams ?? Number.POSITIVE_INFINITY);
     if (user.callCount >= callCountMax) {
       throw new ProglogError(

@@ -1,8 +1,9 @@
-import { type Caller, writerOf } from "../../access/caller.ts";
+import { writerOf } from "../../access/caller.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
+import type { RequestAccess } from "../access/request-access.ts";
 import { SMALL_HOLD_BYTES } from "../limits.ts";
 import type { Origin } from "../origin.ts";
 import type { ItemBudget, ItemBudgets } from "./item-budget.ts";
@@ -11,9 +12,8 @@ import type { ItemBudget, ItemBudgets } from "./item-budget.ts";
 interface Holder extends Abortable {
   readonly server: { readonly clock: Clock };
   readonly origin: Pick<Origin, "isForwarded" | "forwardedWriter">;
-  readonly caller: Caller | undefined;
-  readonly endUser: string | undefined;
-  readonly itemBudgets: ItemBudgets | undefined;
+  readonly access: Pick<RequestAccess, "caller" | "endUser">;
+  readonly budgets: { readonly items: ItemBudgets | undefined };
   readonly budgetWaitMs: number;
   readonly isOver: boolean;
   whenOver(ending: () => void): void;
@@ -38,7 +38,9 @@ export class ItemHold {
    */
   reserve(bytes: number): Promise<void> | undefined {
     const context = this.#context;
-    const { caller, endUser, itemBudgets, origin } = context;
+    const { origin } = context;
+    const { caller, endUser } = context.access;
+    const itemBudgets = context.budgets.items;
     this.release();
     if (bytes <= SMALL_HOLD_BYTES || itemBudgets === undefined) return undefined;
     const budget = origin.isForwarded ? itemBudgets.forwarded : itemBudgets.served;
@@ -54,7 +56,7 @@ export class ItemHold {
    * @returns RATE_LIMITED if that has no room. Then the read must not wait
    */
   beginWaiting(): ProglogError | undefined {
-    const budget = this.#context.itemBudgets?.waiting;
+    const budget = this.#context.budgets.items?.waiting;
     if (this.#budget === undefined || budget === undefined) return undefined;
     if (!budget.tryTake(this.#caller, this.#bytes)) {
       return new ProglogError(

@@ -30,7 +30,7 @@ export class SingleResponses {
   }
 
   /** @param evict see `ResponseBudget.open` */
-  open({ caller, channel, origin }: RequestContext, evict: () => void): ResponseShare {
+  open({ access: { caller }, channel, origin }: RequestContext, evict: () => void): ResponseShare {
     // While access is open, and for forwarded calls, only the connection tells callers apart.
     const holder = caller === undefined || caller.kind === "anonymous" ? origin.connection : caller;
     const { answerBytesMax, stuckMs } = this.#limits;

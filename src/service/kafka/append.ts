@@ -45,7 +45,8 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
     }
     // After the append, the status could fail although the batch has been committed.
     const { firstOffset: logStartOffset } = topic.status();
-    const { span, producerOwner: owner } = context;
+    const { span } = context;
+    const owner = context.access.producerOwner;
     if (request.kafkaProducer !== undefined)
       node.view.kafka.admitProducer(topic.info.id, ownedId(owner, request.kafkaProducer.id));
     const options = { caller: context, span, sender: context, owner };

@@ -54,7 +54,7 @@ export const DESCRIBE_TOPICS = operation(
   ANYWHERE,
   async (node, { names, waitingClient }: DescribeRequest, context) => {
     const { view } = node;
-    const { caller } = context;
+    const { caller } = context.access;
     const isShown = (name: string) => caller === undefined || mayKnow(caller, name);
     const isMissing = (name: string) =>
       isTopicName(name) && isShown(name) && view.kafka.topic(name) === undefined;

@@ -96,7 +96,7 @@ export const DELETE_KAFKA_RECORDS = operation(
 /** Lists the partitions whose replicas are being moved, of the topics that the caller may see. */
 export const LIST_REASSIGNMENTS = operation(
   ANYWHERE,
-  async ({ view }, _request: unknown, { caller }) =>
+  async ({ view }, _request: unknown, { access: { caller } }) =>
     view.kafka
       .topicNames((name) => caller === undefined || mayKnow(caller, name))
       .map((name) => ({ name, partitions: view.kafka.reassignments(name) }))

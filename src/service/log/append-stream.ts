@@ -51,7 +51,7 @@ export const APPEND_STREAM = operation(
 
 /** Authorizes one batch of a stream, with the grants that its caller has now. @throws as `Guard.allowPart` and `checkAppend` */
 export function allowBatch(batch: AppendRequest, context: RequestContext): void {
-  if (context.narrowUse === undefined) return;
+  if (context.access.narrowUse === undefined) return;
   const { guard, limits } = context.server;
   guard?.allowPart(context, useOfBatch(batch, limits));
 }
@@ -189,7 +189,7 @@ export class AppendPipeline {
         }
         // Asking for more releases the room of these messages. While others wait for it, that must follow their use.
         while (
-          this.#context.intake?.hasWaiting &&
+          this.#context.budgets.intake?.hasWaiting &&
           this.#bytes > LARGE_MESSAGE_BYTES &&
           !this.#isStopped
         ) {
@@ -206,7 +206,8 @@ export class AppendPipeline {
   }
 
   #hasRoom(): boolean {
-    const { caller, server } = this.#context;
+    const { server } = this.#context;
+    const { caller } = this.#context.access;
     if (this.#isHeld || !this.#isWithin(server.limits)) return false;
     if (caller === undefined || this.#isWithin(SHARED_PIPELINE)) return true;
     return server.guard?.turns.isContended(caller) !== true;
@@ -225,7 +226,8 @@ export class AppendPipeline {
   }
 
   #start(batch: AppendRequest, itemBytes: number): void {
-    const { caller, meter, server } = this.#context;
+    const { meter, server } = this.#context;
+    const { caller } = this.#context.access;
     const entry: Entry = { byteCount: 0, itemBytes, answer: undefined, refusal: undefined };
     const number = this.#answered + this.#entries.length;
     this.#entries.push(entry);
@@ -244,7 +246,7 @@ export class AppendPipeline {
       // A stream may go on for days, and its trace must end somewhere.
       const span = number < TRACED_BATCHES_MAX ? this.#context.span : undefined;
       const sender = this.#context;
-      const owner = sender.producerOwner;
+      const owner = sender.access.producerOwner;
       const answering = appendBatch(this.#topicOf(batch), batch, { span, sender, owner });
       const holds = owner !== undefined && batch.unchanged !== undefined;
       this.#isHeld = holds;

@@ -54,7 +54,8 @@ export const APPEND: Operation<AppendRequest, Acknowledgement> = {
     checkAppend(request, context.server.limits);
     // Without a deadline, only a lost connection could end the wait, and then nobody needs the result.
     const caller = context.deadlineMs === undefined ? undefined : context;
-    const { span, producerOwner: owner } = context;
+    const { span } = context;
+    const owner = context.access.producerOwner;
     return appendBatch(node.topicOf(request), request, { caller, span, sender: context, owner });
   },
 
@@ -79,7 +80,9 @@ interface ProducerRequest extends TopicRequest {
 export const OPEN_PRODUCER = operation(
   withUse(TO_LEADER, () => ANY_PART),
   (node, request: ProducerRequest, caller) =>
-    node.topicOf(request).openProducer(request.producerId, { caller, owner: caller.producerOwner }),
+    node
+      .topicOf(request)
+      .openProducer(request.producerId, { caller, owner: caller.access.producerOwner }),
 );
 
 /**

@@ -133,8 +133,8 @@ function endsWithValue(bytes: Uint8Array | undefined): boolean {
 /** What the budget for requests counts, found by exceeding it. */
 function countedBytes(context: RequestContext | undefined): number {
   const excess = 2 ** 40;
-  const error = context?.budget?.add(excess);
-  context?.budget?.release(excess);
+  const error = context?.budgets.body?.add(excess);
+  context?.budgets.body?.release(excess);
   return Number(error?.metadata["bodyBytes"]) - excess;
 }
 

@@ -10,7 +10,7 @@ test("whoever is refused again and again does not fill the log, and is counted t
   const lines: [string, unknown][] = [];
   const warn = (message: string, fields: LogFields = {}) => lines.push([message, fields["count"]]);
   const log = new AuditLog({ debug() {}, info() {}, warn, error() {} }, clock);
-  const call = { method: "m", origin: { connection: {} } } as unknown as AuditedRequest;
+  const call = { method: "m", origin: { connection: {} }, access: {} } as unknown as AuditedRequest;
   const refusal = new ProglogError("CREDENTIALS_MISSING", "nobody");
   for (let count = 0; count < 25; count += 1) log.refused(call, refusal);
   assert.equal(lines.length, 20);

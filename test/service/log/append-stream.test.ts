@@ -283,7 +283,7 @@ test("a stream whose client reads no acknowledgements does not throttle other ca
   const bench = new Bench();
   const clock = new SimClock();
   const turns = new FairTurns(clock);
-  Object.assign(bench.call, { caller: {} });
+  Object.assign(bench.call, { access: { caller: {} } });
   Object.assign(bench.call.server, { guard: { turns } });
   const other = {} as Caller;
   const input = source();

@@ -17,7 +17,8 @@ export interface Requester {
 
 /** Refusals go to the audit log. */
 export function requesterOf(context: RequestContext): Requester {
-  const { caller, server } = context;
+  const { server } = context;
+  const { caller } = context.access;
   const refuse = (error: ProglogError | undefined) => {
     if (error === undefined) return;
     server.guard?.refused(context, error);
@@ -28,12 +29,13 @@ export function requesterOf(context: RequestContext): Requester {
     return { owner: "", mayConsume: () => true, needTopics() {}, needGroup() {}, needOwner() {} };
   const owner = writerOf(caller);
   // While a request waits, the guard replaces its caller whenever grants change.
-  const mayConsume = (topic: string) => mayDo(context.caller ?? caller, "consume", topic);
+  const mayConsume = (topic: string) => mayDo(context.access.caller ?? caller, "consume", topic);
   return {
     owner,
     mayConsume,
     needTopics(topics) {
-      for (const topic of topics) refuse(refusalOf(context.caller ?? caller, "consume", topic));
+      for (const topic of topics)
+        refuse(refusalOf(context.access.caller ?? caller, "consume", topic));
     },
     needGroup(topics) {
       // The error names no topic, because the caller may not know of it.
