@@ -41,12 +41,12 @@ export function resolveTopic(
 ) {
   if (refusal !== undefined) throw refusal;
   if (topicId === NO_UUID) {
-    if (name !== null && isTopicName(name)) return service.findTopic(name) ?? { name };
+    if (name !== null && isTopicName(name)) return service.kafka.findTopic(name) ?? { name };
     const message = "Cannot use the topic: its name is not valid";
     throw new KafkaError("UNKNOWN_TOPIC_OR_PARTITION", "TOPIC_NAME_INVALID", message);
   }
   const id = topicIdOf(topicId);
-  const topic = uuidOf(service.clusterId, id) === topicId ? service.findTopic(id) : undefined;
+  const topic = uuidOf(service.clusterId, id) === topicId ? service.kafka.findTopic(id) : undefined;
   if (topic !== undefined && (caller === undefined || mayKnow(caller, topic.name))) return topic;
   throw unknownTopicId();
 }

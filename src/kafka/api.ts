@@ -24,11 +24,12 @@ export const TEXT_GROWTH = 3;
 export interface Api {
   readonly spec: ApiSpec;
   readonly bytesMax: number;
-  /**
-   * The request is read in pieces. The next one of this API may begin as soon as it has called `onOrdered`, and both are
-   * completed if the client disconnects. Other requests are served one at a time, as by Kafka.
-   */
+  /** The next request of this API may begin as soon as this one has called `onOrdered`. Others are served one at a time, as by Kafka. */
   readonly isPipelined?: true;
+  /** A request that has arrived is completed even if its client disconnects. */
+  readonly outlivesClient?: true;
+  /** The body is read in pieces, and skipped if the request is denied, so a caller without credentials may send a large one. */
+  readonly isReadInPieces?: true;
   /** ApiVersions lists the API from this version on, although the lower ones are not served. */
   readonly announcedFrom?: number;
   /**

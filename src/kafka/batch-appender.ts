@@ -1,7 +1,7 @@
-import { ProglogError, withOutcome } from "../base/errors.ts";
-import { pause, pauseUnlessAborted } from "../base/pause.ts";
+import { ProglogError } from "../base/errors.ts";
+import { pause } from "../base/pause.ts";
 import { MIB } from "../base/units.ts";
-import { LARGE_MESSAGE_BYTES } from "../service/admission/intake.ts";
+import type { GrowthBudget } from "../service/admission/growth-budget.ts";
 import {
   CHECK_KAFKA_APPEND,
   KAFKA_APPEND,
@@ -27,18 +27,11 @@ const TURN_BYTES = MIB;
 /** The memory that a converted record takes beyond its bytes: its span, and the spare room of its buffer. */
 const RECORD_COST_BYTES = 20;
 
-/** Batches that grow much wait while this part of the budget for requests is growth, as large requests wait for the intake. */
-const GROWN_BYTES_PART = 1 / 8;
-
-/** How often a batch that waits for memory checks the budget. */
-const ROOM_CHECK_MS = 20;
-
 /** What the Produce requests of a server share. */
 export interface AppendState {
   readonly decompressor: Decompressor;
   readonly firstBatches: FirstBatches;
-  /** The memory by which the batches of all requests in flight have grown. */
-  grownBytes: number;
+  readonly growth: GrowthBudget;
 }
 
 /** A batch that has its place in the partition's order. */
@@ -95,13 +88,14 @@ export class BatchAppender {
     const addedBytes = Math.max(0, converted.records.bytes.length - batch.body.length);
     const grownBytes = addedBytes + batch.count * RECORD_COST_BYTES;
     this.#meter(addedBytes);
-    if (!this.#tryGrow(grownBytes)) {
+    const { growth } = this.#shared;
+    if (!growth.tryTake(call, grownBytes)) {
       // A refusal would let later batches overtake this one. So it waits, and holds no more than its own size meanwhile.
       converted.buffers.release();
       converted = undefined;
-      await this.#growLater(grownBytes);
+      await growth.takeLater(call, grownBytes);
     }
-    const shrink = () => this.#grow(-grownBytes);
+    const shrink = () => growth.release(call, grownBytes);
     converted ??= await this.#convert(batch).catch((thrown: unknown) => {
       shrink();
       throw thrown;
@@ -158,27 +152,5 @@ export class BatchAppender {
   #meter(bytes: number): void {
     this.meteredBytes += bytes;
     this.#call.meter?.use("bytes", bytes);
-  }
-
-  #grow(bytes: number): ProglogError | undefined {
-    this.#shared.grownBytes += bytes;
-    return this.#call.hold(bytes);
-  }
-
-  #tryGrow(bytes: number): boolean {
-    const grownBytesMax = GROWN_BYTES_PART * this.#call.server.limits.bodyBytesMax;
-    if (bytes > LARGE_MESSAGE_BYTES && this.#shared.grownBytes > grownBytesMax) return false;
-    if (this.#grow(bytes) === undefined) return true;
-    this.#grow(-bytes);
-    return false;
-  }
-
-  /** @throws the reason of the call, if it is aborted before the budget has room */
-  async #growLater(bytes: number): Promise<void> {
-    const call = this.#call;
-    do {
-      await pauseUnlessAborted(call.server.clock, ROOM_CHECK_MS, call);
-      if (call.reason !== undefined) throw withOutcome(call.reason, "none");
-    } while (!this.#tryGrow(bytes));
   }
 }

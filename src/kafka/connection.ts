@@ -1,6 +1,6 @@
 import { AbortSource } from "../base/abortable.ts";
 import { isMalformed } from "../base/bytes.ts";
-import { ProglogError } from "../base/errors.ts";
+import { assert, ProglogError } from "../base/errors.ts";
 import { pauseUnlessAborted } from "../base/pause.ts";
 import { Wakeup } from "../base/wakeup.ts";
 import type { CallerMeter } from "../service/access/caller-meter.ts";
@@ -99,7 +99,7 @@ export class KafkaConnection implements Session {
     const { server, service } = this.#host;
     this.#closeWhenIdle();
     try {
-      await service.whenKafkaIsServed(this.#closed);
+      await service.kafka.whenServed(this.#closed);
       while (!this.#isFinishing && (await this.#serveNext())) {}
     } catch (thrown) {
       this.#host.logClosing(this.socket, server.errors.toProglogError(thrown, "kafka"));
@@ -144,9 +144,9 @@ export class KafkaConnection implements Session {
     const api = this.#apiOf(head.readInt16BE(0), version);
     if (size > api.bytesMax) throw tooLargeError(api.bytesMax);
     while (!this.#hasRoomFor(api, size)) await this.#progress.wait();
-    if (!api.isPipelined && this.#closed.reason !== undefined) return false;
+    if (!api.outlivesClient && this.#closed.reason !== undefined) return false;
 
-    const call = await this.#admit(api.spec.name, size, api.isPipelined);
+    const call = await this.#admit(api.spec.name, size, api);
     call.version = version;
     const ordered = Promise.withResolvers<void>();
     call.onOrdered = ordered.resolve;
@@ -187,11 +187,14 @@ export class KafkaConnection implements Session {
    * Returns a call whose body may be read. If it has a refusal, that is a denial of access, which its API reports.
    * @throws the refusals that close the connection
    */
-  async #admit(name: string, size: number, isPipelined = false): Promise<KafkaCall> {
-    const call = await this.#enter(name, isPipelined);
+  async #admit(
+    name: string,
+    size: number,
+    traits: Pick<Api, "outlivesClient" | "isReadInPieces"> = {},
+  ): Promise<KafkaCall> {
+    const call = await this.#enter(name, traits.outlivesClient === true);
     this.#hold.noteCall(call);
-    // The batches of a Produce that was denied are skipped, so its size does not matter.
-    if (size <= SMALL_REQUEST_BYTES || isPipelined || !call.lacksCredentials) return call;
+    if (size <= SMALL_REQUEST_BYTES || traits.isReadInPieces || !call.lacksCredentials) return call;
     call.close(true);
     throw call.refusal ?? tooLargeError(SMALL_REQUEST_BYTES);
   }
@@ -257,6 +260,8 @@ export class KafkaConnection implements Session {
 
   /** @param frame undefined if the request has failed, after which the client would mistake every later response */
   async #answer(call: KafkaCall, frame: readonly Uint8Array[] | undefined): Promise<void> {
+    const [oldest] = this.#inFlight;
+    assert(oldest === call, "A response would overtake that of an earlier request");
     if (frame === undefined) this.#endResponses();
     else {
       if (call.responseDelayMs > 0 && call.hold(sizeOf(frame)) === undefined)

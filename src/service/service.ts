@@ -1,10 +1,8 @@
 import { unknownAccess } from "../access/access-control.ts";
-import type { Abortable } from "../base/abortable.ts";
 import { InvariantError } from "../base/errors.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { KIB } from "../base/units.ts";
-import type { KafkaBroker, KafkaTopic } from "../cluster/kafka/kafka-cluster.ts";
-import { KAFKA_LEVEL, needLevel, RECORD_OPTIONS_LEVEL } from "../metadata/feature-levels.ts";
+import { RECORD_OPTIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { topicNotFound } from "../topics/errors.ts";
 import {
   type Partition,
@@ -12,6 +10,7 @@ import {
   partitionRequired,
 } from "../topics/partitioning.ts";
 import type { Change, RequestContext } from "./context.ts";
+import { KafkaDirectory } from "./kafka/directory.ts";
 import type { NodeSource } from "./node-source.ts";
 import type { Operation, Target, TopicRequest } from "./operation.ts";
 import { onAllPartitions, type PartitionOutcome } from "./routing/all-partitions.ts";
@@ -105,10 +104,12 @@ export const neverForward: Forward<never> = () => {
  * The front end does the first step when a request begins, and {@link run} does the others.
  */
 export class Service {
+  readonly kafka: KafkaDirectory;
   readonly #node: NodeSource;
   readonly #router = new PartitionRouter();
 
   constructor(node: NodeSource) {
+    this.kafka = new KafkaDirectory(node);
     this.#node = node;
   }
 
@@ -131,31 +132,6 @@ export class Service {
   /** Empty while the server is starting. */
   get clusterId(): string {
     return this.#node.cluster?.clusterId ?? "";
-  }
-
-  /** This server as Kafka's clients see it. @throws STARTING */
-  get kafkaBroker(): KafkaBroker {
-    return this.#node.view.kafka.self;
-  }
-
-  /**
-   * Looks up a topic by its name or ID, so that a front end can address its partitions. This authorizes nothing: the
-   * result must not reach a caller before {@link run} has allowed its request.
-   */
-  findTopic(key: string | number): KafkaTopic | undefined {
-    return this.#node.cluster?.kafka.topic(key);
-  }
-
-  /** The partitions of all topics together, for estimates of memory. It must not reach a caller. */
-  get partitionCount(): number {
-    return this.#node.cluster?.kafka.partitionCount ?? 0;
-  }
-
-  /** Waits for a server that is starting. @throws STARTING, FEATURE_LEVEL_LOW; the caller's reason */
-  async whenKafkaIsServed(caller: Abortable): Promise<void> {
-    await this.#node.get(caller);
-    const { access } = this.#node.view;
-    needLevel((level) => access.featureLevel >= level, KAFKA_LEVEL, "serve Kafka's protocol");
   }
 
   /** @throws ACCESS_UNKNOWN if this server's copy of the tokens and grants may be out of date */

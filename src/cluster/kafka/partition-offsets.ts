@@ -1,4 +1,4 @@
-import { ProglogError } from "../../base/errors.ts";
+import { assert, ProglogError } from "../../base/errors.ts";
 import { partitionIdOf } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { KIB } from "../../base/units.ts";
@@ -78,6 +78,7 @@ export class PartitionOffsets implements CommittedOffsets {
     const results = new Map(tasks.map(({ item, result }) => [keyOf(item), result]));
     return changes.map((change) => {
       if (!isStorable(change)) return { status: "rejected", reason: offsetInvalid() };
+      assert(results.has(keyOf(change)), "A change of an offset has no task");
       const reason = errorOf(change, results.get(keyOf(change)));
       return reason ? { status: "rejected", reason } : { status: "fulfilled", value: undefined };
     });
@@ -206,6 +207,7 @@ async function sendAll<Item extends TopicPartition & Partial<OffsetChange>>(
   }
   await Promise.all(
     calls.map(async (call) => {
+      assert(call.length <= CALL_PARTITIONS_MAX, "A call names too many partitions");
       const response = await send(nodeId, call);
       for (const [at, task] of call.entries()) {
         task.result =

@@ -55,7 +55,7 @@ export function configApis(options: AdminOptions): Api[] {
 /** A change goes to every partition of its topic. */
 function changedItemsOf({ resources }: AlterRequest, { service }: KafkaCall): number {
   const countOf = ({ resourceName }: Resource) =>
-    service.findTopic(resourceName)?.partitionCount ?? 0;
+    service.kafka.findTopic(resourceName)?.partitionCount ?? 0;
   const partitionCount = resources.reduce((sum, one) => sum + countOf(one), 0);
   return (partitionCount * SPANNED_PARTITION_BYTES) / ITEM_BYTES;
 }
@@ -98,7 +98,7 @@ async function describe(resource: Resource, call: KafkaCall, options: AdminOptio
   const environment = await call.nested("DescribeBrokerConfigs", (nested) =>
     nested.run(GET_ENVIRONMENT, undefined),
   );
-  const { id } = call.service.kafkaBroker;
+  const { id } = call.service.kafka.broker;
   if (name === `${id}`) return describeBroker(id, options.autoCreatePartitions, environment);
   throw unsupported(`Cannot describe another broker: this is broker ${id}`);
 }

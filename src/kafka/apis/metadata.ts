@@ -67,13 +67,13 @@ function isForAll({ topics }: MetadataRequest, { version }: KafkaCall): boolean 
 
 function partitionsOf(request: MetadataRequest, call: KafkaCall): number {
   const { service } = call;
-  if (isForAll(request, call)) return service.partitionCount;
+  if (isForAll(request, call)) return service.kafka.partitionCount;
   let count = 0;
   for (const { name, topicId } of request.topics ?? []) {
     const key = topicId === NO_UUID ? (name ?? "") : topicIdOf(topicId);
-    count += service.findTopic(key)?.partitionCount ?? 0;
+    count += service.kafka.findTopic(key)?.partitionCount ?? 0;
   }
-  return Math.min(count, service.partitionCount);
+  return Math.min(count, service.kafka.partitionCount);
 }
 
 async function serveMetadata(
@@ -119,7 +119,7 @@ async function serveMetadata(
     const errorCode = refusals.get(topic.name) ?? errorFields(topic.error, TOPIC_CODES).errorCode;
     if (byName.has(topic.name)) return { name: topic.name, errorCode };
     // A caller that has only guessed the ID of a topic must not learn its name.
-    const id = call.service.findTopic(topic.name)?.id ?? 0;
+    const id = call.service.kafka.findTopic(topic.name)?.id ?? 0;
     return { name: null, topicId: uuidOf(cluster.clusterId, id), errorCode };
   });
   for (const topicId of unknownIds)
@@ -154,7 +154,7 @@ function deniedMetadata(
   references: readonly TopicReference[],
   call: KafkaCall,
 ): Init<MetadataResponse> {
-  const self = call.service.kafkaBroker;
+  const self = call.service.kafka.broker;
   const errorCode = KAFKA_CODES.TOPIC_AUTHORIZATION_FAILED;
   return {
     brokers: [brokerFields({ ...self, zone: "" }, call)],

@@ -101,7 +101,7 @@ async function changeOffsets<Fields extends { readonly partitionIndex: number }>
 /** A request without topics gets the offsets of all partitions. */
 function unnamedPartitionsOf(request: OffsetFetchRequest, { service, version }: KafkaCall): number {
   const groups = version < FETCH_VERSION_WITH_GROUPS ? [request] : request.groups;
-  return service.partitionCount * groups.filter(({ topics }) => topics === null).length;
+  return service.kafka.partitionCount * groups.filter(({ topics }) => topics === null).length;
 }
 
 async function fetchOffsets(request: OffsetFetchRequest, call: KafkaCall) {

@@ -1,10 +1,11 @@
 import type { LogFields, Random } from "../../base/environment.ts";
-import { ProglogError, withOutcome } from "../../base/errors.ts";
+import { assert, ProglogError, withOutcome } from "../../base/errors.ts";
 import { KAFKA_CODES, KafkaError } from "../../base/kafka-errors.ts";
 import type { Reason } from "../../base/reasons.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
 import type { TurnTaker } from "../../service/access/caller-meter.ts";
+import { GrowthBudget } from "../../service/admission/growth-budget.ts";
 import type { Reservation } from "../../service/admission/intake.ts";
 import type { ServerContext } from "../../service/context.ts";
 import { messageBytesMax, VALUES_MAX } from "../../service/limits.ts";
@@ -76,7 +77,7 @@ export function produceApis({ clock }: ServerContext, random: Random, warn: Warn
   const state = {
     decompressor: new Decompressor(),
     firstBatches: new FirstBatches(clock),
-    grownBytes: 0,
+    growth: new GrowthBudget(),
   };
   return [
     {
@@ -85,6 +86,8 @@ export function produceApis({ clock }: ServerContext, random: Random, warn: Warn
       // Clients put the batches of all partitions into one request, up to Kafka's limit of 100 MiB.
       bytesMax: Number.POSITIVE_INFINITY,
       isPipelined: true,
+      outlivesClient: true,
+      isReadInPieces: true,
       // librdkafka does not compress unless version 0 is listed (KAFKA-18659).
       announcedFrom: 0,
     },
@@ -235,6 +238,7 @@ class Produce {
     this.#unmeteredBytes -= size;
     this.#inFlightCount += 1;
     const settle = () => {
+      assert(this.#inFlightCount > 0, "More batches have ended than were begun");
       reservation?.release();
       call.hold(-size - IN_FLIGHT_BYTES);
       this.#inFlightCount -= 1;
@@ -307,7 +311,7 @@ class Produce {
     if (!LOGGED_CODES.has(errorCode)) return;
     this.#warn("Refused a Kafka batch", {
       from: call.session.socket.remoteAddress,
-      topic: name || call.service.findTopic(topicIdOf(topicId ?? ""))?.name,
+      topic: name || call.service.kafka.findTopic(topicIdOf(topicId ?? ""))?.name,
       reason: error.reason,
       why: errorMessage,
     });

@@ -9,7 +9,7 @@ import {
   type JoinRequest,
   REAUTHORIZATION_MS,
 } from "../../../src/service/kafka/groups/classic-group.ts";
-import type { ConsumerHeartbeat } from "../../../src/service/kafka/groups/consumer-group.ts";
+import type { ConsumerHeartbeat } from "../../../src/service/kafka/groups/incremental-group.ts";
 import type { Requester } from "../../../src/service/kafka/groups/requester.ts";
 import { subscriptionOf } from "../support/groups.ts";
 import { beatRequest, codeOf, FakeCluster, joinRequest, NEVER } from "./fake-cluster.ts";

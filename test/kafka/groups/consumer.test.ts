@@ -8,7 +8,7 @@ import {
   CONSUMER_SESSION_MS,
   type ConsumerHeartbeat,
   LEAVE_EPOCH,
-} from "../../../src/service/kafka/groups/consumer-group.ts";
+} from "../../../src/service/kafka/groups/incremental-group.ts";
 import { integerFrom, makeRandom } from "../../../src/testing/random.ts";
 import { ANYONE, beatRequest, codeOf, FakeCluster, joinRequest, NEVER } from "./fake-cluster.ts";
 

@@ -12,8 +12,8 @@ import type {
 import type { KafkaTopic } from "../../../src/cluster/kafka/kafka-cluster.ts";
 import { type KafkaGroupChange, KafkaGroups } from "../../../src/metadata/kafka-groups.ts";
 import type { JoinRequest } from "../../../src/service/kafka/groups/classic-group.ts";
-import type { ConsumerHeartbeat } from "../../../src/service/kafka/groups/consumer-group.ts";
 import { Coordinator } from "../../../src/service/kafka/groups/coordinator.ts";
+import type { ConsumerHeartbeat } from "../../../src/service/kafka/groups/incremental-group.ts";
 import type { Requester } from "../../../src/service/kafka/groups/requester.ts";
 import { SeededRandom } from "../../../src/testing/random.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MIB } from "../../../src/base/units.ts";
 import type { Joined, JoinRequest } from "../../../src/service/kafka/groups/classic-group.ts";
-import type { ConsumerHeartbeat } from "../../../src/service/kafka/groups/consumer-group.ts";
+import type { ConsumerHeartbeat } from "../../../src/service/kafka/groups/incremental-group.ts";
 import { KafkaOffsetTable } from "../../../src/topics/kafka-offsets.ts";
 import { KAFKA_PRODUCER_BYTES, KafkaProducerTable } from "../../../src/topics/kafka-producers.ts";
 import { retainedBytes } from "../../support/retained.ts";

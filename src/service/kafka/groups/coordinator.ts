@@ -14,15 +14,15 @@ import {
   type Synced,
   type SyncRequest,
 } from "./classic-group.ts";
-import {
-  type ConsumerBeat,
-  ConsumerGroup,
-  type ConsumerHeartbeat,
-  JOIN_EPOCH,
-} from "./consumer-group.ts";
 import { groupNotFound, invalid, unknownMember } from "./errors.ts";
 import type { GroupHost } from "./group.ts";
 import { GroupRecord, HEADER_KEY } from "./group-record.ts";
+import {
+  type ConsumerBeat,
+  type ConsumerHeartbeat,
+  IncrementalGroup,
+  JOIN_EPOCH,
+} from "./incremental-group.ts";
 import { OffsetKeeper } from "./offset-keeper.ts";
 import { loadPatternCompiler } from "./pattern-compiler.ts";
 import type { Requester } from "./requester.ts";
@@ -38,7 +38,7 @@ const CONFIRMED_MS = 1_000;
 /** At most one refusal is logged in this time. */
 const REFUSAL_LOG_MS = 10_000;
 
-export type AnyGroup = ClassicGroup | ConsumerGroup;
+export type AnyGroup = ClassicGroup | IncrementalGroup;
 
 export interface CoordinatorOptions {
   readonly term: CoordinatorTerm;
@@ -61,7 +61,7 @@ interface Entry {
  * operation in `membership.ts`, and takes these steps:
  *
  * 1. {@link confirmRecently} checks that the term lasts.
- * 2. The group's state machine (`classic-group.ts`, or `consumer-group.ts` for KIP-848) decides, synchronously, and
+ * 2. The group's state machine (`classic-group.ts`, or `incremental-group.ts` for KIP-848) decides, synchronously, and
  *    changes the group's record. A JoinGroup or a SyncGroup may then wait for the other members.
  * 3. The record is stored in the catalogue, if it has changed.
  * 4. The member gets the response. So the next coordinator knows every assignment that any member knows.
@@ -251,7 +251,7 @@ export class Coordinator {
 
   #create(host: GroupHost, type: AnyGroup["type"]): AnyGroup {
     if (type === "classic") return new ClassicGroup(host);
-    return new ConsumerGroup(host, this.#options.findTopic, this.#patterns);
+    return new IncrementalGroup(host, this.#options.findTopic, this.#patterns);
   }
 
   #tick(): void {

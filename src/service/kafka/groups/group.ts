@@ -1,4 +1,5 @@
 import type { Clock, Random } from "../../../base/environment.ts";
+import { assert } from "../../../base/errors.ts";
 import type { PartitionKey } from "./assignors.ts";
 import { fencedInstance, unknownMember } from "./errors.ts";
 import type { GroupRecord } from "./group-record.ts";
@@ -180,6 +181,7 @@ export abstract class Group<Member extends BaseMember = BaseMember> {
   #countTopics(member: Member | undefined, change: number): void {
     for (const topic of member?.topics ?? []) {
       const count = (this.#topicCounts.get(topic) ?? 0) + change;
+      assert(count >= 0, "More members have left a topic than had it");
       if (count === 0) this.#topicCounts.delete(topic);
       else this.#topicCounts.set(topic, count);
     }

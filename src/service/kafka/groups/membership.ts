@@ -1,9 +1,9 @@
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import type { GenerationRequest, JoinRequest, SyncRequest } from "./classic-group.ts";
-import type { ConsumerHeartbeat } from "./consumer-group.ts";
 import { invalid, unknownMember } from "./errors.ts";
 import type { MemberName } from "./group.ts";
 import { audit, type GroupRequest, groupOperation } from "./group-operation.ts";
+import type { ConsumerHeartbeat } from "./incremental-group.ts";
 import { GROUP_MEMBERS_MAX } from "./room.ts";
 
 /* The operations by which members join a group, stay in it and leave it. */

@@ -1,3 +1,4 @@
+import { assert } from "../../../base/errors.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import { MIB, printSize } from "../../../base/units.ts";
 
@@ -83,6 +84,7 @@ class SharedBytes {
 
   add(owner: string, bytes: number): void {
     const total = (this.#byOwner.get(owner) ?? 0) + bytes;
+    assert(total >= 0, "A caller has released more room for groups than it had");
     if (total === 0) this.#byOwner.delete(owner);
     else this.#byOwner.set(owner, total);
     this.bytes += bytes;

@@ -1,3 +1,4 @@
+import { assert, elementAt } from "../../../base/errors.ts";
 import { isTopicName } from "../../../base/topic-names.ts";
 import {
   ASSIGNORS,
@@ -100,7 +101,7 @@ interface Member extends MemberName, Profile {
  *
  * Invariant: a partition is in `assigned` or `revoking` of at most one member, and exactly then it is in `#held`.
  */
-export class ConsumerGroup extends Group<Member> {
+export class IncrementalGroup extends Group<Member> {
   readonly type = "consumer";
   readonly #findTopic: (name: string) => AssignedTopic | undefined;
   readonly #patterns: TopicPatterns;
@@ -129,13 +130,17 @@ export class ConsumerGroup extends Group<Member> {
         continue;
       }
       const fields = decoded(CONSUMER_MEMBER, value);
+      // Stored bytes must not be able to break the invariant, so a partition stays with the first member that names it.
+      const isFree = (key: PartitionKey) => !this.#held.has(key);
+      const assigned = new Set([...keysOf(fields.assigned)].filter(isFree));
+      const revoking = new Set([...without(keysOf(fields.revoking), assigned)].filter(isFree));
       const member: Member = {
         ...fields,
         memberId,
         topics: sorted([...fields.topicNames, ...fields.matchedNames]),
-        assigned: keysOf(fields.assigned),
-        revoking: keysOf(fields.revoking),
-        target: keysOf(fields.assigned),
+        assigned,
+        revoking,
+        target: new Set(assigned),
         isInformed: false,
         expireMs: this.nowMs + CONSUMER_SESSION_MS,
         revokeEndMs: this.nowMs + fields.rebalanceTimeoutMs,
@@ -257,7 +262,7 @@ export class ConsumerGroup extends Group<Member> {
   }
 
   protected remove(member: Member): void {
-    for (const key of [...member.assigned, ...member.revoking]) this.#held.delete(key);
+    this.#free([...member.assigned, ...member.revoking]);
     this.forget(member);
     if (!this.hasMembers) this.#chargePartitions(0, member.owner);
     this.#changed();
@@ -397,8 +402,12 @@ export class ConsumerGroup extends Group<Member> {
   }
 
   #release(member: Member): void {
-    for (const key of member.revoking) this.#held.delete(key);
+    this.#free(member.revoking);
     member.revoking = new Set();
+  }
+
+  #free(keys: Iterable<PartitionKey>): void {
+    for (const key of keys) assert(this.#held.delete(key), "Partition %s was not held", key);
   }
 
   /** The members or their subscriptions have changed. */
@@ -416,6 +425,8 @@ export class ConsumerGroup extends Group<Member> {
     this.#chargePartitions(Math.max(count, this.#held.size), this.#reserved.owner);
     const topics = new Map(Array.from(this.topics(), (name) => [name, this.#findTopic(name)]));
     const members = [...this.members.values()];
+    const heldCount = members.reduce((sum, one) => sum + one.assigned.size + one.revoking.size, 0);
+    assert(heldCount === this.#held.size, "A partition is held by two members, or by a former one");
     const subscribers = members.map((member) => ({
       name: member.instanceId ?? member.memberId,
       topics: member.topics.flatMap((name) => topics.get(name) ?? []),
@@ -423,7 +434,7 @@ export class ConsumerGroup extends Group<Member> {
     }));
     const work = { stepsLeft: ASSIGNMENT_STEPS_MAX };
     const targets = ASSIGNORS.get(this.#assignor())?.(subscribers, work) ?? [];
-    for (const [at, member] of members.entries()) member.target = targets[at] ?? new Set();
+    for (const [at, member] of members.entries()) member.target = elementAt(targets, at);
     const isFinished = work.stepsLeft > 0;
     if (isFinished) this.#topics = topics;
     if (!isFinished || count + members.length >= LARGE_GROUP_SIZE)

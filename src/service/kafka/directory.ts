@@ -1,0 +1,38 @@
+import type { Abortable } from "../../base/abortable.ts";
+import type { KafkaBroker, KafkaTopic } from "../../cluster/kafka/kafka-cluster.ts";
+import { KAFKA_LEVEL, needLevel } from "../../metadata/feature-levels.ts";
+import type { NodeSource } from "../node-source.ts";
+
+/**
+ * What Kafka's front end may look up without an operation. This authorizes nothing, so no fact about a topic may reach a
+ * caller before `Service.run` has allowed its request.
+ */
+export class KafkaDirectory {
+  readonly #node: NodeSource;
+
+  constructor(node: NodeSource) {
+    this.#node = node;
+  }
+
+  /** This server as Kafka's clients see it. @throws STARTING */
+  get broker(): KafkaBroker {
+    return this.#node.view.kafka.self;
+  }
+
+  /** Looks up a topic by its name or ID, so that the front end can address its partitions. */
+  findTopic(key: string | number): KafkaTopic | undefined {
+    return this.#node.cluster?.kafka.topic(key);
+  }
+
+  /** The partitions of all topics together, for estimates of memory. */
+  get partitionCount(): number {
+    return this.#node.cluster?.kafka.partitionCount ?? 0;
+  }
+
+  /** Waits for a server that is starting. @throws STARTING, FEATURE_LEVEL_LOW; the caller's reason */
+  async whenServed(caller: Abortable): Promise<void> {
+    await this.#node.get(caller);
+    const { access } = this.#node.view;
+    needLevel((level) => access.featureLevel >= level, KAFKA_LEVEL, "serve Kafka's protocol");
+  }
+}
