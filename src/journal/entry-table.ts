@@ -1,4 +1,4 @@
-import { assertShared } from "../base/errors.ts";
+import { assertShared, elementAt } from "../base/errors.ts";
 import type { EntryFacts } from "./types.ts";
 
 /** Used again and again: this runs for every entry. */
@@ -11,7 +11,7 @@ export interface EntryPlace {
   readonly kind: number;
   /** Sequence of the file. */
   readonly file: number;
-  /** Of the frame, in the file. */
+  /** The position of the frame in the file. */
   readonly position: number;
   readonly payloadBytes: number;
 }
@@ -50,7 +50,7 @@ export class EntryTable implements EntryFacts {
     return this.#start === this.#end;
   }
 
-  /** Of the last entry; meaningless when empty. */
+  /** Meaningless while the table is empty. */
   get lastIndex(): number {
     return this.#first + (this.#end - this.#start) - 1;
   }
@@ -75,11 +75,11 @@ export class EntryTable implements EntryFacts {
     if (slot < 0) return undefined;
     return {
       index,
-      term: this.#columns.terms[slot] ?? 0,
-      kind: this.#columns.kinds[slot] ?? 0,
-      file: this.#columns.files[slot] ?? HOLE,
-      position: this.#columns.positions[slot] ?? 0,
-      payloadBytes: this.#columns.sizes[slot] ?? 0,
+      term: elementAt(this.#columns.terms, slot),
+      kind: elementAt(this.#columns.kinds, slot),
+      file: elementAt(this.#columns.files, slot),
+      position: elementAt(this.#columns.positions, slot),
+      payloadBytes: elementAt(this.#columns.sizes, slot),
     };
   }
 
@@ -148,9 +148,10 @@ export class EntryTable implements EntryFacts {
   isInFileOrder(): boolean {
     const { files, positions } = this.#columns;
     for (let slot = this.#start + 1; slot < this.#end; slot += 1) {
-      const [file = 0, before = 0] = [files[slot], files[slot - 1]];
+      const [file, before] = [elementAt(files, slot), elementAt(files, slot - 1)];
       if (file < before) return false;
-      if (file === before && (positions[slot] ?? 0) < (positions[slot - 1] ?? 0)) return false;
+      if (file === before && elementAt(positions, slot) < elementAt(positions, slot - 1))
+        return false;
     }
     return true;
   }

@@ -83,7 +83,7 @@ export class FileJobs {
     return this.#turns.idle();
   }
 
-  /** Lets no other job begin, and resolves when the one under way has ended. */
+  /** Lets no other job begin, and resolves when the one in progress has ended. */
   async stop(): Promise<void> {
     this.isStopped = true;
     this.#cancelRetry();
@@ -98,7 +98,7 @@ export class FileJobs {
       this.#isWarned = false;
       return true;
     } catch (error) {
-      // The folder was deleted, and with it what was acknowledged: the open files have no names any more.
+      // The directory was deleted, and with it what was acknowledged: the open files have no names any more.
       if (isFatal(error) || platformCode(error) === "ENOENT") {
         this.isStopped = true;
         throw error;

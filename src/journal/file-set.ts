@@ -23,7 +23,7 @@ const FREE_FILES_MAX = 2;
  * The journal's files: makes the next one before it is needed, fills files with
  * zeros ahead of the flushes, and reuses files without live entries.
  *
- * All of that is done by one job at a time, most of it while flushes go on.
+ * All of that is done by one job at a time, most of it while flushes continue.
  */
 export class FileSet {
   readonly #options: JournalSettings;
@@ -165,7 +165,7 @@ export class FileSet {
     return this.#jobs.settled();
   }
 
-  /** Tries no more, waits for what is under way, and closes all files. */
+  /** Stops retrying, waits for the work in progress, and closes all files. */
   async close(): Promise<void> {
     await this.#jobs.stop();
     for (const file of this.#files) await file.close();

@@ -187,7 +187,7 @@ const PRELUDE_START_BYTES = 1024;
 
 /** The end of the journal, which the next flush follows. */
 export interface FlushChain {
-  /** Of the last flush; 0 for none. */
+  /** The number of the last flush; 0 if there was none. */
   readonly number: number;
   readonly headerCrc: number;
   readonly syncedThrough: number;

@@ -25,7 +25,7 @@ export const HEADER_BYTES = 64;
 /** Position of a file's first flush. */
 export const FIRST_FLUSH = BLOCK_BYTES;
 
-/** A reader of another version must refuse the folder, never cut it. */
+/** A reader of another version must refuse the directory, never cut it. */
 export const FORMAT_VERSION = 1;
 
 /**

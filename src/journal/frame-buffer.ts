@@ -1,4 +1,5 @@
 import { checkFits, U8_MAX, U32_MAX, viewOf, writeU64 } from "../base/bytes.ts";
+import { elementAt } from "../base/errors.ts";
 import { crc32, crc32Range } from "../platform/crc32.ts";
 import {
   BODY_AT,
@@ -45,7 +46,7 @@ export class FrameBuffer {
   #used = HEADER_BYTES;
   #largeBytes = 0;
   #large: LargePart[] = [];
-  /** Of each frame: its place in the own bytes, and among all frames of this buffer. */
+  /** For each frame, its position in this buffer's own bytes, and among all frames of this buffer. */
   readonly #starts: number[] = [];
   readonly #positions: number[] = [];
 
@@ -164,7 +165,7 @@ export class FrameBuffer {
   /** Calls `visit` with each frame: the view and place of its head, and its place among the frames. */
   visit(visit: (view: DataView, at: number, position: number) => void): void {
     for (let frame = 0; frame < this.#starts.length; frame += 1) {
-      visit(this.#view, this.#starts[frame] ?? 0, this.#positions[frame] ?? 0);
+      visit(this.#view, elementAt(this.#starts, frame), elementAt(this.#positions, frame));
     }
   }
 

@@ -256,7 +256,7 @@ export class Recovery {
    *    where the next flush goes are overwritten with zeros. Bytes between them cannot become a header
    *    by being left alone, and flushes begin and end at whole blocks, so a later flush that is
    *    torn cannot complete half of an old header either.
-   * 3. Deletes files that were made ahead, and free ones. They could be used again, but the folder as
+   * 3. Deletes files that were made ahead, and free ones. They could be used again, but the directory as
    *    the page cache shows it may lie as well: a file renamed twice, of which the disk knows only one
    *    time, would have two names.
    *

@@ -18,7 +18,7 @@ import type { ReplicaRecord } from "./types.ts";
  */
 export interface Queued {
   lastIndex: number;
-  /** Of the last snapshot handed in; 0 for none. */
+  /** The index of the last snapshot that was submitted, or 0. */
   snapshotIndex: number;
   term: number;
   vote: number;

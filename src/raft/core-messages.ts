@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: messages are read for each entry, and `isCoreMessage` has checked their length
 import { ByteReader, ByteWriter, readU32, writeU32 } from "../base/bytes.ts";
 import { assert } from "../base/errors.ts";
 import type { HardState } from "../journal/types.ts";
@@ -152,7 +153,7 @@ const FLAG_SNAPSHOT = 2;
 const FLAG_CONTEXT = 4;
 const FLAGS_KNOWN = FLAG_REJECT | FLAG_SNAPSHOT | FLAG_CONTEXT;
 
-/** Of an entry: the length stands after the term and the type. */
+/** In an entry, the length follows the term and the type. */
 const ENTRY_TYPE_AT = 8;
 const ENTRY_SIZE_AT = 9;
 
@@ -163,7 +164,7 @@ const ENTRY_SIZE_AT = 9;
  */
 export function isCoreMessage(bytes: Uint8Array): boolean {
   if (bytes.length < HEAD_BYTES || bytes.length > CORE_MESSAGE_BYTES_MAX) return false;
-  const flags = bytes[FLAGS_AT] ?? 0;
+  const flags = bytes[FLAGS_AT]!;
   if ((flags & ~FLAGS_KNOWN) !== 0) return false;
   for (let at = TO_AT; at < ENTRIES_AT; at += 8) {
     if (!Number.isSafeInteger(u64(bytes, at))) return false;
@@ -192,7 +193,7 @@ export function rejectionOf(append: CoreMessage): CoreMessage {
 }
 
 export function messageType(message: CoreMessage): number {
-  return message[0] ?? 0;
+  return message[0]!;
 }
 
 /** The replica that it is for. */
@@ -214,7 +215,7 @@ export function messageLogTerm(message: CoreMessage): number {
   return u64(message, LOG_TERM_AT);
 }
 
-/** Of an append message: of the entry before its first one. */
+/** In an append message, this refers to the entry before its first one. */
 export function messageIndex(message: CoreMessage): number {
   return u64(message, INDEX_AT);
 }
@@ -224,7 +225,7 @@ export function messageCommit(message: CoreMessage): number {
 }
 
 export function messageIsReject(message: CoreMessage): boolean {
-  return ((message[FLAGS_AT] ?? 0) & FLAG_REJECT) !== 0;
+  return (message[FLAGS_AT]! & FLAG_REJECT) !== 0;
 }
 
 export function messageEntryCount(message: CoreMessage): number {
@@ -242,7 +243,7 @@ export function messageEntries(message: CoreMessage): readonly CoreEntry[] {
     entries.push({
       term: u64(message, at),
       index: first + entries.length,
-      type: message[at + ENTRY_TYPE_AT] ?? 0,
+      type: message[at + ENTRY_TYPE_AT]!,
       data: message.subarray(start, end),
     });
     at = end;
@@ -266,7 +267,7 @@ export function messagePayloadSizes(message: CoreMessage): number[] {
   const sizes: number[] = [];
   let at = HEAD_BYTES;
   for (let left = messageEntryCount(message); left > 0; left -= 1) {
-    const type = message[at + ENTRY_TYPE_AT] ?? 0;
+    const type = message[at + ENTRY_TYPE_AT]!;
     const length = readU32(message, at + ENTRY_SIZE_AT);
     at += ENTRY_HEAD_BYTES;
     sizes.push(describedBytesAt(type, message, at, length) ?? 0);
@@ -277,7 +278,7 @@ export function messagePayloadSizes(message: CoreMessage): number[] {
 
 /** Its data are a view. */
 export function messageSnapshot(message: CoreMessage): CoreSnapshot | undefined {
-  const flags = message[FLAGS_AT] ?? 0;
+  const flags = message[FLAGS_AT]!;
   if ((flags & FLAG_SNAPSHOT) === 0) return undefined;
   const reader = new CoreReader(message, entryAfter(message, messageEntryCount(message)).at);
   if ((flags & FLAG_CONTEXT) !== 0) reader.data();
@@ -305,7 +306,7 @@ export function splitAppend(
   let { at, logTerm } = head;
   let bytes = 0;
   for (let index = 0; index < count; index += 1) {
-    const size = sizes[index] ?? 0;
+    const size = sizes[index]!;
     if (index > head.done && bytes + size > bytesMax) {
       parts.push(part(message, head, index, at));
       head = { at, done: index, logTerm };

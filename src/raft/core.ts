@@ -45,7 +45,7 @@ export interface CoreSnapshot {
  * are being written. Must not throw.
  */
 export interface CoreLog {
-  /** Of the first entry that is kept: one above the last compaction. */
+  /** The index of the first entry that is kept: one above the last compaction. */
   firstIndex(): number;
   lastIndex(): number;
   /** Also of the index before the first one. Undefined: compacted, or beyond the end. */
@@ -130,7 +130,7 @@ export interface CoreReady {
 /** Outcome of what may be refused. */
 export type CoreVerdict =
   | "ok"
-  /** Not the leader, a change of membership is under way, or too much is uncommitted. */
+  /** Not the leader, a change of membership is in progress, or too much is uncommitted. */
   | "dropped"
   /** The message is of no member, or of a term long past: normal, nothing to be done. */
   | "ignored";

@@ -16,7 +16,7 @@ export class EntryCache<B> {
   /** In the order of their indexes. Those before `#head` were dropped. */
   #entries: LogEntry<B>[] = [];
   #head = 0;
-  /** Of all payloads here. */
+  /** The size of all payloads here. */
   bytes = 0;
 
   constructor(budget: EntryCacheBudget, bytesMax: number) {

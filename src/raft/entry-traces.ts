@@ -5,7 +5,7 @@ import { messageEntryCount, messageIndex } from "./core-messages.ts";
 /** Entries whose steps are open at the same time; of those before them the steps end early. */
 const ENTRIES_MAX = 64;
 
-/** Traces that one message goes on with. */
+/** The most traces that one message continues. */
 export const TRACES_PER_MESSAGE_MAX = 8;
 
 const NO_SPANS: readonly Span[] = [];
@@ -74,7 +74,7 @@ export class EntryTraces {
 
   /**
    * An append message is sent to another replica.
-   * @returns what goes with it, so that it goes on with the traces; undefined when its entries are part of none
+   * @returns the trace contexts to send with it; undefined when its entries are part of none
    */
   sent(toReplica: number, toNode: string, message: CoreMessage): readonly string[] | undefined {
     if (this.#entries.length === 0) return undefined;

@@ -21,7 +21,7 @@ export interface RaftEnvelope {
    * receiver that has applied everything quiesces too, and expects no more heartbeats.
    */
   readonly isQuiesce?: boolean;
-  /** Of append messages: steps of traces that their entries are part of, as W3C Trace Context writes them. */
+  /** In an append message, the spans to which its entries belong, in the format of W3C Trace Context. */
   readonly traceparents?: readonly string[] | undefined;
 }
 

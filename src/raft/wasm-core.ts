@@ -1,4 +1,4 @@
-import { assert } from "../base/errors.ts";
+import { assert, elementAt } from "../base/errors.ts";
 import {
   CORE_APPEND_BYTES_MAX,
   CORE_MEMBERS_MAX,
@@ -71,7 +71,7 @@ export class WasmCore implements RaftCore {
     }
     this.#instance.call(this.#instance.exports.tick_all, this.#instance.input(writer.bytes));
     const codes = this.#instance.result().slice();
-    for (const [at, partition] of ticked.entries()) partition.ticked(codes[at] ?? 0);
+    for (const [at, partition] of ticked.entries()) partition.ticked(elementAt(codes, at));
     return ticked.filter((partition) => partition.hasReady);
   }
 

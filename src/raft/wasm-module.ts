@@ -167,7 +167,7 @@ export class WasmInstance {
   }
 }
 
-/** The module ended itself: its runtime found something that it cannot go on from. */
+/** The module ended itself: its runtime had an unrecoverable error. */
 class WasiExitError extends Error {
   override readonly name = "WasiExitError";
 }

@@ -6,7 +6,7 @@ import { toCount } from "./limits.ts";
 import { ANYWHERE, operation, type TopicRequest } from "./operation.ts";
 
 export const GROUPS_MAX = 10_000;
-/** Of the IDs in one response. */
+/** The most bytes of IDs in one response. */
 export const NAME_BYTES_MAX = 2 * MIB;
 
 interface ListRequest extends TopicRequest {

@@ -39,7 +39,7 @@ type CallReading = Reading<keyof typeof CALL_METRICS>;
 interface MethodSummary {
   readonly method: string;
   readonly active: number;
-  /** Of those that have ended, failed ones among them. */
+  /** Covers the calls that have ended, including those that failed. */
   readonly durations: Histogram;
   readonly failedCount: number;
 }

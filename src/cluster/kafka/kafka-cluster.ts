@@ -49,7 +49,7 @@ export interface KafkaGroupLag {
   readonly isIncomplete: boolean;
   /** The partitions in which it has an offset. */
   readonly partitionCount: number;
-  /** Of its latest commit. */
+  /** The time of its latest commit. */
   readonly commitTimeUs: number;
 }
 

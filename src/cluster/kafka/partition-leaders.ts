@@ -18,7 +18,7 @@ interface AskedServer {
   /** Resolves when the call in flight ends, or has taken too long to wait for. */
   asking: Promise<void> | undefined;
   freshUntilMs: number;
-  /** Of the catalogue when it was asked. After a change, it may have new replicas. */
+  /** The revision of the catalogue when the server was asked. After a change, it may have new replicas. */
   revision: number;
 }
 

@@ -24,7 +24,7 @@ import type { PartitionResult } from "./peer-messages.ts";
 const RETRY_MS_MAX = 3_000;
 const RETRY_MS = 100;
 
-/** Of one call to a server. */
+/** The limits of one call to a server. */
 const CALL_PARTITIONS_MAX = 512;
 const CALL_METADATA_LENGTH_MAX = 16 * KIB;
 

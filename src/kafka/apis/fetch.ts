@@ -77,7 +77,7 @@ class Source implements WaitingReader {
 
 /**
  * Serves one Fetch. It reads the partitions that have records, and waits for more until it has `minBytes`, an error, or
- * no time left. Every read is authorized anew. There are no fetch sessions: the session ID 0 tells that to clients.
+ * no time left. Every read is authorized again. There are no fetch sessions: the session ID 0 tells that to clients.
  */
 class Fetch {
   readonly #request: FetchRequest;

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
 /** The Castagnoli polynomial, with the highest power in the lowest bit. */
 const POLYNOMIAL = 0x82f63b78;
 
@@ -16,17 +17,17 @@ export function crc32c(bytes: Uint8Array, start: number, end: number): number {
       ofWord(view.getInt32(at + 8, true), 4 * 256) ^
       ofWord(view.getInt32(at + 12, true), 0);
   }
-  for (; at < end; at += 1) crc = (TABLES[(crc ^ (bytes[at] ?? 0)) & 255] ?? 0) ^ (crc >>> 8);
+  for (; at < end; at += 1) crc = TABLES[(crc ^ bytes[at]!) & 255]! ^ (crc >>> 8);
   return ~crc >>> 0;
 }
 
 /** @param base the start of the table for the word's last byte */
 function ofWord(word: number, base: number): number {
   return (
-    (TABLES[base + 768 + (word & 255)] ?? 0) ^
-    (TABLES[base + 512 + ((word >>> 8) & 255)] ?? 0) ^
-    (TABLES[base + 256 + ((word >>> 16) & 255)] ?? 0) ^
-    (TABLES[base + (word >>> 24)] ?? 0)
+    TABLES[base + 768 + (word & 255)]! ^
+    TABLES[base + 512 + ((word >>> 8) & 255)]! ^
+    TABLES[base + 256 + ((word >>> 16) & 255)]! ^
+    TABLES[base + (word >>> 24)]!
   );
 }
 
@@ -38,8 +39,8 @@ function makeTables(): Int32Array {
     tables[byte] = crc;
   }
   for (let at = 256; at < tables.length; at += 1) {
-    const previous = tables[at - 256] ?? 0;
-    tables[at] = (tables[previous & 255] ?? 0) ^ (previous >>> 8);
+    const previous = tables[at - 256]!;
+    tables[at] = tables[previous & 255]! ^ (previous >>> 8);
   }
   return tables;
 }

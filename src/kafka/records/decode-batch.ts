@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
 import type { Allocate } from "../../base/buffer-pool.ts";
 import { type RecordSpans, varintSize, writeVarint } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
@@ -221,7 +222,7 @@ class Converter {
   #signed(): number {
     let value = 0;
     for (let scale = 1; this.#at < this.#end && scale < 2 ** 64; scale *= 128) {
-      const byte = this.#source[this.#at++] ?? 0;
+      const byte = this.#source[this.#at++]!;
       value += (byte & 127) * scale;
       if (byte >= 128) continue;
       if (value < 2 ** 31) return (value >> 1) ^ -(value & 1);

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each record, and their indexes are below the count of records
 import type { Allocate } from "../../base/buffer-pool.ts";
 import { varintSize, writeVarint } from "../../base/bytes.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
@@ -32,8 +33,8 @@ export function measureBatch(run: RecordRun, bytesMax: number): Measure {
   let byteLength = run.count === 0 ? 0 : BATCH.recordsAt;
   let count = 0;
   for (; count < run.count; count += 1) {
-    const next = byteLength + (ends[count] ?? 0) - (starts[count] ?? 0) + RECORD_OVERHEAD_BYTES;
-    if (count > 0 && (next > bytesMax || (offsets[count] ?? 0) > offsetMax)) break;
+    const next = byteLength + ends[count]! - starts[count]! + RECORD_OVERHEAD_BYTES;
+    if (count > 0 && (next > bytesMax || offsets[count]! > offsetMax)) break;
     byteLength = next;
   }
   return { count, byteLength, shiftMax: 0 };
@@ -117,13 +118,7 @@ function writeBatch(
     const { timeMs } = layout;
     if (index === 0) baseTimeMs = timeMs;
     if (timeMs > maxTimeMs) maxTimeMs = timeMs;
-    at = writeRecord(
-      target,
-      at,
-      run.bytes,
-      timeMs - baseTimeMs,
-      (run.offsets[index] ?? 0) - baseOffset,
-    );
+    at = writeRecord(target, at, run.bytes, timeMs - baseTimeMs, run.offsets[index]! - baseOffset);
   }
   const header = { baseOffset, endOffset, count, baseTimeMs, maxTimeMs };
   writeHeader(target.subarray(start, at), header, false);
@@ -142,7 +137,7 @@ function writeRecord(
   const valueLength = layout.isTombstone ? -1 : layout.valueLength;
   let size = 1 + signedSize(timeDelta) + signedSize(offsetDelta) + signedSize(headerCount);
   size += sizedSize(keyLength) + sizedSize(valueLength);
-  for (let at = 1; at < 4 * headerCount; at += 2) size += sizedSize(headers[at] ?? 0);
+  for (let at = 1; at < 4 * headerCount; at += 2) size += sizedSize(headers[at]!);
   let at = writeSigned(target, start, size);
   target[at] = 0;
   at = writeSigned(target, writeSigned(target, at + 1, timeDelta), offsetDelta);
@@ -150,7 +145,7 @@ function writeRecord(
   at = writeSized(target, at, source, layout.valueStart, valueLength);
   at = writeSigned(target, at, headerCount);
   for (let part = 0; part < 4 * headerCount; part += 2)
-    at = writeSized(target, at, source, headers[part] ?? 0, headers[part + 1] ?? 0);
+    at = writeSized(target, at, source, headers[part]!, headers[part + 1]!);
   return at;
 }
 

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
 import { MalformedBytesError } from "../../base/bytes.ts";
 import { type Lz77Output, readLittleEndian } from "./lz77.ts";
 
@@ -54,7 +55,7 @@ function decodeBlock(source: Uint8Array, start: number, end: number, output: Lz7
     return length;
   };
   while (at < end) {
-    const token = source[at++] ?? 0;
+    const token = source[at++]!;
     const literalLength = lengthFrom(token >>> 4);
     output.literal(source, at, literalLength, end);
     at += literalLength;

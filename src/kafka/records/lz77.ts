@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
 import { MalformedBytesError } from "../../base/bytes.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
 
@@ -24,7 +25,7 @@ export class Lz77Output {
     const bytes = this.#reserve(length);
     const at = this.size;
     if (length > LOOP_BYTES_MAX) copyBytes(source, start, start + length, bytes, at);
-    else for (let next = 0; next < length; next += 1) bytes[at + next] = source[start + next] ?? 0;
+    else for (let next = 0; next < length; next += 1) bytes[at + next] = source[start + next]!;
     this.size = at + length;
   }
 
@@ -36,7 +37,7 @@ export class Lz77Output {
     const bytes = this.#reserve(length);
     const end = this.size + length;
     if (length <= LOOP_BYTES_MAX) {
-      for (let at = this.size; at < end; at += 1) bytes[at] = bytes[at - distance] ?? 0;
+      for (let at = this.size; at < end; at += 1) bytes[at] = bytes[at - distance]!;
     } else {
       // Each step copies whole periods, and doubles what the next one can copy.
       for (let at = this.size; at < end; at += at - start)
@@ -69,6 +70,6 @@ export function readLittleEndian(
 ): number {
   if (at + size > end) throw new MalformedBytesError("A number is truncated");
   let value = 0;
-  for (let next = at + size - 1; next >= at; next -= 1) value = value * 256 + (source[next] ?? 0);
+  for (let next = at + size - 1; next >= at; next -= 1) value = value * 256 + source[next]!;
   return value;
 }

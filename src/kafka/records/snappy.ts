@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
 import { MalformedBytesError, readVarint, type Varint, viewOf } from "../../base/bytes.ts";
 import { type Lz77Output, readLittleEndian } from "./lz77.ts";
 
@@ -32,7 +33,7 @@ function decodeBlock(source: Uint8Array, start: number, end: number, output: Lz7
     throw new MalformedBytesError("A block has no length");
   const expectedSize = output.size + declared.value;
   for (let at = declared.next; at < end; ) {
-    const tag = source[at++] ?? 0;
+    const tag = source[at++]!;
     const [kind, upper] = [tag & 3, tag >>> 2];
     if (kind === LITERAL) {
       const size = Math.max(0, upper - LONG_LITERAL + 1);

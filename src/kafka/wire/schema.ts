@@ -8,7 +8,7 @@ export interface Field {
   /** The versions of the API that have the field, both included. */
   readonly first: number;
   readonly last: number;
-  /** Of the value, or of each item of a list. */
+  /** The type of the value, or of each item of a list. */
   readonly type: Scalar | readonly Field[];
   readonly isList?: true;
   /** The first version in which the value may be null. */

@@ -164,7 +164,7 @@ export class CallerMeter {
     this.use("bytes", byteCount);
   }
 
-  /** Resolves when a stream may go on, or its call is over; undefined: at once. */
+  /** Resolves when a stream may continue, or its call is over; undefined: at once. */
   whenFree(context: Abortable): Promise<void> | undefined {
     const { waitMs } = this;
     return waitMs === 0 ? undefined : pauseUnlessAborted(this.#clock, waitMs, context);

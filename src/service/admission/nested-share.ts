@@ -6,7 +6,7 @@ import { ResponseShare } from "./response-budget.ts";
  * bounded for each of them, so that a client which takes nothing leaves room for the others.
  */
 export class NestedShare extends ResponseShare {
-  /** Of the memory for all streams. */
+  /** The share of the memory for all streams. */
   readonly #whole: ResponseShare | undefined;
 
   /** @param ofStream what the subscriptions of one stream may hold */

@@ -8,7 +8,7 @@ export class Pacer {
   readonly #clock: Clock;
   readonly #turnCostMax: number;
   readonly #waiting = new Set<{ readonly cost: number; resume(): void }>();
-  /** Of the current turn. The next one is scheduled while this is above 0. */
+  /** What the current turn has spent. The next turn is scheduled while this is above 0. */
   #spent = 0;
 
   /** @param turnCostMax when this much has begun in a turn, further work waits */

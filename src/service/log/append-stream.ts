@@ -121,7 +121,7 @@ export class AppendPipeline {
     for (;;) {
       const { reason } = this.#context;
       if (reason !== undefined) {
-        // Batches that are under way may still be appended.
+        // Batches in flight may still be appended.
         const error = this.#entries.length > 0 ? withOutcome(reason, "unknown") : reason;
         throw numbered(error, this.#answered);
       }
@@ -243,7 +243,7 @@ export class AppendPipeline {
       allowBatch(batch, this.#context);
       entry.byteCount = checkAppend(batch, server.limits);
       this.#bytes += entry.byteCount;
-      // A stream may go on for days, and its trace must end somewhere.
+      // A stream may last for days, and its trace must end somewhere.
       const span = number < TRACED_BATCHES_MAX ? this.#context.span : undefined;
       const sender = this.#context;
       const owner = sender.access.producerOwner;
@@ -283,7 +283,7 @@ export class AppendPipeline {
     );
   }
 
-  /** Takes no more batches; those under way are still answered. */
+  /** Takes no more batches; those in flight are still answered. */
   #stop(): void {
     this.#isStopped = true;
     this.#room.wake();

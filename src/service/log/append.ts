@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each record, and their indexes are below the count of records
 import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
@@ -111,8 +112,8 @@ function survey({ bytes, starts, ends, count }: RecordSpans) {
   let byteCount = 0;
   let fault: { readonly recordNumber: number; readonly text: string } | undefined;
   for (let at = 0; at < count; at += 1) {
-    const start = starts[at] ?? 0;
-    const end = ends[at] ?? 0;
+    const start = starts[at]!;
+    const end = ends[at]!;
     byteCount += end - start;
     const text = fault === undefined ? findRecordFault(bytes, start, end) : undefined;
     if (text !== undefined) fault = { recordNumber: at, text };

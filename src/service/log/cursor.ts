@@ -12,7 +12,7 @@ import { emptySlice, sliceOf } from "./slices.ts";
 
 export interface CursorOptions {
   readonly offset: number;
-  /** Of one slice. With `endOffset` the tail ends before that offset. */
+  /** The limits of one slice. With `endOffset` the tail ends before that offset. */
   readonly limits: SliceLimits;
   /** The first slice comes after this time at the latest, with or without records; 0: at once. */
   readonly firstMs: number;

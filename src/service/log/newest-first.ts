@@ -1,3 +1,4 @@
+import { elementAt } from "../../base/errors.ts";
 import type { KeyedRecords, RecordRun } from "../../topics/topics.ts";
 import type { MeasuredRun, RecordSlice, SliceLimits } from "./slices.ts";
 
@@ -22,7 +23,7 @@ function backSlice(run: RecordRun, limits: SliceLimits, highWatermark: number): 
     const one = singleRun(run, at);
     const measure = limits.measure(one, Number.POSITIVE_INFINITY);
     if (at > 0 && byteLength + measure.byteLength > limits.bytesMax) {
-      resumeOffset = run.offsets[at - 1] ?? 0;
+      resumeOffset = elementAt(run.offsets, at - 1);
       break;
     }
     runs.push({ run: one, measure });
@@ -39,6 +40,6 @@ function singleRun(run: RecordRun, at: number): RecordRun {
     ends: run.ends.subarray(at, at + 1),
     offsets: run.offsets.subarray(at, at + 1),
     appendTimesUs: run.appendTimesUs.subarray(at, at + 1),
-    resumeOffset: (run.offsets[at] ?? 0) + 1,
+    resumeOffset: elementAt(run.offsets, at) + 1,
   };
 }

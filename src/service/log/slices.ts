@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each record, and their indexes are below the count of records
 import type { ReadLimits, RecordRun } from "../../topics/topics.ts";
 
 /** The size of a part of a run in a response. */
@@ -75,7 +76,7 @@ export function measureStored(
   let byteLength = 0;
   let count = 0;
   for (; count < total; count += 1) {
-    const next = byteLength + (ends[count] ?? 0) - (starts[count] ?? 0);
+    const next = byteLength + ends[count]! - starts[count]!;
     if (next > bytesMax && count > 0) break;
     byteLength = next;
   }
