@@ -224,3 +224,16 @@ test("members that join a large group together share one computation of the targ
   await cluster.clock.advance(500);
   assert.equal((await beat("a", { epoch: released.epoch })).partitions?.length, 100);
 });
+
+test("a partition that two stored members name stays with the first of them", async () => {
+  const { beat, cluster } = setUp();
+  const { epoch } = await beat("a");
+  const change = cluster.writes.at(-1) ?? assert.fail();
+  const part = change.parts.find(({ key }) => key === "a") ?? assert.fail();
+  const parts = [...change.parts, { ...part, key: "b" }];
+  assert.equal(cluster.stored.change({ ...change, parts }), undefined);
+  cluster.failOver();
+  assert.deepEqual((await beat("b", { epoch, owned: owning(0, 1, 2, 3) })).partitions, []);
+  await beat("b", { epoch: LEAVE_EPOCH });
+  await beat("a", { epoch: LEAVE_EPOCH });
+});
