@@ -11,6 +11,7 @@ import {
 } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { Durability } from "../../src/gen/proglog/v1/record_pb.ts";
 import { messagesIn } from "../../src/sdk/envelopes.ts";
+import { SimClock } from "../../src/testing/sim-clock.ts";
 import { eventually } from "../support/eventually.ts";
 import {
   clientsOf,
@@ -22,7 +23,7 @@ import {
   WAYS,
 } from "../support/in-process/api.ts";
 import { envelope } from "../support/raw-calls.ts";
-import { ignoreStalls } from "../support/stalls.ts";
+import { advanceThrough } from "../support/simulated/clock.ts";
 
 // Goal: every protocol, version and encoding gives the same answers. Method: the
 // same calls by each of them, with the library's own clients.
@@ -128,8 +129,8 @@ for (const way of WAYS) {
   });
 
   test(`the deadline ends a call, with a reason (${way.name})`, async (t) => {
-    ignoreStalls(t);
-    const { port, topics } = await startApi(t);
+    const clock = new SimClock();
+    const { port, topics } = await startApi(t, { clock });
     const { log } = clientsOf(port, way);
     const topic = topics.topic("default");
     // The client's own timer is switched off by a header of ours: the server must answer.
@@ -137,12 +138,14 @@ for (const way of WAYS) {
       ? { "connect-timeout-ms": "50" }
       : { "grpc-timeout": "50m" };
     const options = { headers: timeout };
+    const expiry = (call: Promise<unknown>) =>
+      failsWith(advanceThrough(clock, call, 1), "DEADLINE_EXCEEDED");
     const poll = log.consume({ topic: "default", wait: { seconds: 60n } }, options);
-    assert.deepEqual(await failsWith(poll, "DEADLINE_EXCEEDED"), { deadlineMs: "50" });
-    await failsWith(collect(log.consumeStream({ topic: "default" }, options)), "DEADLINE_EXCEEDED");
+    assert.deepEqual(await expiry(poll), { deadlineMs: "50" });
+    await expiry(collect(log.consumeStream({ topic: "default" }, options)));
     topic.hold = new Promise(() => {});
     const write = log.produce({ topic: "default", records: [{}] }, options);
-    assert.equal((await failsWith(write, "DEADLINE_EXCEEDED"))["outcome"], "unknown");
+    assert.equal((await expiry(write))["outcome"], "unknown");
     assert.equal(topic.openWaits, 0);
   });
 

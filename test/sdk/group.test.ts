@@ -3,7 +3,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
+import { createClient } from "@connectrpc/connect";
 import { connect, type Log, type LogRecord } from "proglog";
+import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
+import { connect as connectWithClock } from "../../src/sdk/index.ts";
+import { clientsOf, startApi } from "../support/in-process/api.ts";
+import { advanceThrough } from "../support/simulated/clock.ts";
+import { startNode } from "../support/simulated/node.ts";
 import { ignoreStalls } from "../support/stalls.ts";
 import { type ServerForTests, useServer } from "./support.ts";
 
@@ -141,22 +147,26 @@ test("whatever a handler throws, the worker continues and records a short, usefu
 });
 
 test("work that takes longer than its lease is done once", async (t) => {
-  ignoreStalls(t);
-  const topic = await log.createTopic("slow");
-  await topic.append("slow");
-  await createGroup("slow", "2s");
+  const { node, clock } = await startNode();
+  t.after(() => advanceThrough(clock, node.close()));
+  const { port } = await startApi(t, { clock, topics: node.topics, cluster: node.cluster });
+  const topic = connectWithClock(`http://127.0.0.1:${port}`, {}, undefined, clock).topic("default");
+  await advanceThrough(clock, topic.append("slow"));
+  const groups = createClient(GroupService, clientsOf(port).transport);
+  const settings = { lease: { seconds: 2n } };
+  await advanceThrough(clock, groups.createGroup({ topic: "default", group: "workers", settings }));
   const stop = new AbortController();
-  let handled = 0;
-  await topic.group("workers").run(
+  const aborted: boolean[] = [];
+  const running = topic.group("workers").run(
     async (_, { signal }) => {
-      handled += 1;
-      await new Promise((resolve) => setTimeout(resolve, 2_500));
-      assert.equal(signal.aborted, false);
+      await new Promise<void>((resolve) => clock.schedule(5_000, resolve));
+      aborted.push(signal.aborted);
       stop.abort();
     },
     { concurrency: 2, signal: stop.signal },
   );
-  assert.equal(handled, 1);
+  await advanceThrough(clock, running, 25);
+  assert.deepEqual(aborted, [false]);
 });
 
 /** Records that are handled at once, so that a member gets many together, and then as many that are not. */

@@ -13,7 +13,7 @@ import { eventually } from "../../support/eventually.ts";
 import { text } from "../../support/in-process/api.ts";
 import { connect2 } from "../../support/in-process/ports.ts";
 import { envelope } from "../../support/raw-calls.ts";
-import { ignoreStalls } from "../../support/stalls.ts";
+import { advanceThrough } from "../../support/simulated/clock.ts";
 import {
   BIDI,
   bidiRequest,
@@ -141,8 +141,8 @@ for (const { name, direct } of WAYS) {
   });
 
   test(`calls and streams are limited in number, and an ended one makes room (${name})`, async (t) => {
-    ignoreStalls(t);
-    const served = await serve(t, { limits: { callsMax: 2, streamsMax: 1 } });
+    const clock = new SimClock();
+    const served = await serve(t, { clock, limits: { callsMax: 2, streamsMax: 1 } });
     const session = await connect2(t, served.port);
     const type = "application/grpc";
     const stream = { path: BIDI, type, pieces: [envelope(bidiRequest("deaf"))] };
@@ -166,7 +166,7 @@ for (const { name, direct } of WAYS) {
       /limit of 2 open calls/,
     );
     first.destroy();
-    if (direct) await second;
+    if (direct) await advanceThrough(clock, second);
     await eventually("the close", () => first.closed);
     await new Promise((resolve) => setTimeout(resolve, 20));
     assert.equal((await call2(session, fine)).fields["grpc-status"], "0");

@@ -4,10 +4,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { concat } from "../../../src/base/bytes.ts";
 import type { ServedMethod } from "../../../src/rpc/method.ts";
+import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { eventually } from "../../support/eventually.ts";
 import { text } from "../../support/in-process/api.ts";
 import { connect2 } from "../../support/in-process/ports.ts";
 import { envelope } from "../../support/raw-calls.ts";
+import { advanceThrough } from "../../support/simulated/clock.ts";
 import { ignoreStalls } from "../../support/stalls.ts";
 import {
   BIDI,
@@ -45,8 +47,8 @@ for (const direct of [true, false]) {
   // Goal: who holds what he may leaves room for others. Method: connections that begin
   // messages until they are refused, and then one that asks for little.
   test(`connections that hold unfinished messages stop nobody else (${way})`, async (t) => {
-    ignoreStalls(t);
-    const served = await serveBothWays(t, { limits: { bodyBytesMax: 300_000 }, direct });
+    const clock = new SimClock();
+    const served = await serveBothWays(t, { clock, limits: { bodyBytesMax: 300_000 }, direct });
     const body = envelope(unaryRequest("", new Uint8Array(200_000)));
     const begin = (bytes: number): WireCall => {
       return {
@@ -79,8 +81,8 @@ for (const direct of [true, false]) {
   });
 
   test(`a message of a stream that falls silent ends the call, a pause between two does not (${way})`, async (t) => {
-    ignoreStalls(t);
-    const served = await serveBothWays(t, { limits: { bodyTimeoutMs: 500 }, direct });
+    const clock = new SimClock();
+    const served = await serveBothWays(t, { clock, limits: { bodyTimeoutMs: 500 }, direct });
     const session = await connect2(t, served.port);
     const whole = envelope(bidiRequest("", text("hello")));
     for (const begun of [1, 7]) {
@@ -99,11 +101,11 @@ for (const direct of [true, false]) {
       await eventually("the responses", () => answered, { is: 1 });
       stream.write(whole.subarray(begun));
       await eventually("the responses", () => answered, { is: 2 });
-      await new Promise((resolve) => setTimeout(resolve, 700));
+      await clock.advance(700);
       stream.write(whole);
       await eventually("the responses", () => answered, { is: 3 });
       stream.write(whole.subarray(0, begun));
-      await new Promise((resolve) => stream.once("close", resolve));
+      await advanceThrough(clock, new Promise((resolve) => stream.once("close", resolve)), 50);
       assert.equal(trailers["grpc-status"], "4");
       assert.match(
         String(trailers["grpc-message"]),
@@ -188,8 +190,8 @@ test("small messages of a stream count for what they cost while they wait", asyn
 });
 
 test("an open body keeps its call alive as long as something comes", async (t) => {
-  ignoreStalls(t);
-  const served = await serveBothWays(t, { limits: { bodyTimeoutMs: 500 } });
+  const clock = new SimClock();
+  const served = await serveBothWays(t, { clock, limits: { bodyTimeoutMs: 500 } });
   const session = await connect2(t, served.port);
   const body = envelope(unaryRequest("", text("a value of some length")));
   const headers = { ":method": "POST", ":path": UNARY, "content-type": "application/grpc" };
@@ -201,7 +203,8 @@ test("an open body keeps its call alive as long as something comes", async (t) =
   stream.resume();
   for (const byte of body.subarray(0, 12)) {
     stream.write(Uint8Array.of(byte));
-    await new Promise((resolve) => setTimeout(resolve, 50));
+    await new Promise((resolve) => session.ping(resolve));
+    await clock.advance(50);
   }
   stream.end(body.subarray(12));
   await new Promise((resolve) => stream.once("close", resolve));

@@ -3,10 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ProglogError } from "../../../src/base/errors.ts";
+import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { eventually } from "../../support/eventually.ts";
 import { text } from "../../support/in-process/api.ts";
 import { connect2, RawConnection, request2 } from "../../support/in-process/ports.ts";
 import { envelope } from "../../support/raw-calls.ts";
+import { advanceThrough } from "../../support/simulated/clock.ts";
 import { ignoreStalls } from "../../support/stalls.ts";
 import { bidi, GRPC, message, open } from "./direct-methods.ts";
 import {
@@ -64,8 +66,8 @@ for (const [who, verb] of [
   ["of a handler that does not hear of the deadline nobody knows", "deaf"],
 ] as const) {
   test(`${who} what came of a write`, async (t) => {
-    ignoreStalls(t);
-    const { port } = await serveBothWays(t);
+    const clock = new SimClock();
+    const { port } = await serveBothWays(t, { clock });
     const session = await connect2(t, port);
     const pieces = [envelope(unaryRequest(verb))];
     const call = {
@@ -74,7 +76,7 @@ for (const [who, verb] of [
       pieces,
       headers: { "grpc-timeout": "20m" },
     };
-    const { fields } = await call2(session, call);
+    const { fields } = await advanceThrough(clock, call2(session, call), 1);
     const details = Buffer.from(String(fields["grpc-status-details-bin"]), "base64").toString(
       "latin1",
     );

@@ -5,12 +5,12 @@ import { gzipSync } from "node:zlib";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { ConsumeStreamRequestSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
+import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { recordOfValue } from "../../../src/topics/record.ts";
 import { eventually } from "../../support/eventually.ts";
 import { clientsOf, failsWith, MemoryLogger, startApi } from "../../support/in-process/api.ts";
 import { connect2, RawConnection, request, request2 } from "../../support/in-process/ports.ts";
 import { envelope } from "../../support/raw-calls.ts";
-import { ignoreStalls } from "../../support/stalls.ts";
 
 const TOPIC = { topic: "default" };
 const PRODUCE = "/proglog.v1.LogService/Produce";
@@ -80,12 +80,13 @@ test("a request whose body stalls ends, over HTTP/2 too", async (t) => {
 });
 
 test("a stream of batches may be silent for longer than a body", async (t) => {
-  ignoreStalls(t);
-  const { port, topics } = await startApi(t, { limits: { bodyTimeoutMs: 20 } });
+  const clock = new SimClock();
+  const { port, topics } = await startApi(t, { clock, limits: { bodyTimeoutMs: 20 } });
   const { log } = clientsOf(port);
   async function* requests() {
     yield { batches: [{ ...TOPIC, records: [{}] }] };
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    await eventually("the first append", () => topics.topic("default").nextOffset, { is: 1 });
+    await clock.advance(100);
     yield { batches: [{ records: [{}] }] };
   }
   let acknowledged = 0;

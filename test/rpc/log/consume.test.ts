@@ -30,7 +30,7 @@ import {
 import { startPair } from "../../support/in-process/fake-cluster-api.ts";
 import { request } from "../../support/in-process/ports.ts";
 import { callRaw, envelope } from "../../support/raw-calls.ts";
-import { ignoreStalls } from "../../support/stalls.ts";
+import { advanceThrough } from "../../support/simulated/clock.ts";
 
 const TOPIC = { topic: "default" };
 
@@ -258,17 +258,17 @@ test("a long poll waits as long as it was told, and looks only when something ca
 });
 
 test("calls before the topics are there wait for them, and not for ever", async (t) => {
-  ignoreStalls(t);
+  const clock = new SimClock();
   const topics = new FakeTopics();
   let bring: (topics: FakeTopics) => void = () => {};
   const coming = new Promise<FakeTopics>((resolve) => {
     bring = resolve;
   });
-  const { port } = await startApi(t, { topics: coming, limits: { startWaitMs: 100 } });
+  const { port } = await startApi(t, { clock, topics: coming, limits: { startWaitMs: 100 } });
   const { log } = clientsOf(port);
-  await failsWith(log.consume(TOPIC), "STARTING");
+  await failsWith(advanceThrough(clock, log.consume(TOPIC)), "STARTING");
   const deadline = { headers: { "grpc-timeout": "20m" } };
-  await failsWith(log.consume(TOPIC, deadline), "DEADLINE_EXCEEDED");
+  await failsWith(advanceThrough(clock, log.consume(TOPIC, deadline)), "DEADLINE_EXCEEDED");
   const early = log.consume(TOPIC);
   bring(topics);
   assert.equal((await early).records.length, 0);

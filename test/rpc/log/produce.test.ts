@@ -10,13 +10,14 @@ import { ProglogError } from "../../../src/base/errors.ts";
 import { MIB } from "../../../src/base/units.ts";
 import { PreconditionFailureSchema } from "../../../src/gen/google/rpc/error_details_pb.ts";
 import { ProduceRequestSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
+import { SimClock } from "../../../src/testing/sim-clock.ts";
 import type { Topic } from "../../../src/topics/topics.ts";
 import { eventually } from "../../support/eventually.ts";
 import { clientsOf, failsWith, startApi, text } from "../../support/in-process/api.ts";
 import { startPair } from "../../support/in-process/fake-cluster-api.ts";
 import { request } from "../../support/in-process/ports.ts";
 import { callRaw, envelope, RAW_PROTOCOLS } from "../../support/raw-calls.ts";
-import { ignoreStalls } from "../../support/stalls.ts";
+import { advanceThrough } from "../../support/simulated/clock.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
 
 const PRODUCE = "/proglog.v1.LogService/Produce";
@@ -269,14 +270,14 @@ test("bytes of requests in flight are limited, and given back", async (t) => {
 });
 
 test("a write whose outcome is unknown says so, one that was not begun does not", async (t) => {
-  ignoreStalls(t);
-  const { port, topics } = await startApi(t);
+  const clock = new SimClock();
+  const { port, topics } = await startApi(t, { clock });
   const { log } = clientsOf(port);
   const topic = topics.topic("default");
   topic.hold = new Promise(() => {});
   const headers = { "grpc-timeout": "50m" };
   const metadata = await failsWith(
-    log.produce({ ...TOPIC, records: [{}] }, { headers }),
+    advanceThrough(clock, log.produce({ ...TOPIC, records: [{}] }, { headers }), 1),
     "DEADLINE_EXCEEDED",
   );
   assert.equal(metadata["outcome"], "unknown");
