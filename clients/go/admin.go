@@ -88,7 +88,8 @@ func (t *Topic) Create(ctx context.Context, settings TopicSettings) (TopicInfo, 
 	var response pb.CreateTopicResponse
 	encoded, err := settings.encode()
 	request := &pb.CreateTopicRequest{Topic: t.name, Settings: encoded}
-	if err := t.client.admin(ctx, cmp.Or(t.checkWhole(), err), newCall("TopicService/CreateTopic", request, &response)); err != nil {
+	c := newCall("TopicService/CreateTopic", request, &response)
+	if err := t.client.admin(ctx, cmp.Or(t.checkWhole(), err), c); err != nil {
 		return TopicInfo{}, err
 	}
 	return topicInfo(response.Topic), nil
@@ -105,7 +106,8 @@ func (t *Topic) Ensure(ctx context.Context, settings TopicSettings) error {
 	}
 	info, err := t.Info(ctx)
 	if err != nil {
-		t.client.logger.Warn("proglog: the topic already exists, and its settings cannot be compared", "topic", t.name, "error", err)
+		t.client.logger.Warn("proglog: the topic already exists, and its settings cannot be compared",
+			"topic", t.name, "error", err)
 		return nil
 	}
 	// A topic with one partition does not report their number.
@@ -138,7 +140,9 @@ func (t *Topic) Info(ctx context.Context) (TopicInfo, error) {
 	for _, one := range response.Partitions {
 		partition := PartitionInfo{Problem: one.Error}
 		if s := one.Status; s != nil {
-			partition.Status = &PartitionStatus{int64(s.FirstOffset), int64(s.NextOffset), int64(s.DiskBytes), s.Leader.GetServerId()}
+			partition.Status = &PartitionStatus{
+				int64(s.FirstOffset), int64(s.NextOffset), int64(s.DiskBytes), s.Leader.GetServerId(),
+			}
 		}
 		info.Partitions = append(info.Partitions, partition)
 	}
@@ -151,14 +155,15 @@ func (t *Topic) Update(ctx context.Context, settings TopicSettings, reset ...str
 	var response pb.UpdateTopicResponse
 	encoded, err := settings.encode()
 	request := &pb.UpdateTopicRequest{Topic: t.name, Settings: encoded, UpdateMask: maskOf(encoded, reset)}
-	if err := t.client.admin(ctx, cmp.Or(t.checkWhole(), err), newCall("TopicService/UpdateTopic", request, &response)); err != nil {
+	c := newCall("TopicService/UpdateTopic", request, &response)
+	if err := t.client.admin(ctx, cmp.Or(t.checkWhole(), err), c); err != nil {
 		return TopicInfo{}, err
 	}
 	return topicInfo(response.Topic), nil
 }
 
-// Delete permanently deletes the topic, its records and its consumer groups. It is not retried after an unknown outcome,
-// because a retry could delete a new topic of the same name.
+// Delete permanently deletes the topic, its records and its consumer groups. It is not retried after an unknown
+// outcome, because a retry could delete a new topic of the same name.
 func (t *Topic) Delete(ctx context.Context) error {
 	c := newCall("TopicService/DeleteTopic", &pb.DeleteTopicRequest{Topic: t.name}, &pb.DeleteTopicResponse{})
 	c.isUnsafe = true
@@ -184,7 +189,9 @@ func (t *Topic) Groups(ctx context.Context) iter.Seq2[GroupInfo, error] {
 	})
 }
 
-func pagesOf[Item, Info any](convert func(Item) Info, fetch func(token string) ([]Item, string, *Error)) iter.Seq2[Info, error] {
+func pagesOf[Item, Info any](
+	convert func(Item) Info, fetch func(token string) ([]Item, string, *Error),
+) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		for token, isLast := "", false; !isLast; {
 			items, next, err := fetch(token)
@@ -267,9 +274,12 @@ func (g *Group) Info(ctx context.Context) (GroupInfo, error) {
 func (g *Group) Update(ctx context.Context, settings GroupSettings, reset ...string) (GroupInfo, error) {
 	var response pb.UpdateGroupResponse
 	encoded, err := settings.encode()
-	request := &pb.UpdateGroupRequest{Topic: g.topic.name, Group: g.name, Settings: encoded, UpdateMask: maskOf(encoded, reset)}
+	request := &pb.UpdateGroupRequest{
+		Topic: g.topic.name, Group: g.name, Settings: encoded, UpdateMask: maskOf(encoded, reset),
+	}
 	if err = cmp.Or(g.check(), err); err == nil {
-		err = g.change(ctx, g.topic.client.retrier(false), newCall("GroupService/UpdateGroup", request, &response), &request.IncludePartitions)
+		c := newCall("GroupService/UpdateGroup", request, &response)
+		err = g.change(ctx, g.topic.client.retrier(false), c, &request.IncludePartitions)
 	}
 	if err != nil {
 		return GroupInfo{}, err
@@ -311,7 +321,8 @@ func (g *Group) seek(ctx context.Context, t *Topic, to Position) error {
 
 // Delete deletes the consumer group and its progress. Like [Topic.Delete], it is not retried after an unknown outcome.
 func (g *Group) Delete(ctx context.Context) error {
-	c := newCall("GroupService/DeleteGroup", &pb.DeleteGroupRequest{Topic: g.topic.name, Group: g.name}, &pb.DeleteGroupResponse{})
+	request := &pb.DeleteGroupRequest{Topic: g.topic.name, Group: g.name}
+	c := newCall("GroupService/DeleteGroup", request, &pb.DeleteGroupResponse{})
 	c.isUnsafe = true
 	return g.topic.client.admin(ctx, g.check(), c).orNil()
 }

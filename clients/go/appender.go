@@ -99,9 +99,9 @@ func (e *entry) isMovable() bool {
 	return e.partition == anyPartition && e.conditional == nil && len(e.key()) == 0 && e.options.GetId() == ""
 }
 
-// appender distributes the appends to a topic over lanes, one for each partition. The records of a key stay in order
-// because they take one lane. When the topic proves to be replaced, every lane returns its entries, and nothing is sent
-// until the new layout is known.
+// appender distributes the appends to a topic over queues, one for each partition. The records of a key stay in order
+// because they take one queue. When the topic proves to be replaced, every queue returns its entries, and nothing is
+// sent until the new layout is known.
 type appender struct {
 	client *Client
 	topic  string
@@ -111,8 +111,8 @@ type appender struct {
 	layout         *layout
 	returned, held []*entry
 	isFinding      bool
-	lanes          map[int]*lane
-	runningLanes   int
+	queues         map[int]*partitionQueue
+	runningQueues  int
 	// turn is the partition that takes the records without a key.
 	turn int
 	// memoryBytes covers all entries that have not finished.
@@ -265,34 +265,36 @@ func (a *appender) wake() {
 	}
 }
 
-// route passes an entry to its lane, or returns why the layout does not allow it.
+// route passes an entry to its queue, or returns why the layout does not allow it.
 func (a *appender) route(e *entry) *Error {
 	partition, err := a.place(e)
 	if err != nil {
 		return err
 	}
-	l := a.lane(partition)
+	q := a.queueOf(partition)
 	// A partition that stays down must not fill the buffer that the others need.
-	if l.isDown && a.layout.count > 1 && len(l.queue) > 0 && a.memoryBytes > a.client.bufferBytes/2 && !e.isBulk() {
-		a.finish(e, nil, l.named(l.failure.withOutcome(false)))
+	isStuck := q.isDown && len(q.waiting) > 0
+	isTight := a.layout.count > 1 && a.memoryBytes > a.client.bufferBytes/2
+	if isStuck && isTight && !e.isBulk() {
+		a.finish(e, nil, q.named(q.failure.withOutcome(false)))
 		return nil
 	}
-	l.queue = append(l.queue, e)
-	if !l.isRunning {
-		l.isRunning = true
-		a.runningLanes++
-		a.client.tasks.start(l.run)
+	q.waiting = append(q.waiting, e)
+	if !q.isRunning {
+		q.isRunning = true
+		a.runningQueues++
+		a.client.tasks.start(q.run)
 	}
 	return nil
 }
 
-func (a *appender) lane(partition int) *lane {
-	l := a.lanes[partition]
-	if l == nil {
-		l = newLane(a, partition)
-		a.lanes[partition] = l
+func (a *appender) queueOf(partition int) *partitionQueue {
+	q := a.queues[partition]
+	if q == nil {
+		q = newPartitionQueue(a, partition)
+		a.queues[partition] = q
 	}
-	return l
+	return q
 }
 
 func (a *appender) place(e *entry) (int, *Error) {
@@ -311,7 +313,7 @@ func (a *appender) place(e *entry) (int, *Error) {
 		return partition, nil
 	}
 	for range layout.count {
-		if a.turn %= layout.count; a.lanes[a.turn].isHealthy() {
+		if a.turn %= layout.count; a.queues[a.turn].isHealthy() {
 			break
 		}
 		a.turn++
@@ -334,20 +336,22 @@ func (a *appender) checkKeys(e *entry) *Error {
 		metadata := map[string]string{"topic": a.topic, "partition": strconv.Itoa(e.partition)}
 		if isPlaced {
 			metadata["otherKey"], metadata["otherPartition"] = string(key), strconv.Itoa(own)
-			return refusal(ReasonKeysSpanPartitions, metadata, "cannot append to partition %d of topic %q after reading keys of partition %d: "+
-				"a transaction is atomic only within one partition", own, a.topic, e.partition)
+			return refusal(ReasonKeysSpanPartitions, metadata,
+				"cannot append to partition %d of topic %q after reading keys of partition %d: "+
+					"a transaction is atomic only within one partition", own, a.topic, e.partition)
 		}
 		metadata["key"], metadata["expectedPartition"] = string(key), strconv.Itoa(own)
-		return refusal(ReasonWrongPartition, metadata, "cannot use key %.100q in partition %d of topic %q: the key belongs to partition %d",
+		return refusal(ReasonWrongPartition, metadata,
+			"cannot use key %.100q in partition %d of topic %q: the key belongs to partition %d",
 			key, e.partition, a.topic, own)
 	}
 	return nil
 }
 
 // findLayout opens a producer on the topic's own name, which only a topic with one partition accepts. It does nothing
-// until all lanes have returned their entries.
+// until all queues have returned their entries.
 func (a *appender) findLayout() {
-	if a.layout != nil || a.isFinding || a.runningLanes > 0 || len(a.returned)+len(a.held) == 0 {
+	if a.layout != nil || a.isFinding || a.runningQueues > 0 || len(a.returned)+len(a.held) == 0 {
 		return
 	}
 	a.isFinding = true
@@ -367,17 +371,20 @@ func (a *appender) findLayout() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		entries := a.held
-		a.isFinding, a.held, a.lanes, a.layout = false, nil, map[int]*lane{}, layoutOf(err)
+		a.isFinding, a.held, a.queues, a.layout = false, nil, map[int]*partitionQueue{}, layoutOf(err)
 		if err == nil {
 			a.layout = &layout{count: 1}
-			a.lane(0).producer = p
+			a.queueOf(0).producer = p
 		}
 		for _, e := range entries {
 			if a.layout != nil {
 				if err := a.route(e); err != nil {
 					a.finish(e, nil, err)
 				}
-			} else if err.Retryable && e.isWanted() && (isGivenUp || e.deadline.Sub(deadline) > a.client.timeout/deadlineSpread) {
+				continue
+			}
+			hasTimeLeft := isGivenUp || e.deadline.Sub(deadline) > a.client.timeout/deadlineSpread
+			if err.Retryable && e.isWanted() && hasTimeLeft {
 				a.held = append(a.held, e)
 			} else {
 				a.finish(e, nil, err.withOutcome(false))

@@ -169,10 +169,10 @@ func (c *Client) Flush(ctx context.Context) error {
 // Close is [Client.Shutdown] without a deadline.
 func (c *Client) Close() error { return c.Shutdown(context.Background()) }
 
-// Shutdown stops workers and reads with [Follow], waits for the handlers in progress and for pending appends, and closes
-// the connections, which fails all other calls. It returns the error of [Client.Flush], and also logs it. If ctx ends
-// first, it cancels the contexts of the handlers and fails the appends. Do not call it from a handler, because it waits
-// for that handler.
+// Shutdown stops workers and reads with [Follow], waits for the handlers in progress and for pending appends, and
+// closes the connections, which fails all other calls. It returns the error of [Client.Flush], and also logs it. If ctx
+// ends first, it cancels the contexts of the handlers and fails the appends. Do not call it from a handler, because it
+// waits for that handler.
 func (c *Client) Shutdown(ctx context.Context) error {
 	c.mu.Lock()
 	isFirst := c.stopping.Err() == nil

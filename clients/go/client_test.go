@@ -127,7 +127,8 @@ func TestAppendAllSendsSeveralBatchesAndStopsAtARejectedRecord(t *testing.T) {
 			}
 		}
 	})
-	if failure, _ := errors.AsType[*Error](err); all.Count != good || !errors.Is(err, ReasonRecordTooLarge) || failure.MayBeDone {
+	failure, _ := errors.AsType[*Error](err)
+	if all.Count != good || !errors.Is(err, ReasonRecordTooLarge) || failure.MayBeDone {
 		t.Errorf("AppendAll returned %+v, %#v", all, err)
 	}
 	_, err = topic.Append(t.Context(), Record{}, IfNextOffset(good))
@@ -278,7 +279,8 @@ func TestAWorkerFailsIfEachNewTokenIsInvalid(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusUnauthorized)
-		fmt.Fprintf(w, `{"code":"unauthenticated","details":[{"type":"google.rpc.ErrorInfo","value":%q}]}`, base64.RawStdEncoding.EncodeToString(info))
+		fmt.Fprintf(w, `{"code":"unauthenticated","details":[{"type":"google.rpc.ErrorInfo","value":%q}]}`,
+			base64.RawStdEncoding.EncodeToString(info))
 	}))
 	defer server.Close()
 	var count atomic.Int32
@@ -288,7 +290,8 @@ func TestAWorkerFailsIfEachNewTokenIsInvalid(t *testing.T) {
 	defer client.Close()
 	ctx, stop := context.WithTimeout(t.Context(), 20*time.Second)
 	defer stop()
-	err = client.Topic("any").Group("workers").Run(ctx, func(context.Context, Delivery) error { return nil }, RunOptions{})
+	handler := func(context.Context, Delivery) error { return nil }
+	err = client.Topic("any").Group("workers").Run(ctx, handler, RunOptions{})
 	if !errors.Is(err, ReasonCredentialsInvalid) {
 		t.Errorf("Run returned %v", err)
 	}
@@ -328,7 +331,10 @@ func TestInterruptedStreamsAppendOnceAndInOrder(t *testing.T) {
 		must(t, err)
 		const count, keyCount = 8000, 10
 		all, err := client.Topic(name).AppendAll(t.Context(), func(yield func(Record) bool) {
-			for at := 0; at < count && yield(Record{Key: []byte{byte(at % keyCount)}, Value: fmt.Appendf(nil, "%1000d", at)}); at++ {
+			for at := range count {
+				if !yield(Record{Key: []byte{byte(at % keyCount)}, Value: fmt.Appendf(nil, "%1000d", at)}) {
+					return
+				}
 			}
 		})
 		must(t, errors.Join(err, client.Close()))
@@ -422,7 +428,7 @@ func TestAppendAllOutlastsTheTimeoutWhileBatchesSucceed(t *testing.T) {
 		a := topic.client.appender(topic.name)
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.lanes[0].queue[0].deadline = time.Now().Add(-time.Second)
+		a.queues[0].waiting[0].deadline = time.Now().Add(-time.Second)
 		close(aged)
 	})
 	must(t, err)
@@ -598,8 +604,10 @@ func TestEnsureWarnsOfOtherSettings(t *testing.T) {
 	client, err := Connect(serverURL(t), WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
 	must(t, err)
 	defer client.Close()
-	must(t, client.Topic(existing.name).Ensure(t.Context(), TopicSettings{Partitions: new(4), MaxRecordBytes: new(1024)}))
-	if text := logged.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "setting=Partitions kept=1 given=4") {
+	other := TopicSettings{Partitions: new(4), MaxRecordBytes: new(1024)}
+	must(t, client.Topic(existing.name).Ensure(t.Context(), other))
+	text := logged.String()
+	if strings.Count(text, "\n") != 1 || !strings.Contains(text, "setting=Partitions kept=1 given=4") {
 		t.Fatalf("logged %q", text)
 	}
 }

@@ -31,14 +31,18 @@ func (g *Group) DeadLetters(ctx context.Context) iter.Seq2[DeadLetterInfo, error
 func (g *Group) deadLetters(ctx context.Context, hasRecords bool) iter.Seq2[DeadLetterInfo, error] {
 	return pagesOf(deadLetterInfo, func(token string) ([]*pb.AsideRecord, string, *Error) {
 		var response pb.ListAsideResponse
-		request := &pb.ListAsideRequest{Topic: g.topic.name, Group: g.name, PageToken: token, IncludeRecords: hasRecords, IncludePartitions: true}
+		request := &pb.ListAsideRequest{
+			Topic: g.topic.name, Group: g.name, PageToken: token, IncludeRecords: hasRecords, IncludePartitions: true,
+		}
 		err := g.topic.client.admin(ctx, g.check(), newCall("GroupService/ListAside", request, &response))
 		return response.Records, response.NextPageToken, err
 	})
 }
 
 func deadLetterInfo(r *pb.AsideRecord) DeadLetterInfo {
-	info := DeadLetterInfo{Partition: int(r.GetPartition()), Offset: int64(r.Offset), Attempts: int(r.Attempts), Reason: r.Reason}
+	info := DeadLetterInfo{
+		Partition: int(r.GetPartition()), Offset: int64(r.Offset), Attempts: int(r.Attempts), Reason: r.Reason,
+	}
 	if r.Record != nil {
 		info.Record = decodeRecord(r.Record, info.Partition)
 	}
@@ -57,7 +61,8 @@ func (g *Group) RetryAllDeadLetters(ctx context.Context) (int, error) {
 	return count, err.orNil()
 }
 
-// SkipDeadLetters marks these dead letters as done, which unblocks their keys. It returns as [Group.RetryDeadLetters] does.
+// SkipDeadLetters marks these dead letters as done, which unblocks their keys. It returns as [Group.RetryDeadLetters]
+// does.
 func (g *Group) SkipDeadLetters(ctx context.Context, letters ...DeadLetterInfo) (int, error) {
 	return g.inEachPartition(ctx, letters, g.skipOffsets)
 }
@@ -76,7 +81,8 @@ func (g *Group) SkipAllDeadLetters(ctx context.Context) (int, error) {
 
 func (g *Group) retryOffsets(ctx context.Context, topic string, offsets []uint64) (int, *Error) {
 	var response pb.RetryAsideResponse
-	c := newCall("GroupService/RetryAside", &pb.RetryAsideRequest{Topic: topic, Group: g.name, Offsets: offsets}, &response)
+	request := &pb.RetryAsideRequest{Topic: topic, Group: g.name, Offsets: offsets}
+	c := newCall("GroupService/RetryAside", request, &response)
 	c.isUnsafe = true
 	err := g.topic.client.admin(ctx, g.check(), c)
 	return int(response.Count), err
@@ -84,17 +90,22 @@ func (g *Group) retryOffsets(ctx context.Context, topic string, offsets []uint64
 
 func (g *Group) skipOffsets(ctx context.Context, topic string, offsets []uint64) (int, *Error) {
 	var response pb.SkipAsideResponse
-	c := newCall("GroupService/SkipAside", &pb.SkipAsideRequest{Topic: topic, Group: g.name, Offsets: offsets}, &response)
+	request := &pb.SkipAsideRequest{Topic: topic, Group: g.name, Offsets: offsets}
+	c := newCall("GroupService/SkipAside", request, &response)
 	c.isUnsafe = true
 	err := g.topic.client.admin(ctx, g.check(), c)
 	return int(response.Count), err
 }
 
 // inEachPartition never calls change without offsets, which would select all dead letters.
-func (g *Group) inEachPartition(ctx context.Context, letters []DeadLetterInfo, change func(context.Context, string, []uint64) (int, *Error)) (int, error) {
+func (g *Group) inEachPartition(
+	ctx context.Context, letters []DeadLetterInfo, change func(context.Context, string, []uint64) (int, *Error),
+) (int, error) {
 	byPartition := map[int][]uint64{}
 	for _, letter := range letters {
-		if letter.Partition < 0 || letter.Partition >= partitionsMax || letter.Offset < 0 || letter.Offset >= numberLimit {
+		isPartitionValid := letter.Partition >= 0 && letter.Partition < partitionsMax
+		isOffsetValid := letter.Offset >= 0 && letter.Offset < numberLimit
+		if !isPartitionValid || !isOffsetValid {
 			return 0, invalid("cannot use offset %d of partition %d as a dead letter", letter.Offset, letter.Partition)
 		}
 		byPartition[letter.Partition] = append(byPartition[letter.Partition], uint64(letter.Offset))

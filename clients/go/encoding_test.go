@@ -24,7 +24,8 @@ func TestCursorText(t *testing.T) {
 			t.Errorf("parseCursor(%q) = %v", text, c)
 		}
 	}
-	for _, text := range []string{"", "c", "c1", "c1-", "c1-0", "1-2", "cA-1", "czzzzzzzzzzz-1", "c" + strings.Repeat("-", 1025) + "1"} {
+	tooLong := "c" + strings.Repeat("-", 1025) + "1"
+	for _, text := range []string{"", "c", "c1", "c1-", "c1-0", "1-2", "cA-1", "czzzzzzzzzzz-1", tooLong} {
 		if parseCursor(text) != nil {
 			t.Errorf("%q was accepted as a cursor", text)
 		}
@@ -60,7 +61,8 @@ func TestEverySettingIsConverted(t *testing.T) {
 	}
 	ofTopic, _ := topic.encode()
 	ofGroup, _ := group.encode()
-	if !reflect.DeepEqual(decodeTopicSettings(ofTopic), topic) || !reflect.DeepEqual(decodeGroupSettings(ofGroup), group) {
+	if !reflect.DeepEqual(decodeTopicSettings(ofTopic), topic) ||
+		!reflect.DeepEqual(decodeGroupSettings(ofGroup), group) {
 		t.Error("the settings changed in a round trip")
 	}
 	for _, encoded := range []proto.Message{ofTopic, ofGroup} {
@@ -84,7 +86,8 @@ func TestARecordThatWasReadCanBeAppended(t *testing.T) {
 		t.Fatal(refusal)
 	}
 	var got pb.Record
-	if err := proto.Unmarshal(encoded, &got); err != nil || !proto.Equal(&got, &pb.Record{Deletion: true, Headers: own}) {
+	tombstone := &pb.Record{Deletion: true, Headers: own}
+	if err := proto.Unmarshal(encoded, &got); err != nil || !proto.Equal(&got, tombstone) {
 		t.Errorf("the copy is %v, %v", &got, err)
 	}
 }

@@ -71,9 +71,12 @@ func (e *Error) withOutcome(mayBeDone bool) *Error {
 }
 
 // after returns the error to report for an attempt, given the one for the previous attempt, which may be nil. A timeout
-// must not hide the limit that has refused the attempts before it. The end of the caller's context is reported as it is.
+// must not hide the limit that has refused the attempts before it. The end of the caller's context is reported as it
+// is.
 func (e *Error) after(before *Error) *Error {
-	if e.Code == "deadline_exceeded" && !errors.Is(e.cause, context.DeadlineExceeded) && before != nil && before.Code == "resource_exhausted" {
+	isOwnTimeout := e.Code == "deadline_exceeded" && !errors.Is(e.cause, context.DeadlineExceeded)
+	wasLimited := before != nil && before.Code == "resource_exhausted"
+	if isOwnTimeout && wasLimited {
 		return before.withOutcome(e.MayBeDone)
 	}
 	return e

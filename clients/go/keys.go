@@ -67,14 +67,17 @@ func (t *Topic) readLatest(ctx context.Context, name string, topicID uint64, key
 		rest := keys[len(found.records):]
 		request.Keys = rest[:min(len(rest), callKeysMax)]
 		var response pb.GetLatestResponse
-		err := retrier.do(ctx, &call{method: "LogService/GetLatest", leaderOf: request.Topic, request: request, response: &response})
+		c := &call{method: "LogService/GetLatest", leaderOf: request.Topic, request: request, response: &response}
+		err := retrier.do(ctx, c)
 		if err == nil && (len(response.Results) == 0 || len(response.Results) > len(request.Keys)) {
-			err = &Error{Code: "internal", Message: "cannot read the latest records: the response has the wrong number of results"}
+			message := "cannot read the latest records: the response has the wrong number of results"
+			err = &Error{Code: "internal", Message: message}
 		}
 		if err != nil {
 			return snapshot{}, err.withOutcome(false)
 		}
-		found.readOffset, found.topicID, found.partition = response.ReadOffset, response.TopicId, int(response.GetPartition())
+		found.readOffset, found.topicID = response.ReadOffset, response.TopicId
+		found.partition = int(response.GetPartition())
 		request.ReadOffset, request.TopicId = &response.ReadOffset, response.TopicId
 		if response.Partition != nil {
 			request.Topic = partitionName(t.name, found.partition)
@@ -91,12 +94,14 @@ func (t *Topic) readLatest(ctx context.Context, name string, topicID uint64, key
 }
 
 // Transact performs an atomic read-modify-write on 1 to 1,000 keys. It passes the latest record of each key to decide,
-// or nil for a key that has none, and appends the records that decide returns if none of the keys has changed meanwhile.
-// After a conflict it reads and decides again, until ctx ends, so decide should have no side effects.
+// or nil for a key that has none, and appends the records that decide returns if none of the keys has changed
+// meanwhile. After a conflict it reads and decides again, until ctx ends, so decide should have no side effects.
 //
 // The keys and the records must belong to one partition. If decide returns an error, nothing is appended and Transact
 // returns that error. Otherwise the result has one element for each record.
-func (t *Topic) Transact(ctx context.Context, keys [][]byte, decide func(latest []*StoredRecord) ([]Record, error)) ([]Appended, error) {
+func (t *Topic) Transact(
+	ctx context.Context, keys [][]byte, decide func(latest []*StoredRecord) ([]Record, error),
+) ([]Appended, error) {
 	if len(keys) == 0 || len(keys) > callKeysMax || decide == nil {
 		return nil, invalid("a transaction needs 1 to %d keys and a function", callKeysMax)
 	}
@@ -122,10 +127,12 @@ func (t *Topic) Transact(ctx context.Context, keys [][]byte, decide func(latest 
 				return nil, err
 			}
 		}
-		p, err := t.enqueue(ctx, &entry{encodedRecord: encoded[0], partition: found.partition, conditional: &conditional{
+		condition := &conditional{
 			more: encoded[1:], unchangedKeys: owned, unchangedSince: &found.readOffset, topicID: found.topicID,
 			isPlaced: t.partition == anyPartition,
-		}}, false)
+		}
+		e := &entry{encodedRecord: encoded[0], partition: found.partition, conditional: condition}
+		p, err := t.enqueue(ctx, e, false)
 		if err == nil {
 			err = p.await(ctx)
 		}

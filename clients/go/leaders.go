@@ -67,7 +67,10 @@ type leader struct {
 }
 
 func newLeaders(t *transport) *leaders {
-	l := &leaders{transport: t, scheme: "http://", trusts: t.client.trusts, partitions: map[string]*hinted{}, servers: map[string]*hinted{}}
+	l := &leaders{
+		transport: t, scheme: "http://", trusts: t.client.trusts,
+		partitions: map[string]*hinted{}, servers: map[string]*hinted{},
+	}
 	isOpen := t.client.token == nil
 	for _, url := range t.urls {
 		isOpen = isOpen && openPattern.MatchString(url)

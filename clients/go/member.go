@@ -54,7 +54,8 @@ func outcomeOf(err error) outcome {
 		return outcome{kind: pb.Outcome_OUTCOME_RELEASED, delay: durationpb.New(time.Duration(delay))}
 	}
 	text := err.Error()
-	result := outcome{kind: pb.Outcome_OUTCOME_FAILED, reason: strings.ToValidUTF8(text[:min(len(text), reasonBytesMax)], "?")}
+	validText := strings.ToValidUTF8(text[:min(len(text), reasonBytesMax)], "?")
+	result := outcome{kind: pb.Outcome_OUTCOME_FAILED, reason: validText}
 	if _, ok := errors.AsType[deadLetter](err); ok {
 		result.kind = pb.Outcome_OUTCOME_SET_ASIDE
 	}
@@ -101,7 +102,9 @@ func (m *member) receive(count int32, wait time.Duration) (*lease, *Error) {
 		Settlements: m.waiting, MaxRecords: count, Wait: durationpb.New(wait),
 	}
 	var response pb.ReceiveResponse
-	c := &call{method: "GroupService/Receive", leaderOf: m.topic, wait: wait, request: m.unanswered, response: &response}
+	c := &call{
+		method: "GroupService/Receive", leaderOf: m.topic, wait: wait, request: m.unanswered, response: &response,
+	}
 	if err := m.retrier.do(m.worker.ctx, c); err != nil {
 		if !err.MayBeDone {
 			m.unanswered = nil
@@ -119,7 +122,8 @@ func (m *member) receive(count int32, wait time.Duration) (*lease, *Error) {
 
 func (m *member) noteLost(count uint32) {
 	if count > 0 {
-		m.worker.warn("records were delivered again before their outcome arrived", "partition", m.partition, "count", count)
+		m.worker.warn("records were delivered again before their outcome arrived",
+			"partition", m.partition, "count", count)
 	}
 }
 
@@ -143,9 +147,12 @@ func (m *member) release(l *lease) {
 
 func (m *member) settleCall(settlements []*pb.Settlement, end time.Time) (*call, *pb.SettleResponse) {
 	m.settles++
-	request := &pb.SettleRequest{Topic: m.topic, Group: m.worker.name, Member: m.id, Sequence: m.settles, Settlements: settlements}
+	request := &pb.SettleRequest{
+		Topic: m.topic, Group: m.worker.name, Member: m.id, Sequence: m.settles, Settlements: settlements,
+	}
 	response := &pb.SettleResponse{}
-	return &call{method: "GroupService/Settle", leaderOf: m.topic, end: end, request: request, response: response}, response
+	c := &call{method: "GroupService/Settle", leaderOf: m.topic, end: end, request: request, response: response}
+	return c, response
 }
 
 // try makes a call at each server at most once.
@@ -262,7 +269,8 @@ func (m *member) close() {
 		// The server knows the call by its number. If it has not seen it, it delivers at most one record.
 		request.MaxRecords, request.Wait = 1, nil
 		var response pb.ReceiveResponse
-		if m.try(ctx, &call{method: "GroupService/Receive", leaderOf: m.topic, request: request, response: &response}) == nil {
+		c := &call{method: "GroupService/Receive", leaderOf: m.topic, request: request, response: &response}
+		if m.try(ctx, c) == nil {
 			m.waiting = nil
 			m.settle(&lease{id: response.DeliveryId}, response.Records, released)
 		}
@@ -270,7 +278,8 @@ func (m *member) close() {
 	if len(m.waiting) > 0 {
 		c, _ := m.settleCall(m.waiting, time.Time{})
 		if err := m.try(ctx, c); err != nil {
-			m.worker.warn("cannot report the last outcomes, so their records may be delivered again", "partition", m.partition, "error", err)
+			m.worker.warn("cannot report the last outcomes, so their records may be delivered again",
+				"partition", m.partition, "error", err)
 		}
 	}
 }

@@ -100,7 +100,8 @@ func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
 			isBehind:    response.ResumeOffset < response.HighWatermark,
 		}
 		if f.end != nil {
-			p.records = slices.DeleteFunc(p.records, func(record *pb.ConsumedRecord) bool { return record.Offset >= *f.end })
+			isPastEnd := func(record *pb.ConsumedRecord) bool { return record.Offset >= *f.end }
+			p.records = slices.DeleteFunc(p.records, isPastEnd)
 			p.resumeOffset = min(p.resumeOffset, *f.end)
 			p.isLast = p.resumeOffset == *f.end
 			p.isBehind = !p.isLast
@@ -110,7 +111,8 @@ func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
 			return
 		}
 		f.request.Start, f.request.CleanOffset = &pb.ConsumeRequest_Offset{Offset: p.resumeOffset}, p.cleanOffset
-		f.request.Consistency, f.request.Wait = pb.ReadConsistency_READ_CONSISTENCY_UNSPECIFIED, durationpb.New(pollTime)
+		f.request.Consistency = pb.ReadConsistency_READ_CONSISTENCY_UNSPECIFIED
+		f.request.Wait = durationpb.New(pollTime)
 		if response.ResumeOffset < response.HighWatermark {
 			// The rest may have no record for this read, which must then not wait for a new one.
 			f.request.Wait = nil
@@ -157,7 +159,8 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 			}
 		}
 		at, _ := slices.BinarySearchFunc(ready, f, func(a, b *feed) int {
-			return cmp.Or(cmp.Compare(b.pages[0].records[0].AppendTimeUnixUs, a.pages[0].records[0].AppendTimeUnixUs), b.partition-a.partition)
+			byTime := cmp.Compare(b.pages[0].records[0].AppendTimeUnixUs, a.pages[0].records[0].AppendTimeUnixUs)
+			return cmp.Or(byTime, b.partition-a.partition)
 		})
 		ready = slices.Insert(ready, at, f)
 		return nil

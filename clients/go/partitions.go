@@ -34,17 +34,22 @@ func layoutOf(err *Error) *layout {
 // required is the error of a call that needs [Topic.Partition]. what continues "cannot".
 func (l *layout) required(topic, what string) *Error {
 	metadata := map[string]string{
-		"topic": topic, "topicId": strconv.FormatUint(l.topicID, 10), "partitionCount": strconv.Itoa(l.count), "partitioning": "client",
+		"topic": topic, "topicId": strconv.FormatUint(l.topicID, 10),
+		"partitionCount": strconv.Itoa(l.count), "partitioning": "client",
 	}
 	if l.isByKey {
 		metadata["partitioning"] = "key"
 	}
-	return refusal(ReasonPartitionRequired, metadata, "cannot %s: topic %q has %d partitions; select one with Topic.Partition", what, topic, l.count)
+	return refusal(ReasonPartitionRequired, metadata,
+		"cannot %s: topic %q has %d partitions; select one with Topic.Partition", what, topic, l.count)
 }
 
 func (l *layout) missing(topic string, partition int) *Error {
-	metadata := map[string]string{"topic": topic, "partition": strconv.Itoa(partition), "partitionCount": strconv.Itoa(l.count)}
-	return refusal(ReasonTopicNotFound, metadata, "cannot use partition %d: the last partition of topic %q is %d", partition, topic, l.count-1)
+	metadata := map[string]string{
+		"topic": topic, "partition": strconv.Itoa(partition), "partitionCount": strconv.Itoa(l.count),
+	}
+	return refusal(ReasonTopicNotFound, metadata,
+		"cannot use partition %d: the last partition of topic %q is %d", partition, topic, l.count-1)
 }
 
 // partitionName is the name by which requests address one partition.

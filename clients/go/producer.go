@@ -32,8 +32,8 @@ type batch struct {
 // sequence number. That leads to two rules:
 //
 //  1. A batch that may have been appended is retried only under its original number.
-//  2. If such a batch is given up, its number is not used again, because the lost attempt may still arrive. The producer
-//     closes its epoch instead, and opening the next one fences that attempt.
+//  2. If such a batch is given up, its number is not used again, because the lost attempt may still arrive. The
+//     producer closes its epoch instead, and opening the next one fences that attempt.
 type producer struct {
 	client  *Client
 	topic   string
@@ -73,7 +73,8 @@ func (p *producer) request(b *batch, ahead int) *pb.ProduceRequest {
 		Producer: &pb.Producer{Id: p.id, Epoch: p.epoch, Sequence: p.sequence + uint64(ahead)},
 	}
 	if c := b.entries[0].conditional; c != nil {
-		request.ExpectedNextOffset, request.UnchangedKeys, request.UnchangedSince = c.nextOffset, c.unchangedKeys, c.unchangedSince
+		request.ExpectedNextOffset = c.nextOffset
+		request.UnchangedKeys, request.UnchangedSince = c.unchangedKeys, c.unchangedSince
 		if c.topicID != 0 {
 			request.TopicId = c.topicID
 		}
@@ -86,7 +87,8 @@ func (p *producer) request(b *batch, ahead int) *pb.ProduceRequest {
 		for record := range e.records {
 			records = protowire.AppendBytes(protowire.AppendTag(records, number, protowire.BytesType), record.bytes)
 			if o := record.options; o != nil {
-				request.RecordOptions = append(request.RecordOptions, &pb.RecordOptions{Index: index, Id: o.Id, Due: o.Due})
+				options := &pb.RecordOptions{Index: index, Id: o.Id, Due: o.Due}
+				request.RecordOptions = append(request.RecordOptions, options)
 			}
 			index++
 		}
@@ -136,7 +138,10 @@ func (p *producer) deliver(b *batch, givesUp func(*Error) bool) (*pb.ProduceResp
 		if err := p.open(b.deadline); err != nil {
 			return err
 		}
-		c := &call{method: "LogService/Produce", leaderOf: p.topic, end: b.deadline, request: p.request(b, 0), response: response}
+		c := &call{
+			method: "LogService/Produce", leaderOf: p.topic, end: b.deadline,
+			request: p.request(b, 0), response: response,
+		}
 		if err := p.client.transport.once(p.client.life, c); err != nil {
 			b.mayBeAppended = b.mayBeAppended || err.MayBeDone
 			return err
@@ -151,7 +156,8 @@ func (p *producer) deliver(b *batch, givesUp func(*Error) bool) (*pb.ProduceResp
 	if b.mayBeAppended {
 		p.isOpen = false
 	}
-	// The server recognizes a retry before it checks conditions, so a failed condition proves that no attempt succeeded.
+	// The server recognizes a retry before it checks conditions, so a failed condition proves that no attempt
+	// succeeded.
 	return nil, err.withOutcome(b.mayBeAppended && !err.Reason.isFailedCondition())
 }
 
@@ -190,7 +196,7 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 	c := &call{method: "LogService/ProduceStream", leaderOf: p.topic, end: deadline}
 	// No attempt has appended this many batches at the end of the round.
 	rejected := len(round)
-	err := t.attempt(p.client.life, c, size, func(ctx context.Context, stub *stub, header http.Header) (_ http.Header, err error) {
+	send := func(ctx context.Context, stub *stub, header http.Header) (_ http.Header, err error) {
 		count := len(round)
 		defer func() {
 			if wire, ok := errors.AsType[*connect.Error](err); ok && connect.IsWireError(err) {
@@ -229,7 +235,8 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 			if err != nil {
 				return nil, err
 			}
-			for _, acknowledgement := range response.Acknowledgements[:min(len(response.Acknowledgements), len(round))] {
+			acknowledgements := response.Acknowledgements[:min(len(response.Acknowledgements), len(round))]
+			for _, acknowledgement := range acknowledgements {
 				if err := p.appended(acknowledgement); err != nil {
 					return nil, err
 				}
@@ -237,7 +244,8 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 				round = round[1:]
 			}
 		}
-	})
+	}
+	err := t.attempt(p.client.life, c, size, send)
 	if err == nil || err.MayBeDone {
 		rejected = 0
 	} else if rejected >= len(round) {
@@ -255,7 +263,8 @@ func (p *producer) streamRequest(b *batch, ahead int) *pb.ProduceStreamRequest {
 	return &pb.ProduceStreamRequest{Batches: []*pb.ProduceRequest{p.request(b, ahead)}}
 }
 
-// countRejected returns how many batches at the end of rest were certainly not appended by a stream that ended with err.
+// countRejected returns how many batches at the end of rest were certainly not appended by a stream that ended with
+// err.
 func (p *producer) countRejected(err *Error, acknowledged int, rest []*batch) int {
 	if rejectsBatch(err, acknowledged) {
 		return len(rest)

@@ -247,7 +247,8 @@ func (r *reading) startAtCursor(ctx context.Context, c *cursor) *Error {
 
 func (r *reading) replaced() *Error {
 	return refusal(ReasonTopicReplaced, map[string]string{"topic": r.name},
-		"cannot resume the read of topic %q: the cursor belongs to another topic, or to an earlier one of this name", r.name)
+		"cannot resume the read of topic %q: the cursor belongs to another topic, or to an earlier one of this name",
+		r.name)
 }
 
 func (r *reading) addFeeds(c *cursor, only int) {
@@ -342,7 +343,8 @@ func (r *reading) findLast(ctx context.Context, count int) *Error {
 	}
 	r.mark.base.positions = starts
 	for at, f := range r.feeds {
-		f.request.Start, f.request.CleanOffset = r.resume(f.request.Topic, r.mark.base, at).Start, starts[at].cleanOffset
+		f.request.Start = r.resume(f.request.Topic, r.mark.base, at).Start
+		f.request.CleanOffset = starts[at].cleanOffset
 		if r.follows {
 			f.end = nil
 		}

@@ -117,7 +117,8 @@ func (r *Record) encode() (encoded []byte, options *pb.RecordOptions, _ *Error) 
 	switch {
 	// The server counts UTF-16 code units, and would reject the other records of the batch too.
 	case !utf8.ValidString(r.ID) || len(r.ID) > idCharactersMax && len(utf16.Encode([]rune(r.ID))) > idCharactersMax:
-		return nil, nil, invalid("an ID must be valid UTF-8 of at most %d characters, counted in UTF-16 code units", idCharactersMax)
+		return nil, nil, invalid("an ID must be valid UTF-8 of at most %d characters, counted in UTF-16 code units",
+			idCharactersMax)
 	case r.Delay < 0:
 		return nil, nil, invalid("cannot use the negative delay %v", r.Delay)
 	case r.Delay > 0 && !r.NotBefore.IsZero():
@@ -150,7 +151,8 @@ func (r *Record) appendOtherFields(encoded []byte) ([]byte, *Error) {
 			continue
 		}
 		if strings.HasPrefix(header.Name, reservedPrefix) {
-			return nil, invalid("cannot use the header %q: names that start with %q are reserved", header.Name, reservedPrefix)
+			return nil, invalid("cannot use the header %q: names that start with %q are reserved",
+				header.Name, reservedPrefix)
 		}
 		encoded := &pb.Header{Name: header.Name, Value: header.Value}
 		if r.read.isNull(position, header) {

@@ -23,8 +23,8 @@ const (
 //
 //  1. FindReadyPartitions queues a turn for each partition that may have records. It is called when the worker is idle,
 //     and otherwise every refreshTime, so that a busy partition does not hide the others.
-//  2. A turn waits for one of the worker's slots. It then receives and works until a Receive is empty, or until turnTime
-//     has passed and another partition waits.
+//  2. A turn waits for one of the worker's slots. It then receives and works until a Receive is empty, or until
+//     turnTime has passed and another partition waits.
 //  3. A full delivery queues another turn. So one partition can occupy all slots, and several share them in rotation.
 //  4. A Receive without a response after stallTime gives up its slot, so that a partition without a leader holds up no
 //     other.
@@ -51,7 +51,10 @@ type scheduled struct {
 }
 
 func runPartitions(w *worker, count, concurrency int) {
-	s := &scheduler{worker: w, slots: make(chan struct{}, concurrency), idle: make(chan struct{}, 1), partitions: make([]scheduled, count)}
+	s := &scheduler{
+		worker: w, slots: make(chan struct{}, concurrency), idle: make(chan struct{}, 1),
+		partitions: make([]scheduled, count),
+	}
 	defer s.turns.Wait()
 	retrier := &retrier{client: w.client, isPatient: true, isReached: true}
 	type outage struct {
@@ -63,9 +66,11 @@ func runPartitions(w *worker, count, concurrency int) {
 	for wait := time.Duration(0); w.ctx.Err() == nil; wait = pollTime {
 		var response pb.FindReadyPartitionsResponse
 		request := &pb.FindReadyPartitionsRequest{Topic: w.topic.name, Group: w.name, Wait: durationpb.New(wait)}
-		err := retrier.do(w.ctx, &call{method: "GroupService/FindReadyPartitions", wait: wait, request: request, response: &response})
+		c := &call{method: "GroupService/FindReadyPartitions", wait: wait, request: request, response: &response}
+		err := retrier.do(w.ctx, c)
 		if err == nil && int(response.PartitionCount) != count {
-			err = refusal(ReasonTopicReplaced, map[string]string{"topic": w.topic.name}, "topic %q was deleted and created again", w.topic.name)
+			err = refusal(ReasonTopicReplaced, map[string]string{"topic": w.topic.name},
+				"topic %q was deleted and created again", w.topic.name)
 		}
 		if err != nil {
 			w.fail(err)

@@ -116,8 +116,8 @@ func decodeTopicSettings(s *pb.TopicSettings) TopicSettings {
 	}
 }
 
-// GroupSettings holds the settings of a consumer group. A nil field selects the default, or in an update leaves the setting
-// unchanged. Set a field with new, as in Lease: new(time.Minute).
+// GroupSettings holds the settings of a consumer group. A nil field selects the default, or in an update leaves the
+// setting unchanged. Set a field with new, as in Lease: new(time.Minute).
 type GroupSettings struct {
 	// Lease is how long a member that has died keeps its records.
 	Lease *time.Duration

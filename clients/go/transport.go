@@ -72,7 +72,8 @@ func parseServers(servers string, needsTLS bool) ([]string, *Error) {
 		// The text is not quoted, because it may contain a password.
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" ||
 			u.User != nil || u.RawQuery != "" || u.ForceQuery || u.Fragment != "" {
-			return nil, invalid("cannot use server %d of the list: expected a URL such as http://127.0.0.1:8400", len(urls)+1)
+			return nil, invalid("cannot use server %d of the list: expected a URL such as http://127.0.0.1:8400",
+				len(urls)+1)
 		}
 		if needsTLS && u.Scheme != "https" {
 			return nil, invalid("cannot use %s with a TLS configuration: expected https://", u)
@@ -163,19 +164,23 @@ func (t *transport) Do(request *http.Request) (*http.Response, error) {
 		t.isHTTP1.Store(true)
 	}
 	status, kind := response.StatusCode, response.Header.Get("Content-Type")
-	if status == http.StatusOK && strings.HasSuffix(kind, "proto") || status >= 400 && strings.HasPrefix(kind, "application/json") {
+	isResult := status == http.StatusOK && strings.HasSuffix(kind, "proto")
+	isError := status >= 400 && strings.HasPrefix(kind, "application/json")
+	if isResult || isError {
 		return response, nil
 	}
 	response.Body.Close()
 	mayPass := status >= 500 || status == http.StatusTooManyRequests
 	return nil, &Error{
 		Code: "unavailable", Retryable: mayPass, MayBeDone: mayPass,
-		Message:  fmt.Sprintf("cannot call %s: the response (HTTP %d) is not from a proglog server", request.URL.Host, status),
+		Message: fmt.Sprintf("cannot call %s: the response (HTTP %d) is not from a proglog server",
+			request.URL.Host, status),
 		Metadata: map[string]string{"httpStatus": strconv.Itoa(status)},
 	}
 }
 
-// frame is an encoded message. With it, a request is encoded once for all attempts, and one stub type serves all methods.
+// frame is an encoded message. With it, a request is encoded once for all attempts, and one stub type serves all
+// methods.
 type frame []byte
 
 type frameCodec struct{}
@@ -238,7 +243,9 @@ func (t *transport) attempt(ctx context.Context, c *call, size int, send exchang
 }
 
 // attemptAt calls one server. watched is ctx, or a child that also ends when the server falls silent.
-func (t *transport) attemptAt(ctx, watched context.Context, server, id string, c *call, size int, send exchange) (http.Header, *Error) {
+func (t *transport) attemptAt(
+	ctx, watched context.Context, server, id string, c *call, size int, send exchange,
+) (http.Header, *Error) {
 	if ctx.Err() != nil {
 		return nil, contextError(ctx, false)
 	}
@@ -288,7 +295,9 @@ func (t *transport) attemptAt(ctx, watched context.Context, server, id string, c
 			failure.Retryable = failure.Retryable || err == nil && token != usedToken
 		}
 		// The server learns the caller's deadline, and may notice it first.
-		if deadline, ok := ctx.Deadline(); ok && failure.Code == "deadline_exceeded" && time.Until(deadline) < 10*time.Millisecond {
+		deadline, hasDeadline := ctx.Deadline()
+		isAtDeadline := hasDeadline && time.Until(deadline) < 10*time.Millisecond
+		if isAtDeadline && failure.Code == "deadline_exceeded" {
 			failure.cause = context.DeadlineExceeded
 		}
 		return nil, failure

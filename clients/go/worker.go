@@ -53,8 +53,9 @@ func (d Delivery) IdempotencyKey() string {
 // Handler processes one record. Returning nil acknowledges it. After an error or a panic, the record is retried after a
 // delay, and dead-lettered after the last attempt. See also [RetryAfter] and [DeadLetter].
 //
-// ctx has the values of the context of [Group.Run], but does not end with it. It ends with the cause [ErrLeaseLost] when
-// another member may have received the record, for example after a long network outage. The handler should then stop.
+// ctx has the values of the context of [Group.Run], but does not end with it. It ends with the cause [ErrLeaseLost]
+// when another member may have received the record, for example after a long network outage. The handler should then
+// stop.
 type Handler func(ctx context.Context, delivery Delivery) error
 
 type retryAfter time.Duration
@@ -175,7 +176,10 @@ func (w *worker) warn(message string, args ...any) {
 }
 
 func (w *worker) newMember(topic string, partition, number int) *member {
-	return &member{worker: w, topic: topic, partition: partition, id: w.id + "-" + strconv.Itoa(number), retrier: w.client.retrier(true)}
+	return &member{
+		worker: w, topic: topic, partition: partition, id: w.id + "-" + strconv.Itoa(number),
+		retrier: w.client.retrier(true),
+	}
 }
 
 func (w *worker) runMember(m *member) {
@@ -201,7 +205,8 @@ func (w *worker) attempt(ctx context.Context, delivery Delivery) (result outcome
 			if !hasReturned {
 				value := recover()
 				result = outcomeOf(fmt.Errorf("panic: %v", value))
-				w.warn("the handler panicked", "partition", delivery.Partition, "offset", delivery.Offset, "panic", value, "stack", string(debug.Stack()))
+				w.warn("the handler panicked", "partition", delivery.Partition, "offset", delivery.Offset,
+					"panic", value, "stack", string(debug.Stack()))
 			}
 		}()
 		result = outcomeOf(w.handle(ctx, delivery))

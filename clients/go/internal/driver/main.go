@@ -112,7 +112,8 @@ func (r *request) connect() (err error) {
 	c.token.Store(r.Token)
 	options := []proglog.Option{proglog.WithLogger(slog.New(slog.DiscardHandler))}
 	if r.IsTokenFunction {
-		options = append(options, proglog.WithTokenFunc(func(context.Context) (string, error) { return *c.token.Load(), nil }))
+		currentToken := func(context.Context) (string, error) { return *c.token.Load(), nil }
+		options = append(options, proglog.WithTokenFunc(currentToken))
 	} else if r.Token != nil {
 		options = append(options, proglog.WithToken(*r.Token))
 	}
@@ -126,7 +127,8 @@ func (r *request) connect() (err error) {
 	if string(r.Direct) == "false" {
 		options = append(options, proglog.WithoutDirectCalls())
 	} else if json.Unmarshal(r.Direct, &trusted) == nil && trusted != nil {
-		options = append(options, proglog.WithTrustedLeaders(func(url string) bool { return slices.Contains(trusted, url) }))
+		isTrusted := func(url string) bool { return slices.Contains(trusted, url) }
+		options = append(options, proglog.WithTrustedLeaders(isTrusted))
 	}
 	if r.TLS != nil {
 		authority, err := os.ReadFile(r.TLS.CAFile)

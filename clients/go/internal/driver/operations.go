@@ -35,7 +35,9 @@ func duration(ms *int64) *time.Duration {
 
 func (n newRecord) record() proglog.Record {
 	value := n.Value + strings.Repeat(".", max(0, n.Size-len(n.Value)))
-	record := proglog.Record{Key: []byte(n.Key), Value: []byte(value), ID: n.ID, Delay: *duration(&n.DelayMs), Tombstone: n.IsDeletion}
+	record := proglog.Record{
+		Key: []byte(n.Key), Value: []byte(value), ID: n.ID, Delay: *duration(&n.DelayMs), Tombstone: n.IsDeletion,
+	}
 	if n.NotBeforeMs != nil {
 		record.NotBefore = time.UnixMilli(*n.NotBeforeMs)
 	}
@@ -186,7 +188,9 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 			options.CreateAt = new(r.position())
 		}
 		return object{}, topic.Group(r.Group).Run(ctx, func(ctx context.Context, d proglog.Delivery) error {
-			reply, err := r.ask(ctx, object{"record": describeRecord(d.StoredRecord), "attempt": d.Attempt, "idempotencyKey": d.IdempotencyKey()})
+			reply, err := r.ask(ctx, object{
+				"record": describeRecord(d.StoredRecord), "attempt": d.Attempt, "idempotencyKey": d.IdempotencyKey(),
+			})
 			if err == nil && reply.RetryAfterMs != nil {
 				return proglog.RetryAfter(*duration(reply.RetryAfterMs))
 			}
@@ -221,10 +225,15 @@ func (r *request) read(ctx context.Context, topic *proglog.Topic) (count int, _ 
 func (r *request) administer(ctx context.Context, topic *proglog.Topic) (_ object, err error) {
 	s, group := r.Settings, topic.Group(r.Group)
 	ofTopic := proglog.TopicSettings{
-		Partitions: s.Partitions, RetentionAge: duration(s.RetentionAgeMs), MaxRecordBytes: s.MaxRecordBytes, Compaction: s.Compaction,
-		Partitioning: map[string]proglog.Partitioning{"key": proglog.PartitionByKey, "client": proglog.PartitionByClient}[s.Partitioning],
+		Partitions: s.Partitions, RetentionAge: duration(s.RetentionAgeMs),
+		MaxRecordBytes: s.MaxRecordBytes, Compaction: s.Compaction,
+		Partitioning: map[string]proglog.Partitioning{
+			"key": proglog.PartitionByKey, "client": proglog.PartitionByClient,
+		}[s.Partitioning],
 	}
-	ofGroup := proglog.GroupSettings{Lease: duration(s.LeaseMs), MaxAttempts: s.MaxAttempts, RetryDelay: duration(s.RetryDelayMs)}
+	ofGroup := proglog.GroupSettings{
+		Lease: duration(s.LeaseMs), MaxAttempts: s.MaxAttempts, RetryDelay: duration(s.RetryDelayMs),
+	}
 	switch r.Op + r.IfExists {
 	case "createTopicfail":
 		_, err = topic.Create(ctx, ofTopic)
@@ -259,8 +268,8 @@ func (r *request) administer(ctx context.Context, topic *proglog.Topic) (_ objec
 		}
 		e := info.Effective
 		return object{
-			"leaseMs": e.Lease.Milliseconds(), "maxAttempts": e.MaxAttempts, "retryDelayMs": e.RetryDelay.Milliseconds(),
-			"lag": info.Lag, "deadLetters": info.DeadLetters,
+			"leaseMs": e.Lease.Milliseconds(), "maxAttempts": e.MaxAttempts,
+			"retryDelayMs": e.RetryDelay.Milliseconds(), "lag": info.Lag, "deadLetters": info.DeadLetters,
 		}, nil
 	default:
 		err = errors.New("unknown operation: " + r.Op)

@@ -1,12 +1,12 @@
 """Batches the appends to a topic, and distributes them over its partitions.
 
-    any thread --> inbox --> a lane for each partition in use, with its own producer
+    any thread --> inbox --> a queue for each partition in use, with its own producer
                      ^                |
                      +----------------+   records without a key that a partition could not take,
                                           and all records if the topic was replaced
 
-The records of a key stay in order because they take one lane. After a replacement, nothing leaves
-the inbox until every old lane has returned its records.
+The records of a key stay in order because they take one queue. After a replacement, nothing leaves
+the inbox until every old queue has returned its records.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Appender:
         self.line = Line()
         """The program's tasks that wait for room."""
         self._loop = loop
-        self._lanes: dict[int, _Lane] = {}
+        self._queues: dict[int, _PartitionQueue] = {}
         self._producers: dict[str, Producer] = {}
         self._turn = random.randrange(2**30)
         self._returned: list[Append] = []
@@ -174,8 +174,8 @@ class Appender:
 
     def has_other(self, layout: Layout, partition: int) -> bool:
         """Whether a partition besides this one can probably take records."""
-        others = (lane for number, lane in self._lanes.items() if number != partition)
-        return len(self._lanes) < layout.count or any(lane.is_healthy for lane in others)
+        others = (queue for number, queue in self._queues.items() if number != partition)
+        return len(self._queues) < layout.count or any(queue.is_healthy for queue in others)
 
     def _producer_of(self, name: str) -> Producer:
         if name not in self._producers:
@@ -205,11 +205,11 @@ class Appender:
     async def _route(self) -> None:
         waiting: list[Append] = []
         while True:
-            if self.layout is None and self._lanes:
-                for lane in list(self._lanes.values()):
-                    if lane.task is not None:
-                        await lane.task
-                self._lanes.clear()
+            if self.layout is None and self._queues:
+                for queue in list(self._queues.values()):
+                    if queue.task is not None:
+                        await queue.task
+                self._queues.clear()
                 # Another server may still report the layout that has just been refused.
                 await asyncio.sleep(0.05)
             with OUTCOMES:
@@ -262,24 +262,25 @@ class Appender:
                 partition = spread = self._next(layout) if spread is None else spread
             by_partition.setdefault(partition, []).append(append)
         for partition, records in by_partition.items():
-            lane = self._lanes.get(partition)
-            if lane is None:
+            queue = self._queues.get(partition)
+            if queue is None:
                 producer = self._producer_of(layout.name(partition))
-                lane = self._lanes[partition] = _Lane(self, layout, partition, producer)
+                queue = self._queues[partition] = _PartitionQueue(self, layout, partition, producer)
             is_tight = layout.count > 1 and self._pending_bytes > PENDING_BYTES_MAX * 3 // 4
-            if is_tight and lane.is_down and lane.producer.failure and lane.task is not None:
+            is_stuck = queue.is_down and queue.task is not None
+            if is_tight and is_stuck and queue.producer.failure:
                 # The other partitions need the rest of the buffer.
-                lane.fail(records, with_outcome(lane.producer.failure, False))
+                queue.fail(records, with_outcome(queue.producer.failure, False))
             else:
-                lane.add(records)
+                queue.add(records)
         return True
 
     def _next(self, layout: Layout) -> int:
         """Take the partitions in turn, except those that do not work."""
         for _ in range(layout.count + 1):
             self._turn = (self._turn + 1) % layout.count
-            lane = self._lanes.get(self._turn)
-            if lane is None or lane.is_healthy:
+            queue = self._queues.get(self._turn)
+            if queue is None or queue.is_healthy:
                 break
         return self._turn
 
@@ -307,7 +308,7 @@ def _as_log_error(failure: Exception) -> LogError:
     return error
 
 
-class _Lane:
+class _PartitionQueue:
     """The appends to one partition."""
 
     def __init__(self, owner: Appender, layout: Layout, partition: int, producer: Producer) -> None:
@@ -382,16 +383,14 @@ class _Lane:
             if dropped and not batch:
                 break
             size += append.size - OVERHEAD_BYTES
+            is_conditional = append.if_next_offset is not None
+            is_apart = not -spread <= deadline - first <= spread
             if not batch:
                 first = deadline
-            elif (
-                size > _BATCH_BYTES_MAX
-                or append.if_next_offset is not None
-                or not -spread <= deadline - first <= spread
-            ):
+            elif size > _BATCH_BYTES_MAX or is_conditional or is_apart:
                 break
             batch.append(waiting.popleft())
-            if append.if_next_offset is not None:
+            if is_conditional:
                 break
         if dropped:
             late = timed_out(f"Cannot append: the record was not sent within {timeout} s")

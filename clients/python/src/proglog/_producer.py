@@ -120,7 +120,8 @@ class Producer:
                     if is_forgotten:
                         self._epoch = None
                     delay = backoff.next()
-                    if monotonic() + delay > deadline or not (error.is_retryable or is_forgotten):
+                    is_late = monotonic() + delay > deadline
+                    if is_late or not (error.is_retryable or is_forgotten):
                         # The server recognizes a retry before it checks conditions, so a conflict
                         # proves that no attempt has succeeded.
                         may_be_done = is_unknown and error.reason not in IS_FAILED_CONDITION
