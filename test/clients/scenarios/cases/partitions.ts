@@ -13,7 +13,9 @@ const partitionOf = (key = "") => partitionOfKey(new TextEncoder().encode(key), 
 const KEYS = ["a", "ab", "abc", "abcd", "abcde", "ü", "ключ", "✓", "order-17"];
 const APART = KEYS.find((key) => partitionOf(key) !== partitionOf("a"));
 
-const UNAVAILABLE = { isRetryable: true, mayBeDone: false, metadata: { partition: "1" } };
+/** Its outcome is unknown if the deadline has interrupted an attempt. */
+const TIMED_OUT = { kind: "log", isRetryable: true };
+const REFUSED = { isRetryable: true, mayBeDone: false, metadata: { partition: "1" } };
 
 const createdAgain = (settings: TopicSettings): Step[] => [
   { admin: "deleteTopic", args: ["$topic"] },
@@ -202,18 +204,19 @@ export const PARTITIONS: readonly Scenario[] = [
     steps: [
       { op: "append", record: { value: "first" }, partition: 1, repeats: true },
       { proxy: "refuse" },
-      { op: "append", record: { value: "timed out" }, partition: 1, error: UNAVAILABLE },
+      { op: "append", record: { value: "timed out" }, partition: 1, error: TIMED_OUT },
       {
         repeat: [
           // This is more than three quarters of the buffer.
           { op: "append", record: { value: "", size: 49 * 2 ** 20 }, partition: 1, start: "large" },
           { pauseMs: 300 },
-          { op: "append", record: { value: "refused" }, partition: 1, error: UNAVAILABLE },
+          { op: "append", record: { value: "refused" }, partition: 1, error: REFUSED },
           // An append that had waited in the queue would have failed after the large one.
           { pauseMs: 200 },
           { pending: "large" },
         ],
       },
+      { finish: "large", error: TIMED_OUT },
     ],
   },
   {
