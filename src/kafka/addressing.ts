@@ -30,7 +30,7 @@ export function kafkaClusterId(clusterId: string): string {
 }
 
 /**
- * The name of a topic, with its ID if this server knows it. A name that does not exist is not refused here, so that the
+ * Finds a topic. One that this server does not know gets the ID 0 and one partition. A name that does not exist is not refused here, so that the
  * caller is authorized before it learns that. IDs are easy to guess, so that of a topic on which the caller has no grant
  * counts as unknown.
  * @throws the refusal of the call; UNKNOWN_TOPIC_ID; UNKNOWN_TOPIC_OR_PARTITION for a name that no topic can have
@@ -41,7 +41,8 @@ export function resolveTopic(
 ) {
   if (refusal !== undefined) throw refusal;
   if (topicId === NO_UUID) {
-    if (name !== null && isTopicName(name)) return service.kafka.findTopic(name) ?? { name };
+    if (name !== null && isTopicName(name))
+      return service.kafka.findTopic(name) ?? { name, id: 0, partitionCount: 1 };
     const message = "Cannot use the topic: its name is not valid";
     throw new KafkaError("UNKNOWN_TOPIC_OR_PARTITION", "TOPIC_NAME_INVALID", message);
   }
@@ -62,7 +63,7 @@ export function resolvePartition(
   index: number,
 ): Required<Pick<TopicRequest, "topic" | "topicId">> {
   const found = resolveTopic(call, reference);
-  const { id: topicId, partitionCount } = "id" in found ? found : { id: 0, partitionCount: 1 };
+  const { id: topicId, partitionCount } = found;
   if (index === 0 && partitionCount === 1) return { topic: found.name, topicId };
   const isValid = index >= 0 && index < partitionCount;
   // No topic has a partition with this number.

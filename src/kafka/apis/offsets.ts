@@ -178,7 +178,7 @@ function distinctTopics(topics: NonNullable<GroupFetch["topics"]>, call: KafkaCa
 function findTopic(reference: TopicReference, call: KafkaCall) {
   try {
     const topic = resolveTopic(call, reference);
-    const isById = (reference.topicId ?? NO_UUID) !== NO_UUID && "id" in topic;
+    const isById = (reference.topicId ?? NO_UUID) !== NO_UUID;
     return { errorCode: 0, found: { topic: topic.name, topicId: isById ? topic.id : undefined } };
   } catch (thrown) {
     return { errorCode: codeOf(thrown, call), found: undefined };

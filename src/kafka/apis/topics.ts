@@ -96,7 +96,7 @@ async function deleteTopics(request: DeleteTopicsRequest, call: KafkaCall, optio
       throw new KafkaError("INVALID_REQUEST", "FIELD_INVALID", message);
     }
     const found = resolveTopic(call, item);
-    const target = { topic: found.name, topicId: isById && "id" in found ? found.id : 0 };
+    const target = { topic: found.name, topicId: isById ? found.id : 0 };
     try {
       await change(call, "DeleteTopics", (nested) =>
         nested.run(DELETE_TOPIC, target, (to) => options.remoteTopics.delete(to, target)),
