@@ -20,23 +20,22 @@ import {
   RECORD_VALUE_NUMBER,
   RECORD_VALUE_TAG,
 } from "../gen/fields.ts";
+import {
+  field,
+  LENGTH_DELIMITED,
+  readField,
+  readTag,
+  skipContent,
+  VARINT,
+  varintValue,
+} from "./record-fields.ts";
 
 /**
  * `proglog.v1.Record` as bytes. Binary calls pass records from the client to the
  * disk and back without decoding them; what is checked here is what every decoder,
  * in any language, must be able to read later. Unknown fields are kept as they are.
- *
- * Every record of every batch comes through here, so nothing is made for a field:
- * what is found beside the place where a field ends stands in {@link found}.
  */
 
-const VARINT = 0;
-const FIXED64 = 1;
-const LENGTH_DELIMITED = 2;
-const FIXED32 = 5;
-
-/** A varint of 64 bits: 9 bytes of 7 bits, and one bit in the tenth. */
-const VARINT_BYTES_MAX = 10;
 /** A tag is a varint of 32 bits. */
 const TAG_BYTES_MAX = 5;
 const FIELD_NUMBER_MAX = 2 ** 29 - 1;
@@ -52,9 +51,6 @@ const SERVER_HEADER_BYTES_MAX = 48;
 
 /** The fault of a record that is valid once {@link dropServerHeaders} has been applied, unless it has another one. */
 export const HAS_SERVER_HEADER = "it has a header that only the server can set";
-
-/** Results of the last read: the value of a tag or length; where a field's content begins. */
-const found = { value: 0, start: 0 };
 
 /**
  * What is wrong with the record in [start, end), a noun phrase; undefined when it is a whole,
@@ -92,13 +88,11 @@ export function recordInvalid(recordNumber: number, fault: string): ProglogError
 export function valueOfRecord(bytes: Uint8Array, start = 0, end = bytes.length): Uint8Array {
   let valueStart = start;
   let valueEnd = start;
-  // This is `eachField` without a closure, because it runs for every record that a stream returns.
   for (let at = start; at >= 0 && at < end; ) {
-    const content = readSmall(bytes, at, end);
-    const tag = found.value;
-    at = content < 0 ? -1 : skipField(bytes, content, end, tag & 7);
+    at = readField(bytes, at, end);
+    const { tag } = field;
     if (tag !== RECORD_VALUE_TAG || at < 0) continue;
-    valueStart = found.start;
+    valueStart = field.start;
     valueEnd = at;
   }
   return bytes.subarray(valueStart, valueEnd);
@@ -108,8 +102,7 @@ export function valueOfRecord(bytes: Uint8Array, start = 0, end = bytes.length):
 export function isTombstone(bytes: Uint8Array): boolean {
   let isSet = false;
   eachField(bytes, (tag, start, end) => {
-    if (tag === RECORD_DELETION_TAG)
-      isSet = bytes.subarray(start, end).some((byte) => (byte & 127) > 0);
+    if (tag === RECORD_DELETION_TAG) isSet = varintValue(bytes, start, end) !== 0;
   });
   return isSet;
 }
@@ -147,19 +140,18 @@ export function headerOf(
   end = bytes.length,
 ): Uint8Array | undefined {
   for (let at = start; at >= 0 && at < end; ) {
-    const content = readSmall(bytes, at, end);
-    const tag = found.value;
-    at = content < 0 ? -1 : skipField(bytes, content, end, tag & 7);
+    at = readField(bytes, at, end);
+    const { tag } = field;
     if (tag !== RECORD_HEADERS_TAG || at < 0) continue;
-    const nameAt = found.start + 2;
+    const nameAt = field.start + 2;
     const valueAt = nameAt + name.length;
     if (valueAt >= at || bytes[nameAt - 2] !== HEADER_NAME_TAG) continue;
     if (bytes[nameAt - 1] !== name.length || bytes[valueAt] !== HEADER_VALUE_TAG) continue;
     let same = 0;
     while (same < name.length && bytes[nameAt + same] === name[same]) same += 1;
     if (same < name.length) continue;
-    const valueEnd = skipField(bytes, valueAt + 1, at, LENGTH_DELIMITED);
-    if (valueEnd >= 0) return bytes.subarray(found.start, valueEnd);
+    const valueEnd = skipContent(bytes, valueAt + 1, at, LENGTH_DELIMITED);
+    if (valueEnd >= 0) return bytes.subarray(field.start, valueEnd);
   }
   return undefined;
 }
@@ -281,11 +273,10 @@ function eachField(
   visit: (tag: number, start: number, end: number) => void,
 ): void {
   for (let at = 0; at < bytes.length; ) {
-    const content = readSmall(bytes, at, bytes.length);
-    const tag = found.value;
-    at = content < 0 ? -1 : skipField(bytes, content, bytes.length, tag & 7);
+    at = readField(bytes, at, bytes.length);
+    const { tag } = field;
     if (at < 0) return; // not a valid record: its reader reports the error
-    visit(tag, found.start, at);
+    visit(tag, field.start, at);
   }
 }
 
@@ -297,21 +288,21 @@ function findFault(
   kind: "record" | "header",
 ): string | undefined {
   for (let at = start; at < end; ) {
-    const content = readSmall(bytes, at, end);
+    const content = readTag(bytes, at, end);
     if (content < 0 || content - at > TAG_BYTES_MAX) return "it has a malformed field tag";
-    const number = Math.floor(found.value / 8);
-    const wireType = found.value % 8;
+    const number = Math.floor(field.tag / 8);
+    const wireType = field.tag % 8;
     if (number < 1 || number > FIELD_NUMBER_MAX) return "it has an invalid field number";
     if ((wireTypeOf(kind, number) ?? wireType) !== wireType) {
       return `field ${number} of a ${kind} has the wrong wire type`;
     }
-    at = skipField(bytes, content, end, wireType);
+    at = skipContent(bytes, content, end, wireType);
     if (at < 0) return `field ${number} of a ${kind} is malformed or truncated`;
     let fault: string | undefined;
     if (kind === "record" && number === RECORD_HEADERS_NUMBER) {
-      fault = findFault(bytes, found.start, at, "header");
+      fault = findFault(bytes, field.start, at, "header");
     } else if (kind === "header" && number === HEADER_NAME_NUMBER) {
-      fault = findNameFault(bytes, found.start, at);
+      fault = findNameFault(bytes, field.start, at);
     }
     if (fault !== undefined) return fault;
   }
@@ -373,41 +364,4 @@ function startsWithReserved(bytes: Uint8Array, start: number, end: number): bool
     if (bytes[start + at] !== RESERVED_HEADER_PREFIX.charCodeAt(at)) return false;
   }
   return true;
-}
-
-/** Sets `found.start`. @returns the place after the field whose tag ended at `at`; -1 when it is broken */
-function skipField(bytes: Uint8Array, at: number, end: number, wireType: number): number {
-  let start = at;
-  let next = -1; // groups and undefined wire types
-  if (wireType === LENGTH_DELIMITED) {
-    start = readSmall(bytes, at, end);
-    if (start >= 0 && found.value <= end - start) next = start + found.value;
-  } else if (wireType === VARINT) next = skipVarint(bytes, at, end);
-  else if (wireType === FIXED64) next = at + 8;
-  else if (wireType === FIXED32) next = at + 4;
-  found.start = start;
-  return next > end ? -1 : next;
-}
-
-/** @returns the place after the varint at `at`, or -1 when it is not one of 64 bits. */
-function skipVarint(bytes: Uint8Array, at: number, end: number): number {
-  for (let next = at; next < end && next < at + VARINT_BYTES_MAX; next += 1) {
-    const byte = bytes[next]!;
-    if (byte < 128) return next === at + VARINT_BYTES_MAX - 1 && byte > 1 ? -1 : next + 1;
-  }
-  return -1;
-}
-
-/**
- * Reads a tag or length into `found.value`; one of 2^32 or more is as good as any that is too large.
- * @returns the place after it, or -1
- */
-function readSmall(bytes: Uint8Array, at: number, end: number): number {
-  const next = skipVarint(bytes, at, end);
-  let value = 0;
-  for (let place = next - 1; place >= at; place -= 1) {
-    value = value * 128 + (bytes[place]! & 127);
-  }
-  found.value = value;
-  return next;
 }

@@ -23,6 +23,9 @@ export interface RecordKey {
  * Finds the key of the serialized `proglog.v1.Record` from `start` to `end`. In protobuf the last occurrence of a
  * field counts, so all fields are passed. Hot: called for every applied record of topics that are read by key.
  *
+ * It does not use `readField`, because replicated state depends on the exact result: a valid record with a tag or a length
+ * that is padded to more than 8 bytes has no key here, in every version.
+ *
  * @returns false when it has no key, or is no valid message
  */
 export function findKey(bytes: Uint8Array, start: number, end: number, result: RecordKey): boolean {
