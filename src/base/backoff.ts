@@ -3,6 +3,9 @@ import type { Random } from "./environment.ts";
 /** The randomness that a {@link Backoff} needs. A simulation seeds it. */
 export type JitterSource = Pick<Random, "safeInteger">;
 
+/** Makes every delay its nominal value, for retries that do not compete with those of other processes. */
+export const NO_JITTER: JitterSource = { safeInteger: () => 2 ** 52 };
+
 /** The shortest and the longest nominal delay of the clients. */
 const DELAY_MS_MIN = 100;
 const DELAY_MS_MAX = 2_000;

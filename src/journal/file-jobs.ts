@@ -1,3 +1,4 @@
+import { Backoff, NO_JITTER } from "../base/backoff.ts";
 import { isFatal, isNoSpace, platformCode } from "../base/errors.ts";
 import { Serial } from "../base/serial.ts";
 import type { JournalSettings } from "./types.ts";
@@ -26,7 +27,7 @@ export class FileJobs {
   /** What found no room last; undefined while there is room. */
   #outOfSpace: FileJob | undefined;
   #cancelRetry = () => {};
-  #retryMs = RETRY_MS_MIN;
+  readonly #backoff = new Backoff(NO_JITTER, RETRY_MS_MIN, RETRY_MS_MAX);
   #isWarned = false;
   /** No job will run any more. */
   isStopped = false;
@@ -94,7 +95,7 @@ export class FileJobs {
     if (this.isStopped) return false;
     try {
       await job();
-      this.#retryMs = RETRY_MS_MIN;
+      this.#backoff.reset();
       this.#isWarned = false;
       return true;
     } catch (error) {
@@ -112,8 +113,7 @@ export class FileJobs {
       }
       this.#outOfSpace = job;
       this.#cancelRetry();
-      this.#cancelRetry = clock.schedule(this.#retryMs, () => this.retry());
-      this.#retryMs = Math.min(RETRY_MS_MAX, this.#retryMs * 2);
+      this.#cancelRetry = clock.schedule(this.#backoff.nextDelayMs(), () => this.retry());
       return false;
     }
   }

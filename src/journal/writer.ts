@@ -1,3 +1,4 @@
+import { Backoff, NO_JITTER } from "../base/backoff.ts";
 import { Histogram } from "../base/environment.ts";
 import { assertShared, isNoSpace, type ProglogError, platformCode } from "../base/errors.ts";
 import { diskFailed, diskFull } from "../storage/errors.ts";
@@ -302,11 +303,9 @@ export class JournalWriter {
   /** Repeats a write at the same position for as long as the disk is full. @throws any other error */
   async #writeAgain(flush: Flush, isSynced: boolean, firstError: unknown): Promise<void> {
     let error = firstError;
-    for (
-      let delayMs = RETRY_MS_MIN;
-      isNoSpace(error);
-      delayMs = Math.min(RETRY_MS_MAX, delayMs * 2)
-    ) {
+    const backoff = new Backoff(NO_JITTER, RETRY_MS_MIN, RETRY_MS_MAX);
+    while (isNoSpace(error)) {
+      const delayMs = backoff.nextDelayMs();
       this.#refuseWaiting();
       if (!(await this.#spendReserve())) {
         if (!this.#isClosing) await this.#waitForRetry(delayMs);
@@ -330,23 +329,27 @@ export class JournalWriter {
    */
   async #spendReserve(): Promise<boolean> {
     if (!(await this.#options.reserve?.spend())) return false;
-    if (!this.#isReserveSpent) this.#refillAfter(RETRY_MS_MAX);
+    if (!this.#isReserveSpent)
+      this.#refillLater(new Backoff(NO_JITTER, RETRY_MS_MAX, REFILL_MS_MAX));
     this.#isReserveSpent = true;
     return true;
   }
 
-  #refillAfter(delayMs: number): void {
+  #refillLater(backoff: Backoff): void {
     const { reserve, clock } = this.#options;
     const refill = async () => {
       if (this.#isClosing || this.failure !== undefined) return;
       if (this.#inFlight !== undefined || !(await reserve?.fill())) {
-        this.#refillAfter(Math.min(REFILL_MS_MAX, delayMs * 2));
+        this.#refillLater(backoff);
         return;
       }
       this.#isReserveSpent = false;
       if (!this.files.isOutOfSpace) this.onRoom();
     };
-    clock.schedule(delayMs, () => void refill().catch((error: unknown) => this.fail(error)));
+    clock.schedule(
+      backoff.nextDelayMs(),
+      () => void refill().catch((error: unknown) => this.fail(error)),
+    );
   }
 
   #waitForRetry(delayMs: number): Promise<void> {

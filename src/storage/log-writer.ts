@@ -1,3 +1,4 @@
+import { Backoff, NO_JITTER } from "../base/backoff.ts";
 import { isFatal, isNoSpace, ProglogError } from "../base/errors.ts";
 import { KIB, MIB, type Offset } from "../base/units.ts";
 import { diskFailed, diskFull } from "./errors.ts";
@@ -140,7 +141,7 @@ export class LogWriter {
   /** Repeats `work` until there is space for it, and its files can be opened. Any other rejection is a failure. */
   async withSpace<T>(what: string, work: () => Promise<T>): Promise<T> {
     const { logger } = this.#options;
-    let delayMs = RETRY_DELAY_MS_MIN;
+    const backoff = new Backoff(NO_JITTER, RETRY_DELAY_MS_MIN, RETRY_DELAY_MS_MAX);
     for (let attempt = 1; ; attempt += 1) {
       this.refuse();
       try {
@@ -159,9 +160,8 @@ export class LogWriter {
         }
       }
       this.#retrying += 1;
-      await this.#pause(delayMs);
+      await this.#pause(backoff.nextDelayMs());
       this.#retrying -= 1;
-      delayMs = Math.min(RETRY_DELAY_MS_MAX, delayMs * 2);
     }
   }
 

@@ -1,3 +1,4 @@
+import { Backoff, NO_JITTER } from "../../base/backoff.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { hasReason, messageOf, ProglogError } from "../../base/errors.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
@@ -313,7 +314,7 @@ export async function joinCluster(
   signal: AbortSignal,
 ): Promise<JoinAnswer> {
   const { peers, clock, logger } = context;
-  let pauseMs = PAUSE_MS_MIN;
+  const backoff = new Backoff(NO_JITTER, PAUSE_MS_MIN, PAUSE_MS_MAX);
   for (let round = 0; ; round += 1) {
     let why = "no address is known";
     const queue = [...addresses()];
@@ -343,8 +344,7 @@ export async function joinCluster(
     if (round % JOIN_ROUNDS_PER_LINE === 0) {
       logger.info("Waiting to join the cluster", { why });
     }
-    await pauseUnlessAborted(clock, pauseMs, signal);
-    pauseMs = Math.min(PAUSE_MS_MAX, pauseMs * 2);
+    await pauseUnlessAborted(clock, backoff.nextDelayMs(), signal);
   }
 }
 

@@ -1,4 +1,5 @@
 import { AbortSource } from "../../base/abortable.ts";
+import { Backoff, NO_JITTER } from "../../base/backoff.ts";
 import type { Clock, Logger, Random } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import type { NetworkedNode } from "../../cluster/peers/peers.ts";
@@ -221,8 +222,8 @@ class PeerStream {
   /** Aborted to end the stream, or the dial. */
   #caller = new AbortSource();
   #cancelTimer = () => {};
-  /** Times that the stream broke since the last sign of the peer. */
-  #lossCount = 0;
+  /** Grows with each loss since the last sign of the peer. Its jitter is added later, and only shortens a pause. */
+  readonly #backoff: Backoff;
   #heardMs = 0;
   /** Checks since an unanswered ping; 0: there is none. */
   #unansweredChecks = 0;
@@ -232,6 +233,7 @@ class PeerStream {
     this.#link = link;
     this.#name = name;
     this.#context = context;
+    this.#backoff = new Backoff(NO_JITTER, limits.backoffMsMin, limits.backoffMsMax);
     this.queue =
       name === "control"
         ? new SendQueue(limits.controlQueueBytesMax, limits.controlWindowBytes, limits)
@@ -252,7 +254,7 @@ class PeerStream {
 
   /** Ends the pause after a loss. The next one is the shortest: a peer that has moved is about to tell its address. */
   forgetLosses(): void {
-    this.#lossCount = 0;
+    this.#backoff.reset();
     if (this.#state !== "waiting") return;
     this.#cancelTimer();
     this.#dial();
@@ -295,7 +297,7 @@ class PeerStream {
         const receivedBytes = this.#link.onResponse(this.#name, message);
         this.#heardMs = clock.monotonicMs();
         this.#unansweredChecks = 0;
-        this.#lossCount = 0;
+        this.#backoff.reset();
         if (!this.queue.received(receivedBytes)) {
           throw new ProglogError("PROTOCOL_UNKNOWN", "Cannot read the response from the peer");
         }
@@ -338,10 +340,8 @@ class PeerStream {
   }
 
   #lose(error: ProglogError): void {
-    const { backoffMsMax, backoffMsMin } = this.#context.limits;
     this.#rest("waiting");
-    const backoffMs = Math.min(backoffMsMax, backoffMsMin * 2 ** this.#lossCount);
-    this.#lossCount += 1;
+    const backoffMs = this.#backoff.nextDelayMs();
     const part = this.#context.random.safeInteger() / Number.MAX_SAFE_INTEGER;
     this.#schedule(backoffMs * (1 - part / 2), () => this.#dial());
     this.#link.onLost(this.#name, error);

@@ -1,4 +1,5 @@
 import { AbortSource, onAbort } from "../../base/abortable.ts";
+import { Backoff, NO_JITTER } from "../../base/backoff.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
 import type {
   ClusterView,
@@ -64,7 +65,7 @@ export class LeaderSearch {
   /** Term of the leader that was tried last. */
   #term = 0;
   #waitedMs = 0;
-  #pauseMs = PAUSE_MS_MIN;
+  readonly #backoff = new Backoff(NO_JITTER, PAUSE_MS_MIN, PAUSE_MS_MAX);
 
   /**
    * @param isWrite the call changes something: then it is not repeated when its outcome is unknown
@@ -196,9 +197,7 @@ export class LeaderSearch {
 
   /** Waits for a change, but not for long: the same attempt may succeed later although no change is seen. */
   async #pause(cause: unknown): Promise<void> {
-    const pauseMs = this.#pauseMs;
-    this.#pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX);
-    await this.#wait(pauseMs, cause);
+    await this.#wait(this.#backoff.nextDelayMs(), cause);
   }
 
   /**
