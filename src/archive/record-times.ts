@@ -1,3 +1,4 @@
+import { elementAt } from "../base/errors.ts";
 import { type LostRange, type PartReader, readSlices, type Slice } from "./slices.ts";
 
 /** Searches archived records by their append times. */
@@ -22,7 +23,7 @@ export class RecordTimes {
     for await (const { block, first, end } of this.read(slices, skipped, limit)) {
       for (const [at, offset] of block.offsets.entries()) {
         if (offset < first || offset >= Math.min(end, lateOffset)) continue;
-        if ((block.appendTimesUs[at] ?? 0) > untilUs) lateOffset = offset;
+        if (elementAt(block.appendTimesUs, at) > untilUs) lateOffset = offset;
         else endOffset = offset + 1;
       }
       if (lateOffset < limit) break;
@@ -70,7 +71,8 @@ export class RecordTimes {
   async firstRecord(slices: readonly Slice[], from: number, to: number) {
     for await (const { block, first, end } of this.read(slices, from, to)) {
       const at = block.offsets.findIndex((offset) => offset >= first && offset < end);
-      if (at >= 0) return { offset: block.offsets[at] ?? 0, timeUs: block.appendTimesUs[at] ?? 0 };
+      if (at >= 0)
+        return { offset: elementAt(block.offsets, at), timeUs: elementAt(block.appendTimesUs, at) };
     }
     return undefined;
   }

@@ -1,6 +1,7 @@
 /* Sends the records of one topic or partition to the target of a restore, and has them checked (`restore-check.ts`). */
 
 import { EMPTY_BYTES } from "../base/bytes.ts";
+import { elementAt } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { sliceBlock } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
@@ -205,9 +206,14 @@ export class RecordTransfer {
     const low = offsets.findIndex((offset) => offset >= first);
     const high = offsets.findLastIndex((offset) => offset < end);
     if (low < 0 || high < low) return;
-    const { firstTimeUs = appendTimesUs[low] ?? 0, bytes = 0 } = this.#extent ?? {};
-    const added = (ends[high] ?? 0) - (starts[low] ?? 0) + (high - low + 1) * OVERHEAD_BYTES;
-    this.#extent = { firstTimeUs, lastTimeUs: appendTimesUs[high] ?? 0, bytes: bytes + added };
+    const { firstTimeUs = elementAt(appendTimesUs, low), bytes = 0 } = this.#extent ?? {};
+    const added =
+      elementAt(ends, high) - elementAt(starts, low) + (high - low + 1) * OVERHEAD_BYTES;
+    this.#extent = {
+      firstTimeUs,
+      lastTimeUs: elementAt(appendTimesUs, high),
+      bytes: bytes + added,
+    };
   }
 
   async #sendRest(expected: ExpectedRecords, hasExactEnd: boolean): Promise<void> {

@@ -1,4 +1,5 @@
 import { bytesEqual } from "../base/bytes.ts";
+import { elementAt } from "../base/errors.ts";
 import { decodeBlock, type RecordBlock } from "../storage/record-block.ts";
 import { type ArchivedPart, unlessDamaged } from "./heads.ts";
 import type { TopicArchive } from "./topic-archive.ts";
@@ -37,12 +38,12 @@ export async function findReplaced(
     const present = await lastBlockOf(source, Math.max(part.first, startOffset), part.end);
     if (present === undefined) continue;
     const positions = new Map<number, number>();
-    for (let at = 0; at < present.count; at += 1) positions.set(present.offsets[at] ?? 0, at);
+    for (let at = 0; at < present.count; at += 1) positions.set(elementAt(present.offsets, at), at);
     for (const bytes of ((await unlessDamaged(archive.readPart(part))) ?? []).toReversed()) {
       const archived = decodeBlock(bytes);
       if (archived.endOffset <= present.firstOffset) break;
       for (let at = archived.count - 1; at >= 0; at -= 1) {
-        const offset = archived.offsets[at] ?? 0;
+        const offset = elementAt(archived.offsets, at);
         const presentAt = positions.get(offset);
         if (presentAt === undefined) continue;
         return isSameRecord(present, presentAt, archived, at) ? undefined : offset;

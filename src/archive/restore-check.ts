@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 /*
  * Compares the records that the target of a restore stores with those of the archive (ADR 63).
  *
@@ -72,7 +73,7 @@ export class ExpectedRecords {
     if (first > this.#endOffset || end <= this.#endOffset) return;
     if (this.#bytes >= RANGE_BYTES || end - this.#firstOffset > SUMMED_OFFSETS_MAX) this.close();
     for (let at = 0; at < block.count; at += 1) {
-      const offset = block.offsets[at] ?? 0;
+      const offset = block.offsets[at]!;
       if (offset < this.#endOffset || offset >= end) continue;
       this.#skipTo(offset);
       const checksum = checksumOfRecord(block, at);
@@ -151,7 +152,7 @@ export async function compareAvailable(
   let removableEnd = 0;
   for await (const { block, first, end } of archived) {
     for (let at = 0; at < block.count; at += 1) {
-      const offset = block.offsets[at] ?? 0;
+      const offset = block.offsets[at]!;
       if (offset < first || offset >= end) continue;
       if (offset >= cursor.loadedEnd) await cursor.load(offset);
       const checksum = cursor.checksumAt(offset);

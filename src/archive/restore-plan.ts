@@ -1,4 +1,4 @@
-import { hasReason, ProglogError } from "../base/errors.ts";
+import { elementAt, hasReason, ProglogError } from "../base/errors.ts";
 import { printTime } from "../base/units.ts";
 import { type CompactedRange, firstRemoved, orderOf } from "./compacted-ranges.ts";
 import {
@@ -294,7 +294,7 @@ export class RestorePlanner {
     const found = direction < 0 ? sequences.slice(0, later).reverse() : sequences.slice(later);
     // Every step doubles the distance: each attempt may have to read parts.
     for (let at = 0; at < found.length; at = 2 * at + 1) {
-      const timeUs = (await this.#find(found[at] ?? 0)).head?.state?.timeUs;
+      const timeUs = (await this.#find(elementAt(found, at))).head?.state?.timeUs;
       if (timeUs !== undefined && (await this.#isExact(timeUs))) return timeUs;
     }
     const isLeft = direction > 0 && this.newestUs > atUs;
@@ -349,7 +349,7 @@ export class RestorePlanner {
     let [low, high] = [0, sequences.length];
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
-      const sequence = sequences[middle] ?? 0;
+      const sequence = elementAt(sequences, middle);
       const { head, damage } = await this.#find(sequence);
       if (damage !== undefined) damaged.set(sequence, damage);
       const backup = head && backupOf(head);

@@ -1,7 +1,7 @@
 /* Reads ranges of offsets from the parts of an archived topic. */
 
 import { EMPTY_BYTES } from "../base/bytes.ts";
-import { hasReason, type ProglogError } from "../base/errors.ts";
+import { elementAt, hasReason, type ProglogError } from "../base/errors.ts";
 import {
   BLOCK_OFFSETS_MAX,
   decodeBlock,
@@ -93,7 +93,7 @@ export function gapEndOf({ block, first, end }: SlicedBlock): number {
   if (block.count === block.endOffset - block.firstOffset) return 0;
   let next = end;
   for (let at = block.count - 1; at >= 0 && next > first; at -= 1) {
-    const offset = block.offsets[at] ?? 0;
+    const offset = elementAt(block.offsets, at);
     if (offset < next - 1) break;
     if (offset < end) next = offset;
   }

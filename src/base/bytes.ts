@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 /** Thrown by an encoder for a value that its field cannot hold. Nothing may be written or sent then. */
 export class UnfitValueError extends Error {
   override readonly name = "UnfitValueError";
@@ -73,13 +74,13 @@ export function writeU64(view: DataView, at: number, value: number): void {
  * an integer, and its calls are not always compiled away on Bun.
  */
 export function readU32(bytes: Uint8Array, at: number): number {
-  const low = (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8) | ((bytes[at + 2] ?? 0) << 16);
-  return (low | ((bytes[at + 3] ?? 0) << 24)) >>> 0;
+  const low = bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16);
+  return (low | (bytes[at + 3]! << 24)) >>> 0;
 }
 
 /** As {@link readU32}, of 48 bits. */
 export function readU48(bytes: Uint8Array, at: number): number {
-  return readU32(bytes, at) + (((bytes[at + 5] ?? 0) << 8) | (bytes[at + 4] ?? 0)) * 2 ** 32;
+  return readU32(bytes, at) + ((bytes[at + 5]! << 8) | bytes[at + 4]!) * 2 ** 32;
 }
 
 /** Writes an unsigned 32-bit little-endian integer; of a larger integer the low 32 bits. */
@@ -297,7 +298,7 @@ export class ByteReader {
   }
 
   u8(): number {
-    return this.#bytes[this.#take(1)] ?? 0;
+    return this.#bytes[this.#take(1)]!;
   }
 
   u32(): number {

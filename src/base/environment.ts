@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 /** Buckets for durations in seconds, from a fast disk's sync to a call that times out. */
 const DURATION_LIMITS: readonly number[] = [
   0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10,
@@ -19,15 +20,15 @@ export class Histogram {
   add(value: number): void {
     const { counts, limits } = this;
     let bucket = 0;
-    while (bucket < limits.length && value > (limits[bucket] ?? 0)) bucket += 1;
-    counts[bucket] = (counts[bucket] ?? 0) + 1;
+    while (bucket < limits.length && value > limits[bucket]!) bucket += 1;
+    counts[bucket] = counts[bucket]! + 1;
     this.sum += value;
   }
 
   /** Adds all values of a histogram with the same limits. */
   addAll({ counts, sum }: Histogram): void {
     for (const [bucket, count] of counts.entries()) {
-      this.counts[bucket] = (this.counts[bucket] ?? 0) + count;
+      this.counts[bucket] = this.counts[bucket]! + count;
     }
     this.sum += sum;
   }

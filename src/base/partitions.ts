@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 /**
  * How a partitioned topic names its partitions and assigns records to them (ADR 57). Servers and clients share this
  * file, because they must agree on both.
@@ -108,13 +109,13 @@ function murmur2(bytes: Uint8Array, start: number, end: number): number {
   let hash = KAFKA_SEED ^ (end - start);
   let at = start;
   for (; at + 4 <= end; at += 4) {
-    const low = (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8);
-    const high = (bytes[at + 2] ?? 0) | ((bytes[at + 3] ?? 0) << 8);
+    const low = bytes[at]! | (bytes[at + 1]! << 8);
+    const high = bytes[at + 2]! | (bytes[at + 3]! << 8);
     const word = Math.imul(low | (high << 16), MULTIPLIER);
     hash = Math.imul(hash, MULTIPLIER) ^ Math.imul(word ^ (word >>> 24), MULTIPLIER);
   }
   if (at < end) {
-    for (let shift = 0; at < end; at += 1, shift += 8) hash ^= (bytes[at] ?? 0) << shift;
+    for (let shift = 0; at < end; at += 1, shift += 8) hash ^= bytes[at]! << shift;
     hash = Math.imul(hash, MULTIPLIER);
   }
   hash = Math.imul(hash ^ (hash >>> 13), MULTIPLIER);

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 /** A host, an IPv6 address without its brackets, and a port. */
 export interface HostPort {
   readonly host: string;
@@ -153,18 +154,18 @@ function editDistance(left: string, right: string): number {
     for (let column = 1; column <= right.length; column += 1) {
       const isSame = left[row - 1] === right[column - 1];
       let cost = Math.min(
-        (last[column] ?? 0) + 1,
-        (current[column - 1] ?? 0) + 1,
-        (last[column - 1] ?? 0) + (isSame ? 0 : 1),
+        last[column]! + 1,
+        current[column - 1]! + 1,
+        last[column - 1]! + (isSame ? 0 : 1),
       );
       const isSwap = left[row - 1] === right[column - 2] && left[row - 2] === right[column - 1];
       if (row > 1 && column > 1 && isSwap) {
-        cost = Math.min(cost, (beforeLast[column - 2] ?? 0) + 1);
+        cost = Math.min(cost, beforeLast[column - 2]! + 1);
       }
       current.push(cost);
     }
     beforeLast = last;
     last = current;
   }
-  return last[right.length] ?? 0;
+  return last[right.length]!;
 }

@@ -21,7 +21,7 @@ const STEP_PARTITIONS = 12;
 const SHARE_MAX = 10;
 
 /** One partition of the list. Its window may have read beyond the offsets that are listed. */
-interface Lane {
+interface Source {
   readonly partition: number;
   readonly window: RecordWindow;
   isOpen: boolean;
@@ -39,13 +39,13 @@ function rankOf(timeUs: bigint, partition = 0): Rank {
   return (timeUs << 16n) + BigInt(partition);
 }
 
-const olderRank = ({ window, partition }: Lane) => rankOf(window.olderUs, partition);
-const newerRank = ({ window, partition }: Lane) => rankOf(window.newerUs, partition);
+const olderRank = ({ window, partition }: Source) => rankOf(window.olderUs, partition);
+const newerRank = ({ window, partition }: Source) => rankOf(window.newerUs, partition);
 const rankOfRecord = (record: ListedRecord) => rankOf(record.appendTimeUnixUs, record.partition);
 const compare = (left: Rank, right: Rank) => (left < right ? -1 : Number(left > right));
 
-const holdsOlder = ({ window, from }: Lane) => (window.records[0]?.offset ?? from) < from;
-const holdsNewer = ({ window, to }: Lane) => (window.records.at(-1)?.offset ?? -1n) >= to;
+const holdsOlder = ({ window, from }: Source) => (window.records[0]?.offset ?? from) < from;
+const holdsNewer = ({ window, to }: Source) => (window.records.at(-1)?.offset ?? -1n) >= to;
 
 /**
  * A part of a partitioned topic in memory, that grows at both ends. Each partition keeps its order, and between
@@ -56,7 +56,7 @@ export class MergedWindow {
   records: readonly ListedRecord[] = [];
   readonly #topics: Client<typeof TopicService>;
   readonly #layout: Layout;
-  readonly #lanes: readonly Lane[];
+  readonly #sources: readonly Source[];
   #place: Place = "end";
 
   constructor(
@@ -67,27 +67,27 @@ export class MergedWindow {
   ) {
     this.#topics = topics;
     this.#layout = layout;
-    this.#lanes = Array.from({ length: layout.partitionCount }, (_, partition) => {
+    this.#sources = Array.from({ length: layout.partitionCount }, (_, partition) => {
       const window = new RecordWindow(log, topics, partitionName(layout.name, partition), filter);
       return { partition, window, isOpen: false, from: 0n, to: 0n, error: undefined };
     });
   }
 
   get hasOlder(): boolean {
-    return this.#readable.some((lane) => lane.window.hasOlder || holdsOlder(lane));
+    return this.#readable.some((source) => source.window.hasOlder || holdsOlder(source));
   }
 
   get isAtEnd(): boolean {
-    return this.#readable.every((lane) => lane.window.isAtEnd && !holdsNewer(lane));
+    return this.#readable.every((source) => source.window.isAtEnd && !holdsNewer(source));
   }
 
   get skipped(): bigint {
-    return this.#lanes.reduce((sum, { window }) => sum + window.skipped, 0n);
+    return this.#sources.reduce((sum, { window }) => sum + window.skipped, 0n);
   }
 
   /** The number of offsets that were searched. */
   get searchedCount(): bigint {
-    return this.#lanes.reduce(
+    return this.#sources.reduce(
       (sum, { window }) => sum + window.searchedTo - window.searchedFrom,
       0n,
     );
@@ -95,20 +95,20 @@ export class MergedWindow {
 
   /** The partitions whose records the list may lack, and why. */
   get missing(): readonly { readonly partition: number; readonly error: string }[] {
-    return this.#lanes.flatMap(({ partition, error }) =>
+    return this.#sources.flatMap(({ partition, error }) =>
       error === undefined ? [] : { partition, error },
     );
   }
 
-  get #readable(): Lane[] {
-    return this.#lanes.filter(({ error }) => error === undefined);
+  get #readable(): Source[] {
+    return this.#sources.filter(({ error }) => error === undefined);
   }
 
   /** Begins at a place, which must not be an offset. */
   async open(place: Place, signal: AbortSignal): Promise<void> {
     this.#place = place;
     const statuses = await this.#readStatuses(signal);
-    await this.#each(this.#readable, signal, (lane) => this.#open(lane, statuses, signal));
+    await this.#each(this.#readable, signal, (source) => this.#open(source, statuses, signal));
   }
 
   /** Reads the partitions that may have the next older records. */
@@ -117,13 +117,13 @@ export class MergedWindow {
       this.#readable
         .filter(({ window }) => window.hasOlder)
         .sort((left, right) => compare(olderRank(right), olderRank(left)));
-    const lanes = unread().filter((lane) => !holdsOlder(lane));
+    const sources = unread().filter((source) => !holdsOlder(source));
     const share = Math.min(SHARE_MAX, unread().length);
-    await this.#each(lanes.slice(0, STEP_PARTITIONS), signal, ({ window }) =>
+    await this.#each(sources.slice(0, STEP_PARTITIONS), signal, ({ window }) =>
       window.older(signal, share),
     );
     const [next] = unread();
-    for (const lane of this.#readable) listOlder(lane, next && olderRank(next));
+    for (const source of this.#readable) listOlder(source, next && olderRank(next));
     this.#merge(true);
   }
 
@@ -141,13 +141,15 @@ export class MergedWindow {
         .filter(({ window }) => !window.isAtEnd)
         .sort((left, right) => compare(newerRank(left), newerRank(right)));
     const all = unread();
-    const lanes = isFollowing ? all : all.filter((lane) => !holdsNewer(lane));
+    const sources = isFollowing ? all : all.filter((source) => !holdsNewer(source));
     const share = Math.min(SHARE_MAX, all.length);
-    await this.#each(isFollowing ? lanes : lanes.slice(0, STEP_PARTITIONS), signal, ({ window }) =>
-      window.newer(signal, isFollowing, share),
+    await this.#each(
+      isFollowing ? sources : sources.slice(0, STEP_PARTITIONS),
+      signal,
+      ({ window }) => window.newer(signal, isFollowing, share),
     );
     const [next] = isFollowing ? [] : unread();
-    for (const lane of this.#readable) listNewer(lane, next && newerRank(next));
+    for (const source of this.#readable) listNewer(source, next && newerRank(next));
     this.#merge(false);
   }
 
@@ -159,12 +161,12 @@ export class MergedWindow {
 
   /** The cursor from which a reader continues after a listed record. */
   cursorAfter(record: ListedRecord): string {
-    const offsets = this.#lanes.map((lane) => (lane.isOpen ? lane.from : undefined));
+    const offsets = this.#sources.map((source) => (source.isOpen ? source.from : undefined));
     for (const one of this.records) {
       offsets[one.partition ?? 0] = one.offset + 1n;
       if (one === record) break;
     }
-    const positions = this.#lanes.map(({ partition, window }) => {
+    const positions = this.#sources.map(({ partition, window }) => {
       const offset = offsets[partition];
       if (offset === undefined) return undefined;
       return { offset: Number(offset), cleanOffset: Number(window.cleanOffset) };
@@ -178,21 +180,21 @@ export class MergedWindow {
     const { name, id } = this.#layout;
     const { topic, partitions } = await readTopic(this.#topics, name, signal);
     if (topic?.id !== id) throw new Error(`The topic "${name}" was deleted and created again.`);
-    for (const lane of marksUnknown ? this.#lanes : []) {
-      const { status, error } = partitions[lane.partition] ?? {};
-      if (status === undefined) lane.error = error || "Its status is unknown";
+    for (const source of marksUnknown ? this.#sources : []) {
+      const { status, error } = partitions[source.partition] ?? {};
+      if (status === undefined) source.error = error || "Its status is unknown";
     }
     return partitions.map(({ status }) => status);
   }
 
   async #open(
-    lane: Lane,
+    source: Source,
     statuses: readonly (TopicStatus | undefined)[],
     signal: AbortSignal,
   ): Promise<void> {
-    const { window, partition } = lane;
+    const { window, partition } = source;
     await window.open(placeInPartition(this.#place, partition), signal, statuses[partition]);
-    Object.assign(lane, { isOpen: true, from: window.searchedTo, to: window.searchedTo });
+    Object.assign(source, { isOpen: true, from: window.searchedTo, to: window.searchedTo });
   }
 
   /** Reads a page of each missing partition that has a status. It stays missing until it covers the list. */
@@ -204,37 +206,37 @@ export class MergedWindow {
     const [first, last] = [this.records[0], this.records.at(-1)].map(
       (record) => record && rankOfRecord(record),
     );
-    const lanes = this.#lanes.filter(
-      (lane) => lane.error !== undefined && statuses[lane.partition],
+    const sources = this.#sources.filter(
+      (source) => source.error !== undefined && statuses[source.partition],
     );
-    const share = Math.min(SHARE_MAX, lanes.length);
-    await this.#each(lanes, signal, async (lane) => {
-      const { window } = lane;
-      if (!lane.isOpen) await this.#open(lane, statuses, signal);
-      window.highWatermark = statuses[lane.partition]?.nextOffset ?? window.highWatermark;
-      const lacksOlder = () => first !== undefined && window.hasOlder && olderRank(lane) >= first;
+    const share = Math.min(SHARE_MAX, sources.length);
+    await this.#each(sources, signal, async (source) => {
+      const { window } = source;
+      if (!source.isOpen) await this.#open(source, statuses, signal);
+      window.highWatermark = statuses[source.partition]?.nextOffset ?? window.highWatermark;
+      const lacksOlder = () => first !== undefined && window.hasOlder && olderRank(source) >= first;
       const lacksNewer = () =>
-        last !== undefined && !isFollowing && !window.isAtEnd && newerRank(lane) <= last;
+        last !== undefined && !isFollowing && !window.isAtEnd && newerRank(source) <= last;
       if (lacksOlder()) await window.older(signal, share);
       if (lacksNewer()) await window.newer(signal, false, share);
-      if (first !== undefined) listOlder(lane, first);
-      if (last !== undefined) listNewer(lane, last);
-      lane.error = lacksOlder() || lacksNewer() ? "Its records are still being read" : undefined;
+      if (first !== undefined) listOlder(source, first);
+      if (last !== undefined) listNewer(source, last);
+      source.error = lacksOlder() || lacksNewer() ? "Its records are still being read" : undefined;
     });
   }
 
   /** A partition that fails becomes missing, and does not stop the others. */
   async #each(
-    lanes: readonly Lane[],
+    sources: readonly Source[],
     signal: AbortSignal,
-    read: (lane: Lane) => Promise<void>,
+    read: (source: Source) => Promise<void>,
   ): Promise<void> {
-    await askEach(lanes, async (lane) => {
+    await askEach(sources, async (source) => {
       try {
-        await read(lane);
+        await read(source);
       } catch (thrown) {
         signal.throwIfAborted();
-        lane.error = ConnectError.from(thrown).rawMessage;
+        source.error = ConnectError.from(thrown).rawMessage;
       }
     });
   }
@@ -243,8 +245,8 @@ export class MergedWindow {
   #merge(isOlder: boolean): void {
     const listed: { readonly record: ListedRecord; readonly rank: Rank }[] = [];
     const ahead = new Budget();
-    for (const lane of this.#lanes) {
-      const { window, from, to } = lane;
+    for (const source of this.#sources) {
+      const { window, from, to } = source;
       let rank = -1n;
       for (const record of window.records) {
         if (record.offset < from || record.offset >= to) {
@@ -261,14 +263,14 @@ export class MergedWindow {
     const merged = listed.sort((a, b) => compare(a.rank, b.rank)).map(({ record }) => record);
     const kept = new Budget();
     for (const record of isOlder ? merged : merged.toReversed()) {
-      const lane = kept.isSpent ? this.#lanes[record.partition ?? 0] : undefined;
-      if (lane === undefined) kept.take(record);
-      else if (isOlder && record.offset < lane.to) {
-        lane.to = record.offset;
-        lane.window.keep(0n, lane.to);
-      } else if (!isOlder && record.offset >= lane.from) {
-        lane.from = record.offset + 1n;
-        lane.window.keep(lane.from, undefined);
+      const source = kept.isSpent ? this.#sources[record.partition ?? 0] : undefined;
+      if (source === undefined) kept.take(record);
+      else if (isOlder && record.offset < source.to) {
+        source.to = record.offset;
+        source.window.keep(0n, source.to);
+      } else if (!isOlder && record.offset >= source.from) {
+        source.from = record.offset + 1n;
+        source.window.keep(source.from, undefined);
       }
     }
     this.records = isOlder ? merged.slice(0, kept.count) : merged.slice(-kept.count);
@@ -291,20 +293,20 @@ class Budget {
 }
 
 /** Lists the records that were read backwards, down to a rank. Undefined lists all. */
-function listOlder(lane: Lane, least: Rank | undefined): void {
-  const { records } = lane.window;
-  for (let at = records.findLastIndex(({ offset }) => offset < lane.from); at >= 0; at -= 1) {
+function listOlder(source: Source, least: Rank | undefined): void {
+  const { records } = source.window;
+  for (let at = records.findLastIndex(({ offset }) => offset < source.from); at >= 0; at -= 1) {
     const record = records[at];
     if (record === undefined || (least !== undefined && rankOfRecord(record) < least)) return;
-    lane.from = record.offset;
+    source.from = record.offset;
   }
 }
 
 /** Lists the records that were read forwards, up to a rank. Undefined lists all. */
-function listNewer(lane: Lane, most: Rank | undefined): void {
-  for (const record of lane.window.records) {
-    if (record.offset < lane.to) continue;
+function listNewer(source: Source, most: Rank | undefined): void {
+  for (const record of source.window.records) {
+    if (record.offset < source.to) continue;
     if (most !== undefined && rankOfRecord(record) > most) return;
-    lane.to = record.offset + 1n;
+    source.to = record.offset + 1n;
   }
 }

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { crc32 as zlibCrc32 } from "node:zlib";
 import { IS_BUN } from "./runtime.ts";
 
@@ -35,48 +36,43 @@ export function crc32Range(bytes: Uint8Array, start: number, end: number, seed =
   let at = start;
   for (; at + 16 <= end; at += 16) {
     crc =
-      (T15[(bytes[at] ?? 0) ^ (crc & 255)] ?? 0) ^
-      (T14[(bytes[at + 1] ?? 0) ^ ((crc >>> 8) & 255)] ?? 0) ^
-      (T13[(bytes[at + 2] ?? 0) ^ ((crc >>> 16) & 255)] ?? 0) ^
-      (T12[(bytes[at + 3] ?? 0) ^ (crc >>> 24)] ?? 0) ^
-      (T11[bytes[at + 4] ?? 0] ?? 0) ^
-      (T10[bytes[at + 5] ?? 0] ?? 0) ^
-      (T9[bytes[at + 6] ?? 0] ?? 0) ^
-      (T8[bytes[at + 7] ?? 0] ?? 0) ^
+      T15[bytes[at]! ^ (crc & 255)]! ^
+      T14[bytes[at + 1]! ^ ((crc >>> 8) & 255)]! ^
+      T13[bytes[at + 2]! ^ ((crc >>> 16) & 255)]! ^
+      T12[bytes[at + 3]! ^ (crc >>> 24)]! ^
+      T11[bytes[at + 4]!]! ^
+      T10[bytes[at + 5]!]! ^
+      T9[bytes[at + 6]!]! ^
+      T8[bytes[at + 7]!]! ^
       ofLastEight(bytes, at + 8);
   }
   if (at + 8 <= end) {
     crc =
-      (T7[(bytes[at] ?? 0) ^ (crc & 255)] ?? 0) ^
-      (T6[(bytes[at + 1] ?? 0) ^ ((crc >>> 8) & 255)] ?? 0) ^
-      (T5[(bytes[at + 2] ?? 0) ^ ((crc >>> 16) & 255)] ?? 0) ^
-      (T4[(bytes[at + 3] ?? 0) ^ (crc >>> 24)] ?? 0) ^
+      T7[bytes[at]! ^ (crc & 255)]! ^
+      T6[bytes[at + 1]! ^ ((crc >>> 8) & 255)]! ^
+      T5[bytes[at + 2]! ^ ((crc >>> 16) & 255)]! ^
+      T4[bytes[at + 3]! ^ (crc >>> 24)]! ^
       ofLastFour(bytes, at + 4);
     at += 8;
   }
   for (; at < end; at += 1) {
-    crc = (T0[((bytes[at] ?? 0) ^ crc) & 255] ?? 0) ^ (crc >>> 8);
+    crc = T0[(bytes[at]! ^ crc) & 255]! ^ (crc >>> 8);
   }
   return ~crc >>> 0;
 }
 
 function ofLastEight(bytes: Uint8Array, at: number): number {
   return (
-    (T7[bytes[at] ?? 0] ?? 0) ^
-    (T6[bytes[at + 1] ?? 0] ?? 0) ^
-    (T5[bytes[at + 2] ?? 0] ?? 0) ^
-    (T4[bytes[at + 3] ?? 0] ?? 0) ^
+    T7[bytes[at]!]! ^
+    T6[bytes[at + 1]!]! ^
+    T5[bytes[at + 2]!]! ^
+    T4[bytes[at + 3]!]! ^
     ofLastFour(bytes, at + 4)
   );
 }
 
 function ofLastFour(bytes: Uint8Array, at: number): number {
-  return (
-    (T3[bytes[at] ?? 0] ?? 0) ^
-    (T2[bytes[at + 1] ?? 0] ?? 0) ^
-    (T1[bytes[at + 2] ?? 0] ?? 0) ^
-    (T0[bytes[at + 3] ?? 0] ?? 0)
-  );
+  return T3[bytes[at]!]! ^ T2[bytes[at + 1]!]! ^ T1[bytes[at + 2]!]! ^ T0[bytes[at + 3]!]!;
 }
 
 /** {@link crc32} of the 8 bytes of `value`, a safe integer of 0 or more, little-endian. */
@@ -84,14 +80,14 @@ export function crc32OfU64(value: number, seed = 0): number {
   const low = ~seed ^ value;
   const high = Math.floor(value / 2 ** 32);
   const crc =
-    (T7[low & 255] ?? 0) ^
-    (T6[(low >>> 8) & 255] ?? 0) ^
-    (T5[(low >>> 16) & 255] ?? 0) ^
-    (T4[low >>> 24] ?? 0) ^
-    (T3[high & 255] ?? 0) ^
-    (T2[(high >>> 8) & 255] ?? 0) ^
-    (T1[(high >>> 16) & 255] ?? 0) ^
-    (T0[high >>> 24] ?? 0);
+    T7[low & 255]! ^
+    T6[(low >>> 8) & 255]! ^
+    T5[(low >>> 16) & 255]! ^
+    T4[low >>> 24]! ^
+    T3[high & 255]! ^
+    T2[(high >>> 8) & 255]! ^
+    T1[(high >>> 16) & 255]! ^
+    T0[high >>> 24]!;
   return ~crc >>> 0;
 }
 
@@ -99,14 +95,14 @@ export function crc32OfU64(value: number, seed = 0): number {
 export function crc32OfPair(first: number, second: number, seed = 0): number {
   const low = ~seed ^ first;
   const crc =
-    (T11[low & 255] ?? 0) ^
-    (T10[(low >>> 8) & 255] ?? 0) ^
-    (T9[(low >>> 16) & 255] ?? 0) ^
-    (T8[low >>> 24] ?? 0) ^
-    (T3[second & 255] ?? 0) ^
-    (T2[(second >>> 8) & 255] ?? 0) ^
-    (T1[(second >>> 16) & 255] ?? 0) ^
-    (T0[second >>> 24] ?? 0);
+    T11[low & 255]! ^
+    T10[(low >>> 8) & 255]! ^
+    T9[(low >>> 16) & 255]! ^
+    T8[low >>> 24]! ^
+    T3[second & 255]! ^
+    T2[(second >>> 8) & 255]! ^
+    T1[(second >>> 16) & 255]! ^
+    T0[second >>> 24]!;
   return ~crc >>> 0;
 }
 
@@ -119,7 +115,7 @@ function makeTables(): readonly [...FourTables, ...FourTables, ...FourTables, ..
     for (let bit = 0; bit < 8; bit += 1) crc = (crc >>> 1) ^ ((crc & 1) * POLYNOMIAL);
     first[byte] = crc;
   }
-  const next = (table: Int32Array) => table.map((crc) => (first[crc & 255] ?? 0) ^ (crc >>> 8));
+  const next = (table: Int32Array) => table.map((crc) => first[crc & 255]! ^ (crc >>> 8));
   const four = (table: Int32Array): FourTables => {
     const second = next(table);
     const third = next(second);
@@ -160,10 +156,10 @@ export function crc32Shift(crc: number, count: number): number {
     if (digit === 0) continue;
     const table = tables[place + digit] ?? makeTable(place, digit);
     shifted =
-      (table[shifted & 255] ?? 0) ^
-      (table[256 + ((shifted >>> 8) & 255)] ?? 0) ^
-      (table[512 + ((shifted >>> 16) & 255)] ?? 0) ^
-      (table[768 + (shifted >>> 24)] ?? 0);
+      table[shifted & 255]! ^
+      table[256 + ((shifted >>> 8) & 255)]! ^
+      table[512 + ((shifted >>> 16) & 255)]! ^
+      table[768 + (shifted >>> 24)]!;
   }
   return shifted;
 }

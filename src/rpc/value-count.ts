@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { type DescField, type DescMessage, ScalarType } from "@bufbuild/protobuf";
 import { ProglogError } from "../base/errors.ts";
 import { NUMBER_BYTES, OBJECT_BYTES, VALUES_MAX } from "../service/limits.ts";
@@ -102,7 +103,7 @@ function wireTypeOf({ message, scalar }: DescField): number {
 
 function countVarints(bytes: Uint8Array): number {
   let count = 0;
-  for (let at = 0; at < bytes.length; at += 1) if ((bytes[at] ?? 0) < 0x80) count += 1;
+  for (let at = 0; at < bytes.length; at += 1) if (bytes[at]! < 0x80) count += 1;
   return count;
 }
 

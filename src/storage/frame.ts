@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import type { BufferPool, PooledBuffer } from "../base/buffer-pool.ts";
 import {
   EMPTY_BYTES,
@@ -256,12 +257,12 @@ export function encodeBatch(input: BatchInput, buffers?: BufferPool): EncodedBat
   const ends = new Uint32Array(count);
   let at = 0;
   for (let record = 0; record < count; record += 1) {
-    const start = starts[record] ?? 0;
-    const sourceEnd = sourceEnds[record] ?? 0;
+    const start = starts[record]!;
+    const sourceEnd = sourceEnds[record]!;
     const bodyAt = at + headBytes;
     const end = bodyAt + sourceEnd - start;
     copyBytes(source, start, sourceEnd, bytes, bodyAt);
-    for (let place = 0; place < headBytes; place += 1) bytes[at + place] = head[place] ?? 0;
+    for (let place = 0; place < headBytes; place += 1) bytes[at + place] = head[place]!;
     if (record === count - 1 && !isContinued) markLastOfEntry(bytes, at);
     sealFrame(bytes, at, end, (firstOffset + record) as Offset);
     ends[record] = end;
@@ -365,7 +366,7 @@ export function isGuessed(
 function frameBytes({ starts, ends, count }: RecordSpans, headBytes: number): number {
   let total = 0;
   for (let record = 0; record < count; record += 1) {
-    const frame = headBytes + (ends[record] ?? 0) - (starts[record] ?? 0);
+    const frame = headBytes + ends[record]! - starts[record]!;
     if (frame > HEADER_BYTES + RECORD_BYTES_MAX) throw recordTooLarge(record, frame - HEADER_BYTES);
     total += frame;
   }

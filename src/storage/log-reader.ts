@@ -1,5 +1,5 @@
 import { concat, EMPTY_BYTES } from "../base/bytes.ts";
-import { assert } from "../base/errors.ts";
+import { assert, elementAt } from "../base/errors.ts";
 import { type Offset, toOffset } from "../base/units.ts";
 import { damagedRecord, ifSound, offsetOutOfRange } from "./errors.ts";
 import type { FrameBatch } from "./frame.ts";
@@ -85,7 +85,7 @@ export class LogReader {
 
   /** The data of frame number `at`. @throws STORE_CORRUPT when the owner's check does not pass it */
   #dataOf(range: FrameRange, at: number): Uint8Array {
-    const start = at === 0 ? 0 : (range.ends[at - 1] ?? 0);
+    const start = at === 0 ? 0 : elementAt(range.ends, at - 1);
     const data = range.bytes.subarray(start + HEADER_BYTES, range.ends[at]);
     const offset = toOffset(range.first + at);
     if (this.#check === undefined || this.#check(data, offset) === "valid") return data;

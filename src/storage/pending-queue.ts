@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { concat, EMPTY_BYTES } from "../base/bytes.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { MIB, type Offset } from "../base/units.ts";
@@ -132,10 +133,10 @@ function takeFrames(
   taken: { readonly limits: FrameLimits; readonly ends: number[]; readonly size: number },
 ): Uint8Array {
   const { limits, size } = taken;
-  const start = skip === 0 ? 0 : (ends[skip - 1] ?? 0);
+  const start = skip === 0 ? 0 : ends[skip - 1]!;
   let end = start;
   for (let at = skip; at < count; at += 1) {
-    const next = ends[at] ?? 0;
+    const next = ends[at]!;
     const isFull = taken.ends.length > 0 && size + next - start > limits.bytesMax;
     if (isFull || taken.ends.length === limits.recordsMax) break;
     if (limits.end !== undefined && firstOffset + at >= limits.end) break;

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import {
   ByteReader,
   ByteWriter,
@@ -101,9 +102,9 @@ export function encodeBlock(block: RecordBlock): Uint8Array {
   let lastTimeUs = 0;
   let bodyBytes = 0;
   for (let at = 0; at < count; at += 1) {
-    const offset = offsets[at] ?? 0;
-    const timeUs = appendTimesUs[at] ?? 0;
-    const length = (ends[at] ?? 0) - (starts[at] ?? 0);
+    const offset = offsets[at]!;
+    const timeUs = appendTimesUs[at]!;
+    const length = ends[at]! - starts[at]!;
     writer
       .varint(offset - nextOffset)
       .varint(toZigzag(timeUs - lastTimeUs))
@@ -234,8 +235,8 @@ export function framesOfBlock(block: RecordBlock, raftIndex: number): FrameBatch
     }
   };
   for (let at = 0; at < count; ) {
-    const offset = offsets[at] ?? 0;
-    const appendTimeUs = appendTimesUs[at] ?? 0;
+    const offset = offsets[at]!;
+    const appendTimeUs = appendTimesUs[at]!;
     removeTo(offset, appendTimeUs);
     let after = at + 1;
     while (

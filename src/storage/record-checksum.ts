@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { crc32OfU64, crc32Range } from "../platform/crc32.ts";
 import type { RecordBlock } from "./record-block.ts";
 
@@ -6,8 +7,8 @@ type Records = Omit<RecordBlock, "firstOffset" | "endOffset">;
 /** The CRC-32 of a record's offset and append time, as 8 bytes each in little-endian order, followed by its bytes. */
 export function checksumOfRecord(records: Records, at: number): number {
   const { bytes, starts, ends, offsets, appendTimesUs } = records;
-  const seed = crc32OfU64(appendTimesUs[at] ?? 0, crc32OfU64(offsets[at] ?? 0));
-  return crc32Range(bytes, starts[at] ?? 0, ends[at] ?? 0, seed);
+  const seed = crc32OfU64(appendTimesUs[at]!, crc32OfU64(offsets[at]!));
+  return crc32Range(bytes, starts[at]!, ends[at]!, seed);
 }
 
 /** Summarizes a sequence of records. The result does not depend on how they are divided into blocks. */

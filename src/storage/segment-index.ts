@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { bytesEqual, EMPTY_BYTES, readU64, viewOf, writeU32 } from "../base/bytes.ts";
 import { ifThere, platformCode } from "../base/errors.ts";
 import { type Offset, toOffset, toPosition } from "../base/units.ts";
@@ -231,7 +232,7 @@ export function encodeEntries(batch: FrameBatch, position: number): Uint8Array {
   let start = position;
   for (let at = 0; at < count; at += 1) {
     writeEntry(bytes, at, firstOffset + at, start);
-    start = position + (ends[at] ?? 0);
+    start = position + ends[at]!;
   }
   return bytes;
 }

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { EMPTY_BYTES, readU64, viewOf } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
@@ -69,7 +70,7 @@ export class SegmentReader {
       );
     }
     const ends: number[] = [];
-    for (let at = 1; at < positions.length; at += 1) ends.push((positions[at] ?? 0) - start);
+    for (let at = 1; at < positions.length; at += 1) ends.push(positions[at]! - start);
     return { bytes, first: from, ends, file, position: toPosition(start) };
   }
 
@@ -88,11 +89,11 @@ export class SegmentReader {
     while (fitting > 0) {
       try {
         const start = positions[0] ?? 0;
-        const bytes = await this.#segment.store.readRange(start, positions[fitting] ?? 0);
+        const bytes = await this.#segment.store.readRange(start, positions[fitting]!);
         const sound = soundFrames(bytes, positions.subarray(0, fitting + 1));
         if (sound < fitting) stopped = { cause: undefined };
         const kept = positions.subarray(0, sound + 1);
-        return { bytes: bytes.subarray(0, (kept[sound] ?? 0) - start), positions: kept, stopped };
+        return { bytes: bytes.subarray(0, kept[sound]! - start), positions: kept, stopped };
       } catch (error) {
         if (!hasReason(error, "STORE_CORRUPT")) throw error;
         // Tries the frames before the damaged place.
@@ -159,8 +160,8 @@ function recordsWanted(record: number, limits: FrameLimits, size: StoreSize): nu
 /** Of the records between `positions`, how many take at most `bytesMax`; at least one if there is one. */
 function recordsThatFit(positions: Float64Array, bytesMax: number): number {
   if (positions.length < 2) return 0;
-  const end = (positions[0] ?? 0) + bytesMax;
-  return firstNotBefore(2, positions.length, (at) => (positions[at] ?? 0) <= end) - 1;
+  const end = positions[0]! + bytesMax;
+  return firstNotBefore(2, positions.length, (at) => positions[at]! <= end) - 1;
 }
 
 /** How many of the frames, from the first on, are as long as `positions` says. */
@@ -169,7 +170,7 @@ function soundFrames(bytes: Uint8Array, positions: Float64Array): number {
   const first = positions[0] ?? 0;
   let start = first;
   for (let at = 1; at < positions.length; at += 1) {
-    const end = positions[at] ?? 0;
+    const end = positions[at]!;
     if (readU64(view, start - first) !== end - start - HEADER_BYTES) return at - 1;
     start = end;
   }

@@ -1,4 +1,5 @@
 import type { ProglogError } from "../base/errors.ts";
+import { elementAt } from "../base/errors.ts";
 import { type Offset, toOffset, toPosition } from "../base/units.ts";
 import { ifSound, storeCorrupt } from "./errors.ts";
 import { checkFrame, type FrameBatch } from "./frame.ts";
@@ -111,7 +112,7 @@ export async function repairRange(
   }
   await store.write((file) => file.write([batch.bytes], toPosition(start)));
   const starts = Array.from({ length: batch.count }, (_, at) => {
-    return at === 0 ? start : start + (batch.ends[at - 1] ?? 0);
+    return at === 0 ? start : start + elementAt(batch.ends, at - 1);
   });
   await index.correct(starts, record);
 }

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { ProglogError, platformCode } from "../base/errors.ts";
 import { Serial } from "../base/serial.ts";
 import { KIB, type Offset, toOffset } from "../base/units.ts";
@@ -97,8 +98,8 @@ class SparseWriter {
   ): void {
     let start = 0;
     for (const [at, frameEnd] of ends.entries()) {
-      const first = Math.max(offsets[at] ?? 0, this.nextOffset);
-      const last = Math.min(offsets[at + 1] ?? 0, end);
+      const first = Math.max(offsets[at]!, this.nextOffset);
+      const last = Math.min(offsets[at + 1]!, end);
       if (first < last) {
         readHead(bytes, start + HEADER_BYTES, frameEnd, envelope);
         if (envelope.isRecord && !isRemoved(first)) this.#keep(bytes.subarray(start, frameEnd));

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { concat, readU64, viewOf } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
 import { type Offset, toOffset, toPosition } from "../base/units.ts";
@@ -159,8 +160,8 @@ export class SparseReader {
     let bytes = 0;
     let start = 0;
     for (const [at, frameEnd] of stored.ends.entries()) {
-      const first = stored.offsets[at] ?? 0;
-      const last = Math.min(stored.offsets[at + 1] ?? 0, end);
+      const first = stored.offsets[at]!;
+      const last = Math.min(stored.offsets[at + 1]!, end);
       frame.start = start + HEADER_BYTES;
       frame.end = frameEnd;
       frame.offset = first;
@@ -192,7 +193,7 @@ export class SparseReader {
     this.#note(run.resumeOffset, position + run.endAt);
     const end = limits.end ?? Number.POSITIVE_INFINITY;
     let { count } = run;
-    while (count > 0 && (run.offsets[count - 1] ?? 0) >= end) count -= 1;
+    while (count > 0 && run.offsets[count - 1]! >= end) count -= 1;
     return { ...run, count, resumeOffset: Math.min(run.resumeOffset, end) };
   }
 
@@ -224,8 +225,8 @@ export class SparseReader {
     const places: Place[] = [];
     for await (const { offsets, ends, position } of walkStored(this.#segment, size.bytes)) {
       for (const at of ends.keys()) {
-        const start = at === 0 ? 0 : (ends[at - 1] ?? 0);
-        places.push({ offset: offsets[at] ?? 0, position: position + start });
+        const start = at === 0 ? 0 : ends[at - 1]!;
+        places.push({ offset: offsets[at]!, position: position + start });
       }
     }
     return places;

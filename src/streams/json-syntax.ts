@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 /*
  * Checks the syntax of JSON (RFC 8259) without building its values. `JSON.parse` needs about fifty times the size of a
  * text such as `[[],[],[]]`, and blocks the server meanwhile.
@@ -34,7 +35,7 @@ export function isJson(bytes: Uint8Array): boolean {
       at = afterSpace(bytes, at + 1);
       if (bytes[at] !== first + CLOSING_DISTANCE) continue;
     } else at = afterSpace(bytes, afterScalar(bytes, at));
-    for (; depth > 0 && bytes[at] === (open[depth - 1] ?? 0) + CLOSING_DISTANCE; depth -= 1) {
+    for (; depth > 0 && bytes[at] === open[depth - 1]! + CLOSING_DISTANCE; depth -= 1) {
       at = afterSpace(bytes, at + 1);
     }
     if (depth === 0) return at === bytes.length && isUtf8(bytes);
@@ -87,7 +88,7 @@ function afterScalar(bytes: Uint8Array, at: number): number {
 function afterString(bytes: Uint8Array, from: number): number {
   if (bytes[from] !== QUOTE) return INVALID;
   for (let at = from + 1; at < bytes.length; at += 1) {
-    const byte = bytes[at] ?? 0;
+    const byte = bytes[at]!;
     if (byte === QUOTE) return at + 1;
     if (byte < SPACE) return INVALID;
     if (byte !== BACKSLASH) continue;

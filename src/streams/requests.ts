@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { ProglogError } from "../base/errors.ts";
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import { KIB, parseDuration } from "../base/units.ts";
@@ -70,7 +71,7 @@ export class Messages {
   }
 
   sizeAt(index: number): number {
-    return (this.#bounds[2 * index + 1] ?? 0) - (this.#bounds[2 * index] ?? 0);
+    return this.#bounds[2 * index + 1]! - this.#bounds[2 * index]!;
   }
 
   slice(from = 0, to = this.length): Uint8Array[] {
@@ -171,8 +172,8 @@ function startOf(body: Uint8Array): number {
 function trimmed(bytes: Uint8Array, from: number, to: number): Uint8Array {
   let start = from;
   let end = to;
-  while (start < end && (bytes[start] ?? 0) <= SPACE) start += 1;
-  while (end > start && (bytes[end - 1] ?? 0) <= SPACE) end -= 1;
+  while (start < end && bytes[start]! <= SPACE) start += 1;
+  while (end > start && bytes[end - 1]! <= SPACE) end -= 1;
   return bytes.subarray(start, end);
 }
 

@@ -1,5 +1,5 @@
 import { encodeText } from "../base/bytes.ts";
-import { hasReason } from "../base/errors.ts";
+import { elementAt, hasReason } from "../base/errors.ts";
 import { partitionOfId } from "../base/partitions.ts";
 import type { TopicResource } from "../service/access/rules.ts";
 import { asksForDelay, useOfKeys, wideUse } from "../service/access/topic-use.ts";
@@ -324,7 +324,7 @@ function toPage(
   for (const { run, measure } of runs) {
     for (let at = 0; at < measure.count; at += 1) {
       records.push({
-        offset: run.offsets[at] ?? 0,
+        offset: elementAt(run.offsets, at),
         value: valueOfRecord(run.bytes, run.starts[at], run.ends[at]),
       });
     }

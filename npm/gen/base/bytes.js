@@ -1,4 +1,5 @@
 // Generated from src/base/bytes.ts by "npm run generate". Do not edit.
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 /** Thrown by an encoder for a value that its field cannot hold. Nothing may be written or sent then. */
 export class UnfitValueError extends Error {
     name = "UnfitValueError";
@@ -69,12 +70,12 @@ export function writeU64(view, at, value) {
  * an integer, and its calls are not always compiled away on Bun.
  */
 export function readU32(bytes, at) {
-    const low = (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8) | ((bytes[at + 2] ?? 0) << 16);
-    return (low | ((bytes[at + 3] ?? 0) << 24)) >>> 0;
+    const low = bytes[at] | (bytes[at + 1] << 8) | (bytes[at + 2] << 16);
+    return (low | (bytes[at + 3] << 24)) >>> 0;
 }
 /** As {@link readU32}, of 48 bits. */
 export function readU48(bytes, at) {
-    return readU32(bytes, at) + (((bytes[at + 5] ?? 0) << 8) | (bytes[at + 4] ?? 0)) * 2 ** 32;
+    return readU32(bytes, at) + ((bytes[at + 5] << 8) | bytes[at + 4]) * 2 ** 32;
 }
 /** Writes an unsigned 32-bit little-endian integer; of a larger integer the low 32 bits. */
 export function writeU32(bytes, at, value) {
@@ -261,7 +262,7 @@ export class ByteReader {
         return this.#bytes.length - this.#at;
     }
     u8() {
-        return this.#bytes[this.#take(1)] ?? 0;
+        return this.#bytes[this.#take(1)];
     }
     u32() {
         return readU32(this.#bytes, this.#take(4));

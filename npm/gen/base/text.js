@@ -142,15 +142,15 @@ function editDistance(left, right) {
         const current = [row];
         for (let column = 1; column <= right.length; column += 1) {
             const isSame = left[row - 1] === right[column - 1];
-            let cost = Math.min((last[column] ?? 0) + 1, (current[column - 1] ?? 0) + 1, (last[column - 1] ?? 0) + (isSame ? 0 : 1));
+            let cost = Math.min(last[column] + 1, current[column - 1] + 1, last[column - 1] + (isSame ? 0 : 1));
             const isSwap = left[row - 1] === right[column - 2] && left[row - 2] === right[column - 1];
             if (row > 1 && column > 1 && isSwap) {
-                cost = Math.min(cost, (beforeLast[column - 2] ?? 0) + 1);
+                cost = Math.min(cost, beforeLast[column - 2] + 1);
             }
             current.push(cost);
         }
         beforeLast = last;
         last = current;
     }
-    return last[right.length] ?? 0;
+    return last[right.length];
 }

@@ -3,6 +3,7 @@ import type { TopicArchive } from "../../archive/topic-archive.ts";
 import type { TopicSource } from "../../archive/topic-source.ts";
 import { beginRenewal, findFault, Upload } from "../../archive/upload.ts";
 import type { Damage } from "../../archive/verify.ts";
+import { elementAt } from "../../base/errors.ts";
 import type { CapturedTopic } from "../../storage/record-block.ts";
 import type { OpenTopic } from "../replicas/reconciler.ts";
 import type { ArchiveSession } from "./archive-session.ts";
@@ -166,7 +167,7 @@ export class LedArchive {
     if (oldest >= endOffset || oldest === this.#datedOffset) return;
     const limits = { recordsMax: 1, bytesMax: 1, endOffset };
     const { appendTimesUs, count } = await reader.readRun(oldest, limits);
-    const ageMs = count === 0 ? 0 : (clock.wallUs() - (appendTimesUs[0] ?? 0)) / 1_000;
+    const ageMs = count === 0 ? 0 : (clock.wallUs() - elementAt(appendTimesUs, 0)) / 1_000;
     this.savedMs = clock.monotonicMs() - Math.max(0, ageMs);
     this.completeMs = Number.NEGATIVE_INFINITY;
     this.#datedOffset = oldest;

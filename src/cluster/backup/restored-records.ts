@@ -1,6 +1,6 @@
 /* Reads the records of an unfinished restore back from this server's log (ADR 63). */
 
-import { ProglogError } from "../../base/errors.ts";
+import { elementAt, ProglogError } from "../../base/errors.ts";
 import { BLOCK_BYTES_MAX, BLOCK_OFFSETS_MAX } from "../../storage/record-block.ts";
 import {
   checksumOfRecord,
@@ -43,7 +43,7 @@ export async function compareRestored(
       throw outOfRange(entry.name, endOffset, { firstOffset: startOffset, nextOffset });
     const run = await reader.readRun(next, { ...limits, givesBack: true });
     for (let at = 0; at < run.count; at += 1) {
-      if (!isIgnored(range, run.offsets[at] ?? 0)) sum.add(checksumOfRecord(run, at));
+      if (!isIgnored(range, elementAt(run.offsets, at))) sum.add(checksumOfRecord(run, at));
     }
     next = run.resumeOffset;
     run.giveBack?.();

@@ -9,7 +9,7 @@ const SMALL_SIDE_BY_SIDE = 8;
 const LARGE_BYTES_MAX = 2 * PART_BYTES;
 
 /** Lends shares of a capacity in the order of the requests. */
-class Lane {
+class Semaphore {
   #free: number;
   readonly #waiting = new Set<{ readonly share: number; admit(): void }>();
 
@@ -47,8 +47,8 @@ export type NextTurn = (bytes: number) => Promise<void>;
  * queues behind the others. Small uploads have a queue of their own, so they never wait for large ones.
  */
 export class UploadTurns {
-  readonly #small = new Lane(SMALL_SIDE_BY_SIDE);
-  readonly #large = new Lane(LARGE_BYTES_MAX);
+  readonly #small = new Semaphore(SMALL_SIDE_BY_SIDE);
+  readonly #large = new Semaphore(LARGE_BYTES_MAX);
 
   /** Runs `work`, which begins in a small turn. */
   async run<T>(work: (nextTurn: NextTurn) => Promise<T>): Promise<T> {

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import type { Socket } from "node:net";
 import type { Http2Limits } from "../limits.ts";
 import { type FrameListener, FrameReader, HeaderFrames } from "./frame-reader.ts";
@@ -266,7 +267,7 @@ export abstract class Endpoint<S extends StreamState> implements FrameListener, 
   protected onSettings(bytes: Buffer, payload: number, end: number): void {
     if (this.state === "new") this.state = "open";
     for (let at = payload; at < end; at += h2.SETTING_BYTES) {
-      this.#onSetting(((bytes[at] ?? 0) << 8) | (bytes[at + 1] ?? 0), readUint32(bytes, at + 2));
+      this.#onSetting((bytes[at]! << 8) | bytes[at + 1]!, readUint32(bytes, at + 2));
     }
     this.frames.settingsAck();
   }

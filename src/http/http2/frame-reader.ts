@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { partOf } from "../../platform/copy-bytes.ts";
 import * as h2 from "./frames.ts";
 import { ConnectionError, readUint24, readUint31 } from "./frames.ts";
@@ -93,7 +94,7 @@ export class FrameReader {
       else {
         const id = readUint31(chunk, at + 5);
         const payload = at + h2.FRAME_HEAD_BYTES;
-        this.#listener.onFrame(chunk[at + 3] ?? 0, chunk[at + 4] ?? 0, id, chunk, payload, next);
+        this.#listener.onFrame(chunk[at + 3]!, chunk[at + 4]!, id, chunk, payload, next);
       }
       at = next;
     }
@@ -108,7 +109,7 @@ export class FrameReader {
 
   #beginData(chunk: Buffer, at: number): void {
     const length = readUint24(chunk, at);
-    const flags = chunk[at + 4] ?? 0;
+    const flags = chunk[at + 4]!;
     const isPadded = (flags & h2.FLAG_PADDED) !== 0;
     this.#paddingBytes = isPadded ? (chunk[at + h2.FRAME_HEAD_BYTES] ?? 0) : 0;
     this.#bodyBytes = length - this.#paddingBytes - (isPadded ? 1 : 0);

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 /** Frames, settings and error codes of HTTP/2 (RFC 9113). */
 export const PREFACE = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "latin1");
 export const FRAME_HEAD_BYTES = 9;
@@ -63,16 +64,16 @@ export class ConnectionError extends Error {
 }
 
 export function readUint24(bytes: Uint8Array, at: number): number {
-  return ((bytes[at] ?? 0) << 16) | ((bytes[at + 1] ?? 0) << 8) | (bytes[at + 2] ?? 0);
+  return (bytes[at]! << 16) | (bytes[at + 1]! << 8) | bytes[at + 2]!;
 }
 
 export function readUint32(bytes: Uint8Array, at: number): number {
-  return (((bytes[at] ?? 0) << 24) | readUint24(bytes, at + 1)) >>> 0;
+  return ((bytes[at]! << 24) | readUint24(bytes, at + 1)) >>> 0;
 }
 
 /** 31 bits; the first one is reserved. */
 export function readUint31(bytes: Uint8Array, at: number): number {
-  return (((bytes[at] ?? 0) & 0x7f) << 24) | readUint24(bytes, at + 1);
+  return ((bytes[at]! & 0x7f) << 24) | readUint24(bytes, at + 1);
 }
 
 export function writeUint32(bytes: Uint8Array, at: number, value: number): void {

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { copyBytes } from "../../platform/copy-bytes.ts";
 import { FIELD_BYTES, type HttpHeaders } from "../stream.ts";
 import * as kind from "./hpack.ts";
@@ -102,7 +103,7 @@ export class HeaderReader<Head> {
 function placeOf(bytes: Buffer, begin: number, end: number): number {
   let place = 0;
   for (let at = Math.max(begin, end - PLACE_BYTES); at < end; at += 1) {
-    place = place * 5 + (bytes[at] ?? 0);
+    place = place * 5 + bytes[at]!;
   }
   return place & (KNOWN_MAX - 1);
 }

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import type { FieldSection, Fields } from "../stream.ts";
 import { COMPRESSION_ERROR, ConnectionError } from "./frames.ts";
 
@@ -115,14 +116,14 @@ function decodeHuffman(bytes: Uint8Array, from: number, end: number, target: Uin
   let node = 0;
   let length = 0;
   for (let at = from; at < end; at += 1) {
-    const byte = bytes[at] ?? 0;
-    const high = STEPS[(node << 4) | (byte >> 4)] ?? 0;
+    const byte = bytes[at]!;
+    const high = STEPS[(node << 4) | (byte >> 4)]!;
     if (high >= HAS_SYMBOL) {
       if (high >= IS_WRONG) return -1;
       target[length] = high >> 8;
       length += 1;
     }
-    const low = STEPS[((high & 0xff) << 4) | (byte & 15)] ?? 0;
+    const low = STEPS[((high & 0xff) << 4) | (byte & 15)]!;
     if (low >= HAS_SYMBOL) {
       if (low >= IS_WRONG) return -1;
       target[length] = low >> 8;
@@ -139,7 +140,7 @@ type Children = [zero: number, one: number];
 function fillTables(): void {
   const tree: Children[] = [[0, 0]];
   const childrenOf = (node: number): Children => tree[node] ?? [0, 0];
-  const bitsOf = (symbol: number): number => CODE_BITS[symbol] ?? 0;
+  const bitsOf = (symbol: number): number => CODE_BITS[symbol]!;
   const symbols = [...CODE_BITS.keys()].sort(
     (left, right) => bitsOf(left) - bitsOf(right) || left - right,
   );
@@ -153,7 +154,7 @@ function fillTables(): void {
       const side = (code >> bit) & 1;
       const children = childrenOf(node);
       if (children[side] === 0) children[side] = tree.push([0, 0]) - 1;
-      node = children[side] ?? 0;
+      node = children[side]!;
     }
     childrenOf(node)[code & 1] = ~symbol;
     code += 1;
@@ -327,7 +328,7 @@ export class HeaderDecoder {
     this.#at = from;
     this.isOverLimit = false;
     while (this.#at < end) {
-      const byte = bytes[this.#at] ?? 0;
+      const byte = bytes[this.#at]!;
       let field: HeaderField;
       if (byte >= 0x80) {
         const isShort = byte < 0xff; // the index is in this byte
@@ -369,11 +370,11 @@ export class HeaderDecoder {
   }
 
   #readNumber(bytes: Buffer, end: number, mask: number): number {
-    let value = (bytes[this.#at] ?? 0) & mask;
+    let value = bytes[this.#at]! & mask;
     this.#at += 1;
     if (value < mask) return value;
     for (let shift = 0; shift <= NUMBER_SHIFT_MAX && this.#at < end; shift += 7) {
-      const byte = bytes[this.#at] ?? 0;
+      const byte = bytes[this.#at]!;
       this.#at += 1;
       value += (byte & 0x7f) << shift;
       if (byte < 0x80) return value;
@@ -383,7 +384,7 @@ export class HeaderDecoder {
 
   #readString(bytes: Buffer, end: number): string {
     if (this.#at >= end) throw wrong("a header field is truncated");
-    const isHuffman = (bytes[this.#at] ?? 0) >= 0x80;
+    const isHuffman = bytes[this.#at]! >= 0x80;
     const length = this.#readNumber(bytes, end, 0x7f);
     const from = this.#at;
     this.#at += length;

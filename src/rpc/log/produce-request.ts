@@ -1,6 +1,6 @@
 import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import { EMPTY_BYTES, type RecordSpans, spansOf } from "../../base/bytes.ts";
-import { ProglogError } from "../../base/errors.ts";
+import { elementAt, ProglogError } from "../../base/errors.ts";
 import {
   PRODUCE_REQUEST_EXPECTED_NEXT_OFFSET_NUMBER,
   PRODUCE_REQUEST_FENCING_SCOPE_NUMBER,
@@ -154,7 +154,7 @@ export class ProduceScanner {
     const count = this.#keptCount;
     batch.records =
       count === 1
-        ? { bytes, starts: [this.#starts[0] ?? 0], ends: [this.#ends[0] ?? 0], count }
+        ? { bytes, starts: [elementAt(this.#starts, 0)], ends: [elementAt(this.#ends, 0)], count }
         : { bytes, starts: this.#starts.slice(0, count), ends: this.#ends.slice(0, count), count };
     return batch;
   }

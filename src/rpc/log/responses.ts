@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { ByteWriter, readU32, varintSize, viewOf, writeVarint } from "../../base/bytes.ts";
 import {
   CONSUME_RESPONSE_CLEAN_OFFSET_TAG,
@@ -272,15 +273,15 @@ export function measureConsumed(
   let shiftMax = Number.NEGATIVE_INFINITY;
   let count = 0;
   for (; count < countMax; count += 1) {
-    const offset = offsets[count] ?? 0;
+    const offset = offsets[count]!;
     for (; offset >= offsetLimit; offsetLimit *= 128) offsetSize += 1;
-    const time = appendTimesUs[count] ?? 0;
+    const time = appendTimesUs[count]!;
     if (time !== timeUs) {
       timeUs = time;
       timeBytes = time === 0 ? 0 : 1 + varintSize(time);
     }
-    const start = starts[count] ?? 0;
-    const length = (ends[count] ?? 0) - start;
+    const start = starts[count]!;
+    const length = ends[count]! - start;
     const size = (offset === 0 ? 0 : 1 + offsetSize) + timeBytes + 1 + varintSize(length) + length;
     const end = byteLength + 1 + varintSize(size) + size;
     if (end > bytesMax && count > 0) break;
@@ -293,7 +294,7 @@ export function measureConsumed(
 /** Bytes of the buffer that {@link writeConsumed} needs: the length of the records in the response, or a bit more. */
 export function bufferBytesFor({ run, measure }: MeasuredRun): number {
   const { count, byteLength, shiftMax } = measure;
-  return count === 0 ? 0 : Math.max(byteLength, shiftMax + (run.ends[count - 1] ?? 0));
+  return count === 0 ? 0 : Math.max(byteLength, shiftMax + run.ends[count - 1]!);
 }
 
 /**
@@ -310,8 +311,8 @@ export function bufferBytesFor({ run, measure }: MeasuredRun): number {
 export function writeConsumed(target: Uint8Array, start: number, measured: MeasuredRun): number {
   const { run, measure } = measured;
   if (measure.count === 0) return start;
-  const from = run.starts[0] ?? 0;
-  const to = run.ends[measure.count - 1] ?? 0;
+  const from = run.starts[0]!;
+  const to = run.ends[measure.count - 1]!;
   const shift = start + bufferBytesFor(measured) - to;
   copyBytes(run.bytes, from, to, target, from + shift);
   return moveBodies(target, start, measured, shift);
@@ -331,12 +332,12 @@ function moveBodies(
   let offsetLimit = 128;
   let at = start;
   for (let index = 0; index < count; index += 1) {
-    const offset = offsets[index] ?? 0;
+    const offset = offsets[index]!;
     for (; offset >= offsetLimit; offsetLimit *= 128) offsetSize += 1;
-    const timeUs = appendTimesUs[index] ?? 0;
+    const timeUs = appendTimesUs[index]!;
     if (timeUs !== time.valueUs) time.set(timeUs);
-    const bodyStart = starts[index] ?? 0;
-    const length = (ends[index] ?? 0) - bodyStart;
+    const bodyStart = starts[index]!;
+    const length = ends[index]! - bodyStart;
     const offsetBytes = offset === 0 ? 0 : 1 + offsetSize;
     target[at] = CONSUME_RESPONSE_RECORDS_TAG;
     at = writeVarint(target, at + 1, offsetBytes + time.size + 1 + varintSize(length) + length);
@@ -377,14 +378,14 @@ class TimeField {
     const { size } = this;
     if (size !== TIME_BYTES) {
       for (let place = 0; place < size; place += 1) {
-        this.#target[at + place] = this.#bytes[place] ?? 0;
+        this.#target[at + place] = this.#bytes[place]!;
       }
       return at + size;
     }
     // As all times since 1987: two words and a byte.
     this.#targetView.setUint32(at, this.#first, true);
     this.#targetView.setUint32(at + 4, this.#second, true);
-    this.#target[at + 8] = this.#bytes[8] ?? 0;
+    this.#target[at + 8] = this.#bytes[8]!;
     return at + size;
   }
 }
@@ -416,7 +417,7 @@ function measureJson(run: RecordRun, bytesMax: number): Measure {
     const body = bytes.subarray(starts[count], ends[count]);
     const size = JSON_RECORD_BYTES + JSON_HEADER_BYTES * headerCountOf(body) + 2 * body.length;
     if (byteLength + size > bytesMax && count > 0) break;
-    if (findRecordFault(body, 0, body.length) !== undefined) checkShown(offsets[count] ?? 0, body);
+    if (findRecordFault(body, 0, body.length) !== undefined) checkShown(offsets[count]!, body);
     byteLength += size;
   }
   return { ...measureConsumed(run, Number.POSITIVE_INFINITY, count), byteLength };

@@ -1,3 +1,4 @@
+// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { create, toBinary } from "@bufbuild/protobuf";
 import { concat, VARINT_BYTES_MAX, varintSize, writeVarint } from "../../base/bytes.ts";
 import { hasReason } from "../../base/errors.ts";
@@ -149,7 +150,7 @@ function encodeEnveloped({ parts, attempts }: ReceivedRecords, rest: Uint8Array)
   let room = ENVELOPE_HEADER_BYTES + rest.length;
   for (const { run, first, end } of parts) {
     // With what lies between the records: they are copied together, and then moved to their places.
-    const bytes = (run.ends[end - 1] ?? 0) - (run.starts[first] ?? 0);
+    const bytes = run.ends[end - 1]! - run.starts[first]!;
     room += bytes + RECORD_OVERHEAD_BYTES * (end - first);
   }
   const target = room <= scratch.length ? scratch : new Uint8Array(room);
@@ -160,18 +161,18 @@ function encodeEnveloped({ parts, attempts }: ReceivedRecords, rest: Uint8Array)
   let timeBytes = 0;
   for (const { run, first, end } of parts) {
     const { offsets, appendTimesUs, starts, ends } = run;
-    const last = ends[end - 1] ?? 0;
+    const last = ends[end - 1]!;
     const moved = target.length - last;
-    target.set(run.bytes.subarray(starts[first], last), moved + (starts[first] ?? 0));
+    target.set(run.bytes.subarray(starts[first], last), moved + starts[first]!);
     for (let place = first; place < end; place += 1, record += 1) {
-      const offset = offsets[place] ?? 0;
+      const offset = offsets[place]!;
       const attempt = attempts[record] ?? 0;
       if (appendTimesUs[place] !== timeUs) {
-        timeUs = appendTimesUs[place] ?? 0;
+        timeUs = appendTimesUs[place]!;
         timeBytes = writeVarintField(timeField, 0, CONSUMED_RECORD_APPEND_TIME_UNIX_US_TAG, timeUs);
       }
-      const start = starts[place] ?? 0;
-      const bodyEnd = ends[place] ?? 0;
+      const start = starts[place]!;
+      const bodyEnd = ends[place]!;
       const bodyBytes = bodyEnd - start;
       const consumedBytes = fieldSize(offset) + timeBytes + 1 + varintSize(bodyBytes) + bodyBytes;
       target[at] = RECEIVE_RESPONSE_RECORDS_TAG;
@@ -183,7 +184,7 @@ function encodeEnveloped({ parts, attempts }: ReceivedRecords, rest: Uint8Array)
       target[at] = RECEIVED_RECORD_RECORD_TAG;
       at = writeVarint(target, at + 1, consumedBytes);
       at = writeVarintField(target, at, CONSUMED_RECORD_OFFSET_TAG, offset);
-      for (let byte = 0; byte < timeBytes; byte += 1) target[at + byte] = timeField[byte] ?? 0;
+      for (let byte = 0; byte < timeBytes; byte += 1) target[at + byte] = timeField[byte]!;
       at += timeBytes;
       target[at] = CONSUMED_RECORD_RECORD_TAG;
       at = writeVarint(target, at + 1, bodyBytes);
