@@ -15,7 +15,11 @@ const APART = KEYS.find((key) => partitionOf(key) !== partitionOf("a"));
 
 /** Its outcome is unknown if the deadline has interrupted an attempt. */
 const TIMED_OUT = { kind: "log", isRetryable: true };
-const REFUSED = { isRetryable: true, mayBeDone: false, metadata: { partition: "1" } };
+const REFUSED = {
+  isRetryable: true,
+  mayBeDone: false,
+  metadata: { partition: `${partitionOf("a")}` },
+};
 
 const createdAgain = (settings: TopicSettings): Step[] => [
   { admin: "deleteTopic", args: ["$topic"] },
@@ -199,24 +203,34 @@ export const PARTITIONS: readonly Scenario[] = [
   },
   {
     name: "a partition that stays unavailable refuses appends before they fill the buffer",
-    topic: { partitions: 2 },
+    topic: { partitions: COUNT },
     connect: { direct: false, timeoutMs: 2_000 },
     steps: [
-      { op: "append", record: { value: "first" }, partition: 1, repeats: true },
+      { op: "append", record: { key: "a", value: "first" }, repeats: true },
       { proxy: "refuse" },
-      { op: "append", record: { value: "timed out" }, partition: 1, error: TIMED_OUT },
+      { op: "append", record: { key: "a", value: "timed out" }, error: TIMED_OUT },
       {
         repeat: [
           // This is more than three quarters of the buffer.
-          { op: "append", record: { value: "", size: 49 * 2 ** 20 }, partition: 1, start: "large" },
-          { pauseMs: 300 },
-          { op: "append", record: { value: "refused" }, partition: 1, error: REFUSED },
+          {
+            op: "appendEach",
+            records: [{ key: "a", value: "", size: 49 * 2 ** 20 }],
+            reportsTaken: true,
+            start: "large",
+          },
+          { next: "large" },
+          { pauseMs: 200 },
+          // Go lets one append wait behind the batch in flight.
+          { op: "append", record: { key: "a", value: "behind" }, start: "behind" },
+          { pauseMs: 200 },
+          { op: "append", record: { key: "a", value: "refused" }, error: REFUSED },
           // An append that had waited in the queue would have failed after the large one.
           { pauseMs: 200 },
           { pending: "large" },
         ],
       },
-      { finish: "large", error: TIMED_OUT },
+      { finish: "large", ok: { results: [{ error: TIMED_OUT }] } },
+      { finish: "behind", error: TIMED_OUT },
     ],
   },
   {
