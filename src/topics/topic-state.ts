@@ -545,7 +545,9 @@ export class TopicState {
   #trimDelays(beforeOffset: number): number {
     const states = Array.from(this.#data.groups.all(), ({ state }) => state);
     for (const state of states) {
-      state.discountOriginals(this.#data.delays.originals.countBetween(state.position, beforeOffset));
+      state.discountOriginals(
+        this.#data.delays.originals.countBetween(state.position, beforeOffset),
+      );
     }
     const count = this.#data.delays.trim(beforeOffset);
     for (const state of states) state.loseDelayed(count);

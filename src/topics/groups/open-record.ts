@@ -72,7 +72,18 @@ export function newRecord(
   within: LaneState | undefined,
   deliveryId: number,
 ): OpenRecord {
-  return { offset, lane: Math.max(lane, 0), within, deliveryId, status: IN_FLIGHT, attempts: 0, readyMs: 0, reason: "", isPostponed: false, isOverdue: false };
+  return {
+    offset,
+    lane: Math.max(lane, 0),
+    within,
+    deliveryId,
+    status: IN_FLIGHT,
+    attempts: 0,
+    readyMs: 0,
+    reason: "",
+    isPostponed: false,
+    isOverdue: false,
+  };
 }
 
 export function isInFlight({ status, deliveryId }: OpenRecord, id: number): boolean {
