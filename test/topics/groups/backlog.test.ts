@@ -7,6 +7,7 @@ import { AbortSource } from "../../../src/base/abortable.ts";
 import { MIB } from "../../../src/base/units.ts";
 import { SimFileNode } from "../../../src/testing/sim-disk.ts";
 import type { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
+import { GroupReader } from "../../../src/topics/delays/views.ts";
 import { OUTCOME_DONE, type Settlement } from "../../../src/topics/groups/commands.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
 import { stop } from "../../cluster/refusals.ts";
@@ -152,5 +153,24 @@ test("the lag includes records that wait behind their keys, also after a restart
   await whileTimePasses(life, life.node.topics.topic("t").trim(8_000));
   await life.clock.advance(1_000);
   assert.deepEqual(await status(life), [end, RECORDS - 8_000 + 100, end - 8_000]);
+  await stop(life);
+});
+
+test("the count of the records that wait behind their keys stops when the group is deleted", async (t) => {
+  const before = await startWithBacklog(Array.from({ length: RECORDS }, () => "k"));
+  await whileTimePasses(before, receive(before, "a"));
+  for (let calls = 0; calls < 10; calls += 1)
+    await whileTimePasses(before, receive(before, "idle"));
+  await stop(before);
+
+  const life = await start(before.fs.reopen());
+  const { groups } = life.node.topics.topic("t");
+  const reads = t.mock.method(GroupReader.prototype, "readRun");
+  const { status } = await groups.get("g");
+  assert.equal(status.blockedRecords, undefined, "the count needs more than one read");
+  const readCount = reads.mock.callCount();
+  await whileTimePasses(life, groups.delete("g"));
+  await life.clock.advance(100);
+  assert.equal(reads.mock.callCount(), readCount);
   await stop(life);
 });

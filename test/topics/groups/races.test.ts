@@ -10,6 +10,7 @@ import { settle } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { OUTCOME_DONE, OUTCOME_RELEASED } from "../../../src/topics/groups/commands.ts";
 import { LedGroups } from "../../../src/topics/groups/led-groups.ts";
+import { Members } from "../../../src/topics/groups/members.ts";
 import { TopicReader } from "../../../src/topics/reader.ts";
 import type { ReceiveCall, ReceiveResult, Topic } from "../../../src/topics/topics.ts";
 import { stop } from "../../cluster/refusals.ts";
@@ -351,6 +352,15 @@ test("one delivery does not make more than 1,000 members have records", async ()
     answer.status === "fulfilled" ? offsetsOf(answer.value).length : answer.reason.reason,
   );
   assert.deepEqual(outcomes, [...new Array(1_000).fill(1), "GROUP_MEMBERS_FULL"]);
+  await stop(life);
+});
+
+test("a group with records stays ready after it has refused its only waiting member", async (t) => {
+  const { life, topic } = await startGroup(["k"]);
+  t.mock.method(Members.prototype, "hasRoomFor", () => false);
+  await assert.rejects(receive(topic, "m"), { reason: "GROUP_MEMBERS_FULL" });
+  await settle();
+  assert.equal(topic.groups.isReady("g"), true);
   await stop(life);
 });
 

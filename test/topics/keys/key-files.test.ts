@@ -6,6 +6,7 @@ import { toPosition } from "../../../src/base/units.ts";
 import { verifyKeyFiles } from "../../../src/cli/verify-folder.ts";
 import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
+import { BLOCK_BYTES, DamagedKeyFileError, KeyFile } from "../../../src/topics/keys/key-file.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { KeyedTopic } from "./keyed-topic.ts";
 
@@ -159,6 +160,21 @@ test("log verify notes a damaged key file", async () => {
   const found: string[] = [];
   for await (const { severity, file } of verifyKeyFiles(fs, "log")) found.push(severity, file);
   assert.deepEqual(found, ["note", `log/${nameOf(10, 0)}`]);
+});
+
+test("a key file that is truncated while it is open is reported as damaged", async () => {
+  const fs = new SimFileSystem(makeRandom(1));
+  const topic = await openWith(fs, 20);
+  await offsetsOf(topic, "3");
+  await topic.replica.close();
+  const file = await fs.open(`log/${nameOf(10, 0)}`, { mode: "write" });
+  const keyFile = await KeyFile.open(file);
+  // A merge reuses its buffer, so after a short read it would find an earlier block with a valid checksum.
+  const buffer = new Uint8Array(BLOCK_BYTES);
+  await keyFile.readBlocks(buffer, 0);
+  await file.truncate(BLOCK_BYTES - 1);
+  await assert.rejects(keyFile.readBlocks(buffer, 0), DamagedKeyFileError);
+  await file.close();
 });
 
 test("files are merged twice, and answer as before", async () => {
