@@ -1,4 +1,5 @@
 /** Performs the steps of one scenario for one language. */
+
 import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
 import type { AnyRecord } from "proglog";
@@ -8,7 +9,7 @@ import { byKey, checkRecords, Handlings, Operation } from "./operation.ts";
 import { assertMatch, show, substitute } from "./patterns.ts";
 import { Proxies, unusedPort } from "./proxy.ts";
 import type { Fields, Language, NewRecord, Outcome, Request, Scenario, Step } from "./scenario.ts";
-import { PATIENCE_MS, sharesFault, valuesOf } from "./scenario.ts";
+import { BATCH_RECORDS_MAX, PATIENCE_MS, sharesFault, valuesOf } from "./scenario.ts";
 import { type Party, PUBLIC_PREFIX, type Servers } from "./servers.ts";
 
 const GROUP = "workers";
@@ -146,9 +147,10 @@ class Run {
       return this.#handlings.check(step.handled, step.mayRepeat === true);
     }
     if ("given" in step) {
-      return await this.#servers.log
-        .topic(this.#topic)
-        .appendAll(step.given as readonly AnyRecord[]);
+      const topic = this.#servers.log.topic(this.#topic);
+      for (let at = 0; at < step.given.length; at += BATCH_RECORDS_MAX)
+        await topic.appendAll(step.given.slice(at, at + BATCH_RECORDS_MAX) as readonly AnyRecord[]);
+      return;
     }
     if ("stored" in step) return await this.#checkStored(step.stored);
     if ("storedAtLeast" in step) return await this.#read(step.storedAtLeast);
