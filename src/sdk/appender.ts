@@ -39,7 +39,7 @@ const DEADLINE_SPREAD = 0.1;
 /** Reasons for which a smaller batch may be appended. */
 export const TOO_MUCH: readonly unknown[] = ["BATCH_TOO_LARGE", "REQUEST_TOO_LARGE"];
 
-/** Loads `partitioned-appends.ts`, whose lanes are appenders themselves. */
+/** Loads `partitioned-appends.ts`, which has an appender for each partition. */
 type LoadPartitions = () => Promise<{
   partitionsOf(sender: BatchSender, required?: LogError): Partitions;
 }>;

@@ -2,13 +2,13 @@
  * Distributes the appends to a topic over its partitions. This code is loaded when a server first refuses an append with
  * PARTITION_REQUIRED, or a call names a partition.
  *
- *     Appender of the topic --> queue --> a lane for each partition in use, with its own batches and producer
+ *     Appender of the topic --> queue --> an appender for each partition in use, with its own batches and producer
  *                                 ^                |
  *                                 +----------------+   records without a key that a partition could not take,
  *                                                      and all records if the topic was replaced
  *
- * The records of a key stay in order because they take one lane. After a replacement, nothing leaves the queue until
- * every old lane has returned its records, which go first.
+ * The records of a key stay in order because they take one appender. After a replacement, nothing leaves the queue until
+ * every old appender has returned its records, which go first.
  */
 import { partitionName } from "../base/partitions.ts";
 import { pause } from "../base/pause.ts";
@@ -53,8 +53,8 @@ export class PartitionedAppends implements Partitions {
   #layout: PartitionLayout | undefined;
   #finding: Promise<PartitionLayout> | undefined;
   #retiredId: number | undefined;
-  readonly #lanes = new Map<number, Lane>();
-  /** The records that lanes have given back, and the newer ones. */
+  readonly #appenders = new Map<number, PartitionAppender>();
+  /** The records that appenders have given back, and the newer ones. */
   #returned: Waiting[] = [];
   #queue: Waiting[] = [];
   #routing: Promise<void> | undefined;
@@ -71,7 +71,7 @@ export class PartitionedAppends implements Partitions {
     this.#hold(this.#queue, records);
   }
 
-  /** Takes back records that a lane has not appended. */
+  /** Takes back records that an appender has not appended. */
   takeBack(records: readonly Waiting[]): void {
     this.#hold(this.#returned, records);
   }
@@ -79,8 +79,11 @@ export class PartitionedAppends implements Partitions {
   async whenIdle(): Promise<void> {
     do {
       await this.#routing;
-      await this.#whenLanesIdle();
-    } while (this.#routing !== undefined || [...this.#lanes.values()].some((lane) => !lane.isIdle));
+      await this.#whenAppendersIdle();
+    } while (
+      this.#routing !== undefined ||
+      [...this.#appenders.values()].some((appender) => !appender.isIdle)
+    );
   }
 
   /** @throws {LogError} */
@@ -105,23 +108,26 @@ export class PartitionedAppends implements Partitions {
     this.#retiredId = layout.topicId;
   }
 
-  /** The lane of an outdated layout is not kept. The server refuses what it sends. */
-  laneOf(layout: PartitionLayout, partition: number): Lane {
-    if (!this.isCurrent(layout)) return new Lane(this, layout, partition);
-    const lane = this.#lanes.get(partition) ?? new Lane(this, layout, partition);
-    this.#lanes.set(partition, lane);
-    return lane;
+  /** The appender of an outdated layout is not kept. The server refuses what it sends. */
+  appenderOf(layout: PartitionLayout, partition: number): PartitionAppender {
+    if (!this.isCurrent(layout)) return new PartitionAppender(this, layout, partition);
+    const appender =
+      this.#appenders.get(partition) ?? new PartitionAppender(this, layout, partition);
+    this.#appenders.set(partition, appender);
+    return appender;
   }
 
   /** True if a partition other than this one can probably take records. */
   hasOther({ partitionCount }: PartitionLayout, partition: number): boolean {
-    if (this.#lanes.size < partitionCount) return true;
-    return [...this.#lanes].some(([other, { sender }]) => other !== partition && sender.isHealthy);
+    if (this.#appenders.size < partitionCount) return true;
+    return [...this.#appenders].some(
+      ([other, { sender }]) => other !== partition && sender.isHealthy,
+    );
   }
 
   /** True if any partition is known to work. */
   hasOpen(): boolean {
-    for (const { sender } of this.#lanes.values())
+    for (const { sender } of this.#appenders.values())
       if (sender.producer.isOpen && sender.isHealthy) return true;
     return false;
   }
@@ -179,7 +185,7 @@ export class PartitionedAppends implements Partitions {
         if (refusal !== undefined) throw refusal;
         let partition = one.partition ?? placeOf(one, layout.partitionCount)?.partition;
         if (partition === undefined) partition = spread ??= this.#next(layout);
-        this.laneOf(layout, partition).accept(one);
+        this.appenderOf(layout, partition).accept(one);
       } catch (thrown) {
         one.reject(thrown);
       }
@@ -207,12 +213,12 @@ export class PartitionedAppends implements Partitions {
     let busy: number | undefined;
     for (let step = 1; step <= partitionCount; step += 1) {
       const partition = (this.#turn + step) % partitionCount;
-      const lane = this.#lanes.get(partition);
-      if (lane?.sender.isHealthy === false) {
-        lane.sender.retest();
+      const appender = this.#appenders.get(partition);
+      if (appender?.sender.isHealthy === false) {
+        appender.sender.retest();
         continue;
       }
-      if (lane === undefined || lane.isIdle) {
+      if (appender === undefined || appender.isIdle) {
         this.#turn = partition;
         return partition;
       }
@@ -223,8 +229,8 @@ export class PartitionedAppends implements Partitions {
   }
 
   async #find(): Promise<PartitionLayout> {
-    await this.#whenLanesIdle();
-    this.#lanes.clear();
+    await this.#whenAppendersIdle();
+    this.#appenders.clear();
     const layout = await this.#ask();
     if (layout.topicId === this.#retiredId) await pause(this.root.calls.clock, OUTDATED_MS);
     this.#layout = layout;
@@ -251,16 +257,16 @@ export class PartitionedAppends implements Partitions {
     }
   }
 
-  async #whenLanesIdle(): Promise<void> {
-    for (const lane of this.#lanes.values()) {
-      await lane.whenIdle();
-      await lane.sender.whenIdle();
+  async #whenAppendersIdle(): Promise<void> {
+    for (const appender of this.#appenders.values()) {
+      await appender.whenIdle();
+      await appender.sender.whenIdle();
     }
   }
 }
 
 /** The appends to one partition. */
-class Lane extends Appender {
+class PartitionAppender extends Appender {
   declare readonly sender: PartitionSender;
   readonly #owner: PartitionedAppends;
   readonly #layout: PartitionLayout;

@@ -86,5 +86,5 @@ export async function senderFor(
     if (!isNamed) throw keysSpanPartitions(name, { selector, partition }, placed);
     if (typeof placed.selector !== "string") throw wrongPartition(name, placed, partition);
   }
-  return partitions.laneOf(layout, partition).sender;
+  return partitions.appenderOf(layout, partition).sender;
 }

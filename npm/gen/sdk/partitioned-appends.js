@@ -3,13 +3,13 @@
  * Distributes the appends to a topic over its partitions. This code is loaded when a server first refuses an append with
  * PARTITION_REQUIRED, or a call names a partition.
  *
- *     Appender of the topic --> queue --> a lane for each partition in use, with its own batches and producer
+ *     Appender of the topic --> queue --> an appender for each partition in use, with its own batches and producer
  *                                 ^                |
  *                                 +----------------+   records without a key that a partition could not take,
  *                                                      and all records if the topic was replaced
  *
- * The records of a key stay in order because they take one lane. After a replacement, nothing leaves the queue until
- * every old lane has returned its records, which go first.
+ * The records of a key stay in order because they take one appender. After a replacement, nothing leaves the queue until
+ * every old appender has returned its records, which go first.
  */
 import { partitionName } from "../base/partitions.js";
 import { pause } from "../base/pause.js";
@@ -43,8 +43,8 @@ export class PartitionedAppends {
     #layout;
     #finding;
     #retiredId;
-    #lanes = new Map();
-    /** The records that lanes have given back, and the newer ones. */
+    #appenders = new Map();
+    /** The records that appenders have given back, and the newer ones. */
     #returned = [];
     #queue = [];
     #routing;
@@ -58,15 +58,16 @@ export class PartitionedAppends {
     add(records) {
         this.#hold(this.#queue, records);
     }
-    /** Takes back records that a lane has not appended. */
+    /** Takes back records that an appender has not appended. */
     takeBack(records) {
         this.#hold(this.#returned, records);
     }
     async whenIdle() {
         do {
             await this.#routing;
-            await this.#whenLanesIdle();
-        } while (this.#routing !== undefined || [...this.#lanes.values()].some((lane) => !lane.isIdle));
+            await this.#whenAppendersIdle();
+        } while (this.#routing !== undefined ||
+            [...this.#appenders.values()].some((appender) => !appender.isIdle));
     }
     /** @throws {LogError} */
     async layout() {
@@ -88,23 +89,23 @@ export class PartitionedAppends {
         this.#layout = undefined;
         this.#retiredId = layout.topicId;
     }
-    /** The lane of an outdated layout is not kept. The server refuses what it sends. */
-    laneOf(layout, partition) {
+    /** The appender of an outdated layout is not kept. The server refuses what it sends. */
+    appenderOf(layout, partition) {
         if (!this.isCurrent(layout))
-            return new Lane(this, layout, partition);
-        const lane = this.#lanes.get(partition) ?? new Lane(this, layout, partition);
-        this.#lanes.set(partition, lane);
-        return lane;
+            return new PartitionAppender(this, layout, partition);
+        const appender = this.#appenders.get(partition) ?? new PartitionAppender(this, layout, partition);
+        this.#appenders.set(partition, appender);
+        return appender;
     }
     /** True if a partition other than this one can probably take records. */
     hasOther({ partitionCount }, partition) {
-        if (this.#lanes.size < partitionCount)
+        if (this.#appenders.size < partitionCount)
             return true;
-        return [...this.#lanes].some(([other, { sender }]) => other !== partition && sender.isHealthy);
+        return [...this.#appenders].some(([other, { sender }]) => other !== partition && sender.isHealthy);
     }
     /** True if any partition is known to work. */
     hasOpen() {
-        for (const { sender } of this.#lanes.values())
+        for (const { sender } of this.#appenders.values())
             if (sender.producer.isOpen && sender.isHealthy)
                 return true;
         return false;
@@ -164,7 +165,7 @@ export class PartitionedAppends {
                 let partition = one.partition ?? placeOf(one, layout.partitionCount)?.partition;
                 if (partition === undefined)
                     partition = spread ??= this.#next(layout);
-                this.laneOf(layout, partition).accept(one);
+                this.appenderOf(layout, partition).accept(one);
             }
             catch (thrown) {
                 one.reject(thrown);
@@ -193,12 +194,12 @@ export class PartitionedAppends {
         let busy;
         for (let step = 1; step <= partitionCount; step += 1) {
             const partition = (this.#turn + step) % partitionCount;
-            const lane = this.#lanes.get(partition);
-            if (lane?.sender.isHealthy === false) {
-                lane.sender.retest();
+            const appender = this.#appenders.get(partition);
+            if (appender?.sender.isHealthy === false) {
+                appender.sender.retest();
                 continue;
             }
-            if (lane === undefined || lane.isIdle) {
+            if (appender === undefined || appender.isIdle) {
                 this.#turn = partition;
                 return partition;
             }
@@ -208,8 +209,8 @@ export class PartitionedAppends {
         return this.#turn;
     }
     async #find() {
-        await this.#whenLanesIdle();
-        this.#lanes.clear();
+        await this.#whenAppendersIdle();
+        this.#appenders.clear();
         const layout = await this.#ask();
         if (layout.topicId === this.#retiredId)
             await pause(this.root.calls.clock, OUTDATED_MS);
@@ -231,15 +232,15 @@ export class PartitionedAppends {
             return layoutOf(metadata);
         }
     }
-    async #whenLanesIdle() {
-        for (const lane of this.#lanes.values()) {
-            await lane.whenIdle();
-            await lane.sender.whenIdle();
+    async #whenAppendersIdle() {
+        for (const appender of this.#appenders.values()) {
+            await appender.whenIdle();
+            await appender.sender.whenIdle();
         }
     }
 }
 /** The appends to one partition. */
-class Lane extends Appender {
+class PartitionAppender extends Appender {
     #owner;
     #layout;
     #partition;

@@ -72,5 +72,5 @@ export async function senderFor(root, { partition = 0, topicId }, keys, records,
         if (typeof placed.selector !== "string")
             throw wrongPartition(name, placed, partition);
     }
-    return partitions.laneOf(layout, partition).sender;
+    return partitions.appenderOf(layout, partition).sender;
 }
