@@ -91,7 +91,7 @@ const MAY_TOUCH_RUNTIME = new Set([
 ]);
 
 /** Browsers do not load this file of the client: `test/sdk/bundle.test.ts` checks that. */
-const CLIENT_NETWORK = "sdk/node-network.ts";
+const CLIENT_NETWORK = "sdk/transport/node-network.ts";
 
 /** Below `server/`, time, randomness and the environment are handed in. */
 const HANDED_IN: readonly (readonly [RegExp, string])[] = [

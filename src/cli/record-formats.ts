@@ -7,8 +7,8 @@ import {
   ConsumedRecordSchema,
 } from "../gen/proglog/v1/record_pb.ts";
 import { UsageError } from "./errors.ts";
-import { LineError } from "./line-splitter.ts";
 import type { Output } from "./output.ts";
+import { LineError } from "./produce/line-splitter.ts";
 import { printTime } from "./time.ts";
 
 /** Where a record was read. */

@@ -5,7 +5,8 @@
 import { warnExtra } from "../base/option-names.ts";
 import { partitionName, topicOfName } from "../base/partitions.ts";
 import { layoutOf } from "../client-core/partition-layout.ts";
-import { AdminCalls } from "./admin-calls.ts";
+import { AdminCalls } from "./admin/calls.ts";
+import { listDeadLetters } from "./admin/dead-letters.ts";
 import {
   countOf,
   decodeAccess,
@@ -24,10 +25,9 @@ import {
   type Json,
   LIMIT_FIELDS,
   timeOf,
-} from "./admin-json.ts";
-import type { Admin, DeadLetterRef, Limits, Position } from "./admin-types.ts";
+} from "./admin/json.ts";
+import type { Admin, DeadLetterRef, Limits, Position } from "./admin/types.ts";
 import { readStart } from "./arguments.ts";
-import { listDeadLetters } from "./dead-letters.ts";
 import { checkKnown, invalid, toCount, toName } from "./input.ts";
 import type { LogError } from "./log-error.ts";
 import { partitionRequired } from "./partition-errors.ts";
@@ -35,7 +35,7 @@ import type { Session } from "./session.ts";
 import { createTopic, getTopic, topicOf, updateTopic } from "./topic-calls.ts";
 import type { Log } from "./types.ts";
 
-export type * from "./admin-types.ts";
+export type * from "./admin/types.ts";
 
 /** Returns the administration of the server that `log` is connected to. It uses that client's token and options. */
 export function createAdmin(log: Log): Admin;

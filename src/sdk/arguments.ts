@@ -2,7 +2,7 @@
 import { type Names, warnExtra } from "../base/option-names.ts";
 import type { ReadStart } from "../client-core/reader.ts";
 import type { ReadOptions, Schema, TopicOptions, TypedReadOptions } from "./types.ts";
-import { toBytes } from "./values.ts";
+import { toBytes } from "./values/values.ts";
 
 export const READ_OPTIONS: Names<TypedReadOptions> = {
   from: 1,

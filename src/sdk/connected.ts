@@ -1,10 +1,10 @@
 import { warnExtra } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
 import { checkName } from "./arguments.ts";
-import type { FetchCalls } from "./fetch-calls.ts";
 import { LogError } from "./log-error.ts";
 import { OpenTopic } from "./open-topic.ts";
 import type { Session } from "./session.ts";
+import type { FetchCalls } from "./transport/fetch-calls.ts";
 import type { ConnectOptions, CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
 
 /** After so many other topics were opened, those are forgotten that nobody uses any more. */
@@ -47,7 +47,7 @@ export class Connected implements Log, Session {
 
   /** The calls of all reads that follow topics. Not every page has some, so they are not in its first bytes. */
   async following(): Promise<ReadCalls> {
-    const { followCalls } = await import("./follow.ts");
+    const { followCalls } = await import("./read/follow.ts");
     this.#following ??= followCalls(this.calls, this.#worker);
     return this.#following;
   }

@@ -1,11 +1,11 @@
 import { ByteWriter } from "../base/bytes.ts";
 import { warnUnknown } from "../base/option-names.ts";
 import { CREATE_TOPIC_REQUEST_TOPIC_TAG } from "../gen/fields.ts";
-import { AdminCalls } from "./admin-calls.ts";
-import { TOPIC_FIELDS } from "./admin-json.ts";
-import { withRetries } from "./retry.ts";
+import { AdminCalls } from "./admin/calls.ts";
+import { TOPIC_FIELDS } from "./admin/json.ts";
 import type { Session } from "./session.ts";
 import { createTopic } from "./topic-calls.ts";
+import { withRetries } from "./transport/retry.ts";
 import type { CreateTopicOptions } from "./types.ts";
 
 const OPTIONS = { ...TOPIC_FIELDS, ifExists: 1 };

@@ -4,12 +4,11 @@
  */
 
 import { Connected } from "./connected.ts";
-import { FetchCalls, type Platform } from "./fetch-calls.ts";
 import { readOptions } from "./options.ts";
+import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
 export { LogError } from "./log-error.ts";
-export { SchemaError } from "./schema-error.ts";
 export type {
   AnyRecord,
   Appended,
@@ -46,6 +45,7 @@ export type {
   TypedTopic,
   Value,
 } from "./types.ts";
+export { SchemaError } from "./values/schema-error.ts";
 
 /**
  * Creates a client. No request is sent until you use it.

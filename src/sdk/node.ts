@@ -4,14 +4,14 @@
  */
 
 import { Connected } from "./connected.ts";
-import { FetchCalls, type Platform } from "./fetch-calls.ts";
-import { LeaderCalls } from "./leader-calls.ts";
-import { isReachable, systemFetch } from "./node-network.ts";
 import { readOptions } from "./options.ts";
+import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
+import { LeaderCalls } from "./transport/leader-calls.ts";
+import { isReachable, systemFetch } from "./transport/node-network.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
 export { LogError } from "./log-error.ts";
-export { SchemaError } from "./schema-error.ts";
+export { SchemaError } from "./values/schema-error.ts";
 
 /** See `index.ts`, which has the declarations. */
 export function connect(

@@ -1,12 +1,12 @@
 import { warnUnknown } from "../base/option-names.ts";
-import { Appender } from "./appender.ts";
+import { Appender } from "./append/appender.ts";
+import { BatchSender } from "./append/batch-sender.ts";
 import { checkGroup, READ_OPTIONS, readStart, schemaOf, toKey } from "./arguments.ts";
-import { BatchSender } from "./batch-sender.ts";
 import type { LogError } from "./log-error.ts";
-import { logRecords } from "./log-records.ts";
-import type { Reading } from "./partitioned-read.ts";
-import { warnOfLimit } from "./retry.ts";
+import { logRecords } from "./read/log-records.ts";
+import type { Reading } from "./read/partitioned-read.ts";
 import type { Session, TopicCall } from "./session.ts";
+import { warnOfLimit } from "./transport/retry.ts";
 import type {
   AnyRecord,
   Appended,
@@ -51,7 +51,7 @@ export class OpenTopic implements Topic {
       ? plain.#appender
       : new Appender(
           sender ?? new BatchSender(log.calls, this, log.timeoutMs),
-          () => import("./partitioned-appends.ts"),
+          () => import("./append/partitioned-appends.ts"),
         );
     this.#runs = plain ? plain.#runs : new Set();
   }
@@ -83,7 +83,7 @@ export class OpenTopic implements Topic {
     records: Iterable<AnyRecord> | AsyncIterable<AnyRecord>,
     options: TransactOptions = {},
   ): Promise<AppendedAll> {
-    const load = () => import("./bulk.ts");
+    const load = () => import("./append/bulk.ts");
     return handled(this.#later(load, options, (bulk, call) => bulk.appendAll(call, records)));
   }
 
@@ -112,7 +112,11 @@ export class OpenTopic implements Topic {
     const [schema, records] = [this.#schema, this.#read(options)];
     if (schema === undefined) return records;
     return (async function* () {
-      return yield* (await import("./schema.ts")).matching(schema, records, options.onInvalid);
+      return yield* (await import("./values/schema.ts")).matching(
+        schema,
+        records,
+        options.onInvalid,
+      );
     })();
   }
 
@@ -141,7 +145,12 @@ export class OpenTopic implements Topic {
       try {
         const messages = isPlain
           ? logRecords({ ...reading, start: readStart(from) })
-          : (await import("./partitioned-read.ts")).readPartitions(log, reading, options, required);
+          : (await import("./read/partitioned-read.ts")).readPartitions(
+              log,
+              reading,
+              options,
+              required,
+            );
         for await (const received of messages) {
           // If the topic is replaced by a partitioned one from here on, the read fails.
           isPlain = false;
@@ -164,7 +173,7 @@ export class OpenTopic implements Topic {
   group(name: string, extra?: unknown): Group {
     checkGroup(name, extra);
     const run = (handle: Handler, options: RunOptions = {}) => {
-      const load = () => import("./group.ts");
+      const load = () => import("./groups/group.ts");
       const running = this.#later(load, options, (group, call) => group.run(call, name, handle));
       this.#runs.add(running);
       // The caller's promise has no handler here, so that a failure that nobody awaits is reported.
@@ -189,7 +198,7 @@ export class OpenTopic implements Topic {
   }
 }
 
-const loadKeys = () => import("./keys.ts");
+const loadKeys = () => import("./keys/keys.ts");
 
 /** For appends: a failure that nobody awaits does not end the process. */
 export function handled<T>(result: Promise<T>): Promise<T> {

@@ -7,14 +7,14 @@ import { warnUnknown } from "../base/option-names.ts";
 import { randomId } from "../client-core/random.ts";
 import { READ_OPTIONS } from "./arguments.ts";
 import type { Connected } from "./connected.ts";
-import { readFromCursor } from "./outbox-partitions.ts";
-import { readFrom, resumePoint, startSending, toKept } from "./outbox-sender.ts";
-import { openStore } from "./outbox-store.ts";
-import type { Outbox, OutboxOptions } from "./outbox-types.ts";
+import { readFromCursor } from "./outbox/partitions.ts";
+import { readFrom, resumePoint, startSending, toKept } from "./outbox/sender.ts";
+import { openStore } from "./outbox/store.ts";
+import type { Outbox, OutboxOptions } from "./outbox/types.ts";
 import type { Log, LogRecord } from "./types.ts";
-import { RECORD_OPTIONS } from "./values.ts";
+import { RECORD_OPTIONS } from "./values/values.ts";
 
-export type { Outbox, OutboxOptions, OutboxReadOptions, OutboxRecord } from "./outbox-types.ts";
+export type { Outbox, OutboxOptions, OutboxReadOptions, OutboxRecord } from "./outbox/types.ts";
 
 const OUTBOX_READ_OPTIONS = { ...READ_OPTIONS, reader: 1 };
 

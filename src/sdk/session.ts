@@ -1,8 +1,8 @@
 /** What the methods of a topic get from the client that they belong to. */
 import type { Names } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
-import type { BatchSender } from "./batch-sender.ts";
-import type { FetchCalls } from "./fetch-calls.ts";
+import type { BatchSender } from "./append/batch-sender.ts";
+import type { FetchCalls } from "./transport/fetch-calls.ts";
 import type { Schema, TransactOptions } from "./types.ts";
 
 export interface Session {

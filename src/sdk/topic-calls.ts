@@ -1,6 +1,6 @@
 /** Creates topics and changes their settings, for `Log.createTopic` and for `proglog/admin`. */
 import { warningOnce } from "../base/warnings.ts";
-import type { AdminCalls } from "./admin-calls.ts";
+import type { AdminCalls } from "./admin/calls.ts";
 import {
   decodeFields,
   decodeTopic,
@@ -8,8 +8,8 @@ import {
   encodeFields,
   type Json,
   TOPIC_FIELDS,
-} from "./admin-json.ts";
-import type { CreateOptions, Reported, TopicInfo, TopicSettings } from "./admin-types.ts";
+} from "./admin/json.ts";
+import type { CreateOptions, Reported, TopicInfo, TopicSettings } from "./admin/types.ts";
 import { toName } from "./input.ts";
 
 export function topicOf(topic: string) {

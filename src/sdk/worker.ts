@@ -1,11 +1,11 @@
 /** Lets all browser tabs that follow topics share one connection. See docs/guides/browsers.md for an example. */
 import { warnExtra } from "../base/option-names.ts";
-import { FetchCalls } from "./fetch-calls.ts";
 import type { LogError } from "./log-error.ts";
-import type { Subscription } from "./shared-stream.ts";
-import { SharedStream } from "./shared-stream.ts";
-import type { FromWorker, Port, ToWorker } from "./worker-link.ts";
-import { ACKNOWLEDGEMENT } from "./worker-link.ts";
+import type { Subscription } from "./shared-worker/shared-stream.ts";
+import { SharedStream } from "./shared-worker/shared-stream.ts";
+import type { FromWorker, Port, ToWorker } from "./shared-worker/worker-link.ts";
+import { ACKNOWLEDGEMENT } from "./shared-worker/worker-link.ts";
+import { FetchCalls } from "./transport/fetch-calls.ts";
 
 /** The stream to a server, or to the servers of a cluster. */
 interface Connection {

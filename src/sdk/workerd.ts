@@ -5,19 +5,19 @@
  */
 import { warnExtra } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
+import { BatchSender } from "./append/batch-sender.ts";
 import { checkGroup, checkName, schemaOf } from "./arguments.ts";
-import { BatchSender } from "./batch-sender.ts";
 import { ensureTopic } from "./create-topic.ts";
-import { FetchCalls, type Platform } from "./fetch-calls.ts";
-import { followCalls } from "./follow.ts";
 import { LogError } from "./log-error.ts";
 import { handled, OpenTopic } from "./open-topic.ts";
 import { readOptions } from "./options.ts";
+import { followCalls } from "./read/follow.ts";
 import type { Session } from "./session.ts";
+import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import type { ConnectOptions, CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
 
 export { LogError } from "./log-error.ts";
-export { SchemaError } from "./schema-error.ts";
+export { SchemaError } from "./values/schema-error.ts";
 
 declare const WebSocketPair: new () => { readonly 0: { readonly readyState: number } };
 

@@ -12,7 +12,7 @@ import { warnUnknown } from "../base/option-names.ts";
 import { ERROR_INFO_REASON_TAG } from "../gen/fields.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import type { RaftCore } from "../raft/core.ts";
-import type { Platform } from "../sdk/fetch-calls.ts";
+import type { Platform } from "../sdk/transport/fetch-calls.ts";
 import type { ConnectOptions, Log } from "../sdk/types.ts";
 import { openSimulatedServer, seededCore } from "./open-server.ts";
 import { PassingCore } from "./passing-core.ts";

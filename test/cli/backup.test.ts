@@ -7,7 +7,7 @@ import { after, before, test } from "node:test";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { emptyBlock } from "../../src/archive/slices.ts";
 import { KIB } from "../../src/base/units.ts";
-import { remoteTarget, remoteTopic } from "../../src/cli/backup-client.ts";
+import { remoteTarget, remoteTopic } from "../../src/cli/backup/backup-client.ts";
 import { PRODUCER_ID } from "../../src/topics/names.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";

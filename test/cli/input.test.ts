@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync, zstdCompressSync } from "node:zlib";
-import { InputEncodingError, withoutMark } from "../../src/cli/input-encoding.ts";
-import { LineSplitter } from "../../src/cli/line-splitter.ts";
-import { MultilineWatch } from "../../src/cli/multiline-input.ts";
+import { InputEncodingError, withoutMark } from "../../src/cli/produce/input-encoding.ts";
+import { LineSplitter } from "../../src/cli/produce/line-splitter.ts";
+import { MultilineWatch } from "../../src/cli/produce/multiline-input.ts";
 import fc from "../support/fast-check.ts";
 
 /** What the splitter makes of `bytes` when they come in pieces cut at `cuts`. */

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
 import { toOffset } from "../../src/base/units.ts";
 import { repairFolder } from "../../src/cli/commands/log-verify.ts";
-import { openFolder } from "../../src/cli/data-folder.ts";
+import { openFolder } from "../../src/cli/offline/data-folder.ts";
 import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
 import { writeCheckpoint } from "../../src/storage/checkpoint.ts";
 import { decodeRecord } from "../../src/storage/frame.ts";

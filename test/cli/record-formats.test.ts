@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
-import { LineError } from "../../src/cli/line-splitter.ts";
+import { parseStartPlace } from "../../src/cli/consume/selection.ts";
 import type { Output } from "../../src/cli/output.ts";
+import { LineError } from "../../src/cli/produce/line-splitter.ts";
 import { parseFormat, parseJsonRecord } from "../../src/cli/record-formats.ts";
-import { parseStartPlace } from "../../src/cli/selection.ts";
 import { parseTime, printTime } from "../../src/cli/time.ts";
 import { ConsumedRecord } from "../../src/client-core/consumed-record.ts";
 import { ConsumedRecordSchema, RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";

@@ -10,7 +10,7 @@ import {
   ProduceStreamResponseSchema,
 } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { Durability } from "../../src/gen/proglog/v1/record_pb.ts";
-import { messagesIn } from "../../src/sdk/envelopes.ts";
+import { messagesIn } from "../../src/sdk/transport/envelopes.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { eventually } from "../support/eventually.ts";
 import {

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { BatchCalls } from "../../src/sdk/batch-calls.ts";
-import { BatchSender } from "../../src/sdk/batch-sender.ts";
-import { FetchCalls } from "../../src/sdk/fetch-calls.ts";
+import { BatchCalls } from "../../src/sdk/append/batch-calls.ts";
+import { BatchSender } from "../../src/sdk/append/batch-sender.ts";
+import { FetchCalls } from "../../src/sdk/transport/fetch-calls.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 
 // Goal: what does not go well with many batches in one call is as with one after the other. Method: servers that fail, on

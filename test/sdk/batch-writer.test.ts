@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { AnyRecord } from "proglog";
-import { BatchWriter } from "../../src/sdk/batch-writer.ts";
-import { encodeParts, partsOf } from "../../src/sdk/values.ts";
+import { BatchWriter } from "../../src/sdk/append/batch-writer.ts";
+import { encodeParts, partsOf } from "../../src/sdk/values/values.ts";
 
 // Goal: records that are written straight into a batch are those that were given. Method: the same records by the other
 // encoder, which makes each part by itself; lengths around those where a length takes another byte.

@@ -3,7 +3,7 @@ import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { after, before, type TestContext, test } from "node:test";
 import { connect, LogError } from "proglog";
-import { FetchCalls } from "../../src/sdk/fetch-calls.ts";
+import { FetchCalls } from "../../src/sdk/transport/fetch-calls.ts";
 import { until } from "../support/child-process/cluster.ts";
 import { ServerForTests, textsOf, withFetch } from "./support.ts";
 
@@ -71,8 +71,10 @@ test("a fetch that was there before the client gets large bodies, too", async ()
     return new Response(answer, { headers: { "content-type": "application/proto" } });
   };
   await withFetch(replaced, async () => {
-    const again = "../../src/sdk/node-network.ts?again";
-    const { systemFetch } = (await import(again)) as typeof import("../../src/sdk/node-network.ts");
+    const again = "../../src/sdk/transport/node-network.ts?again";
+    const { systemFetch } = (await import(
+      again
+    )) as typeof import("../../src/sdk/transport/node-network.ts");
     const calls = new FetchCalls(["http://127.0.0.1:1"], undefined, systemFetch);
     const found = await calls.callOnce("LogService/Produce", new Uint8Array(100_000), 1_000);
     assert.deepEqual(found, answer);

@@ -6,9 +6,9 @@ import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import { PipelinedWriter } from "../../src/cli/client/pipelined-writer.ts";
 import { groupMember } from "../../src/client-core/group-member.ts";
 import { read } from "../../src/client-core/reader.ts";
-import { BatchSender } from "../../src/sdk/batch-sender.ts";
-import { FetchCalls } from "../../src/sdk/fetch-calls.ts";
-import { readLatest } from "../../src/sdk/read-latest.ts";
+import { BatchSender } from "../../src/sdk/append/batch-sender.ts";
+import { readLatest } from "../../src/sdk/read/read-latest.ts";
+import { FetchCalls } from "../../src/sdk/transport/fetch-calls.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 

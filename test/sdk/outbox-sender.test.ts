@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { BatchSender } from "../../src/sdk/batch-sender.ts";
+import type { BatchSender } from "../../src/sdk/append/batch-sender.ts";
 import type { Connected } from "../../src/sdk/connected.ts";
 import { LogError } from "../../src/sdk/log-error.ts";
-import { startSending } from "../../src/sdk/outbox-sender.ts";
-import type { KeptBatch, OutboxStore } from "../../src/sdk/outbox-store.ts";
+import { startSending } from "../../src/sdk/outbox/sender.ts";
+import type { KeptBatch, OutboxStore } from "../../src/sdk/outbox/store.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
 
 // Goal: a record of which nobody knows whether it was appended is neither sent again nor dropped before that is known.

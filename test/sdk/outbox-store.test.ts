@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { openStore } from "../../src/sdk/outbox-store.ts";
+import { openStore } from "../../src/sdk/outbox/store.ts";
 
 // Goal: a page learns in words why its browser keeps nothing; test/clients/outbox.test.ts has the databases of browsers.
 

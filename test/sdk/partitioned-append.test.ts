@@ -9,9 +9,9 @@ import { partitionOfId, partitionOfKey } from "../../src/base/partitions.ts";
 import { CLOCK } from "../../src/sdk/clock.ts";
 import type { Connected } from "../../src/sdk/connected.ts";
 import { connect as connectSource } from "../../src/sdk/index.ts";
-import { readFromCursor } from "../../src/sdk/outbox-partitions.ts";
-import { startSending, toKept } from "../../src/sdk/outbox-sender.ts";
-import type { KeptBatch, OutboxStore } from "../../src/sdk/outbox-store.ts";
+import { readFromCursor } from "../../src/sdk/outbox/partitions.ts";
+import { startSending, toKept } from "../../src/sdk/outbox/sender.ts";
+import type { KeptBatch, OutboxStore } from "../../src/sdk/outbox/store.ts";
 import { type ServerForTests, textsOf, useServer, withFetch } from "./support.ts";
 
 // Goal: appends to a partitioned topic arrive once, in their partition and in order per key, whatever one partition does.

@@ -13,10 +13,10 @@ import {
   ProduceResponseSchema,
 } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { SystemClock } from "../../src/platform/runtime.ts";
-import { BatchSender } from "../../src/sdk/batch-sender.ts";
-import type { FetchCalls } from "../../src/sdk/fetch-calls.ts";
+import { BatchSender } from "../../src/sdk/append/batch-sender.ts";
 import { LogError } from "../../src/sdk/log-error.ts";
-import { resumePoint } from "../../src/sdk/outbox-sender.ts";
+import { resumePoint } from "../../src/sdk/outbox/sender.ts";
+import type { FetchCalls } from "../../src/sdk/transport/fetch-calls.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";

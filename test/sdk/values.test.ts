@@ -11,7 +11,7 @@ import {
   ProduceRequestSchema,
 } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { RecordSchema, type Record as WireRecord } from "../../src/gen/proglog/v1/record_pb.ts";
-import { encodeKept, toKept } from "../../src/sdk/outbox-sender.ts";
+import { encodeKept, toKept } from "../../src/sdk/outbox/sender.ts";
 import { textsOf, useServer } from "./support.ts";
 
 let log: Log;

@@ -101,7 +101,7 @@ export async function simulated(
   replicationFactor: number,
   play: (world: PartitionedClients) => Promise<void>,
 ) {
-  await import("../../npm/gen/sdk/group.js" as string);
+  await import("../../npm/gen/sdk/groups/group.js" as string);
   const failures: string[] = [];
   const cluster = new Cluster({
     serverCount: 3,

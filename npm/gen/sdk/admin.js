@@ -6,10 +6,10 @@
 import { warnExtra } from "../base/option-names.js";
 import { partitionName, topicOfName } from "../base/partitions.js";
 import { layoutOf } from "../client-core/partition-layout.js";
-import { AdminCalls } from "./admin-calls.js";
-import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeKafkaGroups, decodeNewToken, decodeToken, decodeTopic, decodeTopicDetails, encodeChanges, encodeDuration, encodeFields, encodeGrants, GROUP_FIELDS, LIMIT_FIELDS, timeOf, } from "./admin-json.js";
+import { AdminCalls } from "./admin/calls.js";
+import { listDeadLetters } from "./admin/dead-letters.js";
+import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeKafkaGroups, decodeNewToken, decodeToken, decodeTopic, decodeTopicDetails, encodeChanges, encodeDuration, encodeFields, encodeGrants, GROUP_FIELDS, LIMIT_FIELDS, timeOf, } from "./admin/json.js";
 import { readStart } from "./arguments.js";
-import { listDeadLetters } from "./dead-letters.js";
 import { checkKnown, invalid, toCount, toName } from "./input.js";
 import { partitionRequired } from "./partition-errors.js";
 import { createTopic, getTopic, topicOf, updateTopic } from "./topic-calls.js";

@@ -1,7 +1,7 @@
 // Generated from src/sdk/arguments.ts by "npm run generate". Do not edit.
 /** Reads the arguments of the methods that every page loads. `input.ts` has the checks of the others. */
 import { warnExtra } from "../base/option-names.js";
-import { toBytes } from "./values.js";
+import { toBytes } from "./values/values.js";
 export const READ_OPTIONS = {
     from: 1,
     key: 1,

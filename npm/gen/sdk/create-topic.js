@@ -1,10 +1,10 @@
 // Generated from src/sdk/create-topic.ts by "npm run generate". Do not edit.
 import { ByteWriter } from "../base/bytes.js";
 import { warnUnknown } from "../base/option-names.js";
-import { AdminCalls } from "./admin-calls.js";
-import { TOPIC_FIELDS } from "./admin-json.js";
-import { withRetries } from "./retry.js";
+import { AdminCalls } from "./admin/calls.js";
+import { TOPIC_FIELDS } from "./admin/json.js";
 import { createTopic } from "./topic-calls.js";
+import { withRetries } from "./transport/retry.js";
 const OPTIONS = { ...TOPIC_FIELDS, ifExists: 1 };
 /**
  * `Log.createTopic`.

@@ -5,8 +5,8 @@
  */
 import type { ConnectOptions, Log } from "./types.js";
 export { LogError } from "./log-error.js";
-export { SchemaError } from "./schema-error.js";
 export type { AnyRecord, Appended, AppendedAll, AppendedToPartition, AppendOptions, Bytes, ConnectOptions, CreateTopicOptions, Decision, DeletionMark, Delivery, Duration, Group, Handler, InvalidRecord, KnownReason, Log, LogRecord, NewRecord, ReadOptions, RecordHeaders, RecordOptions, Resumable, RunOptions, Schema, SchemaIssue, Topic, TopicOptions, TransactOptions, TypedNewRecord, TypedReadOptions, TypedRecord, TypedTopic, Value, } from "./types.js";
+export { SchemaError } from "./values/schema-error.js";
 /**
  * Creates a client. No request is sent until you use it.
  *

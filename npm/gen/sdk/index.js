@@ -4,10 +4,10 @@
  * package loads `node.ts`, which has the same exports.
  */
 import { Connected } from "./connected.js";
-import { FetchCalls } from "./fetch-calls.js";
 import { readOptions } from "./options.js";
+import { FetchCalls } from "./transport/fetch-calls.js";
 export { LogError } from "./log-error.js";
-export { SchemaError } from "./schema-error.js";
+export { SchemaError } from "./values/schema-error.js";
 export function connect(url, options = {}, ...platform) {
     const [urls, timeoutMs] = readOptions(url, options);
     const calls = new FetchCalls(urls, options.token, ...platform);

@@ -4,12 +4,12 @@
  * straight to a leader, and large requests without copies.
  */
 import { Connected } from "./connected.js";
-import { FetchCalls } from "./fetch-calls.js";
-import { LeaderCalls } from "./leader-calls.js";
-import { isReachable, systemFetch } from "./node-network.js";
 import { readOptions } from "./options.js";
+import { FetchCalls } from "./transport/fetch-calls.js";
+import { LeaderCalls } from "./transport/leader-calls.js";
+import { isReachable, systemFetch } from "./transport/node-network.js";
 export { LogError } from "./log-error.js";
-export { SchemaError } from "./schema-error.js";
+export { SchemaError } from "./values/schema-error.js";
 /** See `index.ts`, which has the declarations. */
 export function connect(url, options = {}, ...[fetch, clock, random]) {
     const [urls, timeoutMs] = readOptions(url, options);

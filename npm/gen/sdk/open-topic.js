@@ -1,10 +1,10 @@
 // Generated from src/sdk/open-topic.ts by "npm run generate". Do not edit.
 import { warnUnknown } from "../base/option-names.js";
-import { Appender } from "./appender.js";
+import { Appender } from "./append/appender.js";
+import { BatchSender } from "./append/batch-sender.js";
 import { checkGroup, READ_OPTIONS, readStart, schemaOf, toKey } from "./arguments.js";
-import { BatchSender } from "./batch-sender.js";
-import { logRecords } from "./log-records.js";
-import { warnOfLimit } from "./retry.js";
+import { logRecords } from "./read/log-records.js";
+import { warnOfLimit } from "./transport/retry.js";
 /** How often in a row a lost connection is made again while a part of a topic is read. */
 const TRIES_MAX = 10;
 /** A handle to a topic. Only `append` and `read` are here. The code of the other methods is loaded on first use. */
@@ -21,7 +21,7 @@ export class OpenTopic {
         this.#schema = schema;
         this.#appender = plain
             ? plain.#appender
-            : new Appender(sender ?? new BatchSender(log.calls, this, log.timeoutMs), () => import("./partitioned-appends.js"));
+            : new Appender(sender ?? new BatchSender(log.calls, this, log.timeoutMs), () => import("./append/partitioned-appends.js"));
         this.#runs = plain ? plain.#runs : new Set();
     }
     /** The handle for these options of `Log.topic`. */
@@ -46,7 +46,7 @@ export class OpenTopic {
         }
     }
     appendAll(records, options = {}) {
-        const load = () => import("./bulk.js");
+        const load = () => import("./append/bulk.js");
         return handled(this.#later(load, options, (bulk, call) => bulk.appendAll(call, records)));
     }
     async latest(keys, options = {}) {
@@ -63,7 +63,7 @@ export class OpenTopic {
         if (schema === undefined)
             return records;
         return (async function* () {
-            return yield* (await import("./schema.js")).matching(schema, records, options.onInvalid);
+            return yield* (await import("./values/schema.js")).matching(schema, records, options.onInvalid);
         })();
     }
     async *#read(options) {
@@ -91,7 +91,7 @@ export class OpenTopic {
             try {
                 const messages = isPlain
                     ? logRecords({ ...reading, start: readStart(from) })
-                    : (await import("./partitioned-read.js")).readPartitions(log, reading, options, required);
+                    : (await import("./read/partitioned-read.js")).readPartitions(log, reading, options, required);
                 for await (const received of messages) {
                     // If the topic is replaced by a partitioned one from here on, the read fails.
                     isPlain = false;
@@ -116,7 +116,7 @@ export class OpenTopic {
     group(name, extra) {
         checkGroup(name, extra);
         const run = (handle, options = {}) => {
-            const load = () => import("./group.js");
+            const load = () => import("./groups/group.js");
             const running = this.#later(load, options, (group, call) => group.run(call, name, handle));
             this.#runs.add(running);
             // The caller's promise has no handler here, so that a failure that nobody awaits is reported.
@@ -134,7 +134,7 @@ export class OpenTopic {
         return signal === undefined ? this.#log.closing : AbortSignal.any([this.#log.closing, signal]);
     }
 }
-const loadKeys = () => import("./keys.js");
+const loadKeys = () => import("./keys/keys.js");
 /** For appends: a failure that nobody awaits does not end the process. */
 export function handled(result) {
     result.catch(ignore);

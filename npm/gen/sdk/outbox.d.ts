@@ -3,9 +3,9 @@
  * An outbox for pages that work offline. It stores records in the browser (IndexedDB) until the server has acknowledged
  * them, so they survive a reload. See docs/guides/browsers.md for examples.
  */
-import type { Outbox, OutboxOptions } from "./outbox-types.js";
+import type { Outbox, OutboxOptions } from "./outbox/types.js";
 import type { Log } from "./types.js";
-export type { Outbox, OutboxOptions, OutboxReadOptions, OutboxRecord } from "./outbox-types.js";
+export type { Outbox, OutboxOptions, OutboxReadOptions, OutboxRecord } from "./outbox/types.js";
 /**
  * Opens an outbox and starts sending its records through `log`.
  *

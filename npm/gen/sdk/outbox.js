@@ -6,10 +6,10 @@
 import { warnUnknown } from "../base/option-names.js";
 import { randomId } from "../client-core/random.js";
 import { READ_OPTIONS } from "./arguments.js";
-import { readFromCursor } from "./outbox-partitions.js";
-import { readFrom, resumePoint, startSending, toKept } from "./outbox-sender.js";
-import { openStore } from "./outbox-store.js";
-import { RECORD_OPTIONS } from "./values.js";
+import { readFromCursor } from "./outbox/partitions.js";
+import { readFrom, resumePoint, startSending, toKept } from "./outbox/sender.js";
+import { openStore } from "./outbox/store.js";
+import { RECORD_OPTIONS } from "./values/values.js";
 const OUTBOX_READ_OPTIONS = { ...READ_OPTIONS, reader: 1 };
 /**
  * Opens an outbox and starts sending its records through `log`.

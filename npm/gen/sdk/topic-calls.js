@@ -1,7 +1,7 @@
 // Generated from src/sdk/topic-calls.ts by "npm run generate". Do not edit.
 /** Creates topics and changes their settings, for `Log.createTopic` and for `proglog/admin`. */
 import { warningOnce } from "../base/warnings.js";
-import { decodeFields, decodeTopic, encodeChanges, encodeFields, TOPIC_FIELDS, } from "./admin-json.js";
+import { decodeFields, decodeTopic, encodeChanges, encodeFields, TOPIC_FIELDS, } from "./admin/json.js";
 import { toName } from "./input.js";
 export function topicOf(topic) {
     return { topic: toName(topic, "the topic") };

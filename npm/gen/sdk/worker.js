@@ -1,9 +1,9 @@
 // Generated from src/sdk/worker.ts by "npm run generate". Do not edit.
 /** Lets all browser tabs that follow topics share one connection. See docs/guides/browsers.md for an example. */
 import { warnExtra } from "../base/option-names.js";
-import { FetchCalls } from "./fetch-calls.js";
-import { SharedStream } from "./shared-stream.js";
-import { ACKNOWLEDGEMENT } from "./worker-link.js";
+import { SharedStream } from "./shared-worker/shared-stream.js";
+import { ACKNOWLEDGEMENT } from "./shared-worker/worker-link.js";
+import { FetchCalls } from "./transport/fetch-calls.js";
 export function serveTabs(extra) {
     warnExtra("serveTabs", extra);
     const connections = new Map();

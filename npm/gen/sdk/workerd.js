@@ -5,16 +5,16 @@
  * data, and all work belongs to the request that started it: requests share no batch, stream, promise or signal.
  */
 import { warnExtra } from "../base/option-names.js";
+import { BatchSender } from "./append/batch-sender.js";
 import { checkGroup, checkName, schemaOf } from "./arguments.js";
-import { BatchSender } from "./batch-sender.js";
 import { ensureTopic } from "./create-topic.js";
-import { FetchCalls } from "./fetch-calls.js";
-import { followCalls } from "./follow.js";
 import { LogError } from "./log-error.js";
 import { handled, OpenTopic } from "./open-topic.js";
 import { readOptions } from "./options.js";
+import { followCalls } from "./read/follow.js";
+import { FetchCalls } from "./transport/fetch-calls.js";
 export { LogError } from "./log-error.js";
-export { SchemaError } from "./schema-error.js";
+export { SchemaError } from "./values/schema-error.js";
 /** Nothing tells when a request has ended, so the client forgets the oldest scopes beyond this number. */
 const SCOPES_MAX = 1_000;
 const IDLE_PRODUCERS_MAX = 100;

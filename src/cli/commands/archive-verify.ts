@@ -8,7 +8,7 @@ import {
   verifyTopics,
 } from "../../archive/verify-archive.ts";
 import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
-import { ARCHIVE_HELP, withStore } from "../archive-commands.ts";
+import { ARCHIVE_HELP, withStore } from "../backup/archive-commands.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT } from "../errors.ts";

@@ -12,7 +12,6 @@ import { UNSYNCED_NAME } from "../../storage/layout.ts";
 import { connect } from "../client/transport.ts";
 import { type Command, type CommandInput, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { measureSyncs, percentile, printMs, readDisk } from "../disk.ts";
 import { CommandError, EXIT, InterruptedError, UsageError } from "../errors.ts";
 import { columns, plural, printSizeRoughly, progressOf } from "../results.ts";
 import {
@@ -21,6 +20,7 @@ import {
   serverConnection,
   withServer,
 } from "../server-connection.ts";
+import { measureSyncs, percentile, printMs, readDisk } from "../status/disk.ts";
 
 const RATE = integer({ min: 1, max: 100_000 });
 const DURATION = duration({ min: 1_000, max: 600_000 });

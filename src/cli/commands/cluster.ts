@@ -27,9 +27,9 @@ import {
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, UsageError } from "../errors.ts";
 import { checkPartition, readPartition } from "../partitions.ts";
-import { checkRestart } from "../restart-check.ts";
 import { columns, plural, protoJson, protoLines, table } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
+import { checkRestart } from "../status/restart-check.ts";
 import { printTime } from "../time.ts";
 
 /** The catalogue, of which every member has a replica. */

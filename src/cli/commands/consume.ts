@@ -18,12 +18,7 @@ import { Outcome, type ReceivedRecord } from "../../gen/proglog/v1/group_service
 import { SystemClock } from "../../platform/runtime.ts";
 import { failureOf } from "../client/failure.ts";
 import { COUNT, type CommandInput, flag } from "../command.ts";
-import type { CommandContext, StandardStreams } from "../context.ts";
-import { CursorFile } from "../cursor-file.ts";
-import { CommandError, OutputClosedError, UsageError } from "../errors.ts";
-import { addressOf, readPartition } from "../partitions.ts";
-import { PATTERN_HELP, parseFormat, type RecordFormat, showMessage } from "../record-formats.ts";
-import { plural, progressOf } from "../results.ts";
+import { CursorFile } from "../consume/cursor-file.ts";
 import {
   ignoredSelection,
   parseStartPlace,
@@ -32,10 +27,15 @@ import {
   readSelection,
   SELECTION_FLAGS,
   START_PLACES,
-} from "../selection.ts";
+} from "../consume/selection.ts";
+import { openReader, type TopicReader } from "../consume/topic-reader.ts";
+import type { CommandContext, StandardStreams } from "../context.ts";
+import { CommandError, OutputClosedError, UsageError } from "../errors.ts";
+import { addressOf, readPartition } from "../partitions.ts";
+import { PATTERN_HELP, parseFormat, type RecordFormat, showMessage } from "../record-formats.ts";
+import { plural, progressOf } from "../results.ts";
 import { lossReport, type ServerConnection, serverCommand } from "../server-connection.ts";
 import { printTime } from "../time.ts";
-import { openReader, type TopicReader } from "../topic-reader.ts";
 
 /** What a command finds in its environment, for help. */
 const RECORD_VARIABLES =

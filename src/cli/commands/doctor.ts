@@ -26,12 +26,12 @@ import { readNodeFile } from "../../storage/node-file.ts";
 import type { TransportTls } from "../client/transport.ts";
 import { type Command, commandInput, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { type Diagnosis, fine, problem, warning } from "../diagnosis.ts";
-import { measureSyncs, percentile, printMs, readDisk } from "../disk.ts";
 import { CommandError, EXIT, InterruptedError } from "../errors.ts";
-import { examinePartitions } from "../partition-checks.ts";
 import { columns, plural, printSizeRoughly } from "../results.ts";
 import { readTls, SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
+import { type Diagnosis, fine, problem, warning } from "../status/diagnosis.ts";
+import { measureSyncs, percentile, printMs, readDisk } from "../status/disk.ts";
+import { examinePartitions } from "../status/partition-checks.ts";
 import { printRoughly, printTime } from "../time.ts";
 
 export const doctorCommand: Command = {

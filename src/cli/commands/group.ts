@@ -17,14 +17,14 @@ import {
   readChanges,
   YES_FLAG,
 } from "../command.ts";
+import { findPlace, parseStartPlace, START_PLACES, type StartPlace } from "../consume/selection.ts";
 import { UsageError } from "../errors.ts";
-import { describeGroup, groupTable, printLag, warningsOf } from "../group-reports.ts";
-import { kafkaGroupTable, listKafkaGroups } from "../kafka-groups.ts";
 import { addressOf, layoutIn, readPartition } from "../partitions.ts";
 import { countRecords, plural, protoJson, protoLines, table } from "../results.ts";
-import { findPlace, parseStartPlace, START_PLACES, type StartPlace } from "../selection.ts";
 import { itemsOf, type ServerConnection, serverCommand } from "../server-connection.ts";
 import { GROUP_SETTINGS } from "../settings.ts";
+import { describeGroup, groupTable, printLag, warningsOf } from "../status/group-reports.ts";
+import { kafkaGroupTable, listKafkaGroups } from "../status/kafka-groups.ts";
 import { printTime } from "../time.ts";
 
 const TOPIC_ARGUMENT = {

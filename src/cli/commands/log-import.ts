@@ -16,13 +16,19 @@ import { TopicState } from "../../topics/topic-state.ts";
 import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { type DataFolder, dataFolderOf, openFolder, takeFolder, topicIds } from "../data-folder.ts";
 import { CommandError, EXIT, exitCodeOf, InterruptedError, withFix } from "../errors.ts";
-import type { ImportedRecord } from "../import-target.ts";
-import { ImportTopic } from "../import-topic.ts";
+import type { ImportedRecord } from "../import/target.ts";
+import { ImportTopic } from "../import/topic.ts";
+import {
+  type DataFolder,
+  dataFolderOf,
+  openFolder,
+  takeFolder,
+  topicIds,
+} from "../offline/data-folder.ts";
+import { readJournal } from "../offline/verify-folder.ts";
 import { plural, progressOf } from "../results.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
-import { readJournal } from "../verify-folder.ts";
 
 /** Most streams that a message names. */
 const NAMED_MAX = 10;

@@ -13,17 +13,17 @@ import { readNodeFile } from "../../storage/node-file.ts";
 import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import { COUNT, type Command, OUTPUT_FLAG, readValue } from "../command.ts";
+import { CommandError, EXIT, UsageError } from "../errors.ts";
 import {
   type DataFolder,
   DIR_ARGUMENT,
   openFolder,
   topicIds,
   warnOfHolder,
-} from "../data-folder.ts";
-import { CommandError, EXIT, UsageError } from "../errors.ts";
+} from "../offline/data-folder.ts";
+import { readJournal } from "../offline/verify-folder.ts";
 import { columns, plural, table } from "../results.ts";
 import { printTime } from "../time.ts";
-import { readJournal } from "../verify-folder.ts";
 
 export const logInspectCommand: Command = {
   words: ["log", "inspect"],

@@ -15,6 +15,7 @@ import { Segment } from "../../storage/segment.ts";
 import { listSegmentFiles, type StoreSize } from "../../storage/segment-index.ts";
 import { rebuildIndex } from "../../storage/segment-repair.ts";
 import { type Command, flag, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
+import { EXIT } from "../errors.ts";
 import {
   type DataFolder,
   DIR_ARGUMENT,
@@ -22,10 +23,14 @@ import {
   openFolder,
   storeBytes,
   takeFolder,
-} from "../data-folder.ts";
-import { EXIT } from "../errors.ts";
+} from "../offline/data-folder.ts";
+import {
+  type Finding,
+  type Fix,
+  verifyFolder,
+  verifyLiveFolder,
+} from "../offline/verify-folder.ts";
 import { plural, progressOf } from "../results.ts";
-import { type Finding, type Fix, verifyFolder, verifyLiveFolder } from "../verify-folder.ts";
 
 export const logVerifyCommand: Command = {
   words: ["log", "verify"],

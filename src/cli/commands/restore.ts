@@ -26,14 +26,19 @@ import {
 } from "../../archive/unreadable-topics.ts";
 import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
-import { ARCHIVE_HELP, each, withStore } from "../archive-commands.ts";
-import { remotePartitions, remoteTarget } from "../backup-client.ts";
-import { describePartitions, printArchive, printRestored, withProgress } from "../backup-output.ts";
+import { ARCHIVE_HELP, each, withStore } from "../backup/archive-commands.ts";
+import { remotePartitions, remoteTarget } from "../backup/backup-client.ts";
+import {
+  describePartitions,
+  printArchive,
+  printRestored,
+  withProgress,
+} from "../backup/backup-output.ts";
+import { restoreAccess } from "../backup/restore-access.ts";
+import { describeDifferences, describeRetention } from "../backup/restore-report.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, endingOf, UsageError } from "../errors.ts";
-import { restoreAccess } from "../restore-access.ts";
-import { describeDifferences, describeRetention } from "../restore-report.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
 import { printTime, time } from "../time.ts";
 

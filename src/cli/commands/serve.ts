@@ -23,8 +23,8 @@ import {
   OUTPUT_FLAG,
   readValue,
 } from "../command.ts";
-import { openFolder } from "../data-folder.ts";
 import { CommandError, EXIT, endingOf } from "../errors.ts";
+import { openFolder } from "../offline/data-folder.ts";
 import { table } from "../results.ts";
 
 const LOOK_MS = 50;

@@ -1,6 +1,7 @@
 import { namePartitions, partitionName } from "../../base/partitions.ts";
 import { failureOf } from "../client/failure.ts";
 import { flag, YES_FLAG } from "../command.ts";
+import { findPlace, parseStartPlace, type StartPlace } from "../consume/selection.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, exitCodeOf, UsageError, withFix } from "../errors.ts";
 import {
@@ -11,7 +12,6 @@ import {
   readPartition,
 } from "../partitions.ts";
 import { countRecords } from "../results.ts";
-import { findPlace, parseStartPlace, type StartPlace } from "../selection.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { printTime } from "../time.ts";
 

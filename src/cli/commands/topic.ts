@@ -27,14 +27,6 @@ import {
 } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, UsageError } from "../errors.ts";
-import { groupTable } from "../group-reports.ts";
-import {
-  noticesOf,
-  partitionTable,
-  recordCountOf,
-  statusesOf,
-  sumOf,
-} from "../partition-reports.ts";
 import { addressOf, forEachPartition, getTopic, listGroups, readPartition } from "../partitions.ts";
 import {
   type Cell,
@@ -49,6 +41,14 @@ import {
 } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { TOPIC_SETTINGS } from "../settings.ts";
+import { groupTable } from "../status/group-reports.ts";
+import {
+  noticesOf,
+  partitionTable,
+  recordCountOf,
+  statusesOf,
+  sumOf,
+} from "../status/partition-reports.ts";
 import { printRoughly, printTime } from "../time.ts";
 import { printHealth, printRole } from "./cluster.ts";
 import { trimCommand } from "./topic-trim.ts";

@@ -5,8 +5,8 @@ import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setImmediate as nextTurn, setTimeout as pause } from "node:timers/promises";
 import { createAdmin } from "../../../src/sdk/admin.ts";
-import type { Fetch } from "../../../src/sdk/fetch-calls.ts";
 import { connect, LogError } from "../../../src/sdk/node.ts";
+import type { Fetch } from "../../../src/sdk/transport/fetch-calls.ts";
 import type { AnyRecord, Log, LogRecord } from "../../../src/sdk/types.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: a driver passes its input on unchecked, so that the library judges it.

@@ -9,7 +9,7 @@ import { type ServerConnection, serverConnection } from "../../../src/cli/server
 import type { Node } from "../../../src/cluster/node.ts";
 import type { RaftCore } from "../../../src/raft/core.ts";
 import type { PeerIntroduction } from "../../../src/rpc/peer/trust.ts";
-import type { Platform } from "../../../src/sdk/fetch-calls.ts";
+import type { Platform } from "../../../src/sdk/transport/fetch-calls.ts";
 import type { PeerTrust } from "../../../src/service/access/guard.ts";
 import { openSimulatedServer } from "../../../src/testing/open-server.ts";
 import { PassingCore } from "../../../src/testing/passing-core.ts";

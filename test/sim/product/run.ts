@@ -20,14 +20,16 @@ const RUN_MS_MAX = 1_800_000;
 /** Modules that the product loads on first use. That takes real time, during which the simulated clock would advance. */
 const LAZY_MODULES = [
   ...[
-    "append-extras",
-    "bulk",
+    ...["extras", "bulk", "partitioned-appends", "partitioned-bulk"].map(
+      (name) => `append/${name}`,
+    ),
     "create-topic",
-    "follow",
-    "group",
-    "keys",
-    "schema",
-    ...["appends", "bulk", "keys", "read"].map((name) => `partitioned-${name}`),
+    "read/follow",
+    "read/partitioned-read",
+    "groups/group",
+    "keys/keys",
+    "keys/partitioned-keys",
+    "values/schema",
   ].map((name) => `npm/gen/sdk/${name}.js`),
   "src/archive/folder-store.ts",
   "src/kafka/kafka-server.ts",

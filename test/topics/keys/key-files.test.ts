@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { toPosition } from "../../../src/base/units.ts";
-import { verifyKeyFiles } from "../../../src/cli/verify-folder.ts";
+import { verifyKeyFiles } from "../../../src/cli/offline/verify-folder.ts";
 import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { BLOCK_BYTES, DamagedKeyFileError, KeyFile } from "../../../src/topics/keys/key-file.ts";

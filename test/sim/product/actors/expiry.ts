@@ -1,6 +1,6 @@
 import { decodePart } from "../../../../src/archive/heads.ts";
 import { DAY_MS } from "../../../../src/base/units.ts";
-import { remoteTopic } from "../../../../src/cli/backup-client.ts";
+import { remoteTopic } from "../../../../src/cli/backup/backup-client.ts";
 import { decodeBlock } from "../../../../src/storage/record-block.ts";
 import type { Feature } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";

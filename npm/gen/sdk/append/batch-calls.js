@@ -1,0 +1,88 @@
+// Generated from src/sdk/append/batch-calls.ts by "npm run generate". Do not edit.
+import { concat, varintSize, viewOf, writeVarint } from "../../base/bytes.js";
+import { encodeRequestHead } from "../../client-core/produce-request.js";
+import { FieldCursor } from "../../client-core/wire.js";
+import { ENVELOPE_HEAD_BYTES, messagesIn } from "../transport/envelopes.js";
+/**
+ * Appends several batches with one call, so that the server does not idle between them. Batches that this call does not
+ * append are sent with one call each, and retried. They keep their sequence numbers, so each is appended once.
+ */
+export class BatchCalls {
+    #sender;
+    /** Older servers take a stream over HTTP/2 only, and on a slow line several batches take too long for one call. */
+    #isOneByOne = false;
+    constructor(sender) {
+        this.#sender = sender;
+    }
+    /** @throws {LogError} */
+    append(batches, onAppended) {
+        const sender = this.#sender;
+        let count = 0;
+        const tell = (appended) => {
+            const batch = batches[count];
+            count += 1;
+            onAppended(appended, batch);
+        };
+        const endMs = sender.deadlineMs();
+        return sender.inTurn(async () => {
+            // A slow connection may delay these batches without limit. An outage may not.
+            if (sender.isFailing && sender.calls.clock.monotonicMs() > endMs)
+                throw sender.expired();
+            const isStream = batches.length > 1 && !this.#isOneByOne;
+            if (isStream && (await this.#stream(batches, tell))) {
+                sender.producer.markUnknown(0, batches.length - count);
+            }
+            for (const batch of batches.slice(count))
+                tell(await sender.deliver(batch.bytes));
+        });
+    }
+    /** Never rejects. @returns true if the batches that were not acknowledged may have been appended */
+    async #stream(batches, tell) {
+        const sender = this.#sender;
+        const { calls } = sender;
+        const endMs = sender.deadlineMs();
+        try {
+            await sender.open(endMs);
+            const parts = batches.flatMap((batch, at) => {
+                const stamp = sender.producer.stamp(at);
+                return [
+                    requestHead(encodeRequestHead(sender.topic.name, 0, stamp, {}), batch),
+                    batch.bytes,
+                ];
+            });
+            const request = concat(parts);
+            const leftMs = endMs - calls.clock.monotonicMs();
+            const method = "LogService/ProduceStream";
+            const answers = await calls.callOnce(method, request, leftMs, "connect+proto");
+            for await (const answer of answersIn(answers))
+                tell(sender.appended(answer));
+        }
+        catch (thrown) {
+            const { code, isRetryable, mayBeDone, metadata } = calls.failureOf(thrown);
+            const isRefused = metadata["httpStatus"] !== undefined && !isRetryable;
+            this.#isOneByOne = isRefused || code === "deadline_exceeded";
+            return sender.producer.isOpen && mayBeDone;
+        }
+        return true;
+    }
+}
+/** The answers to single batches in the response of a stream. @throws the error with which it ends, after them */
+async function* answersIn(response) {
+    const field = new FieldCursor();
+    for await (const message of messagesIn(new Blob([response]).stream(), "the server")) {
+        field.reset(message);
+        while (field.next()) {
+            if (field.tag === /* PRODUCE_STREAM_RESPONSE_ACKNOWLEDGEMENTS_TAG */ 0x0a)
+                yield message.subarray(field.start, field.end);
+        }
+    }
+}
+/** The envelope of a request with one batch, and all of it before the records. */
+function requestHead(head, { bytes }) {
+    const batchBytes = head.length + bytes.length;
+    const result = new Uint8Array(ENVELOPE_HEAD_BYTES + 1 + varintSize(batchBytes) + head.length);
+    viewOf(result).setUint32(1, result.length - ENVELOPE_HEAD_BYTES + bytes.length);
+    result[ENVELOPE_HEAD_BYTES] = /* PRODUCE_STREAM_REQUEST_BATCHES_TAG */ 0x0a;
+    result.set(head, writeVarint(result, ENVELOPE_HEAD_BYTES + 1, batchBytes));
+    return result;
+}

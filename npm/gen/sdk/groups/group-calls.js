@@ -1,0 +1,193 @@
+// Generated from src/sdk/groups/group-calls.ts by "npm run generate". Do not edit.
+import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.js";
+import { parsePartitionName } from "../../base/partitions.js";
+import { ConsumedRecord } from "../../client-core/consumed-record.js";
+import { lengthOf } from "../../client-core/group-member.js";
+import { idempotencyKeyOf } from "../../client-core/idempotency-key.js";
+import { contentsOf, encodeDuration, encodePacked, FieldCursor, int64At, numberIn, } from "../../client-core/wire.js";
+import { Received } from "../values/values.js";
+const RECEIVED = {
+    records: /* RECEIVE_RESPONSE_RECORDS_TAG */ 0x0a,
+    deliveryId: /* RECEIVE_RESPONSE_DELIVERY_ID_TAG */ 0x10,
+    lease: /* RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG */ 0x1a,
+    lostCount: /* RECEIVE_RESPONSE_LOST_COUNT_TAG */ 0x38,
+};
+const SETTLED = {
+    lease: /* SETTLE_RESPONSE_LEASE_ENDS_AFTER_TAG */ 0x0a,
+    lostCount: /* SETTLE_RESPONSE_LOST_COUNT_TAG */ 0x18,
+};
+/** The calls of a member with `fetch`. */
+export function groupCalls(calls) {
+    /** The server ends a long poll when its token expires. The token function may have a newer one by then. */
+    const poll = (...args) => calls.call(...args).catch((thrown) => {
+        if (calls.failureOf(thrown).reason !== "CREDENTIALS_EXPIRED")
+            throw thrown;
+        return calls.call(...args);
+    });
+    return {
+        async receive(request, { signal, onSend }) {
+            const body = encodeSettleCall(request)
+                .u8(/* RECEIVE_REQUEST_MAX_RECORDS_TAG */ 0x38)
+                .varint(request.maxRecords);
+            const waitMs = lengthOf(request.wait);
+            body.u8(/* RECEIVE_REQUEST_WAIT_TAG */ 0x4a).sized(encodeDuration(waitMs));
+            const method = "GroupService/Receive";
+            const answer = await poll(method, body.finish(), signal, waitMs, onSend);
+            return decodeAnswer(answer, RECEIVED, request.topic);
+        },
+        async settle(request) {
+            const body = encodeSettleCall(request).finish();
+            return decodeAnswer(await calls.call("GroupService/Settle", body), SETTLED, request.topic);
+        },
+        async findReadyPartitions({ topic, group, wait }, { signal }) {
+            const waitMs = lengthOf(wait);
+            const body = new ByteWriter().u8(/* FIND_READY_PARTITIONS_REQUEST_TOPIC_TAG */ 0x0a).text(topic);
+            body.u8(/* FIND_READY_PARTITIONS_REQUEST_GROUP_TAG */ 0x12).text(group);
+            body.u8(/* FIND_READY_PARTITIONS_REQUEST_WAIT_TAG */ 0x4a).sized(encodeDuration(waitMs));
+            const method = "GroupService/FindReadyPartitions";
+            return decodeReady(await poll(method, body.finish(), signal, waitMs));
+        },
+    };
+}
+function decodeReady(answer) {
+    const readyPartitions = [];
+    for (const packed of contentsOf(answer, /* FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG */ 0x0a)) {
+        const reader = new ByteReader(packed);
+        while (reader.remaining > 0)
+            readyPartitions.push(reader.varint());
+    }
+    const textIn = (message, tag) => new TextDecoder().decode(contentsOf(message, tag)[0]);
+    const unavailable = contentsOf(answer, /* FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG */ 0x12);
+    const unavailablePartitions = unavailable.map((message) => ({
+        partition: numberIn(message, /* UNAVAILABLE_PARTITION_PARTITION_TAG */ 0x08),
+        reason: textIn(message, /* UNAVAILABLE_PARTITION_REASON_TAG */ 0x12),
+        error: textIn(message, /* UNAVAILABLE_PARTITION_ERROR_TAG */ 0x1a),
+    }));
+    return { readyPartitions, unavailablePartitions };
+}
+/** Encodes a SettleRequest. A ReceiveRequest has the same fields with the same tags, and more. */
+function encodeSettleCall(request) {
+    const writer = new ByteWriter()
+        .u8(/* SETTLE_REQUEST_TOPIC_TAG */ 0x0a)
+        .text(request.topic)
+        .u8(/* SETTLE_REQUEST_GROUP_TAG */ 0x12)
+        .text(request.group);
+    writer
+        .u8(/* SETTLE_REQUEST_MEMBER_TAG */ 0x1a)
+        .text(request.member)
+        .u8(/* SETTLE_REQUEST_SEQUENCE_TAG */ 0x20)
+        .varint(Number(request.sequence));
+    for (const settlement of request.settlements) {
+        writer.u8(/* SETTLE_REQUEST_SETTLEMENTS_TAG */ 0x2a).sized(encodeSettlement(settlement));
+    }
+    return writer;
+}
+function encodeSettlement({ deliveryId, offsets, outcome, reason = "", delay, }) {
+    const writer = new ByteWriter().u8(/* SETTLEMENT_DELIVERY_ID_TAG */ 0x08).varint(Number(deliveryId));
+    writer
+        .u8(/* SETTLEMENT_OFFSETS_TAG */ 0x12)
+        .sized(encodePacked(offsets.map(Number)))
+        .u8(/* SETTLEMENT_OUTCOME_TAG */ 0x18)
+        .varint(outcome);
+    if (delay !== undefined)
+        writer.u8(/* SETTLEMENT_DELAY_TAG */ 0x22).sized(encodeDuration(lengthOf(delay)));
+    return writer.u8(/* SETTLEMENT_REASON_TAG */ 0x2a).text(reason.toWellFormed()).finish();
+}
+function decodeAnswer(answer, tags, topic) {
+    const partition = parsePartitionName(topic)?.partition;
+    const records = [];
+    let deliveryId = 0n;
+    let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
+    let lostCount = 0;
+    const field = new FieldCursor();
+    field.reset(answer);
+    while (field.next()) {
+        const content = () => answer.subarray(field.start, field.end);
+        if (field.tag === tags.records)
+            records.push(decodeRecord(content(), topic, partition));
+        else if (field.tag === tags.deliveryId)
+            deliveryId = int64At(answer, field);
+        else if (field.tag === tags.lease)
+            leaseEndsAfter = decodeDuration(content());
+        else if (field.tag === tags.lostCount)
+            lostCount = field.safeInteger();
+    }
+    return { records, deliveryId, leaseEndsAfter, lostCount };
+}
+function decodeRecord(message, topic, partition) {
+    const record = new ConsumedRecord();
+    let attempt = 0;
+    const field = new FieldCursor();
+    field.reset(message);
+    while (field.next()) {
+        if (field.tag === /* RECEIVED_RECORD_RECORD_TAG */ 0x0a)
+            record.decode(message, field.start, field.end);
+        else if (field.tag === /* RECEIVED_RECORD_ATTEMPT_TAG */ 0x10)
+            attempt = field.safeInteger();
+    }
+    return {
+        record: { offset: BigInt(record.offset) },
+        received: new Received(record, partition),
+        attempt,
+        idempotencyKey: idempotencyKeyOf(topic, record),
+    };
+}
+function decodeDuration(message) {
+    const duration = { seconds: 0n, nanos: 0 };
+    const field = new FieldCursor();
+    field.reset(message);
+    while (field.next()) {
+        if (field.tag === /* DURATION_SECONDS_TAG */ 0x08)
+            duration.seconds = int64At(message, field);
+        else if (field.tag === /* DURATION_NANOS_TAG */ 0x10)
+            duration.nanos = field.safeInteger();
+    }
+    return duration;
+}
+const START = {
+    offset: /* CREATE_GROUP_REQUEST_OFFSET_TAG */ 0x18,
+    lastRecords: /* CREATE_GROUP_REQUEST_LAST_RECORDS_TAG */ 0x20,
+    timeUs: /* CREATE_GROUP_REQUEST_APPEND_TIME_UNIX_US_TAG */ 0x28,
+};
+/** Creates the consumer group unless it exists. It completes one that exists in only some partitions. */
+export async function createGroup(calls, topic, group, start) {
+    const names = new ByteWriter()
+        .u8(/* GET_GROUP_REQUEST_TOPIC_TAG */ 0x0a)
+        .text(topic)
+        .u8(/* GET_GROUP_REQUEST_GROUP_TAG */ 0x12)
+        .text(group)
+        .u8(/* GET_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG */ 0x20)
+        .u8(1)
+        .finish();
+    try {
+        const answer = await calls.call("GroupService/GetGroup", names);
+        const partitions = contentsOf(answer, /* GET_GROUP_RESPONSE_GROUP_TAG */ 0x0a).flatMap((found) => contentsOf(found, /* GROUP_PARTITIONS_TAG */ 0x4a));
+        if (partitions.every((one) => numberIn(one, /* GROUP_PARTITION_MISSING_TAG */ 0x20) === 0))
+            return;
+    }
+    catch (thrown) {
+        if (calls.failureOf(thrown).reason !== "GROUP_NOT_FOUND")
+            throw thrown;
+    }
+    const request = new ByteWriter().u8(/* CREATE_GROUP_REQUEST_TOPIC_TAG */ 0x0a).text(topic);
+    request.u8(/* CREATE_GROUP_REQUEST_GROUP_TAG */ 0x12).text(group);
+    for (const [name, tag] of Object.entries(START)) {
+        const value = start[name];
+        if (value !== undefined)
+            request.u8(tag).varint(value);
+    }
+    const create = (body) => calls.call("GroupService/CreateGroup", body);
+    const plain = request.finish();
+    try {
+        await create(plain).catch((thrown) => {
+            if (calls.failureOf(thrown).reason !== "PARTITION_REQUIRED")
+                throw thrown;
+            // Older servers refuse this field.
+            return create(Uint8Array.of(...plain, /* CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG */ 0x40, 1));
+        });
+    }
+    catch (thrown) {
+        if (calls.failureOf(thrown).reason !== "GROUP_EXISTS")
+            throw thrown;
+    }
+}

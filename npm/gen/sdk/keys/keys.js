@@ -1,0 +1,110 @@
+// Generated from src/sdk/keys/keys.ts by "npm run generate". Do not edit.
+import { concat } from "../../base/bytes.js";
+import { warnUnknown } from "../../base/option-names.js";
+import { partitionName, topicOfName } from "../../base/partitions.js";
+import { layoutOf } from "../../client-core/partition-layout.js";
+import { FAILED_CONDITIONS } from "../../client-core/producer-state.js";
+import { checkRecordOptions, encodeOptions, NOTHING_APPENDED, optionFields, withBatch, } from "../append/record-options.js";
+import { toCount } from "../input.js";
+import { partitionRequired } from "../partition-errors.js";
+import { readLatest } from "../read/read-latest.js";
+import { CALL_OPTIONS } from "../session.js";
+import { addData, checked } from "../values/schema.js";
+import { encodeParts, partsOf } from "../values/values.js";
+const loadPartitions = () => import("./partitioned-keys.js");
+/** @throws {LogError} @throws {SchemaError} */
+export async function latest(call, keys) {
+    warnUnknown("latest", call.options, CALL_OPTIONS);
+    const records = await readSnapshot(call, keys).then((found) => found.records, async (error) => {
+        if (error?.reason !== "PARTITION_REQUIRED")
+            throw error;
+        return await (await loadPartitions()).searchAll(call.sender, keys, call.signal, error);
+    });
+    await checkRecords(call.schema, records);
+    return records;
+}
+/** Reads the partition that the caller has named, or else the one that the server selects by the keys. */
+async function readSnapshot({ sender, options: { partition }, signal }, keys) {
+    const { name } = sender.topic;
+    if (partition !== undefined) {
+        const where = { name: partitionName(name, toCount(partition, "partition")), topicId: 0 };
+        try {
+            return await readLatest(sender, keys, signal, where);
+        }
+        catch (thrown) {
+            // The only partition of a topic has the topic's own name.
+            if (partition > 0 || thrown?.reason !== "TOPIC_NOT_FOUND")
+                throw thrown;
+        }
+    }
+    try {
+        return await readLatest(sender, keys, signal);
+    }
+    catch (thrown) {
+        if (thrown?.reason !== "WRONG_PARTITION")
+            throw thrown;
+        throw (await loadPartitions()).spanError(name, keys, thrown);
+    }
+}
+/** @throws {SchemaError} */
+async function checkRecords(schema, records) {
+    if (schema === undefined)
+        return;
+    for (const record of records) {
+        const error = record && (await addData(schema, record));
+        if (error !== undefined)
+            throw error;
+    }
+}
+/**
+ * Appends what `decide` makes of the last records of the keys, if none of them has changed meanwhile. Otherwise it reads
+ * and decides again. A conflict means that another writer has succeeded, so some writer always makes progress.
+ *
+ * @throws {LogError} and what `decide` throws
+ */
+export async function transact(call, keys, decide) {
+    const { sender, schema, options, signal } = call;
+    const { name } = sender.topic;
+    checkRecordOptions(options);
+    warnUnknown("transact", options, CALL_OPTIONS);
+    if (keys.length === 0)
+        throw new TypeError("Cannot run transact: expected at least one key");
+    for (;;) {
+        const found = await readSnapshot(call, keys).catch((error) => {
+            if (error?.reason !== "PARTITION_REQUIRED")
+                throw error;
+            const advice = "its clients choose the partition of a key, so pass the option partition";
+            throw partitionRequired(name, layoutOf(error.metadata), "run transact", advice);
+        });
+        const { records, readOffset: since = 0, topicId, partition } = found;
+        await checkRecords(schema, records);
+        const decided = (await decide(records)) ?? [];
+        if (!Array.isArray(decided))
+            throw new TypeError("Cannot append: the transact callback must return an array of records");
+        const valid = schema ? await Promise.all(decided.map((one) => checked(schema, one))) : decided;
+        signal.throwIfAborted();
+        if (valid.length === 0)
+            return { ...NOTHING_APPENDED };
+        const encoded = valid.map((record) => {
+            const parts = partsOf(record);
+            return { bytes: encodeParts(parts), options: encodeOptions(parts.options) };
+        });
+        const batch = concat([...encoded.map(({ bytes }) => bytes), optionFields(encoded)]);
+        const isNamed = options.partition !== undefined;
+        const target = partition === undefined || topicOfName(name) !== name
+            ? sender
+            : await (await loadPartitions()).senderFor(sender, found, keys, encoded, isNamed);
+        try {
+            const appended = await target.send(batch, { unchanged: { keys, since }, topicId });
+            const result = withBatch(NOTHING_APPENDED, appended, encoded.length);
+            const { count, firstOffset = 0, lastOffset = 0 } = result;
+            if (partition === undefined || count === 0)
+                return result;
+            return { ...result, partitions: [{ partition, count, firstOffset, lastOffset }] };
+        }
+        catch (thrown) {
+            if (!FAILED_CONDITIONS.includes(thrown.reason))
+                throw thrown;
+        }
+    }
+}

@@ -1,0 +1,144 @@
+// Generated from src/sdk/read/partitioned-read.ts by "npm run generate". Do not edit.
+/** The reads that concern partitions or start at a cursor. This code is loaded on first use. */
+import { partitionIdOf, partitionName, partitionWithId } from "../../base/partitions.js";
+import { parseCursor } from "../../client-core/cursor.js";
+import { startAt } from "../../client-core/partition-feeds.js";
+import { layoutOf, PartitionedReader, } from "../../client-core/partitioned-reader.js";
+import { read } from "../../client-core/reader.js";
+import { splitFields } from "../../client-core/wire.js";
+import { readStart } from "../arguments.js";
+import { invalid, toCount } from "../input.js";
+import { LogError } from "../log-error.js";
+import { inPartition, noSuchPartition, partitionRequired } from "../partition-errors.js";
+import { warnOfLimit } from "../transport/retry.js";
+import { Received } from "../values/values.js";
+import { logRecords } from "./log-records.js";
+const SHOWN_CHARACTERS_MAX = 40;
+/** @param required the refusal of the read as a plain one, if it was tried @returns the records of each message */
+export async function* readPartitions(log, reading, { from = "start", partition }, required) {
+    const { topic } = reading;
+    if (partition !== undefined)
+        toCount(partition, "partition");
+    const start = typeof from === "string" && from[0] === "c" ? toCursor(from) : readStart(from);
+    const cursor = "positions" in start ? start : undefined;
+    if (cursor === undefined || cursor.positions.length === 1) {
+        const one = { ...reading, ...("positions" in start ? resumed(start) : { start }) };
+        if (required === undefined)
+            return yield* readOne(one, partition);
+        const layout = layoutOf(required.metadata);
+        if (one.start.offset === undefined)
+            return yield* merged(log, reading, layout, { start });
+        const advice = "pass a cursor, or the option partition";
+        throw partitionRequired(topic, layout, `read from offset ${from}`, advice);
+    }
+    const { topicId } = cursor;
+    const partitionCount = cursor.positions.length;
+    const keyed = await checkCursor(reading, cursor);
+    if (partition !== undefined && partition >= partitionCount) {
+        throw noSuchPartition(topic, partition, partitionCount);
+    }
+    const only = partition ?? keyed;
+    const selected = { start: cursor, ...(only !== undefined && { partitions: [only] }) };
+    yield* merged(log, reading, { topicId, partitionCount }, selected);
+}
+function toCursor(text) {
+    const cursor = parseCursor(text);
+    if (cursor !== undefined)
+        return cursor;
+    throw invalid(text.slice(0, SHOWN_CHARACTERS_MAX), "from", "the whole cursor of a record");
+}
+function resumed({ topicId, timeUs, positions: [position] }) {
+    const start = position === undefined ? startAt(timeUs) : { offset: position.offset };
+    return { topicId, start, cleanOffset: position?.cleanOffset ?? 0 };
+}
+/** Reads one partition, or from the cursor of one. */
+async function* readOne(options, partition) {
+    const { topic } = options;
+    let hasBegun = false;
+    try {
+        const name = partition === undefined ? topic : partitionName(topic, partition);
+        for await (const received of logRecords({ ...options, topic: name })) {
+            hasBegun = true;
+            yield received;
+        }
+    }
+    catch (thrown) {
+        if (hasBegun || !(thrown instanceof LogError))
+            throw thrown;
+        // The only partition of a topic has the topic's own name.
+        if (partition === 0 && thrown.reason === "TOPIC_NOT_FOUND") {
+            return yield* readOne(options, undefined);
+        }
+        if (thrown.reason !== "PARTITION_REQUIRED")
+            throw thrown;
+        const layout = layoutOf(thrown.metadata);
+        const own = partitionWithId(options.topicId, layout.topicId, layout.partitionCount);
+        if (own === undefined)
+            throw replaced(topic);
+        const advice = `the cursor covers only one, so pass { partition: ${own} }`;
+        throw partitionRequired(topic, layout, "resume the read", advice);
+    }
+}
+/**
+ * Makes sure that a cursor covers all partitions of this topic.
+ * @returns the partition of the read's key, if the server has selected one
+ */
+async function checkCursor(reading, cursor) {
+    try {
+        for await (const { partition, topicId } of read({ ...reading, start: { lastRecords: 0 } })) {
+            const isCovered = partition !== undefined && partition < cursor.positions.length;
+            if (isCovered && topicId === partitionIdOf(cursor.topicId, partition))
+                return partition;
+            break;
+        }
+    }
+    catch (thrown) {
+        if (!(thrown instanceof LogError) || thrown.reason !== "PARTITION_REQUIRED")
+            throw thrown;
+        const { topicId, partitionCount } = layoutOf(thrown.metadata);
+        if (topicId === cursor.topicId && partitionCount === cursor.positions.length)
+            return undefined;
+    }
+    throw replaced(reading.topic);
+}
+async function* merged({ calls }, reading, { topicId, partitionCount }, selected) {
+    const { clock, random, topic, selection, signal, triesMax = 0 } = reading;
+    const reader = new PartitionedReader({
+        clock,
+        random,
+        topic,
+        signal,
+        triesMax,
+        topicId,
+        partitionCount,
+        ...selected,
+        ...(selection && { selection }),
+        follows: reading.end === undefined,
+        onLost: warnOfLimit,
+        calls: {
+            watchesSilence: true,
+            failureOf: calls.failureOf,
+            error: calls.error,
+            async *consumeStream(request, stop) {
+                const messages = reading.calls.subscribe(request, stop);
+                for await (const message of messages)
+                    yield splitFields(message);
+            },
+            consume: async (request, stop) => splitFields(await calls.call("LogService/Consume", request, stop)),
+            inPartition: (thrown, partition) => inPartition(calls.failureOf(thrown), topic, partition),
+        },
+    });
+    for await (const message of reader.messages()) {
+        const received = [];
+        message.forEachRecord((record, partition) => received.push(new Received(record, partition, reader.mark())) > 0);
+        yield received;
+    }
+}
+function replaced(topic) {
+    const message = `Cannot resume the read of topic "${topic}": the cursor belongs to another topic, or to an earlier one of this name`;
+    return new LogError(message, {
+        code: "not_found",
+        reason: "TOPIC_REPLACED",
+        metadata: { topic },
+    });
+}

@@ -1,5 +1,0 @@
-// Generated from src/sdk/schema-error.ts by "npm run generate". Do not edit.
-/** The error thrown when a value does not match the schema of its topic. */
-export class SchemaError extends Error {
-    name = "SchemaError";
-}

@@ -1,0 +1,195 @@
+import { realpath } from "node:fs/promises";
+import { dirname, isAbsolute, relative, resolve, sep } from "node:path";
+import { backUpCluster, listedTopics, topicOf } from "../../archive/cluster-archive.ts";
+import { markDeleted } from "../../archive/purge.ts";
+import { archivedTopics } from "../../archive/restore.ts";
+import type { ArchiveStore } from "../../archive/store.ts";
+import type { TopicSource } from "../../archive/topic-source.ts";
+import type { BackedUpTopic } from "../../archive/upload.ts";
+import { type LogFields, SILENT_LOGGER } from "../../base/environment.ts";
+import { hasReason, ifThere } from "../../base/errors.ts";
+import { topicOfName } from "../../base/partitions.ts";
+import {
+  readStoppedServer,
+  type StoppedServer,
+  type StoppedTopic,
+} from "../../cluster/backup/stopped-server.ts";
+import { isAlive, processIdentity } from "../../platform/process.ts";
+import { SystemClock, SystemRandom } from "../../platform/runtime.ts";
+import { openRaftCore } from "../../server/raft-core.ts";
+import type { CommandContext } from "../context.ts";
+import { CommandError, EXIT, UsageError } from "../errors.ts";
+import { type DataFolder, isInUse, openFolder } from "../offline/data-folder.ts";
+import { printSaved } from "./backup-output.ts";
+
+const RUNBOOK = "docs/operations/corruption.md";
+
+interface DirectoryBackup {
+  readonly store: ArchiveStore;
+  /** Empty: all topics, with their list and access. */
+  readonly names: readonly string[];
+  readonly retentionMs: number;
+  /** Uploads one topic or partition. */
+  save(name: string, source: TopicSource): Promise<BackedUpTopic>;
+}
+
+/**
+ * Opens the source of `proglog backup --from-dir`. Call it before the target is opened, which may create directories.
+ * @throws DATA_DIR_INVALID; UsageError when the backup would write into the directory
+ */
+export async function openBackupSource(name: string, target: string): Promise<DataFolder> {
+  const folder = await openFolder(name);
+  if (folder.kind !== "data") {
+    throw new UsageError(
+      `Cannot back up ${name}: it contains a single log. Specify the whole data directory`,
+    );
+  }
+  const path = relative(await realpath(name), await nearestExisting(resolve(target)));
+  const isInside = path.split(sep)[0] !== ".." && !isAbsolute(path);
+  if (isInside && !target.includes("://")) {
+    throw new UsageError(`Cannot write to ${target}: it is inside the data directory ${name}`);
+  }
+  return folder;
+}
+
+/** The real path of `path`, or of its nearest ancestor that exists. */
+async function nearestExisting(path: string): Promise<string> {
+  const real = await ifThere(realpath(path));
+  return real ?? (dirname(path) === path ? path : await nearestExisting(dirname(path)));
+}
+
+/** Archives the topics of a stopped server, and says what the archive lacks or may lack. */
+export async function backUpDirectory(
+  folder: DataFolder,
+  backup: DirectoryBackup,
+  context: CommandContext,
+): Promise<void> {
+  // Recovery logs an error when it goes on without a part of a topic's state.
+  const error = (message: string, fields?: LogFields, cause?: unknown) => {
+    const topic = fields?.["topic"];
+    if (topic !== undefined && cause === undefined) context.say(`Topic ${topic}: ${message}`);
+  };
+  const options = {
+    fs: folder.fs,
+    clock: new SystemClock(),
+    random: new SystemRandom(),
+    logger: { ...SILENT_LOGGER, error },
+    identity: processIdentity(),
+    isAlive,
+    core: () => openRaftCore(SILENT_LOGGER, () => {}),
+  };
+  await readStoppedServer(options, (server) => backUpServer(server, backup, context));
+  // A directory that is read-only here, or was last used by release 0.1.0, cannot be locked.
+  if (await isInUse(folder)) {
+    throw new CommandError(
+      `A server started on ${folder.name} during the backup, so the archive may be incomplete. Stop the server and run the backup again`,
+    );
+  }
+}
+
+async function backUpServer(
+  server: StoppedServer,
+  { store, names, retentionMs, save }: DirectoryBackup,
+  context: CommandContext,
+): Promise<void> {
+  const { archiveId: clusterId, access } = server;
+  const unknown = names.find((name) => !server.topics.some((topic) => isNamed(topic.name, name)));
+  if (unknown !== undefined) {
+    const message = `There is no topic "${unknown}" in the data directory`;
+    throw new CommandError(message, { exitCode: EXIT.notFound });
+  }
+  const isWanted = ({ name }: { name: string }) =>
+    names.length === 0 || names.some((given) => isNamed(name, given));
+  /** The next offset of each saved topic, by its id. */
+  const saved = new Map<number, number>();
+  const byTopic = Map.groupBy(server.topics.filter(isWanted), (topic) => topicOf(topic).topicId);
+  for (const partitions of byTopic.values()) {
+    for (const done of await backUpPartitions(partitions, save, context))
+      saved.set(done.topicId, done.nextOffset);
+  }
+  if (names.length === 0) {
+    for (const { topicId, isDeleted } of server.topics) {
+      if (isDeleted && saved.has(topicId)) await markDeleted(store, clusterId, topicId, Date.now());
+    }
+    // A listed topic without a backup would make a restore of everything fail. A topic that lacks only some partitions is
+    // listed, so that the restore names them.
+    await backUpCluster(store, clusterId, retentionMs, async (newest) => {
+      const listed = new Set(newest?.topics.map(({ topicId }) => topicId));
+      const topics = server.topics.filter(
+        (topic) =>
+          !topic.isDeleted && (saved.has(topic.topicId) || listed.has(topicOf(topic).topicId)),
+      );
+      return { clusterId, timeUs: Date.now() * 1_000, topics: listedTopics(topics), access };
+    });
+  }
+  for (const doubt of server.doubts) context.say(doubt);
+  for (const { name, nextOffset } of (await topicsAhead(store, server, saved)).filter(isWanted)) {
+    const cluster = `--cluster ${server.clusterId}`;
+    const words = name.startsWith("-") ? `${cluster} -- ${name}` : `${name} ${cluster}`;
+    context.say(
+      `The cluster's own archive has newer records of topic ${name}, up to offset ${nextOffset}. To restore them: proglog restore ${store.name} ${words}`,
+    );
+  }
+  if (saved.size === 0) return;
+  context.say(`To restore this backup: proglog restore ${store.name} --cluster ${clusterId}`);
+}
+
+/** Saves one topic, and prints the result. @param partitions the topic itself, if it is not partitioned */
+async function backUpPartitions(
+  partitions: readonly StoppedTopic[],
+  save: DirectoryBackup["save"],
+  context: CommandContext,
+): Promise<readonly BackedUpTopic[]> {
+  const saved: BackedUpTopic[] = [];
+  const notes: string[] = [];
+  const noteMissing = (name: string, why: string) => {
+    notes.push(`Topic ${name} is not in the backup: ${why}`);
+    context.exitCode = EXIT.failed;
+  };
+  for (const topic of partitions.toSorted((left, right) => left.topicId - right.topicId)) {
+    if ("missing" in topic) {
+      noteMissing(topic.name, topic.missing);
+      continue;
+    }
+    try {
+      saved.push(await save(topic.name, topic.source));
+      if (topic.lastEntry !== undefined) {
+        const { term, index } = topic.lastEntry;
+        notes.push(`Topic ${topic.name}: the last Raft entry has term ${term} and index ${index}`);
+      }
+      for (const doubt of topic.doubts) notes.push(`Topic ${topic.name}: ${doubt}`);
+    } catch (error) {
+      if (!hasReason(error, "STORE_CORRUPT")) throw error;
+      noteMissing(topic.name, `${error.message}. Repair a copy of the directory: ${RUNBOOK}`);
+    }
+  }
+  printSaved(topicOfName(partitions[0]?.name ?? ""), saved, context);
+  await context.stdout.flush();
+  for (const note of notes) context.say(note);
+  return saved;
+}
+
+/** Whether an argument names this topic or partition, or the topic of this partition. */
+function isNamed(name: string, given: string): boolean {
+  return name === given || topicOfName(name) === given;
+}
+
+/** The topics of which the cluster's own archive in `store` has more than this backup. */
+async function topicsAhead(
+  store: ArchiveStore,
+  server: StoppedServer,
+  saved: ReadonlyMap<number, number>,
+): Promise<readonly { readonly name: string; readonly nextOffset: number }[]> {
+  const known = new Set(server.topics.map(({ topicId }) => topicId));
+  const archived = await archivedTopics(store, server.clusterId).catch((error) => {
+    // A restore from that archive reports its damage. This backup does not depend on it.
+    if (!hasReason(error, "ARCHIVE_DAMAGED")) throw error;
+    return [];
+  });
+  return archived.flatMap(({ name, topicId, state }) => {
+    const isDeleted = !known.has(topicId) && topicId < server.nextTopicId;
+    if (isDeleted || state === undefined) return [];
+    const { nextOffset } = state;
+    return nextOffset > (saved.get(topicId) ?? -1) ? [{ name, nextOffset }] : [];
+  });
+}

@@ -1,0 +1,84 @@
+/* The last step of a restore of everything: tokens and grants. */
+
+import { AccessState } from "../../access/access-state.ts";
+import type { FoundList } from "../../archive/cluster-archive.ts";
+import { ByteReader, MalformedBytesError } from "../../base/bytes.ts";
+import type { CommandContext } from "../context.ts";
+import { CommandError } from "../errors.ts";
+import { plural } from "../results.ts";
+import type { ServerConnection } from "../server-connection.ts";
+import { printTime } from "../time.ts";
+
+interface AccessOptions {
+  /** `--access` */
+  readonly isAdded: boolean;
+  /** `--inexact` */
+  readonly mayBeInexact: boolean;
+}
+
+/**
+ * Tokens and grants are only restored to a cluster without any. With --access the missing ones are added, also after a
+ * restore that was interrupted.
+ * @param newest the newest list of the cluster, whatever --until says: what was revoked since stays revoked
+ */
+export async function restoreAccess(
+  { cluster, damage }: FoundList,
+  { access }: ServerConnection,
+  { isAdded, mayBeInexact }: AccessOptions,
+  context: CommandContext,
+): Promise<void> {
+  const archived = cluster?.access;
+  if (damage !== undefined) {
+    const older =
+      cluster === undefined || archived === undefined
+        ? "The archive has no older tokens and grants. To accept this, use --inexact"
+        : `The list of ${printTime(cluster.timeUs)} may contain tokens and grants that were revoked later. To restore them, use --inexact --access`;
+    const isAccepted = mayBeInexact && isAdded && archived !== undefined;
+    const outcome = isAccepted ? "come from an older list" : "were not restored";
+    const message = `Tokens and grants ${outcome}, because the cluster's newest list is damaged. ${damage.message}`;
+    if (!mayBeInexact) throw new CommandError(`${message}. ${older}`);
+    context.say(isAccepted || archived === undefined ? message : `${message}. ${older}`);
+    if (!isAccepted) return;
+  }
+  if (archived === undefined) return;
+  const { unguarded } = await access.whoAmI({});
+  if (!unguarded && !isAdded) {
+    context.say(
+      "Tokens and grants were not restored, because this cluster has its own. To add the missing ones, use --access",
+    );
+    return;
+  }
+  const state = new Uint8Array(Buffer.from(archived, "base64"));
+  // Before the call: one that is interrupted has restored some of them, and the next one does not name these.
+  const present = await access.captureAccess({});
+  for (const line of describeRestored(state, present.state)) context.say(line);
+  const { tokens, names } = await access.restoreAccess({ state });
+  context.say(`Restored access: ${plural(tokens, "token")}, ${plural(names, "name")} with grants`);
+}
+
+/** Names the tokens and the grants' subjects that `archived` adds to `present`. Both are as CaptureAccess returns them. */
+function describeRestored(archived: Uint8Array, present: Uint8Array): readonly string[] {
+  const warning =
+    "Tokens and grants that were revoked after the backup are valid again. Review proglog token list and proglog access list";
+  const [before, added] = [readAccess(present), readAccess(archived)];
+  if (before === undefined || added === undefined) return [warning];
+  const restored = {
+    tokens: added.tokens().filter(({ name }) => before.token(name) === undefined),
+    "the grants of": added.named().filter(({ name }) => before.grantsOf(name) === undefined),
+  };
+  const lines = Object.entries(restored).flatMap(([what, items]) => {
+    const names = items.map(({ name }) => JSON.stringify(name));
+    return names.length === 0 ? [] : [`Restoring ${what} ${names.join(", ")}`];
+  });
+  return lines.length === 0 ? [] : [...lines, warning];
+}
+
+/** @returns undefined for a state that this version cannot read: the server may be newer, and decides on it */
+function readAccess(bytes: Uint8Array): AccessState | undefined {
+  try {
+    return bytes.length === 0 ? new AccessState() : AccessState.read(new ByteReader(bytes));
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    return undefined;
+  }
+}

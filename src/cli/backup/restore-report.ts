@@ -1,0 +1,118 @@
+/* What `proglog restore` says about a restored topic on standard error. */
+
+import { printPartitions } from "../../archive/partitioned-topics.ts";
+import type { RestoredTopic } from "../../archive/restore.ts";
+import { parsePartitionName } from "../../base/partitions.ts";
+import { printSizeRoughly } from "../results.ts";
+import type { ServerConnection } from "../server-connection.ts";
+import { printTime } from "../time.ts";
+
+/**
+ * How a topic differs, or may differ, from what was asked for.
+ * @param restored the topic, or its partitions
+ * @param doubt see `ChosenTopic`
+ */
+export function describeDifferences(
+  topic: string,
+  restored: readonly RestoredTopic[],
+  doubt: string | undefined,
+  untilUs: number | undefined,
+): string[] {
+  const isUnchanged = restored.every(({ wasRestored }) => wasRestored);
+  const flaws = restored.flatMap(({ name, flaw }) => {
+    if (flaw === undefined) return [];
+    return name === topic ? flaw : `in partition ${parsePartitionName(name)?.partition}, ${flaw}`;
+  });
+  if (doubt !== undefined) flaws.unshift(doubt);
+  const lines = [
+    isUnchanged &&
+      `Topic ${topic} was already restored from this archive and was left unchanged. To restore it again under another name, use --as`,
+    flaws.length > 0 && `Topic ${topic} may differ from the original: ${flaws.join("; ")}`,
+    ...restored.flatMap(describeRecords),
+    describeUnchecked(topic, restored),
+    untilUs !== undefined && describeTime(topic, restored, untilUs),
+  ];
+  return lines.filter((line) => line !== false);
+}
+
+function describeRecords({ name, lost, notes, check }: RestoredTopic): string[] {
+  const removedCount = check?.removedCount ?? 0;
+  return [
+    ...lost.map(({ first, end, damage }) => {
+      return `lacks the records at offsets ${first} to ${end - 1}. ${damage.message}`;
+    }),
+    ...notes,
+    ...(removedCount === 0
+      ? []
+      : [
+          `has been trimmed or compacted since it was restored, which removed ${removedCount} of the archived records`,
+        ]),
+  ].map((text) => `Topic ${name} ${text}`);
+}
+
+function describeUnchecked(topic: string, restored: readonly RestoredTopic[]): string | false {
+  const unchecked = restored.filter(({ check }) => check === undefined);
+  const partitions = unchecked.flatMap(({ name }) => parsePartitionName(name)?.partition ?? []);
+  const which = partitions.length === 0 ? "" : `${printPartitions(partitions)} of `;
+  const when = unchecked.every(({ wasRestored }) => wasRestored)
+    ? "for a topic that was already restored"
+    : "with servers before version 0.8.0";
+  return (
+    unchecked.length > 0 &&
+    `Only the last offset of ${which}topic ${topic} was checked. To compare the records ${when}, run the command again with the consume permission`
+  );
+}
+
+function describeTime(
+  topic: string,
+  restored: readonly RestoredTopic[],
+  untilUs: number,
+): string | false {
+  const latestOf = (timeOf: (one: RestoredTopic) => number) => Math.max(...restored.map(timeOf));
+  const newestUs = latestOf(({ newestTimeUs }) => newestTimeUs);
+  const stateUs = latestOf(({ stateTimeUs }) => stateTimeUs);
+  const lines = [];
+  if (untilUs < stateUs) {
+    lines.push(
+      `Topic ${topic} has its settings and consumer groups as of ${printTime(stateUs)}: the archive has no earlier ones`,
+    );
+  }
+  const ended = restored.filter(({ isAtEnd }) => isAtEnd);
+  const partitions = ended.flatMap(({ name }) => parsePartitionName(name)?.partition ?? []);
+  if (untilUs > newestUs) {
+    lines.push(
+      `Topic ${topic} was restored to its last backup, at ${printTime(newestUs)}: the archive has no later changes`,
+    );
+  } else if (ended.length > 0) {
+    const which = partitions.length === 0 ? "" : ` in ${printPartitions(partitions)}`;
+    lines.push(
+      `Topic ${topic} has all records of its last backup${which}: the archive has no later ones, and does not show whether more had been appended by that time`,
+    );
+  }
+  return lines.length > 0 && lines.join("\n");
+}
+
+/** Warns if retention is about to remove restored records. Every permission on a topic includes GetTopic. */
+export async function describeRetention(
+  topic: string,
+  restored: readonly RestoredTopic[],
+  { topics }: ServerConnection,
+): Promise<string | undefined> {
+  const remedy = "To keep them, delete the topic and restore it with --keep-records";
+  const found = await topics.getTopic({ topic, includePartitions: true }).catch(() => undefined);
+  // With the defaults of the target, which may differ from those of the original.
+  const settings = found?.topic?.effectiveSettings;
+  if (settings === undefined)
+    return `Cannot read the retention of topic ${topic}, which may remove old records. ${remedy}`;
+  const ageUs =
+    Number(settings.retentionAge?.seconds ?? 0) * 1e6 + (settings.retentionAge?.nanos ?? 0) / 1e3;
+  const extents = restored.flatMap(({ extent }) => extent ?? []);
+  const isExpired = (timeUs: number) => ageUs > 0 && Date.now() * 1_000 - timeUs >= ageUs;
+  if (extents.some(({ firstTimeUs }) => isExpired(firstTimeUs))) {
+    const share = extents.every(({ lastTimeUs }) => isExpired(lastTimeUs)) ? "All" : "Some";
+    return `${share} records of topic ${topic} are older than its retention age and will be removed. ${remedy}`;
+  }
+  const bytesMax = Number(settings.retentionBytes ?? 0);
+  if (bytesMax === 0 || extents.every(({ bytes }) => bytes <= bytesMax)) return undefined;
+  return `Topic ${topic} exceeds its retention size of ${printSizeRoughly(bytesMax)}, so its oldest records may be removed. ${remedy}`;
+}

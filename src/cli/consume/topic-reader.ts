@@ -1,0 +1,248 @@
+import { partitionName, partitionOfKey, partitionWithId } from "../../base/partitions.ts";
+import { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import { type Cursor, formatCursor } from "../../client-core/cursor.ts";
+import {
+  type MergedMessage,
+  PartitionedReader,
+  type PartitionedReadOptions,
+} from "../../client-core/partitioned-reader.ts";
+import { WEB_RANDOM } from "../../client-core/random.ts";
+import { read, type Selection } from "../../client-core/reader.ts";
+import { SystemClock } from "../../platform/runtime.ts";
+import { connectCalls, consumeCall } from "../client/connect-calls.ts";
+import { failureOf } from "../client/failure.ts";
+import type { CommandContext } from "../context.ts";
+import { CommandError, EXIT, exitCodeOf, UsageError, withFix } from "../errors.ts";
+import { checkPartition, type Layout, layoutIn } from "../partitions.ts";
+import { lossReport, type ServerConnection } from "../server-connection.ts";
+import { findSelectedPlace, type StartPlace } from "./selection.ts";
+
+/** With several servers: attempts in a row to reach one. */
+const TRIES_MAX = 10;
+
+/** The longest wait for a page, which is that of a stream for a sign of life. */
+const PAGE_MS_MAX = 10_000;
+
+/** A server takes 1,000 streams on one connection, and the pages need some too. */
+const STREAMS_PER_CONNECTION = 900;
+
+/** What `consume` is to read. */
+export interface WantedRecords {
+  readonly topic: string;
+  readonly partition: number | undefined;
+  readonly start: StartPlace | Cursor;
+  /** The reader has seen no record before an offset that it starts at. */
+  readonly isAnew: boolean;
+  readonly selection: Selection;
+  readonly isFollowing: boolean;
+  readonly signal: AbortSignal;
+}
+
+/** The records of a topic, from one of its partitions or from all. */
+export interface TopicReader {
+  /** The number of records to come; undefined if it is unknown. */
+  readonly recordCount: number | undefined;
+  messages(): AsyncIterable<Message>;
+  /** @returns a function that makes the cursor that lies after the record that was visited last */
+  mark(): () => string;
+}
+
+interface Message {
+  /** As {@link MergedMessage.forEachRecord}. The records of a topic with one partition have no partition. */
+  forEachRecord(visit: (record: ConsumedRecord, partition?: number) => boolean): void;
+}
+
+/** Finds the topic and the start. @throws {UsageError} for a start that needs a partition */
+export async function openReader(
+  server: ServerConnection,
+  context: CommandContext,
+  wanted: WantedRecords,
+): Promise<TopicReader> {
+  const { topic, start, selection } = wanted;
+  let layout: Layout;
+  try {
+    // For a topic with one partition, this costs no further call.
+    const reader = await openPartition(server, context, wanted, undefined);
+    checkPartition(topic, undefined, wanted.partition);
+    return reader;
+  } catch (thrown) {
+    layout = layoutIn(thrown);
+  }
+  checkPartition(topic, layout, wanted.partition);
+  const hasKey = layout.isByKey && selection.key.length > 0;
+  const partition =
+    wanted.partition ?? (hasKey ? partitionOfKey(selection.key, layout.partitionCount) : undefined);
+  const isWhole = "positions" in start ? start.positions.length > 1 : partition === undefined;
+  if (isWhole) return mergePartitions(server, context, wanted, layout, partition);
+  if (partition !== undefined) return await openPartition(server, context, wanted, partition);
+  const own =
+    "positions" in start
+      ? partitionWithId(start.topicId, layout.topicId, layout.partitionCount)
+      : undefined;
+  if (own === undefined) throw foreignCursor(topic);
+  throw new UsageError(
+    `Cannot read all of topic ${topic} from this cursor: it covers only one partition. Add --partition ${own}`,
+  );
+}
+
+/** @param partition undefined for a topic with one partition */
+async function openPartition(
+  server: ServerConnection,
+  context: CommandContext,
+  { topic, start, isAnew, selection, isFollowing, signal }: WantedRecords,
+  partition: number | undefined,
+): Promise<TopicReader> {
+  const name = partition === undefined ? topic : partitionName(topic, partition);
+  const cursor = "positions" in start ? start : undefined;
+  const place = "positions" in start ? placeOf(start) : start;
+  const found = await findSelectedPlace(server, name, place, selection);
+  const { nextOffset } = found;
+  const topicId = Number(found.topicId);
+  if (cursor !== undefined && (cursor.topicId !== topicId || cursor.positions.length > 1))
+    throw foreignCursor(topic);
+  // A reader that names an offset may have read the records before it at any time in the past.
+  const isContinuing = place.at === "offset" && !isAnew;
+  let cleanOffset = isContinuing ? (cursor?.positions[0]?.cleanOffset ?? 0) : found.cleanOffset;
+  let { offset } = found;
+  const { isNewestFirst, key } = selection;
+  const hasKnownCount = !isFollowing && !isNewestFirst && key.length === 0;
+  const record = new ConsumedRecord();
+  return {
+    recordCount: hasKnownCount ? nextOffset - offset : undefined,
+    async *messages() {
+      if (!isFollowing && offset === (isNewestFirst ? 0 : nextOffset)) return;
+      const messages = read({
+        ...commonOptions(server),
+        ...lossReport(server, context),
+        topic: name,
+        topicId,
+        start: { offset },
+        cleanOffset,
+        selection,
+        signal,
+        calls: connectCalls(server.transport),
+        end: isFollowing || isNewestFirst ? undefined : nextOffset,
+      });
+      for await (const message of messages) {
+        cleanOffset = message.cleanOffset || cleanOffset;
+        yield {
+          forEachRecord(visit) {
+            let isWhole = true;
+            message.forEachRecord(record, () => {
+              offset = isNewestFirst ? record.offset : record.offset + 1;
+              isWhole = visit(record, partition);
+              return isWhole;
+            });
+            if (isWhole) offset = message.resumeOffset;
+          },
+        };
+      }
+    },
+    mark() {
+      const positions = [{ offset, cleanOffset }];
+      return () => formatCursor({ topicId, positions, timeUs: 0 });
+    },
+  };
+}
+
+function placeOf({ positions: [position], timeUs }: Cursor): StartPlace {
+  if (position !== undefined) return { at: "offset", offset: position.offset };
+  return timeUs > 0 ? { at: "time", timeUs } : { at: "start" };
+}
+
+/** @param only the one partition to read from a cursor of the whole topic */
+function mergePartitions(
+  server: ServerConnection,
+  context: CommandContext,
+  wanted: WantedRecords,
+  layout: Layout,
+  only: number | undefined,
+): TopicReader {
+  const { topic, start, selection, isFollowing, signal } = wanted;
+  const { topicId, partitionCount } = layout;
+  const lost = new Set<number>();
+  const streams = [server.transport];
+  if (isFollowing && partitionCount > STREAMS_PER_CONNECTION) streams.push(server.connectAgain());
+  const timeoutMs = Math.min(server.callOptions.timeoutMs || PAGE_MS_MAX, PAGE_MS_MAX);
+  const reader = new PartitionedReader({
+    ...commonOptions(server),
+    topic,
+    topicId,
+    partitionCount,
+    selection,
+    signal,
+    ...(only !== undefined && { partitions: [only] }),
+    start: mergedStart(wanted, layout),
+    follows: isFollowing,
+    calls: {
+      ...connectCalls(...streams),
+      consume: consumeCall(server.transport, timeoutMs),
+      inPartition: (cause, partition) => {
+        if (signal.aborted) return signal.reason;
+        const failure = failureOf(cause);
+        const what = `Cannot read partition ${partition} of ${topic}: ${failure.message}`;
+        const lines = [...withFix(what, failure.reason), "The output is incomplete"];
+        return new CommandError(lines.join("\n"), { exitCode: exitCodeOf(failure), cause });
+      },
+    },
+    onLost: ({ message }, partition) => {
+      lost.add(partition);
+      if (lost.size <= LOST_NAMED_MAX)
+        context.say(`Cannot read partition ${partition} of ${topic}: ${message}; retrying`);
+      else if (lost.size === LOST_NAMED_MAX + 1)
+        context.say(`Cannot read further partitions of ${topic}; retrying`);
+    },
+    onResumed: (partition) => {
+      if (lost.delete(partition) && lost.size === 0)
+        context.say(`Reading all partitions of ${topic} again`);
+    },
+  });
+  const isEmpty = selection.isNewestFirst && "at" in start && start.at === "start";
+  return {
+    recordCount: undefined,
+    async *messages() {
+      if (!isEmpty) yield* reader.messages();
+    },
+    mark: () => reader.mark(),
+  };
+}
+
+/** The most partitions whose loss is reported one by one. */
+const LOST_NAMED_MAX = 5;
+
+function mergedStart(
+  { topic, start, selection }: WantedRecords,
+  { topicId, partitionCount }: Layout,
+): PartitionedReadOptions["start"] {
+  if ("positions" in start) {
+    if (start.topicId === topicId && start.positions.length === partitionCount) return start;
+    throw foreignCursor(topic);
+  }
+  if (start.at === "start") return {};
+  if (start.at === "time") return { timeUs: start.timeUs };
+  if (start.at === "offset") {
+    throw new UsageError(
+      `Cannot read topic ${topic} from offset ${start.offset}: each of its ${partitionCount} partitions has its own offsets. Add --partition N, or resume with --cursor or --cursor-file`,
+    );
+  }
+  if (start.count === 0 || !selection.isNewestFirst) return { lastRecords: start.count };
+  throw new UsageError(
+    `Cannot skip the last records of all partitions of topic ${topic}: add --partition N, or use --offset @TIME`,
+  );
+}
+
+function commonOptions({ names, callOptions }: ServerConnection) {
+  return {
+    clock: new SystemClock(),
+    random: WEB_RANDOM,
+    triesMax: names.length > 1 ? TRIES_MAX : 0,
+    answerMs: callOptions.timeoutMs,
+  };
+}
+
+function foreignCursor(topic: string): CommandError {
+  return new CommandError(
+    `Cannot resume the read of topic ${topic}: the cursor belongs to another topic or partition, or to an earlier topic of this name`,
+    { exitCode: EXIT.notFound },
+  );
+}

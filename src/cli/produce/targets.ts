@@ -1,0 +1,296 @@
+import { randomUUID } from "node:crypto";
+import { allPartitions, partitionName, partitionOfKey } from "../../base/partitions.ts";
+import type { UnchangedKeys } from "../../client-core/produce-request.ts";
+import { WEB_RANDOM } from "../../client-core/random.ts";
+import { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
+import type { GetTopicResponse } from "../../gen/proglog/v1/topic_service_pb.ts";
+import { SystemClock } from "../../platform/runtime.ts";
+import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
+import { failureOf } from "../client/failure.ts";
+import type { WriteTarget } from "../client/pipelined-writer.ts";
+import { printKey } from "../consume/selection.ts";
+import type { CommandContext } from "../context.ts";
+import { CommandError, EXIT } from "../errors.ts";
+import { checkPartition, type Layout, layoutIn } from "../partitions.ts";
+import { lossReport, type ServerConnection } from "../server-connection.ts";
+import { PartitionedWriter } from "./partitioned-writer.ts";
+import { describeAppended } from "./reports.ts";
+import { type BatchLimits, SingleWriter, type TopicWriter } from "./topic-writer.ts";
+
+/** How long `produce` waits to learn the settings and the leaders of partitions, which it can do without. */
+const PARTITIONS_MS = 2_000;
+
+/**
+ * The time limit of the first attempt to open a partition's producer. It doubles up to `--timeout`, so that a partition
+ * without a leader is named early, and a slow one still succeeds.
+ */
+const OPEN_MS_MIN = 5_000;
+
+/** What the flags of `produce` say about where and how it appends. */
+export interface TargetFlags {
+  readonly topic: string;
+  readonly partition: number | undefined;
+  /** The key of all records; empty if they have none, or each has its own. */
+  readonly key: Uint8Array;
+  readonly limits: BatchLimits;
+  /** With a producer: how long to try again. */
+  readonly retryMs: number;
+  readonly producerId: string | undefined;
+  readonly unchanged: UnchangedKeys | undefined;
+  /** Whether the rest of the input goes to a topic that replaces this one. */
+  readonly followsReplacement: boolean;
+}
+
+/** An existing topic, and the writer that appends to it. */
+export interface Target {
+  readonly writer: TopicWriter;
+  /** Largest encoded record that the topic takes. */
+  readonly recordBytesMax: number;
+  readonly hasProducer: boolean;
+  /**
+   * Asks for the topic again before a record is refused, because it may have been changed or replaced.
+   * @returns the present {@link recordBytesMax}
+   * @throws {CommandError} if the rest of the input cannot go to the topic that now has this name
+   */
+  refresh(): Promise<number>;
+  /** Says what has been appended so far. */
+  describe(): string;
+}
+
+/** Finds the topic, so that a wrong name fails before anything is read. @param onFailed called when an append has failed */
+export async function openTarget(
+  server: ServerConnection,
+  context: CommandContext,
+  flags: TargetFlags,
+  onFailed: () => void,
+): Promise<Target> {
+  const found = await findTopic(server, flags.topic);
+  const isPartitioned = "partitionCount" in found;
+  checkPartition(flags.topic, isPartitioned ? found : undefined, flags.partition);
+  const opened = isPartitioned
+    ? await openPartitions(server, context, flags, found, onFailed)
+    : await openSingle(server, context, flags, found, onFailed);
+  // If no server can tell, what was known at the start decides.
+  const refresh = () =>
+    refreshed(server, flags, found).catch((thrown: unknown) => {
+      if (thrown instanceof CommandError) throw thrown;
+      return opened.recordBytesMax;
+    });
+  return { ...opened, refresh };
+}
+
+type Opened = Omit<Target, "refresh">;
+
+/** See {@link Target.refresh}. @param first what was found at the start */
+async function refreshed(
+  server: ServerConnection,
+  { topic, followsReplacement }: TargetFlags,
+  first: GetTopicResponse | Layout,
+): Promise<number> {
+  const found = await findTopic(server, topic);
+  const [before, now] = [layoutOfFound(first), layoutOfFound(found)];
+  const isAlike = now.partitionCount === before.partitionCount && now.isByKey === before.isByKey;
+  if (now.topicId !== before.topicId && !(isAlike && followsReplacement)) {
+    const how = isAlike ? "" : " with other partitions";
+    const message = `Cannot produce to ${topic}: the topic was restored or created again${how}. Run the command again with the remaining lines`;
+    throw new CommandError(message, { exitCode: EXIT.notFound });
+  }
+  return recordBytesMaxOf("partitionCount" in found ? await inspect(server, topic, 0) : found);
+}
+
+function layoutOfFound(found: GetTopicResponse | Layout): Omit<Layout, "topic"> {
+  if ("partitionCount" in found) return found;
+  return { topicId: Number(found.topic?.id ?? 0n), partitionCount: 1, isByKey: true };
+}
+
+function findTopic(
+  { topics }: ServerConnection,
+  topic: string,
+): Promise<GetTopicResponse | Layout> {
+  return topics.getTopic({ topic }).catch(layoutIn);
+}
+
+async function openSingle(
+  server: ServerConnection,
+  context: CommandContext,
+  flags: TargetFlags,
+  found: GetTopicResponse,
+  onFailed: () => void,
+): Promise<Opened> {
+  const { topic, producerId, unchanged } = flags;
+  // A producer of this run's own prevents duplicates when records without an answer are sent again to another server,
+  // and keeps a condition from failing because of the run's own records.
+  const isRepeated = server.names.length > 1 || unchanged !== undefined;
+  const open = async (topicId: number): Promise<WriteTarget> => {
+    const id = producerId ?? (isRepeated ? newProducerId() : undefined);
+    return id === undefined ? { topicId } : await openProducer(server, topic, topicId, id);
+  };
+  const first = await open(Number(found.topic?.id ?? 0n));
+  let { topicId } = first;
+  const reopen = async () => {
+    const id = Number((await server.topics.getTopic({ topic })).topic?.id ?? 0n);
+    if (id !== topicId && !flags.followsReplacement) return undefined;
+    const next = await open(id);
+    if (id !== topicId) sayReplaced(topic, context);
+    topicId = id;
+    return next;
+  };
+  const hasProducer = first.producer !== undefined;
+  const options = { ...writerOptions(server, flags, topic, hasProducer), ...first };
+  const reports = { ...lossReport(server, context), onFailed };
+  const writer = new SingleWriter({ ...options, ...reports, reopen }, flags.limits);
+  return {
+    writer,
+    hasProducer,
+    recordBytesMax: recordBytesMaxOf(found),
+    describe: () => describeAppended(topic, [writer.writer.summary], topicId !== first.topicId),
+  };
+}
+
+async function openPartitions(
+  server: ServerConnection,
+  context: CommandContext,
+  flags: TargetFlags,
+  layout: Layout,
+  onFailed: () => void,
+): Promise<Opened> {
+  const { topic, limits, unchanged } = flags;
+  const partition = partitionOfAll(flags, layout);
+  const found = await inspect(server, topic, partition);
+  const producerId = flags.producerId ?? newProducerId();
+  let { topicId } = layout;
+  const optionsOf = (own: number) => {
+    const name = partitionName(topic, own);
+    let attempts = 0;
+    const open = () => {
+      const timeoutMs = Math.min(server.callOptions.timeoutMs, OPEN_MS_MIN * 2 ** attempts++);
+      // Without the signal of the interrupt, after which what was read is still appended.
+      return openProducer(server, name, topicId, producerId, { timeoutMs });
+    };
+    const reopen = async () => {
+      const next = await findTopic(server, topic);
+      // The records that wait for this partition would belong to others.
+      if (!("partitionCount" in next) || next.partitionCount !== layout.partitionCount) return;
+      if (next.topicId !== topicId) {
+        if (!flags.followsReplacement || next.isByKey !== layout.isByKey) return;
+        sayReplaced(topic, context);
+        topicId = next.topicId;
+      }
+      return await open();
+    };
+    return { ...writerOptions(server, flags, name, true), topicId, open, reopen };
+  };
+  const writer = new PartitionedWriter({
+    clock: new SystemClock(),
+    layout,
+    limits,
+    partition,
+    optionsOf,
+    onFailed,
+    spread: spreadOf(layout, found),
+    isOneBatch: unchanged !== undefined,
+    onLost: ({ message }, lost) =>
+      context.say(`Cannot reach partition ${lost} of ${topic}: ${message}; retrying`),
+    onResumed: () => context.say(`Reached all partitions of ${topic} again`),
+  });
+  return {
+    writer,
+    hasProducer: true,
+    recordBytesMax: recordBytesMaxOf(found),
+    describe: () => describeAppended(topic, writer.summaries, topicId !== layout.topicId),
+  };
+}
+
+/** The partition that the flags select for all records, if any. @throws {CommandError} if they contradict each other */
+function partitionOfAll(flags: TargetFlags, layout: Layout): number | undefined {
+  const { topic, key, partition, unchanged } = flags;
+  const refused = (why: string) =>
+    new CommandError(`Cannot append to topic ${topic}: ${why}`, { exitCode: EXIT.usage });
+  if (!layout.isByKey && partition !== undefined) return partition;
+  if (!layout.isByKey && unchanged !== undefined) {
+    throw refused(
+      "it is partitioned by client, and a condition applies to one partition. Add --partition N",
+    );
+  }
+  const keys = [key, ...(unchanged?.keys ?? [])].flatMap((one) => {
+    const own = one.length === 0 ? undefined : partitionOfKey(one, layout.partitionCount);
+    return own === undefined ? [] : [{ name: printKey(one), own }];
+  });
+  const selected = partition ?? keys[0]?.own;
+  const other = keys.find(({ own }) => own !== selected);
+  if (other === undefined) return selected;
+  throw refused(
+    partition === undefined
+      ? `the keys ${keys[0]?.name} and ${other.name} belong to partitions ${selected} and ${other.own}, and a condition applies to one partition`
+      : `the key ${other.name} belongs to partition ${other.own}, not to partition ${partition}. Omit --partition`,
+  );
+}
+
+/** Asks any replicas about one partition or all. Undefined if they do not respond: then only the appends can tell more. */
+async function inspect(
+  { topics, callOptions }: ServerConnection,
+  topic: string,
+  partition: number | undefined,
+): Promise<GetTopicResponse | undefined> {
+  const request = {
+    topic: partition === undefined ? topic : partitionName(topic, partition),
+    includePartitions: true,
+    consistency: ReadConsistency.COMMITTED,
+  };
+  const options = { ...callOptions, timeoutMs: PARTITIONS_MS };
+  return await topics.getTopic(request, options).catch((thrown: unknown) => {
+    if (!failureOf(thrown).isRetryable) throw thrown;
+    return undefined;
+  });
+}
+
+/** The partitions that have a leader, or else all. Short runs must not all begin with the same one. */
+function spreadOf({ partitionCount }: Layout, found: GetTopicResponse | undefined): number[] {
+  const led = found?.partitions.flatMap((one) => (one.status?.leader ? [one.partition] : [])) ?? [];
+  const all = led.length > 0 ? led : allPartitions(partitionCount);
+  const first = WEB_RANDOM.safeInteger() % all.length;
+  return [...all.slice(first), ...all.slice(0, first)];
+}
+
+function recordBytesMaxOf(found: GetTopicResponse | undefined): number {
+  const max = found?.topic?.effectiveSettings?.maxRecordBytes;
+  return max === undefined ? Number.POSITIVE_INFINITY : max - ENVELOPE_BYTES_MAX;
+}
+
+function newProducerId(): string {
+  return `proglog-cli-${randomUUID()}`;
+}
+
+async function openProducer(
+  { log }: ServerConnection,
+  topic: string,
+  topicId: number,
+  id: string,
+  options: { readonly timeoutMs?: number } = {},
+): Promise<WriteTarget> {
+  const { epoch, maxInFlight } = await log.openProducer({ topic, producerId: id }, options);
+  return { topicId, producer: { id, epoch: Number(epoch), inFlightMax: maxInFlight } };
+}
+
+function writerOptions(
+  server: ServerConnection,
+  { unchanged, retryMs }: TargetFlags,
+  topic: string,
+  hasProducer: boolean,
+) {
+  return {
+    ...server.toWrite(topic, hasProducer),
+    topic,
+    unchanged,
+    clock: new SystemClock(),
+    random: WEB_RANDOM,
+    answerMs: server.callOptions.timeoutMs,
+    retryMs,
+    // An interrupt ends the input; what was read is still sent and acknowledged.
+    signal: new AbortController().signal,
+  };
+}
+
+function sayReplaced(topic: string, context: CommandContext): void {
+  context.say(`Topic ${topic} was restored or created again: appending to the new one`);
+}

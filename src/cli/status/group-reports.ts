@@ -1,0 +1,143 @@
+import { namePartitions } from "../../base/partitions.ts";
+import {
+  type Group,
+  type GroupStatus,
+  ReachedLimit,
+} from "../../gen/proglog/v1/group_service_pb.ts";
+import { type Cell, columns, countRecords, plural, table } from "../results.ts";
+import { GROUP_SETTINGS } from "../settings.ts";
+import { printRoughly, printTime } from "../time.ts";
+
+/* The text that commands print about consumer groups. */
+
+const NOTHING = "nothing";
+const LIMITS: Readonly<Record<ReachedLimit, string>> = {
+  [ReachedLimit.UNSPECIFIED]: NOTHING,
+  [ReachedLimit.OPEN_RECORDS]: "max-open-records",
+  [ReachedLimit.ASIDE_RECORDS]: "max-aside-records",
+  [ReachedLimit.KEYS_BEHIND]: "max-keys-behind",
+};
+
+const FAILURE = "a failed internal check (a bug in proglog); the server log has the cause";
+const AT_LEAST = "at least ";
+const STATUS_COLUMNS = ["LAG", "BLOCKED", "IN FLIGHT", "WAITING", "ASIDE", "OLDEST"];
+
+type Progress = Pick<Group, "status"> & { readonly incomplete?: boolean };
+
+/** The lag is a lower bound while a partition is unknown, or the records that wait behind their keys are not counted. */
+function lagPrefix({ status, incomplete }: Progress): string {
+  const isCounted = status?.blockedRecords !== undefined || status?.keysBehind === 0;
+  return isCounted && !incomplete ? "" : AT_LEAST;
+}
+
+export function printLag(group: Progress): string {
+  return `${lagPrefix(group)}${countRecords(group.status?.lagRecords ?? 0n)}`;
+}
+
+/** The cells under {@link STATUS_COLUMNS}. */
+function statusCells(group: Progress): Cell[] {
+  const { status, incomplete } = group;
+  const bounded = (prefix: string, count: number | bigint | undefined) =>
+    prefix === "" ? count : `${prefix}${count?.toLocaleString("en")}`;
+  const oldestUs = status?.oldestOpenTimeUnixUs;
+  const ageMs = oldestUs === undefined ? undefined : Date.now() - Number(oldestUs) / 1_000;
+  const noAge = incomplete ? "unknown" : undefined;
+  const counts = [status?.inFlightRecords, status?.waitingRecords, status?.asideRecords];
+  return [
+    bounded(lagPrefix(group), status?.lagRecords),
+    status?.blockedRecords ?? "unknown",
+    ...counts.map((count) => bounded(incomplete ? AT_LEAST : "", count)),
+    ageMs === undefined ? noAge : `${incomplete ? AT_LEAST : ""}${printRoughly(ageMs)}`,
+  ];
+}
+
+export function groupTable(groups: readonly Group[]): string {
+  const hasDelayed = groups.some(({ status }) => (status?.delayedRecords ?? 0n) > 0n);
+  const rows = groups.map((group) => {
+    const { name, status } = group;
+    const row = [status?.failed ? `${name} (failed)` : name, ...statusCells(group)];
+    return hasDelayed ? [...row, status?.delayedRecords] : row;
+  });
+  return table(["GROUP", ...STATUS_COLUMNS, ...(hasDelayed ? ["DELAYED"] : [])], rows);
+}
+
+/** The progress and the settings of a consumer group, followed by a table of its partitions if it has any. */
+export function describeGroup(group: Group): string {
+  const { name, topic, settings, effectiveSettings, status, partitions } = group;
+  const rows: (readonly [string, Cell])[] = [
+    ["name", name],
+    ["topic", topic],
+    ...(status === undefined ? [] : describeStatus(group, status)),
+    ...GROUP_SETTINGS.describe(settings, effectiveSettings),
+  ];
+  return partitions.length === 0 ? columns(rows) : `${columns(rows)}\n${partitionTable(group)}`;
+}
+
+function describeStatus(group: Group, status: GroupStatus): (readonly [string, Cell])[] {
+  const { activeMembers, blockedRecords, delayedRecords: delayed } = status;
+  const oldestUs = status.oldestOpenTimeUnixUs;
+  const appended = oldestUs === undefined ? [] : [`appended ${printTime(Number(oldestUs))}`];
+  const hasOffsets = group.partitions.length === 0;
+  const oldest = [...(hasOffsets ? [`offset ${status.oldestOpenOffset}`] : []), ...appended];
+  const bound = group.incomplete ? AT_LEAST : "";
+  const count = (records: number | bigint) => `${bound}${countRecords(records)}`;
+  const holdUp = holdUpOf(status);
+  const blocked =
+    blockedRecords === undefined ? "unknown" : `${countRecords(blockedRecords)} of the lag`;
+  return [
+    hasOffsets
+      ? ["position", `${status.position}${status.moving ? ", moving" : ""}`]
+      : ["partitions", group.partitions.length],
+    ["lag", printLag(group)],
+    ["blocked", blocked],
+    ["delayed", delayed === undefined ? "unknown" : `${countRecords(delayed)} not due yet`],
+    ["oldest open", oldest.join(", ") || (group.incomplete ? "unknown" : "none")],
+    ["in flight", `${count(status.inFlightRecords)} of ${bound}${plural(activeMembers, "member")}`],
+    ["waiting", count(status.waitingRecords)],
+    ["set aside", count(status.asideRecords)],
+    ["keys behind", bound === "" ? status.keysBehind : `${bound}${status.keysBehind}`],
+    ["overtaken", `${count(status.overtakenRecords)} removed by retention`],
+    ["held up by", holdUp === NOTHING && group.incomplete ? "unknown" : holdUp],
+  ];
+}
+
+function holdUpOf({ blockingOffset, failed, moving, reachedLimit }: GroupStatus): string {
+  if (failed) return FAILURE;
+  const reached = LIMITS[reachedLimit] ?? String(reachedLimit);
+  const limit = moving ? "a move, until members acknowledge their in-flight records" : reached;
+  return blockingOffset === undefined ? limit : `${limit}, because of offset ${blockingOffset}`;
+}
+
+function partitionTable({ partitions }: Group): string {
+  const rows = partitions.map(({ partition, status, missing }): Cell[] => {
+    if (status !== undefined)
+      return [partition, status.position, ...statusCells({ status }), holdUpOf(status)];
+    return [
+      partition,
+      ...Array<Cell>(STATUS_COLUMNS.length + 2).fill(missing ? "missing" : "unknown"),
+    ];
+  });
+  return table(["PARTITION", "POSITION", ...STATUS_COLUMNS, "HELD UP BY"], rows);
+}
+
+/** Says what is wrong with the partitions of a consumer group, and how to repair it. */
+export function warningsOf({ name, partitions }: Group): string[] {
+  const unknown = partitions.filter(({ status, missing }) => status === undefined && !missing);
+  const findings = [
+    [unknown, `is unknown in`, `, so its totals are lower bounds. ${unknown[0]?.error}`],
+    [
+      partitions.filter(({ missing }) => missing),
+      "does not exist in",
+      ". Repeat the `group create` or `group delete` that was interrupted",
+    ],
+    [
+      partitions.filter(({ settingsDiffer }) => settingsDiffer),
+      "has other settings in",
+      ". Repeat the `group update` that was interrupted",
+    ],
+  ] as const;
+  return findings.flatMap(([found, what, advice]) => {
+    const named = namePartitions(found.map(({ partition }) => partition));
+    return found.length === 0 ? [] : [`Consumer group ${name} ${what} ${named}${advice}`];
+  });
+}

@@ -1,0 +1,85 @@
+import { encodeText } from "../../base/bytes.ts";
+import { toChoice } from "../input.ts";
+import type { LogError } from "../log-error.ts";
+import type { Session } from "../session.ts";
+import { withRetries } from "../transport/retry.ts";
+import type { Json } from "./json.ts";
+import type { CreateOptions } from "./types.ts";
+
+const PAGE_SIZE = 1_000;
+
+const UTF8 = new TextDecoder();
+
+/** The calls of administration, in the JSON encoding of the Connect protocol. */
+export class AdminCalls {
+  readonly #log: Session;
+
+  constructor(log: Session) {
+    this.#log = log;
+  }
+
+  /** Makes a call that does no harm if it is made twice. @throws {LogError} */
+  repeatable(method: string, request: object): Promise<Json> {
+    return this.#json(method, request, true);
+  }
+
+  /** Makes a call that is repeated only if it cannot have had an effect. @throws {LogError} */
+  once(method: string, request: object): Promise<Json> {
+    return this.#json(method, request, false);
+  }
+
+  /** Makes a call that creates something. @returns undefined if it exists and that is no error @throws {LogError} */
+  async create(
+    method: string,
+    request: object,
+    ifExists: CreateOptions["ifExists"] = "fail",
+  ): Promise<Json | undefined> {
+    if (toChoice(ifExists, "ifExists", ["fail", "keep", "update"]) === "fail") {
+      return await this.once(method, request);
+    }
+    try {
+      return await this.repeatable(method, request);
+    } catch (thrown) {
+      if ((thrown as LogError).code !== "already_exists") throw thrown;
+      return undefined;
+    }
+  }
+
+  /** Collects the items in `field` of all pages. @throws {LogError} */
+  async list(method: string, request: object, field: string): Promise<Json[]> {
+    const items: Json[] = [];
+    let pageToken: unknown;
+    do {
+      const page = await this.repeatable(method, { ...request, pageSize: PAGE_SIZE, pageToken });
+      items.push(...((page[field] ?? []) as Json[]));
+      pageToken = page["nextPageToken"];
+    } while (pageToken);
+    return items;
+  }
+
+  async #json(method: string, request: object, isRepeatable: boolean): Promise<Json> {
+    const body = encodeText(JSON.stringify(request));
+    return JSON.parse(UTF8.decode(await this.send(method, body, "json", isRepeatable))) as Json;
+  }
+
+  /** @throws {LogError} */
+  async send(
+    method: string,
+    body: Uint8Array,
+    format: "json" | "proto",
+    isRepeatable: boolean,
+  ): Promise<Uint8Array> {
+    const { calls, timeoutMs, waitsForServer, closing } = this.#log;
+    closing.throwIfAborted();
+    const endMs = calls.clock.monotonicMs() + timeoutMs;
+    let unansweredCount = 0;
+    const mayRetry = ({ reason, mayBeDone }: LogError) => {
+      unansweredCount = reason === undefined ? unansweredCount + 1 : 0;
+      // When no server responds, the address is probably wrong. The extra attempt replaces an idle connection.
+      const isAbsent = unansweredCount > calls.urls.length && !waitsForServer;
+      return !isAbsent && (isRepeatable || !mayBeDone);
+    };
+    const call = () => calls.callOnce(method, body, endMs - calls.clock.monotonicMs(), format);
+    return await withRetries(calls, timeoutMs, closing, mayRetry, call);
+  }
+}

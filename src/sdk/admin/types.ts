@@ -1,0 +1,368 @@
+/** The public types of `proglog/admin`. Editors show these comments as the API documentation. */
+import type { Duration, LogRecord, Size, TopicSettings } from "../types.ts";
+
+export type { Size, TopicSettings };
+
+/** The settings of a consumer group. docs/reference/api.md has their ranges, under `GroupSettings`. */
+export interface GroupSettings {
+  /** Which records are processed in order. Defaults to `"per-key"`, and cannot be changed. */
+  readonly order?: "per-key" | "total" | "none";
+  /** How long a member may hold a record without renewing it. Defaults to 30 seconds. */
+  readonly lease?: Duration;
+  /** The number of failed attempts after which a record is dead-lettered. Defaults to 5. */
+  readonly maxAttempts?: number;
+  /** The delay after the first failed attempt, which doubles with each further one. Defaults to 1 second. */
+  readonly retryDelay?: Duration;
+  /** The most records that are in flight or await redelivery. Defaults to 1,000. */
+  readonly maxOpenRecords?: number;
+  /** The number of dead letters at which the group stops. Defaults to 1,000. */
+  readonly maxDeadLetters?: number;
+  /** The number of blocked keys at which the group stops advancing. Defaults to 10,000. */
+  readonly maxBlockedKeys?: number;
+  /** Delivers the later records of a key that has a dead letter. Defaults to false. */
+  readonly continuePastDeadLetters?: boolean;
+  /** Keeps retention from removing records that the group has not processed. Defaults to false. */
+  readonly holdsRetention?: boolean;
+}
+
+/** Settings as the server reports them, with durations in milliseconds and sizes in bytes. */
+export type Reported<Settings> = {
+  readonly [Name in keyof Settings]?: number extends Settings[Name] ? number : Settings[Name];
+};
+
+/** Changes to settings. `null` resets a setting to its default. */
+export type Changes<Settings> = { readonly [Name in keyof Settings]?: Settings[Name] | null };
+
+/** A position in a topic, as in `read`: `"start"`, `"end"`, an offset, `-n` for the last `n` records, or a `Date`. */
+export type Position = "start" | "end" | number | Date;
+
+export interface CreateOptions {
+  /**
+   * What to do if it exists: fail with `TOPIC_EXISTS` or `GROUP_EXISTS` (the default), leave it unchanged, or apply the
+   * settings that were given. A consumer group always keeps its position.
+   */
+  readonly ifExists?: "fail" | "keep" | "update";
+}
+
+export interface TopicInfo {
+  readonly name: string;
+  /** A topic that is deleted and created again gets another ID. */
+  readonly id: number;
+  readonly createTime: Date | undefined;
+  /** The settings in effect, including defaults. Those that an older server does not have are absent. */
+  readonly settings: Reported<TopicSettings>;
+  /** The settings that were set for this topic. */
+  readonly ownSettings: Reported<TopicSettings>;
+}
+
+export interface TopicDetails extends TopicInfo {
+  /** As in {@link LogStatus}. Undefined for a partitioned topic, whose offsets are in `partitions`. */
+  readonly firstOffset: number | undefined;
+  readonly nextOffset: number | undefined;
+  /** These two cover all partitions, and are undefined while the status of any of them is unknown. */
+  readonly diskBytes: number | undefined;
+  readonly lastAppendTime: Date | undefined;
+  /** As in {@link LogStatus}; the shortest one of any partition. */
+  readonly shortenedDeduplicationWindow: number | undefined;
+  /** All partitions, in order. Present only if the topic is partitioned. */
+  readonly partitions?: readonly PartitionDetails[];
+}
+
+export interface PartitionDetails {
+  readonly partition: number;
+  /** Undefined if it is unknown, for example because the partition has no leader. `error` then says why. */
+  readonly status: LogStatus | undefined;
+  readonly error: string | undefined;
+  /** True if an `updateTopic` has not reached all partitions. Repeat that call. */
+  readonly settingsDiffer: boolean;
+}
+
+/** The state of a partition, or of a topic with one partition. */
+export interface LogStatus {
+  /** The offset of the oldest retained record. */
+  readonly firstOffset: number;
+  /** The offset that the next record will get. */
+  readonly nextOffset: number;
+  readonly diskBytes: number;
+  readonly lastAppendTime: Date | undefined;
+  /** Set while the topic has so many IDs that it remembers them for less than `deduplicationWindow`, in milliseconds. */
+  readonly shortenedDeduplicationWindow: number | undefined;
+}
+
+/** For a partitioned topic, the counts are sums over its partitions. */
+export interface GroupInfo extends GroupProgress {
+  readonly topic: string;
+  readonly name: string;
+  readonly createTime: Date | undefined;
+  /** The settings in effect, including defaults. */
+  readonly settings: Reported<GroupSettings>;
+  /** The settings that were set for this group. */
+  readonly ownSettings: Reported<GroupSettings>;
+  /** The group in each partition. Present only for a partitioned topic. */
+  readonly partitions?: readonly GroupPartition[];
+  /** True if the progress of a partition is unknown. All counts are then lower bounds. */
+  readonly isIncomplete: boolean;
+}
+
+/** The progress of a consumer group of Kafka's clients in one topic. It is managed with Kafka's tools. */
+export interface KafkaGroupInfo {
+  /** The group ID, which can be any text. */
+  readonly name: string;
+  /** The records after its committed offsets, in all partitions. */
+  readonly lag: number;
+  /** True if `lag` is a lower bound, because a partition is unknown, or has records but no offset of this group. */
+  readonly isIncomplete: boolean;
+  /** The number of partitions in which it has committed an offset. */
+  readonly committedPartitions: number;
+  readonly commitTime: Date | undefined;
+}
+
+export interface KafkaGroupList {
+  readonly groups: readonly KafkaGroupInfo[];
+  /** The number of groups with the lowest lag that were omitted, because there are more than 10,000. */
+  readonly omittedGroups: number;
+  /** The partitions whose offsets could not be read. Groups that have offsets only there are missing. */
+  readonly unknownPartitions: readonly number[];
+}
+
+export interface GroupPartition {
+  readonly partition: number;
+  /** Undefined if it is unknown, for the reason in `error`. */
+  readonly progress: GroupProgress | undefined;
+  readonly error: string | undefined;
+  /** True if an interrupted `createGroup` or `deleteGroup` has left the partition without the group. Repeat that call. */
+  readonly isMissing: boolean;
+  /** True if an interrupted `updateGroup` has left the partition with other settings. Repeat that call. */
+  readonly hasOtherSettings: boolean;
+}
+
+export interface GroupProgress {
+  /**
+   * The number of records that the group still has to process, without dead letters and records that are not due. It is a
+   * lower bound while `blockedRecords` is undefined.
+   */
+  readonly lag: number;
+  /** The group has read the topic up to this offset. Undefined for a whole partitioned topic. */
+  readonly position: number | undefined;
+  /** The offset of the oldest record that is neither done nor skipped, or the next offset. Undefined like `position`. */
+  readonly oldestOpenOffset: number | undefined;
+  readonly oldestOpenTime: Date | undefined;
+  readonly inFlightRecords: number;
+  /** The number of records that await redelivery. */
+  readonly waitingRecords: number;
+  /** The number of records that are not due yet, or undefined if the server does not know it. */
+  readonly delayedRecords: number | undefined;
+  /** The part of `lag` that waits for earlier records of its key, or undefined while the server counts it. */
+  readonly blockedRecords: number | undefined;
+  readonly blockedKeys: number;
+  readonly deadLetters: number;
+  /** A lower bound on the records that retention removed before they were done. */
+  readonly overtakenRecords: number;
+  /** The number of members that have records in flight. */
+  readonly activeMembers: number;
+  /** True while a seek waits for records in flight. */
+  readonly isSeeking: boolean;
+  /** True if the server has stopped the group because an internal check failed. */
+  readonly isFailed: boolean;
+  /** The setting whose limit keeps the group from delivering new records, if any. */
+  readonly reachedLimit:
+    | "maxOpenRecords"
+    | "maxDeadLetters"
+    | "maxBlockedKeys"
+    | (string & {})
+    | undefined;
+  /** The offset of the record that keeps the group at that limit. */
+  readonly blockingOffset: number | undefined;
+}
+
+export interface GroupDetails extends GroupInfo {
+  /** The members that have received records, most recent first. Some of them may have stopped. */
+  readonly members: readonly { readonly name: string; readonly inFlightRecords: number }[];
+}
+
+/** An offset, or a dead letter as `listDeadLetters` returns it. A partitioned topic needs the partition. */
+export type DeadLetterRef = number | Pick<DeadLetter, "offset" | "partition">;
+
+export interface DeadLetter {
+  readonly offset: number;
+  /** Present only if the topic is partitioned. */
+  readonly partition?: number | undefined;
+  /** The number of failed attempts. */
+  readonly attempts: number;
+  /** What the handler threw, truncated to 200 bytes, or a note that the lease expired. */
+  readonly reason: string;
+  /** Undefined if the record has been removed or is corrupt, or the server is older than 0.5.0. */
+  readonly record: LogRecord | undefined;
+}
+
+/** docs/operations/security.md describes what each action permits. */
+export type Action =
+  | "read"
+  | "append"
+  | "work"
+  | "consume"
+  | "produce"
+  | "manage"
+  | "monitor"
+  | "admin";
+
+export interface Grant {
+  readonly actions: readonly Action[];
+  /** A topic's name, a prefix followed by `*`, or `*` for all topics. */
+  readonly topic: string;
+  /** For `read` and `append`: a key, or a prefix followed by `*`. For JWT callers it may name a claim, as in `{sub}/*`. */
+  readonly key?: string;
+  /** Required with `work`: a consumer group's name, a prefix followed by `*`, or `*`. */
+  readonly group?: string;
+}
+
+/** The quotas of one caller on one server. A quota that is absent or 0 sets no limit. */
+export interface Limits {
+  readonly callsPerSecond?: number;
+  readonly recordsPerSecond?: number;
+  readonly bytesPerSecond?: Size;
+  /** The most concurrent streams. */
+  readonly streams?: number;
+}
+
+/** What a token or an identity may do. */
+export interface Access {
+  readonly name: string;
+  readonly grants: readonly Grant[];
+  readonly limits: Reported<Limits>;
+}
+
+export interface TokenInfo extends Access {
+  readonly createTime: Date | undefined;
+  /** Undefined if the token is valid until it is revoked. */
+  readonly expireTime: Date | undefined;
+}
+
+export interface NewToken extends TokenInfo {
+  /** Pass this to `connect` as `token`. The server cannot show it again. */
+  readonly secret: string;
+}
+
+export interface Caller extends Access {
+  readonly kind: "anonymous" | "token" | "jwt" | "certificate" | "administrator" | (string & {});
+  readonly expireTime: Date | undefined;
+  /** True if every caller has full access, because no token or grant has ever been created. */
+  readonly isUnguarded: boolean;
+}
+
+/**
+ * Manages topics, consumer groups and access. Every method rejects with a `TypeError` for an option that is unknown or
+ * invalid, and with a `LogError` if the server refuses the call. Calls are retried through a failover for the client's
+ * `timeoutMs`. A change that must not happen twice is not retried when its outcome is unknown: check `mayBeDone`.
+ */
+export interface Admin {
+  createTopic(name: string, options?: TopicSettings & CreateOptions): Promise<TopicInfo>;
+  getTopic(name: string): Promise<TopicDetails>;
+  /** Lists the topics that the caller may see, sorted by name. */
+  listTopics(options?: { readonly prefix?: string }): Promise<TopicInfo[]>;
+  updateTopic(
+    name: string,
+    changes: Changes<Omit<TopicSettings, "partitions" | "partitioning">>,
+  ): Promise<TopicInfo>;
+  /** Permanently deletes a topic with its records and consumer groups. */
+  deleteTopic(name: string): Promise<void>;
+  /**
+   * Permanently removes the records before a position.
+   * @param options a partitioned topic needs `partition`, and is trimmed only there
+   * @returns the new first offset of the topic or the partition
+   */
+  trimTopic(
+    name: string,
+    before: Position,
+    options?: { readonly partition?: number },
+  ): Promise<number>;
+
+  /** @param options `from` defaults to `"start"` */
+  createGroup(
+    topic: string,
+    group: string,
+    options?: GroupSettings & CreateOptions & { readonly from?: Position },
+  ): Promise<GroupInfo>;
+  /** Returns a consumer group with its lag and its members. */
+  getGroup(topic: string, group: string): Promise<GroupDetails>;
+  listGroups(topic: string): Promise<GroupInfo[]>;
+  /** Lists the groups of Kafka's clients that have committed offsets in a topic. Needs a server of version 0.6.0. */
+  listKafkaGroups(topic: string): Promise<KafkaGroupList>;
+  updateGroup(
+    topic: string,
+    group: string,
+    changes: Changes<Omit<GroupSettings, "order">>,
+  ): Promise<GroupInfo>;
+  deleteGroup(topic: string, group: string): Promise<void>;
+  /**
+   * Moves a consumer group, to replay or skip records. It continues there once its records in flight are settled.
+   * On a partitioned topic, an offset or a number of last records needs `options.partition`.
+   * @returns the offset at which it continues, or undefined for a whole partitioned topic
+   */
+  seekGroup(
+    topic: string,
+    group: string,
+    to: Position,
+    options?: { readonly partition?: number },
+  ): Promise<number | undefined>;
+
+  /** Lists the dead letters of a consumer group by partition and offset. @param options `limit` defaults to all of them */
+  listDeadLetters(
+    topic: string,
+    group: string,
+    options?: { readonly limit?: number; readonly partition?: number },
+  ): Promise<DeadLetter[]>;
+  /** Delivers dead letters again, starting at attempt 1. @returns how many of the offsets were dead letters */
+  retryDeadLetters(
+    topic: string,
+    group: string,
+    offsets: readonly DeadLetterRef[] | "all",
+  ): Promise<number>;
+  /** Marks dead letters as done, which unblocks their keys. @returns how many of the offsets were dead letters */
+  skipDeadLetters(
+    topic: string,
+    group: string,
+    offsets: readonly DeadLetterRef[] | "all",
+  ): Promise<number>;
+
+  /** Creates an access token. After the first token or grant, the server refuses callers without a grant. */
+  createToken(
+    name: string,
+    options: {
+      readonly grants: readonly Grant[];
+      readonly ttl?: Duration;
+      readonly limits?: Limits;
+    },
+  ): Promise<NewToken>;
+  /** Gives a token a new secret. The old one remains valid for `oldTtl`, which defaults to one hour. */
+  replaceToken(
+    name: string,
+    options?: { readonly ttl?: Duration; readonly oldTtl?: Duration },
+  ): Promise<NewToken>;
+  listTokens(): Promise<TokenInfo[]>;
+  revokeToken(name: string): Promise<void>;
+
+  /**
+   * Adds grants to an identity: a name from a JWT or a client certificate, `group:NAME`, `jwt:*` for every caller with a
+   * JWT, or `anonymous`.
+   */
+  grantAccess(
+    name: string,
+    grants: readonly Grant[],
+    options?: { readonly limits?: Limits },
+  ): Promise<Access>;
+  /** Removes grants from an identity. @returns what remains */
+  revokeAccess(name: string, grants: readonly Grant[] | "all"): Promise<Access>;
+  listAccess(): Promise<Access[]>;
+  /** Returns the identity and the permissions of this client. Any caller may ask. */
+  whoAmI(): Promise<Caller>;
+  /**
+   * Exchanges this client's credentials for a ticket, with which `EventSource` can read one HTTP stream, as
+   * `/streams/TOPIC/KEY?ticket=TICKET`. It needs only the permission to read that key. `ttl` defaults to 10 minutes.
+   */
+  createTicket(
+    topic: string,
+    key: string,
+    options?: { readonly ttl?: Duration },
+  ): Promise<{ readonly ticket: string; readonly expireTime: Date | undefined }>;
+}

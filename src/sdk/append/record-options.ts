@@ -1,0 +1,131 @@
+/** The IDs and due times of records in a request, and the duplicates in its response. */
+import { ByteWriter } from "../../base/bytes.ts";
+import { encodeDuration, FieldCursor, numberIn } from "../../client-core/wire.ts";
+import {
+  DUPLICATE_RECORD_INDEX_TAG,
+  DUPLICATE_RECORD_OFFSET_TAG,
+  PRODUCE_REQUEST_RECORD_OPTIONS_TAG,
+  PRODUCE_RESPONSE_DUPLICATE_RECORDS_TAG,
+  RECORD_OPTIONS_DELAY_TAG,
+  RECORD_OPTIONS_ID_TAG,
+  RECORD_OPTIONS_INDEX_TAG,
+  RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG,
+} from "../../gen/fields.ts";
+import { invalid, toMs, toName } from "../input.ts";
+import type { Appended, AppendedAll, RecordOptions } from "../types.ts";
+import { optionsOf } from "../values/values.ts";
+import type { AppendedBatch } from "./batch-sender.ts";
+
+const ID_LENGTH_MAX = 256;
+
+export const NOTHING_APPENDED: AppendedAll = {
+  count: 0,
+  firstOffset: undefined,
+  lastOffset: undefined,
+};
+
+/** @throws {TypeError} if a call that appends several records has the options of a single one */
+export function checkRecordOptions(options: object): void {
+  if (optionsOf(options) === undefined) return;
+  throw new TypeError("Cannot use id, delay or notBefore as an option here: set it on each record");
+}
+
+/**
+ * Encodes a RecordOptions message without its index.
+ * @param own the options on the record @param given those of the call, which take precedence
+ * @returns undefined if there are no options
+ * @throws {TypeError}
+ */
+export function encodeOptions(own?: RecordOptions, given?: RecordOptions): Uint8Array | undefined {
+  if (own === undefined && given === undefined) return undefined;
+  const id = given?.id === undefined ? own?.id : given.id;
+  const hasDue = given?.delay !== undefined || given?.notBefore !== undefined;
+  const { delay, notBefore } = (hasDue ? given : own) ?? {};
+  const writer = new ByteWriter(32);
+  if (id !== undefined) {
+    if (toName(id, "id").length > ID_LENGTH_MAX) {
+      throw new TypeError(`Cannot use an id of more than ${ID_LENGTH_MAX} characters`);
+    }
+    writer.u8(RECORD_OPTIONS_ID_TAG).text(id);
+  }
+  if (delay !== undefined && notBefore !== undefined) {
+    throw new TypeError("Cannot use both delay and notBefore for one record");
+  }
+  if (delay !== undefined) {
+    writer.u8(RECORD_OPTIONS_DELAY_TAG).sized(encodeDuration(Math.ceil(toMs(delay, "delay"))));
+  }
+  if (notBefore !== undefined) {
+    const timeUs = notBefore instanceof Date ? notBefore.getTime() * 1_000 : Number.NaN;
+    if (!Number.isSafeInteger(timeUs) || timeUs < 0) {
+      throw invalid(notBefore, "notBefore", "a Date between the years 1970 and 2255");
+    }
+    writer.u8(RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG).varint(timeUs);
+  }
+  return writer.finish();
+}
+
+/** Writes the options of the record at `index` as a field of a ProduceRequest. */
+export function writeOptions(request: ByteWriter, index: number, options: Uint8Array): void {
+  const message = new ByteWriter(32).u8(RECORD_OPTIONS_INDEX_TAG).varint(index).raw(options);
+  request.u8(PRODUCE_REQUEST_RECORD_OPTIONS_TAG).sized(message.bytes);
+}
+
+/** The fields of a ProduceRequest that follow these records. */
+export function optionFields(
+  records: readonly { readonly options?: Uint8Array | undefined }[],
+): Uint8Array {
+  const request = new ByteWriter(32);
+  for (const [index, { options }] of records.entries()) {
+    if (options?.length) writeOptions(request, index, options);
+  }
+  return request.bytes;
+}
+
+/** The result of each of the `count` records of a batch. */
+export function resultsOf(
+  { firstOffset, time, answer }: AppendedBatch,
+  count: number,
+  partition?: number,
+): Appended[] {
+  const duplicates = duplicatesIn(answer);
+  let nextOffset = firstOffset;
+  return Array.from({ length: count }, (_, index) => {
+    const offset = duplicates.get(index);
+    if (offset !== undefined) {
+      return { offset, time, isDuplicate: true, ...(partition !== undefined && { partition }) };
+    }
+    const own = nextOffset;
+    nextOffset += 1;
+    return partition === undefined ? { offset: own, time } : { offset: own, time, partition };
+  });
+}
+
+/** Adds a batch of `recordCount` records to the result of the batches before it. */
+export function withBatch(
+  before: AppendedAll,
+  { firstOffset, answer }: AppendedBatch,
+  recordCount: number,
+): AppendedAll {
+  const count = recordCount - duplicatesIn(answer).size;
+  const duplicateCount = (before.duplicateCount ?? 0) + recordCount - count;
+  return {
+    count: before.count + count,
+    firstOffset: before.firstOffset ?? (count > 0 ? firstOffset : undefined),
+    lastOffset: count > 0 ? firstOffset + count - 1 : before.lastOffset,
+    ...(duplicateCount > 0 && { duplicateCount }),
+  };
+}
+
+/** Maps the index of each record that was not appended to the offset of the first record with its ID. */
+function duplicatesIn(answer: Uint8Array): Map<number, number> {
+  const duplicates = new Map<number, number>();
+  const field = new FieldCursor();
+  field.reset(answer);
+  while (field.next()) {
+    if (field.tag !== PRODUCE_RESPONSE_DUPLICATE_RECORDS_TAG) continue;
+    const item = answer.subarray(field.start, field.end);
+    const index = numberIn(item, DUPLICATE_RECORD_INDEX_TAG);
+    duplicates.set(index, numberIn(item, DUPLICATE_RECORD_OFFSET_TAG));
+  }
+  return duplicates;
+}

@@ -1,0 +1,272 @@
+import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
+import { parsePartitionName } from "../../base/partitions.ts";
+import { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import { lengthOf, type SettleCall, type Settlement } from "../../client-core/group-member.ts";
+import type { PartitionedGroupCalls } from "../../client-core/group-scheduler.ts";
+import { idempotencyKeyOf } from "../../client-core/idempotency-key.ts";
+import type { ReadStart } from "../../client-core/reader.ts";
+import {
+  contentsOf,
+  encodeDuration,
+  encodePacked,
+  FieldCursor,
+  int64At,
+  numberIn,
+} from "../../client-core/wire.ts";
+import {
+  CREATE_GROUP_REQUEST_APPEND_TIME_UNIX_US_TAG,
+  CREATE_GROUP_REQUEST_GROUP_TAG,
+  CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG,
+  CREATE_GROUP_REQUEST_LAST_RECORDS_TAG,
+  CREATE_GROUP_REQUEST_OFFSET_TAG,
+  CREATE_GROUP_REQUEST_TOPIC_TAG,
+  DURATION_NANOS_TAG,
+  DURATION_SECONDS_TAG,
+  FIND_READY_PARTITIONS_REQUEST_GROUP_TAG,
+  FIND_READY_PARTITIONS_REQUEST_TOPIC_TAG,
+  FIND_READY_PARTITIONS_REQUEST_WAIT_TAG,
+  FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG,
+  FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG,
+  GET_GROUP_REQUEST_GROUP_TAG,
+  GET_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG,
+  GET_GROUP_REQUEST_TOPIC_TAG,
+  GET_GROUP_RESPONSE_GROUP_TAG,
+  GROUP_PARTITION_MISSING_TAG,
+  GROUP_PARTITIONS_TAG,
+  RECEIVE_REQUEST_MAX_RECORDS_TAG,
+  RECEIVE_REQUEST_WAIT_TAG,
+  RECEIVE_RESPONSE_DELIVERY_ID_TAG,
+  RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
+  RECEIVE_RESPONSE_LOST_COUNT_TAG,
+  RECEIVE_RESPONSE_RECORDS_TAG,
+  RECEIVED_RECORD_ATTEMPT_TAG,
+  RECEIVED_RECORD_RECORD_TAG,
+  SETTLE_REQUEST_GROUP_TAG,
+  SETTLE_REQUEST_MEMBER_TAG,
+  SETTLE_REQUEST_SEQUENCE_TAG,
+  SETTLE_REQUEST_SETTLEMENTS_TAG,
+  SETTLE_REQUEST_TOPIC_TAG,
+  SETTLE_RESPONSE_LEASE_ENDS_AFTER_TAG,
+  SETTLE_RESPONSE_LOST_COUNT_TAG,
+  SETTLEMENT_DELAY_TAG,
+  SETTLEMENT_DELIVERY_ID_TAG,
+  SETTLEMENT_OFFSETS_TAG,
+  SETTLEMENT_OUTCOME_TAG,
+  SETTLEMENT_REASON_TAG,
+  UNAVAILABLE_PARTITION_ERROR_TAG,
+  UNAVAILABLE_PARTITION_PARTITION_TAG,
+  UNAVAILABLE_PARTITION_REASON_TAG,
+} from "../../gen/fields.ts";
+import type { FetchCalls } from "../transport/fetch-calls.ts";
+import { Received } from "../values/values.ts";
+
+/** The tags of the fields that a member reads in a response. */
+interface ResponseTags {
+  readonly records?: number;
+  readonly deliveryId?: number;
+  readonly lease: number;
+  readonly lostCount: number;
+}
+
+const RECEIVED: ResponseTags = {
+  records: RECEIVE_RESPONSE_RECORDS_TAG,
+  deliveryId: RECEIVE_RESPONSE_DELIVERY_ID_TAG,
+  lease: RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
+  lostCount: RECEIVE_RESPONSE_LOST_COUNT_TAG,
+};
+const SETTLED: ResponseTags = {
+  lease: SETTLE_RESPONSE_LEASE_ENDS_AFTER_TAG,
+  lostCount: SETTLE_RESPONSE_LOST_COUNT_TAG,
+};
+
+export interface GroupRecord {
+  readonly record: { readonly offset: bigint };
+  readonly received: Received;
+  readonly attempt: number;
+  readonly idempotencyKey: string;
+}
+
+/** The calls of a member with `fetch`. */
+export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord> {
+  /** The server ends a long poll when its token expires. The token function may have a newer one by then. */
+  const poll: FetchCalls["call"] = (...args) =>
+    calls.call(...args).catch((thrown) => {
+      if (calls.failureOf(thrown).reason !== "CREDENTIALS_EXPIRED") throw thrown;
+      return calls.call(...args);
+    });
+  return {
+    async receive(request, { signal, onSend }) {
+      const body = encodeSettleCall(request)
+        .u8(RECEIVE_REQUEST_MAX_RECORDS_TAG)
+        .varint(request.maxRecords);
+      const waitMs = lengthOf(request.wait);
+      body.u8(RECEIVE_REQUEST_WAIT_TAG).sized(encodeDuration(waitMs));
+      const method = "GroupService/Receive";
+      const answer = await poll(method, body.finish(), signal, waitMs, onSend);
+      return decodeAnswer(answer, RECEIVED, request.topic);
+    },
+    async settle(request) {
+      const body = encodeSettleCall(request).finish();
+      return decodeAnswer(await calls.call("GroupService/Settle", body), SETTLED, request.topic);
+    },
+    async findReadyPartitions({ topic, group, wait }, { signal }) {
+      const waitMs = lengthOf(wait);
+      const body = new ByteWriter().u8(FIND_READY_PARTITIONS_REQUEST_TOPIC_TAG).text(topic);
+      body.u8(FIND_READY_PARTITIONS_REQUEST_GROUP_TAG).text(group);
+      body.u8(FIND_READY_PARTITIONS_REQUEST_WAIT_TAG).sized(encodeDuration(waitMs));
+      const method = "GroupService/FindReadyPartitions";
+      return decodeReady(await poll(method, body.finish(), signal, waitMs));
+    },
+  };
+}
+
+function decodeReady(answer: Uint8Array) {
+  const readyPartitions: number[] = [];
+  for (const packed of contentsOf(answer, FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG)) {
+    const reader = new ByteReader(packed);
+    while (reader.remaining > 0) readyPartitions.push(reader.varint());
+  }
+  const textIn = (message: Uint8Array, tag: number) =>
+    new TextDecoder().decode(contentsOf(message, tag)[0]);
+  const unavailable = contentsOf(answer, FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG);
+  const unavailablePartitions = unavailable.map((message) => ({
+    partition: numberIn(message, UNAVAILABLE_PARTITION_PARTITION_TAG),
+    reason: textIn(message, UNAVAILABLE_PARTITION_REASON_TAG),
+    error: textIn(message, UNAVAILABLE_PARTITION_ERROR_TAG),
+  }));
+  return { readyPartitions, unavailablePartitions };
+}
+
+/** Encodes a SettleRequest. A ReceiveRequest has the same fields with the same tags, and more. */
+function encodeSettleCall(request: SettleCall): ByteWriter {
+  const writer = new ByteWriter()
+    .u8(SETTLE_REQUEST_TOPIC_TAG)
+    .text(request.topic)
+    .u8(SETTLE_REQUEST_GROUP_TAG)
+    .text(request.group);
+  writer
+    .u8(SETTLE_REQUEST_MEMBER_TAG)
+    .text(request.member)
+    .u8(SETTLE_REQUEST_SEQUENCE_TAG)
+    .varint(Number(request.sequence));
+  for (const settlement of request.settlements) {
+    writer.u8(SETTLE_REQUEST_SETTLEMENTS_TAG).sized(encodeSettlement(settlement));
+  }
+  return writer;
+}
+
+function encodeSettlement({
+  deliveryId,
+  offsets,
+  outcome,
+  reason = "",
+  delay,
+}: Settlement): Uint8Array {
+  const writer = new ByteWriter().u8(SETTLEMENT_DELIVERY_ID_TAG).varint(Number(deliveryId));
+  writer
+    .u8(SETTLEMENT_OFFSETS_TAG)
+    .sized(encodePacked(offsets.map(Number)))
+    .u8(SETTLEMENT_OUTCOME_TAG)
+    .varint(outcome);
+  if (delay !== undefined) writer.u8(SETTLEMENT_DELAY_TAG).sized(encodeDuration(lengthOf(delay)));
+  return writer.u8(SETTLEMENT_REASON_TAG).text(reason.toWellFormed()).finish();
+}
+
+function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
+  const partition = parsePartitionName(topic)?.partition;
+  const records: GroupRecord[] = [];
+  let deliveryId = 0n;
+  let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
+  let lostCount = 0;
+  const field = new FieldCursor();
+  field.reset(answer);
+  while (field.next()) {
+    const content = () => answer.subarray(field.start, field.end);
+    if (field.tag === tags.records) records.push(decodeRecord(content(), topic, partition));
+    else if (field.tag === tags.deliveryId) deliveryId = int64At(answer, field);
+    else if (field.tag === tags.lease) leaseEndsAfter = decodeDuration(content());
+    else if (field.tag === tags.lostCount) lostCount = field.safeInteger();
+  }
+  return { records, deliveryId, leaseEndsAfter, lostCount };
+}
+
+function decodeRecord(
+  message: Uint8Array,
+  topic: string,
+  partition: number | undefined,
+): GroupRecord {
+  const record = new ConsumedRecord();
+  let attempt = 0;
+  const field = new FieldCursor();
+  field.reset(message);
+  while (field.next()) {
+    if (field.tag === RECEIVED_RECORD_RECORD_TAG) record.decode(message, field.start, field.end);
+    else if (field.tag === RECEIVED_RECORD_ATTEMPT_TAG) attempt = field.safeInteger();
+  }
+  return {
+    record: { offset: BigInt(record.offset) },
+    received: new Received(record, partition),
+    attempt,
+    idempotencyKey: idempotencyKeyOf(topic, record),
+  };
+}
+
+function decodeDuration(message: Uint8Array) {
+  const duration = { seconds: 0n, nanos: 0 };
+  const field = new FieldCursor();
+  field.reset(message);
+  while (field.next()) {
+    if (field.tag === DURATION_SECONDS_TAG) duration.seconds = int64At(message, field);
+    else if (field.tag === DURATION_NANOS_TAG) duration.nanos = field.safeInteger();
+  }
+  return duration;
+}
+
+const START = {
+  offset: CREATE_GROUP_REQUEST_OFFSET_TAG,
+  lastRecords: CREATE_GROUP_REQUEST_LAST_RECORDS_TAG,
+  timeUs: CREATE_GROUP_REQUEST_APPEND_TIME_UNIX_US_TAG,
+} as const;
+
+/** Creates the consumer group unless it exists. It completes one that exists in only some partitions. */
+export async function createGroup(
+  calls: FetchCalls,
+  topic: string,
+  group: string,
+  start: ReadStart,
+): Promise<void> {
+  const names = new ByteWriter()
+    .u8(GET_GROUP_REQUEST_TOPIC_TAG)
+    .text(topic)
+    .u8(GET_GROUP_REQUEST_GROUP_TAG)
+    .text(group)
+    .u8(GET_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG)
+    .u8(1)
+    .finish();
+  try {
+    const answer = await calls.call("GroupService/GetGroup", names);
+    const partitions = contentsOf(answer, GET_GROUP_RESPONSE_GROUP_TAG).flatMap((found) =>
+      contentsOf(found, GROUP_PARTITIONS_TAG),
+    );
+    if (partitions.every((one) => numberIn(one, GROUP_PARTITION_MISSING_TAG) === 0)) return;
+  } catch (thrown) {
+    if (calls.failureOf(thrown).reason !== "GROUP_NOT_FOUND") throw thrown;
+  }
+  const request = new ByteWriter().u8(CREATE_GROUP_REQUEST_TOPIC_TAG).text(topic);
+  request.u8(CREATE_GROUP_REQUEST_GROUP_TAG).text(group);
+  for (const [name, tag] of Object.entries(START)) {
+    const value = start[name as keyof typeof START];
+    if (value !== undefined) request.u8(tag).varint(value);
+  }
+  const create = (body: Uint8Array) => calls.call("GroupService/CreateGroup", body);
+  const plain = request.finish();
+  try {
+    await create(plain).catch((thrown) => {
+      if (calls.failureOf(thrown).reason !== "PARTITION_REQUIRED") throw thrown;
+      // Older servers refuse this field.
+      return create(Uint8Array.of(...plain, CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG, 1));
+    });
+  } catch (thrown) {
+    if (calls.failureOf(thrown).reason !== "GROUP_EXISTS") throw thrown;
+  }
+}

@@ -1,0 +1,126 @@
+import { concat } from "../../base/bytes.ts";
+import { warnUnknown } from "../../base/option-names.ts";
+import { partitionName, topicOfName } from "../../base/partitions.ts";
+import { layoutOf } from "../../client-core/partition-layout.ts";
+import { FAILED_CONDITIONS } from "../../client-core/producer-state.ts";
+import {
+  checkRecordOptions,
+  encodeOptions,
+  NOTHING_APPENDED,
+  optionFields,
+  withBatch,
+} from "../append/record-options.ts";
+import { toCount } from "../input.ts";
+import type { LogError } from "../log-error.ts";
+import { partitionRequired } from "../partition-errors.ts";
+import { type Latest, readLatest } from "../read/read-latest.ts";
+import { CALL_OPTIONS, type TopicCall } from "../session.ts";
+import type { AppendedAll, Decision, LogRecord, Schema } from "../types.ts";
+import { addData, checked } from "../values/schema.ts";
+import { encodeParts, partsOf } from "../values/values.ts";
+
+const loadPartitions = () => import("./partitioned-keys.ts");
+
+/** @throws {LogError} @throws {SchemaError} */
+export async function latest(
+  call: TopicCall,
+  keys: readonly Uint8Array[],
+): Promise<(LogRecord | undefined)[]> {
+  warnUnknown("latest", call.options, CALL_OPTIONS);
+  const records = await readSnapshot(call, keys).then(
+    (found) => found.records,
+    async (error: LogError) => {
+      if (error?.reason !== "PARTITION_REQUIRED") throw error;
+      return await (await loadPartitions()).searchAll(call.sender, keys, call.signal, error);
+    },
+  );
+  await checkRecords(call.schema, records);
+  return records;
+}
+
+/** Reads the partition that the caller has named, or else the one that the server selects by the keys. */
+async function readSnapshot(
+  { sender, options: { partition }, signal }: TopicCall,
+  keys: readonly Uint8Array[],
+): Promise<Latest> {
+  const { name } = sender.topic;
+  if (partition !== undefined) {
+    const where = { name: partitionName(name, toCount(partition, "partition")), topicId: 0 };
+    try {
+      return await readLatest(sender, keys, signal, where);
+    } catch (thrown) {
+      // The only partition of a topic has the topic's own name.
+      if (partition > 0 || (thrown as LogError)?.reason !== "TOPIC_NOT_FOUND") throw thrown;
+    }
+  }
+  try {
+    return await readLatest(sender, keys, signal);
+  } catch (thrown) {
+    if ((thrown as LogError)?.reason !== "WRONG_PARTITION") throw thrown;
+    throw (await loadPartitions()).spanError(name, keys, thrown as LogError);
+  }
+}
+
+/** @throws {SchemaError} */
+async function checkRecords(
+  schema: Schema | undefined,
+  records: readonly (LogRecord | undefined)[],
+): Promise<void> {
+  if (schema === undefined) return;
+  for (const record of records) {
+    const error = record && (await addData(schema, record));
+    if (error !== undefined) throw error;
+  }
+}
+
+/**
+ * Appends what `decide` makes of the last records of the keys, if none of them has changed meanwhile. Otherwise it reads
+ * and decides again. A conflict means that another writer has succeeded, so some writer always makes progress.
+ *
+ * @throws {LogError} and what `decide` throws
+ */
+export async function transact(
+  call: TopicCall,
+  keys: readonly Uint8Array[],
+  decide: (records: readonly (LogRecord | undefined)[]) => Decision | Promise<Decision>,
+): Promise<AppendedAll> {
+  const { sender, schema, options, signal } = call;
+  const { name } = sender.topic;
+  checkRecordOptions(options);
+  warnUnknown("transact", options, CALL_OPTIONS);
+  if (keys.length === 0) throw new TypeError("Cannot run transact: expected at least one key");
+  for (;;) {
+    const found = await readSnapshot(call, keys).catch((error: LogError) => {
+      if (error?.reason !== "PARTITION_REQUIRED") throw error;
+      const advice = "its clients choose the partition of a key, so pass the option partition";
+      throw partitionRequired(name, layoutOf(error.metadata), "run transact", advice);
+    });
+    const { records, readOffset: since = 0, topicId, partition } = found;
+    await checkRecords(schema, records);
+    const decided = (await decide(records)) ?? [];
+    if (!Array.isArray(decided))
+      throw new TypeError("Cannot append: the transact callback must return an array of records");
+    const valid = schema ? await Promise.all(decided.map((one) => checked(schema, one))) : decided;
+    signal.throwIfAborted();
+    if (valid.length === 0) return { ...NOTHING_APPENDED };
+    const encoded = valid.map((record) => {
+      const parts = partsOf(record);
+      return { bytes: encodeParts(parts), options: encodeOptions(parts.options) };
+    });
+    const batch = concat([...encoded.map(({ bytes }) => bytes), optionFields(encoded)]);
+    const isNamed = options.partition !== undefined;
+    const target =
+      partition === undefined || topicOfName(name) !== name
+        ? sender
+        : await (await loadPartitions()).senderFor(sender, found, keys, encoded, isNamed);
+    try {
+      const appended = await target.send(batch, { unchanged: { keys, since }, topicId });
+      const result = withBatch(NOTHING_APPENDED, appended, encoded.length);
+      const { count, firstOffset = 0, lastOffset = 0 } = result;
+      if (partition === undefined || count === 0) return result;
+      return { ...result, partitions: [{ partition, count, firstOffset, lastOffset }] };
+    } catch (thrown) {
+      if (!FAILED_CONDITIONS.includes((thrown as LogError).reason)) throw thrown;
+    }
+  }
+}

@@ -1,0 +1,90 @@
+/** What `latest` and `transact` need on partitioned topics. This code is loaded on first use. */
+import { partitionIdOf, partitionName } from "../../base/partitions.ts";
+import { layoutOf } from "../../client-core/partition-layout.ts";
+import type { BatchSender } from "../append/batch-sender.ts";
+import { partitionsOf } from "../append/partitioned-appends.ts";
+import { type EncodedRecord, placeOf, placeOfKey } from "../append/placement.ts";
+import type { LogError } from "../log-error.ts";
+import { inPartition, keysSpanPartitions, wrongPartition } from "../partition-errors.ts";
+import { type Latest, readLatest } from "../read/read-latest.ts";
+import type { LogRecord } from "../types.ts";
+
+/** The partitions that are searched at a time. Browsers have six connections to a server. */
+const CALLS_MAX = 4;
+
+/**
+ * Finds the record of each key with the latest append time in any partition. Of equal times, the highest partition wins.
+ * @param required the server's refusal to select a partition
+ * @throws {LogError} if any partition cannot be read
+ */
+export async function searchAll(
+  sender: BatchSender,
+  keys: readonly Uint8Array[],
+  signal: AbortSignal,
+  required: LogError,
+): Promise<(LogRecord | undefined)[]> {
+  const { topicId, partitionCount } = layoutOf(required.metadata);
+  const { name } = sender.topic;
+  const records: (LogRecord | undefined)[] = keys.map(() => undefined);
+  const timesUs = keys.map(() => -1);
+  const failed = new AbortController();
+  const stopping = AbortSignal.any([signal, failed.signal]);
+  let next = 0;
+  const search = async () => {
+    for (let partition = next; partition < partitionCount; partition = next) {
+      next += 1;
+      const where = { name: partitionName(name, partition), topicId };
+      const found = await readLatest(sender, keys, stopping, where).catch((thrown) => {
+        stopping.throwIfAborted();
+        failed.abort(inPartition(sender.calls.failureOf(thrown), name, partition));
+        throw failed.signal.reason;
+      });
+      for (const [at, record] of found.records.entries()) {
+        const lead = (found.timesUs[at] ?? 0) - (timesUs[at] ?? 0);
+        if (record === undefined || (lead || partition - (records[at]?.partition ?? 0)) < 0)
+          continue;
+        records[at] = record;
+        timesUs[at] = found.timesUs[at] ?? 0;
+      }
+    }
+  };
+  await Promise.all(Array.from({ length: CALLS_MAX }, search));
+  return records;
+}
+
+/** The error for keys that a server has found in several partitions only in a later request of one read. */
+export function spanError(topic: string, keys: readonly Uint8Array[], wrong: LogError): LogError {
+  const { partitionCount } = layoutOf(wrong.metadata);
+  const [first, ...others] = keys.flatMap((key) => placeOfKey(key, partitionCount) ?? []);
+  const other = others.find(({ partition }) => partition !== first?.partition);
+  return first && other ? keysSpanPartitions(topic, first, other) : wrong;
+}
+
+/**
+ * The producer for the records that a `transact` has decided on.
+ * @param isNamed the caller has chosen the partition
+ * @throws {LogError} if a record belongs to another partition than the keys that were read
+ */
+export async function senderFor(
+  root: BatchSender,
+  { partition = 0, topicId }: Latest,
+  keys: readonly Uint8Array[],
+  records: readonly EncodedRecord[],
+  isNamed: boolean,
+): Promise<BatchSender> {
+  const partitions = partitionsOf(root);
+  let layout = await partitions.layout();
+  if (partitionIdOf(layout.topicId, partition) !== topicId) {
+    partitions.retire(layout);
+    layout = await partitions.layout();
+  }
+  const { name } = root.topic;
+  for (const record of layout.isByKey ? records : []) {
+    const placed = placeOf(record, layout.partitionCount);
+    if (placed === undefined || placed.partition === partition) continue;
+    const selector = keys[0] as Uint8Array;
+    if (!isNamed) throw keysSpanPartitions(name, { selector, partition }, placed);
+    if (typeof placed.selector !== "string") throw wrongPartition(name, placed, partition);
+  }
+  return partitions.appenderOf(layout, partition).sender;
+}

@@ -1,0 +1,153 @@
+import { onAbort } from "../../base/abortable.ts";
+import { ByteWriter, concat } from "../../base/bytes.ts";
+import { type ReadCalls, ReadMessage } from "../../client-core/reader.ts";
+import type { EncodedField } from "../../client-core/wire.ts";
+import { splitFields } from "../../client-core/wire.ts";
+import {
+  CONSUME_REQUEST_CLEAN_OFFSET_TAG,
+  CONSUME_REQUEST_MAX_BYTES_TAG,
+  CONSUME_REQUEST_MAX_RECORDS_TAG,
+  CONSUME_REQUEST_OFFSET_TAG,
+  CONSUME_REQUEST_TOPIC_ID_TAG,
+} from "../../gen/fields.ts";
+import { canceled, LogError, withMore } from "../log-error.ts";
+import type { Subscriber } from "../shared-worker/shared-stream.ts";
+import { SharedStream } from "../shared-worker/shared-stream.ts";
+import type { Worker } from "../shared-worker/worker-link.ts";
+import { linkTo } from "../shared-worker/worker-link.ts";
+import type { FetchCalls } from "../transport/fetch-calls.ts";
+
+/** Limits a page, so that it arrives in time on a slow connection. */
+const PAGE = new ByteWriter()
+  .u8(CONSUME_REQUEST_MAX_RECORDS_TAG)
+  .varint(100_000)
+  .u8(CONSUME_REQUEST_MAX_BYTES_TAG)
+  .varint(500_000)
+  .finish();
+
+/** A subscription without records says once a minute that it is there. */
+const SILENCE_MS = 150_000;
+
+export interface FollowCalls extends ReadCalls {
+  /** The messages of a subscription, without the pages before it. It ends when the reader has to catch up. */
+  subscribe(request: Uint8Array, signal: AbortSignal): AsyncIterable<Uint8Array>;
+}
+
+/**
+ * Reads that follow topics, on one stream together. What is there already comes page by page, each when the reader
+ * wants it: so one that has much to read, or is slow, does not hold up the others.
+ *
+ * @param worker has the stream for all tabs; undefined: it is here
+ */
+export function followCalls(calls: FetchCalls, worker: Worker | undefined): FollowCalls {
+  /** The stream of this tab, or program. */
+  const own = new SharedStream(calls);
+  const link = worker && linkTo(worker, calls.clock);
+  /** False: the server is older than FollowService, and each read has a stream of its own. */
+  let isShared = true;
+
+  async function* follow(request: Uint8Array, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const queue = new Queue();
+    const subscription = link?.isUsable
+      ? link.subscribe(calls, request, queue)
+      : own.subscribe(request, queue);
+    const stop = onAbort(signal, () => queue.end(canceled(signal, false)));
+    const onSilence = () => {
+      link?.fail(); // the worker has died
+      queue.end();
+    };
+    let cancel = () => {};
+    try {
+      for (;;) {
+        cancel = calls.clock.schedule(SILENCE_MS, onSilence);
+        const message = await queue.next();
+        cancel();
+        signal.throwIfAborted();
+        if (message === undefined) return;
+        yield message;
+        subscription.take(message.length);
+      }
+    } catch (thrown) {
+      if (!(thrown instanceof LogError) || thrown.code !== "unimplemented") throw thrown;
+      isShared = false;
+      throw withMore(thrown, { isRetryable: true });
+    } finally {
+      cancel();
+      stop();
+      subscription.leave();
+    }
+  }
+  return {
+    get watchesSilence() {
+      return isShared;
+    },
+    subscribe: follow,
+    failureOf: calls.failureOf,
+    error: calls.error,
+    async *consumeStream(request, signal) {
+      if (!isShared) return yield* calls.consumeStream(request, signal);
+      /** Asks for what comes next. */
+      let next = request;
+      let isAtEnd = false;
+      let topicId = 0;
+      let cleanOffset = 0;
+      /** Goes on behind a message. @returns its fields */
+      const pass = (bytes: Uint8Array): EncodedField[] => {
+        const fields = splitFields(bytes);
+        const message = new ReadMessage(fields);
+        topicId ||= message.topicId;
+        cleanOffset = message.cleanOffset || cleanOffset;
+        isAtEnd = message.resumeOffset >= message.highWatermark;
+        // These fields have the same tags in ConsumeRequest and ConsumeStreamRequest. The last value of a field counts.
+        const writer = new ByteWriter()
+          .raw(request)
+          .u8(CONSUME_REQUEST_OFFSET_TAG)
+          .varint(message.resumeOffset);
+        next = writer
+          .u8(CONSUME_REQUEST_TOPIC_ID_TAG)
+          .varint(topicId)
+          .u8(CONSUME_REQUEST_CLEAN_OFFSET_TAG)
+          .varint(cleanOffset)
+          .finish();
+        return fields;
+      };
+      for (;;) {
+        while (!isAtEnd) {
+          yield pass(await calls.call("LogService/Consume", concat([next, PAGE]), signal));
+        }
+        for await (const message of follow(next, signal)) yield pass(message);
+        isAtEnd = false;
+      }
+    },
+  };
+}
+
+class Queue implements Subscriber {
+  readonly #messages: Uint8Array[] = [];
+  #isOver = false;
+  #error: LogError | undefined;
+  #wake = () => {};
+
+  message(bytes: Uint8Array): void {
+    this.#messages.push(bytes);
+    this.#wake();
+  }
+
+  end(error?: LogError): void {
+    this.#error ??= error;
+    this.#isOver = true;
+    this.#wake();
+  }
+
+  /** Undefined at the end. @throws {LogError} */
+  async next(): Promise<Uint8Array | undefined> {
+    while (this.#messages.length === 0 && !this.#isOver) {
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve;
+      });
+    }
+    const message = this.#messages.shift();
+    if (message === undefined && this.#error !== undefined) throw this.#error;
+    return message;
+  }
+}

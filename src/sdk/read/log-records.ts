@@ -1,0 +1,20 @@
+import { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import { type ReadOptions, read } from "../../client-core/reader.ts";
+import { Received } from "../values/values.ts";
+
+/** Reads a topic with one partition, or one partition. @returns the records of each message */
+export async function* logRecords(options: ReadOptions): AsyncGenerator<Received[]> {
+  const record = new ConsumedRecord();
+  for await (const message of read(options)) {
+    const { cleanOffset, topicId, partition } = message;
+    // The text of `client-core/cursor.ts` for one position. Pages do not load that file for it.
+    const cursorAt = (offset: number) =>
+      `c${offset.toString(36)}_${cleanOffset.toString(36)}-${topicId.toString(36)}`;
+    const received: Received[] = [];
+    message.forEachRecord(
+      record,
+      () => received.push(new Received(record, partition, cursorAt)) > 0,
+    );
+    yield received;
+  }
+}

@@ -1,0 +1,261 @@
+import type { JitterSource } from "../../base/backoff.ts";
+import type { Clock } from "../../base/environment.ts";
+import { WEB_RANDOM } from "../../client-core/random.ts";
+import type { ReadCalls } from "../../client-core/reader.ts";
+import { Servers } from "../../client-core/servers.ts";
+import type { EncodedField } from "../../client-core/wire.ts";
+import { splitFields } from "../../client-core/wire.ts";
+import { CLOCK } from "../clock.ts";
+import { decodeError, LogError } from "../log-error.ts";
+import type { ConnectOptions } from "../types.ts";
+import { envelope, messagesIn } from "./envelopes.ts";
+
+/** Longest wait for an answer, besides the time of the request's bytes on a slow line. */
+const ANSWER_MS = 10_000;
+const SLOW_LINE_BYTES_PER_MS = 32;
+
+interface PostInit extends RequestInit {
+  readonly body: Uint8Array<ArrayBuffer>;
+  readonly signal: AbortSignal;
+}
+
+/** Failures of a connection that was not made, so that nothing was sent. Browsers do not tell. */
+const UNSENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ConnectionRefused|Connection refused/;
+
+export type Fetch = (url: string, init: PostInit) => Promise<Response>;
+
+/** Looks up the runtime's `fetch` on each call, because a program may have replaced it. */
+const globalFetch: Fetch = (url, init) => fetch(url, init);
+
+/** What the client needs from its runtime. A simulation replaces these. */
+export type Platform = [
+  fetch?: Fetch | undefined,
+  clock?: Clock | undefined,
+  random?: JitterSource | undefined,
+];
+
+/** Calls one of several servers with `fetch`, by the Connect protocol, with messages in their encoding. */
+export class FetchCalls implements ReadCalls {
+  declare readonly urls: readonly string[];
+  readonly #servers: Servers<string>;
+  readonly #token: ConnectOptions["token"] | (() => string | undefined);
+  declare protected readonly send: Fetch;
+  /** Everything that uses these calls takes its time and its jitter from here. */
+  declare readonly clock: Clock;
+  declare readonly random: JitterSource;
+  readonly failureOf = (thrown: unknown) => toLogError(thrown);
+
+  /** @param urls without a slash at the end; one at least */
+  constructor(
+    urls: readonly string[],
+    token: ConnectOptions["token"] | (() => string | undefined),
+    ...[fetch = globalFetch, clock = CLOCK, random = WEB_RANDOM]: Platform
+  ) {
+    this.urls = urls;
+    this.#servers = new Servers(urls, toLogError);
+    this.#token = token;
+    this.send = fetch;
+    this.clock = clock;
+    this.random = random;
+  }
+
+  /**
+   * A call that may be made twice: each server is tried.
+   * @param onSend called before each try
+   * @throws {LogError}
+   */
+  async call(
+    method: string,
+    request: Uint8Array,
+    signal?: AbortSignal,
+    waitMs = 0,
+    onSend?: () => void,
+  ): Promise<Uint8Array> {
+    return await this.#inTurn(signal, (server) => {
+      onSend?.();
+      return this.#ask(server, method, request, signal, waitMs);
+    });
+  }
+
+  /**
+   * Calls the current server; if that fails, the next call goes to another one.
+   * @param leftMs how long its caller wants to wait
+   * @param format "connect+proto" for streams, with envelopes in the request and in the response
+   * @throws {LogError}
+   */
+  async callOnce(
+    method: string,
+    request: Uint8Array,
+    leftMs: number,
+    format = "proto",
+  ): Promise<Uint8Array> {
+    const server = this.#servers.current;
+    try {
+      return await this.#ask(server, method, request, undefined, 0, leftMs, format);
+    } catch (thrown) {
+      this.#servers.leave(server, toLogError(thrown));
+      throw thrown;
+    }
+  }
+
+  /** @param method another one with a stream of responses */
+  async *consumeStream(
+    request: Uint8Array,
+    signal: AbortSignal,
+    method = "LogService/ConsumeStream",
+  ): AsyncGenerator<readonly EncodedField[]> {
+    const [server, body] = await this.#inTurn(signal, async (asked) => {
+      const answer = await this.post(asked, method, "connect+proto", envelope(request), signal);
+      return [asked, answer.body] as const;
+    });
+    try {
+      for await (const message of messagesIn(body, server)) yield splitFields(message);
+    } catch (thrown) {
+      const error = toLogError(thrown, server);
+      this.#servers.leave(server, error);
+      throw error;
+    }
+  }
+
+  error(code: string, message: string): LogError {
+    const isRetryable = code === "deadline_exceeded";
+    return new LogError(message, { code, isRetryable, mayBeDone: isRetryable });
+  }
+
+  /** A connection that was idle may be closed just when a call begins: that call is made once more. */
+  async #inTurn<T>(
+    signal: AbortSignal | undefined,
+    call: (server: string) => Promise<T>,
+  ): Promise<T> {
+    try {
+      return await this.#servers.inTurn(signal, true, call);
+    } catch (thrown) {
+      const { reason, code, mayBeDone } = toLogError(thrown);
+      const isLost = reason === undefined && code === "unavailable" && mayBeDone;
+      if (!isLost || signal?.aborted === true) throw thrown;
+      return await this.#servers.inTurn(signal, true, call);
+    }
+  }
+
+  /** @param waitMs so long the server may wait before it answers @param leftMs when to give up at the latest */
+  async #ask(
+    server: string,
+    method: string,
+    request: Uint8Array,
+    signal?: AbortSignal,
+    waitMs = 0,
+    leftMs = Number.POSITIVE_INFINITY,
+    format = "proto",
+  ): Promise<Uint8Array> {
+    const late = new AbortController();
+    const answerMs = ANSWER_MS + waitMs + request.length / SLOW_LINE_BYTES_PER_MS;
+    const timeoutMs = Math.ceil(Math.max(1, Math.min(answerMs, leftMs)));
+    const cancel = this.clock.schedule(timeoutMs, () => {
+      late.abort(this.error("deadline_exceeded", `Cannot call ${server}: the request timed out`));
+    });
+    const both = signal === undefined ? late.signal : AbortSignal.any([signal, late.signal]);
+    try {
+      const answer = await this.post(server, method, format, request, both, timeoutMs);
+      return new Uint8Array(await answer.arrayBuffer());
+    } catch (thrown) {
+      throw late.signal.aborted ? late.signal.reason : toLogError(thrown, server);
+    } finally {
+      cancel();
+    }
+  }
+
+  /** @param fields further header fields @throws {LogError} */
+  protected async post(
+    server: string,
+    method: string,
+    format: string,
+    body: Uint8Array,
+    signal: AbortSignal,
+    timeoutMs?: number,
+    fields?: Readonly<Record<string, string>>,
+  ): Promise<Response> {
+    const type = `application/${format}`;
+    const headers = new Headers({
+      ...fields,
+      "content-type": type,
+      "connect-protocol-version": "1",
+    });
+    if (timeoutMs !== undefined) headers.set("connect-timeout-ms", `${timeoutMs}`);
+    const token = await this.readToken();
+    if (token !== undefined) headers.set("authorization", `Bearer ${token}`);
+    signal.throwIfAborted();
+    let answer: Response;
+    try {
+      const bytes = body as Uint8Array<ArrayBuffer>;
+      answer = await this.send(`${server}/proglog.v1.${method}`, {
+        method: "POST",
+        headers,
+        body: bytes,
+        signal,
+      });
+    } catch (thrown) {
+      throw toLogError(thrown, server);
+    }
+    if (answer.ok && answer.headers.get("content-type")?.startsWith(type)) return answer;
+    throw decodeError(await answer.json().catch(() => {})) ?? strangerError(server, answer);
+  }
+
+  /** @throws {LogError} */
+  async readToken(): Promise<string | undefined> {
+    let token: unknown;
+    try {
+      token = typeof this.#token === "function" ? await this.#token() : this.#token;
+    } catch (cause) {
+      const message = `Cannot get a token: ${textOf(cause)}`;
+      throw new LogError(message, { code: "unauthenticated", cause });
+    }
+    if (token === undefined) return undefined;
+    const text = typeof token === "string" ? token.trim() : "\n";
+    if (/^[\x21-\x7e]*$/.test(text)) return text;
+    // `fetch` would refuse it with its text, which must not get into logs.
+    const message = "Cannot use the token: it must be one line of ASCII characters without spaces";
+    throw new LogError(message, { code: "unauthenticated" });
+  }
+}
+
+/** What `fetch` threw, or the body that it gave: both have lost the connection, or never made one. */
+function toLogError(thrown: unknown, server?: string): LogError {
+  if (thrown instanceof LogError) return thrown;
+  const { code, cause } = (thrown ?? {}) as { readonly code?: unknown; readonly cause?: unknown };
+  const inner = (cause ?? {}) as { readonly code?: unknown };
+  const known = [code, inner.code].find((one) => typeof one === "string") ?? textOf(thrown);
+  const why = `${known} ${textOf(cause)}`.trim();
+  const where = server === undefined ? "" : ` ${server}`;
+  return new LogError(`Cannot call${where}: ${why}${hintFor(server)}`, {
+    code: "unavailable",
+    isRetryable: true,
+    mayBeDone: !UNSENT.test(why),
+    cause: thrown,
+  });
+}
+
+/** Browsers do not tell a page why they refused its call. */
+function hintFor(server: string | undefined): string {
+  const page = (globalThis as { readonly location?: { readonly origin: string } }).location;
+  if (server === undefined || page === undefined) return "";
+  const isOther = !`${server}/`.startsWith(`${page.origin}/`);
+  return isOther ? `; check that --cors-origins includes ${page.origin}` : "";
+}
+
+/** A server that takes streams over HTTP/2 only says so with 505. */
+function strangerError(server: string, { status }: Response): LogError {
+  const mayPass = (status >= 500 && status !== 505) || status === 429;
+  return new LogError(
+    `Cannot call ${server}: the response (HTTP ${status}) is not from a proglog server`,
+    {
+      code: "unavailable",
+      isRetryable: mayPass,
+      mayBeDone: mayPass,
+      metadata: { httpStatus: `${status}` },
+    },
+  );
+}
+
+function textOf(thrown: unknown): string {
+  return thrown instanceof Error ? thrown.message : `${thrown ?? ""}`;
+}

@@ -1,0 +1,92 @@
+/** Validates values against a Standard Schema. Both directions validate the stored JSON, so what is appended can be read. */
+
+import type {
+  AnyRecord,
+  InvalidRecord,
+  LogRecord,
+  Schema,
+  SchemaIssue,
+  SchemaResult,
+} from "../types.ts";
+import { SchemaError } from "./schema-error.ts";
+import { partsOf, type RecordParts } from "./values.ts";
+
+const UTF8 = new TextDecoder("utf-8", { fatal: true });
+
+/** A message shows this many issues. */
+const SHOWN_MAX = 3;
+
+/** @throws {SchemaError} unless the record is a tombstone or its value matches */
+export async function checkParts(schema: Schema, parts: RecordParts): Promise<void> {
+  if (parts.isDeletion) return;
+  const { issues } = await validate(schema, parts.value);
+  if (issues) throw schemaError("Cannot append the record", issues);
+}
+
+/** @returns the record with its value as JSON, for a topic without a schema @throws {SchemaError} */
+export async function checked(schema: Schema, record: AnyRecord): Promise<AnyRecord> {
+  const parts = partsOf(record, true);
+  await checkParts(schema, parts);
+  if (parts.isDeletion) return record;
+  const { value, options } = parts;
+  const isValue = typeof record === "string" || ArrayBuffer.isView(record);
+  return isValue ? value : ({ ...record, ...options, value } as AnyRecord);
+}
+
+/** Gives a record that was read its `data`. @returns the error if it does not match */
+export async function addData(schema: Schema, record: LogRecord): Promise<SchemaError | undefined> {
+  const result = record.isDeletion ? undefined : await validate(schema, record.value);
+  if (result?.issues) {
+    return schemaError(`Cannot read the record at offset ${record.offset}`, result.issues, record);
+  }
+  // It is not enumerable, so that the record can be copied and appended.
+  Object.defineProperty(record, "data", {
+    get() {
+      if (result !== undefined) return result.value;
+      throw new TypeError("Cannot read the data of a tombstone: check isDeletion first");
+    },
+  });
+  return undefined;
+}
+
+/** Passes on the records that match. @throws {SchemaError} for any other record, unless there is `onInvalid` */
+export async function* matching(
+  schema: Schema,
+  records: AsyncIterable<LogRecord>,
+  onInvalid?: (error: InvalidRecord) => unknown,
+): AsyncGenerator<LogRecord, undefined> {
+  for await (const record of records) {
+    const error = await addData(schema, record);
+    if (error === undefined) yield record;
+    else if (onInvalid === undefined) throw error;
+    else await onInvalid(error as InvalidRecord);
+  }
+  return undefined;
+}
+
+function validate(
+  schema: Schema,
+  json: string | Uint8Array,
+): SchemaResult<unknown> | Promise<SchemaResult<unknown>> {
+  let value: unknown;
+  try {
+    value = JSON.parse(typeof json === "string" ? json : UTF8.decode(json));
+  } catch {
+    return { issues: [{ message: "The value is not valid JSON" }] };
+  }
+  return schema["~standard"].validate(value);
+}
+
+function schemaError(
+  what: string,
+  issues: readonly SchemaIssue[],
+  record?: LogRecord,
+): SchemaError {
+  const shown = issues.slice(0, SHOWN_MAX).map(({ message, path = [] }) => {
+    const place = Array.from(path, (part) => String(typeof part === "object" ? part.key : part));
+    return place.length === 0 ? message : `${place.join(".")}: ${message}`;
+  });
+  if (issues.length > SHOWN_MAX) shown.push(`and ${issues.length - SHOWN_MAX} more`);
+  const message = `${what}: it does not match the schema (${shown.join("; ")})`;
+  return Object.assign(new SchemaError(message), { issues, record });
+}

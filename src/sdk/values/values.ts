@@ -1,0 +1,292 @@
+import { ByteWriter, concat, EMPTY_BYTES, encodeText } from "../../base/bytes.ts";
+import { type Names, suggestion } from "../../base/option-names.ts";
+import type { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import type { RecordHeader } from "../../client-core/records.ts";
+import {
+  HEADER_IS_NULL_TAG,
+  HEADER_NAME_TAG,
+  HEADER_VALUE_TAG,
+  PRODUCE_REQUEST_RECORDS_TAG,
+  RECORD_DELETION_TAG,
+  RECORD_HEADERS_TAG,
+  RECORD_KEY_TAG,
+  RECORD_VALUE_TAG,
+} from "../../gen/fields.ts";
+import type {
+  AnyRecord,
+  Bytes,
+  DeletionMark,
+  LogRecord,
+  NewRecord,
+  RecordOptions,
+} from "../types.ts";
+import { lossOf, toJson } from "./json.ts";
+
+/** Bytes, or well-formed text. */
+type Content = string | Uint8Array;
+
+/** A record that was checked: all of it can be stored. */
+export interface RecordParts {
+  readonly key: Content;
+  readonly value: Content;
+  readonly headers: readonly (readonly [name: string, value: Content])[];
+  readonly isDeletion: boolean;
+  /** Not checked yet: `record-options.ts` does that. */
+  readonly options: RecordOptions | undefined;
+  /** See {@link Remainder}. */
+  readonly otherFields: Uint8Array;
+}
+
+/** What a record that was read has beyond its properties. */
+interface Remainder {
+  /** In order, with repeated names. */
+  readonly headers: readonly RecordHeader[];
+  /** The client time, and fields of newer versions, encoded. */
+  readonly otherFields: Uint8Array;
+  /** As it was read. */
+  readonly value: Uint8Array;
+}
+
+/** A symbol, so that `{ ...record }` keeps the remainder and JSON does not show it. */
+const REMAINDER = Symbol.for("proglog.remainder");
+
+/** The value of a header to which a Kafka producer gave null. It is empty, and is appended as null again. */
+export const NULL_VALUE = new Uint8Array(0);
+
+export const RECORD_OPTIONS: Names<RecordOptions> = { id: 1, delay: 1, notBefore: 1 };
+
+const PROPERTIES = ["key", "value", "headers", "isDeletion"] as const;
+const NEW_PROPERTIES: Names<NewRecord & DeletionMark> = {
+  key: 1,
+  value: 1,
+  headers: 1,
+  isDeletion: 1,
+  ...RECORD_OPTIONS,
+};
+/** A record that was read gets another offset, append time and writer when it is appended. */
+const READ_PROPERTIES: Names<LogRecord> = {
+  ...NEW_PROPERTIES,
+  offset: 1,
+  time: 1,
+  text: 1,
+  json: 1,
+  writer: 1,
+  originalOffset: 1,
+  partition: 1,
+  cursor: 1,
+};
+
+/** The server adds headers with this prefix, and an append cannot set them. */
+const RESERVED_PREFIX = "proglog-";
+
+/** Used again and again: their memory costs more than all that is written. */
+const [HEAD, BEFORE, AFTER] = [new ByteWriter(), new ByteWriter(), new ByteWriter()];
+
+/** A batch of one record, without its options. Concatenating such batches gives a batch of several records. */
+export function encodeParts(parts: RecordParts, after = fieldsAfterValue(parts)): Uint8Array {
+  const value = bytesOf(parts.value);
+  const before = withField(BEFORE.reset(), RECORD_KEY_TAG, parts.key);
+  if (value.length > 0) before.u8(RECORD_VALUE_TAG).varint(value.length);
+  const head = HEAD.reset().u8(PRODUCE_REQUEST_RECORDS_TAG);
+  head.varint(before.size + value.length + after.length);
+  return concat([head.bytes, before.bytes, value, after]);
+}
+
+export function fieldsAfterValue({ headers, isDeletion, otherFields }: RecordParts): Uint8Array {
+  const after = AFTER.reset();
+  for (const [name, value] of headers) {
+    const header = withField(
+      BEFORE.reset().u8(HEADER_NAME_TAG).text(name),
+      HEADER_VALUE_TAG,
+      value,
+    );
+    if (value === NULL_VALUE) header.u8(HEADER_IS_NULL_TAG).u8(1);
+    after.u8(RECORD_HEADERS_TAG).sized(header.bytes);
+  }
+  if (isDeletion) after.u8(RECORD_DELETION_TAG).u8(1);
+  return after.raw(otherFields).finish();
+}
+
+/** An empty field is left out. */
+function withField(writer: ByteWriter, tag: number, content: Content): ByteWriter {
+  return content.length === 0 ? writer : writer.u8(tag).sized(bytesOf(content));
+}
+
+/** @param isJson a string is stored as JSON too @throws {TypeError} for what cannot be stored in full */
+export function partsOf(given: AnyRecord, isJson = false): RecordParts {
+  const content = textOrBytes(given, "value");
+  const record: Partial<Omit<NewRecord & LogRecord, "value">> &
+    Partial<Pick<NewRecord, "value">> & { readonly [REMAINDER]?: Remainder } =
+    content === undefined ? Object(given) : { value: content };
+  const { key = "", value, headers, isDeletion = false, [REMAINDER]: remainder } = record;
+  if (value === undefined && !isDeletion) {
+    throw new TypeError(
+      "Cannot append the record: expected a string, bytes or { key, value, headers }",
+    );
+  }
+  if (typeof isDeletion === "string")
+    throw new TypeError("Cannot use a string as isDeletion: expected true or false");
+  const wasRead = record.offset !== undefined && record.time !== undefined;
+  for (const name in record) {
+    if (Object.hasOwn(wasRead ? READ_PROPERTIES : NEW_PROPERTIES, name)) continue;
+    if (record[name as keyof DeletionMark] === undefined) continue;
+    throw new TypeError(
+      `Cannot append a record with the property "${name}": move it into value or headers${suggestion(name, NEW_PROPERTIES)}`,
+    );
+  }
+  const parts = {
+    key: toContent(key, "key"),
+    value:
+      value === undefined
+        ? ""
+        : isJson && typeof value === "string"
+          ? toJson(value)
+          : (textOrBytes(value, "value") ?? toJson(value)),
+    headers: headersOf(headers, remainder),
+    isDeletion: Boolean(isDeletion),
+    options: optionsOf(record),
+    otherFields: remainder?.otherFields ?? EMPTY_BYTES,
+  };
+  // Other clients can append a tombstone with a value, or without a key. It may be copied, but not given a value.
+  const isTombstone =
+    parts.value.length === 0 ? wasRead || parts.key.length > 0 : value === remainder?.value;
+  if (!isDeletion || isTombstone) return parts;
+  throw new TypeError("Cannot append a tombstone: it must have a key and no value");
+}
+
+/** @returns undefined if `source` has none of the options */
+export function optionsOf({ id, delay, notBefore }: RecordOptions): RecordOptions | undefined {
+  const isPlain = id === undefined && delay === undefined && notBefore === undefined;
+  return isPlain ? undefined : { id, delay, notBefore };
+}
+
+/** @throws {TypeError} for an option that would be ignored, although it says what to store or on what condition */
+export function checkOptions(options: object, ...others: readonly string[]): void {
+  const name = [...PROPERTIES, ...others].find((one) => one in options);
+  if (name === undefined) return;
+  throw new TypeError(`Cannot use ${name} as an option here: append { key, value, headers }`);
+}
+
+function headersOf(headers: unknown, remainder: Remainder | undefined): RecordParts["headers"] {
+  if (headers === undefined || headers === null) return [];
+  const isList = typeof headers === "object" && Symbol.iterator in headers;
+  const isObject = typeof headers === "object" && !isList && lossOf(headers) === undefined;
+  const pairs = isObject
+    ? Object.entries(headers)
+    : isList
+      ? [...(headers as unknown[])]
+      : [headers];
+  const found = pairs.map((pair) => {
+    if (Array.isArray(pair) && pair.length === 2 && typeof pair[0] === "string") {
+      const name = toContent(pair[0], "header name") as string;
+      return [name, toContent(pair[1], `header "${name}"`)] as const;
+    }
+    throw new TypeError("Cannot use the headers: expected an object or [name, value] pairs");
+  });
+  if (remainder === undefined || isList) return found;
+  // A name that still has the value that was read gets all of its values back, in their places.
+  const all = remainder.headers.map(({ name, value }) => [name, value] as const);
+  const [read, given] = [new Map<string, Content>(all), new Map(found)];
+  const isUnchanged = (name: string) => read.get(name) === given.get(name);
+  return [
+    ...all.filter(([name]) => isUnchanged(name)),
+    ...found.filter(([name]) => !isUnchanged(name)),
+  ];
+}
+
+/** @param what names the value, for the message @throws {TypeError} */
+export function toBytes(value: unknown, what: string): Uint8Array {
+  return bytesOf(toContent(value, what));
+}
+
+/** As {@link toBytes}, without encoding a text. */
+export function toContent(value: unknown, what: string): Content {
+  const found = textOrBytes(value, what);
+  if (found !== undefined) return found;
+  throw new TypeError(`Cannot use ${typeof value} as the ${what}: expected a string or bytes`);
+}
+
+function textOrBytes(value: unknown, what: string): Content | undefined {
+  if (typeof value === "string") {
+    if (value.isWellFormed()) return value;
+    throw new TypeError(`Cannot use a lone surrogate in the ${what}: call toWellFormed()`);
+  }
+  if (value instanceof Uint8Array) return value;
+  if (value instanceof ArrayBuffer) return new Uint8Array(value);
+  if (!ArrayBuffer.isView(value)) return undefined;
+  return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+}
+
+export function bytesOf(content: Content): Uint8Array {
+  return typeof content === "string" ? encodeText(content) : content;
+}
+
+const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
+
+export class Received implements LogRecord {
+  declare readonly offset: number;
+  declare readonly time: Date;
+  declare readonly key: Bytes;
+  declare readonly value: Bytes;
+  declare readonly headers: Readonly<Record<string, Bytes>>;
+  declare readonly isDeletion: boolean;
+  declare readonly partition?: number;
+  declare readonly notBefore?: Date;
+  declare readonly writer?: string;
+  declare readonly originalOffset?: number;
+  readonly #id: string | undefined;
+  readonly #cursorAt: ((offset: number) => string) | undefined;
+  /** Only of a record that has one. */
+  declare readonly [REMAINDER]?: Remainder;
+
+  /** @param record is not kept: the next one is read into it @param cursorAt gets the offset after the record */
+  constructor(record: ConsumedRecord, partition?: number, cursorAt?: (offset: number) => string) {
+    this.#cursorAt = cursorAt;
+    this.offset = record.offset;
+    if (partition !== undefined) this.partition = partition;
+    this.time = new Date(record.appendTimeUs / 1_000);
+    // Responses are never in shared memory.
+    this.key = record.key as Bytes;
+    this.value = record.value as Bytes;
+    this.isDeletion = record.isDeletion();
+    const otherFields = record.otherFields();
+    const headers: RecordHeader[] = [];
+    for (const header of record.headers()) {
+      if (!header.name.startsWith(RESERVED_PREFIX)) {
+        headers.push(header.isNull ? { name: header.name, value: NULL_VALUE } : header);
+        continue;
+      }
+      const [name, text] = [header.name.slice(RESERVED_PREFIX.length), UTF8.decode(header.value)];
+      if (name === "id") this.#id = text;
+      if (name === "writer") this.writer = text;
+      if (name === "not-before") this.notBefore = new Date(Math.ceil(Number(text) / 1_000));
+      if (name === "original-offset") this.originalOffset = Number(text);
+    }
+    // A header may have any name, also "__proto__".
+    this.headers = Object.fromEntries(headers.map(({ name, value }) => [name, value as Bytes]));
+    // An object has each name once, and names that are numbers first.
+    const names = Object.keys(this.headers);
+    const isComplete =
+      otherFields.length === 0 && headers.every(({ name }, at) => name === names[at]);
+    const { isDeletion, value } = this;
+    if (!isComplete || (isDeletion && value.length > 0))
+      this[REMAINDER] = { headers, otherFields, value };
+  }
+
+  /** A getter, so that `{ ...record, value }` has no ID and is not discarded as a duplicate of this record. */
+  get id(): string | undefined {
+    return this.#id;
+  }
+
+  get cursor(): string | undefined {
+    return this.#cursorAt?.(this.offset + 1);
+  }
+
+  text(): string {
+    return UTF8.decode(this.value);
+  }
+
+  json<T = unknown>(): T {
+    return JSON.parse(this.text()) as T;
+  }
+}
