@@ -19,15 +19,15 @@ after(() => rmSync(dir, { recursive: true, force: true }));
 
 test("append and read take about 13 KB in a page", () => {
   // What a page loads at once. The code of the other methods, and of schemas and record options, comes when it is used.
-  const later = ["append-extras", "bulk", "create-topic", "follow", "group", "keys", "schema"];
+  const later = ["extras", "bulk", "create-topic", "follow", "group", "keys", "schema"];
   later.push("partitioned-read", "partitioned-appends");
   const flags = ["--minify", "--target=browser", "--outfile=page.js"];
-  const externals = later.map((name) => `--external=./${name}.j*`);
+  const externals = later.map((name) => `--external=*/${name}.js`);
   writeFileSync(join(dir, "main.js"), PROGRAM);
   const bun = resolve("node_modules/.bin/bun");
   execFileSync(bun, ["build", ...flags, ...externals, "main.js"], { cwd: dir, stdio: "pipe" });
   const script = readFileSync(join(dir, "page.js"));
-  assert.match(`${script}`, /import\("\.\/group[^"]*"\)/, "groups come later");
+  assert.match(`${script}`, /import\("[^"]*\/group\.js"\)/, "groups come later");
   assert.doesNotMatch(`${script}`, /\b(?:node|bun):|AccessService|body-part|WebSocketPair/);
   const { length } = gzipSync(script, { level: 9 });
   assert.ok(length < BYTES_MAX, `${length} bytes`);
