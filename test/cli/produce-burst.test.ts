@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
-import { until } from "../support/child-process/cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { StubServer } from "./support/stub-server.ts";
 
 test("produce sends the end of a burst without waiting for more input", async (t) => {
@@ -18,6 +18,6 @@ test("produce sends the end of a burst without waiting for more input", async (t
     "--batch-records=2",
   ]);
   command.write("x\n".repeat(21));
-  await until("all records", 20_000, async () => server.records.length === 21 || undefined);
+  await eventually("all records", async () => server.records.length === 21 || undefined);
   assert.equal((await command.end()).code, 0);
 });

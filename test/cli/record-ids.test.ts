@@ -7,7 +7,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { killLeftovers } from "../support/child-process/cli.ts";
-import { until } from "../support/child-process/cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 const dir = makeFolder();
@@ -142,7 +142,7 @@ test("a caller cannot choose its stamp, and a copy gets the stamp of its copier"
 
   const folder = join(dir, "1", "topics", (await first.topicIds()).get("default") ?? "");
   // Acknowledged records reach their segment a little later, and an import fails if its source grows.
-  await until("the records to reach their segment", 60_000, async () => {
+  await eventually("the records to reach their segment", async () => {
     const survey = await run(first, `log inspect ${folder} -o json`);
     return Number(JSON.parse(survey.stdout).nextOffset) === start + 4 || undefined;
   });

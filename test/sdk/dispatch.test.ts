@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { after, before, type TestContext, test } from "node:test";
 import { connect, LogError } from "proglog";
 import { FetchCalls } from "../../src/sdk/transport/fetch-calls.ts";
-import { until } from "../support/child-process/cluster.ts";
+import { eventually } from "../support/eventually.ts";
 import { ServerForTests, textsOf, withFetch } from "./support.ts";
 
 // Goal: large bodies go out on Node.js without the copies of `fetch`, and nobody sees a difference. Method: what a program
@@ -102,7 +102,7 @@ test("a large body whose answer does not come ends in its time", async (t) => {
   const log = connect(url, { timeoutMs: 300 });
   const topic = log.topic("default");
   // On a busy machine, the time can run out before the producer is open.
-  await until("an append whose outcome is unknown", 30_000, async () => {
+  await eventually("an append whose outcome is unknown", async () => {
     const error: unknown = await topic.append(LARGE).catch((thrown) => thrown);
     assert.ok(error instanceof LogError);
     assert.equal(error.code, "deadline_exceeded");

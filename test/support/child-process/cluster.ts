@@ -224,8 +224,3 @@ export class ClusterProcesses {
     return node;
   }
 }
-
-/** @deprecated Call {@link eventually}. */
-export function until<T>(what: string, deadlineMs: number, check: () => Promise<T | undefined>) {
-  return eventually(what, check, { deadlineMs });
-}
