@@ -1,6 +1,5 @@
 import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { eventually } from "../eventually.ts";
 import { freePort } from "../free-port.ts";
 import { FakeClock } from "./cluster-clock.ts";
 import { SmallDisk } from "./cluster-disk.ts";
