@@ -1,5 +1,6 @@
 import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { eventually } from "../eventually.ts";
 import { freePort } from "../free-port.ts";
 import { FakeClock } from "./cluster-clock.ts";
 import { SmallDisk } from "./cluster-disk.ts";
@@ -132,7 +133,7 @@ export class ClusterProcesses {
 
   /** The server that leads a topic, by the word of those that run. */
   async leaderOf(topic = "default", msMax = SETTLED_MS_MAX): Promise<ClusterNode> {
-    return until(`a leader of ${topic}`, msMax, async () => {
+    const find = async () => {
       for (const node of this.nodes.filter(({ isRunning }) => isRunning)) {
         const answer = await node.calls.topics
           .getTopic({ topic }, { timeoutMs: 3_000 })
@@ -142,7 +143,8 @@ export class ClusterProcesses {
         if (leader !== undefined) return leader;
       }
       return undefined;
-    });
+    };
+    return eventually(`a leader of ${topic}`, find, { deadlineMs: msMax });
   }
 
   /** Some server that runs and does not lead the topic. */
@@ -164,7 +166,7 @@ export class ClusterProcesses {
   /** Waits until every topic has a leader and all its replicas, and all members are up. */
   async whenSettled(msMax = SETTLED_MS_MAX): Promise<void> {
     let last = "";
-    await until("the cluster settles", msMax, async () => {
+    const check = async () => {
       const node = this.nodes.find(({ isRunning }) => isRunning);
       try {
         const status = await node?.calls.cluster.getStatus({}, { timeoutMs: 3_000 });
@@ -177,9 +179,12 @@ export class ClusterProcesses {
         last = `${error}`;
         return undefined;
       }
-    }).catch((error: Error) => {
-      throw new Error(`${error.message}: ${last.slice(0, 2_000)}`);
-    });
+    };
+    await eventually("the cluster to settle", check, { deadlineMs: msMax }).catch(
+      (error: Error) => {
+        throw new Error(`${error.message}: ${last.slice(0, 2_000)}`);
+      },
+    );
   }
 
   /** Ends all, and leaves nothing but data and logs. */
