@@ -14,10 +14,10 @@ import {
   RECORD_VALUE_TAG,
 } from "../../gen/fields.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
+import { crc32c } from "../../platform/crc32c.ts";
 import type { KafkaProducerBatch } from "../../topics/topics.ts";
 import { noTransactions } from "../errors.ts";
 import { BATCH, CODEC_MASK, IS_CONTROL, IS_TRANSACTIONAL, MAGIC } from "./batch-format.ts";
-import { crc32c } from "./crc32c.ts";
 
 /** A batch whose header and checksum are valid. */
 export interface Batch {

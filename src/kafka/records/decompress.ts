@@ -2,10 +2,8 @@ import { messageOf } from "../../base/errors.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
 import { Serial } from "../../base/serial.ts";
 import { KIB } from "../../base/units.ts";
-import { type InflateFormat, inflate } from "../../platform/inflate.ts";
-import { decodeLz4 } from "./lz4.ts";
-import { Lz77Output, OutputLimitError } from "./lz77.ts";
-import { decodeSnappy } from "./snappy.ts";
+import { decompress } from "../../platform/codecs/decompress.ts";
+import { type InflateFormat, inflate } from "../../platform/codecs/inflate.ts";
 
 /** By their numbers in the attributes of a batch. */
 const CODECS = [undefined, "gzip", "snappy", "lz4", "zstd"] as const;
@@ -13,9 +11,6 @@ const CODECS = [undefined, "gzip", "snappy", "lz4", "zstd"] as const;
 /** gzip and zstd run on the main thread only while input and output are this small. */
 const INLINE_INPUT_BYTES_MAX = 32 * KIB;
 const INLINE_OUTPUT_BYTES_MAX = 256 * KIB;
-
-/** The first guess of how much snappy and LZ4 have compressed. */
-const USUAL_RATIO = 4;
 
 /** Decompresses the batches of all connections. Its output is bounded, and large work leaves the main thread if it can. */
 export class Decompressor {
@@ -31,11 +26,8 @@ export class Decompressor {
     }
     try {
       if (name === "gzip" || name === "zstd") return await this.#inflate(name, bytes, bytesMax);
-      const output = new Lz77Output(USUAL_RATIO * bytes.length, bytesMax);
-      (name === "snappy" ? decodeSnappy : decodeLz4)(bytes, output);
-      return output.finish();
+      return decompress(name, bytes, { bytesMax })?.bytes;
     } catch (thrown) {
-      if (thrown instanceof OutputLimitError) return undefined;
       // The checksum was right, so a retry, which CORRUPT_MESSAGE would cause, cannot help.
       const message = `Cannot decompress the batch with ${name}. ${messageOf(thrown)}`;
       throw new KafkaError("INVALID_RECORD", "RECORD_INVALID", message);

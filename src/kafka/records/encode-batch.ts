@@ -2,11 +2,11 @@
 import type { Allocate } from "../../base/buffer-pool.ts";
 import { varintSize, writeVarint } from "../../base/bytes.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
+import { crc32c } from "../../platform/crc32c.ts";
 import type { Measure, RecordSlice } from "../../service/log/slices.ts";
 import { RecordLayout } from "../../topics/record-layout.ts";
 import type { RecordRun } from "../../topics/topics.ts";
 import { BATCH, IS_CONTROL, IS_TRANSACTIONAL, MAGIC } from "./batch-format.ts";
-import { crc32c } from "./crc32c.ts";
 
 /** What a record takes in a batch beyond its stored bytes: usually, and at most. */
 const RECORD_OVERHEAD_BYTES = 8;

@@ -1,7 +1,7 @@
 /** Kafka's record batches for tests, written independently of the server's converters. */
 import assert from "node:assert/strict";
 import { FETCH, PRODUCE } from "../../../src/kafka/gen/messages.ts";
-import { crc32c } from "../../../src/kafka/records/crc32c.ts";
+import { crc32c } from "../../../src/platform/crc32c.ts";
 import type { WireClient } from "./wire-client.ts";
 
 /** Strings stand for their bytes in Latin-1. */

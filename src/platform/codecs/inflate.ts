@@ -1,6 +1,6 @@
 import { promisify } from "node:util";
 import { gunzip, gunzipSync, zstdDecompress, zstdDecompressSync } from "node:zlib";
-import { platformCode } from "../base/errors.ts";
+import { platformCode } from "../../base/errors.ts";
 
 const FORMATS = {
   gzip: { now: gunzipSync, later: promisify(gunzip) },
