@@ -63,6 +63,8 @@ type TopicSettings struct {
 	MaxDelay *time.Duration
 	// StampWriter records which authenticated caller appended each record.
 	StampWriter *bool
+	// Compression makes the server store records in compressed batches.
+	Compression *bool
 	// Partitioning is PartitionByKey by default. It cannot be changed later.
 	Partitioning Partitioning
 }
@@ -85,6 +87,7 @@ func (s TopicSettings) encode() (*pb.TopicSettings, *Error) {
 		DeduplicationWindow:   duration(s.DeduplicationWindow, "DeduplicationWindow", &err),
 		MaxDelay:              duration(s.MaxDelay, "MaxDelay", &err),
 		StampWriter:           s.StampWriter,
+		Compression:           s.Compression,
 	}
 	if s.Partitioning != 0 {
 		encoded.Partitioning = new(pb.Partitioning(s.Partitioning))
@@ -112,6 +115,7 @@ func decodeTopicSettings(s *pb.TopicSettings) TopicSettings {
 		DeduplicationWindow:   durationOf(s.DeduplicationWindow),
 		MaxDelay:              durationOf(s.MaxDelay),
 		StampWriter:           s.StampWriter,
+		Compression:           s.Compression,
 		Partitioning:          Partitioning(s.GetPartitioning()),
 	}
 }

@@ -245,6 +245,15 @@ export const TOPIC_SETTINGS = {
     help: "Add the header proglog-writer to every record, which names the caller that appended it.",
     hint: "Store the authenticated writer on each record.",
   },
+  compression: {
+    tag: 17,
+    field: "compression",
+    ...SWITCH,
+    fallback: 0,
+    level: 13,
+    help: "Store the batches of Kafka's producers as they arrive, and compress other records with zstd when their segment is closed.",
+    hint: "Store records in compressed batches.",
+  },
 } as const satisfies SettingDefinitions;
 
 /** The settings of a group, in the order in which the CLI lists them. */

@@ -28,6 +28,8 @@ import { ProglogError } from "../base/errors.ts";
  *              topics and the catalogue: entries of a leader whose clock is in doubt; the command `reset-id-times`
  *              the catalogue: command `archive`, state version 7. Topics: command `archived` and its section
  *              topics: the command `erase-copies` and its section; checkpoints of version 3
+ *     level 13 topics: the setting `compression`; entries and frames that hold a Kafka record batch; checkpoints of
+ *              version 4. Archives: compressed blocks
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -42,7 +44,7 @@ import { ProglogError } from "../base/errors.ts";
  * when an entry is applied: that depends on the entry and the state alone. Only `raise` comes before its
  * level is in force: it is proposed when every member knows that.
  */
-export const FEATURE_LEVEL = 12;
+export const FEATURE_LEVEL = 13;
 
 /** Clusters below this level admit servers of every version. */
 export const FIRST_GUARDED_LEVEL = 2;
@@ -86,6 +88,8 @@ export const DOUBTED_CLOCK_LEVEL = 12;
 export const ARCHIVE_STATE_LEVEL = 12;
 /** Compaction erases the copies of delayed records whose originals are gone. */
 export const ERASURE_LEVEL = 12;
+/** Topics and their archives can store records in compressed batches. */
+export const COMPRESSION_LEVEL = 13;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

@@ -489,6 +489,8 @@ export interface TopicSettings {
   readonly deduplicationWindow?: Duration;
   /** Makes the server add the authenticated `writer` to each record. Defaults to false. */
   readonly stampWriter?: boolean;
+  /** Makes the server store records in compressed batches. Defaults to false. */
+  readonly compression?: boolean;
   /** The longest `delay` that a record may have. Defaults to 30 days. */
   readonly maxDelay?: Duration;
   /** The number of partitions, from 1 to 1,024. Defaults to 1, and cannot be changed. Other settings apply to each. */

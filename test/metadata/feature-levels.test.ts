@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason } from "../../src/base/errors.ts";
-import { KEYS_LEVEL, needLevel } from "../../src/metadata/feature-levels.ts";
+import { COMPRESSION_LEVEL, KEYS_LEVEL, needLevel } from "../../src/metadata/feature-levels.ts";
 import { levelOfSetting } from "../../src/topics/settings.ts";
 
 test("what a cluster cannot do yet is refused with its level and the wanted one", () => {
@@ -25,4 +25,5 @@ test("what a cluster cannot do yet is refused with its level and the wanted one"
 test("settings that version 0.1.0 cannot read need a feature level", () => {
   assert.equal(levelOfSetting("replicationFactor"), 1);
   assert.equal(levelOfSetting("conflictWindowRecords"), KEYS_LEVEL);
+  assert.equal(levelOfSetting("compression"), COMPRESSION_LEVEL);
 });

@@ -32,6 +32,7 @@ test("a topic takes every setting of the API, and reports it", async () => {
     tombstoneRetention: 5_000,
     deduplicationWindow: 7_000,
     stampWriter: true,
+    compression: true,
     maxDelay: 0,
     partitions: 2,
     partitioning: "client" as const,

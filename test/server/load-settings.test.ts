@@ -596,6 +596,7 @@ test("the defaults for topics take what a topic takes, and nothing else", () => 
     | "deletionRetentionMs"
     | "deduplicationWindowMs"
     | "stampWriter"
+    | "compression"
     | "maxDelayMs"
     | `compaction${string}`
     | `partition${string}`

@@ -80,6 +80,7 @@ export const TOPIC_FIELDS: Fields<TopicSettings> = {
   tombstoneRetention: [DURATION, "deletionRetention"],
   deduplicationWindow: [DURATION],
   stampWriter: [FLAG],
+  compression: [FLAG],
   maxDelay: [DURATION],
   partitions: [COUNT],
   partitioning: [PARTITIONING],

@@ -175,6 +175,7 @@ type TopicSettings struct {
 	MaxDelay              *durationpb.Duration   `protobuf:"bytes,19,opt,name=max_delay,json=maxDelay,proto3" json:"max_delay,omitempty"`
 	Partitions            *uint32                `protobuf:"varint,20,opt,name=partitions,proto3,oneof" json:"partitions,omitempty"`
 	Partitioning          *Partitioning          `protobuf:"varint,21,opt,name=partitioning,proto3,enum=proglog_go.Partitioning,oneof" json:"partitioning,omitempty"`
+	Compression           *bool                  `protobuf:"varint,22,opt,name=compression,proto3,oneof" json:"compression,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -319,6 +320,13 @@ func (x *TopicSettings) GetPartitioning() Partitioning {
 		return *x.Partitioning
 	}
 	return Partitioning_PARTITIONING_UNSPECIFIED
+}
+
+func (x *TopicSettings) GetCompression() bool {
+	if x != nil && x.Compression != nil {
+		return *x.Compression
+	}
+	return false
 }
 
 type PartitionStatus struct {
@@ -1596,7 +1604,7 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"createTime\x125\n" +
 	"\bsettings\x18\x04 \x01(\v2\x19.proglog_go.TopicSettingsR\bsettings\x12H\n" +
 	"\x12effective_settings\x18\x05 \x01(\v2\x19.proglog_go.TopicSettingsR\x11effectiveSettings\x12#\n" +
-	"\rkafka_configs\x18\x06 \x03(\tR\fkafkaConfigs\"\xe4\b\n" +
+	"\rkafka_configs\x18\x06 \x03(\tR\fkafkaConfigs\"\x9b\t\n" +
 	"\rTopicSettings\x12-\n" +
 	"\x10max_record_bytes\x18\x01 \x01(\rH\x00R\x0emaxRecordBytes\x88\x01\x01\x12/\n" +
 	"\x11max_segment_bytes\x18\x02 \x01(\rH\x01R\x0fmaxSegmentBytes\x88\x01\x01\x123\n" +
@@ -1617,7 +1625,9 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x14 \x01(\rH\bR\n" +
 	"partitions\x88\x01\x01\x12A\n" +
-	"\fpartitioning\x18\x15 \x01(\x0e2\x18.proglog_go.PartitioningH\tR\fpartitioning\x88\x01\x01B\x13\n" +
+	"\fpartitioning\x18\x15 \x01(\x0e2\x18.proglog_go.PartitioningH\tR\fpartitioning\x88\x01\x01\x12%\n" +
+	"\vcompression\x18\x16 \x01(\bH\n" +
+	"R\vcompression\x88\x01\x01B\x13\n" +
 	"\x11_max_record_bytesB\x14\n" +
 	"\x12_max_segment_bytesB\x16\n" +
 	"\x14_max_segment_recordsB\x12\n" +
@@ -1627,7 +1637,8 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\v_compactionB\x0f\n" +
 	"\r_stamp_writerB\r\n" +
 	"\v_partitionsB\x0f\n" +
-	"\r_partitioning\"\x9f\x01\n" +
+	"\r_partitioningB\x0e\n" +
+	"\f_compression\"\x9f\x01\n" +
 	"\x0fPartitionStatus\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12/\n" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.TopicStatusR\x06status\x12\x14\n" +

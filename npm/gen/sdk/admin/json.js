@@ -36,6 +36,7 @@ export const TOPIC_FIELDS = {
     tombstoneRetention: [DURATION, "deletionRetention"],
     deduplicationWindow: [DURATION],
     stampWriter: [FLAG],
+    compression: [FLAG],
     maxDelay: [DURATION],
     partitions: [COUNT],
     partitioning: [PARTITIONING],

@@ -783,6 +783,8 @@ pub struct TopicSettings {
     pub partitions: ::core::option::Option<u32>,
     #[prost(enumeration = "Partitioning", optional, tag = "21")]
     pub partitioning: ::core::option::Option<i32>,
+    #[prost(bool, optional, tag = "22")]
+    pub compression: ::core::option::Option<bool>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -36,7 +36,7 @@ class Topic(_message.Message):
     def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., kafka_configs: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TopicSettings(_message.Message):
-    __slots__ = ("max_record_bytes", "max_segment_bytes", "max_segment_records", "retention_age", "retention_bytes", "replication_factor", "conflict_window_records", "compaction", "compaction_min_lag", "compaction_max_lag", "deletion_retention", "deduplication_window", "stamp_writer", "max_delay", "partitions", "partitioning")
+    __slots__ = ("max_record_bytes", "max_segment_bytes", "max_segment_records", "retention_age", "retention_bytes", "replication_factor", "conflict_window_records", "compaction", "compaction_min_lag", "compaction_max_lag", "deletion_retention", "deduplication_window", "stamp_writer", "max_delay", "partitions", "partitioning", "compression")
     MAX_RECORD_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_SEGMENT_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_SEGMENT_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -53,6 +53,7 @@ class TopicSettings(_message.Message):
     MAX_DELAY_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     PARTITIONING_FIELD_NUMBER: _ClassVar[int]
+    COMPRESSION_FIELD_NUMBER: _ClassVar[int]
     max_record_bytes: int
     max_segment_bytes: int
     max_segment_records: int
@@ -69,7 +70,8 @@ class TopicSettings(_message.Message):
     max_delay: _duration_pb2.Duration
     partitions: int
     partitioning: Partitioning
-    def __init__(self, max_record_bytes: _Optional[int] = ..., max_segment_bytes: _Optional[int] = ..., max_segment_records: _Optional[int] = ..., retention_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., replication_factor: _Optional[int] = ..., conflict_window_records: _Optional[int] = ..., compaction: bool = ..., compaction_min_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., compaction_max_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deletion_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deduplication_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., stamp_writer: bool = ..., max_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ...) -> None: ...
+    compression: bool
+    def __init__(self, max_record_bytes: _Optional[int] = ..., max_segment_bytes: _Optional[int] = ..., max_segment_records: _Optional[int] = ..., retention_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., replication_factor: _Optional[int] = ..., conflict_window_records: _Optional[int] = ..., compaction: bool = ..., compaction_min_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., compaction_max_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deletion_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deduplication_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., stamp_writer: bool = ..., max_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., compression: bool = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
     __slots__ = ("partition", "status", "error", "settings_differ")
