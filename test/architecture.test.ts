@@ -31,7 +31,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
     ...["cluster", "service", "frontend"],
   ],
   streams: ["base", "access", "storage", "topics", "http", "service", "frontend"],
-  kafka: ["base", "platform", "access", "topics", "service"],
+  kafka: ["base", "platform", "access", "storage", "topics", "service"],
   "client-core": ["base", "gen"],
   console: ["base", "gen", "client-core"],
   sdk: ["base", "client-core"],
@@ -83,7 +83,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
  * file although they may not import the rest of `gen/`.
  */
 const FIELDS = "gen/fields.ts";
-const MAY_IMPORT_FIELDS = new Set(["topics", "sdk", "kafka"]);
+const MAY_IMPORT_FIELDS = new Set(["storage", "topics", "sdk"]);
 
 /** Only these may name a runtime's own modules. */
 const MAY_TOUCH_RUNTIME = new Set([
@@ -168,8 +168,11 @@ const FRONT_END_MAY_USE = new Set([
   ...[
     "topics/groups/commands.ts",
     "topics/partitioning.ts",
-    "topics/record-layout.ts",
     "topics/server-headers.ts",
+    "storage/batches/from-kafka.ts",
+    "storage/batches/kafka-format.ts",
+    "storage/batches/stored-batch.ts",
+    "storage/batches/to-kafka.ts",
     "storage/frame.ts",
     "storage/record-block.ts",
     "metadata/members.ts",

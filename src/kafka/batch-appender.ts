@@ -9,16 +9,12 @@ import {
 } from "../service/kafka/append.ts";
 import { ANONYMOUS_GROWN_BYTES_MIN, ANONYMOUS_GROWTH_MAX } from "../service/limits.ts";
 import type { TopicRequest } from "../service/operation.ts";
+import { type ConvertedRecords, convertRecords } from "../storage/batches/from-kafka.ts";
 import type { KafkaProducerBatch } from "../topics/topics.ts";
 import type { BorrowedBuffers } from "./borrowed-buffers.ts";
 import type { KafkaCall } from "./call.ts";
 import type { FirstBatches } from "./first-batches.ts";
-import {
-  type Batch,
-  type ConvertedRecords,
-  convertRecords,
-  readBatch,
-} from "./records/decode-batch.ts";
+import { type Batch, readBatch } from "./records/decode-batch.ts";
 import type { Decompressor } from "./records/decompress.ts";
 
 /** After this many decompressed bytes, a request lets other work run. */

@@ -1,7 +1,7 @@
 import type { Abortable } from "../base/abortable.ts";
 import { elementAt, hasReason } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
-import { RecordLayout } from "./record-layout.ts";
+import { RecordLayout } from "../storage/record-layout.ts";
 import type { RecordSource } from "./topics.ts";
 
 /** The offsets that share an entry of the index. A search reads at most one such range again. */

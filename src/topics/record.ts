@@ -28,7 +28,7 @@ import {
   skipContent,
   VARINT,
   varintValue,
-} from "./record-fields.ts";
+} from "../storage/record-fields.ts";
 
 /**
  * `proglog.v1.Record` as bytes. Binary calls pass records from the client to the

@@ -1,23 +1,15 @@
-// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
-import type { Allocate } from "../../base/buffer-pool.ts";
-import { type RecordSpans, varintSize, writeVarint } from "../../base/bytes.ts";
-import { ProglogError } from "../../base/errors.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
-import {
-  HEADER_IS_NULL_TAG,
-  HEADER_NAME_TAG,
-  HEADER_VALUE_TAG,
-  RECORD_CLIENT_TIME_UNIX_US_TAG,
-  RECORD_DELETION_TAG,
-  RECORD_HEADERS_TAG,
-  RECORD_KEY_TAG,
-  RECORD_VALUE_TAG,
-} from "../../gen/fields.ts";
-import { copyBytes } from "../../platform/copy-bytes.ts";
 import { crc32c } from "../../platform/crc32c.ts";
+import { invalidBatch } from "../../storage/batches/from-kafka.ts";
+import {
+  BATCH,
+  CODEC_MASK,
+  IS_CONTROL,
+  IS_TRANSACTIONAL,
+  MAGIC,
+} from "../../storage/batches/kafka-format.ts";
 import type { KafkaProducerBatch } from "../../topics/topics.ts";
 import { noTransactions } from "../errors.ts";
-import { BATCH, CODEC_MASK, IS_CONTROL, IS_TRANSACTIONAL, MAGIC } from "./batch-format.ts";
 
 /** A batch whose header and checksum are valid. */
 export interface Batch {
@@ -30,38 +22,27 @@ export interface Batch {
   readonly body: Uint8Array;
 }
 
-/** A record without key, value and headers. */
-const RECORD_BYTES_MIN = 7;
-
-/** A stored record exceeds Kafka's by at most this much, which is its time, and by this much for each header. */
-const RECORD_GROWTH_MAX = 12;
-const HEADER_GROWTH_MAX = 8;
-
-/** In microseconds, a later time would not be a safe integer. It is in the year 2255. */
-const TIME_MS_MAX = Math.floor(Number.MAX_SAFE_INTEGER / 1_000);
-const NO_TIME = -1;
-
 /** Checks the records of one partition in a Produce request, which are exactly one batch. @throws KafkaError */
 export function readBatch(records: Uint8Array | null): Batch {
-  if (records === null) throw invalid("it is null");
+  if (records === null) throw invalidBatch("it is null");
   const bytes = Buffer.from(records.buffer, records.byteOffset, records.length);
   const magic = bytes[BATCH.magicAt];
   if (magic !== undefined && magic !== MAGIC)
-    throw invalid(`it has the message format ${magic}, and only format ${MAGIC} is supported`);
+    throw invalidBatch(`it has the message format ${magic}, and only format ${MAGIC} is supported`);
   const isWhole = bytes.length >= BATCH.recordsAt;
   if (!isWhole || BATCH.leaderEpochAt + bytes.readInt32BE(BATCH.lengthAt) !== bytes.length)
-    throw invalid("the records of a partition must be exactly one batch");
+    throw invalidBatch("the records of a partition must be exactly one batch");
   if (crc32c(bytes, BATCH.attributesAt, bytes.length) !== bytes.readUInt32BE(BATCH.crcAt)) {
     const message = "Cannot append the batch: its checksum does not match";
     throw new KafkaError("CORRUPT_MESSAGE", "RECORD_INVALID", message);
   }
   const attributes = bytes.readInt16BE(BATCH.attributesAt);
-  if ((attributes & IS_CONTROL) !== 0) throw invalid("clients cannot write control records");
+  if ((attributes & IS_CONTROL) !== 0) throw invalidBatch("clients cannot write control records");
   if ((attributes & IS_TRANSACTIONAL) !== 0) throw noTransactions();
   const count = bytes.readInt32BE(BATCH.countAt);
-  if (count < 1) throw invalid("it has no records");
+  if (count < 1) throw invalidBatch("it has no records");
   if (bytes.readInt32BE(BATCH.lastOffsetDeltaAt) !== count - 1)
-    throw invalid("its last offset does not match its record count");
+    throw invalidBatch("its last offset does not match its record count");
   return {
     codec: attributes & CODEC_MASK,
     count,
@@ -78,170 +59,4 @@ function producerOf(bytes: Buffer): Batch["producer"] {
   // Some clients that are not idempotent leave the producer ID at 0.
   if (epoch < 0 || sequence < 0) return undefined;
   return { id: bytes.toString("hex", BATCH.producerIdAt, BATCH.producerEpochAt), epoch, sequence };
-}
-
-export interface ConvertedRecords {
-  readonly records: RecordSpans<Uint32Array>;
-  readonly hasNullKey: boolean;
-}
-
-/**
- * Converts Kafka's records into stored ones (`topics/record.ts`), without an object for each. An empty key is a field of
- * length 0, a null value makes the record a tombstone, and the timestamp becomes the client time.
- * @param body the records of `batch`, decompressed
- * @throws KafkaError; BATCH_TOO_LARGE if the result exceeds `bytesMax`
- */
-export function convertRecords(
-  batch: Batch,
-  body: Uint8Array,
-  bytesMax: number,
-  allocate?: Allocate,
-): ConvertedRecords {
-  const { baseTimeMs, count } = batch;
-  if (count * RECORD_BYTES_MIN > body.length)
-    throw invalid("it has fewer records than it declares");
-  const size = body.length + count * RECORD_GROWTH_MAX;
-  const converter = new Converter(body, allocate?.(size) ?? Buffer.allocUnsafe(size), bytesMax);
-  const [starts, ends] = [new Uint32Array(count), new Uint32Array(count)];
-  for (let record = 0; record < count; record += 1) {
-    starts[record] = converter.size;
-    converter.convert(baseTimeMs);
-    ends[record] = converter.size;
-  }
-  const { hasNullKey } = converter;
-  return { records: { bytes: converter.finish(), starts, ends, count }, hasNullKey };
-}
-
-class Converter {
-  hasNullKey = false;
-  /** The bytes that have been written. */
-  size = 0;
-  readonly #source: Uint8Array;
-  readonly #bytesMax: number;
-  #target: Uint8Array;
-  #at = 0;
-  /** The end of the current record in the source. */
-  #end = 0;
-
-  /** @param target is replaced if it is too small */
-  constructor(source: Uint8Array, target: Uint8Array, bytesMax: number) {
-    this.#source = source;
-    this.#bytesMax = bytesMax;
-    this.#target = target;
-  }
-
-  convert(baseTimeMs: number): void {
-    this.#end = this.#source.length;
-    const length = this.#length();
-    if (length < 0) throw invalid("a record has a negative length");
-    this.#end = this.#at + length;
-    this.#reserve(length + RECORD_GROWTH_MAX);
-    this.#at += 1; // The attributes of a record are unused.
-    const timeMs = baseTimeMs + this.#signed();
-    this.#signed(); // The partition assigns the offsets.
-
-    const keyLength = this.#length();
-    if (keyLength < 0) this.hasNullKey = true;
-    else this.#copy(RECORD_KEY_TAG, keyLength);
-    const valueLength = this.#length();
-    if (valueLength > 0) this.#copy(RECORD_VALUE_TAG, valueLength);
-    const headerCount = this.#length();
-    if (headerCount !== 0) this.#convertHeaders(headerCount);
-    if (this.#at !== this.#end) throw invalid("the length of a record does not match its fields");
-    if (timeMs !== NO_TIME) this.#writeTime(timeMs);
-    if (valueLength < 0) this.#writeTrue(RECORD_DELETION_TAG);
-    if (this.size > this.#bytesMax) throw tooLarge(this.#bytesMax);
-  }
-
-  finish(): Uint8Array {
-    if (this.#at !== this.#source.length) throw invalid("it has more records than it declares");
-    return this.#target.subarray(0, this.size);
-  }
-
-  #convertHeaders(count: number): void {
-    if (count < 0) throw invalid("a record has a negative header count");
-    // Each takes at least two bytes when it is stored.
-    if (2 * count > this.#bytesMax) throw tooLarge(this.#bytesMax);
-    this.#reserve(this.#end - this.#at + count * HEADER_GROWTH_MAX + 2 * RECORD_GROWTH_MAX);
-    for (let left = count; left > 0; left -= 1) {
-      const nameLength = this.#length();
-      if (nameLength < 0) throw invalid("the name of a header is null");
-      const nameAt = this.#at;
-      this.#at += nameLength;
-      const valueLength = this.#length();
-      const valueAt = this.#at;
-      const valueBytes = valueLength < 0 ? 2 : fieldSize(valueLength);
-      this.#target[this.size] = RECORD_HEADERS_TAG;
-      this.size = writeVarint(this.#target, this.size + 1, fieldSize(nameLength) + valueBytes);
-      this.#at = nameAt;
-      if (nameLength > 0) this.#copy(HEADER_NAME_TAG, nameLength);
-      this.#at = valueAt;
-      if (valueLength > 0) this.#copy(HEADER_VALUE_TAG, valueLength);
-      else if (valueLength < 0) this.#writeTrue(HEADER_IS_NULL_TAG);
-    }
-  }
-
-  #writeTime(timeMs: number): void {
-    if (timeMs < 0 || timeMs > TIME_MS_MAX) {
-      const message = `Cannot append a record with the timestamp ${timeMs}: expected 0 to ${TIME_MS_MAX} milliseconds`;
-      throw new KafkaError("INVALID_TIMESTAMP", "RECORD_INVALID", message);
-    }
-    this.#target[this.size] = RECORD_CLIENT_TIME_UNIX_US_TAG;
-    this.size = writeVarint(this.#target, this.size + 1, timeMs * 1_000);
-  }
-
-  #writeTrue(tag: number): void {
-    this.#target[this.size] = tag;
-    this.#target[this.size + 1] = 1;
-    this.size += 2;
-  }
-
-  /** Writes the next `length` bytes of the source as a field. */
-  #copy(tag: number, length: number): void {
-    this.#target[this.size] = tag;
-    const start = writeVarint(this.#target, this.size + 1, length);
-    copyBytes(this.#source, this.#at, this.#at + length, this.#target, start);
-    this.#at += length;
-    this.size = start + length;
-  }
-
-  #reserve(bytes: number): void {
-    if (this.size + bytes <= this.#target.length) return;
-    const grown = Buffer.allocUnsafe(Math.ceil(1.5 * this.size) + bytes);
-    copyBytes(this.#target, 0, this.size, grown, 0);
-    this.#target = grown;
-  }
-
-  /** A length or count that does not exceed the rest of the record. It is negative for null. */
-  #length(): number {
-    const length = this.#signed();
-    if (length > this.#end - this.#at) throw invalid("a record is truncated");
-    return length;
-  }
-
-  #signed(): number {
-    let value = 0;
-    for (let scale = 1; this.#at < this.#end && scale < 2 ** 64; scale *= 128) {
-      const byte = this.#source[this.#at++]!;
-      value += (byte & 127) * scale;
-      if (byte >= 128) continue;
-      if (value < 2 ** 31) return (value >> 1) ^ -(value & 1);
-      return value % 2 === 0 ? value / 2 : -(value + 1) / 2;
-    }
-    throw invalid("a record is truncated");
-  }
-}
-
-/** Protobuf omits an empty field. */
-function fieldSize(length: number): number {
-  return length === 0 ? 0 : 1 + varintSize(length) + length;
-}
-
-function invalid(why: string): KafkaError {
-  return new KafkaError("INVALID_RECORD", "RECORD_INVALID", `Cannot append the batch: ${why}`);
-}
-
-function tooLarge(batchBytesMax: number): ProglogError {
-  const message = `Cannot append the batch: its records exceed ${batchBytesMax} bytes`;
-  return new ProglogError("BATCH_TOO_LARGE", message, { metadata: { batchBytesMax } });
 }

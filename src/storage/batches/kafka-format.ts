@@ -33,3 +33,8 @@ export const MAGIC = 2;
 export const CODEC_MASK = 7;
 export const IS_TRANSACTIONAL = 16;
 export const IS_CONTROL = 32;
+
+/** The codecs by their numbers in the attributes. */
+export const CODECS = [undefined, "gzip", "snappy", "lz4", "zstd"] as const;
+export const UNCOMPRESSED = 0;
+export const ZSTD = 4;

@@ -1,5 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: the caller passes the index of a record, and this runs for each one
 
+import type { RecordSpans } from "../base/bytes.ts";
 import {
   HEADER_IS_NULL_TAG,
   HEADER_NAME_TAG,
@@ -11,7 +12,12 @@ import {
   RECORD_VALUE_TAG,
 } from "../gen/fields.ts";
 import { field, readField, varintValue } from "./record-fields.ts";
-import type { RecordRun } from "./topics.ts";
+
+/** Records in one buffer, with their offsets and append times. */
+export interface PlacedRecords extends RecordSpans<Uint32Array> {
+  readonly offsets: Float64Array;
+  readonly appendTimesUs: Float64Array;
+}
 
 /**
  * Locates all fields of a stored record, which `findRecordFault` has accepted, without allocating. One instance is
@@ -30,7 +36,7 @@ export class RecordLayout {
   /** Four numbers for each header: the start and length of its name, and of its value. A null value has length -1. */
   readonly headers: number[] = [];
 
-  read({ appendTimesUs, bytes, ends, starts }: RecordRun, index: number): void {
+  read({ appendTimesUs, bytes, ends, starts }: PlacedRecords, index: number): void {
     this.keyLength = -1;
     this.valueLength = 0;
     this.isTombstone = false;
