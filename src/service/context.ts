@@ -244,9 +244,12 @@ export class RequestContext implements Abortable, Deadlined {
     if (this.server.guard === undefined) return ANONYMOUS;
     // The guard admits a forwarded request without a caller only from a server that has proved its membership.
     if (caller === undefined) return origin.forwardedWriter;
-    // A client certificate does not survive forwarding, so the two servers may have identified different callers.
     const writer = writerOf(caller);
-    return !origin.isForwarded || origin.forwardedWriter === writer ? writer : undefined;
+    // A token is forwarded with the request, so it counts as in a direct call, even if only one of the servers knows it yet.
+    if (!origin.isForwarded || origin.credentials.headers.authorization !== undefined)
+      return writer;
+    // A client certificate does not survive forwarding, so the two servers may have identified different callers.
+    return origin.forwardedWriter === writer ? writer : undefined;
   }
 
   /**

@@ -128,10 +128,14 @@ test("a caller cannot choose its stamp, and a copy gets the stamp of its copier"
   const record = { headers: [{ name: "proglog-writer", value: btoa("token:bob") }] };
   await produce(first, { records: [record] });
   const asServer = { ...claim, "proglog-forwarded-by": "a-server" };
-  const refused = await produce(first, { records: [{}] }, asServer);
-  assert.match(refused.message, /cannot verify the caller|leader/);
+  // Only the leader accepts a call that claims to be forwarded.
+  await eventually("the leader", async () => {
+    for (const server of servers)
+      if ("firstOffset" in (await produce(server, { records: [{}] }, asServer))) return true;
+    return false;
+  });
   const { stdout } = await run(first, `consume default --offset ${start} --format %h\\n`);
-  assert.equal(stdout, "proglog-writer=token:ann\n".repeat(4));
+  assert.equal(stdout, "proglog-writer=token:ann\n".repeat(5));
 
   await run(first, "topic create copy --stamp-writer on");
   const { stdout: lines } = await run(first, "consume default --key cli --format json");
@@ -144,7 +148,7 @@ test("a caller cannot choose its stamp, and a copy gets the stamp of its copier"
   // Acknowledged records reach their segment a little later, and an import fails if its source grows.
   await eventually("the records to reach their segment", async () => {
     const survey = await run(first, `log inspect ${folder} -o json`);
-    return Number(JSON.parse(survey.stdout).nextOffset) === start + 4 || undefined;
+    return Number(JSON.parse(survey.stdout).nextOffset) === start + 5 || undefined;
   });
   assert.equal((await first.run(["log", "import", folder, "copy"])).code, 0);
   const imported = await run(first, "consume copy --key cli --format %h\\n");
