@@ -98,6 +98,10 @@ export class TopicRegistry implements Topics {
     const checked = TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
     const reset = cleared.filter((setting) => !FIXED_SETTINGS.some((fixed) => fixed === setting));
     this.#refuseNewer([...Object.keys(checked), ...reset]);
+    // A stored codec without the setting would look like a config from before feature level 13, and still be described.
+    const endsCompression = checked.compression === 0 || reset.includes("compression");
+    if (endsCompression && checked["compression.type"] === undefined)
+      reset.push("compression.type");
     const info = await handle.update(checked, reset);
     if (changes.replicationFactor !== undefined || cleared.includes("replicationFactor")) {
       const replicationFactor = info.settings.replicationFactor ?? 0;

@@ -24,6 +24,7 @@ import {
 import { startKafka } from "./support/server.ts";
 
 const LONG_MAX = "9223372036854775807";
+const TYPE = "compression.type";
 const [APPEND, SUBTRACT] = [2, 3];
 
 test("Kafka's topic settings", async (t) => {
@@ -39,9 +40,13 @@ test("Kafka's topic settings", async (t) => {
     assert.equal(created.errorMessage, null);
     return created.name;
   };
-  const nativeOf = async (topic: string) => {
+  const settingsOf = async (topic: string) => {
     const { body } = await call("TopicService/GetTopic", { topic });
-    return (body["topic"] as { settings?: object }).settings ?? {};
+    return (body["topic"] as { settings?: { compression?: boolean } }).settings ?? {};
+  };
+  const nativeOf = async (topic: string) => {
+    const { compression: _, ...others } = await settingsOf(topic);
+    return others;
   };
   const OFF = { retentionAge: "0s", retentionBytes: "0" };
 
@@ -233,6 +238,40 @@ test("Kafka's topic settings", async (t) => {
     }
   });
 
+  await t.test("compression.type and our setting agree, whichever API changes them", async () => {
+    const stateOf = async (topic: string) => {
+      const { all, own } = await describe(client, topic);
+      return [(await settingsOf(topic)).compression, all[TYPE], own[TYPE]];
+    };
+    const DEFAULT = [true, "producer", undefined];
+    const UNSET = [undefined, "uncompressed", undefined];
+    const UNCOMPRESSED = [false, "uncompressed", "uncompressed"];
+    assert.deepEqual(await stateOf(await create({ [TYPE]: "uncompressed" })), UNCOMPRESSED);
+    const topic = await create({});
+    assert.deepEqual(await stateOf(topic), DEFAULT);
+    const kafka = (value: string | null) => () => ownAfter(topic, { [TYPE]: value });
+    const ours = (flag: string) => () => server.run(["topic", "update", topic, flag]);
+    const steps = [
+      [kafka("uncompressed"), UNCOMPRESSED],
+      [kafka(null), DEFAULT],
+      [kafka("producer"), [true, "producer", "producer"]],
+      [kafka("zstd"), [true, "zstd", "zstd"]],
+      [ours("--compression=on"), [true, "zstd", "zstd"]],
+      [ours("--compression=off"), UNCOMPRESSED],
+      [ours("--compression=on"), DEFAULT],
+      [kafka("uncompressed"), UNCOMPRESSED],
+      [ours("--compression=on"), DEFAULT],
+      [kafka("lz4"), [true, "lz4", "lz4"]],
+      [ours("--reset=compression"), UNSET],
+      [kafka(null), UNSET],
+      [() => alter(client, topic, {}, { isComplete: true }), UNSET],
+    ] as const;
+    for (const [at, [change, expected]] of steps.entries()) {
+      await change();
+      assert.deepEqual(await stateOf(topic), expected, `step ${at}`);
+    }
+  });
+
   await t.test("describe a bound on compaction only where it holds", async () => {
     await call("TopicService/CreateTopic", { topic: "spared", settings: { compaction: true } });
     const bounds = async () => {
@@ -278,7 +317,11 @@ test("Kafka's topic settings", async (t) => {
 
   await t.test("a broker describes its defaults, and refuses changes", async () => {
     const id = `${(await client.call(METADATA, {})).controllerId}`;
-    const expected = { "auto.create.topics.enable": "false", "log.retention.ms": "3600000" };
+    const expected = {
+      "auto.create.topics.enable": "false",
+      "log.retention.ms": "3600000",
+      [TYPE]: "producer",
+    };
     const keys = [...Object.keys(expected), "unknown"];
     assert.deepEqual((await describe(client, id, BROKER_RESOURCE, keys)).all, expected);
     assert.equal((await describe(client, "99", BROKER_RESOURCE)).errorCode, CODES.INVALID_REQUEST);
@@ -310,6 +353,34 @@ test("at feature level 10, settings are translated but not stored", async (t) =>
   const { own } = await describe(client, "old");
   assert.deepEqual([own["cleanup.policy"], own["retention.ms"]], ["compact", "5000"]);
   for (const name of KAFKA_CONFIG_NAMES) assert.equal(levelOfSetting(name), KAFKA_SETTINGS_LEVEL);
+});
+
+test("topics from feature level 12 stay uncompressed until compression.type is set again", async (t) => {
+  const { call, connect, server } = await startKafka(t, async (cwd) => {
+    await extract({ cwd, file: "test/released/579f2a18/crash.tar.gz" });
+    return { "kafka-auto-create-partitions": "1" };
+  });
+  const client = await connect();
+  const stateOf = async (topic: string) => {
+    const { body } = await call("TopicService/GetTopic", { topic });
+    const { settings } = body["topic"] as { settings?: { compression?: boolean } };
+    return [settings?.compression, (await describe(client, topic)).all[TYPE]];
+  };
+  const use = (name: string) =>
+    client.call(METADATA, { topics: [{ name }], allowAutoTopicCreation: true });
+  await use("before");
+  await createTopic(client, "given", { configs: entriesOf({ [TYPE]: "lz4" }) });
+  const refused = await server.run(["topic", "update", "given", "--compression=on"]);
+  assert.match(refused.stderr, /requires feature level 13/);
+
+  assert.equal((await server.run(["cluster", "upgrade", "--yes"])).code, 0);
+  await use("after");
+  await alter(client, "given", { "segment.ms": "9" });
+  assert.deepEqual(await stateOf("before"), [undefined, "uncompressed"]);
+  assert.deepEqual(await stateOf("given"), [undefined, "lz4"]);
+  assert.deepEqual(await stateOf("after"), [true, "producer"]);
+  await alter(client, "given", { [TYPE]: "lz4" });
+  assert.deepEqual(await stateOf("given"), [true, "lz4"]);
 });
 
 test("the manual lists every topic setting", async () => {

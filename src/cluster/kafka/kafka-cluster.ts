@@ -73,6 +73,8 @@ export interface KafkaCluster {
   readonly groupBytesMax: number;
   /** The feature level lets topics store Kafka's configs. */
   readonly storesConfigs: boolean;
+  /** The feature level allows the topic setting `compression`. */
+  readonly hasCompression: boolean;
   /** Counts the memory of a producer that is new to a partition here. @throws RATE_LIMITED if there is no room */
   admitProducer(partitionId: number, storedId: string): void;
   /** Begins to coordinate groups in the catalogue's current term. @throws NOT_LEADER */

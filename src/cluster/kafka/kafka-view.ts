@@ -1,5 +1,5 @@
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { KAFKA_SETTINGS_LEVEL } from "../../metadata/feature-levels.ts";
+import { COMPRESSION_LEVEL, KAFKA_SETTINGS_LEVEL } from "../../metadata/feature-levels.ts";
 import type { Member } from "../../metadata/members.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
@@ -96,6 +96,10 @@ export class KafkaView implements KafkaCluster {
 
   get storesConfigs(): boolean {
     return this.#node.hasLevel(KAFKA_SETTINGS_LEVEL);
+  }
+
+  get hasCompression(): boolean {
+    return this.#node.hasLevel(COMPRESSION_LEVEL);
   }
 
   reassignments(topic: string): readonly KafkaReassignment[] {

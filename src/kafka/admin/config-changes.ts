@@ -14,6 +14,7 @@ import {
   type TopicSettingName,
   type TopicSettings,
 } from "../../topics/settings.ts";
+import { COMPRESSION_TYPE, changeOfCompression, compressionFor } from "./compression-type.ts";
 import { ownValues } from "./config-descriptions.ts";
 import { CLEANUP_POLICY, CONFIGS, itemsOf, RETENTION_LIMITS } from "./config-table.ts";
 import { checkedValue, refusal, SHOWN_CHARACTERS_MAX } from "./config-values.ts";
@@ -46,7 +47,12 @@ export function settingsOfNewTopic(
   const { changes } = translate(valuesOf(entries, given, environment), given, environment);
   // Without the stored config, compaction spares the records in the conflict window, however old they are.
   const needsWindow = !environment.storesConfigs && Boolean(changes.compactionMaxLagMs);
-  return { ...given, ...changes, ...(needsWindow && { conflictWindowRecords: 1 }) };
+  return {
+    ...given,
+    ...compressionFor(environment),
+    ...changes,
+    ...(needsWindow && { conflictWindowRecords: 1 }),
+  };
 }
 
 /** @param isComplete the configs that are not among the entries return to their defaults, as with AlterConfigs */
@@ -107,7 +113,8 @@ function translate(
     cleared.delete(setting);
   }
 
-  const changes = { ...numbers, ...texts };
+  const compression = changeOfCompression(given.get(COMPRESSION_TYPE), present, environment);
+  const changes = { ...numbers, ...compression, ...texts };
   const changed = TOPIC_SETTING_TABLE.change(present, changes, [...cleared]);
   const scope = { settings: effectiveSettings(changed, environment.defaults), environment };
   for (const [name, value] of given) {

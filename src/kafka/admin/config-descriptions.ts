@@ -4,8 +4,9 @@ import {
   KAFKA_CONFIG_NAMES,
   type KafkaConfigName,
 } from "../../topics/kafka-configs.ts";
-import { DEFAULT_TOPIC_SETTINGS } from "../../topics/settings.ts";
+import { DEFAULT_TOPIC_SETTINGS, type EffectiveSettings } from "../../topics/settings.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
+import { COMPRESSION_TYPE, compressionFor, ownCompressionType } from "./compression-type.ts";
 import {
   CLEANUP_POLICY,
   CONFIGS,
@@ -57,7 +58,7 @@ export function ownValues(
   for (const name of KAFKA_CONFIG_NAMES) {
     const { setting, show } = CONFIGS[name];
     const given = name === CLEANUP_POLICY ? undefined : acceptedValue(name, scope);
-    let value = given;
+    let value = name === COMPRESSION_TYPE ? ownCompressionType(given, settings) : given;
     if (setting !== undefined && !isSuspended(name, scope)) {
       const ours = settings[setting.name];
       if (ours === undefined) value = undefined;
@@ -83,12 +84,17 @@ function isSuspended(name: KafkaConfigName, { settings }: ConfigScope): boolean 
   return policy === settings[CLEANUP_POLICY] && !itemsOf(policy).includes("delete");
 }
 
+/** The settings of a topic that a Kafka client creates without configs. */
+function brokerDefaults(environment: TopicEnvironment): EffectiveSettings {
+  return { ...environment.defaults, ...compressionFor(environment) };
+}
+
 export function describeTopic(
   topic: Described,
   environment: TopicEnvironment,
 ): ConfigDescription[] {
   const scope = { settings: topic.effectiveSettings, environment };
-  const defaults = { settings: environment.defaults, environment };
+  const defaults = { settings: brokerDefaults(environment), environment };
   const own = ownValues(topic, environment);
   return KAFKA_CONFIG_NAMES.flatMap((name) => {
     const { brokerName, setting, show, type } = CONFIGS[name];
@@ -123,7 +129,7 @@ export function describeBroker(
     configType: TYPES[type],
     synonyms: [{ name, value: `${value}`, source: SOURCES.broker }],
   });
-  const { defaults: settings } = environment;
+  const settings = brokerDefaults(environment);
   return [
     describe("broker.id", "int", brokerId),
     describe("node.id", "int", brokerId),

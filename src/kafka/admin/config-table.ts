@@ -138,7 +138,8 @@ const MIN_IN_SYNC: Config = {
 };
 
 export const CONFIGS: Readonly<Record<KafkaConfigName, Config>> = {
-  // These take effect through our settings. `config-changes.ts` has the rules that involve several of them.
+  // These take effect through our settings. `config-changes.ts` has the rules that involve several of them, and
+  // `compression-type.ts` those for compression.
   "cleanup.policy": {
     type: "list",
     words: ["compact", "delete"],
@@ -162,6 +163,12 @@ export const CONFIGS: Readonly<Record<KafkaConfigName, Config>> = {
       Number(value) >= RECORD_BYTES.min && Number(value) <= RECORD_BYTES.max
         ? undefined
         : `must be ${RECORD_BYTES.min} to ${RECORD_BYTES.max}`,
+  },
+  "compression.type": {
+    type: "string",
+    words: ["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"],
+    brokerName: "compression.type",
+    show: ({ settings }) => (settings.compression === 1 ? "producer" : "uncompressed"),
   },
 
   // Compaction and retention read these themselves.
@@ -218,10 +225,6 @@ export const CONFIGS: Readonly<Record<KafkaConfigName, Config>> = {
   ),
 
   // These tune Kafka's files, or features that are refused above. No value changes what is kept or guaranteed.
-  "compression.type": {
-    ...inert("string", "uncompressed", "compression.type"),
-    words: ["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"],
-  },
   "compression.gzip.level": inert("int", "-1", "compression.gzip.level", -1),
   "compression.lz4.level": inert("int", "9", "compression.lz4.level"),
   "compression.zstd.level": inert("int", "3", "compression.zstd.level", -131_072),

@@ -24,6 +24,8 @@ export interface TopicEnvironment {
   readonly defaults: EffectiveSettings;
   /** The cluster's feature level lets topics store Kafka's configs as they were given. */
   readonly storesConfigs: boolean;
+  /** The cluster's feature level allows the setting `compression`. */
+  readonly hasCompression: boolean;
   /** The voters that a partition with this replication factor gets now, and once there are enough servers. */
   voterCounts(replicationFactor: number): readonly [now: number, eventually: number];
 }
@@ -35,6 +37,7 @@ function environmentOf({ view }: NodeSource): TopicEnvironment {
   return {
     defaults: view.kafka.topicSettings.topicDefaults,
     storesConfigs: view.kafka.storesConfigs,
+    hasCompression: view.kafka.hasCompression,
     voterCounts: (factor) => [voterCountOf(factor, serverCount), voterCountOf(factor, factor)],
   };
 }
