@@ -98,6 +98,13 @@ export class Deployment {
     return await runGenerator({ ...target, ...flags }, AbortSignal.any(signals));
   }
 
+  /** Runs another generator, which finds the leaders itself. */
+  async run(generator: string, flags: Flags): Promise<Sample> {
+    const addr = this.addresses.map(({ client }) => client).join(",");
+    const target = { addr, pids: this.pids.join(",") };
+    return await runGenerator({ ...target, ...flags }, this.#discarded.signal, generator);
+  }
+
   /** Appends at least this many records, as fast as possible. */
   async fill(records: number, size: number): Promise<void> {
     const batch = this.system.fillBatch ?? 1_000;

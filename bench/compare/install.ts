@@ -51,9 +51,9 @@ function installOnce(root: string, name: string, install: (dir: string) => void)
   return dir;
 }
 
-export function describeProglog(path: string): Program {
-  const { version, revision, runtime } = JSON.parse(runTool([path, "version", "-o", "json"]));
-  return { command: [path], version: `${version} (${revision}, ${runtime})` };
+export function describeProglog(...command: string[]): Program {
+  const { version, revision, runtime } = JSON.parse(runTool([...command, "version", "-o", "json"]));
+  return { command, version: `${version} (${revision}, ${runtime})` };
 }
 
 export function installNats(root: string): Program {

@@ -12,7 +12,10 @@ export interface Run {
   readonly machine: string;
   readonly rounds: number;
   readonly seconds: number;
-  readonly warmUpCalls: number;
+  /** Absent if only time limits the warm-up. */
+  readonly warmUpCalls?: number;
+  /** In Markdown: further settings of the run. */
+  readonly notes?: readonly string[];
   readonly systems: readonly SystemInfo[];
 }
 

@@ -10,7 +10,7 @@ import { runTool } from "./install.ts";
 import { publishedFiles, RESULTS_PATH } from "./publish.ts";
 import { measureCopy, measureFailover, measureRestart } from "./recovery.ts";
 import { BASELINE, decodeResults, encodeResults, type Results } from "./results.ts";
-import { checkMachine, settingsOf } from "./setup.ts";
+import { checkMachine, select, settingsOf } from "./setup.ts";
 import { countSyncs } from "./syncs.ts";
 import { allSystems, installAll, proglogSystem, type System } from "./systems.ts";
 import { sectionsOf } from "./tables.ts";
@@ -72,14 +72,6 @@ function parseOptions() {
 }
 
 type Options = ReturnType<typeof parseOptions>;
-
-function select<Item>(kind: string, list: string, known: ReadonlyMap<string, Item>): Item[] {
-  return [...new Set(list.split(","))].map((name) => {
-    const item = known.get(name);
-    if (item !== undefined) return item;
-    throw new Error(`Unknown ${kind} "${name}". Choose from ${[...known.keys()].join(", ")}`);
-  });
-}
 
 function systemsOf(options: Options): System[] {
   const known = allSystems(resolve(options.executable ?? "dist/proglog"));

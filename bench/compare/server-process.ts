@@ -54,8 +54,11 @@ export class ServerProcess {
   }
 }
 
-/** Ports start below the ephemeral range, so that no client takes that of a server that restarts. */
-let nextPort = 21_000;
+/**
+ * Ports start below the ephemeral range, so that no client takes that of a server that restarts. The start depends on
+ * the process, because a reserved port looks free to another benchmark until its server listens.
+ */
+let nextPort = 21_000 + (process.pid % 100) * 100;
 
 export async function reserveAddresses(): Promise<Addresses> {
   return { client: await freeAddress(), peer: await freeAddress(), monitor: await freeAddress() };

@@ -24,6 +24,15 @@ export function settingsOf(
   return settings;
 }
 
+/** Reads an option whose value is a list of names, separated by commas. */
+export function select<Item>(kind: string, list: string, known: ReadonlyMap<string, Item>): Item[] {
+  return [...new Set(list.split(","))].map((name) => {
+    const item = known.get(name);
+    if (item !== undefined) return item;
+    throw new Error(`Unknown ${kind} "${name}". Choose from ${[...known.keys()].join(", ")}`);
+  });
+}
+
 /** @returns a description of the machine. @throws if a comparison cannot run on it */
 export function checkMachine(): string {
   if (process.platform !== "linux") throw new Error("The comparison runs on Linux only");

@@ -133,26 +133,36 @@ export const KAFKA: System = {
   configuration: "One partition, `acks=all`, `log.flush.interval.messages=1`",
   hasJit: true,
   install: installKafka,
-  configure: ({ dir, own, isSynced }, { command }) => {
-    const file = writeLines(join(dir, "server.properties"), [
-      "process.roles=broker,controller",
-      "node.id=1",
-      `controller.quorum.voters=1@${own.peer}`,
-      `listeners=PLAINTEXT://${own.client},CONTROLLER://${own.peer}`,
-      `advertised.listeners=PLAINTEXT://${own.client}`,
-      "controller.listener.names=CONTROLLER",
-      `log.dirs=${join(dir, "logs")}`,
+  configure: (setup, program) =>
+    configureKafka(setup, program, [
       "auto.create.topics.enable=false",
       "offsets.topic.replication.factor=1",
       "offsets.topic.num.partitions=1",
       "group.initial.rebalance.delay.ms=0",
-      isSynced ? "log.flush.interval.messages=1" : "",
-    ]);
-    const clusterId = "cHJvZ2xvZ2JlbmNoMDAwMQ";
-    runTool([...command, "kafka.tools.StorageTool", "format", "-t", clusterId, "-c", file]);
-    return ["kafka.Kafka", file];
-  },
+      setup.isSynced ? "log.flush.interval.messages=1" : "",
+    ]),
 };
+
+/** Prepares a node that is both broker and controller. @returns the arguments of the program */
+export function configureKafka(
+  { dir, index, own, all }: ServerSetup,
+  { command }: Program,
+  settings: readonly string[],
+): string[] {
+  const file = writeLines(join(dir, "server.properties"), [
+    "process.roles=broker,controller",
+    `node.id=${index + 1}`,
+    `controller.quorum.voters=${all.map(({ peer }, at) => `${at + 1}@${peer}`).join(",")}`,
+    `listeners=PLAINTEXT://${own.client},CONTROLLER://${own.peer}`,
+    `advertised.listeners=PLAINTEXT://${own.client}`,
+    "controller.listener.names=CONTROLLER",
+    `log.dirs=${join(dir, "logs")}`,
+    ...settings,
+  ]);
+  const clusterId = "cHJvZ2xvZ2JlbmNoMDAwMQ";
+  runTool([...command, "kafka.tools.StorageTool", "format", "-t", clusterId, "-c", file]);
+  return ["kafka.Kafka", file];
+}
 
 const ETCD: System = {
   name: "etcd",

@@ -21,7 +21,7 @@ interface Table {
 }
 
 const APPENDS = [...ONE_SERVER, ...THREE_SERVERS];
-const NOT_MEASURED = "–";
+export const NOT_MEASURED = "–";
 
 function latencyRows(workload: string, ...percentiles: string[]): Row[] {
   const label = [...APPENDS, TAIL].find(({ id }) => id === workload)?.label;
@@ -143,7 +143,7 @@ function methodOf({ run }: Results): string {
     `- Machine: ${run.machine}`,
     `- Date: ${run.date}`,
     `- Rounds: ${run.rounds}, with turns of ${run.seconds} s`,
-    `- Warm-up: up to ${formatNumber(run.warmUpCalls)} calls per workload`,
+    `- Warm-up: up to ${formatNumber(run.warmUpCalls ?? Infinity)} calls per workload`,
     "",
     markdownTable(["System", "Version", "Configuration"], systems),
   ].join("\n");
@@ -194,7 +194,10 @@ function idleTableOf(results: Results): string {
 }
 
 /** The first column holds labels. Without rows, the result is empty. */
-function markdownTable(header: readonly string[], rows: readonly (readonly string[])[]): string {
+export function markdownTable(
+  header: readonly string[],
+  rows: readonly (readonly string[])[],
+): string {
   if (rows.length === 0) return "";
   const lines = [header, header.map(() => "---"), ...rows];
   return lines.map((cells) => `| ${cells.join(" | ")} |`).join("\n");

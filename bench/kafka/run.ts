@@ -1,134 +1,139 @@
-/** Measures Kafka's clients against proglog and against Kafka, in one run. */
-import { writeFileSync } from "node:fs";
-import { resolve } from "node:path";
-import { parseArgs } from "node:util";
-import { Comparison } from "../compare/comparison.ts";
-import type { Deployment } from "../compare/deployment.ts";
+/** Measures Kafka's clients against proglog and against Kafka. docs/reference/benchmarks.md describes the method. */
+import { mkdirSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { Comparison, type Settings } from "../compare/comparison.ts";
 import { buildGenerator } from "../compare/generator.ts";
-import { installKafka, runTool } from "../compare/install.ts";
-import { encodeResults, type Results } from "../compare/results.ts";
+import { describeProglog, installKafka, type Program, runTool } from "../compare/install.ts";
+import { BASELINE, formatNumber, type Results, type Run } from "../compare/results.ts";
 import { checkMachine, settingsOf } from "../compare/setup.ts";
 import { KAFKA, proglogSystem, type System } from "../compare/systems.ts";
-import { withBench } from "../rpc/bench-folder.ts";
-import { memoryBytesOf } from "../rpc/servers.ts";
-import { report } from "./report.ts";
+import { type Bench, withBench } from "../rpc/bench-folder.ts";
+import { CLIENT, defaultsStage, KAFKA_DEFAULTS, SERVER_COUNTS } from "./defaults.ts";
+import {
+  choose,
+  defaultsOptionsOf,
+  type Options,
+  type PartName,
+  parseOptions,
+  partsOf,
+  USAGE,
+} from "./options.ts";
+import { completedMeasurements, runStage, type Stage } from "./stage.ts";
+import { syncedStage } from "./synced.ts";
+import { allWorkloads } from "./synced-workloads.ts";
+import { defaultsSections, syncedSections } from "./tables.ts";
 import { ToolRunner } from "./tool-runner.ts";
-import { allWorkloads, type Workload } from "./workloads.ts";
 
-const LAST_RUN_PATH = "dist/kafka-bench.jsonl";
-/** For each system. The first workload runs on servers that have compiled nothing yet. */
-const WARM_UP_SECONDS = { first: 15, later: 3 };
-const WARM_UP_TURN_SECONDS = 1.5;
-
-const USAGE = `Usage: npm run bench:kafka -- [OPTIONS]
-
-Runs kafka-producer-perf-test, kafka-consumer-perf-test and franz-go against one proglog server and
-one Kafka broker, which both sync before they respond. The systems take turns. The run takes about
-four minutes, prints a table, and leaves its raw results in ${LAST_RUN_PATH}.
-
-  --run PATTERN      only the workloads that match this regular expression. Their names are
-                     CLIENT-ACTION-BYTES, from java or go, produce or consume, and 100 or 1024
-  --only-proglog     do not start Kafka
-  --rounds N         turns per system and workload (default 3)
-  --seconds N        time of a producer's turn, at most 30 (default 2). A consumer reads a whole topic
-  --quick            one short round with little warm-up, to check that everything works
-  --executable FILE  measure this executable instead of building one
-  --peers-dir DIR    where Kafka is installed (default dist/peers)
-
-The server inherits the environment and is stopped with SIGTERM, so a profiler can write its output.
-`;
-
-function parseOptions() {
-  const { values } = parseArgs({
-    options: {
-      run: { type: "string", default: "" },
-      "only-proglog": { type: "boolean", default: false },
-      rounds: { type: "string" },
-      seconds: { type: "string" },
-      quick: { type: "boolean", default: false },
-      executable: { type: "string" },
-      "peers-dir": { type: "string", default: "dist/peers" },
-      help: { type: "boolean", short: "h", default: false },
-    },
-  });
-  return values;
+interface Part {
+  readonly name: PartName;
+  readonly kafka: System;
+  readonly settings: Settings;
+  readonly notes: readonly string[];
+  readonly stages: readonly Stage[];
+  readonly sectionsOf: (results: Results) => Record<string, string>;
 }
 
-async function measure(options: ReturnType<typeof parseOptions>): Promise<void> {
+function defaultsPart(options: Options): Part {
+  const own = defaultsOptionsOf(options);
+  const settings = settingsOf(options, { rounds: 3, seconds: 3 });
+  const serverCounts = choose("number of servers", options.servers, SERVER_COUNTS);
+  return {
+    name: "defaults",
+    kafka: KAFKA_DEFAULTS,
+    settings,
+    notes: [
+      `Fixed rate: ${formatNumber(own.rate)} records/s, for ${settings.seconds / 2} s in each round`,
+      `Reads of each topic: ${own.reads}`,
+      `Warm-up of each system: at least ${own.warmUpSeconds} s on one server, and twice that on three`,
+      ...(own.compressionType === ""
+        ? []
+        : [`Topics: \`compression.type=${own.compressionType}\``]),
+    ],
+    stages: serverCounts.map((count) => defaultsStage(count, own)),
+    sectionsOf: defaultsSections,
+  };
+}
+
+function syncedPart(options: Options, bench: Bench): Part {
   const settings = settingsOf(options, { rounds: 3, seconds: 2 });
-  const peersDir = resolve(options["peers-dir"]);
   let runner: ToolRunner | undefined;
   const tools = () => {
-    runner ??= new ToolRunner(installKafka(peersDir).command);
+    runner ??= new ToolRunner(installKafka(resolve(options["peers-dir"])).command);
     return runner;
   };
-  const pattern = new RegExp(options.run);
+  bench.onEnd(async () => runner?.close());
+  const pattern = new RegExp(options.run ?? "");
   const workloads = allWorkloads(tools, settings.scale).filter(({ id }) => pattern.test(id));
   if (workloads.length === 0) throw new Error(`No workload matches "${options.run}"`);
+  const stages = [syncedStage(workloads)];
+  return { name: "synced", kafka: KAFKA, settings, notes: [], stages, sectionsOf: syncedSections };
+}
+
+function buildProglog({ executable, sources, profile }: Options): Program {
+  if (sources || profile !== undefined) {
+    const [bun, main] = [resolve("node_modules/.bin/bun"), resolve("src/main.ts")];
+    const flags =
+      profile === undefined
+        ? []
+        : ["--cpu-prof", "--cpu-prof-md", `--cpu-prof-dir=${resolve(profile)}`];
+    return { ...describeProglog(bun, main), command: [bun, ...flags, main] };
+  }
+  if (executable === undefined) runTool([process.execPath, "scripts/build.ts"]);
+  return describeProglog(resolve(executable ?? "dist/proglog"));
+}
+
+function ownSystem(name: string, program: Program): System {
+  const configuration = "Defaults, which include `--sync always`";
+  return { ...proglogSystem(name, ""), client: "kafka", configuration, install: () => program };
+}
+
+async function measure(options: Options, bench: Bench): Promise<void> {
+  const parts = partsOf(options).map((name) =>
+    name === "defaults" ? defaultsPart(options) : syncedPart(options, bench),
+  );
+  const names = choose("system", options.systems, ["proglog", "kafka"]);
   const machine = checkMachine();
+  mkdirSync(options["results-dir"], { recursive: true });
 
   process.stderr.write("Building\n");
   buildGenerator();
-  if (options.executable === undefined) runTool([process.execPath, "scripts/build.ts"]);
-  const proglog: System = {
-    ...proglogSystem("proglog", resolve(options.executable ?? "dist/proglog")),
-    client: "kafka",
-    configuration: "One partition, `acks=all`, `--sync always`",
-  };
-  const systems = (options["only-proglog"] ? [proglog] : [proglog, KAFKA]).map((system) => ({
-    ...system,
-    program: system.install(peersDir),
-  }));
+  buildGenerator(CLIENT);
+  const own = names.includes("proglog") ? [ownSystem("proglog", buildProglog(options))] : [];
+  if (options.baseline !== undefined)
+    own.push(ownSystem(BASELINE, describeProglog(resolve(options.baseline))));
 
-  await withBench("kafka", async (bench) => {
-    bench.onEnd(async () => runner?.close());
-    const comparison = new Comparison(bench, systems, settings);
-    await comparison.deploy({ serverCount: 1, isSynced: true }, async (deployments) => {
-      for (const [index, workload] of workloads.entries()) {
-        const warmUpSeconds = WARM_UP_SECONDS[index === 0 ? "first" : "later"] * settings.scale;
-        await measureWorkload(comparison, deployments, workload, warmUpSeconds);
-      }
-      const own = deployments.find(({ system }) => system.name === proglog.name);
-      await own?.servers[0]?.kill("SIGTERM");
-    });
-    const { rounds, seconds } = settings;
-    const date = new Date().toISOString().slice(0, 10);
+  const failures: string[] = [];
+  for (const { name, kafka, settings, notes, stages, sectionsOf } of parts) {
+    const systems = (names.includes("kafka") ? [...own, kafka] : own).map((system) => ({
+      ...system,
+      program: system.install(resolve(options["peers-dir"])),
+    }));
     const infos = systems.map(({ name, title, configuration, program: { version } }) => {
       return { name, title, version, configuration };
     });
-    const results: Results = {
-      // Only time limits the warm-up.
-      run: { date, machine, rounds, seconds, warmUpCalls: Infinity, systems: infos },
-      measurements: comparison.measurements,
-    };
-    writeFileSync(LAST_RUN_PATH, encodeResults(results));
-    process.stdout.write(report(results, workloads));
-    if (comparison.failures.length > 0) throw new Error(comparison.failures.join("\n"));
-  });
-}
-
-async function measureWorkload(
-  comparison: Comparison,
-  deployments: readonly Deployment[],
-  { id, prepare, run }: Workload,
-  warmUpSeconds: number,
-): Promise<void> {
-  const warm = await comparison.prepare(`warm-up of ${id}`, deployments, async (deployment) => {
-    await prepare(deployment);
-    const endMs = performance.now() + warmUpSeconds * 1_000;
-    do await run(deployment, Math.min(warmUpSeconds, WARM_UP_TURN_SECONDS));
-    while (performance.now() < endMs);
-  });
-  await comparison.measure(id, warm, async (deployment) => ({
-    ...(await run(deployment, comparison.settings.seconds)),
-    peakMb: memoryBytesOf(deployment.pids[0] ?? -1, "VmHWM") / 1e6,
-  }));
+    const { rounds, seconds } = settings;
+    const date = new Date().toISOString().slice(0, 10);
+    const run: Run = { date, machine, rounds, seconds, notes, systems: infos };
+    const path = join(options["results-dir"], `${name}.jsonl`);
+    const comparison = new Comparison(bench, systems, settings);
+    const { measurements } = comparison;
+    if (options.continue) measurements.push(...completedMeasurements(path, run));
+    for (const stage of stages) await runStage(comparison, stage, run, path);
+    const sections = Object.values(sectionsOf({ run, measurements })).filter(Boolean);
+    process.stdout.write(`${sections.join("\n\n")}\n\n`);
+    failures.push(...comparison.failures);
+  }
+  if (failures.length > 0) {
+    throw new Error(
+      [...failures, "To repeat only the failed workloads, add --continue."].join("\n"),
+    );
+  }
 }
 
 try {
   const options = parseOptions();
   if (options.help) process.stdout.write(USAGE);
-  else await measure(options);
+  else await withBench("kafka", (bench) => measure(options, bench));
 } catch (error) {
   process.stderr.write(`${(error as Error).message}\n`);
   process.exitCode = 1;

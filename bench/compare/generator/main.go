@@ -12,7 +12,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
@@ -58,7 +57,7 @@ type options struct {
 	system, mode, topic string
 	// addrs lists the servers. Clients that do not find the leader themselves prefer the first.
 	addrs                       []string
-	pids                        []int
+	pids                        measure.Processes
 	size, conns, inflight       int
 	batch, records, calls, rate int
 	tails                       int
@@ -104,16 +103,7 @@ func parseFlags() (options, error) {
 	flag.StringVar(&o.mode, "mode", "append", "append, fill, scan, tail, steady or probe")
 	flag.StringVar(&o.topic, "topic", logName, "the topic (kafka)")
 	addrs := flag.String("addr", "127.0.0.1:8400", "loopback addresses of the servers, separated by commas")
-	flag.Func("pids", "processes whose CPU time is measured, separated by commas (Linux)", func(list string) error {
-		for text := range strings.SplitSeq(list, ",") {
-			pid, err := strconv.Atoi(text)
-			if err != nil {
-				return err
-			}
-			o.pids = append(o.pids, pid)
-		}
-		return nil
-	})
+	flag.Func("pids", "processes whose CPU time is measured, separated by commas (Linux)", o.pids.Add)
 	flag.IntVar(&o.size, "size", 100, "bytes per record")
 	flag.IntVar(&o.conns, "conns", 1, "connections")
 	flag.IntVar(&o.inflight, "inflight", 1, "calls in flight per connection (append, fill)")

@@ -1,10 +1,7 @@
 package main
 
 import (
-	"fmt"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"proglog/bench/internal/measure"
 )
@@ -42,16 +39,7 @@ type reading struct {
 	serverSeconds, generatorSeconds float64
 }
 
-func readClocks(pids []int) (reading, error) {
-	found := reading{at: time.Now(), generatorSeconds: measure.CPUSeconds()}
-	for _, pid := range pids {
-		// This is the clock that clock_getcpuclockid(3) returns on Linux. Unlike the counters in
-		// /proc, it has a resolution of nanoseconds and includes threads that have exited.
-		var used unix.Timespec
-		if err := unix.ClockGettime(int32(^pid<<3|2), &used); err != nil {
-			return found, fmt.Errorf("cannot read the CPU time of process %d: %w", pid, err)
-		}
-		found.serverSeconds += float64(used.Nano()) / 1e9
-	}
-	return found, nil
+func readClocks(pids measure.Processes) (reading, error) {
+	serverSeconds, err := pids.CPUSeconds()
+	return reading{time.Now(), serverSeconds, measure.CPUSeconds()}, err
 }

@@ -1,4 +1,4 @@
-/** The workloads. Each uses a topic with one partition, and records without keys or compression. */
+/** The workloads against a Kafka that syncs. Each uses one partition, and records without keys or compression. */
 import type { Deployment } from "../compare/deployment.ts";
 import { duration } from "../compare/generator.ts";
 import { cpuSecondsOf } from "../rpc/servers.ts";
@@ -12,9 +12,6 @@ export type Turn = {
 
 export interface Workload {
   readonly id: string;
-  readonly label: string;
-  /** The lowest ratio of proglog's rate to Kafka's that meets the target. */
-  readonly target: number;
   /** Creates the topic, and fills it if the workload reads. */
   prepare(deployment: Deployment): Promise<void>;
   /** Produces for about this time, or reads the whole topic. */
@@ -22,10 +19,9 @@ export interface Workload {
 }
 
 const SIZES = [
-  { bytes: 100, label: "100 B", produceTarget: 1.5, storedRecords: 2_000_000 },
-  { bytes: 1024, label: "1 KiB", produceTarget: 1, storedRecords: 400_000 },
+  { bytes: 100, storedRecords: 2_000_000 },
+  { bytes: 1024, storedRecords: 400_000 },
 ] as const;
-const READ_TARGET = 1;
 const GO_BATCH = 100;
 const GO_IN_FLIGHT = 8;
 /** kafka-producer-perf-test takes a number of records, not a time. This rate sizes its first turn. */
@@ -54,8 +50,6 @@ function javaProducer(size: Size, tools: () => ToolRunner): Workload {
   const lastRates = new Map<Deployment, number>();
   return {
     id: topic,
-    label: `kafka-producer-perf-test, ${size.label}`,
-    target: size.produceTarget,
     prepare: (deployment) => fill(deployment, topic, size, 1),
     async run(deployment, seconds) {
       const rate = lastRates.get(deployment) ?? ASSUMED_BYTES_PER_SECOND / size.bytes;
@@ -80,8 +74,6 @@ function goProducer(size: Size): Workload {
   const topic = `go-produce-${size.bytes}`;
   return {
     id: topic,
-    label: `franz-go producer, ${size.label}`,
-    target: size.produceTarget,
     prepare: (deployment) => fill(deployment, topic, size, 1),
     async run(deployment, seconds) {
       const load = { size: size.bytes, batch: GO_BATCH, inflight: GO_IN_FLIGHT };
@@ -114,8 +106,6 @@ function javaConsumer(size: Size, stored: StoredTopic, tools: () => ToolRunner):
   let groupCount = 0;
   return {
     id: `java-consume-${size.bytes}`,
-    label: `kafka-consumer-perf-test, ${size.label}`,
-    target: READ_TARGET,
     prepare,
     run: (deployment) =>
       measureTool(deployment, records, async (address) => {
@@ -145,8 +135,6 @@ function javaConsumer(size: Size, stored: StoredTopic, tools: () => ToolRunner):
 function goConsumer(size: Size, { topic, records, prepare }: StoredTopic): Workload {
   return {
     id: `go-consume-${size.bytes}`,
-    label: `franz-go consumer, ${size.label}`,
-    target: READ_TARGET,
     prepare,
     async run(deployment) {
       const sample = await deployment.load({ mode: "scan", topic, records, size: size.bytes });

@@ -1,0 +1,154 @@
+/** Compares proglog with Kafka's defaults, with keyed JSON records in 12 partitions. */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Comparison } from "../compare/comparison.ts";
+import type { Deployment } from "../compare/deployment.ts";
+import { duration, type Flags } from "../compare/generator.ts";
+import type { Sample } from "../compare/results.ts";
+import { configureKafka, KAFKA, type System } from "../compare/systems.ts";
+import { median } from "../rpc/rounds.ts";
+import { bytesIn, journalMbOf, partitionDirsOf, peakMbOf } from "./footprint.ts";
+import type { Stage } from "./stage.ts";
+
+export const CLIENT = "kafka/client";
+export const CODECS = ["none", "gzip", "snappy", "lz4", "zstd"] as const;
+export const SERVER_COUNTS = [1, 3] as const;
+const DELETION_MS_MAX = 60_000;
+
+export const KAFKA_DEFAULTS: System = {
+  ...KAFKA,
+  configuration: "Defaults, and `min.insync.replicas=2` on three servers",
+  configure: (setup, program) =>
+    configureKafka(setup, program, [
+      `min.insync.replicas=${Math.floor(setup.all.length / 2) + 1}`,
+      // Otherwise Kafka removes a deleted topic's files a minute later, during another turn.
+      "log.segment.delete.delay.ms=100",
+      "log.initial.task.delay.ms=100",
+    ]),
+  // The clients find the leaders themselves.
+  findLeader: async () => 0,
+};
+
+export interface DefaultsOptions {
+  readonly codecs: readonly string[];
+  /** For each system on one server. Three servers share the cores, so they get twice as long. */
+  readonly warmUpSeconds: number;
+  /** The records per second at which latency is measured. With 0, it is not measured. */
+  readonly rate: number;
+  /** How many times a turn consumes its topic. */
+  readonly reads: number;
+  /** The topics' `compression.type`. If it is empty, the server's default applies. */
+  readonly compressionType: string;
+}
+
+export function workloadOf(serverCount: number, codec: string): string {
+  return `${serverCount}-${codec}`;
+}
+
+export function defaultsStage(serverCount: number, options: DefaultsOptions): Stage {
+  let warm: readonly Deployment[] = [];
+  return {
+    serverCount,
+    workloads: options.codecs.map((codec) => ({
+      id: workloadOf(serverCount, codec),
+      async measure(comparison, deployments, isFirst) {
+        if (isFirst) {
+          warm = await comparison.prepare("warm-up", deployments, (one) =>
+            warmUp(comparison, one, options),
+          );
+        }
+        await comparison.measure(this.id, warm, (one) => takeTurn(comparison, one, codec, options));
+      },
+    })),
+  };
+}
+
+/** Takes turns until the time is over and every codec has had one. */
+async function warmUp(
+  comparison: Comparison,
+  deployment: Deployment,
+  options: DefaultsOptions,
+): Promise<void> {
+  const { codecs, warmUpSeconds } = options;
+  if (warmUpSeconds === 0) return;
+  process.stderr.write(`Warming up ${deployment.system.title}\n`);
+  const endMs = performance.now() + warmUpSeconds * (deployment.servers.length > 1 ? 2_000 : 1_000);
+  for (let turn = 0; turn < codecs.length || performance.now() < endMs; turn += 1) {
+    await takeTurn(comparison, deployment, codecs[turn % codecs.length] ?? "", options);
+  }
+}
+
+/** Produces to a new topic at the fixed rate and then at full speed, and consumes it. */
+function takeTurn(
+  comparison: Comparison,
+  deployment: Deployment,
+  codec: string,
+  { rate, reads, compressionType }: DefaultsOptions,
+): Promise<Sample> {
+  const { seconds } = comparison.settings;
+  return withTopic(deployment, compressionType, async ({ run, storedBytes }) => {
+    const steady =
+      rate === 0 ? [] : [await run({ mode: "steady", codec, rate, dur: duration(seconds / 2) })];
+    const bytesBefore = storedBytes();
+    const produced = await run({ mode: "produce", codec, dur: duration(seconds) });
+    const sent = (figure: string) =>
+      [...steady, produced].reduce((sum, sample) => sum + (sample[figure] ?? 0), 0);
+    comparison.flushDisk();
+    const consumed: Sample[] = [];
+    while (consumed.length < reads) {
+      consumed.push(await run({ mode: "consume", records: sent("records"), bytes: sent("bytes") }));
+    }
+    return {
+      ...mediansOf("steady", steady),
+      ...mediansOf("produce", [produced]),
+      ...mediansOf("consume", consumed),
+      // The small batches of the fixed rate compress less, and would weigh more on the slower system.
+      storedPerByte: (storedBytes() - bytesBefore) / (produced["bytes"] ?? NaN),
+      journalMb: journalMbOf(deployment),
+      peakMb: peakMbOf(deployment),
+    };
+  });
+}
+
+/** Names each figure `ACTION.FIGURE`. */
+function mediansOf(action: string, samples: readonly Sample[]): Sample {
+  return Object.fromEntries(
+    Object.keys(samples[0] ?? {}).map((name) => [
+      `${action}.${name}`,
+      median(samples.map((sample) => sample[name] ?? NaN)),
+    ]),
+  );
+}
+
+interface Topic {
+  /** Runs the client on this topic. */
+  run(flags: Flags): Promise<Sample>;
+  /** The mean size of the topic's files on a server. */
+  storedBytes(): number;
+}
+
+let topicCount = 0;
+
+/** Resolves when the topic's files are gone, so that neither their compression nor their removal slows the next turn. */
+async function withTopic(
+  deployment: Deployment,
+  compressionType: string,
+  body: (topic: Topic) => Promise<Sample>,
+): Promise<Sample> {
+  topicCount += 1;
+  const topic = `orders-${topicCount}`;
+  const run = (flags: Flags) => deployment.run(CLIENT, { topic, ...flags });
+  const otherDirs = new Set(partitionDirsOf(deployment));
+  const ownDirs = () => partitionDirsOf(deployment).filter((dir) => !otherDirs.has(dir));
+  await run({ mode: "create", "compression-type": compressionType });
+  const sample = await body({
+    run,
+    storedBytes: () => bytesIn(ownDirs()) / deployment.servers.length,
+  });
+  await run({ mode: "delete" });
+  const deadlineMs = performance.now() + DELETION_MS_MAX;
+  while (ownDirs().length > 0) {
+    if (performance.now() > deadlineMs) throw new Error(`${ownDirs()[0]} was not deleted`);
+    await sleep(25);
+  }
+  return sample;
+}

@@ -1,0 +1,109 @@
+import { parseArgs } from "node:util";
+import { select } from "../compare/setup.ts";
+import { CODECS, type DefaultsOptions } from "./defaults.ts";
+
+export const USAGE = `Usage: npm run bench:kafka -- [OPTIONS]
+
+Measures Kafka's clients against proglog and against Apache Kafka, and prints the tables. The systems
+take turns, and proglog always syncs before it responds. There are two parts:
+
+  defaults   Kafka has its defaults and does not sync. franz-go sends keyed JSON to 12 partitions
+             with each codec, on one server and on three. It takes about 11 minutes.
+  synced     One broker syncs every request. Kafka's performance tools and franz-go use one
+             partition. It takes about 4 minutes.
+
+  --parts LIST        default: both, or the part whose own options are given
+  --systems LIST      default proglog,kafka
+  --baseline FILE     add another proglog executable as a system, which is not published
+  --executable FILE   measure this executable instead of building one
+  --sources           run proglog from the sources on Bun instead of building it
+  --profile DIR       like --sources, and write a CPU profile of each server into DIR
+  --rounds N          turns per system and workload (default 3)
+  --seconds N         time for which a turn produces at full speed, at most 30 (default 3; synced 2)
+  --quick             one short round with little or no warm-up, to check that everything works
+  --peers-dir DIR     where Kafka is installed (default dist/peers)
+  --results-dir DIR   where results are saved after each workload (default dist/kafka-bench)
+  --continue          keep the saved results, and measure only the workloads that they lack
+
+Options of the part defaults:
+  --servers LIST      default 1,3
+  --codecs LIST       default ${CODECS}
+  --warm-up N         seconds per system on one server; three get twice as long (default 25)
+  --rate N            records per second at which latency is measured; 0 skips it (default 5000)
+  --reads N           how many times a turn consumes its topic; 0 skips it (default 1)
+  --compression-type VALUE
+                      the topics' compression.type, such as producer or uncompressed
+
+Options of the part synced:
+  --run PATTERN       only the workloads that match this regular expression. Their names are
+                      CLIENT-ACTION-BYTES, from java or go, produce or consume, and 100 or 1024
+`;
+
+const TEXT = { type: "string" } as const;
+const DEFAULTS_OPTIONS = {
+  servers: TEXT,
+  codecs: TEXT,
+  "warm-up": TEXT,
+  rate: TEXT,
+  reads: TEXT,
+  "compression-type": TEXT,
+};
+
+export const PARTS = ["defaults", "synced"] as const;
+export type PartName = (typeof PARTS)[number];
+
+export function parseOptions() {
+  const { values } = parseArgs({
+    options: {
+      parts: TEXT,
+      systems: TEXT,
+      baseline: TEXT,
+      executable: TEXT,
+      sources: { type: "boolean" },
+      profile: TEXT,
+      rounds: TEXT,
+      seconds: TEXT,
+      quick: { type: "boolean", default: false },
+      "peers-dir": { type: "string", default: "dist/peers" },
+      "results-dir": { type: "string", default: "dist/kafka-bench" },
+      continue: { type: "boolean", default: false },
+      ...DEFAULTS_OPTIONS,
+      run: TEXT,
+      help: { type: "boolean", short: "h", default: false },
+    },
+  });
+  if (values.executable !== undefined && (values.sources || values.profile !== undefined)) {
+    throw new Error("--executable cannot be combined with --sources or --profile");
+  }
+  return values;
+}
+
+export type Options = ReturnType<typeof parseOptions>;
+
+/** @returns the listed items, or all of them without a list */
+export function choose<Item>(kind: string, list: string | undefined, all: readonly Item[]): Item[] {
+  return select(kind, list ?? all.join(","), new Map(all.map((item) => [`${item}`, item])));
+}
+
+export function partsOf(options: Options): PartName[] {
+  const own = { defaults: Object.keys(DEFAULTS_OPTIONS), synced: ["run"] };
+  const implied = PARTS.filter((part) => own[part].some((name) => name in options));
+  return options.parts === undefined && implied.length > 0
+    ? implied
+    : choose("part", options.parts, PARTS);
+}
+
+export function defaultsOptionsOf(options: Options): DefaultsOptions {
+  const count = (name: "warm-up" | "rate" | "reads", fallback: number) => {
+    const value = Number(options[name] ?? fallback);
+    if (Number.isInteger(value) && value >= 0) return value;
+    throw new Error(`--${name} must be an integer of at least 0, but is "${options[name]}"`);
+  };
+  return {
+    codecs: choose("codec", options.codecs, CODECS),
+    warmUpSeconds: count("warm-up", options.quick ? 0 : 25),
+    rate: count("rate", 5_000),
+    reads: count("reads", 1),
+    compressionType: options["compression-type"] ?? "",
+  };
+}

@@ -1,0 +1,178 @@
+/** Formats the results as Markdown. A figure is the median of its rounds, and a ratio is that of two such figures. */
+import { formatNumber, type Results, roundsOf } from "../compare/results.ts";
+import { markdownTable, NOT_MEASURED } from "../compare/tables.ts";
+import { median } from "../rpc/rounds.ts";
+import { CODECS, SERVER_COUNTS, workloadOf } from "./defaults.ts";
+
+export interface Row {
+  readonly workload: string;
+  readonly label: string;
+}
+
+export function serversLabel(serverCount: number): string {
+  return serverCount === 1 ? "One server" : "Three servers";
+}
+
+export const DEFAULTS_ROWS: readonly Row[] = SERVER_COUNTS.flatMap((count) =>
+  CODECS.map((codec) => ({
+    workload: workloadOf(count, codec),
+    label: `${serversLabel(count)}, ${codec}`,
+  })),
+);
+
+export const SYNCED_ROWS: readonly Row[] = [
+  ["java-produce", "`kafka-producer-perf-test`"],
+  ["go-produce", "franz-go producer"],
+  ["java-consume", "`kafka-consumer-perf-test`"],
+  ["go-consume", "franz-go consumer"],
+].flatMap(([id, label]) => [
+  { workload: `${id}-100`, label: `${label}, 100 B` },
+  { workload: `${id}-1024`, label: `${label}, 1 KiB` },
+]);
+
+interface Column {
+  readonly heading: string;
+  readonly cell: (workload: string) => string;
+}
+
+export function defaultsSections(results: Results): Record<string, string> {
+  const table = (heading: string, ...columns: Column[][]) =>
+    tableOf(heading, DEFAULTS_ROWS, columns.flat());
+  const throughput = (heading: string, action: string) =>
+    table(
+      heading,
+      figures(results, `${action}.recordsPerSecond`, "records/s"),
+      ratios(results, `${action}.recordsPerSecond`),
+      figures(results, `${action}.serverCpuUs`, "CPU µs/record", `${action}.clientCpuUs`),
+    );
+  const groups = SERVER_COUNTS.map((count) => ({
+    label: serversLabel(count),
+    workloads: CODECS.map((codec) => workloadOf(count, codec)),
+  }));
+  return {
+    "defaults-method": methodOf(results),
+    produce: throughput("Produce", "produce"),
+    consume: throughput("Consume", "consume"),
+    latency: table(
+      "Latency",
+      figures(results, "steady.p50Ms", "p50 ms"),
+      figures(results, "steady.p99Ms", "p99 ms"),
+    ),
+    disk: table(
+      "Topic files",
+      figures(results, "storedPerByte", "bytes per byte"),
+      ratios(results, "storedPerByte"),
+    ),
+    peaks: peaksOf(results, groups),
+  };
+}
+
+export function syncedSections(results: Results): Record<string, string> {
+  const workloads = SYNCED_ROWS.map(({ workload }) => workload);
+  return {
+    "synced-method": methodOf(results),
+    synced: tableOf("Workload", SYNCED_ROWS, [
+      ...figures(results, "recordsPerSecond", "records/s"),
+      ...ratios(results, "recordsPerSecond"),
+      ...figures(results, "cpuUs", "CPU µs/record"),
+    ]),
+    "synced-peaks": peaksOf(results, [{ label: serversLabel(1), workloads }]),
+  };
+}
+
+/** Omits the rows that were not measured. */
+function tableOf(heading: string, rows: readonly Row[], columns: readonly Column[]): string {
+  const lines = rows.map(({ workload, label }) => [
+    label,
+    ...columns.map(({ cell }) => cell(workload)),
+  ]);
+  return markdownTable(
+    [heading, ...columns.map((column) => column.heading)],
+    lines.filter(isMeasured),
+  );
+}
+
+function isMeasured([, ...cells]: readonly string[]): boolean {
+  return cells.some((cell) => cell !== NOT_MEASURED);
+}
+
+/** One column for each system. @param aside a second figure, which is shown in parentheses */
+function figures(results: Results, figure: string, unit: string, aside?: string): Column[] {
+  return results.run.systems.map(({ name, title }) => ({
+    heading: `${title}, ${unit}`,
+    cell(workload) {
+      if (roundsOf(results, workload, name, figure).length === 0) return NOT_MEASURED;
+      const text = (one: string) => formatNumber(median(roundsOf(results, workload, name, one)));
+      return aside === undefined ? text(figure) : `${text(figure)} (${text(aside)})`;
+    },
+  }));
+}
+
+/** One column for each system that proglog is compared with. The range compares turns of the same round. */
+function ratios(results: Results, figure: string): Column[] {
+  const others = results.run.systems.filter(({ name }) => name !== "proglog");
+  return others.map(({ name, title }) => ({
+    heading: `Ratio to ${title} (range)`,
+    cell(workload) {
+      const own = roundsOf(results, workload, "proglog", figure);
+      const other = roundsOf(results, workload, name, figure);
+      if (own.length === 0 || other.length === 0) return NOT_MEASURED;
+      const range = rangeOf(own.map((value, round) => value / (other[round] ?? NaN)));
+      return `${(median(own) / median(other)).toFixed(2)} (${range})`;
+    },
+  }));
+}
+
+export function rangeOf(ratios: readonly number[]): string {
+  const ends = [Math.min(...ratios), Math.max(...ratios)].map((ratio) => ratio.toFixed(2));
+  return [...new Set(ends)].join(" to ");
+}
+
+/** @returns the highest value in any round of the workloads, or 0 */
+export function peakOf(
+  results: Results,
+  workloads: readonly string[],
+  system: string,
+  figure: string,
+): number {
+  return Math.max(
+    0,
+    ...workloads.flatMap((workload) => roundsOf(results, workload, system, figure)),
+  );
+}
+
+function peaksOf(
+  results: Results,
+  groups: readonly { label: string; workloads: readonly string[] }[],
+): string {
+  const { systems } = results.run;
+  const lines = Object.entries({ peakMb: "resident memory", journalMb: "journal on disk" }).flatMap(
+    ([figure, subject]) =>
+      groups.map(({ label, workloads }) => [
+        `${label}, ${subject}`,
+        ...systems
+          .map(({ name }) => peakOf(results, workloads, name, figure))
+          .map((peak) => (peak === 0 ? NOT_MEASURED : `${formatNumber(peak)} MB`)),
+      ]),
+  );
+  return markdownTable(
+    ["Peak per server", ...systems.map(({ title }) => title)],
+    lines.filter(isMeasured),
+  );
+}
+
+function methodOf({ run }: Results): string {
+  const systems = run.systems.map(({ title, version = "", configuration }) => [
+    title,
+    version,
+    configuration,
+  ]);
+  return [
+    `- Machine: ${run.machine}`,
+    `- Date: ${run.date}`,
+    `- Rounds: ${run.rounds}, in which a producer sends at full speed for ${run.seconds} s`,
+    ...(run.notes ?? []).map((note) => `- ${note}`),
+    "",
+    markdownTable(["System", "Version", "Configuration"], systems),
+  ].join("\n");
+}
