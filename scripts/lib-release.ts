@@ -5,6 +5,7 @@ import { basename, dirname, join } from "node:path";
 import { zipSync } from "fflate";
 import { create } from "tar";
 import { BUN_VERSION, revision, VERSION } from "./lib-build.ts";
+import { CODEC_LIBRARIES } from "./lib-codec-sources.ts";
 
 interface SpdxPackage {
   readonly name: string;
@@ -53,7 +54,7 @@ export async function writeArchive(
   writeFileSync(out, zipSync(entries, { mtime: time }));
 }
 
-/** The SBOM, in SPDX: the packages from npm, the runtime, and the Go modules in `raft.wasm`. */
+/** The SBOM, in SPDX: the packages from npm, the runtime, and the libraries that are compiled to WebAssembly. */
 export function billOfMaterials(time: Date): SpdxDocument {
   const npm = ["sbom", "--omit=dev", "--sbom-format=spdx"];
   const { packages, relationships, ...rest } = JSON.parse(
@@ -75,6 +76,8 @@ export function billOfMaterials(time: Date): SpdxDocument {
     const url = name === "go" ? `pkg:generic/go@${version}` : `pkg:golang/${name}@v${version}`;
     added.push(spdxPackage(name, version, license, url));
   }
+  for (const { license, name, version } of CODEC_LIBRARIES)
+    added.push(spdxPackage(name, version, license, `pkg:generic/${name}@${version}`));
   return {
     ...rest,
     documentNamespace: `http://spdx.org/spdxdocs/proglog-${VERSION}-${revision()}`,

@@ -45,6 +45,7 @@ export const SOURCE_STEPS: readonly Step[] = [
   { name: "types:console", command: ["tsc", "-p", "src/console"], minutesMax: 3 },
   { name: "generated", command: ["node", "scripts/generate.ts", "--check"], minutesMax: 3 },
   { name: "docs", command: ["node", "scripts/docs.ts", "--check"], minutesMax: 2 },
+  { name: "codecs", command: ["node", "scripts/build-codecs-wasm.ts", "--check"], minutesMax: 1 },
   {
     name: "raft",
     command: ["node", "scripts/build-raft-wasm.ts", "--check"],

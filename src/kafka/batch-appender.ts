@@ -1,6 +1,7 @@
 import { ProglogError } from "../base/errors.ts";
 import { pause } from "../base/pause.ts";
 import { MIB } from "../base/units.ts";
+import type { Decompressed } from "../platform/codecs/decompress.ts";
 import type { GrowthBudget } from "../service/admission/growth-budget.ts";
 import {
   CHECK_KAFKA_APPEND,
@@ -104,20 +105,28 @@ export class BatchAppender {
   }
 
   async #convert(batch: Batch): Promise<Converted> {
+    if (batch.codec === 0) return this.#convertBody(batch, { bytes: batch.body, isStandard: true });
+    return await this.#decompress(batch, (body) => this.#convertBody(batch, body));
+  }
+
+  /** @param body the records of `batch`, which are valid only during this call */
+  #convertBody(batch: Batch, body: Decompressed): Converted {
     const call = this.#call;
     const { batchBytesMax } = call.server.limits;
-    const body = batch.codec === 0 ? batch.body : await this.#decompress(batch.codec, batch.body);
     const buffers = call.borrowBuffers();
     try {
-      return { ...convertRecords(batch, body, batchBytesMax, buffers.allocate), buffers };
+      return { ...convertRecords(batch, body.bytes, batchBytesMax, buffers.allocate), buffers };
     } catch (thrown) {
-      this.#meter(Math.max(0, body.length - batch.body.length));
+      this.#meter(Math.max(0, body.bytes.length - batch.body.length));
       throw thrown;
     }
   }
 
   /** @throws BATCH_TOO_LARGE; as {@link Decompressor.decompress} */
-  async #decompress(codec: number, compressed: Uint8Array): Promise<Uint8Array> {
+  async #decompress<T>(
+    { body: compressed, codec }: Batch,
+    use: (body: Decompressed) => T,
+  ): Promise<T> {
     const { access, server } = this.#call;
     const { batchBytesMax } = server.limits;
     if (this.#turnBytes > TURN_BYTES) {
@@ -129,15 +138,23 @@ export class BatchAppender {
       ANONYMOUS_GROWTH_MAX * compressed.length,
     );
     const bytesMax = access.isAnonymous ? Math.min(batchBytesMax, anonymousMax) : batchBytesMax;
-    let body: Uint8Array | undefined;
+    let bodyBytes: number | undefined;
     try {
-      body = await this.#shared.decompressor.decompress(codec, compressed, bytesMax);
+      const result = await this.#shared.decompressor.decompress(
+        codec,
+        compressed,
+        bytesMax,
+        (body) => {
+          bodyBytes = body.bytes.length;
+          return use(body);
+        },
+      );
+      if (result !== undefined) return result;
     } finally {
       // A batch that fails can have cost as much as one of the largest size.
-      this.#turnBytes += body?.length ?? bytesMax;
-      if (body === undefined) this.#meter(bytesMax);
+      this.#turnBytes += bodyBytes ?? bytesMax;
+      if (bodyBytes === undefined) this.#meter(bytesMax);
     }
-    if (body !== undefined) return body;
     throw new ProglogError(
       "BATCH_TOO_LARGE",
       `Cannot append a batch: it has more than ${bytesMax} bytes when it is decompressed`,

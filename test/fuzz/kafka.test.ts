@@ -47,7 +47,11 @@ test("a damaged batch with a valid checksum is refused, or gives well-formed rec
       const batch = readBatch(withChecksum(damaged));
       const { codec } = batch;
       const plain =
-        codec === 0 ? batch.body : await decompressor.decompress(codec, batch.body, 999);
+        codec === 0
+          ? batch.body
+          : await decompressor.decompress(codec, batch.body, 999, ({ bytes }) =>
+              Buffer.from(bytes),
+            );
       if (plain === undefined) return;
       const { bytes, ends, starts } = convertRecords(batch, plain, 999).records;
       for (const [at, start] of starts.entries())

@@ -9,6 +9,7 @@ import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { readBatch } from "../../src/kafka/records/decode-batch.ts";
 import { Decompressor } from "../../src/kafka/records/decompress.ts";
 import { encodeBatches, encodeGap, measureBatch } from "../../src/kafka/records/encode-batch.ts";
+import type { Decompressed } from "../../src/platform/codecs/decompress.ts";
 import { crc32c } from "../../src/platform/crc32c.ts";
 import { sliceOf } from "../../src/service/log/slices.ts";
 import { convertRecords } from "../../src/storage/batches/from-kafka.ts";
@@ -191,6 +192,8 @@ function lz4Of(steps: readonly Step[], flags: number): Buffer {
   ]);
 }
 
+const copy = ({ bytes }: Decompressed) => Buffer.from(bytes);
+
 test("every codec gives the original bytes, and stops exactly at its limit", async () => {
   const decompressor = new Decompressor();
   const property = fc.asyncProperty(programs, fc.nat(7), async ({ steps, text }, flags) => {
@@ -205,10 +208,10 @@ test("every codec gives the original bytes, and stops exactly at its limit", asy
       [LZ4, lz4Of(steps, flags << 2), 1],
     ] as const) {
       const expected = Buffer.concat(Array(copies).fill(text));
-      const whole = await decompressor.decompress(codec, compressed, expected.length);
+      const whole = await decompressor.decompress(codec, compressed, expected.length, copy);
       assert.ok(expected.equals(whole ?? assert.fail(`${codec} exceeded its limit`)));
       assert.equal(
-        await decompressor.decompress(codec, compressed, expected.length - 1),
+        await decompressor.decompress(codec, compressed, expected.length - 1, copy),
         undefined,
       );
     }
@@ -217,13 +220,23 @@ test("every codec gives the original bytes, and stops exactly at its limit", asy
 });
 
 test("gzip and zstd are bounded on the thread pool too", async () => {
-  const large = Buffer.alloc(3 << 20, "abc");
+  const large = Buffer.alloc(11 << 20, "abc");
   for (const [codec, compress] of [
     [GZIP, gzipSync],
     [ZSTD, zstdCompressSync],
   ] as const) {
-    const decompress = (max: number) => new Decompressor().decompress(codec, compress(large), max);
+    const decompress = (max: number) =>
+      new Decompressor().decompress(codec, compress(large), max, copy);
     assert.ok(large.equals((await decompress(large.length)) ?? Buffer.alloc(0)));
     assert.equal(await decompress(1 << 20), undefined);
   }
+});
+
+test("concurrent batches do not overwrite each other's output", async () => {
+  const decompressor = new Decompressor();
+  const texts = ["first", "other"];
+  const outputs = texts.map((text) =>
+    decompressor.decompress(ZSTD, zstdCompressSync(text), 99, copy),
+  );
+  assert.deepEqual((await Promise.all(outputs)).map(String), texts);
 });

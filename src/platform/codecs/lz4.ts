@@ -1,68 +1,54 @@
-// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
-import { MalformedBytesError } from "../../base/bytes.ts";
-import { type Lz77Output, readLittleEndian } from "./lz77.ts";
+import { REFUSED, type StrictDecoder } from "./codec-module.ts";
 
-const FRAME_MAGIC = 0x184d2204;
+export const FRAME_MAGIC = 0x184d2204;
 
 /** Bits of a frame's flags. */
-const HAS_DICTIONARY = 1;
-const HAS_CONTENT_CHECKSUM = 4;
-const HAS_CONTENT_SIZE = 8;
-const HAS_BLOCK_CHECKSUMS = 16;
+export const HAS_DICTIONARY = 1;
+export const HAS_CONTENT_CHECKSUM = 4;
+export const HAS_CONTENT_SIZE = 8;
+export const HAS_BLOCK_CHECKSUMS = 16;
+const OPTIONAL_FLAGS = HAS_CONTENT_CHECKSUM | HAS_CONTENT_SIZE | HAS_BLOCK_CHECKSUMS;
+/** Version 1 with independent blocks, which is all that Kafka's Java client reads. */
+const REQUIRED_FLAGS = 0x60;
 
-const UNCOMPRESSED_BLOCK = 2 ** 31;
-const MATCH_BYTES_MIN = 4;
-/** A length with this value continues in the following bytes. */
-const LENGTH_CONTINUES = 15;
+export const UNCOMPRESSED_BLOCK = 2 ** 31;
 
-/**
- * Decodes LZ4 frames. Their checksums are not verified, because that of the batch covers the same bytes.
- * @throws MalformedBytesError
- */
-export function decodeLz4(source: Uint8Array, output: Lz77Output): void {
-  const { length } = source;
-  for (let at = 0; at < length; ) {
-    if (readLittleEndian(source, at, 4, length) !== FRAME_MAGIC)
-      throw new MalformedBytesError("A frame has the wrong magic number");
-    const flags = readLittleEndian(source, at + 4, 1, length);
-    if (flags >>> 6 !== 1 || flags & HAS_DICTIONARY)
-      throw new MalformedBytesError("A frame has an unknown version, or needs a dictionary");
-    // The magic number, the flags, the block size, perhaps the content size, and the header's checksum.
-    at += flags & HAS_CONTENT_SIZE ? 15 : 7;
-    for (;;) {
-      const header = readLittleEndian(source, at, 4, length);
-      at += 4;
-      if (header === 0) break;
-      const size = header % UNCOMPRESSED_BLOCK;
-      if (size > length - at) throw new MalformedBytesError("A block is truncated");
-      if (header >= UNCOMPRESSED_BLOCK) output.literal(source, at, size, length);
-      else decodeBlock(source, at, at + size, output);
-      at += flags & HAS_BLOCK_CHECKSUMS ? size + 4 : size;
-    }
-    if (flags & HAS_CONTENT_CHECKSUM) at += 4;
+/** The largest block, by the byte that follows the flags. */
+const BLOCK_BYTES_MAX = new Map([4, 5, 6, 7].map((code) => [code << 4, 256 << (2 * code)]));
+
+/** Decodes exactly one frame, and verifies its checksums and sizes. */
+export const decodeStandardLz4: StrictDecoder = ({ exports, heap }, start, end, capacity) => {
+  if (end - start < 7 || heap.readUInt32LE(start) !== FRAME_MAGIC) return REFUSED;
+  const flags = heap.readUInt8(start + 4);
+  const blockBytesMax = BLOCK_BYTES_MAX.get(heap.readUInt8(start + 5));
+  if ((flags & ~OPTIONAL_FLAGS) !== REQUIRED_FLAGS || blockBytesMax === undefined) return REFUSED;
+  const descriptorBytes = flags & HAS_CONTENT_SIZE ? 10 : 2;
+  const checksumBytes = flags & HAS_BLOCK_CHECKSUMS ? 4 : 0;
+  const endMarkAt = end - (flags & HAS_CONTENT_CHECKSUM ? 8 : 4);
+  let at = start + 4 + descriptorBytes + 1;
+  if (at > endMarkAt || heap.readUInt32LE(endMarkAt) !== 0) return REFUSED;
+  if (heap[at - 1] !== ((exports.xxh32(start + 4, descriptorBytes) >>> 8) & 255)) return REFUSED;
+
+  let written = 0;
+  while (at < endMarkAt) {
+    const header = heap.readUInt32LE(at);
+    const [blockAt, size] = [at + 4, header % UNCOMPRESSED_BLOCK];
+    at = blockAt + size + checksumBytes;
+    if (size > blockBytesMax || at > endMarkAt) return REFUSED;
+    if (checksumBytes > 0 && heap.readInt32LE(at - 4) !== exports.xxh32(blockAt, size))
+      return REFUSED;
+    const room = Math.min(blockBytesMax, capacity - written);
+    let added = REFUSED;
+    if (header < UNCOMPRESSED_BLOCK)
+      added = exports.decodeLz4Block(blockAt, size, end + written, room);
+    else if (size <= room) added = heap.copy(heap, end + written, blockAt, blockAt + size);
+    // Some decoders take an empty block for the end of the frame.
+    if (added <= 0) return REFUSED;
+    written += added;
   }
-}
-
-function decodeBlock(source: Uint8Array, start: number, end: number, output: Lz77Output): void {
-  let at = start;
-  const lengthFrom = (first: number): number => {
-    let length = first;
-    for (let more = first === LENGTH_CONTINUES; more; at += 1) {
-      const byte = readLittleEndian(source, at, 1, end);
-      length += byte;
-      more = byte === 255;
-    }
-    return length;
-  };
-  while (at < end) {
-    const token = source[at++]!;
-    const literalLength = lengthFrom(token >>> 4);
-    output.literal(source, at, literalLength, end);
-    at += literalLength;
-    // The last sequence has no match.
-    if (at === end) return;
-    const distance = readLittleEndian(source, at, 2, end);
-    at += 2;
-    output.match(distance, MATCH_BYTES_MIN + lengthFrom(token & 15));
-  }
-}
+  if (flags & HAS_CONTENT_SIZE && heap.readBigUInt64LE(start + 6) !== BigInt(written))
+    return REFUSED;
+  if (flags & HAS_CONTENT_CHECKSUM && heap.readInt32LE(end - 4) !== exports.xxh32(end, written))
+    return REFUSED;
+  return written;
+};

@@ -1,54 +1,23 @@
-// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
-import { MalformedBytesError, readVarint, type Varint, viewOf } from "../../base/bytes.ts";
-import { type Lz77Output, readLittleEndian } from "./lz77.ts";
+import { REFUSED, type StrictDecoder } from "./codec-module.ts";
 
-/** Begins the framing of snappy-java, and is followed by two version numbers of four bytes. */
-const XERIAL_MAGIC = [0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0x00];
-const XERIAL_HEADER_BYTES = 16;
+/** Begins the framing of snappy-java: eight magic bytes, its version, and the oldest version that can read it. */
+export const XERIAL_HEADER = Buffer.from("\x82SNAPPY\0\0\0\0\x01\0\0\0\x01", "latin1");
 
-const LITERAL = 0;
-const NEAR_MATCH = 1;
-/** The length of a literal from this value on is the number of bytes that hold the real length, plus 59. */
-const LONG_LITERAL = 60;
-
-/** Decodes one raw block, or blocks with the lengths of snappy-java before them. @throws MalformedBytesError */
-export function decodeSnappy(source: Uint8Array, output: Lz77Output): void {
-  if (!XERIAL_MAGIC.every((byte, at) => source[at] === byte)) {
-    decodeBlock(source, 0, source.length, output);
-    return;
+/** Decodes one raw block, or independent blocks in the framing of snappy-java. */
+export const decodeStandardSnappy: StrictDecoder = ({ exports, heap }, start, end, capacity) => {
+  let at = start + XERIAL_HEADER.length;
+  // With other versions, the header is refused as a raw block, because that would begin with a match.
+  if (at > end || XERIAL_HEADER.compare(heap, start, at) !== 0)
+    return exports.decodeSnappyBlock(start, end - start, end, capacity);
+  let written = 0;
+  while (at < end) {
+    if (at + 4 > end) return REFUSED;
+    const [blockAt, size] = [at + 4, heap.readUInt32BE(at)];
+    at = blockAt + size;
+    if (at > end) return REFUSED;
+    const added = exports.decodeSnappyBlock(blockAt, size, end + written, capacity - written);
+    if (added <= 0) return REFUSED;
+    written += added;
   }
-  const view = viewOf(source);
-  for (let at = XERIAL_HEADER_BYTES; at < source.length; ) {
-    const start = at + 4;
-    at = start + (start > source.length ? 0 : view.getUint32(at));
-    if (at > source.length) throw new MalformedBytesError("A block is truncated");
-    decodeBlock(source, start, at, output);
-  }
-}
-
-function decodeBlock(source: Uint8Array, start: number, end: number, output: Lz77Output): void {
-  const declared: Varint = { value: 0, next: -1 };
-  readVarint(source, start, declared);
-  if (declared.next < 0 || declared.next > end)
-    throw new MalformedBytesError("A block has no length");
-  const expectedSize = output.size + declared.value;
-  for (let at = declared.next; at < end; ) {
-    const tag = source[at++]!;
-    const [kind, upper] = [tag & 3, tag >>> 2];
-    if (kind === LITERAL) {
-      const size = Math.max(0, upper - LONG_LITERAL + 1);
-      const length = 1 + (size === 0 ? upper : readLittleEndian(source, at, size, end));
-      output.literal(source, at + size, length, end);
-      at += size + length;
-    } else if (kind === NEAR_MATCH) {
-      output.match(((tag >>> 5) << 8) | readLittleEndian(source, at, 1, end), 4 + (upper & 7));
-      at += 1;
-    } else {
-      const size = 2 * (kind - 1);
-      output.match(readLittleEndian(source, at, size, end), 1 + upper);
-      at += size;
-    }
-  }
-  if (output.size !== expectedSize)
-    throw new MalformedBytesError("A block does not have the length that it declares");
-}
+  return written;
+};

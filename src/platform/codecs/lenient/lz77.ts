@@ -1,6 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
-import { MalformedBytesError } from "../../base/bytes.ts";
-import { copyBytes } from "../copy-bytes.ts";
+import { MalformedBytesError } from "../../../base/bytes.ts";
+import { copyBytes } from "../../copy-bytes.ts";
 
 /** Up to this length a loop is faster than a call of the runtime. */
 const LOOP_BYTES_MAX = 32;

@@ -1,0 +1,68 @@
+import { promisify } from "node:util";
+import {
+  gunzip,
+  gunzipSync,
+  inflateRaw,
+  inflateRawSync,
+  zstdDecompress,
+  zstdDecompressSync,
+} from "node:zlib";
+import { platformCode } from "../../base/errors.ts";
+import { KIB, MIB } from "../../base/units.ts";
+
+const FORMATS = {
+  deflate: { now: inflateRawSync, later: promisify(inflateRaw) },
+  gzip: { now: gunzipSync, later: promisify(gunzip) },
+  zstd: { now: zstdDecompressSync, later: promisify(zstdDecompress) },
+};
+
+/** The formats that the runtimes decode. */
+export type ZlibFormat = keyof typeof FORMATS;
+
+export interface Inflated {
+  readonly bytes: Uint8Array;
+  /** The bytes of the input that the decoder has read. */
+  readonly readBytes: number;
+}
+
+/** @returns undefined if the result would exceed `bytesMax` @throws {Error} if the input is malformed */
+export function inflate(
+  format: ZlibFormat,
+  bytes: Uint8Array,
+  bytesMax: number,
+  expectedBytes: number,
+): Inflated | undefined {
+  try {
+    return resultOf(FORMATS[format].now(bytes, optionsFor(bytesMax, expectedBytes)));
+  } catch (thrown) {
+    return ignoreLimit(thrown);
+  }
+}
+
+/** As {@link inflate}, on the thread pool. */
+export function inflateInBackground(
+  format: ZlibFormat,
+  bytes: Uint8Array,
+  bytesMax: number,
+  expectedBytes: number,
+): Promise<Inflated | undefined> {
+  // Each chunk costs a round trip to the thread pool, and a small input can have a large output.
+  const options = optionsFor(bytesMax, Math.max(expectedBytes, 512 * KIB));
+  return FORMATS[format].later(bytes, options).then(resultOf, ignoreLimit);
+}
+
+function optionsFor(bytesMax: number, expectedBytes: number) {
+  // The runtime allocates another chunk when one is full.
+  const chunkSize = Math.max(KIB, Math.min(bytesMax, expectedBytes, MIB) + 1);
+  return { maxOutputLength: bytesMax, chunkSize, info: true };
+}
+
+/** The declarations of `node:zlib` ignore the option `info`. */
+function resultOf(result: unknown): Inflated {
+  const { buffer, engine } = result as { buffer: Buffer; engine: { bytesWritten: number } };
+  return { bytes: buffer, readBytes: engine.bytesWritten };
+}
+
+function ignoreLimit(thrown: unknown): undefined {
+  if (platformCode(thrown) !== "ERR_BUFFER_TOO_LARGE") throw thrown;
+}
