@@ -98,6 +98,14 @@ export const ADDED_CHECKS: readonly Edit[] = [
     count: 1,
     code: "$& if (hbSize < 4) return ERROR(corruption_detected);",
   },
+  // Go's decoder also needs the stream of Huffman weights to end between two symbols.
+  {
+    file: `${ZSTD}/common/fse_decompress.c`,
+    pattern: /^ {8}\*op\+\+ = FSE_GETSYMBOL\(&state[12]\);/gm,
+    count: 2,
+    code: `{ unsigned before = bitD.bitsConsumed, all = 8 * sizeof bitD.bitContainer; $&
+      if (before < all && bitD.bitsConsumed > all) return ERROR(corruption_detected); }`,
+  },
 ];
 
 /** libzstd reads as many bits at once as a pointer has, which is 32 here, although WebAssembly has 64-bit integers. */

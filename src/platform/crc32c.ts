@@ -1,12 +1,26 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
+import { type CrcAddon, loadCrcAddon } from "./crc32c-addon.ts";
+
+/** For fewer bytes, a call of the addon costs more than it saves. */
+const ADDON_BYTES_MIN = 1_024;
+
 /** The Castagnoli polynomial, with the highest power in the lowest bit. */
 const POLYNOMIAL = 0x82f63b78;
 
 /** Sixteen tables of 256 entries. Table `n` has the effect of a byte that `n` bytes follow. */
 const TABLES = makeTables();
 
-/** CRC-32C of `bytes[start, end)`, unsigned. No runtime provides it. It takes 16 bytes in each step. */
+let loaded: { readonly addon: CrcAddon | undefined } | undefined;
+
+/** CRC-32C of `bytes[start, end)`, unsigned. No runtime provides it. */
 export function crc32c(bytes: Uint8Array, start: number, end: number): number {
+  if (end - start < ADDON_BYTES_MIN) return crc32cByTables(bytes, start, end);
+  loaded ??= { addon: loadCrcAddon() };
+  return loaded.addon?.crc32c(bytes.subarray(start, end)) ?? crc32cByTables(bytes, start, end);
+}
+
+/** As {@link crc32c}, without native code. It takes 16 bytes in each step. */
+export function crc32cByTables(bytes: Uint8Array, start: number, end: number): number {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   let crc = -1;
   let at = start;

@@ -3,10 +3,12 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
-import { readdirSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { skipWithout } from "../clients/support/test-client.ts";
+import { batchOf, produce } from "../kafka/support/batches.ts";
+import { WireClient } from "../kafka/support/wire-client.ts";
 import { Collector } from "../observability/collector.ts";
 import {
   EXECUTABLE,
@@ -44,6 +46,25 @@ test("serves from an empty folder elsewhere, whatever lies in it", async () => {
     assert.equal(statSync(join(cwd, "data")).mode & 0o777, 0o700);
   } finally {
     removeFolder(cwd);
+  }
+});
+
+test("loads its addon without leaving a file, and serves without it if it cannot write one", async (t) => {
+  for (const canWrite of [true, false]) {
+    const TMPDIR = join(dir, `temporary-${canWrite}`);
+    if (canWrite) mkdirSync(TMPDIR);
+    const server = await ServerProcess.start(join(dir, "addon"), { env: { TMPDIR } });
+    t.after(() => server.kill());
+    const client = await WireClient.connect(server.address);
+    assert.equal((await produce(client, "default", batchOf(["x".repeat(5_000)]))).errorCode, 0);
+    client.socket.destroy();
+    if (canWrite) assert.deepEqual(readdirSync(TMPDIR), []);
+    if (process.platform === "linux")
+      assert.equal(
+        readFileSync(`/proc/${server.pid}/maps`, "utf8").includes("crc32.node"),
+        canWrite,
+      );
+    assert.equal(await server.stop(), 0, server.errors);
   }
 });
 

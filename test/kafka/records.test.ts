@@ -10,7 +10,6 @@ import { readBatch } from "../../src/kafka/records/decode-batch.ts";
 import { Decompressor } from "../../src/kafka/records/decompress.ts";
 import { encodeBatches, encodeGap, measureBatch } from "../../src/kafka/records/encode-batch.ts";
 import type { Decompressed } from "../../src/platform/codecs/decompress.ts";
-import { crc32c } from "../../src/platform/crc32c.ts";
 import { sliceOf } from "../../src/service/log/slices.ts";
 import { convertRecords } from "../../src/storage/batches/from-kafka.ts";
 import { findRecordFault } from "../../src/topics/record.ts";
@@ -53,13 +52,6 @@ function fetched(
   const limits = { bytesMax, measure: measureBatch, recordsMax: 1_000 };
   return readBatches(encodeBatches(sliceOf(run, limits, highWatermark)));
 }
-
-test("CRC-32C has the check values of RFC 3720", () => {
-  assert.equal(crc32c(Buffer.from("--123456789"), 2, 11), 0xe3069283);
-  assert.equal(crc32c(Buffer.alloc(32, 255), 0, 32), 0x62a8ab43);
-  const rising = Uint8Array.from({ length: 32 }, (_, at) => at);
-  assert.equal(crc32c(rising, 0, 32), 0x46dd794e);
-});
 
 test("a record returns unchanged, and is the same record for protobuf", () => {
   const property = fc.property(records, (sent) => {

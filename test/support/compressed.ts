@@ -17,7 +17,7 @@ export function little(value: number, size: number): Buffer {
   return bytes.subarray(0, size);
 }
 
-/** The frames of real clients in `platform/codecs.test.ts` verify this hash. */
+/** The frames of real clients in `clients/kafka/steps.ts` verify this hash. */
 function xxh32(bytes: Uint8Array): Buffer {
   const { decoderAt, exports, heap } = codecModule();
   heap.set(bytes, decoderAt);

@@ -27,6 +27,8 @@ export interface SeenBatch {
   readonly producerId: bigint;
   readonly firstSequence: number;
   readonly recordCount: number;
+  /** What follows the header. */
+  readonly body: Buffer;
 }
 
 export class Relays {
@@ -122,6 +124,7 @@ function lastBatchOf({ version, bytes }: SeenRequest): SeenBatch {
       producerId: bytes.readBigInt64BE(start + 43),
       firstSequence: bytes.readInt32BE(start + 53),
       recordCount: bytes.readInt32BE(start + 57),
+      body: bytes.subarray(start + BATCH_HEADER_BYTES, end),
     };
   }
   throw new Error(`A Produce request of version ${version} has no record batch`);

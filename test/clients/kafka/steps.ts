@@ -6,6 +6,7 @@ import {
   Partitioning,
   type TopicSettingsSchema,
 } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { decompress } from "../../../src/platform/codecs/decompress.ts";
 import type { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -184,6 +185,10 @@ async function produceCompressed(session: Session, servers: Servers, codec: Code
     servers.relays.batches(session.name).map((batch) => CODECS[batch.codec - 1]),
   );
   assert.deepEqual([...used], [codec]);
+  for (const { body } of servers.relays.batches(session.name)) {
+    const output = decompress(codec, body, { bytesMax: 1 << 20 });
+    assert.ok(output?.isStandard, `The batch is not standard: ${body.toString("hex", 0, 20)}...`);
+  }
 }
 
 async function retryLostResponse(session: Session, servers: Servers): Promise<void> {
