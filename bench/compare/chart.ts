@@ -36,24 +36,52 @@ text { font: 13px system-ui, -apple-system, "Segoe UI", Helvetica, Arial, sans-s
 </style>`;
 
 export function chartOf(results: Results): string {
-  const panels = PANELS.map(([workload, title]) => ({ title, bars: barsOf(results, workload) }));
-  const barCountMax = Math.max(...panels.map(({ bars }) => bars.length));
-  const panelHeight = (barCountMax + 2) * LINE_HEIGHT;
-  const width = COLUMNS * PANEL_WIDTH + 2 * MARGIN;
-  const height = HEADER_HEIGHT + Math.ceil(panels.length / COLUMNS) * panelHeight;
+  const panels = PANELS.map(([workload, title]) => ({
+    title,
+    bars: barsOf(results, workload, "recordsPerSecond"),
+  }));
   const heading =
     "Records per second (more is better). Appends are synced to disk before the response.";
+  return drawChart([{ heading, panels }], LABEL_WIDTH);
+}
+
+/** Panels that share a heading. */
+interface Group {
+  readonly heading: string;
+  readonly note?: string;
+  readonly panels: readonly { readonly title: string; readonly bars: readonly Bar[] }[];
+}
+
+/** Draws the groups below each other. */
+export function drawChart(groups: readonly Group[], labelWidth: number): string {
+  const width = COLUMNS * PANEL_WIDTH + 2 * MARGIN;
+  const body: string[] = [];
+  let height = 0;
+  for (const { heading, note, panels } of groups) {
+    body.push(`<text class="heading" x="${MARGIN}" y="${height + 32}">${heading}</text>`);
+    height += HEADER_HEIGHT;
+    if (note !== undefined) {
+      body.push(`<text x="${MARGIN}" y="${height}">${note}</text>`);
+      height += LINE_HEIGHT;
+    }
+    const panelHeight = (Math.max(...panels.map(({ bars }) => bars.length)) + 2) * LINE_HEIGHT;
+    for (const [at, { title, bars }] of panels.entries()) {
+      const x = MARGIN + (at % COLUMNS) * PANEL_WIDTH;
+      const y = height + Math.floor(at / COLUMNS) * panelHeight;
+      body.push(
+        `<g transform="translate(${x} ${y})">`,
+        ...drawPanel(title, bars, labelWidth),
+        "</g>",
+      );
+    }
+    height += Math.ceil(panels.length / COLUMNS) * panelHeight;
+  }
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" role="img">`,
-    `<title>${heading}</title>`,
+    `<title>${groups.map(({ heading }) => heading).join(". ")}</title>`,
     STYLE,
     `<rect class="page" x="0.5" y="0.5" width="${width - 1}" height="${height - 1}" rx="6"/>`,
-    `<text class="heading" x="${MARGIN}" y="32">${heading}</text>`,
-    ...panels.flatMap(({ title, bars }, at) => {
-      const x = MARGIN + (at % COLUMNS) * PANEL_WIDTH;
-      const y = HEADER_HEIGHT + Math.floor(at / COLUMNS) * panelHeight;
-      return [`<g transform="translate(${x} ${y})">`, ...drawPanel(title, bars), "</g>"];
-    }),
+    ...body,
     "</svg>\n",
   ].join("\n");
 }
@@ -63,15 +91,15 @@ interface Bar {
   readonly value: number;
 }
 
-function barsOf(results: Results, workload: string): Bar[] {
+export function barsOf(results: Results, workload: string, figure: string): Bar[] {
   return results.run.systems.flatMap(({ name, title }) => {
-    const rounds = roundsOf(results, workload, name, "recordsPerSecond");
+    const rounds = roundsOf(results, workload, name, figure);
     return rounds.length === 0 ? [] : { title, value: median(rounds) };
   });
 }
 
 /** Each panel has its own linear scale, which starts at zero. */
-function drawPanel(title: string, bars: readonly Bar[]): string[] {
+function drawPanel(title: string, bars: readonly Bar[], labelWidth: number): string[] {
   const valueMax = Math.max(...bars.map(({ value }) => value));
   return [
     `<text class="title" y="14">${title}</text>`,
@@ -81,8 +109,8 @@ function drawPanel(title: string, bars: readonly Bar[]): string[] {
       const kind = title.startsWith("proglog") ? "own" : "other";
       return [
         `<text y="${y + 12}">${title}</text>`,
-        `<rect class="${kind}" x="${LABEL_WIDTH}" y="${y}" width="${width}" height="16"/>`,
-        `<text x="${LABEL_WIDTH + width + 6}" y="${y + 12}">${formatNumber(value)}</text>`,
+        `<rect class="${kind}" x="${labelWidth}" y="${y}" width="${width}" height="16"/>`,
+        `<text x="${labelWidth + width + 6}" y="${y + 12}">${formatNumber(value)}</text>`,
       ];
     }),
   ];

@@ -7,7 +7,8 @@ import type { Sample } from "./results.ts";
 import { reserveAddresses, ServerProcess } from "./server-process.ts";
 import type { Addresses, InstalledSystem } from "./systems.ts";
 
-const READY_MS_MAX = 90_000;
+/** Three JVMs can take minutes to start on a busy machine. */
+const READY_MS_MAX = 240_000;
 const RETRY_MS = 250;
 
 export interface DeploymentOptions {

@@ -7,7 +7,7 @@ import { Comparison } from "./comparison.ts";
 import { buildGenerator } from "./generator.ts";
 import { measureIdle } from "./idle.ts";
 import { runTool } from "./install.ts";
-import { publishedFiles, RESULTS_PATH } from "./publish.ts";
+import { publishedFiles, RESULTS_PATH, writeFiles } from "./publish.ts";
 import { measureCopy, measureFailover, measureRestart } from "./recovery.ts";
 import { BASELINE, decodeResults, encodeResults, type Results } from "./results.ts";
 import { checkMachine, select, settingsOf } from "./setup.ts";
@@ -123,10 +123,7 @@ async function measure(options: Options): Promise<void> {
 }
 
 function publish(results: Results): void {
-  for (const [path, content] of publishedFiles(results)) {
-    writeFileSync(path, content);
-    process.stderr.write(`Wrote ${path}\n`);
-  }
+  writeFiles(publishedFiles(results));
 }
 
 try {

@@ -6,7 +6,7 @@ import { duration, type Flags } from "../compare/generator.ts";
 import type { Sample } from "../compare/results.ts";
 import { configureKafka, KAFKA, type System } from "../compare/systems.ts";
 import { median } from "../rpc/rounds.ts";
-import { bytesIn, journalMbOf, partitionDirsOf, peakMbOf } from "./footprint.ts";
+import { bytesIn, journalMbOf, peakMbOf, watchNewPartitions } from "./footprint.ts";
 import type { Stage } from "./stage.ts";
 
 export const CLIENT = "kafka/client";
@@ -137,8 +137,7 @@ async function withTopic(
   topicCount += 1;
   const topic = `orders-${topicCount}`;
   const run = (flags: Flags) => deployment.run(CLIENT, { topic, ...flags });
-  const otherDirs = new Set(partitionDirsOf(deployment));
-  const ownDirs = () => partitionDirsOf(deployment).filter((dir) => !otherDirs.has(dir));
+  const ownDirs = watchNewPartitions(deployment);
   await run({ mode: "create", "compression-type": compressionType });
   const sample = await body({
     run,

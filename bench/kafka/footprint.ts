@@ -9,8 +9,14 @@ export function peakMbOf({ pids }: Deployment): number {
   return Math.max(...pids.map((pid) => memoryBytesOf(pid, "VmHWM"))) / 1e6;
 }
 
+/** @returns a function that lists the directories of the partitions that were created after this call */
+export function watchNewPartitions(deployment: Deployment): () => string[] {
+  const old = new Set(partitionDirsOf(deployment));
+  return () => partitionDirsOf(deployment).filter((dir) => !old.has(dir));
+}
+
 /** The directories of all partitions on all servers, including those that are being deleted. */
-export function partitionDirsOf(deployment: Deployment): string[] {
+function partitionDirsOf(deployment: Deployment): string[] {
   const parents = dirsOf(deployment, deployment.system.name === "kafka" ? "logs" : "data/topics");
   return parents
     .flatMap((parent) => readdirSync(parent, { withFileTypes: true }))

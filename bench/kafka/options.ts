@@ -12,18 +12,23 @@ take turns, and proglog always syncs before it responds. There are two parts:
   synced     One broker syncs every request. Kafka's performance tools and franz-go use one
              partition. It takes about 4 minutes.
 
-  --parts LIST        default: both, or the part whose own options are given
+A run of all workloads on an executable also rewrites docs/reference/benchmarks.md, the README's
+figures, the chart and the results in bench/kafka, unless it has --quick, --rate, --reads or
+--compression-type.
+
+  --parts LIST        default: both, or the part that --servers, --codecs or --run applies to
   --systems LIST      default proglog,kafka
   --baseline FILE     add another proglog executable as a system, which is not published
   --executable FILE   measure this executable instead of building one
   --sources           run proglog from the sources on Bun instead of building it
   --profile DIR       like --sources, and write a CPU profile of each server into DIR
   --rounds N          turns per system and workload (default 3)
-  --seconds N         time for which a turn produces at full speed, at most 30 (default 3; synced 2)
+  --seconds N         time for which a turn produces at full speed, at most 30 (default 2)
   --quick             one short round with little or no warm-up, to check that everything works
   --peers-dir DIR     where Kafka is installed (default dist/peers)
   --results-dir DIR   where results are saved after each workload (default dist/kafka-bench)
   --continue          keep the saved results, and measure only the workloads that they lack
+  --from DIR          rewrite the published files from the results in DIR, without measuring
 
 Options of the part defaults:
   --servers LIST      default 1,3
@@ -40,16 +45,8 @@ Options of the part synced:
 `;
 
 const TEXT = { type: "string" } as const;
-const DEFAULTS_OPTIONS = {
-  servers: TEXT,
-  codecs: TEXT,
-  "warm-up": TEXT,
-  rate: TEXT,
-  reads: TEXT,
-  "compression-type": TEXT,
-};
 
-export const PARTS = ["defaults", "synced"] as const;
+const PARTS = ["defaults", "synced"] as const;
 export type PartName = (typeof PARTS)[number];
 
 export function parseOptions() {
@@ -67,8 +64,14 @@ export function parseOptions() {
       "peers-dir": { type: "string", default: "dist/peers" },
       "results-dir": { type: "string", default: "dist/kafka-bench" },
       continue: { type: "boolean", default: false },
-      ...DEFAULTS_OPTIONS,
+      servers: TEXT,
+      codecs: TEXT,
+      "warm-up": TEXT,
+      rate: TEXT,
+      reads: TEXT,
+      "compression-type": TEXT,
       run: TEXT,
+      from: TEXT,
       help: { type: "boolean", short: "h", default: false },
     },
   });
@@ -86,11 +89,18 @@ export function choose<Item>(kind: string, list: string | undefined, all: readon
 }
 
 export function partsOf(options: Options): PartName[] {
-  const own = { defaults: Object.keys(DEFAULTS_OPTIONS), synced: ["run"] };
+  const own = { defaults: ["servers", "codecs"], synced: ["run"] };
   const implied = PARTS.filter((part) => own[part].some((name) => name in options));
   return options.parts === undefined && implied.length > 0
     ? implied
     : choose("part", options.parts, PARTS);
+}
+
+/** Whether the run measures what the published pages describe. */
+export function isPublished(options: Options): boolean {
+  const selections = ["parts", "systems", "servers", "codecs", "run"];
+  const variations = ["sources", "profile", "rate", "reads", "compression-type"];
+  return !options.quick && ![...selections, ...variations].some((name) => name in options);
 }
 
 export function defaultsOptionsOf(options: Options): DefaultsOptions {

@@ -1,9 +1,10 @@
 /** Measures Kafka's clients against proglog and against Kafka. docs/reference/benchmarks.md describes the method. */
 import { mkdirSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { resolve } from "node:path";
 import { Comparison, type Settings } from "../compare/comparison.ts";
 import { buildGenerator } from "../compare/generator.ts";
 import { describeProglog, installKafka, type Program, runTool } from "../compare/install.ts";
+import { writeFiles } from "../compare/publish.ts";
 import { BASELINE, formatNumber, type Results, type Run } from "../compare/results.ts";
 import { checkMachine, settingsOf } from "../compare/setup.ts";
 import { KAFKA, proglogSystem, type System } from "../compare/systems.ts";
@@ -12,12 +13,14 @@ import { CLIENT, defaultsStage, KAFKA_DEFAULTS, SERVER_COUNTS } from "./defaults
 import {
   choose,
   defaultsOptionsOf,
+  isPublished,
   type Options,
   type PartName,
   parseOptions,
   partsOf,
   USAGE,
 } from "./options.ts";
+import { publishedFiles, readResults, resultsPath } from "./publish.ts";
 import { completedMeasurements, runStage, type Stage } from "./stage.ts";
 import { syncedStage } from "./synced.ts";
 import { allWorkloads } from "./synced-workloads.ts";
@@ -35,7 +38,7 @@ interface Part {
 
 function defaultsPart(options: Options): Part {
   const own = defaultsOptionsOf(options);
-  const settings = settingsOf(options, { rounds: 3, seconds: 3 });
+  const settings = settingsOf(options, { rounds: 3, seconds: 2 });
   const serverCounts = choose("number of servers", options.servers, SERVER_COUNTS);
   return {
     name: "defaults",
@@ -114,7 +117,7 @@ async function measure(options: Options, bench: Bench): Promise<void> {
     const { rounds, seconds } = settings;
     const date = new Date().toISOString().slice(0, 10);
     const run: Run = { date, machine, rounds, seconds, notes, systems: infos };
-    const path = join(options["results-dir"], `${name}.jsonl`);
+    const path = resultsPath(options["results-dir"], name);
     const comparison = new Comparison(bench, systems, settings);
     const { measurements } = comparison;
     if (options.continue) measurements.push(...completedMeasurements(path, run));
@@ -128,11 +131,17 @@ async function measure(options: Options, bench: Bench): Promise<void> {
       [...failures, "To repeat only the failed workloads, add --continue."].join("\n"),
     );
   }
+  if (isPublished(options)) publish(options["results-dir"]);
+}
+
+function publish(dir: string): void {
+  writeFiles(publishedFiles(readResults(dir)));
 }
 
 try {
   const options = parseOptions();
   if (options.help) process.stdout.write(USAGE);
+  else if (options.from !== undefined) publish(options.from);
   else await withBench("kafka", (bench) => measure(options, bench));
 } catch (error) {
   process.stderr.write(`${(error as Error).message}\n`);

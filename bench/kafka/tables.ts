@@ -30,9 +30,44 @@ export const SYNCED_ROWS: readonly Row[] = [
   { workload: `${id}-1024`, label: `${label}, 1 KiB` },
 ]);
 
+/** The codecs that the summary and the chart show. */
+export const HEADLINE_CODECS = ["none", "lz4", "zstd"];
+
 interface Column {
   readonly heading: string;
   readonly cell: (workload: string) => string;
+}
+
+/** The ratios of proglog to both configurations of Kafka. */
+export function summaryOf(defaults: Results, synced: Results): string {
+  const ratio = (results: Results, workload: string, figure: string) =>
+    median(roundsOf(results, workload, "proglog", figure)) /
+    median(roundsOf(results, workload, "kafka", figure));
+  const lines = SERVER_COUNTS.flatMap((count) =>
+    HEADLINE_CODECS.map((codec) => [
+      "Defaults",
+      `${serversLabel(count)}, ${codec === "none" ? "no compression" : codec}`,
+      ...["produce.recordsPerSecond", "consume.recordsPerSecond", "storedPerByte"].map((figure) =>
+        ratio(defaults, workloadOf(count, codec), figure).toFixed(2),
+      ),
+    ]),
+  );
+  const ranges = ["produce", "consume"].map((action) => {
+    const rows = SYNCED_ROWS.filter(({ workload }) => workload.includes(action));
+    return rangeOf(rows.map(({ workload }) => ratio(synced, workload, "recordsPerSecond")));
+  });
+  const table = markdownTable(
+    ["Kafka's configuration", "Workload", "Produce rate", "Consume rate", "Size of topic files"],
+    [...lines, ["Synced", "One server, one partition, no compression", ...ranges, NOT_MEASURED]],
+  );
+  const workloads = DEFAULTS_ROWS.map(({ workload }) => workload);
+  const peak = (system: string) => formatNumber(peakOf(defaults, workloads, system, "peakMb"));
+  return [
+    "Each figure is proglog's value divided by Kafka's:",
+    table,
+    `A server's memory peaked at ${peak("proglog")} MB for proglog, and at ${peak("kafka")} MB for Kafka with its defaults.\n` +
+      `The servers shared one machine with the client: ${defaults.run.machine}.`,
+  ].join("\n\n");
 }
 
 export function defaultsSections(results: Results): Record<string, string> {
@@ -123,13 +158,13 @@ function ratios(results: Results, figure: string): Column[] {
   }));
 }
 
-export function rangeOf(ratios: readonly number[]): string {
+function rangeOf(ratios: readonly number[]): string {
   const ends = [Math.min(...ratios), Math.max(...ratios)].map((ratio) => ratio.toFixed(2));
   return [...new Set(ends)].join(" to ");
 }
 
 /** @returns the highest value in any round of the workloads, or 0 */
-export function peakOf(
+function peakOf(
   results: Results,
   workloads: readonly string[],
   system: string,

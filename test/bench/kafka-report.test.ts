@@ -1,0 +1,77 @@
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { encodeResults, measurementOf, type Results } from "../../bench/compare/results.ts";
+import {
+  publishedFiles,
+  RESULTS_DIR,
+  readResults,
+  resultsPath,
+} from "../../bench/kafka/publish.ts";
+import { completedMeasurements } from "../../bench/kafka/stage.ts";
+import { DEFAULTS_ROWS, type Row, SYNCED_ROWS } from "../../bench/kafka/tables.ts";
+
+// Goal: the comparison with Kafka publishes only complete runs, and attributes each figure to the right configuration.
+// Method: the writers run on recorded and on invented results. Nothing is measured.
+
+/** Kafka's figures are all 100, and those of proglog are given. */
+function invent(rows: readonly Row[], own: Record<string, number>): Results {
+  const other = Object.fromEntries(Object.keys(own).map((figure) => [figure, 100]));
+  const names = ["proglog", "baseline", "kafka"];
+  const systems = names.map((name) => ({ name, title: name, version: "1", configuration: "" }));
+  return {
+    run: { date: "2026-01-01", machine: "A machine", rounds: 1, seconds: 1, systems },
+    measurements: rows.flatMap(({ workload }) =>
+      names.map((name) => measurementOf(workload, name, [name === "proglog" ? own : other])),
+    ),
+  };
+}
+
+const defaults = invent(DEFAULTS_ROWS, {
+  "produce.recordsPerSecond": 50,
+  "consume.recordsPerSecond": 70,
+  "steady.p99Ms": 1,
+  storedPerByte: 110,
+  peakMb: 30,
+});
+const synced = invent(SYNCED_ROWS, { recordsPerSecond: 200, peakMb: 30 });
+const incomplete = { ...defaults, measurements: defaults.measurements.slice(0, -1) };
+const skip = !existsSync(resultsPath(RESULTS_DIR, "defaults")) && "needs a recorded run";
+
+test("the pages and the chart match the recorded comparison with Kafka", { skip }, () => {
+  for (const [path, content] of publishedFiles(readResults(RESULTS_DIR))) {
+    const hint = `${path} is stale: run npm run bench:kafka -- --from ${RESULTS_DIR}`;
+    assert.equal(readFileSync(path, "utf8"), content, hint);
+  }
+});
+
+test("the README has the ratios to both configurations of Kafka, and the chart has no baseline", () => {
+  const files = publishedFiles({ defaults, synced });
+  const readme = files.get("README.md") ?? "";
+  assert.match(readme, /\| Defaults \| Three servers, zstd \| 0\.50 \| 0\.70 \| 1\.10 \|/);
+  assert.match(readme, /\| Synced \|[^|]+\| 2\.00 \| 2\.00 \|/);
+  const chart = files.get("docs/images/kafka-benchmarks.svg") ?? "";
+  assert.match(chart, /its defaults.*>50<.*>70<.*configured to sync.*>200</s);
+  assert.doesNotMatch(chart, /baseline/);
+});
+
+test("a comparison with Kafka that lacks a result is not published", () => {
+  assert.throws(
+    () => publishedFiles({ defaults: incomplete, synced }),
+    /kafka has no result for "Three servers, zstd"/,
+  );
+});
+
+test("a continued run keeps only the workloads that all systems completed with the same options", (t) => {
+  const dir = mkdtempSync(join(tmpdir(), "proglog-bench-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const path = resultsPath(dir, "defaults");
+  writeFileSync(path, encodeResults(incomplete));
+  const run = { ...defaults.run, date: "2026-01-02" };
+  assert.deepEqual(completedMeasurements(path, run), defaults.measurements.slice(0, -3));
+  assert.throws(() => completedMeasurements(path, { ...run, seconds: 2 }), /Cannot continue/);
+});
