@@ -1,6 +1,6 @@
 import { checkFits, U8_MAX, U32_MAX, viewOf, writeU64 } from "../base/bytes.ts";
 import { elementAt } from "../base/errors.ts";
-import { crc32, crc32Range } from "../platform/crc32.ts";
+import { crc32, crc32Range, crc32Shift, SHIFT_BYTES_MAX } from "../platform/crc32.ts";
 import {
   BODY_AT,
   BODY_BYTES,
@@ -85,7 +85,9 @@ export class FrameBuffer {
         continue;
       }
       if (crcFrom < this.#used) crc = crc32Range(this.#bytes, crcFrom, this.#used, crc);
-      crc = crc32(part, crc);
+      const isDerivable = part.length === payloadBytes && payloadBytes <= SHIFT_BYTES_MAX;
+      const known = isDerivable ? entry.crc : undefined;
+      crc = known === undefined ? crc32(part, crc) : (crc32Shift(crc, part.length) ^ known) >>> 0;
       crcFrom = this.#used;
       this.#large.push({ before: this.#used, bytes: part });
       this.#largeBytes += part.length;

@@ -29,6 +29,8 @@ export interface NewEntry {
   readonly kind: number;
   /** Bytes one after the other, as parts that are not joined first. Not changed until `done`. */
   readonly payload: readonly Uint8Array[];
+  /** The CRC-32 of the payload, if the caller knows it. The frame's checksum may then be derived from it. */
+  readonly crc?: number | undefined;
 }
 
 /** One write of a replica: all of it becomes durable, or nothing. In the order of its parts. */

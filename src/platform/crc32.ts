@@ -134,7 +134,7 @@ const X_8 = 0x00800000;
 /** Lengths are taken apart into digits of 4 bits, seven of them. */
 const DIGIT_BITS = 4;
 const DIGIT_VALUES = 1 << DIGIT_BITS;
-const BYTES_MAX = 2 ** 28 - 1;
+export const SHIFT_BYTES_MAX = 2 ** 28 - 1;
 
 /** For each digit at each place: what each byte of a checksum becomes. Made when first needed, 4 KiB each. */
 const tables: (Int32Array | undefined)[] = [];
@@ -178,7 +178,7 @@ function makeTable(place: number, digit: number): Int32Array {
 
 /** x^(8 exponent) modulo the polynomial. */
 function powerOfX8(exponent: number): number {
-  if (exponent > BYTES_MAX) throw new RangeError(`Cannot shift by ${exponent} bytes`);
+  if (exponent > SHIFT_BYTES_MAX) throw new RangeError(`Cannot shift by ${exponent} bytes`);
   let power = ONE;
   let square = X_8;
   for (let rest = exponent; rest > 0; rest >>>= 1) {

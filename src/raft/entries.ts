@@ -76,7 +76,9 @@ export interface LogEntry<B> {
   payloadBytes: number;
   /** Undefined: it is in the journal only. */
   payload: Uint8Array | undefined;
-  /** The pooled buffer of the payload, if it has one. The entry cache holds it, and so does the journal's write. */
+  /** The CRC-32 of the payload, if it is known. */
+  crc?: number | undefined;
+  /** The pooled buffer of the payload, if it has one. The entry cache, the journal's write and messages hold it. */
   buffer?: PooledBuffer | undefined;
   /** The proposals of its commands, if they were made here. */
   batch: B | undefined;

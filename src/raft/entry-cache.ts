@@ -16,7 +16,7 @@ export class EntryCache<B> {
   /** In the order of their indexes. Those before `#head` were dropped. */
   #entries: LogEntry<B>[] = [];
   #head = 0;
-  /** The size of all payloads here. */
+  /** The memory of all payloads here. */
   bytes = 0;
 
   constructor(budget: EntryCacheBudget, bytesMax: number) {
@@ -49,7 +49,7 @@ export class EntryCache<B> {
     const last = this.isEmpty ? undefined : this.#entries.at(-1);
     assert(last === undefined || entry.index === last.index + 1, "The cache of a log has a gap");
     this.#entries.push(entry);
-    this.#count(entry.payload?.length ?? 0);
+    this.#count(heldBytes(entry));
   }
 
   /** Drops `index` and all above it. @returns them */
@@ -59,14 +59,14 @@ export class EntryCache<B> {
       return NOTHING;
     }
     const dropped = this.#entries.splice(this.#head + Math.max(0, index - first.index));
-    for (const { payload } of dropped) this.#count(-(payload?.length ?? 0));
+    for (const entry of dropped) this.#count(-heldBytes(entry));
     return dropped;
   }
 
   /** Drops `index` and all below it. */
   dropThrough(index: number): void {
     for (let entry = this.#entries[this.#head]; entry !== undefined && entry.index <= index; ) {
-      this.#count(-(entry.payload?.length ?? 0));
+      this.#count(-heldBytes(entry));
       // The list keeps its front for a while.
       entry.payload = undefined;
       entry.buffer?.release();
@@ -98,17 +98,22 @@ export class EntryCache<B> {
   /** The payload is durable. Drops it if too much is in memory, and no proposal here waits for it. */
   releasePayload(entry: LogEntry<B>): void {
     if (entry.payload === undefined || entry.batch !== undefined || !this.isOver) return;
-    this.#count(-entry.payload.length);
+    // An entry that was cut while it was being written is not counted any more.
+    if (this.at(entry.index) !== entry) return;
+    this.#count(-heldBytes(entry));
     entry.payload = undefined;
+    entry.buffer?.release();
+    entry.buffer = undefined;
   }
 
   /** Makes it an entry without a command or proposals. */
   clearEntry(entry: LogEntry<B>): void {
-    this.#count(-(entry.payload?.length ?? 0));
+    this.#count(-heldBytes(entry));
     entry.kind = ENTRY_NO_OP;
     entry.batch = undefined;
     entry.payload = EMPTY_BYTES;
     entry.buffer = undefined;
+    entry.crc = undefined;
     entry.payloadBytes = 0;
   }
 
@@ -116,4 +121,9 @@ export class EntryCache<B> {
     this.bytes += bytes;
     this.#budget.bytes += bytes;
   }
+}
+
+/** The memory that an entry's payload keeps in use. */
+function heldBytes({ payload, buffer }: LogEntry<unknown>): number {
+  return payload === undefined ? 0 : (buffer?.capacity ?? payload.length);
 }

@@ -127,8 +127,8 @@ export class RaftLogWriter<B> {
   #hand(write: LogWrite<B>): void {
     write.state = "writing";
     const { snapshot, hardState, mustSync, isUrgent } = write;
-    const entries = write.entries.map(({ index, term, kind, payload }) => {
-      return { index, term, kind, payload: payload === undefined ? [] : [payload] };
+    const entries = write.entries.map(({ index, term, kind, payload, crc }) => {
+      return { index, term, kind, payload: payload === undefined ? [] : [payload], crc };
     });
     const replicaId = this.#replicaId;
     const request = { replicaId, entries, hardState, mustSync, isUrgent, snapshot };

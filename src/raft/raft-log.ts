@@ -1,4 +1,3 @@
-import type { PooledBuffer } from "../base/buffer-pool.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { assert, madeByNewer } from "../base/errors.ts";
 import type { HardState, ReplicaJournal } from "../journal/types.ts";
@@ -20,12 +19,10 @@ import {
 } from "./entries.ts";
 import type { EntryCache } from "./entry-cache.ts";
 import { entryMissing } from "./errors.ts";
+import type { HeldPayload } from "./payloads.ts";
 
 /** An entry that the core has accepted and not yet given its index. */
-export interface AcceptedEntry<B> {
-  readonly payload: Uint8Array;
-  /** See {@link LogEntry.buffer}. */
-  readonly buffer?: PooledBuffer | undefined;
+export interface AcceptedEntry<B> extends HeldPayload {
   readonly batch: B;
   /** It is journalled also while the disk is full. */
   readonly makesRoom: boolean;
@@ -43,7 +40,7 @@ export class RaftLog<B> {
   readonly #journal: ReplicaJournal;
   readonly #replicaId: number;
   /** Payloads of received entries that the core has not accepted yet, by index. */
-  readonly #staged = new Map<number, { readonly term: number; readonly payload: Uint8Array }>();
+  readonly #staged = new Map<number, { readonly term: number; readonly held: HeldPayload }>();
   /**
    * Data of the entries that change the membership, by index, in the journal or being written. They are few, and the
    * core needs them synchronously.
@@ -176,14 +173,24 @@ export class RaftLog<B> {
     return entries.some(({ index, term }) => (this.#staged.get(index)?.term ?? term) !== term);
   }
 
-  /** Keeps the payloads of received entries until the core has accepted or rejected the entries. */
-  stage(entries: readonly CoreEntry[], payloads: readonly Uint8Array[]): void {
+  /**
+   * Keeps the payloads of received entries until the core has accepted or rejected the entries. The buffer of an accepted
+   * one passes to the cache, and the others are never released.
+   */
+  stage(entries: readonly CoreEntry[], payloads: readonly HeldPayload[]): void {
     let at = 0;
     for (const { index, term } of entries) {
-      const payload = payloads[at];
+      const held = payloads[at];
       at += 1;
-      if (payload !== undefined) this.#staged.set(index, { term, payload });
+      if (held !== undefined) this.#staged.set(index, { term, held });
     }
+  }
+
+  #takeStaged({ index, term }: CoreEntry): HeldPayload | undefined {
+    const staged = this.#staged.get(index);
+    if (staged?.term !== term) return undefined;
+    this.#staged.delete(index);
+    return staged.held;
   }
 
   unstage(): void {
@@ -214,12 +221,8 @@ export class RaftLog<B> {
       at += 1;
       const kind = own === undefined ? kindOf(entry) : ENTRY_COMMAND;
       if (kind === undefined) throw madeByNewer(`Raft entry ${index}, of an unknown kind`);
-      let payload: Uint8Array | undefined = data;
-      if (own !== undefined) payload = own.payload;
-      else if (kind === ENTRY_COMMAND) {
-        const staged = this.#staged.get(index);
-        payload = staged?.term === term ? staged.payload : undefined;
-      }
+      const held = kind === ENTRY_COMMAND ? (own ?? this.#takeStaged(entry)) : undefined;
+      const payload = kind === ENTRY_COMMAND ? held?.payload : data;
       assert(payload !== undefined, "The core accepted entry %s without its payload", index);
       if (isConfChange(kind)) this.#confChanges.set(index, data);
       const payloadBytes = payload.length;
@@ -229,7 +232,8 @@ export class RaftLog<B> {
         kind,
         payloadBytes,
         payload,
-        buffer: own?.buffer,
+        crc: held?.crc,
+        buffer: held?.buffer,
         batch: own?.batch,
       };
       this.cache.add(made);

@@ -34,7 +34,7 @@ export const DEFAULT_RAFT_LIMITS = {
   cacheBytesMax: 16 * MIB,
   /** The same for all partitions together. */
   cachesBytesMax: 64 * MIB,
-  /** Applied payloads that one partition keeps for replicas that are a little behind. */
+  /** Applied payloads that a leader keeps for replicas that are a little behind. */
   keptBytesMax: 2 * MIB,
   /** Ticks after which a write that has not ended means that the disk hangs. */
   diskHungTicks: 50,
@@ -117,7 +117,7 @@ export interface RaftNodeOptions {
   readonly transport: RaftTransport;
   readonly journal: ReplicaJournal;
   readonly proposalBudget: ProposalBudget;
-  /** The pool for the payloads of entries that are proposed here; absent: none are pooled. */
+  /** The pool for the payloads of entries; absent: none are pooled. */
   readonly buffers?: BufferPool;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -312,18 +312,19 @@ export class RaftNode implements RaftReceiver {
     from: NodePartition,
     toReplica: number,
     message: CoreMessage,
-    more: Pick<RaftEnvelope, "isQuiesce" | "payloads" | "traceparents">,
+    more: Pick<RaftEnvelope, "isQuiesce" | "payloads" | "sources" | "traceparents">,
   ): boolean {
     const { partitionId, replicaId: fromReplica } = from;
     const nodeId = this.nodeOf(partitionId, toReplica);
     if (nodeId === undefined) return false;
-    const { payloads, isQuiesce = false, traceparents } = more;
+    const { payloads, sources, isQuiesce = false, traceparents } = more;
     const envelope = {
       partitionId,
       fromReplica,
       toReplica,
       message,
       payloads,
+      sources,
       isQuiesce,
       traceparents,
     };

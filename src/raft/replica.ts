@@ -2,6 +2,7 @@ import type { Abortable } from "../base/abortable.ts";
 import type { PooledBuffer } from "../base/buffer-pool.ts";
 import { assert, hasReason, ProglogError, withOutcome } from "../base/errors.ts";
 import type { HardState, ReplicaJournal, StoredEntry } from "../journal/types.ts";
+import { crc32 } from "../platform/crc32.ts";
 import { Applier } from "./applier.ts";
 import {
   type ConfChange,
@@ -49,6 +50,7 @@ import {
 } from "./errors.ts";
 import { bestFollower } from "./leadership.ts";
 import { Lifecycle } from "./lifecycle.ts";
+import { holdReceived } from "./payloads.ts";
 import { type Batch, type ProposalOwner, ProposalQueue } from "./proposals.ts";
 import { Quiescence } from "./quiescence.ts";
 import { type AcceptedEntry, RaftLog } from "./raft-log.ts";
@@ -58,7 +60,7 @@ import type { RaftNode } from "./raft-node.ts";
 import { Reads } from "./reads.ts";
 import { Reconfiguration } from "./reconfiguration.ts";
 import { Rejoining } from "./rejoining.ts";
-import { RaftSender, type SendingReplica } from "./sender.ts";
+import { type Payloads, RaftSender, type SendingReplica } from "./sender.ts";
 import type { InstallingReplica } from "./snapshot-installer.ts";
 import { SnapshotInstaller } from "./snapshot-installer.ts";
 import { SentSnapshots } from "./snapshots.ts";
@@ -305,8 +307,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     let payload: Uint8Array;
     let buffer: PooledBuffer | undefined;
     const allocate = (byteCount: number) => {
-      // A payload that is sent to other replicas never returns to the pool.
-      buffer = this.isSole ? this.#node.options.buffers?.take(byteCount) : undefined;
+      buffer = this.#node.options.buffers?.take(byteCount);
       return buffer?.bytes;
     };
     try {
@@ -322,7 +323,9 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     // Messages that have arrived may have ended this replica's leadership.
     this.#processReady();
     const isAccepted = this.#isAccepted(payload.length);
-    if (isAccepted) this.#accepted.push({ payload, buffer, batch, makesRoom });
+    // One pass over the payload serves the journal and the messages to all followers.
+    const crc = this.isSole ? undefined : crc32(payload);
+    if (isAccepted) this.#accepted.push({ payload, crc, buffer, batch, makesRoom });
     this.#processReady();
     if (!isAccepted) this.#proposals.reject(batch, this.#notLeader());
   }
@@ -465,7 +468,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     return divergence.missingEntries === 0;
   }
 
-  #receiveAppend(fromNode: string, { message, payloads = [], traceparents }: RaftEnvelope): void {
+  #receiveAppend(fromNode: string, envelope: RaftEnvelope): void {
+    const { message, payloads = [], sources, traceparents } = envelope;
     const entries = messageEntries(message);
     this.#checkLeaderEntry(fromNode, message, messageIndex(message), messageLogTerm(message));
     for (const { index, term } of entries) {
@@ -487,7 +491,11 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#step((core) => {
       // Another entry with one of these indexes is staged: the core decides about that one first.
       if (this.#log.hasOtherStaged(entries)) this.#processReady();
-      this.#log.stage(entries, payloads);
+      const held = payloads.map((payload, at) => {
+        const pool = this.#machine.keepsNoView?.(payload) ? this.#node.options.buffers : undefined;
+        return holdReceived(payload, sources?.[at] ?? {}, pool);
+      });
+      this.#log.stage(entries, held);
       const last = entries.at(-1);
       if (traceparents !== undefined && last !== undefined) {
         this.#traces?.received(last.index, traceparents, this.partitionId);
@@ -680,14 +688,15 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   // --- Send ---
 
   /** Called by the sender, with the payloads of the message's entries. @returns false when the message was dropped */
-  send(to: number, message: CoreMessage, payloads: readonly Uint8Array[] | undefined): boolean {
+  send(to: number, message: CoreMessage, carried: Payloads | undefined): boolean {
     const node = this.#node;
     const type = messageType(message);
     if (type !== CoreMessageType.snapshot) {
       const isQuiesce = type === CoreMessageType.heartbeat && this.#quiescence.announces();
       const traceparents =
-        payloads && this.#traces?.sent(to, node.nodeOf(this.partitionId, to) ?? "", message);
-      return node.send(this, to, message, { payloads, isQuiesce, traceparents });
+        carried && this.#traces?.sent(to, node.nodeOf(this.partitionId, to) ?? "", message);
+      const { payloads, sources } = carried ?? {};
+      return node.send(this, to, message, { payloads, sources, isQuiesce, traceparents });
     }
     const beside = this.sentSnapshots.besideOf(message);
     const isSent = node.send(this, to, message, { payloads: beside });
@@ -722,7 +731,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   /** Called once for all entries that were applied together. */
   #onApplied(): void {
     this.#appliedTick = this.#node.tick;
-    const keptBytes = this.isSole ? 0 : this.#node.limits.keptBytesMax;
+    const keptBytes = this.#isLeader && !this.isSole ? this.#node.limits.keptBytesMax : 0;
     this.#log.dropApplied(this.appliedIndex, keptBytes);
     this.#reads.applied(this.appliedIndex);
     this.#node.options.listener.entriesApplied?.();

@@ -17,21 +17,24 @@ import {
 } from "./core-messages.ts";
 import type { EntryCache } from "./entry-cache.ts";
 import { HeldAppends } from "./held-appends.ts";
+import type { PayloadSource } from "./payloads.ts";
 import type { RaftNode, RaftNodeOptions } from "./raft-node.ts";
 
 /** Messages of the largest size that may be in flight to one replica: one travels while the other is journalled. */
 const LARGE_MESSAGES_MAX = 2;
+
+/** The payloads of the entries of a message, as in `RaftEnvelope`. */
+export interface Payloads {
+  readonly payloads: readonly Uint8Array[];
+  readonly sources?: readonly PayloadSource[];
+}
 
 /** The replica whose messages are sent. */
 export interface SendingReplica {
   readonly partitionId: number;
   readonly replicaId: number;
   /** Sends a message, with the payloads of its entries. @returns false when it was dropped */
-  send(
-    toReplica: number,
-    message: CoreMessage,
-    payloads: readonly Uint8Array[] | undefined,
-  ): boolean;
+  send(toReplica: number, message: CoreMessage, payloads: Payloads | undefined): boolean;
   /** Called when a message was dropped: later ones would leave a gap. */
   dropped(toReplica: number): void;
 }
@@ -206,7 +209,7 @@ export class RaftSender {
   }
 
   /** @returns false when there is no room now */
-  #sendFirst(queue: AppendQueue, payloads: readonly Uint8Array[]): boolean {
+  #sendFirst(queue: AppendQueue, payloads: Payloads): boolean {
     const message = queue.first?.message;
     if (message === undefined) return true;
     raiseCommit(message, queue.commit);
@@ -234,10 +237,13 @@ export class RaftSender {
     await this.#node.whenRoom(this.#replica.partitionId, queue.to);
     const next = queue.first;
     if (next === undefined) return;
-    const payloads = this.#fromMemory(next) ?? (await this.#read(next));
+    let read: Payloads | "gone" | undefined;
     // The core may have started again from another entry meanwhile.
     while (!this.#isClosed && queue.first === next) {
-      if (payloads === "gone") this.#drop(queue);
+      // Payloads from the cache are not kept across a wait, during which their buffers may be reused.
+      const payloads = read ?? this.#fromMemory(next);
+      if (payloads === undefined) read = await this.#read(next);
+      else if (payloads === "gone") this.#drop(queue);
       else if (!this.#sendFirst(queue, payloads))
         await this.#node.whenRoom(this.#replica.partitionId, queue.to);
     }
@@ -249,7 +255,8 @@ export class RaftSender {
   }
 
   /** Undefined: some payloads are only in the journal. "gone": there is another entry in their place. */
-  #fromMemory({ message, sizes }: Append): readonly Uint8Array[] | undefined | "gone" {
+  #fromMemory({ message, sizes }: Append): Payloads | undefined | "gone" {
+    const sources: PayloadSource[] = [];
     const payloads: Uint8Array[] = [];
     const first = messageIndex(message) + 1;
     const terms = messageEntryTerms(message);
@@ -258,6 +265,7 @@ export class RaftSender {
       const term = terms[at];
       if (size === 0) {
         payloads.push(EMPTY_BYTES);
+        sources.push({});
         continue;
       }
       const entry = this.#cache.at(first + at);
@@ -265,14 +273,13 @@ export class RaftSender {
         return undefined;
       }
       if (entry?.term !== term || entry.payload?.length !== size) return "gone";
-      // Connections do not report when they have sent a payload.
-      entry.buffer?.detach();
+      sources.push({ crc: entry.crc, buffer: entry.buffer });
       payloads.push(entry.payload);
     }
-    return payloads;
+    return { payloads, sources };
   }
 
-  async #read({ message, sizes }: Append): Promise<readonly Uint8Array[] | "gone"> {
+  async #read({ message, sizes }: Append): Promise<Payloads | "gone"> {
     const { journal } = this.#node.options;
     const { replicaId } = this.#replica;
     const entries = messageEntries(message);
@@ -289,6 +296,6 @@ export class RaftSender {
       if (size > 0 && read.payload.length !== size) return "gone";
       payloads.push(size === 0 ? EMPTY_BYTES : read.payload);
     }
-    return payloads.length === entries.length ? payloads : "gone";
+    return payloads.length === entries.length ? { payloads } : "gone";
   }
 }

@@ -4,6 +4,7 @@ import type { Span } from "../base/environment.ts";
 import type { StoredFrames } from "../storage/frame-run.ts";
 import type { LogExtent } from "../storage/log-types.ts";
 import type { ConfState, CoreMessage } from "./core.ts";
+import type { PayloadSource } from "./payloads.ts";
 
 /** A message from one replica of a partition to another, with the data that is sent beside it. */
 export interface RaftEnvelope {
@@ -13,9 +14,14 @@ export interface RaftEnvelope {
   readonly message: CoreMessage;
   /**
    * For append messages: the payloads of the entries, in order, one each (empty for entries that have none). For
-   * snapshots: the state in pieces, if it is too large for the message. Views; not changed afterwards.
+   * snapshots: the state in pieces, if it is too large for the message.
    */
   readonly payloads?: readonly Uint8Array[] | undefined;
+  /**
+   * One for each payload. A payload with a pooled buffer is valid only until `send` or `receive` returns, unless the
+   * callee retains or detaches that buffer. Other payloads, and the message, stay valid.
+   */
+  readonly sources?: readonly PayloadSource[] | undefined;
   /**
    * Only for heartbeats: the leader quiesces after this one, since no replica is behind and there is no work. A
    * receiver that has applied everything quiesces too, and expects no more heartbeats.
@@ -81,6 +87,11 @@ export interface StateMachine<O, C> {
    *   so the machine must not keep a view of such a payload
    */
   encode(commands: readonly C[], clockUs: number, allocate?: Allocate): Uint8Array;
+  /**
+   * True if the machine keeps no view of this received payload once it is applied, so that its memory may be reused.
+   * The payload may be malformed. Absent: the machine may keep views of all.
+   */
+  keepsNoView?(payload: Uint8Array): boolean;
   /** True for a command that may share an entry with others. */
   canShare(command: C): boolean;
   /**

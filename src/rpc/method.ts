@@ -1,4 +1,5 @@
 import type { DescService, JsonWriteOptions, Registry } from "@bufbuild/protobuf";
+import type { PooledBuffer } from "../base/buffer-pool.ts";
 import type { ProglogError } from "../base/errors.ts";
 import type { LeaderPlace } from "../cluster/cluster-view.ts";
 import { isPublic } from "../service/access/rules.ts";
@@ -178,8 +179,9 @@ export interface DuplexReceiver {
    * Processes a piece of the stream. An error that it throws ends the call.
    * @param messages those that the piece completes, undecoded; may be none
    * @param byteCount bytes of the piece, including envelopes
+   * @param buffer the pooled buffer of the first message, which is released after this call
    */
-  receive(messages: Messages, byteCount: number): void;
+  receive(messages: Messages, byteCount: number, buffer?: PooledBuffer): void;
   /** Called once when the call has ended, on either side. */
   closed(): void;
 }

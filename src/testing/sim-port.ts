@@ -4,6 +4,7 @@ import type { HttpConnection, StreamHandler } from "../http/stream.ts";
 import { crc32 } from "../platform/crc32.ts";
 import type { RaftEnvelope } from "../raft/state-machine.ts";
 import { addLength, SimCalls } from "./sim-calls.ts";
+import { copyEnvelope, deliverEnvelope } from "./sim-envelopes.ts";
 import type { NetworkPort, SimNetwork } from "./sim-network.ts";
 
 /** A peer that was not heard of for so long is taken to be down, in milliseconds. */
@@ -106,13 +107,13 @@ export class SimPort implements NodeNetwork, NetworkPort {
     if (target === undefined) return false;
     const size = envelope.message.length + (envelope.payloads ?? []).reduce(addLength, 0);
     if (envelope.payloads !== undefined && !this.network.takes(this, target, size)) return false;
-    const sent = copyOf(envelope);
+    const sent = copyEnvelope(envelope);
     const self = this.#self();
     const { partitionId, fromReplica, toReplica, message } = envelope;
     return this.network.transit(this, target, {
       bytes: size,
       label: `${partitionId}/${fromReplica}>${toReplica} ${size} ${crc32(message)}`,
-      arrive: () => target.#receive(this, self, nodeId, copyOf(sent)),
+      arrive: () => deliverEnvelope(sent, (got) => target.#receive(this, self, nodeId, got)),
     });
   }
 
@@ -203,13 +204,4 @@ export class SimPort implements NodeNetwork, NetworkPort {
     this.#peers.set(nodeId, made);
     return made;
   }
-}
-
-function copyOf(envelope: RaftEnvelope): RaftEnvelope {
-  const { payloads } = envelope;
-  return {
-    ...envelope,
-    message: envelope.message.slice(),
-    ...(payloads === undefined ? {} : { payloads: payloads.map((payload) => payload.slice()) }),
-  };
 }

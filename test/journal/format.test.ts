@@ -178,3 +178,17 @@ function ofVersion(bytes: Uint8Array, version: number): Uint8Array {
   view.setUint32(HEADER_BYTES - 4, crc32(result.subarray(0, HEADER_BYTES - 4)), true);
   return result;
 }
+
+test("a frame whose checksum is derived from its payload's has the same bytes", () => {
+  const frameOf = (payload: readonly Uint8Array[], crc?: number) => {
+    const frames = new FrameBuffer();
+    frames.addEntry(7, { index: 2, term: 5, kind: 0, payload, crc });
+    const parts: Uint8Array[] = [];
+    frames.collect(parts, HEADER_BYTES, 0);
+    return concat(parts);
+  };
+  for (const sizes of [[0], [4096], [4097], [70_001], [3, 5_000], [5_000, 5_000], [0, 5_000]]) {
+    const payload = sizes.map((length) => Uint8Array.from({ length }, (_, at) => at % 251));
+    assert.deepEqual(frameOf(payload, crc32(concat(payload))), frameOf(payload));
+  }
+});

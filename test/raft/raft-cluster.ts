@@ -8,6 +8,7 @@ import { Replica } from "../../src/raft/replica.ts";
 import type { RaftEnvelope } from "../../src/raft/state-machine.ts";
 import type { PassingCore } from "../../src/testing/passing-core.ts";
 import { SimClock, SimLifeClock, settle } from "../../src/testing/sim-clock.ts";
+import { copyEnvelope, deliverEnvelope } from "../../src/testing/sim-envelopes.ts";
 import { FakeDisk, FakeRaftJournal } from "../support/fake-raft-journal.ts";
 import { seedTestCore } from "../support/raft-core.ts";
 import { coreOfLife } from "./raft-core.ts";
@@ -245,9 +246,10 @@ export class RaftCluster {
     const to = this.members.find((member) => member.nodeId === nodeId);
     if (to === undefined) return false;
     this.sentCount += 1;
-    for (const delayMs of this.route(from, to, copied(envelope))) {
+    const sent = copyEnvelope(envelope);
+    for (const delayMs of this.route(from, to, copyEnvelope(sent))) {
       this.clock.schedule(delayMs, () => {
-        to.node?.receive(from.nodeId, copied(envelope));
+        deliverEnvelope(sent, (got) => to.node?.receive(from.nodeId, got));
       });
     }
     return true;
@@ -257,15 +259,4 @@ export class RaftCluster {
     await this.clock.advance(ms);
     await settle();
   }
-}
-
-/** As bytes cross a network. */
-function copied(envelope: RaftEnvelope): RaftEnvelope {
-  return {
-    ...envelope,
-    message: envelope.message.slice(),
-    ...(envelope.payloads === undefined
-      ? {}
-      : { payloads: envelope.payloads.map((payload) => payload.slice()) }),
-  };
 }

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { poisoningPool } from "../../src/base/buffer-pool.ts";
 import { describePayload } from "../../src/raft/entries.ts";
 import { EntryCache } from "../../src/raft/entry-cache.ts";
 import { RaftLog } from "../../src/raft/raft-log.ts";
@@ -59,6 +60,30 @@ test("payloads leave memory only when there is too much, and nobody waits for th
   assert.equal(cache.bytes, 20);
 });
 
+test("an entry that was cut during its write is not subtracted from the budget twice", () => {
+  const { cache, add, budget } = tailOf(5);
+  const cut = add(1);
+  assert.ok(cut !== undefined);
+  cache.cutFrom(1);
+  add(1);
+  cache.releasePayload(cut);
+  assert.equal(budget.bytes, 10);
+});
+
+test("a pooled payload counts with its whole buffer, which is released once", () => {
+  const { cache, budget } = tailOf(5);
+  const pool = poisoningPool();
+  const buffer = pool.take(33);
+  const payload = buffer?.bytes;
+  const entry = { index: 1, term: 1, kind: 0, payloadBytes: 33, payload, buffer, batch: undefined };
+  cache.add(entry);
+  assert.equal(budget.bytes, 40);
+  cache.releasePayload(entry);
+  assert.equal(pool.freeBytes, 40);
+  cache.dropThrough(1);
+  assert.equal(budget.bytes, 0);
+});
+
 test("applied entries are kept up to a bound, for who is a little behind", () => {
   const { cache, add } = tailOf();
   for (const index of [1, 2, 3, 4, 5]) add(index);
@@ -77,7 +102,7 @@ test("a payload is only given to the entry that it came with", () => {
   const entry = (index: number, term: number) => {
     return { index, term, type: 0, data: describePayload(payload.length) };
   };
-  log.stage([entry(5, 2)], [payload]);
+  log.stage([entry(5, 2)], [{ payload }]);
   assert.ok(log.hasOtherStaged([entry(5, 3)]));
   assert.ok(!log.hasOtherStaged([entry(5, 2), entry(6, 2)]));
   assert.throws(() => log.add([entry(5, 3)], []), /without its payload/);

@@ -42,6 +42,10 @@ export class Recorder implements StateMachine<string, string>, SnapshotStore {
     return pooled ?? bytes;
   }
 
+  keepsNoView(_payload: Uint8Array): boolean {
+    return true;
+  }
+
   canShare(command: string): boolean {
     return command !== command.toUpperCase();
   }

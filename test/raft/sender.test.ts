@@ -69,9 +69,9 @@ function setUp(options: { messageBytesMax?: number; holdMs?: number } = {}) {
   const replica: SendingReplica = {
     partitionId: 1,
     replicaId: 1,
-    send(_to, message, payloads) {
+    send(_to, message, carried) {
       if (!parts.isOpen) return false;
-      const texts = payloads?.map((payload) => new TextDecoder().decode(payload));
+      const texts = carried?.payloads.map((payload) => new TextDecoder().decode(payload));
       messages.push(message);
       const isAppend = messageType(message) === CoreMessageType.append;
       sent.push(isAppend ? `${messageIndex(message) + 1}:${texts?.join("+") ?? ""}` : "other");
@@ -107,15 +107,26 @@ test("payloads that are in memory leave at once", () => {
   assert.deepEqual(sent, ["2:a+bc"]);
 });
 
-test("a pooled payload that was sent stays valid after it has left the cache", () => {
-  const { cache, sender, sent } = setUp();
+test("a pooled payload that leaves the cache while its message waits is read from the journal", async () => {
+  const { cache, sender, sent, parts, store } = setUp();
   const buffer = poisoningPool().take(2);
   const payload = buffer?.bytes;
   payload?.set(bytesOf("ab"));
   cache.add({ index: 2, term: TERM, kind: 0, payloadBytes: 2, payload, buffer, batch: undefined });
+  store(2, "ab");
+  const [first, second] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  parts.isOpen = false;
+  parts.room = first.promise;
   sender.post(append(2, ["ab"]));
+  // Another partition takes the room first.
+  parts.room = second.promise;
+  first.resolve();
+  await settle();
   cache.dropThrough(2);
-  assert.deepEqual([sent, payload], [["2:ab"], bytesOf("ab")]);
+  parts.isOpen = true;
+  second.resolve();
+  await settle();
+  assert.deepEqual(sent, ["2:ab"]);
 });
 
 test("those in the journal are read; later ones wait for them, other messages do not", async () => {

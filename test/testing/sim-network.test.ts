@@ -6,6 +6,7 @@ import { hasReason, ProglogError } from "../../src/base/errors.ts";
 import type { CopyPiece, JoinRequest, PeerHost } from "../../src/cluster/peers/peers.ts";
 import type { RaftEnvelope } from "../../src/raft/state-machine.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
+import { copyEnvelope } from "../../src/testing/sim-envelopes.ts";
 import { GOOD_LINK, type LinkSettings, SimNetwork } from "../../src/testing/sim-network.ts";
 import { SimPort } from "../../src/testing/sim-port.ts";
 import { makeRandom, seedsFromEnv } from "../support/prng.ts";
@@ -43,7 +44,7 @@ class Host implements PeerHost {
   }
 
   receive(from: string, envelope: RaftEnvelope): boolean {
-    this.received.push({ from, envelope });
+    this.received.push({ from, envelope: copyEnvelope(envelope) });
     return true;
   }
 

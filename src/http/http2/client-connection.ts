@@ -292,8 +292,8 @@ export class ClientConnection extends Endpoint<ClientStream> {
   // Called by streams.
 
   /** @returns false when the writer should wait */
-  send(stream: ClientStream, bytes: Uint8Array): boolean {
-    return this.messages.sendData(stream, bytes, undefined);
+  send(stream: ClientStream, bytes: Uint8Array, onSent: (() => void) | undefined): boolean {
+    return this.messages.sendData(stream, bytes, onSent);
   }
 
   endRequest(stream: ClientStream): void {
@@ -450,9 +450,12 @@ export class ClientStream extends StreamState {
     this.#connection.onResumed(this);
   }
 
-  /** Sends a piece of the body, which must not change later. @returns false: wait for {@link whenDrained} */
-  write(bytes: Uint8Array): boolean {
-    return this.isEnded || this.#connection.send(this, bytes);
+  /**
+   * Sends a piece of the body, which must not change before `onSent` is called. That may never happen if the call ends.
+   * @returns false: wait for {@link whenDrained}
+   */
+  write(bytes: Uint8Array, onSent?: () => void): boolean {
+    return this.isEnded || this.#connection.send(this, bytes, onSent);
   }
 
   /** After a `write` that returned false: calls `listener` when everything was sent, or the call is over. */

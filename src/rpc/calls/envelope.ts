@@ -1,3 +1,4 @@
+import type { BufferPool, PooledBuffer } from "../../base/buffer-pool.ts";
 import { concat } from "../../base/bytes.ts";
 import type { ProglogError } from "../../base/errors.ts";
 import { GatheredBytes, type Gathering } from "../../base/gathered-bytes.ts";
@@ -151,6 +152,11 @@ function copiedBytes(messages: readonly Encoded[], isAlone: boolean): number {
 export class EnvelopeReader implements Gathering {
   /** The peer is a server of the cluster: memory for a message is allocated before it has arrived. */
   isTrusted = false;
+  /** Provides that memory. With a pool, call {@link takeBuffer} after each {@link read}. */
+  pool: BufferPool | undefined;
+  /** The pooled buffers of the incomplete message, and of the last one that was completed. */
+  #restBuffer: PooledBuffer | undefined;
+  #completeBuffer: PooledBuffer | undefined;
   readonly #endFlag: number;
   readonly #limit: SizeLimit;
   readonly #compressed: () => ProglogError;
@@ -182,12 +188,27 @@ export class EnvelopeReader implements Gathering {
     let at = 0;
     while (this.#rest.length > 0 && at < chunk.length) {
       const end = Math.min(at + this.#wantedBytes - this.#rest.length, chunk.length);
-      this.#rest.add(chunk.subarray(at, end), this.#wantedBytes, this.isTrusted);
+      this.#gather(chunk.subarray(at, end));
       at = end;
       const error = this.#look(messages);
       if (error !== undefined) return error;
     }
     return this.#split(chunk, at, messages);
+  }
+
+  /** Passes the pooled buffer of the first message of the last {@link read} to the caller. No other message has one. */
+  takeBuffer(): PooledBuffer | undefined {
+    const buffer = this.#completeBuffer;
+    this.#completeBuffer = undefined;
+    return buffer;
+  }
+
+  #gather(piece: Uint8Array): void {
+    if (this.isTrusted && this.#restBuffer === undefined) {
+      this.#restBuffer = this.pool?.take(this.wholeBytes);
+      if (this.#restBuffer !== undefined) this.#rest.moveTo(this.#restBuffer.bytes);
+    }
+    this.#rest.add(piece, this.#wantedBytes, this.isTrusted);
   }
 
   /** The announced size of the incomplete message; 0 when there is none, or its size is not known yet. */
@@ -206,6 +227,7 @@ export class EnvelopeReader implements Gathering {
   /** Drops an incomplete message. */
   drop(): void {
     this.#rest.take();
+    this.#restBuffer = undefined;
     this.#wantedBytes = ENVELOPE_HEADER_BYTES;
   }
 
@@ -221,8 +243,11 @@ export class EnvelopeReader implements Gathering {
       this.#wantedBytes += byteLength;
       if (byteLength > 0) return undefined;
     }
+    if ((flags & this.#endFlag) === 0) {
+      messages.push(bytes.subarray(ENVELOPE_HEADER_BYTES));
+      this.#completeBuffer = this.#restBuffer;
+    }
     this.drop();
-    if ((flags & this.#endFlag) === 0) messages.push(bytes.subarray(ENVELOPE_HEADER_BYTES));
     return undefined;
   }
 
@@ -244,7 +269,7 @@ export class EnvelopeReader implements Gathering {
       at = start + byteLength;
       if ((flags & endFlag) === 0) messages.push(bytes.subarray(start, at));
     }
-    if (at < length) this.#rest.add(bytes.subarray(at), this.#wantedBytes, this.isTrusted);
+    if (at < length) this.#gather(bytes.subarray(at));
     return undefined;
   }
 

@@ -231,6 +231,7 @@ export class DuplexCall extends DirectCall<DuplexMethod> implements BodyReader {
       return;
     }
     this.#isReading = true;
+    this.#reader.pool = this.server.buffers;
     this.stream.read(this);
     this.whenAborted(() => this.fail(this.reason));
   }
@@ -243,7 +244,9 @@ export class DuplexCall extends DirectCall<DuplexMethod> implements BodyReader {
     const messages: Uint8Array[] = [];
     const error = this.#reader.read(bytes, messages);
     try {
-      this.#receiver?.receive(messages, bytes.length);
+      const buffer = this.#reader.takeBuffer();
+      this.#receiver?.receive(messages, bytes.length, buffer);
+      buffer?.release();
     } catch (thrown) {
       this.fail(thrown);
       return;

@@ -103,8 +103,8 @@ export class GrpcStream implements ResponseReader {
   }
 
   /** Sends messages that are in their envelopes already. @returns as {@link send} */
-  write(bytes: Uint8Array): boolean {
-    return this.isOver || this.#http.write(bytes);
+  write(bytes: Uint8Array, onSent?: () => void): boolean {
+    return this.isOver || this.#http.write(bytes, onSent);
   }
 
   end(): void {

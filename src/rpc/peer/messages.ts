@@ -1,4 +1,5 @@
 import { create, type DescMessage, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import {
   checkFits,
   readU32,
@@ -30,6 +31,7 @@ import { crc32 } from "../../platform/crc32.ts";
 import { socketBytes } from "../../platform/runtime.ts";
 import { isCoreMessage } from "../../raft/core-messages.ts";
 import { TRACES_PER_MESSAGE_MAX } from "../../raft/entry-traces.ts";
+import type { PayloadSource } from "../../raft/payloads.ts";
 import type { RaftEnvelope } from "../../raft/state-machine.ts";
 import { ENVELOPE_HEADER_BYTES, writeHeader } from "../calls/envelope.ts";
 import type { Encoded } from "../method.ts";
@@ -55,6 +57,8 @@ const TRACEPARENT_BYTES_MAX = 128;
 /** A message that waits to be sent. */
 export interface Outgoing {
   readonly envelope: RaftEnvelope;
+  /** The pooled buffers of its payloads. */
+  readonly buffers: readonly PooledBuffer[];
   readonly routeBytes: number;
   /** Bytes of the encoded message. */
   readonly byteLength: number;
@@ -80,7 +84,16 @@ export function toOutgoing(envelope: RaftEnvelope): Outgoing {
     if (payload.length >= SPLICED_BYTES_MIN) splicedBytes += payload.length;
   }
   const sizedBytes = fieldBytes(byteLength);
-  return { envelope, routeBytes, byteLength, sizedBytes, copiedBytes: sizedBytes - splicedBytes };
+  const buffers: PooledBuffer[] = [];
+  for (const { buffer } of envelope.sources ?? []) if (buffer !== undefined) buffers.push(buffer);
+  return {
+    envelope,
+    buffers,
+    routeBytes,
+    byteLength,
+    sizedBytes,
+    copiedBytes: sizedBytes - splicedBytes,
+  };
 }
 
 /**
@@ -136,8 +149,8 @@ function writeMessage(writer: PieceWriter, { envelope, routeBytes, byteLength }:
   }
   if (payloads.length === 0) return;
   writer.tag(PEER_RAFT_MESSAGE_PAYLOAD_CRCS_TAG, CRC_BYTES * payloads.length);
-  for (const payload of payloads) {
-    writeU32(room, writer.at, crc32(payload));
+  for (const [at, payload] of payloads.entries()) {
+    writeU32(room, writer.at, envelope.sources?.[at]?.crc ?? crc32(payload));
     writer.at += CRC_BYTES;
   }
   for (const payload of payloads) {
@@ -213,7 +226,7 @@ export interface RequestListener {
 }
 
 /**
- * Reads ControlRequest and PayloadRequest. Returns views, not copies. Each message is checked before it is passed on:
+ * Reads ControlRequest and PayloadRequest. Payloads are views, not copies. Each message is checked before it is passed on:
  * its form, the message of the core, and the CRCs of its payloads.
  */
 export class PeerReader {
@@ -225,8 +238,11 @@ export class PeerReader {
     this.#messagesMax = messagesMax;
   }
 
-  /** @throws MESSAGE_INVALID, after earlier messages were passed on */
-  read(bytes: Uint8Array, listener: RequestListener): void {
+  /**
+   * @param buffer the pooled buffer of `bytes`, which the caller holds during the call
+   * @throws MESSAGE_INVALID, after earlier messages were passed on
+   */
+  read(bytes: Uint8Array, listener: RequestListener, buffer?: PooledBuffer): void {
     const reader = this.#reader;
     reader.open(bytes);
     let messageCount = 0;
@@ -239,7 +255,7 @@ export class PeerReader {
           messageCount += 1;
           if (messageCount > this.#messagesMax) throw malformed("too many messages");
           const end = this.#end(bytes.length);
-          listener.onMessage(this.#message(end));
+          listener.onMessage(this.#message(end, buffer));
           break;
         }
         case PEER_CONTROL_REQUEST_CLOCK_UNIX_US_TAG:
@@ -251,7 +267,7 @@ export class PeerReader {
     }
   }
 
-  #message(end: number): RaftEnvelope {
+  #message(end: number, buffer: PooledBuffer | undefined): RaftEnvelope {
     const reader = this.#reader;
     let route: Route = NO_ROUTE;
     let message: Uint8Array | undefined;
@@ -293,13 +309,17 @@ export class PeerReader {
     if (reader.at > end) throw malformed("a field is longer than its message");
     if (message === undefined || !isCoreMessage(message))
       throw malformed("the Raft message is missing or invalid");
-    checkCrcs(payloads, crcs);
+    const sources = checkedSources(payloads, crcs, buffer);
+    // A replica keeps some messages, such as that of a snapshot.
+    if (buffer !== undefined) message = new Uint8Array(message);
     const { partitionId, fromReplica, toReplica } = route;
     const bare = { partitionId, fromReplica, toReplica, message };
     const envelope: { -readonly [K in keyof RaftEnvelope]: RaftEnvelope[K] } = bare;
     if (traceparents !== undefined) envelope.traceparents = traceparents;
-    if (payloads !== undefined) envelope.payloads = payloads;
-    else if (isQuiesce) envelope.isQuiesce = true;
+    if (payloads !== undefined) {
+      envelope.payloads = payloads;
+      envelope.sources = sources;
+    } else if (isQuiesce) envelope.isQuiesce = true;
     return envelope;
   }
 
@@ -338,18 +358,23 @@ type Route = Pick<RaftEnvelope, "partitionId" | "fromReplica" | "toReplica">;
 
 const NO_ROUTE: Route = { partitionId: 0, fromReplica: 0, toReplica: 0 };
 
-function checkCrcs(payloads: readonly Uint8Array[] = [], crcs: Uint8Array | undefined): void {
+/** @throws MESSAGE_INVALID unless each payload matches its CRC */
+function checkedSources(
+  payloads: readonly Uint8Array[] = [],
+  crcs: Uint8Array | undefined,
+  buffer: PooledBuffer | undefined,
+): PayloadSource[] | undefined {
   if ((crcs?.length ?? 0) !== CRC_BYTES * payloads.length) {
     throw malformed("the number of CRCs does not match the number of payloads");
   }
-  if (crcs === undefined) return;
-  let number = 0;
-  for (const payload of payloads) {
-    if (crc32(payload) !== readU32(crcs, CRC_BYTES * number)) {
+  if (crcs === undefined) return undefined;
+  return payloads.map((payload, number) => {
+    const crc = crc32(payload);
+    if (crc !== readU32(crcs, CRC_BYTES * number)) {
       throw malformed(`payload ${number} does not match its CRC`);
     }
-    number += 1;
-  }
+    return { crc, buffer };
+  });
 }
 
 /** There are thousands of frames, so they are not encoded by the library. */

@@ -312,7 +312,7 @@ class PeerStream {
     this.#heardMs = this.#context.clock.monotonicMs();
     this.#unansweredChecks = 1; // the greeting must be answered
     this.#schedule(this.#checkMs, () => this.#check());
-    this.queue.open((bytes) => stream.write(bytes), greeting);
+    this.queue.open((bytes, onSent) => stream.write(bytes, onSent), greeting);
   }
 
   /**

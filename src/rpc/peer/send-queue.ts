@@ -4,10 +4,15 @@ import type { RaftEnvelope } from "../../raft/state-machine.ts";
 import type { PeerLimits } from "./identity.ts";
 import { encodeRequest, type Outgoing, toOutgoing } from "./messages.ts";
 
+/** Writes to a stream. `onSent` is called when these bytes and all before them are no longer needed, or never. */
+type Write = (bytes: Uint8Array, onSent?: () => void) => void;
+
 /**
  * Messages that wait for a peer, in order. Those of one turn of the event loop are sent in one request, when the
  * stream is open and the peer has acknowledged enough. So the memory for a peer that reads nothing is limited,
  * however much the runtime buffers.
+ *
+ * It holds the pooled buffers of payloads until they are sent. Those of dropped messages are never released.
  */
 export class SendQueue {
   readonly #queueBytesMax: number;
@@ -17,7 +22,7 @@ export class SendQueue {
   #waitingBytes = 0;
   #sentBytes = 0;
   #receivedBytes = 0;
-  #write: ((bytes: Uint8Array) => void) | undefined;
+  #write: Write | undefined;
   #isDue = false;
   #room: PromiseWithResolvers<void> | undefined;
 
@@ -41,6 +46,7 @@ export class SendQueue {
     const message = toOutgoing(envelope);
     const bytes = this.#waitingBytes + message.sizedBytes;
     if (bytes > this.#queueBytesMax && !this.#hasRoom) return false;
+    for (const buffer of message.buffers) buffer.retain();
     this.#waiting.push(message);
     this.#waitingBytes = bytes;
     if (this.#write !== undefined && !this.#isDue) {
@@ -58,7 +64,7 @@ export class SendQueue {
   }
 
   /** Begins to send with `write`: a request with the fields of `greeting`, and then the waiting messages. */
-  open(write: (bytes: Uint8Array) => void, greeting: Uint8Array): void {
+  open(write: Write, greeting: Uint8Array): void {
     this.#write = write;
     this.#sentBytes = 0;
     this.#receivedBytes = 0;
@@ -129,9 +135,17 @@ export class SendQueue {
   }
 
   #send(head: Uint8Array, messages: readonly Outgoing[]): void {
-    for (const piece of encodeRequest(head, messages)) {
+    const pieces = encodeRequest(head, messages);
+    const isHolding = messages.some(({ buffers }) => buffers.length > 0);
+    let leftCount = pieces.length;
+    for (const piece of pieces) {
+      leftCount -= 1;
       this.#sentBytes += piece.length;
-      this.#write?.(piece);
+      this.#write?.(piece, isHolding && leftCount === 0 ? () => release(messages) : undefined);
     }
   }
+}
+
+function release(messages: readonly Outgoing[]): void {
+  for (const { buffers } of messages) for (const buffer of buffers) buffer.release();
 }

@@ -5,6 +5,7 @@ import type {
   MessageShape,
 } from "@bufbuild/protobuf";
 import type { Abortable } from "../../base/abortable.ts";
+import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
@@ -257,7 +258,7 @@ class InboundStream implements DuplexReceiver, RequestListener {
     return this.#peer !== undefined;
   }
 
-  receive(messages: Messages, byteCount: number): void {
+  receive(messages: Messages, byteCount: number, buffer?: PooledBuffer): void {
     const { context, onHeard, processes } = this.#server;
     if (this.#peer !== undefined) {
       const { serverId } = this.#peer;
@@ -270,7 +271,7 @@ class InboundStream implements DuplexReceiver, RequestListener {
     for (const message of messages) {
       this.#hasMessages = false;
       const wasGreeted = this.#peer !== undefined;
-      this.#reader.read(message, this);
+      this.#reader.read(message, this, message === messages[0] ? buffer : undefined);
       if (this.#peer === undefined) throw notGreeted();
       wantsAnswer ||= !this.#hasMessages || !wasGreeted;
     }

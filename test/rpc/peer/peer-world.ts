@@ -27,6 +27,7 @@ import type { PeerLimits } from "../../../src/rpc/peer/identity.ts";
 import { PeerNetwork, type PeerNetworkOptions } from "../../../src/rpc/peer/network.ts";
 import { REQUEST_LIMITS } from "../../../src/service/limits.ts";
 import { ServingState } from "../../../src/service/serving-state.ts";
+import { copyEnvelope } from "../../../src/testing/sim-envelopes.ts";
 import { openPort } from "../../support/in-process/ports.ts";
 
 /** So short that a test need not wait long for what takes time by itself. */
@@ -97,7 +98,7 @@ export class FakeHost implements PeerHost {
 
   receive(from: string, envelope: RaftEnvelope): boolean {
     if (!this.has(envelope)) return false;
-    this.received.push({ from, envelope });
+    this.received.push({ from, envelope: copyEnvelope(envelope) });
     this.#wake();
     return true;
   }

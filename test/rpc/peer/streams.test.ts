@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { BufferPool, POISON } from "../../../src/base/buffer-pool.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { messageIndex } from "../../../src/raft/core-messages.ts";
+import type { RaftEnvelope } from "../../../src/raft/state-machine.ts";
 import { eventually } from "../../support/eventually.ts";
 import fc from "../../support/fast-check.ts";
 import { append, heartbeat, PeerWorld, QUICK, type TestNode } from "./peer-world.ts";
@@ -252,4 +254,27 @@ test("a peer that is heard and cannot be reached is not dialled for each message
     await one.host.until(() => one.host.received.length === index && one.host.lost.length > 0);
   }
   assert.deepEqual(one.host.lost, ["two"]);
+});
+
+test("pooled payloads are held until they are sent, and received ones only during their delivery", async (t) => {
+  const [one, two] = await pair(t);
+  const delivered: RaftEnvelope[] = [];
+  two.host.has = (envelope) => delivered.push(envelope) > 0;
+  const pool = new BufferPool(8 * MIB, true);
+  // Together they exceed the stream's window, so some wait in the queue, and some in the connection.
+  const [count, size] = [8, 768 * KIB];
+  for (let index = 0; index < count; index += 1) {
+    const buffer = pool.take(size);
+    assert.ok(buffer !== undefined);
+    one.network.send("two", { ...append(index, buffer.bytes.fill(index)), sources: [{ buffer }] });
+    buffer.release();
+  }
+  await two.host.until(() => two.host.received.length === count);
+  assert.equal(pool.freeBytes, count * size);
+  for (const [index, { envelope }] of two.host.received.entries()) {
+    assert.deepEqual(envelope.payloads, [new Uint8Array(size).fill(index)]);
+  }
+  for (const [index, { message, payloads }] of delivered.entries()) {
+    assert.deepEqual([messageIndex(message), payloads?.[0]?.[0]], [index, POISON]);
+  }
 });

@@ -39,7 +39,7 @@ function read(bytes: Uint8Array, messagesMax = MESSAGES_MAX): Found {
   const found: Found = { envelopes: [], hellos: [], clocks: [] };
   new PeerReader(messagesMax).read(bytes, {
     onHello: (hello) => found.hellos.push(hello),
-    onMessage: (envelope) => found.envelopes.push(envelope),
+    onMessage: ({ sources: _, ...envelope }) => found.envelopes.push(envelope),
     onClock: (unixUs) => found.clocks.push(unixUs),
   });
   return found;
