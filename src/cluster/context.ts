@@ -4,6 +4,7 @@ import type { Journal } from "../journal/journal.ts";
 import type { HasLevel } from "../metadata/feature-levels.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import type { RaftNode, ReplicaListener } from "../raft/raft-node.ts";
+import type { BatchCache } from "../storage/batches/batch-cache.ts";
 import type { OpenSegments } from "../storage/open-segments.ts";
 import type { KeyMemory } from "../topics/keys/memory.ts";
 import type { RecentRecordsMemory } from "../topics/recent-records.ts";
@@ -37,6 +38,7 @@ export interface NodeContext {
   readonly buffers: BufferPool;
   /** The memory for the recent records of all topics. */
   readonly recentMemory: RecentRecordsMemory;
+  readonly batchCache: BatchCache;
   /** For finding keys, of all topics together. */
   readonly keyMemory: KeyMemory;
   /** What was found damaged since the start in all partitions, and what was done about it. */

@@ -89,6 +89,8 @@ export interface NodeSettings {
   /** Bytes of the last records of all topics, and of one, that are kept in memory for readers at the end. */
   readonly recentBytesMax: number;
   readonly topicRecentBytesMax: number;
+  /** The batches of compressed topics that were decoded last. */
+  readonly decodedBytesMax: number;
   /** Memory for finding the records of a key, of all topics. */
   readonly keyBytesMax: number;
   /** Memory for the members of Kafka's groups, while this node coordinates them. */
@@ -117,6 +119,7 @@ export const DEFAULT_NODE_SETTINGS: NodeSettings = {
   writeDelayMs: 20,
   recentBytesMax: 32 * MIB,
   topicRecentBytesMax: 4 * MIB,
+  decodedBytesMax: 32 * MIB,
   keyBytesMax: 64 * MIB,
   kafkaGroupBytesMax: 128 * MIB,
   kafkaStateBytesMax: 128 * MIB,

@@ -24,6 +24,7 @@ import { ACCESS_LEVEL } from "../metadata/feature-levels.ts";
 import { CONTRADICTED, LogContradictedError } from "../raft/errors.ts";
 import { ProposalBudget } from "../raft/proposal-budget.ts";
 import { RaftNode } from "../raft/raft-node.ts";
+import { BatchCache } from "../storage/batches/batch-cache.ts";
 import type { FolderLock } from "../storage/folder-lock.ts";
 import { JOURNAL_DIR } from "../storage/layout.ts";
 import type { NodeIdentity } from "../storage/node-file.ts";
@@ -203,6 +204,7 @@ export class Node implements NodeListener {
       clockWatch,
       random: options.random,
       openSegments: new OpenSegments(settings.openSegmentsMax),
+      batchCache: new BatchCache(settings.decodedBytesMax, buffers),
       recentMemory: new RecentRecordsMemory(settings.recentBytesMax),
       keyMemory: new KeyMemory(settings.keyBytesMax),
       damage: { scrubbedBytes: 0, found: 0, repaired: 0 },

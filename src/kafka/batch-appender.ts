@@ -11,6 +11,7 @@ import {
 import { ANONYMOUS_GROWN_BYTES_MIN, ANONYMOUS_GROWTH_MAX } from "../service/limits.ts";
 import type { TopicRequest } from "../service/operation.ts";
 import { type ConvertedRecords, convertRecords } from "../storage/batches/from-kafka.ts";
+import { KEPT_BYTES_MIN, keepBatch, type StoredBatch } from "../storage/batches/stored-batch.ts";
 import type { KafkaProducerBatch } from "../topics/topics.ts";
 import type { BorrowedBuffers } from "./borrowed-buffers.ts";
 import type { KafkaCall } from "./call.ts";
@@ -37,6 +38,8 @@ export interface Appending {
 }
 
 interface Converted extends ConvertedRecords {
+  /** A copy of the batch that its topic may store instead of the records. */
+  readonly stored: StoredBatch | undefined;
   readonly buffers: BorrowedBuffers;
 }
 
@@ -44,8 +47,9 @@ interface Converted extends ConvertedRecords {
  * Appends the batches of one Produce. {@link begin} takes each through these steps:
  *
  * 1. Its header and checksum are checked.
- * 2. The records are decompressed and converted to our format, within the memory budget.
- * 3. `KAFKA_APPEND` appends them. Whatever `acks` is, the batch is committed like any other append.
+ * 2. The records are decompressed and converted to our format, within the memory budget. All checks use this form.
+ * 3. `KAFKA_APPEND` appends them, or the original bytes if the topic has compression. Whatever `acks` is, the batch is
+ *    committed like any other append.
  */
 export class BatchAppender {
   readonly #call: KafkaCall;
@@ -80,10 +84,12 @@ export class BatchAppender {
   async #append(address: TopicRequest, batch: Batch, kafkaProducer?: KafkaProducerBatch) {
     const call = this.#call;
     // Nothing is decompressed for a caller without a grant on the topic, or for a partition that is led elsewhere.
-    if (batch.codec !== 0) await call.run(CHECK_KAFKA_APPEND, address);
-    let converted: Converted | undefined = await this.#convert(batch);
+    const isPlain = batch.codec === 0 && batch.body.length < KEPT_BYTES_MIN;
+    const mayKeep = !isPlain && (await call.run(CHECK_KAFKA_APPEND, address)).keepsBatches;
+    let converted: Converted | undefined = await this.#convert(batch, mayKeep);
     const addedBytes = Math.max(0, converted.records.bytes.length - batch.body.length);
-    const grownBytes = addedBytes + batch.count * RECORD_COST_BYTES;
+    const grownBytes =
+      addedBytes + batch.count * RECORD_COST_BYTES + (converted.stored?.bytes.length ?? 0);
     this.#meter(addedBytes);
     const { growth } = this.#shared;
     if (!growth.tryTake(call, grownBytes)) {
@@ -93,31 +99,43 @@ export class BatchAppender {
       await growth.takeLater(call, grownBytes);
     }
     const shrink = () => growth.release(call, grownBytes);
-    converted ??= await this.#convert(batch).catch((thrown: unknown) => {
+    converted ??= await this.#convert(batch, mayKeep).catch((thrown: unknown) => {
       shrink();
       throw thrown;
     });
-    const { buffers, hasNullKey, records } = converted;
-    const result = call.run(KAFKA_APPEND, { ...address, records, hasNullKey, kafkaProducer });
+    const { buffers, hasNullKey, records, stored } = converted;
+    const result = call.run(KAFKA_APPEND, {
+      ...address,
+      records,
+      stored,
+      hasNullKey,
+      kafkaProducer,
+    });
     // The proposal of a batch that has failed may still hold its records.
     result.then(buffers.release, () => {});
     return { result: result.finally(shrink) };
   }
 
-  async #convert(batch: Batch): Promise<Converted> {
-    if (batch.codec === 0) return this.#convertBody(batch, { bytes: batch.body, isStandard: true });
-    return await this.#decompress(batch, (body) => this.#convertBody(batch, body));
+  async #convert(batch: Batch, mayKeep: boolean): Promise<Converted> {
+    if (batch.codec === 0) return this.#convertBody(batch, batch.body, mayKeep);
+    return await this.#decompress(batch, ({ bytes, isStandard }) =>
+      this.#convertBody(batch, bytes, mayKeep && isStandard),
+    );
   }
 
   /** @param body the records of `batch`, which are valid only during this call */
-  #convertBody(batch: Batch, body: Decompressed): Converted {
+  #convertBody(batch: Batch, body: Uint8Array, mayKeep: boolean): Converted {
     const call = this.#call;
     const { batchBytesMax } = call.server.limits;
     const buffers = call.borrowBuffers();
     try {
-      return { ...convertRecords(batch, body.bytes, batchBytesMax, buffers.allocate), buffers };
+      const converted = convertRecords(batch, body, batchBytesMax, buffers.allocate);
+      const stored = mayKeep
+        ? keepBatch({ ...batch, bodyBytes: body.length }, converted, buffers.allocate)
+        : undefined;
+      return { ...converted, stored, buffers };
     } catch (thrown) {
-      this.#meter(Math.max(0, body.bytes.length - batch.body.length));
+      this.#meter(Math.max(0, body.length - batch.body.length));
       throw thrown;
     }
   }

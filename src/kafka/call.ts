@@ -35,6 +35,8 @@ export interface Session {
   /** The SASL exchange that a handshake has begun. Version 0 continues with a frame that has no header. */
   sasl: { readonly mechanism: string; readonly isBare: boolean } | undefined;
   readonly fetchOrder: FetchOrder;
+  /** The client has named a library that can decompress every batch. */
+  hasAllCodecs: boolean;
   /** Aborted when the connection is finishing or closed, so that no request waits for a limit any longer. */
   readonly ending: Abortable;
   /** Logs the limit for which a request waits. */

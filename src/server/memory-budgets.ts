@@ -79,6 +79,7 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
       waitingBytesMax: Math.min(node.waitingBytesMax, bodyBytesMax / 2),
       unappliedBytesMax: scaled(node.unappliedBytesMax),
       recentBytesMax: scaled(node.recentBytesMax),
+      decodedBytesMax: scaled(node.decodedBytesMax),
       keyBytesMax: scaled(node.keyBytesMax),
       kafkaGroupBytesMax: ofState(node.kafkaGroupBytesMax),
       kafkaStateBytesMax: ofState(node.kafkaStateBytesMax),

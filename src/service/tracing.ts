@@ -15,7 +15,7 @@ const FAULTS: ReadonlySet<string> = new Set([
 ]);
 
 /** One step links to the producers of so many records. */
-const LINKS_MAX = 32;
+export const LINKS_MAX = 32;
 
 /** Gives calls of clients and forwarded calls a step in the caller's trace. */
 export function tracingHook(tracer: Tracer): (context: RequestContext) => void {

@@ -7,7 +7,7 @@ import {
   MalformedBytesError,
   viewOf,
 } from "../base/bytes.ts";
-import { BYTES, type Codec, type Decoded, INTEGER, struct } from "../base/codec.ts";
+import { BYTES, type Codec, type Decoded, FLAG, INTEGER, struct } from "../base/codec.ts";
 import { hasReason, madeByNewer } from "../base/errors.ts";
 import { toOffset, toPosition } from "../base/units.ts";
 import { crc32 } from "../platform/crc32.ts";
@@ -53,6 +53,8 @@ const COMPACTED: Codec<CompactedExtent> = struct({
   freedBytes: INTEGER,
 });
 
+const BATCH_TOTALS = struct({ frames: INTEGER, decodedBytes: INTEGER, uncompressedBytes: INTEGER });
+
 /**
  * The file:
  *
@@ -67,7 +69,10 @@ const VERSION = 1;
 const VERSION_COMPACTED = 2;
 /** Of checkpoints with the ID of an erasure, which exist since feature level 12. */
 const VERSION_ERASED = 3;
+/** Checkpoints of logs with batch frames, which exist since feature level 13. */
+const VERSION_BATCHES = 4;
 const CRC_BYTES = 4;
+const NO_ERASURE = 0;
 
 /** A larger file is no checkpoint: states are bounded far below. */
 const CHECKPOINT_BYTES_MAX = 256 * 1024 * 1024;
@@ -200,25 +205,31 @@ async function syncDir(fs: FileSystem, dir: string): Promise<void> {
 /** Bytes of the file; see above. */
 export function encodeCheckpoint(checkpoint: Checkpoint): Uint8Array {
   const { segments, compacted } = checkpoint.extent;
-  const isCompacted = compacted !== undefined || segments.some(({ generation }) => generation);
-  const erasureId = compacted?.erasureId;
-  const olderVersion = isCompacted ? VERSION_COMPACTED : VERSION;
-  const writer = new ByteWriter()
-    .raw(MAGIC)
-    .u32(erasureId === undefined ? olderVersion : VERSION_ERASED);
+  const version = versionOf(checkpoint.extent);
+  const writer = new ByteWriter().raw(MAGIC).u32(version);
   HEAD.write(writer, checkpoint);
   writer.varint(segments.length);
-  for (const { base, records, storeBytes, generation = 0 } of segments) {
+  for (const { base, records, storeBytes, generation = 0, batches } of segments) {
     writer.varint(base).varint(records).varint(storeBytes);
-    if (isCompacted) writer.varint(generation);
+    if (version >= VERSION_COMPACTED) writer.varint(generation);
+    if (version >= VERSION_BATCHES) FLAG.write(writer, batches !== undefined);
+    if (batches !== undefined) BATCH_TOTALS.write(writer, batches);
   }
-  // Of one that was copied in part, the generations alone are known.
-  if (isCompacted) COMPACTED.write(writer, compacted ?? NOT_COMPACTED);
-  if (erasureId !== undefined) writer.varint(erasureId);
+  // If a log was copied in part, only its generations are known.
+  if (version >= VERSION_COMPACTED) COMPACTED.write(writer, compacted ?? NOT_COMPACTED);
+  if (version >= VERSION_ERASED) writer.varint(compacted?.erasureId ?? NO_ERASURE);
   const body = writer.sized(checkpoint.state).finish();
   // A checkpoint that is too large to be read must not replace the one before.
   checkFits(body.length + CRC_BYTES, CHECKPOINT_BYTES_MAX);
   return new ByteWriter().raw(body).u32(crc32(body)).finish();
+}
+
+/** The oldest version that can describe the extent. */
+function versionOf({ compacted, segments }: LogExtent): number {
+  if (segments.some(({ batches }) => batches !== undefined)) return VERSION_BATCHES;
+  if (compacted?.erasureId !== undefined) return VERSION_ERASED;
+  const isCompacted = compacted !== undefined || segments.some(({ generation }) => generation);
+  return isCompacted ? VERSION_COMPACTED : VERSION;
 }
 
 /** @param path for messages */
@@ -230,7 +241,7 @@ export function decodeCheckpoint(bytes: Uint8Array, path: string): Checkpoint | 
   try {
     const reader = new ByteReader(body.subarray(MAGIC.length));
     const version = reader.u32();
-    if (version > VERSION_ERASED) {
+    if (version > VERSION_BATCHES) {
       throw madeByNewer(`"${path}"`, { metadata: { file: path, version } });
     }
     if (version < VERSION) return "damaged";
@@ -248,12 +259,18 @@ function decodeFields(reader: ByteReader, version: number): Checkpoint {
   for (let left = reader.varint(); left > 0; left -= 1) {
     const [base, records, storeBytes] = [reader.varint(), reader.varint(), reader.varint()];
     const generation = isCompacted ? reader.varint() : 0;
-    segments.push({ base, records, storeBytes, ...(generation > 0 && { generation }) });
+    const batches = version >= VERSION_BATCHES && FLAG.read(reader) && BATCH_TOTALS.read(reader);
+    segments.push({
+      base,
+      records,
+      storeBytes,
+      ...(generation > 0 && { generation }),
+      ...(batches && { batches }),
+    });
   }
-  const compacted = isCompacted && {
-    ...COMPACTED.read(reader),
-    ...(version >= VERSION_ERASED && { erasureId: reader.varint() }),
-  };
+  const progress = isCompacted && COMPACTED.read(reader);
+  const erasureId = version >= VERSION_ERASED ? reader.varint() : NO_ERASURE;
+  const compacted = progress && (erasureId === NO_ERASURE ? progress : { ...progress, erasureId });
   const state = BYTES.read(reader);
   if (reader.remaining > 0) throw new MalformedBytesError("The checkpoint has trailing bytes");
   return { ...head, extent: { segments, ...(compacted && { compacted }) }, state };

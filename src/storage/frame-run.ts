@@ -57,7 +57,7 @@ const place = { start: 0, end: 0, offset: 0 };
 
 /**
  * Takes apart frames that follow each other: each is checked, and the first that is not sound
- * or not whole ends the run.
+ * or not whole ends the run. So does a batch frame.
  *
  * Hot: every read comes by here. Nothing is allocated for a record.
  */
@@ -108,7 +108,7 @@ function takeApart({ bytes, first, framesMax, arrays }: BoundedFrames): {
       view.getInt32(start + HEAD_3, true) === head3 &&
       view.getInt32(start + headBytes - WORD_BYTES, true) === headLast;
     if (!isSame) {
-      if (readHead(bytes, start, end, envelope) !== "valid") break;
+      if (readHead(bytes, start, end, envelope) !== "valid" || envelope.isBatch) break;
       headBytes = envelope.bodyAt - start;
       if (headBytes >= COMPARED_BYTES_MIN && headBytes <= COMPARED_BYTES_MAX) {
         head1 = view.getInt32(start + HEAD_1, true);
@@ -186,7 +186,7 @@ function arraysFor({ bytes, framesMax = Number.POSITIVE_INFINITY }: FramesToDeco
 /** Most bytes of frames that are taken together. */
 const BATCH_BYTES_MAX = 2 ** 31;
 
-/** Frames of a log as peers send them to each other, one each offset from the first one on. */
+/** Frames of a log as peers send them to each other: either one for each offset, or only batch frames. */
 export interface StoredFrames {
   readonly firstOffset: number;
   /** Envelope and record, without the length before them. Views, not to be written to. */
@@ -243,7 +243,7 @@ export function soundUpTo(stretch: {
   return decodeFrames({ bytes, first, framesMax: count }).resumeOffset;
 }
 
-function notSound(offset: number, state: string): ProglogError {
+export function notSound(offset: number, state: string): ProglogError {
   return new ProglogError(
     "MESSAGE_INVALID",
     `Cannot accept the frame at offset ${offset} from a peer: ${state}`,

@@ -31,6 +31,9 @@ import { type FrameCheck, HEADER_BYTES, RECORD_BYTES_MAX } from "./scan.ts";
  * frame at a wrong place is not valid, and neither is a run of zeros. Neither length
  * nor offset is stored twice: the one is the frame's header, the other its place.
  *
+ * The body is a record (kind 1), padding for a removed record (2), the number of removed records in a run (3), or a stored
+ * batch (4), which begins with the number of its offsets. Only sparse segments have the last two kinds.
+ *
  * A frame that is valid but of an unknown version, kind or flag was written by a
  * newer program: it is "unsupported", never cut, never guessed at.
  */
@@ -44,6 +47,7 @@ const RAFT_INDEX_AT = 7;
 const KIND_RECORD = 1;
 const KIND_REMOVED = 2;
 const KIND_RUN = 3;
+const KIND_BATCH = 4;
 const FLAG_LAST_OF_ENTRY = 1;
 
 /** Most bytes that the server adds to a body; the frame's header of 8 bytes is not included. */
@@ -57,6 +61,11 @@ interface EnvelopeInput {
   readonly appendTimeUs: number;
 }
 
+/** The entry with which a record came, and whether it was the entry's last record. */
+export interface EntryMark extends EnvelopeInput {
+  readonly lastOfEntry: boolean;
+}
+
 /** What {@link readEnvelope} found; the caller keeps and reuses it, so that nothing is allocated. */
 interface Envelope {
   isRecord: boolean;
@@ -67,6 +76,8 @@ interface Envelope {
   bodyAt: number;
   /** One frame for several removed records. */
   isRun: boolean;
+  /** One frame for the records of a stored batch: see `batches/`. */
+  isBatch: boolean;
   /** Offsets that the frame stands for. */
   count: number;
 }
@@ -79,6 +90,7 @@ export function newEnvelope(): Envelope {
     appendTimeUs: 0,
     bodyAt: 0,
     isRun: false,
+    isBatch: false,
     count: 1,
   };
 }
@@ -112,10 +124,10 @@ export function readHead(
   result: Envelope,
 ): FrameCheck {
   if (end - start <= CRC_BYTES) return "damaged";
-  const kind = bytes[start + KIND_AT];
+  const kind = bytes[start + KIND_AT] ?? 0;
   const flags = bytes[start + FLAGS_AT] ?? 0;
   if (bytes[start + VERSION_AT] !== VERSION) return "unsupported";
-  if (kind !== KIND_RECORD && kind !== KIND_REMOVED && kind !== KIND_RUN) return "unsupported";
+  if (kind < KIND_RECORD || kind > KIND_BATCH) return "unsupported";
   if ((flags & ~FLAG_LAST_OF_ENTRY) !== 0) return "unsupported";
   // The envelope ends with the data: what follows in `bytes` is another frame's.
   readVarint(bytes, start + RAFT_INDEX_AT, varint);
@@ -127,8 +139,9 @@ export function readHead(
   result.bodyAt = varint.next;
   result.isRecord = kind === KIND_RECORD;
   result.isRun = kind === KIND_RUN;
+  result.isBatch = kind === KIND_BATCH;
   result.count = 1;
-  if (kind === KIND_RUN) {
+  if (kind >= KIND_RUN) {
     readVarint(bytes, varint.next, varint);
     if (varint.next < 0 || varint.next > end || varint.value === 0) return "unsupported";
     result.count = varint.value;
@@ -207,11 +220,21 @@ export interface FrameBatch {
   readonly bytes: Uint8Array;
   /** Where each frame ends in `bytes`; as many as there are frames. */
   readonly ends: Uint32Array | readonly number[];
+  /** The offsets that they cover. Each frame has one, unless there is only one frame. */
   readonly count: number;
+  /** It is exactly one batch frame. */
+  readonly isBatch?: boolean | undefined;
   /** Offset of the first frame, which the CRCs cover: the batch fits nowhere else. */
   readonly firstOffset: Offset;
   /** The pooled buffer of `bytes`, if they have one. Whoever keeps the batch must retain it. */
   readonly buffer?: PooledBuffer | undefined;
+}
+
+/** @param bytes one sound frame of any kind */
+export function singleFrame(bytes: Uint8Array, firstOffset: number): FrameBatch {
+  readHead(bytes, HEADER_BYTES, bytes.length, envelope);
+  const { count, isBatch } = envelope;
+  return { bytes, ends: [bytes.length], count, isBatch, firstOffset: firstOffset as Offset };
 }
 
 /** Frames of one entry. */
@@ -271,6 +294,28 @@ export function encodeBatch(input: BatchInput, buffers?: BufferPool): EncodedBat
   return { bytes, ends, count, firstOffset, headBytes, buffer };
 }
 
+/**
+ * Frames a stored batch.
+ * @param mark that of its last record, with the offset of the first
+ * @param buffers as for {@link encodeBatch}
+ */
+export function encodeBatchFrame(
+  mark: EntryMark & { readonly offset: Offset },
+  stored: { readonly bytes: Uint8Array },
+  buffers?: BufferPool,
+): FrameBatch {
+  const headBytes = writeHead(head, mark);
+  const byteCount = headBytes + stored.bytes.length;
+  const buffer = buffers?.take(byteCount);
+  const bytes = buffer?.bytes ?? new Uint8Array(byteCount);
+  copyBytes(head, 0, headBytes, bytes, 0);
+  bytes.set(stored.bytes, headBytes);
+  bytes[HEADER_BYTES + KIND_AT] = KIND_BATCH;
+  if (mark.lastOfEntry) markLastOfEntry(bytes, 0);
+  sealFrame(bytes, 0, byteCount, mark.offset);
+  return { ...singleFrame(bytes, mark.offset), buffer };
+}
+
 /** Removed records that follow each other. What is known of an entry is that of the last one. */
 export interface RemovedRun extends Omit<DecodedRecord, "kind" | "body"> {
   /** 1 or more. */
@@ -319,10 +364,18 @@ export function hasRecord(data: Uint8Array): boolean {
   return data[KIND_AT] === KIND_RECORD;
 }
 
+/** So many bytes of a frame's data show its kind. */
+export const KIND_BYTES = KIND_AT + 1;
+
+/** True when the data that begins at `start` claims to be that of a batch frame. */
+export function hasBatch(bytes: Uint8Array, start = 0): boolean {
+  return bytes[start + KIND_AT] === KIND_BATCH;
+}
+
 /** Says whether `data` is what was written at `offset`, in a segment with a frame for each. */
 export function checkFrame(data: Uint8Array, offset: Offset): FrameCheck {
   const found = readEnvelope(data, { start: 0, end: data.length, offset }, envelope);
-  return found === "valid" && envelope.isRun ? "unsupported" : found;
+  return found === "valid" && (envelope.isRun || envelope.isBatch) ? "unsupported" : found;
 }
 
 /**

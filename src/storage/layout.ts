@@ -12,7 +12,7 @@ import type { Offset } from "../base/units.ts";
  *       00000000000000000000.log   store of the segment that begins at offset 0
  *       00000000000000000000.idx   its index
  *       00000000000000000000-0.keys  which of 65,536 records have which keys; 1 and 2: of 16 and 256 times as many
- *       00000000000000000000.2.log the same segment, after compaction has written it anew twice
+ *       00000000000000000000.2.log a later generation of the same segment: see `storeName`
  *       checkpoint                 what of the topic is synced
  *       checkpoint.pending         the same for a copy that is not yet adopted
  *       compaction.tmp             keys that compaction spills; unlinked as soon as it is open
@@ -39,7 +39,10 @@ const DELETED_SUFFIX = ".deleted";
 /** Digits of a base offset: enough for 2^64-1, as `%020d`. */
 const BASE_DIGITS = 20;
 
-/** @param generation how often compaction has written the segment anew */
+/**
+ * @param generation 0 for the format of proglog-rs, with one frame for each offset. Other segments are sparse. One that
+ *   begins with a batch frame has generation 1, and each rewrite increases it
+ */
 export function storeName(base: Offset, generation = 0): string {
   return `${segmentName(base, generation)}.log`;
 }

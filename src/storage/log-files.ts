@@ -128,6 +128,7 @@ export class LogFiles {
    * @throws DISK_FAILED; DISK_FULL or DRAINING when the log was closed before
    */
   remove(gone: readonly Segment[], next: Segment): Promise<void> {
+    next.isNamed ||= gone.length > 0;
     for (const segment of gone) this.#leaving.add(segment);
     return this.#removals.run(async () => {
       // Segments that an earlier call did not delete are below this call's offset too.

@@ -1,15 +1,22 @@
+import type { PooledBuffer } from "../base/buffer-pool.ts";
 import { concat, EMPTY_BYTES } from "../base/bytes.ts";
 import { assert, elementAt } from "../base/errors.ts";
 import { type Offset, toOffset } from "../base/units.ts";
+import { type BatchFrame, batchFrameOf, type DecodedBatch } from "./batches/batch-frame.ts";
+import { framesOfBatch, runOfBatches } from "./batches/batch-reads.ts";
+import { DECLARED_BYTES_MAX } from "./batches/stored-batch.ts";
 import { damagedRecord, ifSound, offsetOutOfRange } from "./errors.ts";
 import type { FrameBatch } from "./frame.ts";
 import { type FrameRun, type StoredFrames, soundUpTo } from "./frame-run.ts";
 import type { LogFiles } from "./log-files.ts";
-import type { FrameLimits, FrameRange, LogOptions, LogRecord } from "./log-types.ts";
+import type { LogOptions, LogRecord } from "./log-types.ts";
+import { toPeerFrames } from "./peer-frames.ts";
 import type { PendingQueue } from "./pending-queue.ts";
+import type { BatchLimits, FrameLimits, FrameRange } from "./read-types.ts";
 import { HEADER_BYTES } from "./scan.ts";
 import type { Segment } from "./segment.ts";
 import type { SegmentList } from "./segment-list.ts";
+import { type BatchFrames, NO_BATCH_FRAMES } from "./sparse-reader.ts";
 
 /** What {@link LogReader.scan} reads at once. */
 const SCAN_BYTES = 1024 * 1024;
@@ -47,15 +54,100 @@ export class LogReader {
     if (from >= end) return { bytes: EMPTY_BYTES, first: from, ends: [] };
     const recordsMax = Math.min(limits.recordsMax, end - from);
     const bounded = { bytesMax: limits.bytesMax, recordsMax };
-    if (from >= (this.#pending.firstOffset ?? nextOffset)) return this.#pending.read(from, bounded);
-    return await this.#inSegment(from, (segment) => segment.read(from, bounded));
+    if (this.#isWritten(from))
+      return await this.#inSegment(from, (segment) => segment.read(from, bounded));
+    const batch = this.#decodePending(from);
+    return batch === undefined
+      ? this.#pending.read(from, bounded)
+      : framesOfBatch(batch, from, bounded);
   }
 
   async readRun(from: Offset, limits: FrameLimits): Promise<FrameRun | undefined> {
     const { firstOffset, nextOffset } = this.#segments;
     if (!(from >= firstOffset && from <= nextOffset)) throw offsetOutOfRange(from, this.#segments);
-    if (from >= (this.#pending.firstOffset ?? nextOffset)) return undefined;
-    return await ifSound(this.#inSegment(from, (segment) => segment.readRun(from, limits)));
+    if (this.#isWritten(from))
+      return await ifSound(this.#inSegment(from, (segment) => segment.readRun(from, limits)));
+    const batch = from < nextOffset ? this.#decodePending(from) : undefined;
+    return batch && runOfBatches(batch, from, limits);
+  }
+
+  async readBatches(from: Offset, limits: BatchLimits): Promise<BatchFrames> {
+    const { firstOffset, nextOffset } = this.#segments;
+    if (from < firstOffset || from >= Math.min(limits.end, nextOffset)) return NO_BATCH_FRAMES;
+    if (!this.#isWritten(from)) return this.#pendingBatches(from, limits);
+    return (
+      (await ifSound(this.#inSegment(from, (segment) => segment.readBatches(from, limits)))) ??
+      NO_BATCH_FRAMES
+    );
+  }
+
+  #pendingBatches(from: Offset, { bytesMax, end, givesBack }: BatchLimits): BatchFrames {
+    const frames: BatchFrame[] = [];
+    const buffers: (PooledBuffer | undefined)[] = [];
+    let byteCount = 0;
+    for (const { batch } of this.#pending.from(from)) {
+      const { buffer, bytes, count, firstOffset, isBatch } = batch;
+      const frame = isBatch && firstOffset >= from ? batchFrameOf(bytes, firstOffset) : undefined;
+      byteCount += bytes.length;
+      if (frame === undefined || frame.endOffset > end || byteCount > bytesMax) {
+        if (frames.length > 0) break;
+        return {
+          frames,
+          retryOffset: isBatch ? firstOffset + count : undefined,
+          isTooLarge: frame !== undefined,
+        };
+      }
+      frames.push(frame);
+      if (givesBack) buffer?.retain();
+      else buffer?.detach();
+      buffers.push(buffer);
+    }
+    const giveBack = () => {
+      for (const buffer of buffers) buffer?.release();
+    };
+    return givesBack ? { frames, giveBack } : { frames };
+  }
+
+  async frameAt(offset: Offset): Promise<{ readonly first: number; readonly end: number }> {
+    if (!this.#isWritten(offset)) return { first: offset, end: offset + 1 };
+    return await this.#inSegment(offset, (segment) => segment.frameAt(offset));
+  }
+
+  #isWritten(offset: Offset): boolean {
+    return offset < (this.#pending.firstOffset ?? this.#segments.nextOffset);
+  }
+
+  /** The batch that holds a pending offset; undefined if the offset has a frame of its own. */
+  #decodePending(offset: Offset): DecodedBatch | undefined {
+    const [pending] = this.#pending.from(offset);
+    if (pending?.batch.isBatch !== true) return undefined;
+    const { batch, segment } = pending;
+    const frame = batchFrameOf(batch.bytes, batch.firstOffset);
+    return frame && segment.batchCache.decode(segment, frame);
+  }
+
+  /** The next piece of a copy for a peer: whole batch frames, or one frame for each offset. @throws STORE_CORRUPT */
+  async readForPeer(from: Offset, { bytesMax, end }: BatchLimits): Promise<StoredFrames> {
+    let found = await this.readBatches(from, { bytesMax, end });
+    if (found.isTooLarge && found.retryOffset !== undefined && found.retryOffset <= end)
+      found = await this.readBatches(from, {
+        bytesMax: DECLARED_BYTES_MAX,
+        end: toOffset(found.retryOffset),
+      });
+    if (found.frames.length > 0)
+      return {
+        firstOffset: from,
+        frames: found.frames.map(({ bytes }) => bytes.subarray(HEADER_BYTES)),
+      };
+    const range = await this.readFrames(from, {
+      bytesMax,
+      recordsMax: Number.MAX_SAFE_INTEGER,
+      end,
+    });
+    const { bytes, ends, file, position } = range;
+    const count = soundUpTo({ bytes, first: from, count: ends.length }) - from;
+    if (count === 0) throw damagedRecord({ offset: from, file, position }, "a valid checksum");
+    return toPeerFrames(range, count);
   }
 
   /** While `read` runs, the segment's files stay. */
@@ -140,19 +232,4 @@ export function withPending(
   }
   const firstOffset = all[0]?.first ?? end;
   return { bytes: concat(all.map(({ bytes }) => bytes)), ends, count: ends.length, firstOffset };
-}
-
-/** The sound frames at the front of what was read, as peers get them: at least one. @throws STORE_CORRUPT */
-export function soundFrames(range: FrameRange): StoredFrames {
-  const { bytes, first, ends, file, position } = range;
-  const count = soundUpTo({ bytes, first, count: ends.length }) - first;
-  if (count === 0) throw damagedRecord({ offset: first, file, position }, "a valid checksum");
-  const frames: Uint8Array[] = [];
-  let start = 0;
-  for (let at = 0; at < count; at += 1) {
-    const end = ends[at] ?? start;
-    frames.push(bytes.subarray(start + HEADER_BYTES, end));
-    start = end;
-  }
-  return { firstOffset: first, frames };
 }

@@ -2,6 +2,7 @@ import type { Clock, Logger } from "../base/environment.ts";
 import { assert, type ProglogError } from "../base/errors.ts";
 import { type Offset, type Position, toOffset } from "../base/units.ts";
 import type { FileSystem } from "../platform/file-system.ts";
+import type { BatchCache } from "./batches/batch-cache.ts";
 import type { OpenSegments } from "./open-segments.ts";
 import type { FrameCheck, ScanStop } from "./scan.ts";
 
@@ -40,16 +41,29 @@ export interface LogOptions extends SegmentLimits {
   readonly onFailure?: ((error: unknown) => void) | undefined;
   /** Shared by logs that together may have so many files open. Default: few of its own. */
   readonly openSegments?: OpenSegments | undefined;
+  /** Shared by the logs of a server. The default holds one batch. */
+  readonly batchCache?: BatchCache | undefined;
+}
+
+/** What is known of a sparse segment that may have batch frames. It needs feature level 13. */
+export interface BatchTotals {
+  /** The number of frames, and so of index entries. */
+  readonly frames: number;
+  /** About the size that the store would have without batch frames. */
+  readonly decodedBytes: number;
+  /** The bytes of the store that compression has yet to consider. */
+  readonly uncompressedBytes: number;
 }
 
 export interface SegmentInfo {
   readonly base: Offset;
-  /** How often compaction has written it anew; absent: never. */
+  /** See `storeName`; absent: 0. */
   readonly generation?: number;
   /** Offset after its last record. */
   readonly nextOffset: Offset;
   readonly storeBytes: number;
   readonly indexBytes: number;
+  readonly batches?: BatchTotals;
   /** True for the newest one, which takes the appends. */
   readonly isOpen: boolean;
 }
@@ -61,6 +75,7 @@ export interface SegmentExtent {
   readonly storeBytes: number;
   /** Of the files, see `storeName`; absent: 0. */
   readonly generation?: number;
+  readonly batches?: BatchTotals;
 }
 
 /** A whole valid log, as a checkpoint keeps it: segments without gaps, the last one is open. */
@@ -92,31 +107,7 @@ export const NOT_COMPACTED: CompactedExtent = {
   freedBytes: 0,
 };
 
-/** How much one read may return. */
-export interface FrameLimits {
-  /** A single frame is returned whatever its size. */
-  readonly bytesMax: number;
-  readonly recordsMax: number;
-  /** Nothing at or beyond this offset. */
-  readonly end?: Offset | undefined;
-  /** The reader calls the run's `giveBack` when it has done with it. Only for `readRun`. */
-  readonly givesBack?: boolean | undefined;
-}
-
-/** Whole frames, one after the other. */
-export interface FrameRange {
-  /** Not to be written to. */
-  readonly bytes: Uint8Array;
-  /** Offset of the first frame. */
-  readonly first: Offset;
-  /** Where each frame ends in `bytes`; its data begins 8 bytes after the end before. */
-  readonly ends: readonly number[];
-  /** Store and byte in it where the first frame begins; undefined when it is not written yet. */
-  readonly file?: string | undefined;
-  readonly position?: Position | undefined;
-}
-
-/** One record as {@link FrameRange} readers see it. */
+/** One record as readers of frames see it. */
 export interface LogRecord {
   readonly offset: Offset;
   /** A view, not to be written to. */

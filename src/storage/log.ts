@@ -1,24 +1,26 @@
 import { assert, ProglogError } from "../base/errors.ts";
 import { Serial } from "../base/serial.ts";
 import { MIB, type Offset, toOffset } from "../base/units.ts";
-import type { FileSystem } from "../platform/file-system.ts";
+import { BatchCache } from "./batches/batch-cache.ts";
+import { ordinaryFramesFrom } from "./batches/batch-reads.ts";
 import { namingPlatformErrors, offsetOutOfRange } from "./errors.ts";
 import type { FrameBatch } from "./frame.ts";
 import { copiedBatch, type FrameRun, type StoredFrames } from "./frame-run.ts";
 import { LogFiles } from "./log-files.ts";
-import { LogReader, readWritten, soundFrames, withPending } from "./log-reader.ts";
+import { LogReader, readWritten, withPending } from "./log-reader.ts";
 import type {
   CompactedExtent,
-  FrameLimits,
-  FrameRange,
   LogExtent,
   LogOptions,
   LogRecord,
   LogRecovery,
+  SegmentExtent,
   SegmentInfo,
   SegmentLimits,
 } from "./log-types.ts";
 import { LogWriter } from "./log-writer.ts";
+import { copiedBatches, endOfFrames } from "./peer-frames.ts";
+import type { BatchLimits, FrameLimits, FrameRange } from "./read-types.ts";
 import {
   type LoadedLog,
   loadExtent,
@@ -27,13 +29,17 @@ import {
   READ_ONLY_DEFAULTS,
   type ReadOnlyOptions,
 } from "./recovery.ts";
-import { leased, Segment } from "./segment.ts";
+import { leased, Segment, type SegmentHome } from "./segment.ts";
 import { SegmentList } from "./segment-list.ts";
 import { compactionStopped, type Rewriting, SegmentReplacer } from "./segment-rewrite.ts";
+import type { BatchFrames } from "./sparse-reader.ts";
+import { measureStored } from "./sparse-walk.ts";
 
 /**
  * A totally ordered sequence of opaque records in a folder, in the format of proglog-rs:
  * segments, each a store and an index. Offsets begin at 0 and have no gaps.
+ *
+ * Records may also be stored many to a frame, compressed (`batches/`). Reads return the same for both forms.
  *
  * Appends are put in order and readable at once, and written a little later; only
  * {@link Log.sync} makes them durable. Any number of callers may call anything at any time.
@@ -44,7 +50,7 @@ export class Log {
   compacted: CompactedExtent | undefined;
   /** First offset that was repaired from a peer since the owner has set this. */
   repairedFrom = Number.POSITIVE_INFINITY;
-  readonly #fs: FileSystem;
+  readonly #home: SegmentHome;
   readonly #segments: SegmentList;
   readonly #writer: LogWriter;
   readonly #files: LogFiles;
@@ -58,13 +64,13 @@ export class Log {
   #isCutting = false;
 
   private constructor(options: LogOptions, loaded: LoadedLog, isReadOnly = false) {
-    const { fs, dir, check } = options;
-    this.#fs = fs;
+    const { check } = options;
+    this.#home = options;
     this.recovery = loaded.recovery;
     this.#isReadOnly = isReadOnly;
     this.#segments = new SegmentList(
       loaded.segments,
-      (base) => new Segment(fs, dir, base),
+      (base) => new Segment(options, base),
       options,
     );
     this.#writer = new LogWriter(options, (segment, batches) =>
@@ -72,7 +78,7 @@ export class Log {
     );
     this.#files = new LogFiles(options, this.#writer, loaded.isNew);
     this.#reader = new LogReader(this.#segments, this.#writer.pending, this.#files, check);
-    this.#replacer = new SegmentReplacer(fs, dir, this.#segments, this.#writer, this.#files);
+    this.#replacer = new SegmentReplacer(options, this.#segments, this.#writer, this.#files);
     for (const segment of loaded.segments) if (segment.isOpen) this.#files.touch(segment);
   }
 
@@ -83,7 +89,8 @@ export class Log {
    * @param beforeGap what there was when {@link Log.beginAt} began further on
    * @throws STORE_CORRUPT (files are kept); DISK_FAILED, DISK_FULL
    */
-  static async openAt(options: LogOptions, extent: LogExtent, beforeGap?: LogExtent): Promise<Log> {
+  static async openAt(given: LogOptions, extent: LogExtent, beforeGap?: LogExtent): Promise<Log> {
+    const options = withCache(given);
     const loaded = await naming(options, () => loadExtent(options, extent, beforeGap));
     const log = new Log(options, loaded);
     log.compacted = extent.compacted;
@@ -91,8 +98,9 @@ export class Log {
   }
 
   /** Begins a log in a folder that is there and has no files of one. */
-  static begin(options: LogOptions): Log {
-    const segments = [new Segment(options.fs, options.dir, toOffset(0))];
+  static begin(given: LogOptions): Log {
+    const options = withCache(given);
+    const segments = [new Segment(options, toOffset(0))];
     return new Log(options, { segments, recovery: NOTHING_FOUND, isNew: true });
   }
 
@@ -101,7 +109,7 @@ export class Log {
    * @throws DATA_DIR_INVALID when there is no such folder
    */
   static async openReadOnly(options: ReadOnlyOptions): Promise<Log> {
-    const loaded = await naming(options, () => loadReadOnly(options));
+    const loaded = await naming(options, () => loadReadOnly(withCache(options)));
     return new Log({ ...READ_ONLY_DEFAULTS, ...options }, loaded, true);
   }
 
@@ -120,7 +128,7 @@ export class Log {
     return this.#segments.diskBytes;
   }
 
-  /** About how many bytes of records there are from `offset` on. */
+  /** About how many bytes of decoded records there are from `offset` on. */
   bytesFrom(offset: Offset): number {
     return this.#segments.bytesFrom(offset);
   }
@@ -154,7 +162,7 @@ export class Log {
   async lostFile(): Promise<string | undefined> {
     const segment = this.#segments.newest;
     const { path } = segment.store;
-    if (!segment.isCreated || (await this.#fs.exists(path))) return undefined;
+    if (!segment.isCreated || (await this.#home.fs.exists(path))) return undefined;
     const isWanted = segment === this.#segments.newest && !this.#isCutting && !this.#isClosed;
     return isWanted ? path : undefined;
   }
@@ -178,12 +186,33 @@ export class Log {
     const offset = this.nextOffset;
     assert(batch.firstOffset === offset, "Cannot append %s at %s", batch.firstOffset, offset);
     if (this.#segments.isFull) this.roll();
-    this.#push(batch);
+    const fits = batch.isBatch !== true || this.#allowBatches();
+    this.#push(fits ? batch : ordinaryFramesFrom(batch, offset));
     return offset;
+  }
+
+  /** As {@link append}, without the offsets that the log has already. An unfinished copy may have brought them. */
+  appendMissing(batch: FrameBatch): void {
+    const { nextOffset } = this;
+    if (nextOffset >= batch.firstOffset + batch.count) return;
+    this.append(nextOffset > batch.firstOffset ? ordinaryFramesFrom(batch, nextOffset) : batch);
+  }
+
+  /**
+   * Makes the newest segment one that takes batch frames. Files in the format of proglog-rs never get one.
+   * @returns false if the newest segment is empty but may have files. It can be closed when it has a record
+   */
+  #allowBatches(): boolean {
+    if (this.#segments.newest.appended.batches !== undefined) return true;
+    this.roll();
+    const empty = this.#segments.newest;
+    if (empty.isCreated || empty.isNamed) return false;
+    return this.#segments.replace([empty], Segment.withBatches(this.#home, empty.base));
   }
 
   #push(batch: FrameBatch): void {
     const segment = this.#segments.newest;
+    segment.isNamed = true;
     segment.reserve(batch);
     this.#writer.push({ segment, batch });
   }
@@ -196,7 +225,9 @@ export class Log {
    *   {@link append}
    */
   appendCopied(copied: StoredFrames): Offset {
-    return this.append(copiedBatch(copied, this.nextOffset));
+    const { nextOffset } = this;
+    for (const batch of copiedBatches(copied, nextOffset)) this.append(batch);
+    return nextOffset;
   }
 
   /**
@@ -243,14 +274,18 @@ export class Log {
   /**
    * Splits the newest segment at `offset`: the records from there on are written again to a segment of their own, so
    * that the old files can be deleted after a trim. Not while an extent is captured or synced: the old files must stay
-   * until the next one is durable.
+   * until the next one is durable. A segment with batch frames is only closed, so that a later trim can delete it.
    *
-   * @returns false when nothing has changed: the records are more than `bytesMax`, or are being read
+   * @returns false when no record was moved, for example because they are more than `bytesMax`, or are being read
    * @throws STORE_CORRUPT when one of them is damaged; DISK_FAILED, DRAINING
    */
   async splitAt(offset: Offset, bytesMax: number): Promise<boolean> {
     this.#refuseChange();
     const segment = this.#segments.newest;
+    if (segment.generation > 0) {
+      this.roll();
+      return false;
+    }
     const written = await readWritten(this, offset, {
       end: () => this.#writer.pending.firstOffset ?? this.nextOffset,
       bytesMax,
@@ -319,13 +354,13 @@ export class Log {
     const segments = this.#segments.from(toOffset(firstOffset));
     const release = this.#keep(segments.all());
     const reader = new LogReader(segments, this.#writer.pending, this.#files);
-    const limits = { bytesMax, recordsMax: Number.MAX_SAFE_INTEGER, end: toOffset(endOffset) };
+    const limits = { bytesMax, end: toOffset(endOffset) };
     try {
       for (let next = firstOffset; next < endOffset; ) {
         this.#refuseClosed();
-        const piece = soundFrames(await reader.readFrames(toOffset(next), limits));
+        const piece = await reader.readForPeer(toOffset(next), limits);
         yield piece;
-        next += piece.frames.length;
+        next = endOfFrames(piece);
       }
     } finally {
       release();
@@ -439,6 +474,26 @@ export class Log {
   }
 
   /**
+   * Reads whole batch frames that follow each other, if one begins at `from`. It is for readers that pass them on without
+   * decoding them. It returns none where one is damaged; the other reads report that.
+   */
+  async readBatches(from: Offset, limits: BatchLimits): Promise<BatchFrames> {
+    this.#refuseClosed();
+    return await this.#reader.readBatches(from, limits);
+  }
+
+  /** The offsets that share a frame with `offset`, which is in the log. Damage affects all of them. */
+  frameAt(offset: Offset): Promise<{ readonly first: number; readonly end: number }> {
+    return this.#reader.frameAt(offset);
+  }
+
+  /** Reads the first `records` offsets of a sparse segment, to describe them when the checkpoint is lost. */
+  async measure(base: Offset, records: number): Promise<SegmentExtent> {
+    const segment = this.#segments.find(base);
+    return segment.extentOf({ ...(await measureStored(segment, base + records)), records });
+  }
+
+  /**
    * Reads all records from `from` to the end as it is at the first step, checked as in {@link read}.
    * @throws as {@link read}; OFFSET_OUT_OF_RANGE also when they are trimmed meanwhile
    */
@@ -505,6 +560,10 @@ export class Log {
     this.#writer.refuse();
     this.#refuseClosed();
   }
+}
+
+function withCache<T extends ReadOnlyOptions>(options: T): T {
+  return { ...options, batchCache: options.batchCache ?? new BatchCache(0) };
 }
 
 function naming<T>({ dir }: ReadOnlyOptions, open: () => Promise<T>): Promise<T> {

@@ -3,7 +3,7 @@ import { concat, EMPTY_BYTES } from "../base/bytes.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { MIB, type Offset } from "../base/units.ts";
 import type { FrameBatch } from "./frame.ts";
-import type { FrameLimits, FrameRange } from "./log-types.ts";
+import type { FrameLimits, FrameRange } from "./read-types.ts";
 import type { Segment } from "./segment.ts";
 
 /** Most bytes of one write: large enough that the bytes are its main cost, small enough to wait for. */
@@ -98,14 +98,21 @@ export class PendingQueue {
     this.bytes = 0;
   }
 
-  /** Reads frames from `from` on, which must be at or after {@link firstOffset}. Copies only across batches. */
+  /** The batches from the one on that holds `offset`, which must be pending. They are valid until the end of this turn. */
+  *from(offset: Offset): Generator<PendingBatch, void, void> {
+    for (let at = this.#find(offset); at < this.#batches.length; at += 1) yield this.#batches[at]!;
+  }
+
+  /**
+   * Reads frames from `from` on, which must be at or after {@link firstOffset}, up to the first batch frame. Copies only
+   * across batches.
+   */
   read(from: Offset, limits: FrameLimits): FrameRange {
     const parts: Uint8Array[] = [];
     const ends: number[] = [];
     let size = 0;
-    for (let at = this.#find(from); at < this.#batches.length; at += 1) {
-      const batch = this.#batches[at]?.batch;
-      if (batch === undefined) break;
+    for (const { batch } of this.from(from)) {
+      if (batch.isBatch) break;
       const skip = Math.max(0, from - batch.firstOffset);
       const part = takeFrames(batch, skip, { limits, ends, size });
       if (part.length === 0) break;

@@ -3,7 +3,8 @@ import { hasReason, ProglogError, platformCode } from "../base/errors.ts";
 import { toOffset, toPosition } from "../base/units.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import { ifSound, storeCorrupt } from "./errors.ts";
-import { checkFrame, type DecodedRecord, decodeRecord } from "./frame.ts";
+import { checkFrame, type DecodedRecord, decodeRecord, newEnvelope, readHead } from "./frame.ts";
+import type { SegmentFileName } from "./layout.ts";
 import {
   assertExtent,
   emptyExtent,
@@ -30,7 +31,8 @@ import {
   measureClosed,
   rebuildIndex,
 } from "./segment-repair.ts";
-import { measureStored } from "./sparse-reader.ts";
+import { sizeOfExtent } from "./segment-size.ts";
+import { lastIndexedFrame, measureStored } from "./sparse-walk.ts";
 
 /** A log's segments, oldest first and at least one, and the result of the recovery. */
 export interface LoadedLog {
@@ -71,12 +73,18 @@ export async function loadExtent(
   return await orClosed(segments, async () => {
     let cutBytes = 0;
     for (const part of wanted) {
-      const segment = new Segment(fs, dir, toOffset(part.base), false, part.generation);
+      const [base, generation] = [toOffset(part.base), part.generation ?? 0];
+      const segment =
+        part.batches === undefined
+          ? new Segment(options, base, generation)
+          : Segment.withBatches(options, base, generation);
       segments.push(segment);
-      if (part.records === 0 && !files.stores.includes(segment.base)) continue;
+      const isOwn = (name: SegmentFileName) => name.base === base && name.generation === generation;
+      if (part.records === 0 && !files.names.some((name) => isOwn(name) && name.kind === "store"))
+        continue;
       const fileBytes = await sizeOf(segment, part);
       const indexBytes = segment.generation > 0 ? await segment.index.sizeIfThere() : 0;
-      segment.found({ records: part.records, bytes: part.storeBytes }, indexBytes);
+      segment.found(sizeOfExtent(part), indexBytes);
       // Only of the last one: a closed segment may have zeros after its records.
       cutBytes = fileBytes - part.storeBytes;
       await segment.rest();
@@ -132,7 +140,10 @@ async function removeOthers(
 async function cutLast(segment: Segment, isLonger: boolean): Promise<boolean> {
   const { store, index } = segment;
   const size = segment.written;
-  const isIndexSound = (await endByIndex(segment, size.records, size.bytes)) === size.bytes;
+  // The reader of a sparse segment corrects its index.
+  const isIndexSound =
+    size.batches !== undefined ||
+    (await endByIndex(segment, size.records, size.bytes)) === size.bytes;
   if (!isIndexSound) {
     if (!(await isStoreSound(segment, size))) {
       throw storeCorrupt(
@@ -143,14 +154,17 @@ async function cutLast(segment: Segment, isLonger: boolean): Promise<boolean> {
     await rebuildIndex(segment, size);
   }
   await index.ensure();
-  await index.cutAfter(size.records);
+  await index.cutAfter(size.batches?.frames ?? size.records);
   if (isLonger) await store.write((file) => file.truncate(size.bytes));
   if (isLonger || !isIndexSound) segment.markDirty();
   return !isIndexSound;
 }
 
 /** What `Log.openReadOnly` needs of the options. */
-export type ReadOnlyOptions = Pick<LogOptions, "fs" | "dir" | "check">;
+export type ReadOnlyOptions = Pick<LogOptions, "fs" | "dir" | "check" | "batchCache"> & {
+  /** The log is known to reach this offset, so damage below it is not the end of its newest sparse segment. */
+  readonly syncedEnd?: number;
+};
 
 /** Options that a log does not need for reading. */
 export const READ_ONLY_DEFAULTS = {
@@ -166,27 +180,35 @@ export const READ_ONLY_DEFAULTS = {
  * @throws DATA_DIR_INVALID when there is no such folder
  */
 export async function loadReadOnly(options: ReadOnlyOptions): Promise<LoadedLog> {
-  const { fs, dir, check } = options;
+  const { check, syncedEnd = 0 } = options;
+  const home = { ...options, isReadOnly: true };
   const { stores, generations } = await listStores(options);
-  const segments = stores.map((base) => {
-    return new Segment(fs, dir, base, true, generations.get(base));
-  });
+  const segments = stores.map((base) => new Segment(home, base, generations.get(base)));
   const damaged: ProglogError[] = [];
   let rebuiltIndexes = 0;
   for (const [at, segment] of segments.slice(0, -1).entries()) {
     const records = (segments[at + 1]?.base ?? 0) - segment.base;
     const { size, doesIndexFit } = await measureOrReport(segment, records, { check, damaged });
     if (!doesIndexFit) rebuiltIndexes += 1;
-    segment.found(size);
+    segment.found(size, segment.generation > 0 ? await segment.index.sizeIfThere() : 0);
     await segment.close();
   }
   const newest = segments.at(-1);
   let recovery: LogRecovery = { ...NOTHING_FOUND, damaged };
   if (newest === undefined) {
-    segments.push(new Segment(fs, dir, toOffset(0), true));
+    segments.push(new Segment(home, toOffset(0)));
   } else if (newest.generation > 0) {
-    // The open one behind it had no records yet, and no files.
-    newest.found(await measureStored(newest));
+    let size = await measureStored(newest);
+    const last =
+      newest.base + size.records < syncedEnd ? await lastIndexedFrame(newest) : undefined;
+    if (last !== undefined && last.position > size.bytes)
+      size = {
+        records: last.firstOffset + last.count - newest.base,
+        bytes: last.position + last.bytes.length,
+      };
+    newest.found(size, await newest.index.sizeIfThere());
+    const cutBytes = (await newest.store.size()) - size.bytes;
+    if (cutBytes > 0) recovery = { ...recovery, cutBytes, stopped: "check-failed" };
   } else {
     const look = await lookAtNewest(newest, check);
     if (!look.doesIndexFit) rebuiltIndexes += 1;
@@ -311,12 +333,12 @@ export async function lastRecordBehind(
   fs: FileSystem,
   dir: string,
   { segments }: LogExtent,
-): Promise<DecodedRecord | undefined> {
+): Promise<LastRecord | undefined> {
   const { stores, generations } = await listSegmentFiles(fs, dir);
   const end = segments.at(-1);
   for (const base of [...stores].reverse()) {
     if (base < (end?.base ?? 0)) return undefined;
-    const segment = new Segment(fs, dir, base, true, generations.get(base));
+    const segment = new Segment({ fs, dir, isReadOnly: true }, base, generations.get(base));
     try {
       const size = await segment.store.size();
       if (base === end?.base && size <= end.storeBytes) return undefined;
@@ -332,11 +354,20 @@ export async function lastRecordBehind(
   return undefined;
 }
 
-async function lastOf(
-  { base, generation, store, index }: Segment,
-  size: number,
-): Promise<DecodedRecord | undefined> {
-  if (generation > 0) return undefined;
+type LastRecord = Pick<DecodedRecord, "kind" | "raftIndex">;
+
+async function lastOf(segment: Segment, size: number): Promise<LastRecord | undefined> {
+  const { base, generation, store, index } = segment;
+  if (generation > 0) {
+    const frame = await lastIndexedFrame(segment);
+    if (frame === undefined) return undefined;
+    const envelope = newEnvelope();
+    readHead(frame.bytes, HEADER_BYTES, frame.bytes.length, envelope);
+    return {
+      kind: envelope.isRecord || envelope.isBatch ? "record" : "removed",
+      raftIndex: envelope.raftIndex,
+    };
+  }
   const record = Math.floor((await index.sizeIfThere()) / ENTRY_BYTES) - 1;
   const start = record < 0 ? undefined : await index.position(record);
   if (start === undefined) return undefined;

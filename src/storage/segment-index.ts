@@ -1,4 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
+
 import { bytesEqual, EMPTY_BYTES, readU64, viewOf, writeU32 } from "../base/bytes.ts";
 import { ifThere, platformCode } from "../base/errors.ts";
 import { type Offset, toOffset, toPosition } from "../base/units.ts";
@@ -12,6 +13,7 @@ import {
   type SegmentFileName,
   storeName,
 } from "./layout.ts";
+import type { BatchTotals } from "./log-types.ts";
 import { HEADER_BYTES, RECORD_BYTES_MAX } from "./scan.ts";
 import { SegmentFile } from "./segment-file.ts";
 
@@ -98,6 +100,7 @@ const BLOCK_ENTRIES = 256;
 export interface StoreSize {
   readonly records: number;
   readonly bytes: number;
+  readonly batches?: BatchTotals | undefined;
 }
 
 /**
@@ -145,21 +148,21 @@ export class SegmentIndex extends SegmentFile {
 
   /** Offset and position in entry `record`, whatever they are; undefined when there is none. */
   async place(record: number): Promise<{ offset: number; position: number } | undefined> {
-    const entry = viewOf(await this.#read(record, 1));
+    const entry = viewOf(await this.readEntries(record, 1));
     if (entry.byteLength < ENTRY_BYTES) return undefined;
     return { offset: readU64(entry, 0), position: readU64(entry, 8) };
   }
 
   /** What entry `record` says; undefined when there is none or it is of another offset. */
   async position(record: number): Promise<number | undefined> {
-    const entry = viewOf(await this.#read(record, 1));
+    const entry = viewOf(await this.readEntries(record, 1));
     const position = positionAt(entry, 0, this.#base + record);
     return Number.isSafeInteger(position) ? position : undefined;
   }
 
   /** True when the entries from `record` on are those of frames that begin at `starts`. */
   async matches(starts: readonly number[], record: number): Promise<boolean> {
-    const present = await this.#read(record, starts.length);
+    const present = await this.readEntries(record, starts.length);
     return bytesEqual(present, this.#encode(starts, record));
   }
 
@@ -171,6 +174,13 @@ export class SegmentIndex extends SegmentFile {
     const entries = this.#encode(starts, record);
     await this.write((file) => file.write([entries], toPosition(record * ENTRY_BYTES)));
     return true;
+  }
+
+  /** Replaces the first entries. */
+  async writeFirst(entries: Uint8Array): Promise<void> {
+    this.#block = undefined;
+    await this.ensure();
+    await this.write((file) => file.write([entries], toPosition(0)));
   }
 
   /** Cuts what lies after the first `records` entries. @returns true when there was something */
@@ -204,14 +214,16 @@ export class SegmentIndex extends SegmentFile {
         return new DataView(block.view.buffer, block.view.byteOffset + start, bytes);
       }
     }
-    if (count > BLOCK_ENTRIES) return viewOf(await this.#read(record, count));
-    const view = viewOf(await this.#read(record, Math.min(BLOCK_ENTRIES, store.records - record)));
+    if (count > BLOCK_ENTRIES) return viewOf(await this.readEntries(record, count));
+    const view = viewOf(
+      await this.readEntries(record, Math.min(BLOCK_ENTRIES, store.records - record)),
+    );
     this.#block = { record, view };
     return view;
   }
 
   /** Short when the file ends before, empty when the disk cannot read it. */
-  async #read(record: number, count: number): Promise<Uint8Array> {
+  async readEntries(record: number, count: number): Promise<Uint8Array> {
     const bytes = new Uint8Array(count * ENTRY_BYTES);
     try {
       const at = toPosition(record * ENTRY_BYTES);
@@ -227,7 +239,8 @@ export class SegmentIndex extends SegmentFile {
 
 /** The entries of a batch whose first frame begins at `position`. */
 export function encodeEntries(batch: FrameBatch, position: number): Uint8Array {
-  const { firstOffset, count, ends } = batch;
+  const { firstOffset, ends } = batch;
+  const count = ends.length;
   const bytes = new Uint8Array(count * ENTRY_BYTES);
   let start = position;
   for (let at = 0; at < count; at += 1) {
@@ -237,16 +250,13 @@ export function encodeEntries(batch: FrameBatch, position: number): Uint8Array {
   return bytes;
 }
 
-/** Entries of frames that follow each other from `position` on. */
-export function encodePlaces(
-  places: readonly { readonly offset: Offset; readonly bytes: number }[],
-  position: number,
-): Uint8Array {
-  const bytes = new Uint8Array(places.length * ENTRY_BYTES);
+/** The entries of single frames that follow each other from `position` on. */
+export function encodePlaces(frames: readonly FrameBatch[], position: number): Uint8Array {
+  const bytes = new Uint8Array(frames.length * ENTRY_BYTES);
   let start = position;
-  for (const [at, place] of places.entries()) {
-    writeEntry(bytes, at, place.offset, start);
-    start += place.bytes;
+  for (const [at, frame] of frames.entries()) {
+    writeEntry(bytes, at, frame.firstOffset, start);
+    start += frame.bytes.length;
   }
   return bytes;
 }

@@ -53,13 +53,14 @@ export class SegmentList {
     return this.#closedBytes + this.newest.diskBytes;
   }
 
-  /** About how many bytes of records there are from `offset` on. */
+  /** About how many bytes of decoded records there are from `offset` on. */
   bytesFrom(offset: Offset): number {
     let bytes = 0;
     for (let at = this.#segments.length - 1; at >= 0; at -= 1) {
       const { appended, base, nextOffset } = this.#at(at);
-      if (base > offset) bytes += appended.bytes;
-      else return bytes + ((nextOffset - offset) / Math.max(1, appended.records)) * appended.bytes;
+      const decodedBytes = appended.batches?.decodedBytes ?? appended.bytes;
+      if (base > offset) bytes += decodedBytes;
+      else return bytes + ((nextOffset - offset) / Math.max(1, appended.records)) * decodedBytes;
     }
     return bytes;
   }

@@ -4,7 +4,7 @@ import { hasReason } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { type Offset, toPosition } from "../base/units.ts";
 import { damagedRecord } from "./errors.ts";
-import type { FrameLimits, FrameRange } from "./log-types.ts";
+import type { FrameLimits, FrameRange } from "./read-types.ts";
 import { HEADER_BYTES } from "./scan.ts";
 import type { StoreSize } from "./segment-index.ts";
 import { isStoreSound, rebuildIndex, type SegmentParts } from "./segment-repair.ts";
@@ -15,7 +15,7 @@ export type Work = () => Promise<void>;
 const READ_RECORDS_MAX = 8192;
 
 /** Runs `work`, which writes to the index, while nothing else does. */
-type WriteIndex = (work: Work) => Promise<void>;
+export type WriteIndex = (work: Work) => Promise<void>;
 
 /** Frames that were found sound. */
 interface Found {

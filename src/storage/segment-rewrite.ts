@@ -1,16 +1,13 @@
-// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { ProglogError, platformCode } from "../base/errors.ts";
 import { Serial } from "../base/serial.ts";
 import { KIB, type Offset, toOffset } from "../base/units.ts";
-import type { FileSystem } from "../platform/file-system.ts";
-import { encodeRun, type FrameBatch, newEnvelope, type RemovedRun, readHead } from "./frame.ts";
+import type { FrameBatch } from "./frame.ts";
 import type { LogFiles } from "./log-files.ts";
 import type { LogWriter } from "./log-writer.ts";
-import { HEADER_BYTES } from "./scan.ts";
-import { Segment } from "./segment.ts";
+import { Segment, type SegmentHome } from "./segment.ts";
 import { removeSegments } from "./segment-index.ts";
 import type { SegmentList } from "./segment-list.ts";
-import type { StoredRuns } from "./sparse-reader.ts";
+import { SparseWriter } from "./sparse-writer.ts";
 
 /** What is read and written at once. */
 const PIECE_BYTES = 256 * KIB;
@@ -19,6 +16,8 @@ const PIECE_BYTES = 256 * KIB;
 export interface Rewriting {
   /** Whether compaction removes the record at that offset. Asked with rising offsets. */
   readonly isRemoved: (offset: number) => boolean;
+  /** The new files are compressed. They are in any case if the old ones may have batch frames. */
+  readonly compresses?: boolean;
   /** Called after each piece, with the bytes that were read and written: the caller limits the load. Rejects to stop. */
   readonly pace: (bytes: number) => Promise<void>;
   /** Asked at the end: false when the old files must stay the log's. */
@@ -51,7 +50,10 @@ async function writeRepaired(old: Segment, made: Segment, batch: FrameBatch): Pr
   await made.create();
   await copyFrames(old, writer, batch.firstOffset, isRemoved);
   const offsets = Array.from({ length: batch.count + 1 }, (_, at) => batch.firstOffset + at);
-  writer.add({ bytes: batch.bytes, offsets, ends: [...batch.ends] }, isRemoved);
+  await writer.write(
+    { bytes: batch.bytes, offsets, ends: [...batch.ends] },
+    { isRemoved, end: old.nextOffset },
+  );
   await copyFrames(old, writer, old.nextOffset, isRemoved);
   await writer.end();
 }
@@ -65,90 +67,7 @@ async function copyFrames(
 ): Promise<void> {
   while (writer.nextOffset < end) {
     const stored = await old.readStored(toOffset(writer.nextOffset), PIECE_BYTES);
-    writer.add(stored, isRemoved, end);
-    const writtenBytes = await writer.flush();
-    await writer.syncIfDue();
-    await pace?.((stored.ends.at(-1) ?? 0) + writtenBytes);
-  }
-}
-
-/** Shared by all calls, which are synchronous. */
-const envelope = newEnvelope();
-
-/** Writes frames to a segment, and joins those of removed records. */
-class SparseWriter {
-  readonly #segment: Segment;
-  /** Offset after all that was added. */
-  nextOffset: number;
-  #run: RemovedRun | undefined;
-  #parts: Uint8Array[] = [];
-  /** First offset and size of each part. */
-  #places: { readonly offset: Offset; readonly bytes: number }[] = [];
-
-  constructor(segment: Segment) {
-    this.#segment = segment;
-    this.nextOffset = segment.base;
-  }
-
-  /** Adds the frames from {@link nextOffset} up to `end`. */
-  add(
-    { bytes, offsets, ends }: StoredRuns,
-    isRemoved: Rewriting["isRemoved"],
-    end = Number.POSITIVE_INFINITY,
-  ): void {
-    let start = 0;
-    for (const [at, frameEnd] of ends.entries()) {
-      const first = Math.max(offsets[at]!, this.nextOffset);
-      const last = Math.min(offsets[at + 1]!, end);
-      if (first < last) {
-        readHead(bytes, start + HEADER_BYTES, frameEnd, envelope);
-        if (envelope.isRecord && !isRemoved(first)) this.#keep(bytes.subarray(start, frameEnd));
-        else this.#remove(first, last - first);
-        this.nextOffset = last;
-      }
-      start = frameEnd;
-    }
-  }
-
-  #keep(frame: Uint8Array): void {
-    this.#endRun();
-    this.#push(frame, toOffset(this.nextOffset));
-  }
-
-  /** Of the records whose envelope was read last. */
-  #remove(offset: number, count: number): void {
-    const { raftIndex, appendTimeUs, isLastOfEntry } = envelope;
-    const { offset: first, count: before } = this.#run ?? { offset: toOffset(offset), count: 0 };
-    const lastOfEntry = isLastOfEntry;
-    this.#run = { offset: first, count: before + count, raftIndex, appendTimeUs, lastOfEntry };
-  }
-
-  #endRun(): void {
-    if (this.#run !== undefined) this.#push(encodeRun(this.#run), this.#run.offset);
-    this.#run = undefined;
-  }
-
-  #push(part: Uint8Array, offset: Offset): void {
-    this.#parts.push(part);
-    this.#places.push({ offset, bytes: part.length });
-  }
-
-  /** @returns bytes that were written */
-  async flush(): Promise<number> {
-    const [parts, places] = [this.#parts, this.#places];
-    this.#parts = [];
-    this.#places = [];
-    const runStart = this.#run?.offset ?? this.nextOffset;
-    return parts.length === 0 ? 0 : await this.#segment.writeSparse(parts, places, runStart);
-  }
-
-  async syncIfDue(): Promise<void> {
-    if (this.#segment.isSyncDue) await this.#segment.sync();
-  }
-
-  async end(): Promise<void> {
-    this.#endRun();
-    await this.flush();
+    await writer.write(stored, { isRemoved, end, pace });
   }
 }
 
@@ -162,8 +81,7 @@ export function compactionStopped(): ProglogError {
  * last checkpoint.
  */
 export class SegmentReplacer {
-  readonly #fs: FileSystem;
-  readonly #dir: string;
+  readonly #home: SegmentHome;
   readonly #segments: SegmentList;
   readonly #writer: LogWriter;
   readonly #files: LogFiles;
@@ -171,15 +89,8 @@ export class SegmentReplacer {
   /** Segments whose files only the checkpoint before the next one needs, in the order in which they were replaced. */
   replaced: readonly Segment[] = [];
 
-  constructor(
-    fs: FileSystem,
-    dir: string,
-    segments: SegmentList,
-    writer: LogWriter,
-    files: LogFiles,
-  ) {
-    this.#fs = fs;
-    this.#dir = dir;
+  constructor(home: SegmentHome, segments: SegmentList, writer: LogWriter, files: LogFiles) {
+    this.#home = home;
     this.#segments = segments;
     this.#writer = writer;
     this.#files = files;
@@ -191,10 +102,11 @@ export class SegmentReplacer {
       const old = this.#segments.all().filter((one) => one.base >= base && one.base < end);
       const isThere = old[0]?.base === base && old.at(-1)?.nextOffset === end;
       if (!isThere) throw compactionStopped();
-      return await this.#replace(old, refuse, async (made) => {
+      const write = async (made: Segment) => {
         await writeAnew(old, made, rewriting);
         if (!rewriting.mayReplace()) throw compactionStopped();
-      });
+      };
+      return await this.#replace(old, refuse, write, rewriting.compresses);
     });
   }
 
@@ -218,23 +130,29 @@ export class SegmentReplacer {
     old: readonly Segment[],
     refuse: () => void,
     write: (made: Segment) => Promise<void>,
+    compresses = false,
   ): Promise<number> {
     refuse();
     const { newest } = this.#segments;
     if (old.includes(newest)) throw compactionStopped();
     await this.#writer.writtenUpTo(old.at(-1)?.nextOffset ?? newest.base);
     const generation = 1 + Math.max(...old.map((segment) => segment.generation));
-    const made = new Segment(this.#fs, this.#dir, old[0]?.base ?? newest.base, false, generation);
+    const { fs, dir } = this.#home;
+    const { base } = old[0] ?? newest;
+    const hasBatches = compresses || old.some(({ appended }) => appended.batches !== undefined);
+    const made = hasBatches
+      ? Segment.withBatches(this.#home, base, generation)
+      : new Segment(this.#home, base, generation);
     for (const segment of old) segment.lease();
     try {
       // An attempt before this one may have left something.
-      await removeSegments(this.#fs, this.#dir, [made]);
+      await removeSegments(fs, dir, [made]);
       await write(made);
       refuse();
       if (!this.#segments.replace(old, made)) throw compactionStopped();
     } catch (error) {
       await made.close();
-      await removeSegments(this.#fs, this.#dir, [made]).catch(() => {}); // the next start does it
+      await removeSegments(fs, dir, [made]).catch(() => {}); // the next start does it
       if (platformCode(error) === undefined) throw error;
       throw this.#writer.failed(`write "${made.store.path}"`, error);
     } finally {

@@ -1,11 +1,14 @@
 import { Serial } from "../base/serial.ts";
 import { KIB, type Offset, toOffset, toPosition } from "../base/units.ts";
 import type { FileSystem } from "../platform/file-system.ts";
+import { BatchCache } from "./batches/batch-cache.ts";
 import { Dirty } from "./dirty.ts";
 import type { FrameBatch } from "./frame.ts";
-import type { FrameRun } from "./frame-run.ts";
+import { decodeFrames, type FrameRun } from "./frame-run.ts";
 import { indexName, joinPath, storeName } from "./layout.ts";
-import type { FrameLimits, FrameRange, SegmentExtent, SegmentInfo } from "./log-types.ts";
+import type { SegmentExtent, SegmentInfo } from "./log-types.ts";
+import { giveBackReadBuffer, takeReadBuffer } from "./read-buffers.ts";
+import type { BatchLimits, FrameLimits, FrameRange } from "./read-types.ts";
 import {
   ENTRY_BYTES,
   encodeEntries,
@@ -15,10 +18,20 @@ import {
 } from "./segment-index.ts";
 import { SegmentReader, type Work } from "./segment-reader.ts";
 import { damagedAt, repairRange } from "./segment-repair.ts";
-import { readFrameRun, SparseReader, type StoredRuns, splitFrames } from "./sparse-reader.ts";
+import { EMPTY, EMPTY_WITH_BATCHES, grownBy, sizeOfExtent } from "./segment-size.ts";
+import { type BatchFrames, NO_BATCH_FRAMES, SparseReader } from "./sparse-reader.ts";
 import { Store } from "./store.ts";
+import { type StoredRuns, splitFrames } from "./stored-runs.ts";
 
-const EMPTY: StoreSize = { records: 0, bytes: 0 };
+/** What the segments of a log share. */
+export interface SegmentHome {
+  readonly fs: FileSystem;
+  readonly dir: string;
+  /** Nothing is ever written, so a wrong index is not rebuilt. */
+  readonly isReadOnly?: boolean | undefined;
+  /** The default holds one batch. */
+  readonly batchCache?: BatchCache | undefined;
+}
 
 /**
  * Files are synced when so much was written to them, and not all at once at the next checkpoint: while the disk is busy
@@ -34,14 +47,15 @@ const UNSYNCED_BYTES_MAX = 512 * KIB;
  */
 export class Segment {
   readonly base: Offset;
-  /** How often compaction has written it anew. */
+  /** See `storeName`. */
   readonly generation: number;
   readonly store: Store;
   readonly index: SegmentIndex;
   readonly #reader: SegmentReader;
-  /** Of a segment that compaction has written. */
+  readonly batchCache: BatchCache;
+  /** Set unless the generation is 0. */
   readonly #sparse: SparseReader | undefined;
-  /** Size of the index of such a segment. */
+  /** The size of the index of a sparse segment without batch totals. */
   #sparseIndexBytes = 0;
   readonly #positions = new PositionCache();
   readonly #dirty = new Dirty();
@@ -53,23 +67,31 @@ export class Segment {
   #unsyncedBytes = 0;
   /** False until the first write creates the files. */
   isCreated = false;
+  /** Its files may exist or be in creation, so its generation must not change. */
+  isNamed = false;
   /** True when the files end after the written batches, without the rest of a failed write. */
   #isCut = true;
   #leases = 0;
   #idle: PromiseWithResolvers<void> | undefined;
 
-  /**
-   * @param dir folder of the log
-   * @param isReadOnly nothing is ever written: an index that does not fit is not rebuilt but done without
-   */
-  constructor(fs: FileSystem, dir: string, base: Offset, isReadOnly = false, generation = 0) {
+  constructor(home: SegmentHome, base: Offset, generation = 0) {
+    const { fs, dir, isReadOnly = false, batchCache = new BatchCache(0) } = home;
+    this.batchCache = batchCache;
     this.base = base;
     this.generation = generation;
     this.store = new Store(fs, joinPath(dir, storeName(base, generation)));
     this.index = new SegmentIndex(fs, joinPath(dir, indexName(base, generation)), base);
     const writeIndex = isReadOnly ? undefined : (work: Work) => this.#write(work);
     this.#reader = new SegmentReader(this, writeIndex);
-    this.#sparse = generation > 0 ? new SparseReader(this) : undefined;
+    this.#sparse = generation > 0 ? new SparseReader(this, batchCache, writeIndex) : undefined;
+  }
+
+  /** A new segment that may get batch frames. */
+  static withBatches(home: SegmentHome, base: Offset, generation = 1): Segment {
+    const segment = new Segment(home, base, generation);
+    segment.appended = EMPTY_WITH_BATCHES;
+    segment.written = EMPTY_WITH_BATCHES;
+    return segment;
   }
 
   get nextOffset(): Offset {
@@ -82,26 +104,26 @@ export class Segment {
   }
 
   get #indexBytes(): number {
-    return this.#sparse === undefined
-      ? this.appended.records * ENTRY_BYTES
-      : this.#sparseIndexBytes;
+    const isCounted = this.#sparse === undefined || this.appended.batches !== undefined;
+    return isCounted ? frameCountOf(this.appended) * ENTRY_BYTES : this.#sparseIndexBytes;
   }
 
   info(isOpen: boolean): SegmentInfo {
     const { base, generation, nextOffset, appended } = this;
-    const sizes = { storeBytes: appended.bytes, indexBytes: this.#indexBytes };
+    const { batches, bytes: storeBytes } = appended;
+    const sizes = { storeBytes, indexBytes: this.#indexBytes, ...(batches && { batches }) };
     return { base, ...(generation > 0 && { generation }), nextOffset, ...sizes, isOpen };
   }
 
   /** @param size {@link appended} or {@link written} */
-  extentOf({ records, bytes }: StoreSize): SegmentExtent {
-    const extent = { base: this.base, records, storeBytes: bytes };
+  extentOf({ batches, records, bytes }: StoreSize): SegmentExtent {
+    const extent = { base: this.base, records, storeBytes: bytes, ...(batches && { batches }) };
     return this.generation === 0 ? extent : { ...extent, generation: this.generation };
   }
 
   /**
    * Sets the sizes that the files were found to have.
-   * @param indexBytes of a segment that compaction has written
+   * @param indexBytes of a sparse segment
    */
   found(size: StoreSize, indexBytes = 0): void {
     this.#sparseIndexBytes = indexBytes;
@@ -126,9 +148,8 @@ export class Segment {
   }
 
   /** Gives a batch the place after all others. Pass the batches to {@link Segment.write} in the same order. */
-  reserve({ count, bytes }: FrameBatch): void {
-    const { records, bytes: end } = this.appended;
-    this.appended = { records: records + count, bytes: end + bytes.length };
+  reserve(batch: FrameBatch): void {
+    this.appended = grownBy(this.appended, batch);
   }
 
   /**
@@ -137,37 +158,29 @@ export class Segment {
    */
   async write(batches: readonly { readonly batch: FrameBatch }[]): Promise<void> {
     await this.#writes.run(async () => {
-      let { records, bytes } = this.written;
-      const start = toPosition(bytes);
-      const indexEnd = toPosition(records * ENTRY_BYTES);
+      let size = this.written;
+      const start = toPosition(size.bytes);
+      const indexEnd = toPosition(frameCountOf(size) * ENTRY_BYTES);
       const parts: Uint8Array[] = [];
       const entries: Uint8Array[] = [];
       for (const { batch } of batches) {
         parts.push(batch.bytes);
-        entries.push(encodeEntries(batch, bytes));
-        records += batch.count;
-        bytes += batch.bytes.length;
+        entries.push(encodeEntries(batch, size.bytes));
+        size = grownBy(size, batch);
       }
       await this.store.write((file) => file.write(parts, start));
       await this.index.write((file) => file.write(entries, indexEnd));
-      this.#unsyncedBytes += bytes - this.written.bytes;
-      this.written = { records, bytes };
+      this.#unsyncedBytes += size.bytes - start;
+      this.written = size;
       this.#dirty.mark();
     });
   }
 
-  /**
-   * Writes frames of a segment that compaction makes, behind those that it has.
-   * @param end offset after all that they stand for
-   * @returns their bytes
-   */
-  async writeSparse(
-    parts: readonly Uint8Array[],
-    places: readonly { readonly offset: Offset; readonly bytes: number }[],
-    end: number,
-  ): Promise<number> {
+  /** Adds single frames to a segment that replaces others. @returns the bytes that were written */
+  async writeSparse(frames: readonly FrameBatch[]): Promise<number> {
     const { bytes } = this.written;
-    const entries = encodePlaces(places, bytes);
+    const parts = frames.map((frame) => frame.bytes);
+    const entries = encodePlaces(frames, bytes);
     await this.#writes.run(async () => {
       await this.store.write((file) => file.write(parts, toPosition(bytes)));
       const indexEnd = toPosition(this.#sparseIndexBytes);
@@ -177,14 +190,18 @@ export class Segment {
     this.#sparseIndexBytes += entries.length;
     const added = parts.reduce((sum, part) => sum + part.length, 0);
     this.#unsyncedBytes += added;
-    this.written = { records: end - this.base, bytes: bytes + added };
+    this.written = frames.reduce((size, frame) => grownBy(size, frame, true), this.written);
     this.appended = this.written;
     return added + entries.length;
   }
 
   /** Drops the reserved batches, and cuts off the written ones, after `end`. May be repeated. */
-  async cutBack({ records, storeBytes: bytes }: SegmentExtent): Promise<void> {
-    this.appended = { records, bytes };
+  async cutBack(end: SegmentExtent): Promise<void> {
+    const { records, storeBytes: bytes } = end;
+    // The segment may have replaced the empty one that `end` describes.
+    const isEmptied = records === 0 && this.appended.batches !== undefined;
+    this.appended = isEmptied ? EMPTY_WITH_BATCHES : sizeOfExtent(end);
+    this.#sparse?.reset();
     if (this.written.records > records) {
       this.written = this.appended;
       this.#isCut = false;
@@ -193,7 +210,7 @@ export class Segment {
     await this.#writes.run(async () => {
       this.#positions.clear();
       await this.store.write((file) => file.truncate(bytes));
-      await this.index.cutAfter(records);
+      await this.index.cutAfter(frameCountOf(this.written));
       this.#dirty.mark();
       this.#isCut = true;
     });
@@ -233,9 +250,7 @@ export class Segment {
 
   /** Frames from the one on that stands for `from`, as they are in the store. @throws STORE_CORRUPT */
   async readStored(from: Offset, bytesMax: number): Promise<StoredRuns> {
-    if (this.#sparse !== undefined) {
-      return await this.#sparse.readStored(from, bytesMax, this.written);
-    }
+    if (this.#sparse !== undefined) return await this.#sparse.readStored(from, bytesMax);
     const limits = { bytesMax, recordsMax: Number.MAX_SAFE_INTEGER };
     const { bytes, ends } = await this.read(from, limits);
     const found = splitFrames(bytes, from);
@@ -250,7 +265,7 @@ export class Segment {
    * @returns undefined when it gives none
    */
   async readRun(from: Offset, limits: FrameLimits): Promise<FrameRun | undefined> {
-    if (this.#sparse !== undefined) return await this.#sparse.readRun(from, limits, this.written);
+    if (this.#sparse !== undefined) return await this.#sparse.readRun(from, limits);
     const { records, bytes } = this.written;
     const record = from - this.base;
     const start = this.#positions.take(record) ?? (await this.index.position(record));
@@ -260,12 +275,29 @@ export class Segment {
       Math.ceil((bytes / records) * limits.recordsMax * 1.25),
       bytes - start,
     );
-    const place = { first: from, position: start, sizeBytes };
-    const run = await readFrameRun(this.store, place, limits);
+    const buffer = limits.givesBack === true ? takeReadBuffer(sizeBytes) : undefined;
+    const window = buffer?.bytes.subarray(0, sizeBytes) ?? new Uint8Array(sizeBytes);
+    await this.store.readInto(window, start);
+    const run = decodeFrames({
+      bytes: window,
+      first: from,
+      framesMax: limits.recordsMax,
+      arrays: buffer?.arrays,
+    });
     if (run.resumeOffset === from) return undefined;
     // A reader that continues begins there.
     this.#positions.put(run.resumeOffset - this.base, start + run.endAt);
-    return run;
+    return buffer === undefined ? run : { ...run, giveBack: () => giveBackReadBuffer(buffer) };
+  }
+
+  /** See `Log.readBatches`. The offset `from` must be written. */
+  async readBatches(from: Offset, limits: BatchLimits): Promise<BatchFrames> {
+    return (await this.#sparse?.readBatches(from, limits)) ?? NO_BATCH_FRAMES;
+  }
+
+  /** See `Log.frameAt`. */
+  async frameAt(offset: Offset): Promise<{ readonly first: number; readonly end: number }> {
+    return (await this.#sparse?.frameAt(offset)) ?? { first: offset, end: offset + 1 };
   }
 
   /** Replaces damaged written frames by sound ones; see {@link repairRange}. */
@@ -312,6 +344,7 @@ export class Segment {
 
   /** Closes all files. Unsynced data must not matter any more. */
   async close(): Promise<void> {
+    this.#sparse?.reset();
     await Promise.all([this.store.close(), this.index.close()]);
   }
 
@@ -319,6 +352,10 @@ export class Segment {
     await this.#writes.run(work);
     this.#dirty.mark();
   }
+}
+
+function frameCountOf({ batches, records }: StoreSize): number {
+  return batches?.frames ?? records;
 }
 
 /** Runs `work` on segments that only it knows, and closes their files if it fails. */

@@ -1,268 +1,284 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
-import { concat, readU64, viewOf } from "../base/bytes.ts";
-import { hasReason } from "../base/errors.ts";
+
+import { bytesEqual } from "../base/bytes.ts";
+import { platformCode } from "../base/errors.ts";
 import { type Offset, toOffset, toPosition } from "../base/units.ts";
-import { damagedRecord } from "./errors.ts";
-import { encodeRemoved, newEnvelope, readEnvelope } from "./frame.ts";
-import { decodeFrames, type FrameRun, newRunArrays, type RunArrays } from "./frame-run.ts";
-import type { FrameLimits, FrameRange } from "./log-types.ts";
-import { HEADER_BYTES, RECORD_BYTES_MAX } from "./scan.ts";
+import type { BatchCache } from "./batches/batch-cache.ts";
+import { type BatchFrame, leadingBatchFrames } from "./batches/batch-frame.ts";
+import { framesOfBatch, runOfBatches, stretchesOf } from "./batches/batch-reads.ts";
+import { BATCH } from "./batches/kafka-format.ts";
+import { damagedRecord, ifSound } from "./errors.ts";
+import { hasBatch, KIND_BYTES } from "./frame.ts";
+import { decodeFrames, type FrameRun } from "./frame-run.ts";
+import { giveBackReadBuffer, READ_BUFFER_BYTES, takeReadBuffer } from "./read-buffers.ts";
+import type { BatchLimits, FrameLimits, FrameRange } from "./read-types.ts";
+import { HEADER_BYTES } from "./scan.ts";
 import { ENTRY_BYTES, type StoreSize } from "./segment-index.ts";
+import type { WriteIndex } from "./segment-reader.ts";
 import type { SegmentParts } from "./segment-repair.ts";
-import type { Store } from "./store.ts";
+import { SparseIndex } from "./sparse-index.ts";
+import { indexOfStore } from "./sparse-walk.ts";
+import { framePerOffset, type Place, type PlacedRuns, splitFrames } from "./stored-runs.ts";
 
-/**
- * Reads frames of a store at once, and decodes them.
- * @param place.first offset of the frame at `position`
- */
-export async function readFrameRun(
-  store: Store,
-  place: { readonly first: Offset; readonly position: number; readonly sizeBytes: number },
-  limits: FrameLimits,
-): Promise<FrameRun> {
-  const { first, position, sizeBytes } = place;
-  const buffer = limits.givesBack === true ? takeReadBuffer(sizeBytes) : undefined;
-  const bytes = buffer?.bytes.subarray(0, sizeBytes) ?? new Uint8Array(sizeBytes);
-  await store.readInto(bytes, position);
-  const framesMax = limits.recordsMax;
-  const run = decodeFrames({ bytes, first, framesMax, arrays: buffer?.arrays });
-  return buffer === undefined ? run : { ...run, giveBack: () => giveBackReadBuffer(buffer) };
+/** The result of `Log.readBatches`. */
+export interface BatchFrames {
+  readonly frames: readonly BatchFrame[];
+  /** If there are no frames: a later offset at which there may be some, as far as one is known. */
+  readonly retryOffset?: number | undefined;
+  /** There are no frames because the one at the offset exceeds the limits. */
+  readonly isTooLarge?: boolean | undefined;
+  /** Lets others use the memory of the frames. */
+  readonly giveBack?: (() => void) | undefined;
 }
 
-/** The largest read whose memory is used again. */
-export const READ_BUFFER_BYTES = 256 * 1024;
-/** Smaller reads are not worth a whole buffer. */
-const READ_BUFFER_BYTES_MIN = 64 * 1024;
-/** Frames of one such read at most: of 64 bytes each they fill it. */
-const FRAMES_MAX = READ_BUFFER_BYTES / 64;
-/** Kept for later, 350 KiB each; more are in use while that many readers are busy. */
-const FREE_MAX = 16;
+export const NO_BATCH_FRAMES: BatchFrames = { frames: [] };
 
-/** Memory for one read: the bytes, and where the records are in them. */
-interface ReadBuffer {
-  readonly bytes: Uint8Array;
-  readonly arrays: RunArrays;
-}
-
-const free: ReadBuffer[] = [];
-
-/**
- * Memory for a read of `sizeBytes` that is given back by {@link giveBackReadBuffer}; undefined
- * when it is not worth it. Memory that is not given back is left to the garbage collector.
- *
- * New memory costs a read of 256 KiB 10 us on Bun 1.4, 60 on Node 24, where it also makes the
- * collector take a third of the processor's time.
- */
-export function takeReadBuffer(sizeBytes: number): ReadBuffer | undefined {
-  if (sizeBytes < READ_BUFFER_BYTES_MIN || sizeBytes > READ_BUFFER_BYTES) return undefined;
-  return (
-    free.pop() ?? { bytes: new Uint8Array(READ_BUFFER_BYTES), arrays: newRunArrays(FRAMES_MAX) }
-  );
-}
-
-/** Call it once for each buffer, when it is not read any more. */
-export function giveBackReadBuffer(buffer: ReadBuffer): void {
-  if (free.length < FREE_MAX) free.push(buffer);
-}
-
-/** Read at once while a store is walked. */
-const WINDOW_BYTES = 1024 * 1024;
-
-/** Whole frames as they stand in a store; one may stand for a run of removed records. */
-export interface StoredRuns {
-  readonly bytes: Uint8Array;
-  /** Of each frame: the first offset that it stands for. One more at the end: the offset after the last. */
-  readonly offsets: readonly number[];
-  /** Where each frame ends in `bytes`. */
-  readonly ends: readonly number[];
-}
-
-/** The same with the byte in the store where the first one begins. */
-interface PlacedRuns extends StoredRuns {
-  readonly position: number;
-}
-
-/** Where a frame begins, and the first offset that it stands for. */
-export interface Place {
-  readonly offset: number;
-  readonly position: number;
-}
-
-/** Shared by all calls, which are synchronous. */
-const envelope = newEnvelope();
-const frame = { start: 0, end: 0, offset: 0 };
-
-/** The sound frames at the front of `bytes`, of which the first stands for `first`. */
-export function splitFrames(bytes: Uint8Array, first: number): StoredRuns {
-  const view = viewOf(bytes);
-  const offsets = [first];
-  const ends: number[] = [];
-  for (let at = 0, offset = first; at + HEADER_BYTES <= bytes.length; at = frame.end) {
-    const length = readU64(view, at);
-    frame.start = at + HEADER_BYTES;
-    frame.end = frame.start + length;
-    frame.offset = offset;
-    if (length > RECORD_BYTES_MAX || frame.end > bytes.length) break;
-    if (readEnvelope(bytes, frame, envelope) !== "valid") break;
-    offset += envelope.count;
-    offsets.push(offset);
-    ends.push(frame.end);
-  }
-  return { bytes, offsets, ends };
+/** The bytes of a store that begin with a frame. */
+interface Window extends Place {
+  readonly sizeBytes: number;
 }
 
 /**
- * Reads a segment that compaction has written: a run of removed records has one frame, and the index has an entry for
- * each frame. Reads return a frame for each offset, as of any other segment.
+ * Reads a sparse segment: one in which a frame may cover many offsets, as a run of removed records or as a batch. Its
+ * results are those of a segment with one frame for each offset.
  */
 export class SparseReader {
-  readonly #segment: SegmentParts;
-  /** Where the last reads ended: others begin there. */
-  readonly #places = new Map<number, number>();
-  /** The index, made from the store since the file does not fit to it. */
-  #rebuilt: readonly Place[] | undefined;
+  readonly #segment: SegmentParts & { readonly written: StoreSize };
+  readonly #index: SparseIndex;
+  readonly #cache: BatchCache;
+  readonly #writeIndex: WriteIndex | undefined;
+  /** The comparison of the index with the store, which is made once. */
+  #checking: Promise<void> | undefined;
 
-  constructor(segment: SegmentParts) {
+  /** @param writeIndex undefined when nothing may be written */
+  constructor(
+    segment: SegmentParts & { readonly written: StoreSize },
+    cache: BatchCache,
+    writeIndex: WriteIndex | undefined,
+  ) {
     this.#segment = segment;
+    this.#index = new SparseIndex(segment.base, segment.index);
+    this.#cache = cache;
+    this.#writeIndex = writeIndex;
   }
 
-  /** Frames from the one on that stands for `from`; at least one. @throws STORE_CORRUPT */
-  async readStored(from: number, bytesMax: number, size: StoreSize): Promise<PlacedRuns> {
+  /** Forgets what it has read, because the files were cut or closed. */
+  reset(): void {
+    this.#index.reset();
+    this.#cache.forget(this.#segment);
+    this.#checking = undefined;
+  }
+
+  /** Frames from the one on that covers `from`; at least one. @throws STORE_CORRUPT */
+  async readStored(from: number, bytesMax: number): Promise<PlacedRuns> {
     const { store } = this.#segment;
-    for (;;) {
-      const { offset, position } = await this.#find(from, size);
-      const end = Math.min(size.bytes, position + bytesMax);
-      let found = splitFrames(await store.readRange(position, end), offset);
-      if (found.ends.length === 0) {
-        // The frame may be longer than what was read.
-        const frameBytes = (await store.frameBytes(position, size.bytes)) ?? 0;
-        found = splitFrames(await store.readRange(position, position + frameBytes), offset);
-      }
-      const next = found.offsets.at(-1) ?? 0;
-      if (next > from) {
-        this.#note(next, position + (found.ends.at(-1) ?? 0));
-        return { ...found, position };
-      }
-      if (this.#rebuilt !== undefined) {
-        throw damagedRecord({ offset: from, file: store.path, position }, "a complete frame");
-      }
-      this.#places.clear();
-      this.#rebuilt = await this.#walk(size);
+    for (let isChecked = false; ; isChecked = true) {
+      const [place] = await this.#index.placesFrom(from, this.#segment.written);
+      const found = place && (await this.#readAt(place, bytesMax));
+      if (found !== undefined && (found.offsets[1] ?? from) > from) return found;
+      if (isChecked)
+        throw damagedRecord(
+          { offset: from, file: store.path, position: place?.position },
+          "a complete frame",
+        );
+      this.#checking ??= this.#checkIndex().catch((error) => {
+        this.#checking = undefined;
+        throw error;
+      });
+      await this.#checking;
     }
   }
 
-  /** See `SegmentReader.read`. */
-  async read(from: Offset, limits: FrameLimits, size: StoreSize): Promise<FrameRange> {
-    const stored = await this.readStored(from, limits.bytesMax, size);
-    const end = Math.min(from + limits.recordsMax, limits.end ?? Number.POSITIVE_INFINITY);
-    const parts: Uint8Array[] = [];
-    const ends: number[] = [];
-    let bytes = 0;
-    let start = 0;
-    for (const [at, frameEnd] of stored.ends.entries()) {
-      const first = stored.offsets[at]!;
-      const last = Math.min(stored.offsets[at + 1]!, end);
-      frame.start = start + HEADER_BYTES;
-      frame.end = frameEnd;
-      frame.offset = first;
-      readEnvelope(stored.bytes, frame, envelope);
-      const { count, raftIndex, appendTimeUs, isLastOfEntry: lastOfEntry, isRun } = envelope;
-      for (let offset = Math.max(first, from); offset < last; offset += 1) {
-        const part = isRun
-          ? encodeRemoved({ offset: toOffset(offset), raftIndex, appendTimeUs, lastOfEntry })
-          : stored.bytes.subarray(start, frameEnd);
-        if (part === undefined || (ends.length > 0 && bytes + part.length > limits.bytesMax)) break;
-        parts.push(part);
-        bytes += part.length;
-        ends.push(bytes);
-      }
-      if (first + count > from + ends.length) break;
-      start = frameEnd;
+  async #readAt({ offset, position }: Place, bytesMax: number): Promise<PlacedRuns | undefined> {
+    const { store, written } = this.#segment;
+    const read = async (sizeBytes: number) => {
+      const bytes = await ifSound(
+        store.readRange(position, Math.min(written.bytes, position + sizeBytes)),
+      );
+      return bytes && { ...splitFrames(bytes, offset), position };
+    };
+    const found = await read(bytesMax);
+    if (found !== undefined && found.ends.length > 0) return found;
+    // The frame is longer, or the disk cannot read what follows it.
+    const frameBytes = await ifSound(store.frameBytes(position, written.bytes));
+    return frameBytes === undefined
+      ? undefined
+      : await this.#cache.withLargeRead(() => read(frameBytes));
+  }
+
+  /** Corrects the entries of the frames before the first damaged one. The later entries still lead past the damage. */
+  async #checkIndex(): Promise<void> {
+    const { index, written } = this.#segment;
+    const { entries } = await indexOfStore(this.#segment, written.bytes);
+    const isRight = bytesEqual(entries, await index.readEntries(0, entries.length / ENTRY_BYTES));
+    this.#index.reset(isRight ? undefined : entries);
+    if (isRight || this.#writeIndex === undefined) return;
+    try {
+      await this.#writeIndex(() => index.writeFirst(entries));
+      this.#index.reset();
+    } catch (error) {
+      // The entries in memory serve until the next start.
+      if (platformCode(error) === undefined) throw error;
     }
-    const place = { file: this.#segment.store.path, position: toPosition(stored.position) };
-    return { bytes: concat(parts), first: from, ends, ...place };
+  }
+
+  /** The offsets of the frame that covers `offset`, as the index says. */
+  async frameAt(
+    offset: number,
+  ): Promise<{ readonly first: number; readonly end: number } | undefined> {
+    const [place, next] = await this.#index.placesFrom(offset, this.#segment.written);
+    if (place === undefined || next === undefined || next.offset <= offset) return undefined;
+    return { first: place.offset, end: Math.min(next.offset, this.#endOffset) };
+  }
+
+  /** See `SegmentReader.read`. It always reads the file, so that it finds damage. */
+  async read(from: Offset, wanted: FrameLimits): Promise<FrameRange> {
+    const limits = this.#withinSegment(wanted);
+    const places = await this.#index.placesFrom(from, this.#segment.written, limits.recordsMax);
+    // The frames come from one batch or end at the next, so more need not be read.
+    const stop = places.find((_, at) => mayBeBatch(places, at) || at === limits.recordsMax);
+    const sizeBytes = stop === undefined ? limits.bytesMax : stop.position - places[0]!.position;
+    const stored = await this.readStored(from, Math.min(sizeBytes, limits.bytesMax));
+    const [frame] = leadingBatchFrames(stored);
+    const range =
+      frame === undefined
+        ? framePerOffset(stored, from, limits)
+        : framesOfBatch(this.#decode(frame), from, limits);
+    return { ...range, file: this.#segment.store.path, position: toPosition(stored.position) };
   }
 
   /** See `Segment.readRun`. Removed records cost nothing here. */
-  async readRun(from: Offset, limits: FrameLimits, size: StoreSize): Promise<FrameRun | undefined> {
-    const { offset, position } = await this.#find(from, size);
-    const sizeBytes = Math.min(limits.bytesMax, size.bytes - position);
-    const place = { first: toOffset(offset), position, sizeBytes };
-    const run = await readFrameRun(this.#segment.store, place, limits);
-    if (run.resumeOffset <= from) return undefined;
-    this.#note(run.resumeOffset, position + run.endAt);
-    const end = limits.end ?? Number.POSITIVE_INFINITY;
+  async readRun(from: Offset, wanted: FrameLimits): Promise<FrameRun | undefined> {
+    const limits = this.#withinSegment(wanted);
+    const { written } = this.#segment;
+    const [place, next] = await this.#index.placesFrom(from, written);
+    if (place === undefined || next === undefined) return undefined;
+    const readCached = () => {
+      const batch = this.#cache.find(this.#segment, place.offset);
+      return batch && from < batch.endOffset ? runOfBatches(batch, from, limits) : undefined;
+    };
+    const frameBytes = next.position - place.position;
+    const isOneFrame = limits.end <= next.offset;
+    const ratio = written.bytes / (written.batches?.decodedBytes ?? written.bytes);
+    const rangeBytes = frameBytes + (2 * (limits.end - from) * written.bytes) / written.records;
+    const wantedBytes = isOneFrame
+      ? 0
+      : Math.ceil(Math.min(rangeBytes, limits.bytesMax * Math.min(1, ratio)));
+    const sizeBytes = Math.max(frameBytes, Math.min(wantedBytes, written.bytes - place.position));
+    const read = async () =>
+      readCached() ?? (await this.#readWindow({ ...place, sizeBytes }, from, limits));
+    const isLarge = frameBytes > Math.min(limits.bytesMax, READ_BUFFER_BYTES);
+    return isLarge ? (readCached() ?? (await this.#cache.withLargeRead(read))) : await read();
+  }
+
+  async #readWindow(
+    window: Window,
+    from: Offset,
+    limits: FrameLimits & { readonly end: Offset },
+  ): Promise<FrameRun | undefined> {
+    const { offset, position, sizeBytes } = window;
+    const buffer = limits.givesBack === true ? takeReadBuffer(sizeBytes) : undefined;
+    const hasBatches = this.#segment.written.batches !== undefined;
+    const pooled =
+      buffer === undefined && hasBatches ? this.#cache.takeBuffer(sizeBytes) : undefined;
+    const bytes =
+      buffer?.bytes.subarray(0, sizeBytes) ?? pooled?.bytes ?? new Uint8Array(sizeBytes);
+    const giveBack = buffer && (() => giveBackReadBuffer(buffer));
+    await this.#segment.store.readInto(bytes, position);
+    const run = decodeFrames({
+      bytes,
+      first: toOffset(offset),
+      framesMax: limits.recordsMax,
+      arrays: buffer?.arrays,
+    });
+    if (hasBatch(bytes, run.endAt + HEADER_BYTES)) {
+      const [first, ...later] = stretchesOf(splitFrames(bytes, offset), this.#decode);
+      if (first === undefined || first.endOffset <= from) return undefined;
+      const copied = runOfBatches(first.decode(), from, limits, later);
+      giveBack?.();
+      pooled?.release();
+      return copied;
+    }
+    pooled?.detach();
+    // A wrong index may lead to an earlier frame.
+    if (run.resumeOffset <= from || (run.count > 0 && run.offsets[0]! < from)) return undefined;
     let { count } = run;
-    while (count > 0 && run.offsets[count - 1]! >= end) count -= 1;
-    return { ...run, count, resumeOffset: Math.min(run.resumeOffset, end) };
+    while (count > 0 && run.offsets[count - 1]! >= limits.end) count -= 1;
+    return { ...run, count, resumeOffset: Math.min(run.resumeOffset, limits.end), giveBack };
   }
 
-  #note(offset: number, position: number): void {
-    if (this.#places.size >= PLACES_MAX) this.#places.clear();
-    this.#places.set(offset, position);
+  /** See `Log.readBatches`. */
+  async readBatches(from: Offset, wanted: BatchLimits): Promise<BatchFrames> {
+    const { store, written } = this.#segment;
+    if (written.batches === undefined) return NO_BATCH_FRAMES;
+    const end = Math.min(wanted.end, this.#endOffset);
+    const places = await this.#index.placesFrom(from, written, Number.POSITIVE_INFINITY);
+    const [first, second] = places;
+    if (first === undefined || second === undefined || second.offset <= from)
+      return NO_BATCH_FRAMES;
+    const { bytesMax, bytesMin = 0 } = wanted;
+    const isWorthwhile = (at: number) => {
+      const last = endOfBatches(places, at);
+      return (
+        last === places.length - 1 || places[last]!.position - places[at]!.position >= bytesMin
+      );
+    };
+    const retry = places.find(
+      ({ offset }, at) => offset > from && mayBeBatch(places, at) && isWorthwhile(at),
+    );
+    const none = { frames: [], retryOffset: first.offset < from ? second.offset : retry?.offset };
+    if (first.offset < from || !isWorthwhile(0)) return none;
+    if (!mayBeBatch(places, 0) && !(await this.#isBatchAt(first))) return none;
+    const fits = ({ offset, position }: Place) =>
+      offset <= end && position - first.position <= bytesMax;
+    const last = places.slice(0, endOfBatches(places, 0) + 1).findLast(fits) ?? first;
+    const sizeBytes = last.position - first.position;
+    if (sizeBytes === 0) return { frames: [], retryOffset: second.offset, isTooLarge: true };
+    const buffer = wanted.givesBack === true ? this.#cache.takeBuffer(sizeBytes) : undefined;
+    const bytes = buffer?.bytes ?? new Uint8Array(sizeBytes);
+    await store.readInto(bytes, first.position);
+    const frames = hasBatch(bytes, HEADER_BYTES)
+      ? leadingBatchFrames(splitFrames(bytes, from)).filter(({ endOffset }) => endOffset <= end)
+      : [];
+    if (frames.length > 0) return { frames, giveBack: buffer && (() => buffer.release()) };
+    buffer?.release();
+    return none;
   }
 
-  /** The frame that stands for `offset`, as the index says. */
-  async #find(offset: number, size: StoreSize): Promise<Place> {
-    const known = this.#places.get(offset);
-    if (known !== undefined && known < size.bytes) return { offset, position: known };
-    const { index } = this.#segment;
-    const entries = this.#rebuilt?.length ?? Math.floor((await index.sizeIfThere()) / ENTRY_BYTES);
-    let found: Place = { offset: this.#segment.base, position: 0 };
-    for (let low = 0, high = entries - 1; low <= high; ) {
-      const middle = Math.floor((low + high) / 2);
-      const place = this.#rebuilt?.[middle] ?? (await index.place(middle));
-      if (place !== undefined && place.offset <= offset && place.position < size.bytes) {
-        found = place;
-        low = middle + 1;
-      } else high = middle - 1;
-    }
-    return found;
+  async #isBatchAt({ position }: Place): Promise<boolean> {
+    const start = position + HEADER_BYTES;
+    const data = await ifSound(this.#segment.store.readRange(start, start + KIND_BYTES));
+    return data !== undefined && hasBatch(data);
   }
 
-  /** Every frame up to the first that is damaged. */
-  async #walk(size: StoreSize): Promise<readonly Place[]> {
-    const places: Place[] = [];
-    for await (const { offsets, ends, position } of walkStored(this.#segment, size.bytes)) {
-      for (const at of ends.keys()) {
-        const start = at === 0 ? 0 : ends[at - 1]!;
-        places.push({ offset: offsets[at]!, position: position + start });
-      }
-    }
-    return places;
+  readonly #decode = (frame: BatchFrame) => this.#cache.decode(this.#segment, frame);
+
+  get #endOffset(): number {
+    return this.#segment.base + this.#segment.written.records;
   }
-}
 
-const PLACES_MAX = 64;
-
-/** Walks the frames of such a segment from a place on, up to the first that is damaged or cannot be read. */
-export async function* walkStored(
-  { base, store }: Pick<SegmentParts, "base" | "store">,
-  sizeBytes: number,
-  from: Place = { offset: base, position: 0 },
-): AsyncGenerator<PlacedRuns, void, void> {
-  let { offset, position } = from;
-  while (position < sizeBytes) {
-    try {
-      const frameBytes = (await store.frameBytes(position, sizeBytes)) ?? 0;
-      const end = Math.min(sizeBytes, position + Math.max(WINDOW_BYTES, frameBytes));
-      const found = splitFrames(await store.readRange(position, end), offset);
-      if (found.ends.length === 0) return;
-      yield { ...found, position };
-      offset = found.offsets.at(-1) ?? offset;
-      position += found.ends.at(-1) ?? 0;
-    } catch (error) {
-      if (hasReason(error, "STORE_CORRUPT")) return;
-      throw error;
-    }
+  /** After the loss of a checkpoint, the last frame may cover offsets that belong to the next segment. */
+  #withinSegment(limits: FrameLimits): FrameLimits & { readonly end: Offset } {
+    return {
+      ...limits,
+      end: toOffset(Math.min(limits.end ?? Number.POSITIVE_INFINITY, this.#endOffset)),
+    };
   }
 }
 
-/** How far such a segment goes, up to the first damaged frame. */
-export async function measureStored({ base, store }: SegmentParts): Promise<StoreSize> {
-  let end: Place = { offset: base, position: 0 };
-  for await (const { offsets, ends, position } of walkStored({ base, store }, await store.size())) {
-    end = { offset: offsets.at(-1) ?? base, position: position + (ends.at(-1) ?? 0) };
-  }
-  return { records: end.offset - base, bytes: end.position };
+/** Whether a frame has several offsets and is too large for a run. The index does not show a batch of a single record. */
+function mayBeBatch(places: readonly Place[], at: number): boolean {
+  const [place, next] = [places[at]!, places[at + 1]];
+  return (
+    next !== undefined &&
+    next.offset - place.offset > 1 &&
+    next.position - place.position > BATCH.recordsAt
+  );
+}
+
+/** The index of the place at which the frame `first` and the batch frames that follow it end. */
+function endOfBatches(places: readonly Place[], first: number): number {
+  let end = first + 1;
+  while (mayBeBatch(places, end)) end += 1;
+  return end;
 }

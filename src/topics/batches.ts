@@ -10,13 +10,13 @@ import {
   MalformedBytesError,
   type RecordSpans,
   readVarint,
-  spansOf,
   UnfitValueError,
   type Varint,
   varintSize,
   writeVarint,
 } from "../base/bytes.ts";
 import { copyBytes } from "../platform/copy-bytes.ts";
+import { readStoredBatch, type StoredBatch } from "../storage/batches/stored-batch.ts";
 import { BATCH_MARKS, type BatchMarks, checkMarks } from "./marks.ts";
 import type { KafkaProducerBatch, ProducerBatch } from "./topics.ts";
 
@@ -24,7 +24,7 @@ import type { KafkaProducerBatch, ProducerBatch } from "./topics.ts";
  * Batches of records in a topic's entries (see `commands.ts`), each as
  *
  *     [conditions u8: 1 expected next offset, 2 producer, 4 fencing token, 8 scope of the fencing token,
- *     16 unchanged keys, 32 marks, 64 Kafka's producer]
+ *     16 unchanged keys, 32 marks, 64 Kafka's producer, 128 stored batch]
  *     [expected next offset varint]?
  *     [id length u8][id][epoch varint][sequence varint]?
  *     [fencing token varint]?
@@ -33,6 +33,8 @@ import type { KafkaProducerBatch, ProducerBatch } from "./topics.ts";
  *     [marks: see BATCH_MARKS]?
  *     [id length u8][id][epoch varint][sequence varint][may resume u8]?
  *     [record count varint][length varint] per record [records, one after the other]
+ *
+ * A stored batch (`storage/batches/stored-batch.ts`) replaces the last line with [length varint][stored batch].
  */
 const HAS_EXPECTED_OFFSET = 1;
 const HAS_PRODUCER = 2;
@@ -41,6 +43,7 @@ const HAS_FENCING_SCOPE = 8;
 const HAS_UNCHANGED_KEYS = 16;
 const HAS_MARKS = 32;
 const HAS_KAFKA_PRODUCER = 64;
+const HAS_STORED_BATCH = 128;
 /** The conditions that are allowed in entries of kinds 1 and 5. */
 export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
 /** The conditions that are allowed in entries of kind 7. */
@@ -48,11 +51,12 @@ export const CONDITIONS_OF_KEYS = CONDITIONS_OF_APPEND | HAS_FENCING_SCOPE | HAS
 /** The conditions that are allowed in entries of kind 15. */
 export const CONDITIONS_OF_MARKS = CONDITIONS_OF_KEYS | HAS_MARKS;
 /** The conditions that are allowed in entries of kind 17. */
-export const CONDITIONS_ALL = CONDITIONS_OF_MARKS | HAS_KAFKA_PRODUCER;
+export const CONDITIONS_OF_KAFKA = CONDITIONS_OF_MARKS | HAS_KAFKA_PRODUCER;
+/** The conditions that are allowed in entries of kind 27. */
+export const CONDITIONS_ALL = CONDITIONS_OF_KAFKA | HAS_STORED_BATCH;
 
 const NO_CONDITIONS = Uint8Array.of(0);
 const NO_PLACES = new Uint32Array(0);
-const NO_BATCH = { records: spansOf([]) };
 export const NO_RECORDS = { bytes: EMPTY_BYTES, starts: NO_PLACES, ends: NO_PLACES, count: 0 };
 
 const UTF8_DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -68,6 +72,8 @@ interface AppendConditions {
   /** Absent if the server has added no headers to the records. */
   readonly marks?: BatchMarks | undefined;
   readonly kafkaProducer?: KafkaProducerBatch | undefined;
+  /** The entry has this instead of the records. Such a batch has no marks. */
+  readonly stored?: StoredBatch | undefined;
 }
 
 /** No record from `since` on may have a key with one of these hashes. */
@@ -83,7 +89,7 @@ export interface AppendBatch extends AppendConditions {
   readonly records: RecordSpans;
 }
 
-/** A batch as it was found in an entry; its records are in the list of the entry's. */
+/** A batch as it was found in an entry; unless it is stored, its records are in the list of the entry's. */
 export interface AppendCommand extends AppendConditions {
   readonly kind: "append";
   readonly clockUs: number;
@@ -112,18 +118,24 @@ export function encodeBatches(
     size += varintSize(number);
   }
   for (let batch = 0; batch < batches.length; batch += 1) {
-    const { records } = batches[batch] ?? NO_BATCH;
-    size += (conditions[batch] ?? NO_CONDITIONS).length + varintSize(records.count);
-    size += sizeOf(records);
+    const { records, stored } = batches[batch]!;
+    size += conditions[batch]!.length;
+    if (stored === undefined) size += varintSize(records.count) + sizeOf(records);
+    else size += stored.bytes.length;
   }
   const result = allocate?.(size) ?? new Uint8Array(size);
   result.set(before);
   let at = before.length;
   for (const number of head) at = writeVarint(result, at, number);
   for (let batch = 0; batch < batches.length; batch += 1) {
-    const start = conditions[batch] ?? NO_CONDITIONS;
-    result.set(start, at);
-    at = writeRecords(result, at + start.length, (batches[batch] ?? NO_BATCH).records);
+    const { records, stored } = batches[batch]!;
+    result.set(conditions[batch]!, at);
+    at += conditions[batch]!.length;
+    if (stored === undefined) at = writeRecords(result, at, records);
+    else {
+      result.set(stored.bytes, at);
+      at += stored.bytes.length;
+    }
   }
   return result;
 }
@@ -159,7 +171,7 @@ function writeRecords(target: Uint8Array, start: number, records: RecordSpans): 
 
 function encodeConditions(batch: AppendConditions): Uint8Array {
   const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged, marks } = batch;
-  const { kafkaProducer } = batch;
+  const { kafkaProducer, stored } = batch;
   const conditions =
     (expectedNextOffset === undefined ? 0 : HAS_EXPECTED_OFFSET) |
     (producer === undefined ? 0 : HAS_PRODUCER) |
@@ -167,7 +179,8 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     (fencingScope === undefined ? 0 : HAS_FENCING_SCOPE) |
     (unchanged === undefined ? 0 : HAS_UNCHANGED_KEYS) |
     (marks === undefined ? 0 : HAS_MARKS) |
-    (kafkaProducer === undefined ? 0 : HAS_KAFKA_PRODUCER);
+    (kafkaProducer === undefined ? 0 : HAS_KAFKA_PRODUCER) |
+    (stored === undefined ? 0 : HAS_STORED_BATCH);
   if (conditions === 0) return NO_CONDITIONS;
   const writer = new ByteWriter().u8(conditions);
   if (expectedNextOffset !== undefined) writer.varint(expectedNextOffset);
@@ -185,6 +198,7 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     const { id, epoch, sequence, mayResume } = kafkaProducer;
     writeName(writer, id).varint(epoch).varint(sequence).u8(Number(mayResume));
   }
+  if (stored !== undefined) writer.varint(stored.bytes.length);
   return writer.finish();
 }
 
@@ -249,11 +263,12 @@ export class BatchReader {
     const unchanged = conditions & HAS_UNCHANGED_KEYS ? this.#unchanged() : undefined;
     const marks = conditions & HAS_MARKS ? this.#marks() : undefined;
     const kafkaProducer = conditions & HAS_KAFKA_PRODUCER ? this.#kafkaProducer() : undefined;
-    const recordCount = this.number();
+    const stored = conditions & HAS_STORED_BATCH ? this.#stored(marks) : undefined;
+    const recordCount = stored?.count ?? this.number();
     if (marks !== undefined) checkMarks(marks, recordCount);
     if (recordCount === 0) throw new MalformedBytesError("An append has no records");
     if (this.#starts === NO_PLACES) this.expect(recordCount);
-    this.#records(recordCount);
+    if (stored === undefined) this.#records(recordCount);
     return {
       kind: "append",
       clockUs,
@@ -264,6 +279,7 @@ export class BatchReader {
       unchanged,
       marks,
       kafkaProducer,
+      stored,
       recordCount,
     };
   }
@@ -320,6 +336,14 @@ export class BatchReader {
     const hashes: number[] = [];
     for (let left = this.number(); left > 0; left -= 1) hashes.push(this.number());
     return { since, hashes };
+  }
+
+  #stored(marks: BatchMarks | undefined): StoredBatch {
+    const reader = new ByteReader(this.#bytes, this.#varint.next);
+    const stored = readStoredBatch(reader.sized());
+    this.#varint.next = reader.at;
+    if (marks === undefined && stored.supplement.length === 0) return stored;
+    throw new MalformedBytesError("An append has a stored batch that is not a producer's");
   }
 
   #marks(): BatchMarks {

@@ -28,6 +28,7 @@ import {
   BatchReader,
   CONDITIONS_ALL,
   CONDITIONS_OF_APPEND,
+  CONDITIONS_OF_KAFKA,
   CONDITIONS_OF_KEYS,
   CONDITIONS_OF_MARKS,
   encodeBatches,
@@ -51,11 +52,12 @@ import { type StoredSettingName, TOPIC_SETTING_TABLE } from "./settings.ts";
  *     7 appends   as kind 5, with 1 batch or more, and with the conditions 8 and 16
  *     8 groups    [leader's monotonic clock, ms: varint][command count varint]
  *                 [appends before it varint][length varint][command: see writeGroupCommand] per command
- *                 [entry of kind 1, 5, 7, 15 or 17]? with the appends, if there are any
+ *                 [entry of kind 1, 5, 7, 15, 17 or 27]? with the appends, if there are any
  *    15 appends   as kind 7, and with marks (32), from feature level 9 on
  *    17 appends   as kind 15, and with Kafka's producers (64), from feature level 10 on
  *    24 in doubt  [count varint][time varint] per other time that it may be: see `IdClock`
  *                 [entry of another kind], from feature level 12 on
+ *    27 appends   as kind 17, and with stored batches (128), whose records are not in the count, from feature level 13 on
  *
  * Kinds 5 and 7 are several commands of kind 1 that came while an entry was being journalled: each is
  * judged by itself, one after the other, as if it had an entry of its own. Kind 7 is used only when a batch
@@ -75,6 +77,7 @@ const KIND_GROUPS = 8;
 const KIND_MARKED_APPENDS = 15;
 const KIND_KAFKA_APPENDS = 17;
 const KIND_CLOCK_IN_DOUBT = 24;
+const KIND_STORED_APPENDS = 27;
 
 const OTHER_TIMES = listOf(INTEGER);
 
@@ -84,7 +87,8 @@ const CONDITIONS_BY_KIND: Readonly<Record<number, number>> = {
   [KIND_APPENDS]: CONDITIONS_OF_APPEND,
   [KIND_CONDITIONAL_APPENDS]: CONDITIONS_OF_KEYS,
   [KIND_MARKED_APPENDS]: CONDITIONS_OF_MARKS,
-  [KIND_KAFKA_APPENDS]: CONDITIONS_ALL,
+  [KIND_KAFKA_APPENDS]: CONDITIONS_OF_KAFKA,
+  [KIND_STORED_APPENDS]: CONDITIONS_ALL,
 };
 
 const SETTING_NAMES: Codec<readonly StoredSettingName[]> = {
@@ -224,7 +228,7 @@ export type CommandOf<K extends TopicCommand["kind"]> = Extract<TopicCommand, { 
 export interface DecodedEntry {
   /** One; or several appends and commands of groups. */
   readonly commands: readonly TopicCommand[];
-  /** Records of all appends, in order: places in the entry, not copies. */
+  /** Records of all appends without a stored batch, in order: places in the entry, not copies. */
   readonly records: RecordSpans<Uint32Array>;
 }
 
@@ -348,7 +352,7 @@ function encodeAppends(
     return encodeBatches(before, [COMMAND_VERSION, KIND_APPEND, clockUs], batches, allocate);
   }
   let recordCount = 0;
-  for (const { records } of batches) recordCount += records.count;
+  for (const { records, stored } of batches) if (stored === undefined) recordCount += records.count;
   const numbers = [COMMAND_VERSION, kind, clockUs, batches.length, recordCount];
   return encodeBatches(before, numbers, batches, allocate);
 }
@@ -356,9 +360,10 @@ function encodeAppends(
 /** The oldest kind that can hold the batches. */
 function kindOfAppends(batches: readonly ProposedAppend[]): number {
   let kind = KIND_APPENDS;
-  for (const { fencingScope, unchanged, marks, kafkaProducer } of batches) {
-    if (kafkaProducer !== undefined) return KIND_KAFKA_APPENDS;
-    if (marks !== undefined) kind = KIND_MARKED_APPENDS;
+  for (const { fencingScope, unchanged, marks, kafkaProducer, stored } of batches) {
+    if (stored !== undefined) return KIND_STORED_APPENDS;
+    if (kafkaProducer !== undefined) kind = KIND_KAFKA_APPENDS;
+    else if (marks !== undefined) kind = Math.max(kind, KIND_MARKED_APPENDS);
     else if (fencingScope !== undefined || unchanged !== undefined)
       kind = Math.max(kind, KIND_CONDITIONAL_APPENDS);
   }
@@ -393,7 +398,10 @@ function decodeIfAppends(payload: Uint8Array): DecodedEntry | undefined {
   if (kind !== KIND_APPEND) {
     count = batches.number();
     const recordCount = batches.number();
-    if (count < (kind === KIND_APPENDS ? 2 : 1) || count > recordCount) {
+    if (
+      count < (kind === KIND_APPENDS ? 2 : 1) ||
+      (count > recordCount && kind !== KIND_STORED_APPENDS)
+    ) {
       throw new MalformedBytesError(`An entry has ${count} appends of ${recordCount} records`);
     }
     batches.expect(recordCount);

@@ -95,10 +95,11 @@ export class Compactor {
 
   /** True when {@link run} has something to do. */
   get isDue(): boolean {
-    const { compaction, restore, settings } = this.#topic.state;
+    const { compaction, settings } = this.#topic.state;
     const { endTimeUs } = compaction;
-    // Below feature level 12, a restore sets the point after the last gap, also if that is a quarantined record of a topic without compaction.
-    const isUnwanted = restore !== undefined && endTimeUs === 0 && settings.compaction !== 1;
+    // A lost checkpoint, or a restore below feature level 12, sets the point after the last gap. That may be a quarantined
+    // record of a topic without compaction.
+    const isUnwanted = endTimeUs === 0 && settings.compaction !== 1;
     return (this.#isBehind || this.isErasing) && !isUnwanted && this.#mayReplace();
   }
 
@@ -259,13 +260,14 @@ export class Compactor {
 
   async #rewrite(group: SegmentGroup, removal: Removal, host: CompactionHost): Promise<void> {
     const { offsets, goneBefore } = removal;
-    const freedBytes = await this.#repairing(() => {
+    const freedBytes = await repairing(this.#topic, () => {
       let at = 0;
       return this.#log.rewrite(group.base, group.end, {
         isRemoved(offset) {
           while ((offsets[at] ?? offset) < offset) at += 1;
           return offsets[at] === offset;
         },
+        compresses: this.#topic.state.settings.compression === 1,
         pace: (bytes) => host.pace(bytes),
         mayReplace: this.#mayReplace,
       });
@@ -314,7 +316,7 @@ export class Compactor {
 
   #readRun(start: number, end: number): Promise<FrameRun> {
     const limits = { bytesMax: PIECE_BYTES, recordsMax: end - start, end: toOffset(end) };
-    return this.#repairing(async () => {
+    return repairing(this.#topic, async () => {
       const run =
         (await this.#log.readRun(toOffset(start), limits)) ??
         decodeFrames(await this.#log.readFrames(toOffset(start), limits));
@@ -325,17 +327,17 @@ export class Compactor {
       );
     });
   }
+}
 
-  /** Works again after a damaged record was repaired, as often as it then gets further. */
-  async #repairing<T>(work: () => Promise<T>): Promise<T> {
-    for (let reached = -1; ; ) {
-      try {
-        return await work();
-      } catch (error) {
-        const offset = hasReason(error, "STORE_CORRUPT") ? Number(error.metadata["offset"]) : -1;
-        if (!(offset > reached) || !(await this.#topic.repair?.repair(offset))) throw error;
-        reached = offset;
-      }
+/** Works again after a damaged record was repaired, as often as it then gets further. */
+export async function repairing<T>(topic: StoredTopic, work: () => Promise<T>): Promise<T> {
+  for (let reached = -1; ; ) {
+    try {
+      return await work();
+    } catch (error) {
+      const offset = hasReason(error, "STORE_CORRUPT") ? Number(error.metadata["offset"]) : -1;
+      if (!(offset > reached) || !(await topic.repair?.repair(offset))) throw error;
+      reached = offset;
     }
   }
 }
@@ -375,7 +377,9 @@ function groupsOf(
   let bytes = 0;
   let count = 0;
   for (const segment of segments) {
-    const { base, nextOffset, storeBytes, isOpen } = segment;
+    const { base, nextOffset, isOpen } = segment;
+    // The memory for the offsets to remove depends on the decoded size.
+    const storeBytes = segment.batches?.decodedBytes ?? segment.storeBytes;
     if (isOpen || base >= end) break;
     const last = groups.at(-1);
     bytes += storeBytes;

@@ -116,9 +116,10 @@ export class ConflictWindow implements LatestKeys, Evictable {
    * Adds the records of an entry that were appended so far: before each condition of the entry, which may be about
    * them, and at its end.
    */
-  add({ bytes, starts, ends, count, firstOffset }: AppendedRecords): void {
+  add(records: AppendedRecords): void {
     const keys = this.#keys;
-    if (keys === undefined || count === 0) return;
+    if (keys === undefined || records.count === 0) return;
+    const { bytes, starts, ends, count, firstOffset } = records;
     const known = keys.nextOffset - firstOffset;
     if (known === 0) keys.add({ bytes, starts, ends, count });
     else if (known < count) {

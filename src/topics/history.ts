@@ -1,7 +1,9 @@
 /* Compares the records of two replicas of a topic, to find out whether one of them continues the other (ADR 66). */
+
 import { bytesEqual } from "../base/bytes.ts";
 import { hasRecord } from "../storage/frame.ts";
 import type { StoredFrames } from "../storage/frame-run.ts";
+import { expandFrames } from "../storage/peer-frames.ts";
 
 /** The frames of a replica. */
 export interface History {
@@ -56,8 +58,8 @@ async function compareRange(
   end: number,
 ): Promise<Comparison> {
   let commonEnd: number | undefined;
-  for await (const { firstOffset, frames } of other.frames(first, end)) {
-    for await (const piece of own.frames(firstOffset, firstOffset + frames.length)) {
+  for await (const { firstOffset, frames } of expandFrames(other.frames(first, end))) {
+    for await (const piece of expandFrames(own.frames(firstOffset, firstOffset + frames.length))) {
       for (const [at, frame] of piece.frames.entries()) {
         const offset = piece.firstOffset + at;
         const theirs = frames[offset - firstOffset];

@@ -4,9 +4,10 @@ import { KIB, MIB, type Offset, toOffset } from "../base/units.ts";
 import { decodeRecord } from "../storage/frame.ts";
 import { decodeFrames } from "../storage/frame-run.ts";
 import type { Log } from "../storage/log.ts";
-import type { FrameLimits } from "../storage/log-types.ts";
+import { READ_BUFFER_BYTES } from "../storage/read-buffers.ts";
+import type { FrameLimits } from "../storage/read-types.ts";
 import { HEADER_BYTES } from "../storage/scan.ts";
-import { READ_BUFFER_BYTES } from "../storage/sparse-reader.ts";
+import { type BatchFrames, NO_BATCH_FRAMES } from "../storage/sparse-reader.ts";
 import { findTime } from "./append-times.ts";
 import { withoutCopies } from "./delays/views.ts";
 import { inTopic, outOfRange } from "./errors.ts";
@@ -18,6 +19,9 @@ import type { ReadLimits, RecordRun, StartPlace } from "./topics.ts";
 const SEARCHED_MIN = 1_024;
 const SEARCHED_MAX = 65_536;
 const SEARCH_LIMITS = { recordsMax: SEARCHED_MAX, bytesMax: MIB };
+
+/** Decoding fewer bytes of batches together with their neighbours costs less than a read of their own. */
+const BATCHES_BYTES_MIN = 8 * KIB;
 
 /** Repairs damaged records of one topic's log: `cluster/maintenance/repair.ts` copies them from other replicas. */
 export interface RecordRepair {
@@ -151,6 +155,32 @@ export class TopicReader {
       if (offset < this.#state.startOffset) throw this.#outOfRange(offset);
       throw inTopic(error, this.#topic.name);
     }
+  }
+
+  /** See `Topic.readBatches`. */
+  async readBatches(offset: number, bytesMax: number): Promise<BatchFrames> {
+    const { log, recent } = this.#topic;
+    if (offset < this.#state.startOffset || recent.has(offset)) return NO_BATCH_FRAMES;
+    const end = toOffset(this.#state.nextOffset);
+    const found = await log.readBatches(toOffset(offset), {
+      bytesMax,
+      bytesMin: BATCHES_BYTES_MIN,
+      end,
+      givesBack: true,
+    });
+    // A trim also forgets which of its records were copies.
+    const { delays, startOffset } = this.#state;
+    const hidden = found.frames.findIndex(
+      ({ batch, endOffset, firstOffset }) =>
+        firstOffset < startOffset ||
+        (batch.supplement.length > 0 && delays.copies.mayHaveBetween(firstOffset, endOffset)),
+    );
+    if (hidden < 0) return found;
+    return {
+      ...found,
+      frames: found.frames.slice(0, hidden),
+      retryOffset: found.frames[hidden]?.endOffset,
+    };
   }
 
   /** The first offset from `offset` on that compaction has left, or one before it. */

@@ -1,4 +1,5 @@
 import { hasReason, type ProglogError } from "../base/errors.ts";
+import { toOffset } from "../base/units.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import { storeCorrupt } from "../storage/errors.ts";
 import { checkFrame, type DecodedRecord, decodeRecord, isGuessed } from "../storage/frame.ts";
@@ -26,6 +27,8 @@ interface Rebuilt {
   readonly delays: DelayTable;
   /** The end of the removed records that only copies follow; 0 if there are none. They may have been copies too. */
   readonly erasedEnd: number;
+  /** The end of the last removed record in a segment that compaction may have written; 0 if there is none. */
+  readonly compactedEnd: number;
   /** Why the frames end there, when they end in damage, or do not say what they are of. */
   readonly damage: ProglogError | undefined;
 }
@@ -42,6 +45,21 @@ export async function rebuildExtent(
   lastIndex: number,
 ): Promise<Rebuilt> {
   const log = await Log.openReadOnly({ fs, dir, check: checkFrame });
+  try {
+    const rebuilt = await readEntries(log, lastIndex);
+    const segments: SegmentExtent[] = [];
+    // The frames that a sparse segment returns are not those that it stores.
+    for (const part of rebuilt.extent.segments)
+      segments.push(
+        part.generation === undefined ? part : await log.measure(toOffset(part.base), part.records),
+      );
+    return { ...rebuilt, extent: { segments } };
+  } finally {
+    await log.close();
+  }
+}
+
+async function readEntries(log: Log, lastIndex: number): Promise<Rebuilt> {
   const sum = new Sum(log.segments());
   const delays = new DelayTable();
   /** The delayed records of the entry that is being read. If it is not whole, it is applied again. */
@@ -70,8 +88,6 @@ export async function rebuildExtent(
   } catch (error) {
     if (!hasReason(error, "STORE_CORRUPT")) throw error;
     damage = error;
-  } finally {
-    await log.close();
   }
   const { last, lastWhole } = sum;
   let appliedIndex: number | undefined;
@@ -107,6 +123,7 @@ class Sum {
   #base: number;
   #records = 0;
   #bytes = 0;
+  #compactedEnd = 0;
   /** The segments up to the last whole entry: so many closed ones, and one more. */
   #whole: { readonly closed: number; readonly last: SegmentExtent };
 
@@ -127,26 +144,34 @@ class Sum {
     this.#bytes += HEADER_BYTES + dataBytes;
     if (record.appendTimeUs < (this.last?.appendTimeUs ?? 0)) this.timeResets.push(record.offset);
     this.last = record;
+    if (record.kind === "removed" && this.#generation !== undefined)
+      this.#compactedEnd = record.offset + 1;
     if (!record.lastOfEntry) return;
     this.lastWhole = record;
     this.#whole = { closed: this.#closed.length, last: this.#open() };
   }
 
-  result(): Pick<Rebuilt, "extent" | "nextOffset"> {
+  result(): Pick<Rebuilt, "extent" | "nextOffset" | "compactedEnd"> {
     const { closed, last } = this.#whole;
     const nextOffset = last.base + last.records;
     const segments = [...this.#closed.slice(0, closed), last];
-    // A compacted segment takes no appends: a new one follows.
+    // A sparse segment may not end with its last frame, so a new one follows.
     if (last.generation !== undefined)
       segments.push({ base: nextOffset, records: 0, storeBytes: 0 });
-    return { extent: { segments }, nextOffset };
+    return {
+      extent: { segments },
+      nextOffset,
+      compactedEnd: Math.min(this.#compactedEnd, nextOffset),
+    };
+  }
+
+  get #generation(): number | undefined {
+    return this.#segments.get(this.#base)?.generation;
   }
 
   #open(): SegmentExtent {
-    const { generation, storeBytes } = this.#segments.get(this.#base) ?? {};
-    const extent = { base: this.#base, records: this.#records };
-    // The frames that were read are not those that are stored there.
-    if (generation !== undefined) return { ...extent, storeBytes: storeBytes ?? 0, generation };
-    return { ...extent, storeBytes: this.#bytes };
+    const generation = this.#generation;
+    const extent = { base: this.#base, records: this.#records, storeBytes: this.#bytes };
+    return generation === undefined || this.#records === 0 ? extent : { ...extent, generation };
   }
 }

@@ -95,6 +95,10 @@ export class RecentRecords {
     return this.#head === this.#entries.length;
   }
 
+  has(offset: number): boolean {
+    return this.#find(offset) >= 0;
+  }
+
   /** The entry's frames must follow those of the last one. */
   add(batch: EncodedBatch, appendTimeUs: number): void {
     batch.buffer?.retain();

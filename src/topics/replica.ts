@@ -1,7 +1,5 @@
-// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
-
 import type { Allocate, BufferPool } from "../base/buffer-pool.ts";
-import { isMalformed, type RecordSpans, spansOf } from "../base/bytes.ts";
+import { isMalformed, spansOf } from "../base/bytes.ts";
 import { assert, elementAt, hasReason, ProglogError } from "../base/errors.ts";
 import { MIB, toOffset } from "../base/units.ts";
 import type {
@@ -10,14 +8,16 @@ import type {
   DurableStateMachine,
   TrimmedCapture,
 } from "../raft/state-machine.ts";
-import { encodeBatch, type FrameBatch } from "../storage/frame.ts";
+import { encodeBatch, encodeBatchFrame } from "../storage/frame.ts";
 import type { StoredFrames } from "../storage/frame-run.ts";
 import type { Log } from "../storage/log.ts";
 import { emptyExtent, extentFrom, type LogExtent } from "../storage/log-types.ts";
+import { endOfFrames } from "../storage/peer-frames.ts";
 import { framesOfBlock, type RecordBlock } from "../storage/record-block.ts";
-import type { AppendCommand } from "./batches.ts";
+import { AcceptedRecords, type NewRecords } from "./accepted-records.ts";
 import { canShare, encodeEntry, mayNeedKeys, type ProposedCommand } from "./commands.ts";
 import { Compactor, newBytesOf } from "./compactor.ts";
+import { Compressor } from "./compression.ts";
 import { ConflictWindow } from "./conflict-window.ts";
 import { EntryDecoder } from "./entry-decoder.ts";
 import { inTopic, outOfRange } from "./errors.ts";
@@ -31,7 +31,7 @@ import { restoredMarksBefore } from "./restore.ts";
 import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "./retention.ts";
 import { type EffectiveSettings, effectiveSettings } from "./settings.ts";
 import { type TopicOutcome, TopicState } from "./topic-state.ts";
-import type { CompactionProgress, DeletionMarks, DuplicateRecord, TopicStatus } from "./topics.ts";
+import type { CompactionProgress, DeletionMarks, TopicStatus } from "./topics.ts";
 import { WaitingReaders } from "./waiting-readers.ts";
 
 /**
@@ -72,11 +72,6 @@ export interface LogGap {
   readonly endOffset: number;
 }
 
-interface NewRecords extends RecordSpans<Uint32Array> {
-  readonly firstOffset: number;
-  readonly appendTimeUs: number;
-}
-
 interface OffsetRange {
   readonly firstOffset: number;
   readonly endOffset: number;
@@ -101,6 +96,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   readonly keys: KeyIndex;
   readonly conflicts: ConflictWindow;
   readonly compactor: Compactor;
+  readonly compressor: Compressor;
   readonly #options: ReplicaOptions;
   /** Invariant: after each entry, the log has every record below `state.nextOffset`. Only a copy takes it further. */
   readonly #log: Log;
@@ -131,6 +127,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     this.conflicts = new ConflictWindow(this.reader, state, keyFiles.memory);
     const mayReplace = () => !this.#isPreparing && this.canCapture;
     this.compactor = new Compactor(options, mayReplace);
+    this.compressor = new Compressor(options, mayReplace);
     this.#savedCompacted = log.compacted;
     this.effectiveSettings = this.#configure();
   }
@@ -177,41 +174,64 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     const { commands, records } = this.#decoder.take(payload);
     if (commands[0]?.kind !== "archived") this.changedIndex = index;
     const outcomes: TopicOutcome[] = [];
-    const accepted = new AcceptedRecords(records);
+    const accepted = new AcceptedRecords(records, this.#options.buffers);
     const conflicts = this.conflicts;
     const waitingCount = this.state.delays.waiting.count;
     for (const command of commands) {
-      if (command.kind === "append" && command.unchanged !== undefined) conflicts.add(accepted);
+      if (command.kind === "append" && command.unchanged !== undefined)
+        for (const part of accepted.parts) conflicts.add(part);
       const outcome = this.state.apply(command, index, term, conflicts);
       outcomes.push(outcome);
       if (command.kind === "append") accepted.judged(command, outcome);
       else if (outcome.kind === "restored") this.#restored(outcome.block, index);
       else if (outcome.kind !== "due") this.#carryOut(outcome);
       else if (outcome.copies.length > 0)
-        this.#append({ ...outcome, ...spansOf(outcome.copies) }, index);
+        this.#append([{ ...outcome, ...spansOf(outcome.copies) }], index);
     }
-    if (accepted.count > 0) this.#append(accepted, index);
+    if (accepted.parts.length > 0) this.#append(accepted.parts, index);
+    accepted.release();
     if (waitingCount < this.state.delays.waiting.count) this.onDelayed?.();
     return outcomes;
   }
 
-  /** The accepted records of an entry become one batch, whatever the number of its commands. */
-  #append(records: NewRecords, raftIndex: number): void {
-    const { firstOffset, appendTimeUs } = records;
-    const endOffset = firstOffset + records.count;
+  /** Appends the accepted records of an entry, and wakes their readers. */
+  #append(parts: readonly NewRecords[], raftIndex: number): void {
+    const last = elementAt(parts, parts.length - 1);
+    const endOffset = last.firstOffset + last.count;
     assert(endOffset === this.state.nextOffset, "An entry's records do not end at the next offset");
-    assert(firstOffset <= this.#log.nextOffset, "An entry's records would leave a gap in the log");
-    const input = { firstOffset: toOffset(firstOffset), raftIndex, appendTimeUs, records };
-    const batch = encodeBatch(input, this.#options.buffers);
-    // An unfinished copy has written some of them already: the same bytes, since all replicas have the same.
-    const missing = withoutFirst(batch, this.#log.nextOffset - firstOffset);
-    if (missing !== undefined) this.#log.append(missing);
-    this.#recent.add(batch, appendTimeUs);
-    batch.buffer?.release();
-    this.keys.appended(records);
-    this.conflicts.add(records);
+    for (const part of parts) this.#write(part, raftIndex, part === last);
+    for (const part of parts) {
+      this.keys.appended(part, part.firstOffset);
+      this.conflicts.add(part);
+    }
     this.conflicts.dropOld();
-    this.waitingReaders.advance(this.state.nextOffset);
+    this.waitingReaders.advance(endOffset);
+  }
+
+  #write(records: NewRecords, raftIndex: number, lastOfEntry: boolean): void {
+    const { appendTimeUs, stored } = records;
+    const { buffers } = this.#options;
+    const firstOffset = toOffset(records.firstOffset);
+    assert(firstOffset <= this.#log.nextOffset, "An entry's records would leave a gap in the log");
+    if (stored === undefined) {
+      const batch = encodeBatch(
+        { firstOffset, raftIndex, appendTimeUs, records, isContinued: !lastOfEntry },
+        buffers,
+      );
+      this.#log.appendMissing(batch);
+      this.#recent.add(batch, appendTimeUs);
+      batch.buffer?.release();
+    } else {
+      const frame = encodeBatchFrame(
+        { offset: firstOffset, raftIndex, appendTimeUs, lastOfEntry },
+        stored,
+        buffers,
+      );
+      this.#log.appendMissing(frame);
+      // The recent records have no gaps. Readers get this batch from the log, which decodes it once for all of them.
+      this.#recent.clear();
+      frame.buffer?.release();
+    }
   }
 
   /** Nobody reads the topic until the restore is done. */
@@ -220,8 +240,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     const firstOffset = block?.firstOffset ?? this.state.startOffset;
     if (log.nextOffset < firstOffset) log.beginAt(toOffset(firstOffset));
     if (block !== undefined) {
-      const missing = withoutFirst(framesOfBlock(block, raftIndex), log.nextOffset - firstOffset);
-      if (missing !== undefined) log.append(missing);
+      log.appendMissing(framesOfBlock(block, raftIndex));
     } else if (!this.state.isRestoring) {
       this.effectiveSettings = this.#configure();
       this.keys.reset();
@@ -346,7 +365,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     try {
       for await (const piece of this.#log.stored({ firstOffset, endOffset })) {
         yield piece;
-        next += piece.frames.length;
+        next = endOfFrames(piece);
       }
     } catch (error) {
       if (hasReason(error, "STORE_CORRUPT")) void this.#options.repair?.repair(next);
@@ -519,78 +538,6 @@ function olderSnapshot(startOffset: number): ProglogError {
     `Cannot install a snapshot that starts at offset ${startOffset}: it is older than the snapshot in progress`,
     { metadata: { offset: startOffset } },
   );
-}
-
-/** The batch without its first `count` frames; undefined when none is left. */
-function withoutFirst(batch: FrameBatch, count: number): FrameBatch | undefined {
-  if (count <= 0) return batch;
-  if (count >= batch.count) return undefined;
-  const start = elementAt(batch.ends, count - 1);
-  return {
-    bytes: batch.bytes.subarray(start),
-    ends: batch.ends.slice(count).map((end) => end - start),
-    count: batch.count - count,
-    firstOffset: toOffset(batch.firstOffset + count),
-    buffer: batch.buffer,
-  };
-}
-
-/**
- * The records of an entry whose batches were accepted. They are moved together, since accepted batches follow each
- * other in the topic even if others between them were refused.
- */
-class AcceptedRecords implements RecordSpans<Uint32Array> {
-  readonly bytes: Uint8Array;
-  readonly starts: Uint32Array;
-  readonly ends: Uint32Array;
-  /** Offset of the first record. */
-  firstOffset = 0;
-  /** Append time of all records: one entry has one clock. */
-  appendTimeUs = 0;
-  count = 0;
-  /** Records of the batches of which the outcome is known. */
-  #judgedCount = 0;
-
-  /** @param records of the entry; the lists are used for this one */
-  constructor({ bytes, starts, ends }: RecordSpans<Uint32Array>) {
-    this.bytes = bytes;
-    this.starts = starts;
-    this.ends = ends;
-  }
-
-  /** To be called with each batch of the entry, in order. */
-  judged({ recordCount }: AppendCommand, outcome: TopicOutcome): void {
-    const first = this.#judgedCount;
-    this.#judgedCount += recordCount;
-    if (outcome.kind !== "appended" || outcome.duplicate) return;
-    if (this.count === 0) {
-      this.firstOffset = outcome.firstOffset;
-      this.appendTimeUs = outcome.appendTimeUs;
-    }
-    assert(outcome.firstOffset === this.firstOffset + this.count, "Offsets are not dense");
-    if (outcome.duplicates !== undefined) {
-      this.#keepOthers(first, outcome.duplicates);
-      return;
-    }
-    if (this.count < first) {
-      this.starts.copyWithin(this.count, first, this.#judgedCount);
-      this.ends.copyWithin(this.count, first, this.#judgedCount);
-    }
-    this.count += recordCount;
-  }
-
-  /** Accepts the records of the batch that begins at `first`, except for its duplicates. */
-  #keepOthers(first: number, duplicates: readonly DuplicateRecord[]): void {
-    let skipped = 0;
-    for (let at = first; at < this.#judgedCount; at += 1) {
-      if (duplicates[skipped]?.index === at - first) skipped += 1;
-      else {
-        this.starts[this.count] = this.starts[at]!;
-        this.ends[this.count] = this.ends[at]!;
-        this.count += 1;
-      }
-    }
-  }
 }
 
 /**

@@ -7,6 +7,7 @@ import { MIB } from "../base/units.ts";
 import type { Replica } from "../raft/replica.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
 import { RECORD_BYTES_MAX } from "../storage/scan.ts";
+import type { BatchFrames } from "../storage/sparse-reader.ts";
 import type { UnchangedHashes } from "./batches.ts";
 import type { CommandOf, ProposedCommand } from "./commands.ts";
 import { checkRoomForCopies, DueTimes } from "./delays/due-times.ts";
@@ -262,6 +263,8 @@ export class TopicHandle implements Topic {
     }
     const records = marked?.records ?? sent;
     const bytes = recordBytes + records.count * RECORD_OVERHEAD_BYTES + PROPOSAL_BYTES;
+    // The records differ from the producer's if the server has added headers, or has dropped some.
+    const isAsSent = marked === undefined && batch.stored?.recordBytes === recordBytes;
     const command: ProposedCommand = {
       kind: "append",
       expectedNextOffset,
@@ -271,6 +274,7 @@ export class TopicHandle implements Topic {
       unchanged: unchanged && hashesOf(unchanged),
       marks: marked?.marks,
       kafkaProducer,
+      stored: isAsSent && this.#replica.state.settings.compression === 1 ? batch.stored : undefined,
       records,
     };
     const { caller, span } = options;
@@ -459,6 +463,10 @@ export class TopicHandle implements Topic {
 
   async readStored(offset: number, limits: ReadLimits): Promise<RecordRun> {
     return await this.#reading(offset, (reader) => reader.readRun(offset, limits));
+  }
+
+  async readBatches(offset: number, bytesMax: number): Promise<BatchFrames> {
+    return await this.#reading(offset, (reader) => reader.readBatches(offset, bytesMax));
   }
 
   mayHaveFrom(offset: number): boolean {

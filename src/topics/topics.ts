@@ -2,9 +2,11 @@ import type { Abortable } from "../base/abortable.ts";
 import type { RecordSpans } from "../base/bytes.ts";
 import type { Span } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
+import type { StoredBatch } from "../storage/batches/stored-batch.ts";
 import type { CompactedExtent } from "../storage/log-types.ts";
 import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
+import type { BatchFrames } from "../storage/sparse-reader.ts";
 import type { Settlement } from "./groups/commands.ts";
 import type { Lag } from "./groups/lag.ts";
 import type { Delivered, Halt } from "./groups/state.ts";
@@ -129,6 +131,8 @@ export interface ProduceBatch {
    * settled. One buffer is cheaper, since it needs no object for each record.
    */
   readonly records: readonly Uint8Array[] | RecordSpans;
+  /** The same records as their Kafka producer has sent them. A topic with compression stores this if it can. */
+  readonly stored?: StoredBatch | undefined;
   /** Append only if this is the topic's next offset. */
   readonly expectedNextOffset?: number | undefined;
   readonly producer?: ProducerBatch | undefined;
@@ -174,7 +178,7 @@ export type StartPlace =
 export interface ReadLimits {
   /** 1 or more. */
   readonly recordsMax: number;
-  /** Bytes as stored; one record is returned whatever its size. */
+  /** Bytes as stored without compression; one record is returned whatever its size. */
   readonly bytesMax: number;
   /** Return nothing at or beyond this offset. */
   readonly endOffset?: number | undefined;
@@ -435,6 +439,12 @@ export interface Topic extends RecordSource {
   trim(beforeOffset: number, options?: Waiting): Promise<{ readonly firstOffset: number }>;
   /** As {@link RecordSource.readRun}, but with the copies of delayed records (`delays/copies.ts`): for backups. */
   readStored(offset: number, limits: ReadLimits): Promise<RecordRun>;
+  /**
+   * Reads the stored batches that begin at `offset`, if there are any, and if a reader may see all of their records. The
+   * caller gives them back.
+   * @param bytesMax their size as they are stored
+   */
+  readBatches(offset: number, bytesMax: number): Promise<BatchFrames>;
   /** The records with this key; with an empty one, all of them. @throws WRONG_PARTITION */
   ofKey(key: Uint8Array): KeyedRecords;
 }

@@ -8,7 +8,7 @@ import { checkFrame } from "../../src/storage/frame.ts";
 import type { Log } from "../../src/storage/log.ts";
 import { integerFrom } from "../support/prng.ts";
 import { newLog } from "../support/raw-log.ts";
-import { appendBodies, logOptions } from "./fixture.ts";
+import { appendBodies, type Format, logOptions, randomFormat } from "./fixture.ts";
 
 // Goal: whatever callers do at the same time, the log is an array. Method: appenders, readers,
 // scanners, a trimmer and a syncer run interleaved; each answer is compared with a plain array that was
@@ -20,12 +20,14 @@ const ACTIONS = 60;
 export class Twin {
   readonly #random: () => number;
   readonly #log: Log;
+  readonly #format: Format;
   /** Bodies of all records that were ever appended, by offset. */
   readonly #bodies: Uint8Array[] = [];
 
   constructor(log: Log, random: () => number) {
     this.#log = log;
     this.#random = random;
+    this.#format = randomFormat(random);
   }
 
   /** Runs all callers to their end. */
@@ -60,7 +62,7 @@ export class Twin {
     const bodies = Array.from({ length: this.#integer(1, 5) }, () =>
       new Uint8Array(this.#integer(0, 60)).fill(this.#integer(0, 255)),
     );
-    const offset = appendBodies(this.#log, bodies, this.#bodies.length);
+    const offset = appendBodies(this.#log, bodies, this.#bodies.length, this.#format);
     assert.equal(offset, this.#bodies.length);
     this.#bodies.push(...bodies);
     assert.equal(this.#log.nextOffset, this.#bodies.length);

@@ -22,7 +22,18 @@ import { SimClock, settle } from "../../src/testing/sim-clock.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { newLog } from "../support/raw-log.ts";
-import { appendBodies, checkedOptions, DIR, names, onDisks, utf8 } from "./fixture.ts";
+import {
+  appendBodies,
+  BATCHES,
+  checkedOptions,
+  DIR,
+  type Format,
+  names,
+  ORDINARY,
+  onDisks,
+  randomFormat,
+  utf8,
+} from "./fixture.ts";
 
 /** Body of a record: of any size, the same on every replica. */
 const body = (offset: number) => utf8(`record ${offset} `.repeat(1 + (offset % 5)));
@@ -341,10 +352,12 @@ class Follower {
   start = 0;
   readonly #random: () => number;
   readonly #source: Log;
+  readonly #format: Format;
 
   constructor(random: () => number, source: Log) {
     this.#random = random;
     this.#source = source;
+    this.#format = randomFormat(random);
   }
 
   async open(fs: FileSystem): Promise<Log> {
@@ -387,7 +400,7 @@ class Follower {
   #append(log: Log): void {
     const end = this.next + integerFrom(this.#random, 1, 6);
     while (this.next < end) {
-      appendBodies(log, [body(this.next)], this.next + 2);
+      appendBodies(log, [body(this.next)], this.next + 2, this.#format);
       this.next += 1;
     }
   }
@@ -468,7 +481,15 @@ let made: Promise<Log> | undefined;
 
 /** One for all: it is only read. */
 function sourceOnce(): Promise<Log> {
-  made ??= peer(4000);
+  made ??= peer(0).then(async (log) => {
+    // Stretches of ordinary frames alternate with those of batch frames.
+    for (let first = 0; first < 4_000; first += 5) {
+      const bodies = Array.from({ length: 5 }, (_, at) => body(first + at));
+      appendBodies(log, bodies, first + 2, first % 200 < 100 ? ORDINARY : BATCHES);
+    }
+    await log.written();
+    return log;
+  });
   return made;
 }
 

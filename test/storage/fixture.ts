@@ -7,9 +7,12 @@ import { SILENT_LOGGER } from "../../src/base/environment.ts";
 import { type Offset, toPosition } from "../../src/base/units.ts";
 import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
 import type { FileSystem } from "../../src/platform/file-system.ts";
+import { buildBatchFrame } from "../../src/storage/batches/batch-builder.ts";
+import type { FrameBatch } from "../../src/storage/frame.ts";
 import { checkFrame, encodeBatch } from "../../src/storage/frame.ts";
 import type { Log } from "../../src/storage/log.ts";
 import type { LogOptions } from "../../src/storage/log-types.ts";
+import { eachFrame, splitFrames } from "../../src/storage/stored-runs.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { makeRandom } from "../support/prng.ts";
@@ -50,11 +53,32 @@ export function checkedOptions(fs: FileSystem, changes: Partial<LogOptions> = {}
   return logOptions(fs, { check: checkFrame, ...changes });
 }
 
+/** Gives the frames of an append the form in which they are stored. */
+export type Format = (frames: FrameBatch) => FrameBatch;
+
+export const ORDINARY: Format = (frames) => frames;
+
+export const BATCHES: Format = ({ bytes, firstOffset }) =>
+  buildBatchFrame(eachFrame(splitFrames(bytes, firstOffset)), bytes.length);
+
+/** Ordinary frames, batch frames, or a random choice for each append. */
+export function randomFormat(random: () => number): Format {
+  const batchShare = Math.floor(3 * random()) / 2;
+  return (frames) => (random() < batchShare ? BATCHES : ORDINARY)(frames);
+}
+
 /** Frames `bodies` in their envelope and appends them. */
-export function appendBodies(log: Log, bodies: readonly Uint8Array[], raftIndex = 2): Offset {
+export function appendBodies(
+  log: Log,
+  bodies: readonly Uint8Array[],
+  raftIndex = 2,
+  format = ORDINARY,
+): Offset {
   const firstOffset = log.nextOffset;
   return log.append(
-    encodeBatch({ firstOffset, raftIndex, appendTimeUs: 1_000_000, records: spansOf(bodies) }),
+    format(
+      encodeBatch({ firstOffset, raftIndex, appendTimeUs: 1_000_000, records: spansOf(bodies) }),
+    ),
   );
 }
 

@@ -17,7 +17,7 @@ import { extentEnd, extentFrom } from "../../src/storage/log-types.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
-import { checkedOptions } from "./fixture.ts";
+import { checkedOptions, type Format, randomFormat } from "./fixture.ts";
 
 const LIVES_MAX = 4;
 const OPS_MAX = 40;
@@ -37,12 +37,14 @@ class Run {
   readonly #model = new Model();
   /** Records of one size lie where lost ones lay: cut ones could come back behind them. */
   readonly #isUniform: boolean;
+  readonly #format: Format;
   #fs: SimFileSystem;
   #made = 0;
 
   constructor(seed: number) {
     this.#random = makeRandom(seed);
     this.#isUniform = this.#random() < 0.5;
+    this.#format = randomFormat(this.#random);
     this.#fs = new SimFileSystem(this.#random);
   }
 
@@ -142,7 +144,7 @@ class Run {
       this.#model.data.push(batch.bytes.slice(start + 8, end));
       start = end;
     }
-    assert.equal(log.append(batch), firstOffset);
+    assert.equal(log.append(this.#format(batch)), firstOffset);
   }
 
   /** Never the same twice, so that a record of an earlier life is told apart; sometimes over a sector. */

@@ -5,12 +5,12 @@ import { test } from "node:test";
 import { toOffset } from "../../src/base/units.ts";
 import { STREAM_BYTES_MAX } from "../../src/service/limits.ts";
 import type { Log } from "../../src/storage/log.ts";
-import { PositionCache } from "../../src/storage/segment.ts";
 import {
   giveBackReadBuffer,
   READ_BUFFER_BYTES,
   takeReadBuffer,
-} from "../../src/storage/sparse-reader.ts";
+} from "../../src/storage/read-buffers.ts";
+import { PositionCache } from "../../src/storage/segment.ts";
 import { newLog } from "../support/raw-log.ts";
 import { appendBodies, checkedOptions, INDEX_0, onDisks } from "./fixture.ts";
 

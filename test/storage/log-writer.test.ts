@@ -14,7 +14,7 @@ import { rawFrames } from "../support/raw-log.ts";
 import { DIR, utf8 } from "./fixture.ts";
 
 test("a change that comes after the last write of a closed log found no space is made", async () => {
-  const segment = new Segment(new SimFileSystem(makeRandom(1)), DIR, toOffset(0));
+  const segment = new Segment({ fs: new SimFileSystem(makeRandom(1)), dir: DIR }, toOffset(0));
   const writing = Promise.withResolvers<void>();
   const options = { clock: new SimClock(), logger: SILENT_LOGGER };
   const writer = new LogWriter(options, () => writing.promise);

@@ -23,7 +23,7 @@ class CountedSegment extends Segment {
 
 /** A record takes 100 bytes with its entry in the index. */
 function segmentOf(base: number, records = 0): CountedSegment {
-  const segment = new CountedSegment(FS, DIR, toOffset(base));
+  const segment = new CountedSegment({ fs: FS, dir: DIR }, toOffset(base));
   segment.found({ records, bytes: 84 * records });
   return segment;
 }
@@ -36,7 +36,7 @@ test("the size of a log follows each change of its segments", () => {
   assert.equal(list.diskBytes, 700);
   list.newest.found({ records: 1, bytes: 84 });
   assert.equal(list.diskBytes, 800);
-  const compacted = new Segment(FS, DIR, toOffset(0), false, 1);
+  const compacted = new Segment({ fs: FS, dir: DIR }, toOffset(0), 1);
   compacted.found({ records: 3, bytes: 34 }, 16);
   assert.ok(list.replace([first, second], compacted));
   assert.equal(list.diskBytes, 550);

@@ -221,6 +221,10 @@ export class FakeTopic implements Topic {
     return { records, resumeOffset: next };
   }
 
+  async readBatches() {
+    return { frames: [] };
+  }
+
   mayHaveFrom(offset: number): boolean {
     return offset < this.nextOffset;
   }

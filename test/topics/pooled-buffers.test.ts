@@ -111,7 +111,7 @@ async function writing() {
   const writer = new LogWriter(options, () => write.promise);
   const batch = framesOf(TEN, pool);
   writer.push({
-    segment: new Segment(new SimFileSystem(makeRandom(1)), "log", toOffset(0)),
+    segment: new Segment({ fs: new SimFileSystem(makeRandom(1)), dir: "log" }, toOffset(0)),
     batch,
   });
   batch.buffer?.release();

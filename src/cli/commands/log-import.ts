@@ -258,7 +258,7 @@ async function openPastDamage(fs: FileSystem, syncedEnd: number): Promise<Log> {
   await log.close();
   const check: typeof checkFrame = (data, offset) =>
     offset >= damagedOffset && offset < syncedEnd ? "valid" : checkFrame(data, offset);
-  return await Log.openReadOnly({ fs, dir: "", check });
+  return await Log.openReadOnly({ fs, dir: "", check, syncedEnd });
 }
 
 function readState(bytes: Uint8Array): TopicState | undefined {
@@ -451,9 +451,10 @@ function listOf(names: readonly string[]): string {
 
 /** Where reading can go on behind damage; `end` when nothing before it can be read. */
 async function nextReadable(log: Log, from: number, end: number): Promise<number> {
-  const until = Math.min(end, from + TRIED_MAX);
-  for (let offset = from; offset < until; offset += 1) {
-    if (await isReadable(log, offset)) return offset;
+  let until = from;
+  for (let tried = 0; tried < TRIED_MAX && until < end; tried += 1) {
+    if (await isReadable(log, until)) return until;
+    until = (await log.frameAt(toOffset(until))).end;
   }
   for (const { base } of log.segments()) {
     if (base >= until && base < end && (await isReadable(log, base))) return base;

@@ -7,13 +7,15 @@ import {
   decodeRecord,
   encodeRemoved,
   encodeRun,
+  type RemovedRun,
 } from "../../storage/frame.ts";
 import { joinPath, storeName, topicDir } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
-import { HEADER_BYTES } from "../../storage/scan.ts";
+import { HEADER_BYTES, RECORD_BYTES_MAX } from "../../storage/scan.ts";
 import { Segment } from "../../storage/segment.ts";
-import { listSegmentFiles, type StoreSize } from "../../storage/segment-index.ts";
+import { ENTRY_BYTES, listSegmentFiles, type StoreSize } from "../../storage/segment-index.ts";
 import { rebuildIndex } from "../../storage/segment-repair.ts";
+import { indexOfStore } from "../../storage/sparse-walk.ts";
 import { type Command, flag, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
 import { EXIT } from "../errors.ts";
 import {
@@ -24,12 +26,8 @@ import {
   storeBytes,
   takeFolder,
 } from "../offline/data-folder.ts";
-import {
-  type Finding,
-  type Fix,
-  verifyFolder,
-  verifyLiveFolder,
-} from "../offline/verify-folder.ts";
+import type { Finding, Fix } from "../offline/findings.ts";
+import { verifyFolder, verifyLiveFolder } from "../offline/verify-folder.ts";
 import { plural, progressOf } from "../results.ts";
 
 export const logVerifyCommand: Command = {
@@ -170,7 +168,7 @@ export async function* repairFolder(
 
 async function mend(log: LogFolder, kind: DataFolder["kind"], fix: LosslessFix): Promise<string> {
   const { fs, dir } = log;
-  const segment = new Segment(fs, dir, fix.base, false, fix.generation);
+  const segment = new Segment({ fs, dir }, fix.base, fix.generation);
   const { store } = segment;
   let vouched = fix.size;
   try {
@@ -186,7 +184,9 @@ async function mend(log: LogFolder, kind: DataFolder["kind"], fix: LosslessFix):
   const done =
     fix.kind === "tail"
       ? `truncated the file after ${plural(fix.size.records, "complete record")}`
-      : `rebuilt the index with ${plural(vouched.records, "entry", "entries")}`;
+      : fix.generation > 0
+        ? "rebuilt the index"
+        : `rebuilt the index with ${plural(vouched.records, "entry", "entries")}`;
   const left = fix.size.records - vouched.records;
   return left === 0
     ? done
@@ -199,9 +199,16 @@ async function remakeIndex(
   segment: Segment,
   size: StoreSize,
 ): Promise<void> {
-  await rebuildIndex(segment, size);
-  await segment.index.ensure();
-  await segment.index.cutAfter(size.records);
+  if (segment.generation === 0) {
+    await rebuildIndex(segment, size);
+    await segment.index.ensure();
+    await segment.index.cutAfter(size.records);
+  } else {
+    const { end, entries } = await indexOfStore(segment, size.bytes);
+    await segment.index.writeFirst(entries);
+    // Only the old entries lead past a damaged frame.
+    if (end.position === size.bytes) await segment.index.cutAfter(entries.length / ENTRY_BYTES);
+  }
   await segment.index.sync();
   await fs.syncDir(dir);
 }
@@ -231,7 +238,7 @@ async function vouchedSize(
  */
 async function quarantineFrame(log: LogFolder, fix: FrameFix): Promise<string | undefined> {
   const { fs, dir } = log;
-  const segment = new Segment(fs, dir, fix.base, false, fix.generation);
+  const segment = new Segment({ fs, dir }, fix.base, fix.generation);
   const { store } = segment;
   try {
     const damaged = await store.readRange(fix.start, fix.end);
@@ -246,16 +253,17 @@ async function quarantineFrame(log: LogFolder, fix: FrameFix): Promise<string | 
       // Whether it ended its batch is as good as known: the next record is of another one.
       lastOfEntry: after?.raftIndex !== known.raftIndex,
     };
-    const removed =
-      count === 1
-        ? encodeRemoved(record, damaged.length)
-        : encodeRun({ ...record, count }, damaged.length);
-    if (removed?.length !== damaged.length) return undefined;
+    const removed = encodePadded({ ...record, count }, damaged.length);
+    if (removed === undefined) return undefined;
     const name = `${storeName(fix.base, fix.generation)}.damaged-${fix.start}`;
     await saveDamaged(log, name, damaged);
     await store.write((file) => file.write([removed], toPosition(fix.start)));
     await store.sync();
-    return `quarantined the record and saved its bytes in ${joinPath(dir, name)}`;
+    const what =
+      count === 1
+        ? "the record and saved its"
+        : `offsets ${record.offset} to ${record.offset + count - 1} and saved their`;
+    return `quarantined ${what} bytes in ${joinPath(dir, name)}`;
   } finally {
     await segment.close();
   }
@@ -272,26 +280,31 @@ async function quarantineRest(
   { base, generation, sound, synced }: RestFix,
 ): Promise<string | undefined> {
   const { fs, dir } = log;
-  const segment = new Segment(fs, dir, base, false, generation);
+  const segment = new Segment({ fs, dir }, base, generation);
   const { store } = segment;
   try {
     const before = await recordBefore(log, segment, sound.records);
     const { raftIndex, appendTimeUs } = before ?? { raftIndex: 0, appendTimeUs: 0 };
-    const count = synced.records - sound.records;
-    const frameBytes = Math.floor((synced.bytes - sound.bytes) / count);
     await store.ensure();
+    const count = await missingFrameCount(segment, sound, synced);
+    if (count === undefined) return undefined;
+    const frameBytes = Math.floor((synced.bytes - sound.bytes) / count);
     const fileBytes = await store.size();
     const name = `${storeName(base, generation)}.damaged-${sound.bytes}`;
     const isLeft = fileBytes > sound.bytes;
     if (isLeft) await saveDamaged(log, name, await store.readRange(sound.bytes, fileBytes));
     let at = sound.bytes;
-    for (let record = sound.records; record < synced.records; record += 1) {
-      const isLast = record === synced.records - 1;
+    for (let record = sound.records; record < sound.records + count; record += 1) {
+      const isLast = record === sound.records + count - 1;
       const offset = toOffset(base + record);
-      const removed = encodeRemoved(
-        { offset, raftIndex, appendTimeUs, lastOfEntry: isLast },
-        isLast ? synced.bytes - at : frameBytes,
-      );
+      const run = {
+        offset,
+        raftIndex,
+        appendTimeUs,
+        lastOfEntry: isLast,
+        count: isLast ? synced.records - record : 1,
+      };
+      const removed = encodePadded(run, isLast ? synced.bytes - at : frameBytes);
       if (removed === undefined) return undefined;
       const position = toPosition(at);
       await store.write((file) => file.write([removed], position));
@@ -307,6 +320,28 @@ async function quarantineRest(
   }
 }
 
+/** A frame of exactly `frameBytes` for removed records; undefined if they need more. */
+function encodePadded(run: RemovedRun, frameBytes: number): Uint8Array | undefined {
+  const frame = run.count === 1 ? encodeRemoved(run, frameBytes) : encodeRun(run, frameBytes);
+  return frame?.length === frameBytes ? frame : undefined;
+}
+
+/** How many frames must follow the sound part of a store, so that it matches its checkpoint. */
+async function missingFrameCount(
+  segment: Segment,
+  sound: StoreSize,
+  synced: StoreSize,
+): Promise<number | undefined> {
+  const offsetCount = synced.records - sound.records;
+  if (segment.generation === 0) return offsetCount;
+  if (synced.batches === undefined)
+    return Math.min(offsetCount, Math.ceil((synced.bytes - sound.bytes) / RECORD_BYTES_MAX));
+  const { end, entries } = await indexOfStore(segment, sound.bytes);
+  return end.position === sound.bytes
+    ? synced.batches.frames - entries.length / ENTRY_BYTES
+    : undefined;
+}
+
 /** The record before number `record` of the segment, also when that is in the segment before. */
 async function recordBefore(
   { fs, dir }: LogFolder,
@@ -317,7 +352,7 @@ async function recordBefore(
   const { stores, generations } = await listSegmentFiles(fs, dir);
   const base = stores.findLast((other) => other < segment.base);
   if (base === undefined) return undefined;
-  const previous = new Segment(fs, dir, base, true, generations.get(base));
+  const previous = new Segment({ fs, dir, isReadOnly: true }, base, generations.get(base));
   try {
     return await neighbour(previous, segment.base - base - 1);
   } finally {
@@ -345,7 +380,7 @@ async function saveDamaged({ fs, dir }: LogFolder, name: string, bytes: Uint8Arr
 async function neighbour(segment: Segment, record: number): Promise<DecodedRecord | undefined> {
   const { store, index, base, generation } = segment;
   const size = await store.size();
-  if (generation > 0) return await compactedNeighbour(segment, size, record);
+  if (generation > 0) return await sparseNeighbour(segment, size, record);
   const start = record < 0 ? undefined : await index.position(record);
   if (start === undefined) return undefined;
   const frameBytes = await store.frameBytes(start, size);
@@ -360,8 +395,8 @@ async function neighbour(segment: Segment, record: number): Promise<DecodedRecor
   }
 }
 
-/** The same in a segment that compaction has written. */
-async function compactedNeighbour(
+/** The same in a sparse segment. */
+async function sparseNeighbour(
   segment: Segment,
   sizeBytes: number,
   record: number,

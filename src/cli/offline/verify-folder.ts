@@ -33,49 +33,13 @@ import {
   type ScanStop,
 } from "../../storage/scan.ts";
 import { Segment } from "../../storage/segment.ts";
-import { listSegmentFiles, type StoreSize } from "../../storage/segment-index.ts";
-import { type Place as StoredPlace, walkStored } from "../../storage/sparse-reader.ts";
+import { listSegmentFiles } from "../../storage/segment-index.ts";
+import { EMPTY, sizeOfExtent } from "../../storage/segment-size.ts";
 import { DamagedKeyFileError, KeyFile } from "../../topics/keys/key-file.ts";
 import { plural } from "../results.ts";
 import { type DataFolder, topicIds } from "./data-folder.ts";
-
-/** What can be done about a finding, in which segment. */
-export type Fix = { readonly base: Offset; readonly generation: number } & (
-  | {
-      /** "index": write the index anew, out of this much of the store. "tail": cut both there. */
-      readonly kind: "index" | "tail";
-      readonly size: StoreSize;
-    }
-  /** Put the frame in [start, end), of `count` records, aside, and a removed one in its place. Loses them. */
-  | {
-      readonly kind: "frame";
-      readonly record: number;
-      readonly start: number;
-      readonly end: number;
-      readonly count: number;
-    }
-  /** Put removed records in the place of all that follow `sound`, up to what was synced. Loses them. */
-  | { readonly kind: "rest"; readonly sound: StoreSize; readonly synced: StoreSize }
-);
-
-export interface Finding {
-  /** "note": normal after a crash, the next start deals with it. */
-  readonly severity: "damage" | "note";
-  /** In whose log; undefined for the journal, the node's file, and raw logs. */
-  readonly topicId?: number;
-  readonly file: string;
-  readonly offset?: number;
-  readonly position?: number;
-  /** A clause, for a person. */
-  readonly what: string;
-  readonly fix?: Fix;
-}
-
-interface VerifyCounts {
-  segments: number;
-  records: number;
-  bytes: number;
-}
+import { type Finding, type Fix, STOPS, type VerifyCounts } from "./findings.ts";
+import { verifySparse } from "./verify-sparse.ts";
 
 interface VerifyLogOptions {
   readonly fs: FileSystem;
@@ -89,27 +53,19 @@ interface VerifyLogOptions {
   readonly counts: VerifyCounts;
 }
 
-const STOPS: Readonly<Record<ScanStop, string>> = {
-  "torn-header": "a frame's length field is truncated",
-  "torn-record": "a frame is truncated, or its length field is corrupt",
-  "length-over-limit": "a frame's length exceeds the maximum",
-  "check-failed": "a frame's checksum does not match",
-  unsupported: "a frame was written by a newer version of proglog",
-};
-
 /** Reads every frame and every index entry of a log. Changes nothing. */
 async function* verifyLog(options: VerifyLogOptions): AsyncGenerator<Finding> {
   const { fs, dir, extent } = options;
   const { stores, indexes, generations } = await listSegmentFiles(fs, dir);
   for (const base of indexes.filter((index) => !stores.includes(index))) {
-    const { path } = new Segment(fs, dir, base, true).index;
+    const { path } = new Segment({ fs, dir, isReadOnly: true }, base).index;
     yield { severity: "note", file: path, what: "the index has no segment file" };
   }
   for (const part of extent?.segments ?? []) {
     if (part.records === 0 || stores.includes(toOffset(part.base))) continue;
     const base = toOffset(part.base);
-    const { path } = new Segment(fs, dir, base, true, part.generation).store;
-    const synced = { records: part.records, bytes: part.storeBytes };
+    const { path } = new Segment({ fs, dir, isReadOnly: true }, base, part.generation).store;
+    const synced = sizeOfExtent(part);
     const place = { base, generation: part.generation ?? 0 };
     const fix = { kind: "rest", ...place, sound: { records: 0, bytes: 0 }, synced } as const;
     yield { severity: "damage", file: path, offset: base, what: "the file is missing", fix };
@@ -117,12 +73,13 @@ async function* verifyLog(options: VerifyLogOptions): AsyncGenerator<Finding> {
   for (const [place, base] of stores.entries()) {
     // The files that the next start uses: compaction may have written others beside them.
     const part = extent?.segments.find((known) => known.base === base);
-    const generation = part === undefined ? generations.get(base) : part.generation;
-    const segment = new Segment(fs, dir, base, true, generation);
+    const generation =
+      part === undefined || part.records === 0 ? generations.get(base) : part.generation;
+    const segment = new Segment({ fs, dir, isReadOnly: true }, base, generation);
     try {
-      const end = part === undefined ? stores[place + 1] : toOffset(base + part.records);
+      const synced = extent && (part === undefined ? EMPTY : sizeOfExtent(part));
       yield* segment.generation > 0
-        ? verifyCompacted(segment, end, options.counts)
+        ? verifySparse(segment, { synced, nextBase: stores[place + 1] }, options.counts)
         : verifySegment(options, segment, stores[place + 1]);
     } catch (error) {
       if (!hasReason(error, "STORE_CORRUPT")) throw error;
@@ -131,58 +88,6 @@ async function* verifyLog(options: VerifyLogOptions): AsyncGenerator<Finding> {
       await segment.close();
     }
     options.counts.segments += 1;
-  }
-}
-
-/** Reads a segment that compaction has written. @param end offset after its last record; undefined: not known */
-async function* verifyCompacted(
-  segment: Segment,
-  end: Offset | undefined,
-  counts: VerifyCounts,
-): AsyncGenerator<Finding> {
-  const { base, generation, store, index } = segment;
-  const sizeBytes = await store.size();
-  let at: StoredPlace = { offset: base, position: 0 };
-  let frames = 0;
-  let doesIndexFit = true;
-  while (at.position < sizeBytes) {
-    for await (const { offsets, ends, position } of walkStored(segment, sizeBytes, at)) {
-      for (const [number, frameEnd] of ends.entries()) {
-        const entry: StoredPlace | undefined = doesIndexFit ? await index.place(frames) : undefined;
-        doesIndexFit = entry?.offset === at.offset && entry.position === at.position;
-        at = { offset: offsets[number + 1] ?? 0, position: position + frameEnd };
-        frames += 1;
-      }
-    }
-    if (at.position >= sizeBytes) break;
-    const { offset, position: start } = at;
-    const last = { offset: end ?? offset + 1, position: sizeBytes };
-    const next = (await index.place(frames + 1)) ?? last;
-    const count = next.offset - offset;
-    const file = { severity: "damage", file: store.path, offset, position: start } as const;
-    if (!doesIndexFit || count < 1 || next.position <= start || next.position > sizeBytes) {
-      yield { ...file, what: "a frame is corrupt, and the rest of this segment is unreadable" };
-      return;
-    }
-    const place = { record: offset - base, start, end: next.position, count };
-    yield {
-      ...file,
-      what: STOPS["check-failed"],
-      fix: { kind: "frame", base, generation, ...place },
-    };
-    at = next;
-    frames += 1;
-  }
-  counts.records += at.offset - base;
-  counts.bytes += sizeBytes;
-  if (end !== undefined && at.offset !== end) {
-    const what = `the segment ends at offset ${at.offset}, but the next segment begins at ${end}`;
-    yield { severity: "damage", file: store.path, offset: at.offset, what };
-  }
-  if (!doesIndexFit) {
-    const what =
-      "the index does not match its segment, so reads are slower until the next compaction";
-    yield { severity: "note", file: index.path, what };
   }
 }
 

@@ -1,4 +1,5 @@
 import { PART_BYTES } from "../../archive/heads.ts";
+import { Semaphore } from "../../base/semaphore.ts";
 import { MIB } from "../../base/units.ts";
 
 /** Work that reads no more than this mostly waits for the store, so several such turns run at the same time. */
@@ -7,37 +8,6 @@ const SMALL_SIDE_BY_SIDE = 8;
 
 /** The records in memory of all larger turns together. One large upload leaves half of it to the others. */
 const LARGE_BYTES_MAX = 2 * PART_BYTES;
-
-/** Lends shares of a capacity in the order of the requests. */
-class Semaphore {
-  #free: number;
-  readonly #waiting = new Set<{ readonly share: number; admit(): void }>();
-
-  constructor(capacity: number) {
-    this.#free = capacity;
-  }
-
-  /** @returns the function that gives the share back */
-  async take(share: number): Promise<() => void> {
-    await new Promise<void>((admit) => {
-      this.#waiting.add({ share, admit });
-      this.#admit();
-    });
-    return () => {
-      this.#free += share;
-      this.#admit();
-    };
-  }
-
-  #admit(): void {
-    for (const next of this.#waiting) {
-      if (next.share > this.#free) return;
-      this.#waiting.delete(next);
-      this.#free -= next.share;
-      next.admit();
-    }
-  }
-}
 
 /** Ends the caller's turn, and waits for one in which it may read a part of about so many bytes. */
 export type NextTurn = (bytes: number) => Promise<void>;

@@ -4,6 +4,7 @@ import type { Replica } from "../../raft/replica.ts";
 import { hasRecord } from "../../storage/frame.ts";
 import { soundUpTo } from "../../storage/frame-run.ts";
 import type { Log } from "../../storage/log.ts";
+import { expandFrames } from "../../storage/peer-frames.ts";
 import type { RecordRepair } from "../../topics/reader.ts";
 import type { TopicState } from "../../topics/topic-state.ts";
 import type { NodeContext } from "../context.ts";
@@ -22,7 +23,7 @@ const PEER_SILENCE_MS = 5_000;
 
 const AGAIN_MS = 10_000;
 
-/** Records that are looked at one by one, each way, to find where the damage ends. */
+/** Frames that are looked at one by one, each way, to find where the damage ends. */
 const PROBES_MAX = 256;
 
 /** Records by which a range is widened that does not fit between its neighbours; then four times as many. */
@@ -38,7 +39,7 @@ interface RepairedPartition {
   readonly partitionId: number;
   readonly replicaId: number;
   readonly raft: Pick<Replica<unknown, unknown>, "role" | "conf" | "transferLeadership">;
-  readonly machine: { readonly state: Pick<TopicState, "compaction"> };
+  readonly machine: { readonly state: Pick<TopicState, "gapEnd"> };
 }
 
 /**
@@ -104,7 +105,7 @@ export class ReplicaRepair implements RecordRepair {
           logger.debug("Failed to transfer leadership away from a corrupt replica", { topic, why });
         });
       }
-      await this.#overwrite(range, sources, partition.machine.state.compaction.endOffset);
+      await this.#overwrite(range, sources, partition.machine.state.gapEnd);
       damage.repaired += 1;
       logger.info("Repaired corrupt records", fields);
       return true;
@@ -138,12 +139,8 @@ export class ReplicaRepair implements RecordRepair {
     return usable.sort((left, right) => Number(isUp(right)) - Number(isUp(left)));
   }
 
-  /** @param compactedEnd frames below this offset may be shorter in one of the two replicas */
-  async #overwrite(
-    range: OffsetRange,
-    sources: readonly Source[],
-    compactedEnd: number,
-  ): Promise<void> {
+  /** @param gapEnd frames below this offset may be shorter in one of the two replicas */
+  async #overwrite(range: OffsetRange, sources: readonly Source[], gapEnd: number): Promise<void> {
     await this.#log.written();
     const segment = this.#segmentOf(range.firstOffset);
     for (let margin = 0; ; margin = margin === 0 ? FIRST_MARGIN : margin * 4) {
@@ -156,11 +153,11 @@ export class ReplicaRepair implements RecordRepair {
       const frames = await this.#copyFromAny(wide, sources);
       const copied = { firstOffset: wide.firstOffset, frames };
       // What a peer has removed beyond that may still be needed here, by conditions over keys.
-      const isCompacted =
-        compactedEnd > 0 &&
-        frames.every((data, at) => wide.firstOffset + at < compactedEnd || hasRecord(data));
-      if (await isRepaired(this.#log.repair(copied), isAll && !isCompacted)) return;
-      if (!isCompacted) continue;
+      const mayRewrite =
+        (gapEnd > 0 || segment.isSparse) &&
+        frames.every((data, at) => wide.firstOffset + at < gapEnd || hasRecord(data));
+      if (await isRepaired(this.#log.repair(copied), isAll && !mayRewrite)) return;
+      if (!mayRewrite) continue;
       if (await isRepaired(this.#log.repairAnew(copied), isAll)) return;
     }
   }
@@ -197,7 +194,7 @@ export class ReplicaRepair implements RecordRepair {
       { timeoutMs: PEER_SILENCE_MS, signal: this.#abort.signal },
     );
     let bytes = frames.reduce((total, { length }) => total + length, 0);
-    for await (const piece of pieces) {
+    for await (const piece of expandFrames(pieces)) {
       if (piece.firstOffset !== first + frames.length) throw tooShort(first);
       for (const frame of piece.frames) bytes += frame.length;
       if (bytes > RANGE_BYTES_MAX) throw tooWide(first, endOffset);
@@ -209,15 +206,15 @@ export class ReplicaRepair implements RecordRepair {
   /** The damaged records around `offset` that are found one by one; the range may be too small. */
   async #damaged(offset: number): Promise<OffsetRange> {
     const { firstOffset: first, endOffset: end } = this.#segmentOf(offset);
-    let firstOffset = offset;
-    let endOffset = offset + 1;
-    while (firstOffset > first && offset - firstOffset < PROBES_MAX) {
+    const frameAt = (at: number) => this.#log.frameAt(toOffset(at));
+    let { first: firstOffset, end: endOffset } = await frameAt(offset);
+    for (let probes = 0; firstOffset > first && probes < PROBES_MAX; probes += 1) {
       if (await this.#isSound(firstOffset - 1)) break;
-      firstOffset -= 1;
+      firstOffset = (await frameAt(firstOffset - 1)).first;
     }
-    while (endOffset < end && endOffset - offset < PROBES_MAX) {
+    for (let probes = 1; endOffset < end && probes < PROBES_MAX; probes += 1) {
       if (await this.#isSound(endOffset)) break;
-      endOffset += 1;
+      endOffset = (await frameAt(endOffset)).end;
     }
     return { firstOffset, endOffset };
   }
@@ -233,12 +230,16 @@ export class ReplicaRepair implements RecordRepair {
     }
   }
 
-  #segmentOf(offset: number): OffsetRange {
+  #segmentOf(offset: number): OffsetRange & { readonly isSparse: boolean } {
     const found = this.#log
       .segments()
       .find(({ base, nextOffset }) => offset >= base && offset < nextOffset);
     if (found === undefined) throw tooShort(offset);
-    return { firstOffset: found.base, endOffset: found.nextOffset };
+    return {
+      firstOffset: found.base,
+      endOffset: found.nextOffset,
+      isSparse: found.generation !== undefined,
+    };
   }
 }
 

@@ -29,7 +29,7 @@ import { isClockFar } from "../clock-watch.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
 import { repeat } from "../waiting.ts";
 
-/** What compaction reads and writes, of all topics together. */
+/** What compaction and compression read and write, of all topics together. */
 const BYTES_PER_SECOND_MAX = 32 * MIB;
 
 /**
@@ -49,7 +49,8 @@ type Reports = Map<string, Promise<ReadonlyMap<number, number>>>;
 /**
  * Removes what topics need not keep. The leader of a topic trims it to its retention, and decides how far it is
  * compacted. Both are commands, so all replicas begin at the same offset, and remove the same records. Each replica
- * compacts its own files, a few topics at a time and together not faster than {@link BYTES_PER_SECOND_MAX}.
+ * compacts its own files, a few topics at a time and together not faster than {@link BYTES_PER_SECOND_MAX}. One more worker
+ * compresses closed segments within the same rate.
  */
 export class Retention {
   /** By compaction since the start, in all replicas here. */
@@ -65,7 +66,7 @@ export class Retention {
   readonly #shortened = new Set<number>();
   /** Topics that could not be compacted, and were reported. */
   readonly #failed = new Set<number>();
-  /** Topics that a worker is compacting. */
+  /** Topics that a worker is compacting or compressing. */
   readonly #compacting = new Set<number>();
   /** Workers pause one after the other, so they share the rate equally. */
   readonly #pauses = new Serial();
@@ -89,7 +90,12 @@ export class Retention {
     const workers = WORKER_SIZE_FACTORS.map((factor) => {
       return () => this.#compactAll(factor * settings.compactionKeyBytesMax);
     });
-    const works = [() => this.#trimAll(), () => this.#planCompaction(), ...workers];
+    const works = [
+      () => this.#trimAll(),
+      () => this.#planCompaction(),
+      ...workers,
+      () => this.#compressAll(),
+    ];
     this.#running = Promise.all(
       works.map((work) => repeat(clock, settings.retentionIntervalMs, this.#abort.signal, work)),
     );
@@ -345,6 +351,41 @@ export class Retention {
     this.freedBytes += removed().freedBytes;
   }
 
+  /** One round of the compressing worker. The topics take turns, with one segment each. */
+  async #compressAll(): Promise<void> {
+    // A segment that fails is tried again in the next round.
+    const passed = new Map<number, number>();
+    for (let hasAdvanced = true; hasAdvanced; ) {
+      hasAdvanced = false;
+      for (const topic of this.#node.replicas.topics()) {
+        const { entry, partition } = topic;
+        const { compactor, compressor } = partition.machine;
+        if (this.#abort.signal.aborted) return;
+        // Compaction comes first, and compresses what it rewrites.
+        if (
+          partition.isStopped ||
+          !isFree(partition) ||
+          compactor.isDue ||
+          this.#compacting.has(entry.id)
+        )
+          continue;
+        const segment = compressor.nextFrom(passed.get(entry.id) ?? 0);
+        if (segment === undefined) continue;
+        passed.set(entry.id, segment.nextOffset);
+        this.#compacting.add(entry.id);
+        try {
+          await compressor.compress(segment, this.#hostOf(topic));
+          this.#failed.delete(entry.id);
+          hasAdvanced = true;
+        } catch (error) {
+          this.#report(topic, error, "Failed to compress a segment");
+          hasAdvanced ||= hasReason(error, "STORE_CORRUPT");
+        }
+        this.#compacting.delete(entry.id);
+      }
+    }
+  }
+
   #hostOf(topic: OpenTopic): CompactionHost {
     const { fs, logger, settings } = this.#node;
     const segmentBytes = largestSegmentBytes(topic);
@@ -426,12 +467,12 @@ export class Retention {
   }
 
   /** The next round tries again. */
-  #report({ entry }: OpenTopic, error: unknown): void {
+  #report({ entry }: OpenTopic, error: unknown, message = "Failed to compact a topic"): void {
     if (this.#abort.signal.aborted || hasReason(error, "DRAINING")) return;
     if (error instanceof InvariantError) this.#node.listener.failed(error, entry.id);
     const isNew = !this.#failed.has(entry.id);
     this.#failed.add(entry.id);
-    if (isNew) this.#node.logger.warn("Failed to compact a topic", { topic: entry.name }, error);
+    if (isNew) this.#node.logger.warn(message, { topic: entry.name }, error);
   }
 }
 

@@ -2,6 +2,7 @@ import { hasReason } from "../../base/errors.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
+import { endOfFrames } from "../../storage/peer-frames.ts";
 import type { NodeContext } from "../context.ts";
 import type { OffsetRange } from "./repair.ts";
 
@@ -111,11 +112,11 @@ export class Scrubber {
     const { damage, logger, clock } = this.#node;
     let next = firstOffset;
     try {
-      for await (const { frames } of partition.machine.stored({ firstOffset, endOffset })) {
+      for await (const piece of partition.machine.stored({ firstOffset, endOffset })) {
         let bytes = 0;
-        for (const frame of frames) bytes += frame.length;
+        for (const frame of piece.frames) bytes += frame.length;
         damage.scrubbedBytes += bytes;
-        next += frames.length;
+        next = endOfFrames(piece);
         await pauseUnlessAborted(clock, bytes / this.#bytesPerMs, this.#abort.signal);
         if (this.#abort.signal.aborted) return undefined;
       }

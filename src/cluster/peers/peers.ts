@@ -58,7 +58,7 @@ export interface CopyRequest {
   readonly endOffset: number;
 }
 
-/** Some frames of a copy, one each offset from `firstOffset` on. */
+/** Some frames of a copy, from `firstOffset` on: see `StoredFrames`. */
 export interface CopyPiece {
   readonly firstOffset: number;
   /** Envelope and record as docs/reference/formats.md has them, without the length. Views; not changed afterwards. */

@@ -233,6 +233,7 @@ async function openFound(
     logger,
     clock,
     openSegments,
+    batchCache: context.batchCache,
     segmentBytesMax: effective.maxSegmentBytes,
     segmentRecordsMax: effective.maxSegmentRecords,
     pendingBytesMax: settings.topicInFlightBytesMax,
@@ -434,18 +435,12 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalTopic): Promi
     timeResets,
     // Settings are forgotten: compaction may have removed records that the window seems to have.
     conflictFloor: context.hasLevel(KEYS_LEVEL) ? nextOffset : 0,
-    compactedTo: compactedEnd(extent.segments, nextOffset),
+    compactedTo: rebuilt.compactedEnd,
     delays: rebuilt.delays,
   });
   const appliedTerm = journal.termAt(replicaId, appliedIndex) ?? FIRST_TERM;
   const { conf } = beginningOf(entry);
   return { state, extent, appliedIndex, appliedTerm, conf, isUnsaved: true };
-}
-
-/** The end of the last segment that compaction has written; 0 when there is none. */
-function compactedEnd(segments: LogExtent["segments"], nextOffset: number): number {
-  const last = segments.findLastIndex(({ generation = 0 }) => generation > 0);
-  return last < 0 ? 0 : (segments[last + 1]?.base ?? nextOffset);
 }
 
 /** True when the replica here has always been the only one. */

@@ -1,17 +1,20 @@
 import { onAbort } from "../../base/abortable.ts";
 import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { elementAt } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { KAFKA_CODES } from "../../base/kafka-errors.ts";
+import { MIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
-import { FETCH_PARTITION, type Fetched } from "../../service/kafka/read.ts";
-import { CONSUME_BYTES_MAX, CONSUME_WAIT_MS_MAX } from "../../service/limits.ts";
+import { FETCH_PARTITION, type Fetched } from "../../service/kafka/fetch.ts";
+import { CONSUME_WAIT_MS_MAX } from "../../service/limits.ts";
 import type { WaitingReader } from "../../topics/topics.ts";
 import { resolvePartition, type TopicReference } from "../addressing.ts";
 import { type Api, api } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { READ_CODES } from "../errors.ts";
 import { FETCH, type FetchRequest, type FetchResponse } from "../gen/messages.ts";
-import { encodeBatches, encodeGap, measureBatch } from "../records/encode-batch.ts";
+import { encodeFetched, encodeGap, measureBatch } from "../records/encode-batch.ts";
+import { type Consumer, sizeOfStored } from "../records/stored-batches.ts";
 import type { Init } from "../wire/schema.ts";
 
 type WantedPartition = FetchRequest["topics"][0]["partitions"][0];
@@ -21,6 +24,9 @@ const HOLD_CHECK_MS = 100;
 
 /** Partitions of one request whose offsets are checked at the same time. */
 const CHECKS_MAX = 64;
+
+/** A read may return one record beyond its limit, so each concurrent one needs at least this much of the reserved memory. */
+const READ_BYTES_MIN = MIB;
 
 /** One response takes at most this part of the budget, so that a few consumers that stop reading cannot fill it. */
 const RESPONSE_BYTES_PART = 1 / 8;
@@ -82,6 +88,7 @@ class Source implements WaitingReader {
 class Fetch {
   readonly #request: FetchRequest;
   readonly #call: KafkaCall;
+  readonly #consumer: Consumer;
   readonly #bytesMax: number;
   readonly #wakeup = new Wakeup();
   #byteCount = 0;
@@ -93,11 +100,10 @@ class Fetch {
   constructor(request: FetchRequest, call: KafkaCall) {
     this.#request = request;
     this.#call = call;
+    this.#consumer = { hasAllCodecs: call.session.hasAllCodecs, version: call.version };
     call.responseBuffers = call.borrowBuffers();
     const shareBytes = Math.floor(RESPONSE_BYTES_PART * call.server.limits.answerBytesMax);
-    this.#bytesMax = call.responseBytesMax(
-      Math.min(request.maxBytes, CONSUME_BYTES_MAX, shareBytes),
-    );
+    this.#bytesMax = call.responseBytesMax(Math.min(request.maxBytes, shareBytes));
   }
 
   async serve(): Promise<Init<FetchResponse>> {
@@ -139,7 +145,7 @@ class Fetch {
     // Only a confirmation of leadership or the budget for responses can take longer than the wait.
     call.limitTime(waitMs + CONSUME_WAIT_MS_MAX / 2);
     const dueMs = call.server.clock.monotonicMs() + waitMs;
-    await forEachOf(sources, CHECKS_MAX, (source) => this.#read(source, 0));
+    await forEachOf(sources, CHECKS_MAX, async (source) => void (await this.#read(source, 0)));
     await this.#readAvailable(sources);
     const isComplete = () => this.#isDue || this.#isFull || this.#byteCount >= minBytes;
     if (isComplete() || waitMs === 0) return;
@@ -183,59 +189,109 @@ class Fetch {
       if (this.#byteCount > 0) this.#isFull = true;
       else await share.take(reserved);
     }
-    for (const source of available) {
-      if (this.#isFull) break;
-      const bytesLeft = Math.min(source.bytesLeft, this.#bytesMax - this.#byteCount);
-      // The first record of a response is returned whatever its size (KIP-74).
-      if (bytesLeft > 0 || this.#byteCount === 0) await this.#read(source, Math.max(1, bytesLeft));
-      else this.#isDue = true;
+    for (let next = 0; next < available.length && !this.#isFull; ) {
+      const sources = this.#fitting(available, next, reserved);
+      next += sources.length;
+      await this.#readTogether(sources);
     }
     share?.hold(this.#byteCount);
   }
 
-  /** @param bytesMax 0 only checks the offset, and learns the partition's end. It never rejects */
-  async #read(source: Source, bytesMax: number): Promise<void> {
+  /** The sources from `first` on that can be read at the same time within `reservedBytes`; at least one. */
+  #fitting(sources: readonly Source[], first: number, reservedBytes: number): Source[] {
+    // A quota of records is checked between two partitions.
+    const hasQuota = Number.isFinite(
+      this.#call.meter?.portionOf("records", Number.POSITIVE_INFINITY),
+    );
+    let freeBytes = hasQuota ? 0 : reservedBytes - this.#byteCount;
+    let end = first;
+    for (; end < sources.length; end += 1) {
+      freeBytes -= Math.max(READ_BYTES_MIN, elementAt(sources, end).bytesLeft);
+      if (freeBytes < 0) break;
+    }
+    return sources.slice(first, Math.max(end, first + 1));
+  }
+
+  /** Each partition is encoded in its turn, while the later ones are still being read. */
+  async #readTogether(sources: readonly Source[]): Promise<void> {
+    const reads = sources.map((source) => {
+      const bytesLeft = Math.min(source.bytesLeft, this.#bytesMax - this.#byteCount);
+      // The first record of a response is returned whatever its size (KIP-74).
+      const hasRoom = bytesLeft > 0 || this.#byteCount === 0;
+      const bytesMax = Math.max(1, bytesLeft);
+      return { source, bytesMax, reading: hasRoom ? this.#read(source, bytesMax) : undefined };
+    });
+    for (const { bytesMax, reading, source } of reads) {
+      const fetched = await reading;
+      try {
+        if (fetched === undefined) this.#isDue = true;
+        else this.#add(source, fetched, bytesMax);
+      } catch (thrown) {
+        this.#fail(source, thrown);
+      }
+    }
+  }
+
+  /**
+   * @param bytesMax 0 only checks the offset, and learns the partition's end
+   * @returns undefined after a failure. It never rejects
+   */
+  async #read(source: Source, bytesMax: number): Promise<Fetched | undefined> {
     const call = this.#call;
+    // A batch that only lacks room in this response is left whole for the next one.
+    const maySplit =
+      this.#byteCount === 0 || (source.batches === undefined && bytesMax === source.bytesLeft);
     await call.pace();
     source.stopWaiting?.();
     source.stopWaiting = undefined;
     source.isWoken = false;
     try {
       const { topic, topicId } = resolvePartition(call, source.topic, source.index);
-      const request = { topic, topicId, offset: source.offset, bytesMax, measure: measureBatch };
-      const { firstOffset, partition, slice } = await call.run(FETCH_PARTITION, request);
-      source.partition = partition;
-      source.firstOffset = firstOffset;
-      source.highWatermark = slice.highWatermark;
-      if (bytesMax > 0) this.#add(source, slice, bytesMax);
+      const fetched = await call.run(FETCH_PARTITION, {
+        topic,
+        topicId,
+        offset: source.offset,
+        bytesMax,
+        maySplit,
+        measure: measureBatch,
+        sizeOfBatch: (batch, isZstdTopic) => sizeOfStored(batch, this.#consumer, isZstdTopic),
+      });
+      source.partition = fetched.partition;
+      source.firstOffset = fetched.firstOffset;
+      source.highWatermark = fetched.highWatermark;
+      return fetched;
     } catch (thrown) {
-      this.#isDue = true;
-      // The records that were read are returned. The next request gets the error.
-      if (source.batches === undefined)
-        source.errorCode = call.report(thrown, READ_CODES).errorCode;
+      this.#fail(source, thrown);
+      return undefined;
     }
   }
 
-  #add(source: Source, slice: Fetched["slice"], bytesMax: number): void {
-    if (this.#byteCount > 0 && this.#byteCount + slice.byteLength > this.#bytesMax) {
+  #fail(source: Source, thrown: unknown): void {
+    this.#isDue = true;
+    // The records that were read are returned. The next request gets the error.
+    if (source.batches === undefined)
+      source.errorCode = this.#call.report(thrown, READ_CODES).errorCode;
+  }
+
+  #add(source: Source, fetched: Fetched, bytesMax: number): void {
+    if (this.#byteCount > 0 && this.#byteCount + fetched.byteLength > this.#bytesMax) {
       this.#isFull = true;
-    } else if (slice.resumeOffset > source.offset) {
-      const allocate = this.#call.responseBuffers?.allocate;
-      const { version } = this.#call;
-      const gap = { offset: source.offset, endOffset: slice.resumeOffset };
+    } else if (fetched.resumeOffset > source.offset) {
+      const { responseBuffers, version } = this.#call;
+      const gap = { offset: source.offset, endOffset: fetched.resumeOffset };
       const batches =
-        slice.recordCount > 0
-          ? encodeBatches(slice, allocate)
+        fetched.recordCount > 0
+          ? encodeFetched(fetched, this.#consumer, responseBuffers?.allocate)
           : encodeGap({ ...gap, version, bytesMax, isFirst: source.batches === undefined });
       source.batches ??= [];
       source.batches.push(batches);
-      source.offset = slice.resumeOffset;
+      source.offset = fetched.resumeOffset;
       source.bytesLeft -= batches.length;
       this.#byteCount += batches.length;
     }
-    for (const { run } of slice.runs) run.giveBack?.();
+    fetched.giveBack();
     // A limit has cut the read short, so waiting would add nothing.
-    if (source.offset < slice.highWatermark) this.#isDue = true;
+    if (source.offset < fetched.highWatermark) this.#isDue = true;
   }
 }
 

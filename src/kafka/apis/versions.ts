@@ -1,6 +1,7 @@
 import { KAFKA_CODES } from "../../base/kafka-errors.ts";
 import { type Api, api, SMALL_REQUEST_BYTES } from "../api.ts";
 import { API_VERSIONS } from "../gen/messages.ts";
+import { hasAllCodecs } from "../records/stored-batches.ts";
 
 /** Version 5 asks the server to check the IDs of the cluster and the broker, which topic IDs make unnecessary here. */
 const SPEC = { ...API_VERSIONS, last: 4 };
@@ -13,7 +14,15 @@ export const UNSUPPORTED_VERSION_RESPONSE = {
 
 /** Adds the API that lists all of them. */
 export function withApiVersions(others: readonly Api[]): readonly Api[] {
-  const apis = [api(SPEC, async () => ({ apiKeys }), { bytesMax: SMALL_REQUEST_BYTES }), ...others];
+  const versions = api(
+    SPEC,
+    async ({ clientSoftwareName }, call) => {
+      call.session.hasAllCodecs = hasAllCodecs(clientSoftwareName);
+      return { apiKeys };
+    },
+    { bytesMax: SMALL_REQUEST_BYTES },
+  );
+  const apis = [versions, ...others];
   const apiKeys: (typeof UNSUPPORTED_VERSION_RESPONSE)["apiKeys"] = apis
     .map(({ announcedFrom, spec }) => ({
       apiKey: spec.key,

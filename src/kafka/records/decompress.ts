@@ -9,9 +9,7 @@ import {
   decompressInBackground,
   decompressStandard,
 } from "../../platform/codecs/decompress.ts";
-
-/** By their numbers in the attributes of a batch. */
-const CODECS = [undefined, "gzip", "snappy", "lz4", "zstd"] as const;
+import { CODECS } from "../../storage/batches/kafka-format.ts";
 
 /** gzip runs on the main thread only while input and output are this small. */
 const INLINE_INPUT_BYTES_MAX = 32 * KIB;

@@ -1,5 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each record, and their indexes are below the count of records
+
 import type { Allocate } from "../../base/buffer-pool.ts";
+import type { Fetched } from "../../service/kafka/fetch.ts";
 import type { Measure, RecordSlice } from "../../service/log/slices.ts";
 import { BATCH, IS_CONTROL, IS_TRANSACTIONAL } from "../../storage/batches/kafka-format.ts";
 import {
@@ -9,6 +11,7 @@ import {
   writeHeader,
 } from "../../storage/batches/to-kafka.ts";
 import type { RecordRun } from "../../topics/topics.ts";
+import { type Consumer, writeStored } from "./stored-batches.ts";
 
 /** What a record usually takes in a batch beyond its stored bytes. */
 const RECORD_OVERHEAD_BYTES = 8;
@@ -39,12 +42,9 @@ export function measureBatch(run: RecordRun, bytesMax: number): Measure {
  * Encodes records that {@link measureBatch} has measured as uncompressed batches without a producer, one for each run.
  * A batch spans the gap after it, but for a gap at the end of the partition, which is left to {@link encodeGap}.
  */
-export function encodeBatches(
-  { byteLength, highWatermark, recordCount, resumeOffset, runs }: RecordSlice,
-  allocate?: Allocate,
-): Uint8Array {
-  const slack = recordCount * (RECORD_OVERHEAD_BYTES_MAX - RECORD_OVERHEAD_BYTES);
-  const size = byteLength + slack;
+export function encodeBatches(slice: RecordSlice, allocate?: Allocate): Uint8Array {
+  const { byteLength, highWatermark, resumeOffset, runs } = slice;
+  const size = byteLength + slackOf(slice);
   const { buffer, byteOffset } = allocate?.(size) ?? Buffer.allocUnsafe(size);
   const target = Buffer.from(buffer, byteOffset, size);
   let at = 0;
@@ -53,6 +53,33 @@ export function encodeBatches(
     const endOffset =
       nextOffset < highWatermark ? nextOffset : (run.offsets[measure.count - 1] ?? 0) + 1;
     at = writeBatch(target, at, run, measure.count, endOffset);
+  }
+  return target.subarray(0, at);
+}
+
+/** The bytes by which the batches of a slice may exceed its measure. */
+function slackOf({ recordCount }: RecordSlice): number {
+  return recordCount * (RECORD_OVERHEAD_BYTES_MAX - RECORD_OVERHEAD_BYTES);
+}
+
+/** The batches of everything that was read from a partition. */
+export function encodeFetched(
+  { byteLength, isZstdTopic, parts }: Fetched,
+  consumer: Consumer,
+  allocate?: Allocate,
+): Uint8Array {
+  const size = parts.reduce(
+    (sum, part) => sum + (part.kind === "records" ? slackOf(part.slice) : 0),
+    byteLength,
+  );
+  const target = allocate?.(size) ?? Buffer.allocUnsafe(size);
+  let at = 0;
+  for (const part of parts) {
+    if (part.kind === "records")
+      at += encodeBatches(part.slice, (byteCount) => target.subarray(at, at + byteCount)).length;
+    else
+      for (const frame of part.frames)
+        at += writeStored(target.subarray(at), frame, consumer, isZstdTopic);
   }
   return target.subarray(0, at);
 }

@@ -88,15 +88,15 @@ export class KeyIndex implements Evictable {
   }
 
   /** Hot: called for the records of every applied entry, when they can be read. */
-  appended(records: RecordSpans): void {
-    this.appendedFrom = this.#state.nextOffset - records.count;
+  appended(records: RecordSpans, firstOffset: number): void {
+    this.appendedFrom = firstOffset;
     const recent = this.#recent;
     if (recent === undefined) {
       if (!this.waiters.isEmpty) this.waiters.allAppended(records);
       return;
     }
     recent.add(records, this.waiters.isEmpty ? undefined : this.waiters);
-    if (recent.nextOffset !== this.#state.nextOffset) {
+    if (recent.nextOffset !== firstOffset + records.count) {
       this.evict(); // it must not miss any
       return;
     }

@@ -10,6 +10,7 @@ import { diskFull } from "../../../src/storage/errors.ts";
 import { joinPath, SPILL_NAME } from "../../../src/storage/layout.ts";
 import { Log } from "../../../src/storage/log.ts";
 import type { SegmentLimits } from "../../../src/storage/log-types.ts";
+import { expandFrames } from "../../../src/storage/peer-frames.ts";
 import { HEADER_BYTES } from "../../../src/storage/scan.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
@@ -24,6 +25,7 @@ import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
 import type { CompactionPoint } from "../../../src/topics/topic-data.ts";
 import { TopicState } from "../../../src/topics/topic-state.ts";
 import { checkedOptions, DIR } from "../../storage/fixture.ts";
+import { keptBatch } from "../../support/stored-batches.ts";
 import { recordsOf } from "../../support/topic-reads.ts";
 import { applyCommand } from "../apply-command.ts";
 
@@ -59,7 +61,8 @@ export class History {
     return this.payloads.length + 1;
   }
 
-  append(records: readonly Written[]): void {
+  /** @param isKept the entry has a Kafka producer's batch */
+  append(records: readonly Written[], isKept = false): void {
     this.written.push(...records);
     this.indexes.push(...records.map(() => this.lastIndex + 1));
     const conditions = {
@@ -67,7 +70,18 @@ export class History {
       producer: undefined,
       fencingToken: undefined,
     };
-    this.add({ kind: "append", records: spansOf(records.map(toBody)), ...conditions });
+    const headers = [["padding", "-".repeat(4_096)]] as const;
+    const batch = isKept
+      ? keptBatch(
+          records.map(({ key, value = null }, at) => ({
+            key: key || null,
+            value,
+            ...(at === 0 && { headers }),
+          })),
+          records.length % 2 === 0,
+        )
+      : { records: spansOf(records.map(toBody)) };
+    this.add({ kind: "append", ...batch, ...conditions });
   }
 
   add(command: ProposedCommand): void {
@@ -176,14 +190,18 @@ export class Mirror {
     await this.replica.freeBefore(captured.startOffset);
   }
 
-  /** Compacts until it is done, or the host rejects. */
-  async compact(host: Partial<CompactionHost> = {}): Promise<void> {
-    await this.replica.compactor.run({
+  /** Compacts and compresses until it is done, or the host rejects. */
+  async compact(changes: Partial<CompactionHost> = {}): Promise<void> {
+    const { compactor, compressor } = this.replica;
+    const host = {
       ...plainHost(this.fs, () => this.checkpoint()),
       segmentBytesMax: this.limits.segmentBytesMax,
       keyBytesMax: this.keyBytesMax,
-      ...host,
-    });
+      ...changes,
+    };
+    await compactor.run(host);
+    for (let next = compressor.nextFrom(0); next !== undefined; next = compressor.nextFrom(0))
+      await compressor.compress(next, host);
   }
 
   /** Cuts the power, or kills the process, and opens what is left. */
@@ -242,7 +260,8 @@ export class Mirror {
     ];
     for (const range of ranges) {
       const frames: Uint8Array[] = [];
-      for await (const piece of source.replica.stored(range)) frames.push(...piece.frames);
+      for await (const piece of expandFrames(source.replica.stored(range)))
+        frames.push(...piece.frames);
       const copied = { firstOffset: range.firstOffset, frames };
       for (const repair of ["repair", "repairAnew"] as const) {
         const isDone = await this.log[repair](copied).then(

@@ -30,6 +30,7 @@ class Group {
   }
 
   async start(): Promise<void> {
+    this.history.add({ kind: "settings", changes: { compression: this.#upTo(1) }, cleared: [] });
     for (let count = 0; count < 3; count += 1) this.mirrors.push(await this.#newMirror());
   }
 
@@ -70,7 +71,14 @@ class Group {
       const isMark = key !== "" && this.#upTo(3) === 0;
       return { key, value: isMark ? undefined : "x".repeat(this.#upTo(40)) };
     });
-    this.history.append(records);
+    const { compression = 0 } = this.history.state.settings;
+    this.history.append(records, compression === 1 && this.#upTo(1) === 0);
+    if (this.#upTo(20) === 0)
+      this.history.add({
+        kind: "settings",
+        changes: { compression: 1 - compression },
+        cleared: [],
+      });
   }
 
   /** As the leader does it: what a mark deletes is gone everywhere before the mark may go. */

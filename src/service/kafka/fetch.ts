@@ -1,0 +1,198 @@
+import type { BatchFrame } from "../../storage/batches/batch-frame.ts";
+import type { StoredBatch } from "../../storage/batches/stored-batch.ts";
+import { outOfRange } from "../../topics/errors.ts";
+import type { Topic, TopicStatus } from "../../topics/topics.ts";
+import { WHOLE_TOPIC } from "../access/topic-use.ts";
+import type { RequestContext } from "../context.ts";
+import { CONSUME_RECORDS_MAX } from "../limits.ts";
+import { longPoll } from "../log/long-poll.ts";
+import { type RecordSlice, type SliceLimits, sliceOf } from "../log/slices.ts";
+import { AT_LEADER_ONLY, type Operation, type TopicRequest, withUse } from "../operation.ts";
+import { LINKS_MAX, traceDelivery } from "../tracing.ts";
+import { confirmedStatus } from "./read.ts";
+
+interface FetchRequest extends TopicRequest, Pick<SliceLimits, "measure"> {
+  readonly offset: number;
+  /** 0 reads no records. Otherwise one record is returned whatever its size, if the caller's quota allows it. */
+  readonly bytesMax: number;
+  /** What a stored batch takes in the response. */
+  readonly sizeOfBatch: (batch: StoredBatch, isZstdTopic: boolean) => number;
+  /** If the first stored batch exceeds the limits, some of its records are returned rather than none. */
+  readonly maySplit: boolean;
+}
+
+/** Whole stored batches, or records that have to be converted. */
+export type FetchedPart =
+  | { readonly kind: "batches"; readonly frames: readonly BatchFrame[] }
+  | { readonly kind: "records"; readonly slice: RecordSlice };
+
+/** What one partition contributes to a Fetch. */
+export type Fetched = Readonly<Omit<PartitionRead, "read">>;
+
+class PartitionRead {
+  readonly parts: FetchedPart[] = [];
+  readonly firstOffset: number;
+  /** The topic's config `compression.type` is `zstd`. */
+  readonly isZstdTopic: boolean;
+  highWatermark: number;
+  recordCount = 0;
+  byteLength = 0;
+  /** Without records, this is the end of the partition or the offset of the request. */
+  resumeOffset: number;
+  readonly #topic: Topic;
+  readonly #request: FetchRequest;
+  readonly #lent: { readonly giveBack?: (() => void) | undefined }[] = [];
+
+  constructor(topic: Topic, status: TopicStatus, request: FetchRequest) {
+    this.#topic = topic;
+    this.#request = request;
+    this.firstOffset = status.firstOffset;
+    this.isZstdTopic = topic.info.settings["compression.type"] === "zstd";
+    this.highWatermark = status.nextOffset;
+    this.resumeOffset = request.offset;
+  }
+
+  get partition(): Pick<Topic, "whenAppended"> {
+    return this.#topic;
+  }
+
+  /** Lets others use the memory of the parts. */
+  giveBack(): void {
+    for (const lent of this.#lent.splice(0)) lent.giveBack?.();
+  }
+
+  async read(recordsMax: number, context: RequestContext): Promise<void> {
+    const { bytesMax, offset } = this.#request;
+    const end = this.highWatermark;
+    try {
+      while (
+        this.resumeOffset < end &&
+        this.byteLength < bytesMax &&
+        this.recordCount < recordsMax
+      ) {
+        const limits = {
+          bytesMax: bytesMax - this.byteLength,
+          recordsMax: recordsMax - this.recordCount,
+        };
+        if (!(await this.#readPart(limits, context))) break;
+      }
+    } catch (thrown) {
+      // The records before the failure are returned, and the next request reports it.
+      if (this.recordCount === 0) throw thrown;
+    }
+    if (this.recordCount === 0 && this.resumeOffset < end) this.resumeOffset = offset;
+  }
+
+  /** @returns true if another part may fit */
+  async #readPart(
+    limits: Pick<SliceLimits, "bytesMax" | "recordsMax">,
+    context: RequestContext,
+  ): Promise<boolean> {
+    const [topic, offset] = [this.#topic, this.resumeOffset];
+    const { maySplit, measure } = this.#request;
+    const found = await context.keepingShare(() => topic.readBatches(offset, limits.bytesMax));
+    const count = this.#addBatches(found.frames, limits);
+    if (count > 0) {
+      this.#lent.push(found);
+      if (context.span !== undefined) await this.#traceBatches(offset, context);
+      return count === found.frames.length;
+    }
+    found.giveBack?.();
+    const [tooLarge] = found.frames;
+    if ((tooLarge !== undefined || found.isTooLarge) && (this.recordCount > 0 || !maySplit))
+      return false;
+    // Converting ends where a batch begins. Otherwise every later read would begin inside a batch too.
+    const endOffset = tooLarge?.endOffset ?? found.retryOffset;
+    const options = {
+      limits: { ...limits, measure, endOffset, givesBack: true },
+      context,
+      waitMs: 0,
+      isSearch: false,
+    };
+    const slice = await longPoll(topic, offset, options);
+    for (const { run } of slice.runs) this.#lent.push(run);
+    if (this.recordCount > 0 && slice.byteLength > limits.bytesMax) return false;
+    traceDelivery(context, slice);
+    if (slice.recordCount > 0) this.parts.push({ kind: "records", slice });
+    this.#advance(slice);
+    return slice.resumeOffset === endOffset && endOffset > offset;
+  }
+
+  /** @returns how many of the frames fit */
+  #addBatches(
+    frames: readonly BatchFrame[],
+    limits: Pick<SliceLimits, "bytesMax" | "recordsMax">,
+  ): number {
+    let [count, recordCount, byteLength, resumeOffset] = [0, 0, 0, 0];
+    for (const { batch, endOffset } of frames) {
+      const size = this.#request.sizeOfBatch(batch, this.isZstdTopic);
+      if (
+        byteLength + size > limits.bytesMax ||
+        recordCount + batch.recordCount > limits.recordsMax
+      )
+        break;
+      count += 1;
+      recordCount += batch.recordCount;
+      byteLength += size;
+      resumeOffset = endOffset;
+    }
+    if (count === 0) return 0;
+    const { nextOffset: highWatermark } = this.#topic.status();
+    this.parts.push({ kind: "batches", frames: frames.slice(0, count) });
+    this.#topic.usage.read(recordCount, byteLength);
+    this.#advance({ recordCount, byteLength, resumeOffset, highWatermark });
+    return count;
+  }
+
+  #advance(part: Omit<RecordSlice, "runs">): void {
+    this.recordCount += part.recordCount;
+    this.byteLength += part.byteLength;
+    this.resumeOffset = part.resumeOffset;
+    this.highWatermark = Math.max(part.highWatermark, part.resumeOffset);
+  }
+
+  /** Links the trace to the producers of the first records. Only a sampled request decodes them. */
+  async #traceBatches(offset: number, context: RequestContext): Promise<void> {
+    const { bytesMax, measure } = this.#request;
+    const limits = { bytesMax, measure, recordsMax: LINKS_MAX, endOffset: this.resumeOffset };
+    const run = await this.#topic.readRun(offset, limits);
+    traceDelivery(context, {
+      ...sliceOf(run, limits, this.highWatermark),
+      recordCount: this.recordCount,
+    });
+  }
+}
+
+/**
+ * Reads one partition for a Kafka consumer, without waiting. Unlike `READ`, it never reports DELETIONS_MISSED: Kafka has
+ * no such error, and its clients would skip records after any other.
+ */
+export const FETCH_PARTITION: Operation<FetchRequest, Fetched> = {
+  ...withUse(AT_LEADER_ONLY, () => WHOLE_TOPIC),
+
+  async serve(node, request, context) {
+    const { bytesMax, offset } = request;
+    const topic = node.topicOf(request);
+    let status = topic.status();
+    if (!isInRange(offset, status)) status = await confirmedStatus(topic, context);
+    if (!isInRange(offset, status)) throw outOfRange(request.topic, offset, status);
+    const fetched = new PartitionRead(topic, status, request);
+    // Some clients send heartbeats only between Fetches, so one Fetch must not use up minutes of a quota.
+    const { meter } = context;
+    if (bytesMax > 0 && meter?.exceeds("records") !== true)
+      await fetched.read(
+        meter?.portionOf("records", CONSUME_RECORDS_MAX) ?? CONSUME_RECORDS_MAX,
+        context,
+      );
+    return fetched;
+  },
+
+  meterResult(result, meter) {
+    meter.use("records", result.recordCount);
+    return result;
+  },
+};
+
+function isInRange(offset: number, { firstOffset, nextOffset }: TopicStatus): boolean {
+  return offset >= firstOffset && offset <= nextOffset;
+}

@@ -1,0 +1,152 @@
+/*
+ * A stored batch holds many records as one batch of Kafka's format (ADR 68). Raft entries and frames contain the same bytes:
+ *
+ *     [offset count][bytes of the records in our format][bytes of Kafka's records when decompressed]
+ *     [length of the supplement][supplement: see `supplement.ts`][Kafka's batch: see `kafka-format.ts`]
+ *
+ * The numbers are varints. Kafka's batch has no producer, and its base offset has no meaning. Its first and last offset
+ * have a record. Only a batch that the server has built has a supplement.
+ */
+import type { Allocate } from "../../base/buffer-pool.ts";
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  MalformedBytesError,
+  viewOf,
+} from "../../base/bytes.ts";
+import { KIB, MIB } from "../../base/units.ts";
+import { decompress } from "../../platform/codecs/decompress.ts";
+import type { ConvertedRecords } from "./from-kafka.ts";
+import { BATCH, CODEC_MASK, CODECS } from "./kafka-format.ts";
+import { writeHeader } from "./to-kafka.ts";
+
+/** What a decoded record counts beside its bytes. It is about the head of its frame. */
+export const DECODED_RECORD_BYTES = 32;
+
+/** A producer's smaller batch would be slow to read. Its records compress better together with their neighbours. */
+export const KEPT_BYTES_MIN = 4 * KIB;
+
+/** A batch is decoded in one turn of the event loop, and all of it for any one of its records. */
+export const KEPT_BYTES_MAX = 4 * MIB;
+
+/** A batch that declares a larger size of any kind is malformed. */
+export const DECLARED_BYTES_MAX = 2 * KEPT_BYTES_MAX;
+
+interface BatchSizes {
+  /** The offsets that it covers, including those of removed records. */
+  readonly count: number;
+  readonly recordBytes: number;
+  readonly bodyBytes: number;
+}
+
+export interface StoredBatch extends BatchSizes {
+  /** The whole encoding, of which the next two are views. */
+  readonly bytes: Uint8Array;
+  readonly supplement: Uint8Array;
+  readonly kafka: Uint8Array;
+  /** The rest is from the header of Kafka's batch. */
+  readonly codec: number;
+  readonly recordCount: number;
+  readonly baseTimeMs: number;
+}
+
+/** The size by which limits and budgets count a batch. */
+export function decodedBytesOf(batch: Pick<StoredBatch, "recordBytes" | "recordCount">): number {
+  return batch.recordBytes + batch.recordCount * DECODED_RECORD_BYTES;
+}
+
+/** Locates the parts of a batch, without decompressing it. @throws MalformedBytesError */
+export function readStoredBatch(bytes: Uint8Array): StoredBatch {
+  const reader = new ByteReader(bytes);
+  const [count, recordBytes, bodyBytes] = [reader.varint(), reader.varint(), reader.varint()];
+  const supplement = reader.sized();
+  const kafka = reader.raw(reader.remaining);
+  if (kafka.length < BATCH.recordsAt) throw new MalformedBytesError("A stored batch is truncated");
+  const view = viewOf(kafka);
+  const codec = view.getInt16(BATCH.attributesAt) & CODEC_MASK;
+  const recordCount = view.getInt32(BATCH.countAt);
+  const isCountValid =
+    recordCount > 0 && (supplement.length > 0 ? recordCount <= count : recordCount === count);
+  const largest = Math.max(count, bodyBytes, decodedBytesOf({ recordBytes, recordCount }));
+  if (!isCountValid || largest > DECLARED_BYTES_MAX || codec >= CODECS.length)
+    throw new MalformedBytesError("A stored batch has an impossible header");
+  const baseTimeMs = Number(view.getBigInt64(BATCH.baseTimeAt));
+  return {
+    bytes,
+    count,
+    recordBytes,
+    bodyBytes,
+    supplement,
+    kafka,
+    codec,
+    recordCount,
+    baseTimeMs,
+  };
+}
+
+/** @param write fills the `kafkaBytes` bytes of Kafka's batch */
+export function encodeStoredBatch(
+  head: BatchSizes & { readonly supplement: Uint8Array; readonly kafkaBytes: number },
+  write: (kafka: Buffer) => void,
+  allocate?: Allocate,
+): StoredBatch {
+  const { count, recordBytes, bodyBytes, supplement, kafkaBytes } = head;
+  const before = new ByteWriter()
+    .varint(count)
+    .varint(recordBytes)
+    .varint(bodyBytes)
+    .sized(supplement).bytes;
+  const size = before.length + kafkaBytes;
+  const bytes = allocate?.(size) ?? new Uint8Array(size);
+  bytes.set(before);
+  write(Buffer.from(bytes.buffer, bytes.byteOffset + before.length, kafkaBytes));
+  return readStoredBatch(bytes);
+}
+
+/** The batch of a producer. Every decoder of its codec must yield the same bytes from `body`. */
+interface ProducedBatch {
+  readonly codec: number;
+  readonly baseTimeMs: number;
+  /** The records as they were sent, and their size when decompressed. */
+  readonly body: Uint8Array;
+  readonly bodyBytes: number;
+}
+
+/**
+ * Copies a producer's records behind a new header, so that consumers see no field that the server has not checked.
+ * @returns undefined if the batch is not suited for being stored as it is
+ */
+export function keepBatch(
+  { baseTimeMs, body, bodyBytes, codec }: ProducedBatch,
+  { isStandard, maxTimeMs, records }: ConvertedRecords,
+  allocate?: Allocate,
+): StoredBatch | undefined {
+  const { count } = records;
+  const recordBytes = records.bytes.length;
+  const decodedBytes = decodedBytesOf({ recordBytes, recordCount: count });
+  // Padding in the compressed form could make it exceed the size by which budgets count it.
+  const isPadded = body.length > decodedBytes + decodedBytes / 16;
+  if (!isStandard || isPadded || bodyBytes < KEPT_BYTES_MIN || decodedBytes > KEPT_BYTES_MAX)
+    return undefined;
+  const kafkaBytes = BATCH.recordsAt + body.length;
+  const write = (kafka: Buffer) => {
+    kafka.set(body, BATCH.recordsAt);
+    writeHeader(kafka, { baseOffset: 0, endOffset: count, count, baseTimeMs, maxTimeMs }, codec);
+  };
+  return encodeStoredBatch(
+    { count, recordBytes, bodyBytes, supplement: EMPTY_BYTES, kafkaBytes },
+    write,
+    allocate,
+  );
+}
+
+/** Kafka's records of a batch, decompressed. They are valid until the next use of a codec. @throws {Error} */
+export function bodyOf({ bodyBytes, codec, kafka }: StoredBatch): Uint8Array {
+  const name = CODECS[codec];
+  const stored = kafka.subarray(BATCH.recordsAt);
+  const limits = { bytesMax: bodyBytes, expectedBytes: bodyBytes };
+  const body = name === undefined ? stored : decompress(name, stored, limits)?.bytes;
+  if (body?.length === bodyBytes) return body;
+  throw new MalformedBytesError("A stored batch does not have the size that it declares");
+}

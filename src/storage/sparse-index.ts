@@ -1,0 +1,104 @@
+import { concat, readU64, viewOf } from "../base/bytes.ts";
+import { firstNotBefore } from "../base/search.ts";
+import { ENTRY_BYTES, type SegmentIndex, type StoreSize } from "./segment-index.ts";
+import type { Place } from "./stored-runs.ts";
+
+/** Entries that are read at once. */
+const BLOCK_ENTRIES = 256;
+
+/** Finds frames through the index of a sparse segment, which has one entry for each frame. The results may be wrong. */
+export class SparseIndex {
+  readonly #base: number;
+  readonly #file: SegmentIndex;
+  /** The first offsets of the blocks that a search has visited. */
+  #firstOffsets = new Map<number, number>();
+  /** The block that was read last, with the first entry of the next one. */
+  #block: { readonly number: number; readonly view: DataView } | undefined;
+  /** Replaces the first entries of the file. */
+  #corrected: Uint8Array | undefined;
+  /** The size of the index, if it is not part of the segment's size. It never changes then. */
+  #fileEntryCount: number | undefined;
+
+  constructor(base: number, file: SegmentIndex) {
+    this.#base = base;
+    this.#file = file;
+  }
+
+  /** Forgets what it has read from the file. @param corrected entries to use instead of the first ones there */
+  reset(corrected?: Uint8Array): void {
+    this.#corrected = corrected;
+    this.#firstOffsets = new Map();
+    this.#block = undefined;
+    this.#fileEntryCount = undefined;
+  }
+
+  /**
+   * The place of the frame that covers `offset`, and those of up to `countMax` later frames. The end of the segment counts
+   * as a place. With fewer than two places, the index is wrong.
+   */
+  async placesFrom(offset: number, size: StoreSize, countMax = 1): Promise<Place[]> {
+    const entryCount = size.batches?.frames ?? (await this.#countEntries());
+    const number = await this.#findBlock(offset, entryCount);
+    const left = entryCount - number * BLOCK_ENTRIES;
+    const view = await this.#readBlock(number, Math.min(left, BLOCK_ENTRIES + 1));
+    const count = Math.min(left, Math.floor(view.byteLength / ENTRY_BYTES));
+    const first = firstNotBefore(0, count, (at) => readU64(view, at * ENTRY_BYTES) <= offset) - 1;
+    const end = { offset: this.#base + size.records, position: size.bytes };
+    const places: Place[] = [];
+    for (
+      let at = first;
+      at >= 0 && places.length <= countMax && (at < count || at === left);
+      at += 1
+    ) {
+      const place = at === left ? end : placeAt(view, at);
+      const previous = places.at(-1) ?? { offset: this.#base - 1, position: -1 };
+      const isRising = place.offset > previous.offset && place.position > previous.position;
+      if (!isRising || place.position > end.position || !Number.isSafeInteger(place.offset)) break;
+      places.push(place);
+    }
+    return places;
+  }
+
+  async #countEntries(): Promise<number> {
+    this.#fileEntryCount ??= Math.floor((await this.#file.sizeIfThere()) / ENTRY_BYTES);
+    return Math.max(this.#fileEntryCount, (this.#corrected?.length ?? 0) / ENTRY_BYTES);
+  }
+
+  async #findBlock(offset: number, entryCount: number): Promise<number> {
+    const known = this.#firstOffsets;
+    let [low, high] = [0, Math.ceil(entryCount / BLOCK_ENTRIES) - 1];
+    while (low < high) {
+      const middle = Math.ceil((low + high) / 2);
+      let first = known.get(middle);
+      if (first === undefined) {
+        const view = await this.#read(middle * BLOCK_ENTRIES, 1);
+        first = view.byteLength < ENTRY_BYTES ? Number.POSITIVE_INFINITY : placeAt(view, 0).offset;
+        if (Number.isFinite(first)) known.set(middle, first);
+      }
+      if (first <= offset) low = middle;
+      else high = middle - 1;
+    }
+    return low;
+  }
+
+  async #readBlock(number: number, count: number): Promise<DataView> {
+    const [block, known] = [this.#block, this.#firstOffsets];
+    if (block?.number === number && block.view.byteLength >= count * ENTRY_BYTES) return block.view;
+    const view = await this.#read(number * BLOCK_ENTRIES, count);
+    // After a reset, what was being read is out of date.
+    if (known === this.#firstOffsets) this.#block = { number, view };
+    return view;
+  }
+
+  async #read(first: number, count: number): Promise<DataView> {
+    const corrected = this.#corrected?.subarray(first * ENTRY_BYTES, (first + count) * ENTRY_BYTES);
+    if (corrected === undefined) return viewOf(await this.#file.readEntries(first, count));
+    const known = corrected.length / ENTRY_BYTES;
+    if (known === count) return viewOf(corrected);
+    return viewOf(concat([corrected, await this.#file.readEntries(first + known, count - known)]));
+  }
+}
+
+function placeAt(view: DataView, at: number): Place {
+  return { offset: readU64(view, at * ENTRY_BYTES), position: readU64(view, at * ENTRY_BYTES + 8) };
+}

@@ -1,0 +1,130 @@
+import { KIB, toOffset } from "../base/units.ts";
+import { BatchBuilder } from "./batches/batch-builder.ts";
+import {
+  type BatchFrame,
+  batchFrameOf,
+  decodeBatchFrame,
+  expandBatch,
+} from "./batches/batch-frame.ts";
+import { UNCOMPRESSED } from "./batches/kafka-format.ts";
+import {
+  encodeRun,
+  type FrameBatch,
+  newEnvelope,
+  type RemovedRun,
+  readHead,
+  singleFrame,
+} from "./frame.ts";
+import { HEADER_BYTES } from "./scan.ts";
+import type { Segment } from "./segment.ts";
+import { eachFrame, type StoredRuns } from "./stored-runs.ts";
+
+/** After this many bytes of frames, other work can run. */
+const STEP_BYTES = 256 * KIB;
+
+interface Selection {
+  /** Whether the record at that offset is left out. It is asked with rising offsets. */
+  readonly isRemoved: (offset: number) => boolean;
+  /** Nothing from this offset on is written. */
+  readonly end: number;
+  /** Called after each step, with the bytes that it has read, decoded and written. */
+  readonly pace?: ((bytes: number) => Promise<void>) | undefined;
+}
+
+/** Shared by all calls, which are synchronous. */
+const envelope = newEnvelope();
+
+/** Writes a segment that replaces others. It joins removed records, and compresses if the segment takes batch frames. */
+export class SparseWriter {
+  readonly #segment: Segment;
+  readonly #builder: BatchBuilder | undefined;
+  /** The offset after all that was added. */
+  nextOffset: number;
+  #run: RemovedRun | undefined;
+  #unwritten: FrameBatch[] = [];
+  #stepBytes = 0;
+
+  constructor(segment: Segment) {
+    this.#segment = segment;
+    this.nextOffset = segment.base;
+    this.#builder =
+      segment.written.batches && new BatchBuilder((frame) => this.#unwritten.push(frame));
+  }
+
+  /** Adds the offsets of `stored` from {@link nextOffset} on. */
+  async write(stored: StoredRuns, selection: Selection): Promise<void> {
+    await this.#addAll(stored, selection);
+    await this.#endStep(selection.pace);
+  }
+
+  async end(): Promise<void> {
+    this.#endRun();
+    this.#builder?.flush();
+    await this.#endStep(undefined);
+  }
+
+  async #addAll(stored: StoredRuns, selection: Selection): Promise<void> {
+    for (const frame of eachFrame(stored)) {
+      const { bytes, count, firstOffset } = frame;
+      const end = Math.min(firstOffset + count, selection.end);
+      if (end <= this.nextOffset) continue;
+      const batch = frame.isBatch ? batchFrameOf(bytes, firstOffset) : undefined;
+      if (batch === undefined) this.#addOrdinary(frame, end, selection);
+      else await this.#addBatch(batch, { ...selection, end });
+      this.nextOffset = end;
+      if (this.#stepBytes >= STEP_BYTES) await this.#endStep(selection.pace);
+    }
+  }
+
+  /** A compressed batch that loses nothing is copied. */
+  async #addBatch(frame: BatchFrame, selection: Selection): Promise<void> {
+    const { batch, bytes, endOffset, firstOffset } = frame;
+    const { end } = selection;
+    const removed = new Set<number>();
+    for (let offset = this.nextOffset; offset < end; offset += 1)
+      if (selection.isRemoved(offset)) removed.add(offset);
+    const isWhole = firstOffset === this.nextOffset && endOffset === end && removed.size === 0;
+    if (isWhole && batch.codec !== UNCOMPRESSED) {
+      this.#stepBytes += bytes.length;
+      return this.#keep(singleFrame(bytes, firstOffset));
+    }
+    const frames = expandBatch(decodeBatchFrame(frame), this.nextOffset, end);
+    await this.#addAll(frames, { ...selection, isRemoved: (offset) => removed.has(offset) });
+  }
+
+  #addOrdinary(frame: FrameBatch, end: number, { isRemoved }: Selection): void {
+    this.#stepBytes += frame.bytes.length;
+    readHead(frame.bytes, HEADER_BYTES, frame.bytes.length, envelope);
+    const { appendTimeUs, isLastOfEntry: lastOfEntry, isRecord, raftIndex } = envelope;
+    if (isRecord && !isRemoved(frame.firstOffset)) {
+      this.#keep(frame);
+      return;
+    }
+    const offset = this.#run?.offset ?? toOffset(this.nextOffset);
+    this.#run = { offset, count: end - offset, raftIndex, appendTimeUs, lastOfEntry };
+  }
+
+  #keep(frame: FrameBatch): void {
+    this.#endRun();
+    this.#push(frame);
+  }
+
+  #endRun(): void {
+    if (this.#run !== undefined) this.#push(singleFrame(encodeRun(this.#run), this.#run.offset));
+    this.#run = undefined;
+  }
+
+  #push(frame: FrameBatch): void {
+    if (this.#builder === undefined) this.#unwritten.push(frame);
+    else this.#builder.add(frame);
+  }
+
+  async #endStep(pace: Selection["pace"]): Promise<void> {
+    const [frames, readBytes] = [this.#unwritten, this.#stepBytes];
+    this.#unwritten = [];
+    this.#stepBytes = 0;
+    const writtenBytes = frames.length === 0 ? 0 : await this.#segment.writeSparse(frames);
+    if (this.#segment.isSyncDue) await this.#segment.sync();
+    if (readBytes > 0) await pace?.(readBytes + writtenBytes);
+  }
+}

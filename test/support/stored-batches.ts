@@ -1,0 +1,16 @@
+import assert from "node:assert/strict";
+import { readBatch } from "../../src/kafka/records/decode-batch.ts";
+import { compressZstd } from "../../src/platform/codecs/zstd.ts";
+import { convertRecords } from "../../src/storage/batches/from-kafka.ts";
+import { ZSTD } from "../../src/storage/batches/kafka-format.ts";
+import { KEPT_BYTES_MAX, keepBatch } from "../../src/storage/batches/stored-batch.ts";
+import { batchOf } from "../kafka/support/batches.ts";
+
+/** What the Kafka front end passes to a topic for a producer's batch, whose records must have 4 KiB or more. */
+export function keptBatch(given: Parameters<typeof batchOf>[0], isCompressed = true) {
+  const plain = readBatch(batchOf(given));
+  const converted = convertRecords(plain, plain.body, KEPT_BYTES_MAX);
+  const sent = isCompressed ? { ...plain, codec: ZSTD, body: compressZstd(plain.body) } : plain;
+  const stored = keepBatch({ ...sent, bodyBytes: plain.body.length }, converted);
+  return { records: converted.records, stored: stored ?? assert.fail("The batch was not kept") };
+}
