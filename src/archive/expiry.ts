@@ -1,6 +1,11 @@
 import { hasReason } from "../base/errors.ts";
 import { HOUR_MS } from "../base/units.ts";
-import { type CapturedTopic, decodeBlock, sliceBlock } from "../storage/record-block.ts";
+import {
+  blockHeader,
+  type CapturedTopic,
+  decodeBlock,
+  sliceBlock,
+} from "../storage/record-block.ts";
 import { orderOf } from "./compacted-ranges.ts";
 import type { ArchivedPart, ArchiveHead } from "./heads.ts";
 import type { TopicArchive } from "./topic-archive.ts";
@@ -62,11 +67,10 @@ async function partsFrom(
   const blocks: Uint8Array[] = [];
   try {
     for (const bytes of await archive.readPart(part)) {
-      // Only the blocks up to the first one that stays are decoded.
-      const block = blocks.length === 0 ? decodeBlock(bytes) : undefined;
-      if (block === undefined) blocks.push(bytes);
-      else if (block.endOffset > offset)
-        blocks.push(sliceBlock(block, offset, block.endOffset).bytes);
+      const { firstOffset, endOffset } = blockHeader(bytes);
+      if (firstOffset >= offset) blocks.push(bytes);
+      else if (endOffset > offset)
+        blocks.push(sliceBlock(decodeBlock(bytes), offset, endOffset).bytes);
     }
   } catch (error) {
     // A damaged old part must not stop the upload of new records. It expires when all of it is trimmed.

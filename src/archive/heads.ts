@@ -171,6 +171,8 @@ export interface StoredHead
   readonly state?: Omit<ArchivedState, "bytes"> & { readonly bytes: string };
   readonly renewal?: StoredRecords;
   readonly earlier?: readonly EarlierRecords[];
+  /** See `TopicArchive.hasCompressedBlocks`. */
+  readonly compressed?: true;
 }
 
 export function stateOf({ state }: Pick<StoredHead, "state">): ArchivedState | undefined {
@@ -184,9 +186,10 @@ export function endOf({ parts }: ArchivedRecords): number | undefined {
 
 /**
  * Format 2 has lists of parts (`topic-archive.ts`). Format 3 is that of a partition, which earlier versions would take
- * for a whole topic. Format 4 has a {@link LargeState}. A head is of the first one that can express it.
+ * for a whole topic. Format 4 has a {@link LargeState}. Format 5 may have compressed blocks, which earlier versions would
+ * take for damage and replace. A head is of the first one that can express it.
  */
-const FORMAT_MAX = 4;
+const FORMAT_MAX = 5;
 
 /** An object's time that is further from the time in its head may be that of a copy. */
 const CREDIBLE_MS = 600_000;

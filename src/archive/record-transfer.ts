@@ -201,14 +201,16 @@ export class RecordTransfer {
     }
   }
 
-  #measure({ block: { offsets, appendTimesUs, starts, ends }, first, end }: SlicedBlock): void {
+  #measure({ bytes: encoded, block, first, end }: SlicedBlock): void {
+    const { offsets, appendTimesUs, starts, ends } = block;
     this.#measuredEnd = end;
     const low = offsets.findIndex((offset) => offset >= first);
     const high = offsets.findLastIndex((offset) => offset < end);
     if (low < 0 || high < low) return;
     const { firstTimeUs = elementAt(appendTimesUs, low), bytes = 0 } = this.#extent ?? {};
-    const added =
-      elementAt(ends, high) - elementAt(starts, low) + (high - low + 1) * OVERHEAD_BYTES;
+    const ratio = block.isCompressed ? Math.min(1, encoded.length / block.bytes.length) : 1;
+    const bodyBytes = elementAt(ends, high) - elementAt(starts, low);
+    const added = Math.ceil(ratio * bodyBytes) + (high - low + 1) * OVERHEAD_BYTES;
     this.#extent = {
       firstTimeUs,
       lastTimeUs: elementAt(appendTimesUs, high),

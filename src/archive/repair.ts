@@ -13,7 +13,15 @@
  */
 
 import { hasReason } from "../base/errors.ts";
-import { BLOCK_BYTES_MAX, decodeBlock, hasRemovedRecords } from "../storage/record-block.ts";
+import {
+  BLOCK_BYTES_MAX,
+  blockHeader,
+  compressBlock,
+  decodeBlock,
+  decompressBlock,
+  hasRemovedRecords,
+  isCompressedBlock,
+} from "../storage/record-block.ts";
 import { type CompactedRange, firstRemoved, orderOf, withRange } from "./compacted-ranges.ts";
 import {
   type ArchivedPart,
@@ -28,6 +36,9 @@ import type { TopicSource } from "./topic-source.ts";
 
 /** Attempts to write the head while other writers change it. */
 const ATTEMPTS_MAX = 5;
+
+/** A rebuilt part may be this much larger, because another server may compress its records less well. */
+const RECOMPRESSED_SPARE_BYTES = PART_BYTES / 4;
 
 export interface RepairLimits {
   /** When so many bytes are uploaded, the remaining parts become `TopicArchive.postponed`. */
@@ -105,6 +116,8 @@ class Rebuilding {
   readonly #source: TopicSource;
   readonly #patch: Patch;
   #blocks: Uint8Array[] = [];
+  /** Those of `#blocks` that come from the topic. */
+  readonly #reread = new WeakSet<Uint8Array>();
   #bytes = 0;
   /** The offsets of `#blocks`. */
   #first: number;
@@ -131,7 +144,9 @@ class Rebuilding {
     const last = { bytes: undefined, first: damaged.end, end: damaged.end };
     for (const { bytes, first, end } of [...(await salvage(this.#archive, damaged)), last]) {
       if (!(await this.#readUpTo(first, wanted))) return undefined;
-      if (bytes !== undefined) await this.#add(bytes, end);
+      if (bytes === undefined) continue;
+      if (wanted !== "any" && this.#isFull(bytes)) return undefined;
+      await this.#add(bytes, end);
     }
     const isWhole = wanted === "whole" && this.#firstRemoved === undefined;
     await this.#flush(wanted === "any" || isWhole ? undefined : damaged.sha256);
@@ -172,15 +187,21 @@ class Rebuilding {
         if (patch.needsRenewal) continue;
         this.#firstRemoved ??= firstRemoved(decodeBlock(read.block));
       }
-      if (wanted !== "any" && this.#isFull(read.block)) return false;
-      await this.#add(read.block, read.endOffset);
+      // The topic's setting may have been turned off since the damaged part was written.
+      const block = this.#archive.hasCompressedBlocks ? compressBlock(read.block) : read.block;
+      if (wanted !== "any" && this.#isFull(block)) return false;
+      this.#reread.add(block);
+      await this.#add(block, read.endOffset);
     }
     return true;
   }
 
   /** Only the records of a lost list need several parts. */
   #isFull(block: Uint8Array): boolean {
-    const bytesMax = Math.max(PART_BYTES, this.#patch.damaged.bytes + BLOCK_BYTES_MAX);
+    const spareBytes = this.#archive.hasCompressedBlocks
+      ? RECOMPRESSED_SPARE_BYTES
+      : BLOCK_BYTES_MAX;
+    const bytesMax = Math.max(PART_BYTES, this.#patch.damaged.bytes + spareBytes);
     return this.#bytes + block.length > bytesMax;
   }
 
@@ -198,11 +219,25 @@ class Rebuilding {
     this.#end = offset;
   }
 
+  /** The blocks of the damaged part, if those that were read again differ from them only in being compressed. */
+  async #uncompressedOriginal(): Promise<readonly Uint8Array[] | undefined> {
+    const { damaged } = this.#patch;
+    const isConverted = (block: Uint8Array) => this.#reread.has(block) && isCompressedBlock(block);
+    const sizeOf = (block: Uint8Array) =>
+      isConverted(block) ? blockHeader(block).plainBytes : block.length;
+    const bytes = this.#blocks.reduce((sum, block) => sum + sizeOf(block), 0);
+    if (bytes > damaged.bytes || !this.#blocks.some(isConverted)) return undefined;
+    const blocks = this.#blocks.map((block) =>
+      isConverted(block) ? decompressBlock(block) : block,
+    );
+    return (await this.#archive.hashOfPart(blocks)) === damaged.sha256 ? blocks : undefined;
+  }
+
   /** @param sha256 uploads the blocks only if they have this hash */
   async #flush(sha256?: string): Promise<void> {
     if (this.#blocks.length === 0) return;
     const range = { first: this.#first, end: this.#end };
-    const blocks = this.#blocks;
+    const blocks = (await this.#uncompressedOriginal()) ?? this.#blocks;
     this.#blocks = [];
     this.#bytes = 0;
     this.#first = this.#end;

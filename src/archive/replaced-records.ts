@@ -1,6 +1,6 @@
 import { bytesEqual } from "../base/bytes.ts";
 import { elementAt } from "../base/errors.ts";
-import { decodeBlock, type RecordBlock } from "../storage/record-block.ts";
+import { blockHeader, decodeBlock, type RecordBlock } from "../storage/record-block.ts";
 import { type ArchivedPart, unlessDamaged } from "./heads.ts";
 import type { TopicArchive } from "./topic-archive.ts";
 import type { TopicSource } from "./topic-source.ts";
@@ -40,6 +40,7 @@ export async function findReplaced(
     const positions = new Map<number, number>();
     for (let at = 0; at < present.count; at += 1) positions.set(elementAt(present.offsets, at), at);
     for (const bytes of ((await unlessDamaged(archive.readPart(part))) ?? []).toReversed()) {
+      if (blockHeader(bytes).firstOffset >= present.endOffset) continue;
       const archived = decodeBlock(bytes);
       if (archived.endOffset <= present.firstOffset) break;
       for (let at = archived.count - 1; at >= 0; at -= 1) {

@@ -1,7 +1,7 @@
 /* Finds the intact blocks of a damaged part. Each block has its own checksum and names its offsets. */
 
 import { MalformedBytesError, readVarint } from "../base/bytes.ts";
-import { decodeBlock, startsLikeBlock } from "../storage/record-block.ts";
+import { checkedBlockHeader, startsLikeBlock } from "../storage/record-block.ts";
 import { hashInSteps } from "./hashing.ts";
 import { type ArchivedPart, decodePart, encodePart } from "./heads.ts";
 import type { TopicArchive } from "./topic-archive.ts";
@@ -48,7 +48,7 @@ export async function salvage(
 
 function isWellFormed(bytes: Uint8Array): boolean {
   try {
-    for (const block of decodePart(bytes)) decodeBlock(block);
+    for (const block of decodePart(bytes)) checkedBlockHeader(block);
     return true;
   } catch (error) {
     if (error instanceof MalformedBytesError) return false;
@@ -71,7 +71,7 @@ function blockAt(bytes: Uint8Array, position: number, from: number, to: number):
   const after = framed.byteOffset - bytes.byteOffset + framed.length;
   if (!startsLikeBlock(framed, from, to)) return { block: undefined, after };
   try {
-    const { firstOffset: first, endOffset: end } = decodeBlock(framed);
+    const { firstOffset: first, endOffset: end } = checkedBlockHeader(framed);
     return { block: end <= to ? { bytes: framed, first, end } : undefined, after };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;

@@ -4,6 +4,7 @@ import { EMPTY_BYTES } from "../base/bytes.ts";
 import { elementAt, hasReason, type ProglogError } from "../base/errors.ts";
 import {
   BLOCK_OFFSETS_MAX,
+  blockHeader,
   decodeBlock,
   encodeBlock,
   type RecordBlock,
@@ -68,10 +69,10 @@ export async function* readSlices(
     const next = needed[at + 1];
     ahead = next && read(next);
     for (const bytes of blocks) {
-      const block = decodeBlock(bytes);
-      const first = Math.max(slice.first, block.firstOffset);
-      const end = Math.min(slice.end, block.endOffset);
-      if (first < end) yield { bytes, block, first, end };
+      const { firstOffset, endOffset } = blockHeader(bytes);
+      const first = Math.max(slice.first, firstOffset);
+      const end = Math.min(slice.end, endOffset);
+      if (first < end) yield { bytes, block: decodeBlock(bytes), first, end };
     }
   }
 }

@@ -1,6 +1,7 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason, type ProglogError } from "../base/errors.ts";
 import { DAY_MS, HOUR_MS } from "../base/units.ts";
+import { isCompressedBlock } from "../storage/record-block.ts";
 import { assumedRanges, orderOf } from "./compacted-ranges.ts";
 import { hashInSteps } from "./hashing.ts";
 import {
@@ -66,6 +67,8 @@ export class TopicArchive {
   readonly postponed = new Set<string>();
   /** The newest one that is known here; undefined: there is no archive yet. */
   head: ArchiveHead | undefined;
+  /** A part has had a compressed block. Every later head says so, because older parts stay for restores of earlier times. */
+  hasCompressedBlocks = false;
   readonly store: ArchiveStore;
   readonly clusterId: string;
   readonly topicId: number;
@@ -235,11 +238,9 @@ export class TopicArchive {
       ...(state && { state: { ...state, bytes: Buffer.from(state.bytes).toString("base64") } }),
       ...(renewal && { renewal: await save(renewal) }),
       ...(earlier.length > 0 && { earlier }),
+      ...(this.hasCompressedBlocks && { compressed: true }),
     };
-    const hasLists = recordsIn(stored).some(({ lists }) => lists !== undefined);
-    const plainFormat = hasLists ? 2 : 1;
-    const smallFormat = partitionCount === undefined ? plainFormat : 3;
-    const isFirst = await this.heads.commit(stored, state?.large === undefined ? smallFormat : 4);
+    const isFirst = await this.heads.commit(stored, formatOf(stored));
     if (isFirst) this.head = { ...head, earlier };
     else await this.#load();
     return isFirst;
@@ -261,6 +262,7 @@ export class TopicArchive {
     blocks: readonly Uint8Array[],
     { first, end }: Pick<ArchivedPart, "first" | "end">,
   ): Promise<ArchivedPart> {
+    this.hasCompressedBlocks ||= blocks.some(isCompressedBlock);
     const pieces = encodePart(blocks);
     const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
     const part = { first, end, bytes, sha256: await hashInSteps(pieces) };
@@ -285,7 +287,10 @@ export class TopicArchive {
       throw damagedObject(this.store, key, "checksum mismatch");
     }
     try {
-      return decodePart(bytes);
+      const blocks = decodePart(bytes);
+      // The head that said so may be lost, and the part may be listed again.
+      this.hasCompressedBlocks ||= blocks.some(isCompressedBlock);
+      return blocks;
     } catch (cause) {
       if (!(cause instanceof MalformedBytesError)) throw cause;
       throw damagedObject(this.store, key, cause.message);
@@ -385,6 +390,7 @@ export class TopicArchive {
         }
       : await this.recordsOf(newest);
     this.#hasLists ||= recordsIn(newest).some(({ lists }) => lists !== undefined);
+    this.hasCompressedBlocks ||= newest.compressed === true;
     const state = stateOf(newest);
     const topic = { clusterId, topicId, name, createTimeUs, partitionCount: newest.partitionCount };
     this.head = { ...topic, trims, origin, orphans, ...records, state, renewal, earlier };
@@ -431,6 +437,14 @@ export class TopicArchive {
 function describe(head: StoredHead): ArchivedTopic {
   const { clusterId, topicId, name, createTimeUs, partitionCount, life = 0 } = head;
   return { clusterId, topicId, name, createTimeUs, partitionCount, state: stateOf(head), life };
+}
+
+/** The oldest format that can express a head. */
+function formatOf(head: StoredHead): number {
+  if (head.compressed) return 5;
+  if (head.state?.large !== undefined) return 4;
+  if (head.partitionCount !== undefined) return 3;
+  return recordsIn(head).some(({ lists }) => lists !== undefined) ? 2 : 1;
 }
 
 function compactedTo(head: StoredHead): number {

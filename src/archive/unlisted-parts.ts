@@ -1,6 +1,11 @@
 /* The parts that only a lost head has listed. They may be the last copy of records that the topic has removed since. */
 
-import { type CapturedTopic, decodeBlock, hasRemovedRecords } from "../storage/record-block.ts";
+import {
+  blockHeader,
+  type CapturedTopic,
+  decodeBlock,
+  hasRemovedRecords,
+} from "../storage/record-block.ts";
 import { orderOf } from "./compacted-ranges.ts";
 import {
   type ArchivedPart,
@@ -89,7 +94,10 @@ async function provenParts(
     await beforePart?.(part.bytes);
     const blocks = await unlessDamaged(archive.readPart(part));
     if (blocks === undefined) continue;
+    const ends = parts.map(({ end }) => end).filter((end) => part.first < end && end <= part.end);
     for (const block of blocks) {
+      const { firstOffset, endOffset } = blockHeader(block);
+      if (!ends.some((end) => firstOffset < end && end <= endOffset)) continue;
       const { offsets, appendTimesUs } = decodeBlock(block);
       for (const [at, offset] of offsets.entries()) {
         if (!lastOffsets.has(offset)) continue;

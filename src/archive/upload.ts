@@ -187,6 +187,11 @@ const SIZES = [PART_BYTES / 512, PART_BYTES / 64, PART_BYTES / 8, PART_BYTES];
 
 const NO_RECORDS = noRecords(0);
 
+/** Records that were uploaded without a head. */
+export interface Renewal extends ArchivedRecords {
+  readonly hasCompressedBlocks?: boolean;
+}
+
 /** Brings an archive from its end to what was captured. */
 export class Upload {
   uploadedBytes = 0;
@@ -221,7 +226,7 @@ export class Upload {
    * Uploads all captured records without writing a head, so that other uploads can continue meanwhile.
    * @returns what {@link beginRenewal} needs; undefined when tombstones were removed before they were read
    */
-  async readAll(): Promise<ArchivedRecords | undefined> {
+  async readAll(): Promise<Renewal | undefined> {
     const { startOffset, nextOffset } = this.#captured;
     let records: ArchivedRecords | undefined = {
       ...NO_RECORDS,
@@ -230,7 +235,7 @@ export class Upload {
     while (records !== undefined && (endOf(records) ?? startOffset) < nextOffset) {
       records = await this.#uploadPart(endOf(records) ?? startOffset, records);
     }
-    return records;
+    return records && { ...records, hasCompressedBlocks: this.#archive.hasCompressedBlocks };
   }
 
   /**
@@ -359,10 +364,14 @@ export class Upload {
  *
  * @throws ARCHIVE_DAMAGED when a part of `records` is gone
  */
-export async function beginRenewal(archive: TopicArchive, records: ArchivedRecords): Promise<void> {
+export async function beginRenewal(
+  archive: TopicArchive,
+  { hasCompressedBlocks = false, ...records }: Renewal,
+): Promise<void> {
   const { head } = archive;
   if (head === undefined || head.renewal !== undefined || head.life !== records.life) return;
   await archive.checkParts(records.parts);
+  archive.hasCompressedBlocks ||= hasCompressedBlocks;
   await archive.commit({ ...head, renewal: records });
 }
 

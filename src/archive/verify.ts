@@ -1,10 +1,11 @@
 /* Finds damage in the archive of a topic or a cluster. Nothing here writes. */
 
+import { setImmediate } from "node:timers/promises";
 import { bytesEqual, concat, EMPTY_BYTES, MalformedBytesError, readVarint } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { MIB } from "../base/units.ts";
-import { decodeBlock } from "../storage/record-block.ts";
+import { decodeBlock, decompressedBytesOf } from "../storage/record-block.ts";
 import { hashInSteps } from "./hashing.ts";
 import {
   type ArchivedPart,
@@ -225,7 +226,7 @@ export class TopicCheck {
       const bytes = await this.archive.store.get(key, { start, end });
       await this.#options.onRead?.(wanted);
       if (bytes?.length !== wanted) return;
-      blocks.add(bytes);
+      await blocks.add(bytes);
       yield bytes;
     }
   }
@@ -251,7 +252,8 @@ class BlockCheck {
     return this.#flaw ?? (isComplete ? undefined : `its blocks end at offset ${this.#nextOffset}`);
   }
 
-  add(piece: Uint8Array): void {
+  async add(piece: Uint8Array): Promise<void> {
+    let decompressedBytes = 0;
     let position = 0;
     if (this.byteCount === 0) {
       const [header = EMPTY_BYTES] = encodePart([]);
@@ -278,8 +280,14 @@ class BlockCheck {
       position += taken.length;
       this.#rest = rest.length === 0 ? taken : concat([rest, taken]);
       if (this.#rest.length < framedBytes) return;
-      this.#flaw = this.#check(this.#rest.subarray(length.next));
+      const block = this.#rest.subarray(length.next);
+      this.#flaw = this.#check(block);
       this.#rest = EMPTY_BYTES;
+      decompressedBytes += decompressedBytesOf(block);
+      if (decompressedBytes < READ_BYTES) continue;
+      // A piece can decompress to gigabytes, and a server must continue to serve.
+      await setImmediate();
+      decompressedBytes = 0;
     }
   }
 

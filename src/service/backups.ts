@@ -1,7 +1,7 @@
 import type { ArchivedBlock } from "../storage/record-block.ts";
-import { blockRecordCount } from "../storage/record-block.ts";
+import { blockRecordCount, decompressedBytesOf } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
-import type { RestoreEnd, RestoreProgress, StatePiece } from "../topics/topics.ts";
+import type { BackupReader, RestoreEnd, RestoreProgress, StatePiece } from "../topics/topics.ts";
 import type { Operation, TopicRequest } from "./operation.ts";
 import {
   FROM_CATALOGUE,
@@ -18,11 +18,11 @@ type ArchivedTopic = Required<Pick<TopicRequest, "topic" | "topicId">>;
 
 export const CAPTURE_TOPIC = operation(
   FROM_LEADER,
-  (node, { topic, topicId }: ArchivedTopic, caller) =>
-    node.present.backups.capture(topic, topicId, { caller }),
+  (node, request: ArchivedTopic & BackupReader, caller) =>
+    node.present.backups.capture(request.topic, request.topicId, { caller }, request),
 );
 
-interface BlockRequest extends TopicRequest {
+interface BlockRequest extends TopicRequest, BackupReader {
   readonly firstOffset: number;
   readonly endOffset: number;
 }
@@ -38,7 +38,9 @@ export const READ_BLOCK: Operation<BlockRequest, ArchivedBlock> = {
     const topic = node.topicOf(request);
     // This replica may be behind the leader, which has said where the topic ends.
     if (topic.status().nextOffset < endOffset) await topic.confirm({ caller: context });
-    return await context.reserving(() => node.present.backups.read(topic, firstOffset, endOffset));
+    return await context.reserving(() =>
+      node.present.backups.read(topic, firstOffset, endOffset, request),
+    );
   },
 
   meterResult(result, meter) {
@@ -82,7 +84,11 @@ export const RESTORE_BLOCK: Operation<RestoreStep<Uint8Array>, RestoreProgress> 
   ...TO_LEADER,
   serve: (node, { topic, topicId, source, part }, caller) =>
     node.present.backups.restore(topic, topicId, source, part, { caller }),
-  meterRequest: ({ part }, meter) => meter.use("records", blockRecordCount(part)),
+  meterRequest({ part }, meter) {
+    meter.use("records", blockRecordCount(part));
+    // The front end has counted the bytes that were sent.
+    meter.use("bytes", Math.max(0, decompressedBytesOf(part) - part.length));
+  },
 };
 
 export const RESTORE_STATE = operation(

@@ -1,6 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import {
-  ByteReader,
   ByteWriter,
   concat,
   MalformedBytesError,
@@ -11,7 +10,9 @@ import {
   type Varint,
   writeU32,
 } from "../base/bytes.ts";
-import { KIB, type Offset } from "../base/units.ts";
+import { KIB, MIB, type Offset } from "../base/units.ts";
+import { decompressStandard } from "../platform/codecs/decompress.ts";
+import { compressZstd } from "../platform/codecs/zstd.ts";
 import { crc32 } from "../platform/crc32.ts";
 import { encodeBatch, encodeRemoved, type FrameBatch } from "./frame.ts";
 
@@ -61,13 +62,20 @@ export interface ArchivedBlock {
  *
  * Numbers are varints. The first record counts from the first offset and from time 0. Offsets without a record were
  * removed by compaction.
+ *
+ * What follows the record count is the block's content. Version 2 has `[size of the content][zstd frame of the content]`
+ * in its place. Two servers may compress the same content to different bytes.
  */
-const VERSION = 1;
+const VERSION_PLAIN = 1;
+const VERSION_COMPRESSED = 2;
 const CRC_BYTES = 4;
 
 /** What a block may hold; a single record may be larger. Small enough that appends do not wait long for one. */
 export const BLOCK_BYTES_MAX = 256 * KIB;
 export const BLOCK_OFFSETS_MAX = 8_192;
+
+/** A larger content stays uncompressed. This bounds what a small request or entry can make a server allocate. */
+export const COMPRESSED_CONTENT_BYTES_MAX = 2 * MIB;
 
 /** Records in one buffer, as readers of a topic get them. */
 interface BlockRecords extends RecordSpans<Uint32Array> {
@@ -75,10 +83,25 @@ interface BlockRecords extends RecordSpans<Uint32Array> {
   readonly appendTimesUs: Float64Array;
 }
 
-export interface RecordBlock extends BlockRecords {
+interface BlockRange {
   readonly firstOffset: number;
   /** Offset after the last one; equal to the first when there is none. */
   readonly endOffset: number;
+  readonly count: number;
+}
+
+export interface RecordBlock extends BlockRecords, BlockRange {
+  /** It was decoded from a compressed block. */
+  readonly isCompressed: boolean;
+}
+
+interface BlockHeader extends BlockRange {
+  readonly isCompressed: boolean;
+  readonly contentStart: number;
+  /** The size of the content when it is not compressed. */
+  readonly contentBytes: number;
+  /** The same for the whole block. */
+  readonly plainBytes: number;
 }
 
 /** Numbers that may be negative, as varints: 0, -1, 1, -2, ... */
@@ -90,14 +113,27 @@ function fromZigzag(value: number): number {
   return value % 2 === 1 ? -(value + 1) / 2 : value / 2;
 }
 
-/** @param block records whose offsets rise from `firstOffset`, all below `endOffset` */
-export function encodeBlock(block: RecordBlock): Uint8Array {
-  const { bytes, starts, ends, offsets, appendTimesUs, count, firstOffset, endOffset } = block;
-  const writer = new ByteWriter(64 + 8 * count).u32(0).u8(VERSION);
-  writer
+function beginBlock(
+  version: number,
+  { firstOffset, endOffset, count }: BlockRange,
+  roomBytes = 0,
+): ByteWriter {
+  const writer = new ByteWriter(64 + roomBytes).u32(0).u8(version);
+  return writer
     .varint(firstOffset)
     .varint(endOffset - firstOffset)
     .varint(count);
+}
+
+function withChecksum(bytes: Uint8Array): Uint8Array {
+  writeU32(bytes, 0, crc32(bytes.subarray(CRC_BYTES)));
+  return bytes;
+}
+
+/** Encodes an uncompressed block. @param block records whose offsets rise from `firstOffset`, all below `endOffset` */
+export function encodeBlock(block: BlockRecords & BlockRange): Uint8Array {
+  const { bytes, starts, ends, offsets, appendTimesUs, count, firstOffset } = block;
+  const writer = beginBlock(VERSION_PLAIN, block, 8 * count);
   let nextOffset = firstOffset;
   let lastTimeUs = 0;
   let bodyBytes = 0;
@@ -122,8 +158,7 @@ export function encodeBlock(block: RecordBlock): Uint8Array {
     result.set(body, end);
     end += body.length;
   }
-  writeU32(result, 0, crc32(result.subarray(CRC_BYTES)));
-  return result;
+  return withChecksum(result);
 }
 
 /** Shared by all calls, which are synchronous. */
@@ -134,7 +169,18 @@ export function blockRecordCount(bytes: Uint8Array): number {
   varint.next = CRC_BYTES + 1;
   for (let field = 0; field < 3 && varint.next >= 0; field += 1)
     readVarint(bytes, varint.next, varint);
-  return varint.next < 0 ? 0 : Math.min(varint.value, bytes.length);
+  const countMax = isCompressedBlock(bytes) ? BLOCK_OFFSETS_MAX : bytes.length;
+  return varint.next < 0 ? 0 : Math.min(varint.value, countMax);
+}
+
+/** The bytes that decompressing a block may produce, without checking it; 0 if it is uncompressed or its header is invalid. */
+export function decompressedBytesOf(bytes: Uint8Array): number {
+  try {
+    return isCompressedBlock(bytes) ? blockHeader(bytes).contentBytes : 0;
+  } catch (error) {
+    if (error instanceof MalformedBytesError) return 0;
+    throw error;
+  }
 }
 
 /** A cheap test of whether a block with a first offset from `from` to before `to` may begin at `position`. */
@@ -144,42 +190,111 @@ export function startsLikeBlock(
   to: number,
   position = 0,
 ): boolean {
-  if (bytes[position + CRC_BYTES] !== VERSION) return false;
+  const version = bytes[position + CRC_BYTES];
+  if (version !== VERSION_PLAIN && version !== VERSION_COMPRESSED) return false;
   readVarint(bytes, position + CRC_BYTES + 1, varint);
   return varint.next >= 0 && varint.value >= from && varint.value < to;
 }
 
-/**
- * Reads a block; the records are places in `bytes`, not copies.
- * @throws MalformedBytesError when it is damaged; NewerFormatError for an unknown version
- */
-export function decodeBlock(bytes: Uint8Array): RecordBlock {
-  if (bytes.length <= CRC_BYTES || readU32(bytes, 0) !== crc32(bytes.subarray(CRC_BYTES))) {
-    throw new MalformedBytesError("A block of records is corrupt: checksum mismatch");
-  }
-  if (bytes[CRC_BYTES] !== VERSION) {
+/** Reads the number at `varint.next`. */
+function nextNumber(bytes: Uint8Array): number {
+  readVarint(bytes, varint.next, varint);
+  if (varint.next < 0)
+    throw new MalformedBytesError("A block of records is truncated inside a number");
+  return varint.value;
+}
+
+/** Reads the header without verifying the checksum. @throws as {@link decodeBlock} */
+export function blockHeader(bytes: Uint8Array): BlockHeader {
+  const isCompressed = isCompressedBlock(bytes);
+  if (!isCompressed && bytes[CRC_BYTES] !== VERSION_PLAIN) {
     throw new NewerFormatError(`A block of records has the unknown version ${bytes[CRC_BYTES]}`);
   }
   varint.next = CRC_BYTES + 1;
-  const number = () => {
-    readVarint(bytes, varint.next, varint);
-    if (varint.next < 0)
-      throw new MalformedBytesError("A block of records is truncated inside a number");
-    return varint.value;
-  };
-  const firstOffset = number();
-  const endOffset = firstOffset + number();
-  const count = number();
+  const firstOffset = nextNumber(bytes);
+  const endOffset = firstOffset + nextNumber(bytes);
+  const count = nextNumber(bytes);
+  const plainHeaderBytes = varint.next;
+  const contentBytes = isCompressed ? nextNumber(bytes) : bytes.length - plainHeaderBytes;
   // Each record has three numbers at least.
   if (
     count > endOffset - firstOffset ||
-    3 * count > bytes.length ||
+    3 * count > contentBytes ||
     !Number.isSafeInteger(endOffset)
   ) {
     throw new MalformedBytesError(
       `A block of offsets ${firstOffset} to ${endOffset} has ${count} records`,
     );
   }
+  if (isCompressed && !mayBeCompressed(count, contentBytes)) {
+    throw new MalformedBytesError(
+      `A compressed block may have ${BLOCK_OFFSETS_MAX} records and ${COMPRESSED_CONTENT_BYTES_MAX} decompressed bytes, got ${count} and ${contentBytes}`,
+    );
+  }
+  const [contentStart, plainBytes] = [varint.next, plainHeaderBytes + contentBytes];
+  return { firstOffset, endOffset, count, isCompressed, contentStart, contentBytes, plainBytes };
+}
+
+/** Verifies the checksum and reads the header, without decompressing anything. @throws as {@link decodeBlock} */
+export function checkedBlockHeader(bytes: Uint8Array): BlockHeader {
+  if (bytes.length <= CRC_BYTES || readU32(bytes, 0) !== crc32(bytes.subarray(CRC_BYTES))) {
+    throw new MalformedBytesError("A block of records is corrupt: checksum mismatch");
+  }
+  return blockHeader(bytes);
+}
+
+export function isCompressedBlock(bytes: Uint8Array): boolean {
+  return bytes[CRC_BYTES] === VERSION_COMPRESSED;
+}
+
+function mayBeCompressed(count: number, contentBytes: number): boolean {
+  return count <= BLOCK_OFFSETS_MAX && contentBytes <= COMPRESSED_CONTENT_BYTES_MAX;
+}
+
+/**
+ * The content of a compressed block, which is valid until the next decompression. Only a standard frame is accepted, so
+ * that all replicas decode a restored block alike.
+ */
+function decompressedContent(
+  bytes: Uint8Array,
+  { contentStart, contentBytes }: BlockHeader,
+): Uint8Array {
+  const content = decompressStandard("zstd", bytes.subarray(contentStart), contentBytes);
+  if (content?.bytes.length === contentBytes) return content.bytes;
+  throw new MalformedBytesError(
+    `A compressed block must contain one standard zstd frame that decompresses to ${contentBytes} bytes`,
+  );
+}
+
+/** Returns the compressed form of an intact block, or the block itself if that is not larger or cannot be compressed. */
+export function compressBlock(bytes: Uint8Array): Uint8Array {
+  const header = blockHeader(bytes);
+  const { count, contentStart, contentBytes } = header;
+  if (header.isCompressed || count === 0 || !mayBeCompressed(count, contentBytes)) return bytes;
+  const head = beginBlock(VERSION_COMPRESSED, header).varint(contentBytes).bytes;
+  const frame = compressZstd(bytes.subarray(contentStart));
+  return head.length + frame.length < bytes.length ? withChecksum(concat([head, frame])) : bytes;
+}
+
+/** Returns the uncompressed form of a block. @throws as {@link decodeBlock} */
+export function decompressBlock(bytes: Uint8Array): Uint8Array {
+  if (!isCompressedBlock(bytes)) return bytes;
+  const header = checkedBlockHeader(bytes);
+  const head = beginBlock(VERSION_PLAIN, header).bytes;
+  return withChecksum(concat([head, decompressedContent(bytes, header)]));
+}
+
+/**
+ * Reads a block. The records of an uncompressed one are places in `bytes`, not copies.
+ * @throws MalformedBytesError when it is damaged; NewerFormatError for an unknown version
+ */
+export function decodeBlock(encoded: Uint8Array): RecordBlock {
+  const header = checkedBlockHeader(encoded);
+  const { firstOffset, endOffset, count, isCompressed } = header;
+  const bytes = isCompressed
+    ? new Uint8Array(decompressedContent(encoded, header))
+    : encoded.subarray(header.contentStart);
+  varint.next = 0;
   const starts = new Uint32Array(count);
   const ends = new Uint32Array(count);
   const offsets = new Float64Array(count);
@@ -188,10 +303,10 @@ export function decodeBlock(bytes: Uint8Array): RecordBlock {
   let timeUs = 0;
   let end = 0;
   for (let at = 0; at < count; at += 1) {
-    nextOffset += number();
-    timeUs += fromZigzag(number());
+    nextOffset += nextNumber(bytes);
+    timeUs += fromZigzag(nextNumber(bytes));
     starts[at] = end;
-    end += number();
+    end += nextNumber(bytes);
     // Also keeps a sum of lengths that is wrong from wrapping around.
     if (end > bytes.length || !(timeUs >= 0 && Number.isSafeInteger(timeUs))) {
       throw new MalformedBytesError("A block of records has impossible lengths or times");
@@ -205,15 +320,14 @@ export function decodeBlock(bytes: Uint8Array): RecordBlock {
   if (nextOffset > endOffset || end !== bodies.length) {
     throw new MalformedBytesError("A block of records does not match its declared length");
   }
-  return { bytes: bodies, starts, ends, offsets, appendTimesUs, count, firstOffset, endOffset };
+  const records = { bytes: bodies, starts, ends, offsets, appendTimesUs, count };
+  return { ...records, firstOffset, endOffset, isCompressed };
 }
 
 /** True when an offset of the block has no record. Reads only the header, and does not verify the checksum. */
 export function hasRemovedRecords(bytes: Uint8Array): boolean {
-  const reader = new ByteReader(bytes.subarray(CRC_BYTES + 1));
-  reader.varint();
-  const offsetCount = reader.varint();
-  return reader.varint() < offsetCount;
+  const { firstOffset, endOffset, count } = blockHeader(bytes);
+  return count < endOffset - firstOffset;
 }
 
 /** The frames of a block that a topic's log takes as one batch: of removed records too. */
@@ -270,7 +384,7 @@ export function framesOfBlock(block: RecordBlock, raftIndex: number): FrameBatch
   return { bytes: concat(parts), ends, count: ends.length, firstOffset: firstOffset as Offset };
 }
 
-/** Encodes the records of a block from `firstOffset` to before `endOffset`, and counts them. */
+/** Encodes the records of a block from `firstOffset` to before `endOffset`, compressed if it was, and counts them. */
 export function sliceBlock(
   block: RecordBlock,
   firstOffset: number,
@@ -290,5 +404,5 @@ export function sliceBlock(
     offsets: offsets.subarray(first, after),
     appendTimesUs: block.appendTimesUs.subarray(first, after),
   });
-  return { bytes, count };
+  return { bytes: block.isCompressed ? compressBlock(bytes) : bytes, count };
 }

@@ -2,7 +2,7 @@
 import { crc32OfU64, crc32Range } from "../platform/crc32.ts";
 import type { RecordBlock } from "./record-block.ts";
 
-type Records = Omit<RecordBlock, "firstOffset" | "endOffset">;
+type Records = Omit<RecordBlock, "firstOffset" | "endOffset" | "isCompressed">;
 
 /** The CRC-32 of a record's offset and append time, as 8 bytes each in little-endian order, followed by its bytes. */
 export function checksumOfRecord(records: Records, at: number): number {

@@ -596,8 +596,8 @@ export class TopicState {
   }
 
   /** Returns the state as a checkpoint holds it: see {@link encodeTopicData}. */
-  encode(purpose: EncodingPurpose = "replica"): Uint8Array {
-    return encodeTopicData(this.#data, purpose);
+  encode(purpose: EncodingPurpose = "replica", settings = this.#data.settings): Uint8Array {
+    return encodeTopicData({ ...this.#data, settings }, purpose);
   }
 
   /** Reads what {@link encode} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version */

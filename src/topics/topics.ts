@@ -307,6 +307,14 @@ export interface BegunRestore {
   readonly topicId: number;
   /** Its state may come in pieces: see {@link TopicBackups.restoreState}. */
   readonly takesPieces: boolean;
+  /** Its blocks may be compressed. */
+  readonly takesCompressed: boolean;
+}
+
+/** What the program that makes a backup can read. By default, that is everything that this version writes. */
+export interface BackupReader {
+  /** If false, it gets uncompressed blocks, and a state without the setting `compression`. */
+  readonly acceptsCompression?: boolean;
 }
 
 /** A piece of an archived state; see `topics/commands.ts`. */
@@ -320,7 +328,12 @@ export interface StatePiece {
 /** Topics as backups and restores see them. `topicId` 0: whichever has the name. */
 export interface TopicBackups {
   /** To be called at the topic's leader. @throws TOPIC_RESTORING and as {@link RecordSource.confirm} */
-  capture(topic: string, topicId: number, waiting: Waiting): Promise<CapturedTopic>;
+  capture(
+    topic: string,
+    topicId: number,
+    waiting: Waiting,
+    reader?: BackupReader,
+  ): Promise<CapturedTopic>;
   /**
    * Some of the records from `firstOffset` on, all below `endOffset`, as a block (`storage/record-block.ts`).
    * @throws as {@link RecordSource.readRun}
@@ -329,6 +342,7 @@ export interface TopicBackups {
     topic: Pick<Topic, "readStored" | "marks" | "compaction" | "status" | "info">,
     firstOffset: number,
     endOffset: number,
+    reader?: BackupReader,
   ): Promise<ArchivedBlock>;
   /** Those of the topics that this cluster has created and deleted; none when it is not the cluster `clusterId`. */
   findDeleted(clusterId: string, topicIds: readonly number[]): readonly number[];

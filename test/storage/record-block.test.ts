@@ -1,13 +1,24 @@
 // @runtimes node
 
 import assert from "node:assert/strict";
+import { randomFillSync } from "node:crypto";
 import { test } from "node:test";
 import { concat, MalformedBytesError, spansOf } from "../../src/base/bytes.ts";
 import { toOffset } from "../../src/base/units.ts";
+import { compressZstd } from "../../src/platform/codecs/zstd.ts";
 import { crc32 } from "../../src/platform/crc32.ts";
 import { decodeRecord } from "../../src/storage/frame.ts";
-import { decodeBlock, encodeBlock, framesOfBlock } from "../../src/storage/record-block.ts";
+import {
+  blockRecordCount,
+  COMPRESSED_CONTENT_BYTES_MAX,
+  compressBlock,
+  decodeBlock,
+  decompressBlock,
+  encodeBlock,
+  framesOfBlock,
+} from "../../src/storage/record-block.ts";
 import { HEADER_BYTES } from "../../src/storage/scan.ts";
+import { compressedBy } from "../support/compressed-blocks.ts";
 import fc from "../support/fast-check.ts";
 
 interface Row {
@@ -87,4 +98,55 @@ test("damaged bytes are refused, also when their checksum was made to fit", () =
     }),
     { numRuns: 2_000 },
   );
+});
+
+function filled(count: number, bodyBytes: number, byte = 0): Uint8Array {
+  const row = { gap: 0, timeUs: 5, body: new Uint8Array(bodyBytes).fill(byte) };
+  return encodeBlock(blockOf(0, Array(count).fill(row), 0));
+}
+
+test("a compressed block has the same records, which outlast the next decompression", () => {
+  const other = compressBlock(filled(1, 2_000, 9));
+  fc.assert(
+    fc.property(fc.nat({ max: 2 ** 40 }), rows, (first, some) => {
+      const all = [...some, { gap: 0, timeUs: 5, body: new Uint8Array(500) }];
+      const plain = encodeBlock(blockOf(first, all, 1));
+      const compressed = compressBlock(plain);
+      const found = decodeBlock(compressed);
+      decodeBlock(other);
+      assert.deepEqual(found, { ...decodeBlock(plain), isCompressed: true });
+      assert.deepEqual(decompressBlock(compressed), plain);
+    }),
+  );
+  assert.equal(blockRecordCount(compressBlock(filled(8_000, 1))), 8_000);
+});
+
+test("a block stays uncompressed if it would not shrink, or exceeds the limit of compressed ones", () => {
+  for (const plain of [filled(0, 0), filled(1, 5), filled(1, COMPRESSED_CONTENT_BYTES_MAX)])
+    assert.equal(compressBlock(plain), plain);
+  // The record's three numbers take five bytes.
+  const largest = compressBlock(filled(1, COMPRESSED_CONTENT_BYTES_MAX - 5));
+  assert.ok(decodeBlock(largest).isCompressed);
+  const body = new Uint8Array(COMPRESSED_CONTENT_BYTES_MAX - 5);
+  randomFillSync(body, 10_000);
+  const dense = compressBlock(encodeBlock(blockOf(0, [{ gap: 0, timeUs: 5, body }], 0)));
+  assert.ok(
+    decodeBlock(dense).isCompressed,
+    "the decoder has room for the largest input and output",
+  );
+});
+
+test("a compressed block is refused if it is too large, or differs from its header", () => {
+  const plain = filled(1, 1_000);
+  assert.equal(decodeBlock(compressedBy(plain, compressZstd)).count, 1);
+  for (const bytes of [
+    compressedBy(filled(1, COMPRESSED_CONTENT_BYTES_MAX), compressZstd),
+    compressedBy(filled(8_193, 0), compressZstd),
+    compressedBy(plain, compressZstd, { contentBytes: 1_003 }),
+    compressedBy(plain, compressZstd, { contentBytes: 1_005 }),
+    compressedBy(plain, compressZstd, { contentBytes: 0, count: 0 }),
+    compressedBy(plain, (content) => compressZstd(content).subarray(0, -1)),
+    compressedBy(plain, (content) => content),
+  ])
+    assert.throws(() => decodeBlock(bytes), MalformedBytesError);
 });

@@ -17,7 +17,11 @@ import {
   type BeginRestoreResponse,
 } from "../../gen/proglog/v1/backup_service_pb.ts";
 import { SystemClock } from "../../platform/runtime.ts";
-import { type ArchivedBlock, BLOCK_BYTES_MAX } from "../../storage/record-block.ts";
+import {
+  type ArchivedBlock,
+  BLOCK_BYTES_MAX,
+  decompressBlock,
+} from "../../storage/record-block.ts";
 import { TopicState } from "../../topics/topic-state.ts";
 import { failureOf } from "../client/failure.ts";
 import { type ServerConnection, withLimits } from "../server-connection.ts";
@@ -69,7 +73,7 @@ export function remoteTopic(
   let ahead: { from: number; to: number; block: Promise<ArchivedBlock> } | undefined;
   const ask = async (firstOffset: number, endOffset: number): Promise<ArchivedBlock> => {
     const range = { firstOffset: BigInt(firstOffset), endOffset: BigInt(endOffset) };
-    const request = { topic, topicId, ...range };
+    const request = { topic, topicId, ...range, acceptCompression: true };
     const read = await repeat((client) => client.readBlock(request)).catch(
       rethrow("OFFSET_OUT_OF_RANGE"),
     );
@@ -79,7 +83,8 @@ export function remoteTopic(
   };
   return {
     async capture() {
-      const captured = await repeat((client) => client.captureTopic({ topic, topicId }));
+      const request = { topic, topicId, acceptCompression: true };
+      const captured = await repeat((client) => client.captureTopic(request));
       topicId = captured.topicId;
       return {
         clusterId: captured.clusterId,
@@ -186,7 +191,7 @@ function remoteSteps(
   transport: Transport,
   limits: CallLimits,
   name: string,
-  { topicId, statePieces }: BeginRestoreResponse,
+  { topicId, statePieces, compressedBlocks }: BeginRestoreResponse,
   keepRecords: boolean,
 ): Required<RestoreSteps> {
   const repeat = repeating(transport, limits);
@@ -209,7 +214,11 @@ function remoteSteps(
   };
   return {
     async restore(source, block) {
-      const request = { ...topic, source, block };
+      const request = {
+        ...topic,
+        source,
+        block: compressedBlocks ? block : decompressBlock(block),
+      };
       const { nextOffset, isDone } = await repeat((client) => client.restoreBlock(request)).catch(
         rethrow("TOPIC_NOT_EMPTY"),
       );

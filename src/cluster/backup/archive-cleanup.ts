@@ -1,6 +1,6 @@
 import { awaitsExpiry, needsRenewal } from "../../archive/expiry.ts";
-import type { ArchivedRecords } from "../../archive/heads.ts";
 import { purgeDeletedTopics } from "../../archive/purge.ts";
+import type { Renewal } from "../../archive/upload.ts";
 import { hasReason } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { Serial } from "../../base/serial.ts";
@@ -82,7 +82,7 @@ export class ArchiveCleanup {
 
   /** Reads all records of a compacted topic again, so that those which it has removed can expire. */
   async #renew(led: LedArchive): Promise<void> {
-    let records: ArchivedRecords | undefined;
+    let records: Renewal | undefined;
     try {
       records = await led.readAll();
       led.isDue = true;

@@ -20,6 +20,7 @@
 import { MalformedBytesError } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import {
+  COMPRESSION_LEVEL,
   ERASURE_LEVEL,
   EXACT_RESTORE_LEVEL,
   ID_BASE_LEVEL,
@@ -37,7 +38,9 @@ import {
   BLOCK_BYTES_MAX,
   BLOCK_OFFSETS_MAX,
   type CapturedTopic,
+  compressBlock,
   decodeBlock,
+  decompressedBytesOf,
   encodeBlock,
 } from "../../storage/record-block.ts";
 import type { SummedRange } from "../../storage/record-checksum.ts";
@@ -51,10 +54,12 @@ import { storedIdsOf } from "../../topics/server-headers.ts";
 import {
   levelOfSetting,
   type StoredSettingName,
+  TOPIC_SETTING_TABLE,
   type TopicSettings,
 } from "../../topics/settings.ts";
 import { TopicState } from "../../topics/topic-state.ts";
 import type {
+  BackupReader,
   BegunRestore,
   RangeVerdict,
   RestoreEnd,
@@ -105,14 +110,24 @@ export class ClusterBackups implements TopicBackups {
     this.#create = create;
   }
 
-  async capture(topic: string, topicId: number, { caller }: Waiting): Promise<CapturedTopic> {
+  async capture(
+    topic: string,
+    topicId: number,
+    { caller }: Waiting,
+    reader?: BackupReader,
+  ): Promise<CapturedTopic> {
     const open = this.#node.replicas.find(topic, topicId);
     await open.partition.raft.readIndex(caller);
-    return captureTopic(this.#node, open);
+    return captureTopic(this.#node, open, reader);
   }
 
-  read(topic: BlockSource, firstOffset: number, endOffset: number): Promise<ArchivedBlock> {
-    return readBlock(topic, firstOffset, endOffset);
+  read(
+    topic: BlockSource,
+    firstOffset: number,
+    endOffset: number,
+    reader?: BackupReader,
+  ): Promise<ArchivedBlock> {
+    return readBlock(topic, firstOffset, endOffset, reader);
   }
 
   findDeleted(clusterId: string, topicIds: readonly number[]): readonly number[] {
@@ -129,21 +144,25 @@ export class ClusterBackups implements TopicBackups {
   ): Promise<BegunRestore> {
     const { hasLevel } = this.#node;
     needLevel(hasLevel, RESTORE_LEVEL, "restore a topic");
-    const takesPieces = hasLevel(STATE_PIECES_LEVEL);
+    const abilities = {
+      takesPieces: hasLevel(STATE_PIECES_LEVEL),
+      takesCompressed: hasLevel(COMPRESSION_LEVEL),
+    };
     const { settings } = readState(state);
     checkTopicSource(topic, settings, source);
+    this.#needLevelOf(settings);
     const topicsBefore = Math.min(topicsMade + TOPICS_LOST_MAX, SKIPPED_TO_MAX);
     if (this.#node.catalogue.state.topicsMade < topicsBefore) {
       await this.#node.catalogue.propose({ kind: "skip", topicsBefore }, { topic, caller });
     }
     try {
       const { id: topicId } = await this.#create(topic, settings, source);
-      return { topicId, takesPieces };
+      return { topicId, ...abilities };
     } catch (error) {
       const [known] = this.#node.catalogue.state.partitionsOf(topic);
       if (!hasReason(error, "TOPIC_EXISTS") || known === undefined) throw error;
       checkExisting(known, settings, source);
-      return { topicId: partitionOf(known)?.topic.id ?? known.id, takesPieces };
+      return { topicId: partitionOf(known)?.topic.id ?? known.id, ...abilities };
     }
   }
 
@@ -155,6 +174,8 @@ export class ClusterBackups implements TopicBackups {
     waiting: Waiting,
   ): Promise<RestoreProgress> {
     const decoded = reading("block", () => decodeBlock(block));
+    if (decoded.isCompressed)
+      needLevel(this.#node.hasLevel, COMPRESSION_LEVEL, "restore a compressed block");
     reading("block", () => checkRestoredBlock(decoded));
     const partition = partitionOf(this.#node.replicas.find(topic, topicId).entry);
     if (partition !== undefined) checkRecordsBelong(partition, decoded);
@@ -232,9 +253,7 @@ export class ClusterBackups implements TopicBackups {
           "restore a topic that Kafka's clients have used",
         );
       }
-      for (const name of Object.keys(archived.settings) as StoredSettingName[]) {
-        needLevel(this.#node.hasLevel, levelOfSetting(name), `restore the setting ${name}`);
-      }
+      this.#needLevelOf(archived.settings);
       const { groups } = archived;
       if (groups.limits.isOversubscribed) {
         needLevel(this.#node.hasLevel, MANY_GROUPS_LEVEL, "restore so many consumer groups");
@@ -265,6 +284,13 @@ export class ClusterBackups implements TopicBackups {
     return { nextOffset, isDone };
   }
 
+  /** @throws FEATURE_LEVEL_LOW */
+  #needLevelOf(settings: TopicSettings): void {
+    for (const name of Object.keys(settings) as StoredSettingName[]) {
+      needLevel(this.#node.hasLevel, levelOfSetting(name), `restore the setting ${name}`);
+    }
+  }
+
   async #propose(
     topic: string,
     topicId: number,
@@ -275,8 +301,8 @@ export class ClusterBackups implements TopicBackups {
     const { entry, partition } = this.#node.replicas.find(topic, topicId);
     checkStepSource(entry, command.source);
     const { raft } = partition;
-    const { length } = bytesOf(command);
-    const outcome = await raft.propose(command, { bytes: PROPOSAL_BYTES + length, caller });
+    const bytes = PROPOSAL_BYTES + bytesOf(command);
+    const outcome = await raft.propose(command, { bytes, caller });
     if (outcome.kind === "refused") throw refusalError(outcome, topic);
     if (outcome.kind !== "restored") {
       throw new ProglogError(
@@ -290,9 +316,9 @@ export class ClusterBackups implements TopicBackups {
 
 type RestoringCommand = Extract<ProposedCommand, { readonly source: string }>;
 
-function bytesOf(command: RestoringCommand): Uint8Array {
-  if (command.kind === "restore") return command.block;
-  return command.kind === "restore-state" ? command.piece : command.state;
+function bytesOf(command: RestoringCommand): number {
+  if (command.kind === "restore") return command.block.length + decompressedBytesOf(command.block);
+  return command.kind === "restore-state" ? command.piece.length : command.state.length;
 }
 
 /** See `TopicBackups.read`. */
@@ -300,6 +326,7 @@ export async function readBlock(
   topic: BlockSource,
   firstOffset: number,
   before: number,
+  { acceptsCompression = true }: BackupReader = {},
 ): Promise<ArchivedBlock> {
   const { nextOffset, firstOffset: start } = topic.status();
   if (before > nextOffset) {
@@ -314,8 +341,10 @@ export async function readBlock(
     givesBack: true,
   });
   const endOffset = run.resumeOffset;
-  const block = encodeBlock({ ...run, firstOffset, endOffset });
+  const plain = encodeBlock({ ...run, firstOffset, endOffset });
   run.giveBack?.();
+  const compresses = acceptsCompression && topic.info.effectiveSettings.compression === 1;
+  const block = compresses ? compressBlock(plain) : plain;
   return { block, endOffset, marksBefore: topic.marks.marksBefore, cleanOffset };
 }
 
@@ -331,11 +360,13 @@ function cleanOffsetOf({ compaction, marks }: BlockSource): number {
 export function captureTopic(
   { clock, hasLevel, catalogue: { state: catalogue } }: LocalNode,
   { entry, partition }: OpenTopic,
+  { acceptsCompression = true }: BackupReader = {},
 ): CapturedTopic {
   const { state } = partition.machine;
   if (state.isRestoring) throw topicRestoring(entry.name);
   const { startOffset, nextOffset, lastAppendTimeUs = 0 } = state;
   const nowUs = clock.wallUs();
+  const omitted = acceptsCompression ? [] : (["compression"] as const);
   return {
     clusterId: catalogue.clusterId,
     topicId: entry.id,
@@ -349,7 +380,7 @@ export function captureTopic(
     nextOffset,
     diskBytes: partition.machine.status.diskBytes,
     topicsMade: catalogue.topicsMade,
-    state: state.encode("backup"),
+    state: state.encode("backup", TOPIC_SETTING_TABLE.change(state.settings, {}, omitted)),
     hasPartLists: hasLevel(PART_LISTS_LEVEL),
     hasStateObjects: hasLevel(STATE_OBJECTS_LEVEL),
   };

@@ -1,7 +1,7 @@
-import { type ArchivedRecords, endOf, PART_BYTES } from "../../archive/heads.ts";
+import { endOf, PART_BYTES } from "../../archive/heads.ts";
 import type { TopicArchive } from "../../archive/topic-archive.ts";
 import type { TopicSource } from "../../archive/topic-source.ts";
-import { beginRenewal, findFault, Upload } from "../../archive/upload.ts";
+import { beginRenewal, findFault, type Renewal, Upload } from "../../archive/upload.ts";
 import type { Damage } from "../../archive/verify.ts";
 import { elementAt } from "../../base/errors.ts";
 import type { CapturedTopic } from "../../storage/record-block.ts";
@@ -38,7 +38,7 @@ export class LedArchive {
   /** The next round uploads even if the topic has not changed. */
   isDue = false;
   /** All records, read again in the background. The next upload replaces the archived ones with them. */
-  renewal: ArchivedRecords | "reading" | undefined;
+  renewal: Renewal | "reading" | undefined;
   tidiedMs: number;
   /** Nothing was uploaded since a clean-up that left nothing to expire. */
   isTidy = false;
@@ -147,7 +147,7 @@ export class LedArchive {
   }
 
   /** Reads all records again, without writing a head. */
-  readAll(): Promise<ArchivedRecords | undefined> {
+  readAll(): Promise<Renewal | undefined> {
     return this.#turns.run(async (nextTurn) => {
       const archive = await this.#session.openArchive(this.open.entry.id);
       const captured = await this.#source.capture();

@@ -1,5 +1,9 @@
 import { READ_BLOCK_RESPONSE_BLOCK_NUMBER } from "../../gen/fields.ts";
-import { BackupService } from "../../gen/proglog/v1/backup_service_pb.ts";
+import {
+  BackupService,
+  type CaptureTopicRequest,
+  type ReadBlockRequest,
+} from "../../gen/proglog/v1/backup_service_pb.ts";
 import {
   BEGIN_RESTORE,
   CAPTURE_TOPIC,
@@ -10,16 +14,29 @@ import {
   RESTORE_BLOCK,
   RESTORE_STATE,
 } from "../../service/backups.ts";
+import { blockRecordCount, decompressedBytesOf } from "../../storage/record-block.ts";
 import { toTopicRequest } from "../fields.ts";
 import { messages } from "../message-method.ts";
 import type { Method } from "../method.ts";
 import { blockAt } from "../record-count.ts";
 
+/** A decoded block has two positions, an offset and a time for each record. */
+const DECODED_RECORD_BYTES = 24;
+
+/** The memory of a block beside its request, while it is checked and while it is applied. */
+function decodingBytesOf(block: Uint8Array): number {
+  return 2 * (decompressedBytesOf(block) + DECODED_RECORD_BYTES * blockRecordCount(block));
+}
+
+function toBackupRequest(message: CaptureTopicRequest | ReadBlockRequest) {
+  return { ...toTopicRequest(message), acceptsCompression: message.acceptCompression };
+}
+
 /** `proglog.v1.BackupService`, by the local names of its methods. */
 export function backupService(): Readonly<Record<string, Method>> {
   const { method } = BackupService;
   return {
-    captureTopic: messages(method.captureTopic, CAPTURE_TOPIC, toTopicRequest, (captured) => ({
+    captureTopic: messages(method.captureTopic, CAPTURE_TOPIC, toBackupRequest, (captured) => ({
       clusterId: captured.clusterId,
       topicId: BigInt(captured.topicId),
       captureTimeUnixUs: BigInt(captured.timeUs),
@@ -39,7 +56,7 @@ export function backupService(): Readonly<Record<string, Method>> {
         method.readBlock,
         READ_BLOCK,
         (message) => ({
-          ...toTopicRequest(message),
+          ...toBackupRequest(message),
           firstOffset: Number(message.firstOffset),
           endOffset: Number(message.endOffset),
         }),
@@ -69,15 +86,22 @@ export function backupService(): Readonly<Record<string, Method>> {
         source,
         topicsMade: Number(topicsMade),
       }),
-      ({ topicId, takesPieces }) => ({ topicId: BigInt(topicId), statePieces: takesPieces }),
+      ({ topicId, takesPieces, takesCompressed }) => ({
+        topicId: BigInt(topicId),
+        statePieces: takesPieces,
+        compressedBlocks: takesCompressed,
+      }),
     ),
 
-    restoreBlock: messages(
-      method.restoreBlock,
-      RESTORE_BLOCK,
-      (message) => ({ ...toTopicRequest(message), source: message.source, part: message.block }),
-      ({ nextOffset, isDone }) => ({ nextOffset: BigInt(nextOffset), isDone }),
-    ),
+    restoreBlock: {
+      ...messages(
+        method.restoreBlock,
+        RESTORE_BLOCK,
+        (message) => ({ ...toTopicRequest(message), source: message.source, part: message.block }),
+        ({ nextOffset, isDone }) => ({ nextOffset: BigInt(nextOffset), isDone }),
+      ),
+      workBytes: ({ part }: { readonly part: Uint8Array }) => decodingBytesOf(part),
+    },
 
     restoreState: messages(
       method.restoreState,

@@ -1,4 +1,5 @@
-import { encodeText } from "../../../src/base/bytes.ts";
+import { create, toBinary } from "@bufbuild/protobuf";
+import { encodeText, spansOf } from "../../../src/base/bytes.ts";
 import { PARTITION_COUNT_MAX } from "../../../src/base/partitions.ts";
 import { KIB } from "../../../src/base/units.ts";
 import { ServerReflection } from "../../../src/gen/grpc/reflection/v1/reflection_pb.ts";
@@ -11,9 +12,14 @@ import { ClusterService } from "../../../src/gen/proglog/v1/cluster_service_pb.t
 import { FollowService } from "../../../src/gen/proglog/v1/follow_service_pb.ts";
 import { GroupOrder, GroupService, Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
-import { ReadDirection } from "../../../src/gen/proglog/v1/record_pb.ts";
+import { ReadDirection, RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { SETTLED_OFFSETS_MAX, SUBSCRIPTIONS_MAX } from "../../../src/service/limits.ts";
+import {
+  COMPRESSED_CONTENT_BYTES_MAX,
+  compressBlock,
+  encodeBlock,
+} from "../../../src/storage/record-block.ts";
 import type { HttpRequest } from "../../access/matrix/sender.ts";
 import { SERVICES } from "../../support/all-services.ts";
 import type { Row } from "./row.ts";
@@ -404,6 +410,14 @@ async function restoring(scene: Scene) {
   return { ...target, state, block };
 }
 
+/** About a hundred bytes that decompress to the largest size that is allowed. */
+function mostCompressedBlock(): Uint8Array {
+  const value = new Uint8Array(COMPRESSED_CONTENT_BYTES_MAX - 16);
+  const records = spansOf([toBinary(RecordSchema, create(RecordSchema, { value }))]);
+  const places = { offsets: Float64Array.of(1), appendTimesUs: Float64Array.of(1) };
+  return compressBlock(encodeBlock({ ...records, ...places, firstOffset: 1, endOffset: 2 }));
+}
+
 const backup = BackupService.method;
 
 const BACKUP_ROWS = [
@@ -422,6 +436,11 @@ const BACKUP_ROWS = [
   })),
   rpc(backup.beginRestore, async (scene) => ({ ...(await restoring(scene)), source: "" })),
   rpc(backup.restoreBlock, restoring),
+  rpc(
+    backup.restoreBlock,
+    async (scene) => ({ ...(await restoring(scene)), block: mostCompressedBlock() }),
+    { variant: "compressed", count: 20 },
+  ),
   rpc(backup.restoreState, async (scene) => {
     const piece = new Uint8Array(scene.scale.requestBytes / 4);
     const totalBytes = BigInt(2 * piece.length);

@@ -1,0 +1,67 @@
+// @runtimes bun
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { extract } from "tar";
+import { isCompressedBlock } from "../../src/storage/record-block.ts";
+import { TopicState } from "../../src/topics/topic-state.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+
+const LINES = `${"a line that repeats ".repeat(10)}\n`.repeat(500);
+
+async function run(server: LocalServer, line: string, input = ""): Promise<string> {
+  const { code, stdout, stderr } = await server.run(line.split(" "), input);
+  assert.equal(code, 0, stderr);
+  return stdout.toString();
+}
+
+test("backups of a compressed topic", async (t) => {
+  const dir = makeFolder();
+  await extract({ cwd: dir, file: "test/released/579f2a18/crash.tar.gz" });
+  const older = await LocalServer.start(join(dir, "data"));
+  const server = await LocalServer.start(join(dir, "new"));
+  t.after(async () => {
+    await Promise.all([server.stop(), older.stop()]);
+    removeFolder(dir);
+  });
+  const archive = join(dir, "backup");
+  await run(server, "topic create packed --compression on");
+  await run(server, "produce packed", LINES);
+
+  await t.test("are small, and restore the records and the setting", async () => {
+    const { uploadedBytes } = JSON.parse(await run(server, `backup ${archive} packed -o json`));
+    assert.ok(uploadedBytes < LINES.length / 10, uploadedBytes);
+    await run(server, `restore ${archive} packed --as copy`);
+    assert.equal(await run(server, "consume copy"), LINES);
+    assert.match(await run(server, "topic get copy"), /^compression +on/m);
+  });
+
+  await t.test("have nothing that an older program cannot read, unless it asks", async () => {
+    const ask = async (method: string, field: string) => {
+      const url = `http://${server.address}/proglog.v1.BackupService/${method}`;
+      const body = JSON.stringify({
+        topic: "packed",
+        ...(field === "block" && { endOffset: 500 }),
+      });
+      const response = await fetch(url, {
+        method: "POST",
+        headers: { "content-type": "application/json" },
+        body,
+      });
+      return Buffer.from(JSON.parse(await response.text())[field], "base64");
+    };
+    assert.deepEqual(TopicState.decode(await ask("CaptureTopic", "state")).settings, {});
+    assert.equal(isCompressedBlock(await ask("ReadBlock", "block")), false);
+  });
+
+  await t.test("are restored at feature level 12 once the setting is reset", async () => {
+    const refused = await older.run(["restore", archive, "packed"]);
+    assert.match(refused.stderr, /setting compression: this requires feature level 13/);
+    assert.equal((await older.topicIds()).has("packed"), false);
+    await run(server, "topic update packed --reset compression");
+    await run(server, `backup ${archive} packed`);
+    await run(older, `restore ${archive} packed`);
+    assert.equal(await run(older, "consume packed"), LINES);
+  });
+});
