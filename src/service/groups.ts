@@ -223,11 +223,11 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
 
 /** The size of a full response with records of the topic's mean size. Many members can reserve that at the same time. */
 function usualBytes(
-  { diskBytes, firstOffset, nextOffset }: TopicStatus,
+  { decodedBytes, firstOffset, nextOffset }: TopicStatus,
   { bytesMax, recordsMax }: Pick<ReceiveRequest, "bytesMax" | "recordsMax">,
 ): number {
   const recordCount = Math.max(1, nextOffset - firstOffset);
-  const bytes = Math.ceil(diskBytes * Math.min(1, recordsMax / recordCount));
+  const bytes = Math.ceil(decodedBytes * Math.min(1, recordsMax / recordCount));
   return Math.min(bytes, bytesMax, STREAM_RESERVE_BYTES);
 }
 

@@ -3,7 +3,7 @@ import { concat, EMPTY_BYTES } from "../base/bytes.ts";
 import { assert, elementAt } from "../base/errors.ts";
 import { type Offset, toOffset } from "../base/units.ts";
 import { type BatchFrame, batchFrameOf, type DecodedBatch } from "./batches/batch-frame.ts";
-import { framesOfBatch, runOfBatches } from "./batches/batch-reads.ts";
+import { framesOfBatch, ordinaryFramesFrom, runOfBatches } from "./batches/batch-reads.ts";
 import { DECLARED_BYTES_MAX } from "./batches/stored-batch.ts";
 import { damagedRecord, ifSound, offsetOutOfRange } from "./errors.ts";
 import type { FrameBatch } from "./frame.ts";
@@ -216,20 +216,28 @@ export async function readWritten(
   return { ranges, nextOffset };
 }
 
-/** One batch of what was read and what is pending after it, up to `end`. */
+/** One batch of ordinary frames: what was read, and what is pending after it. Undefined if that exceeds `bytesMax`. */
 export function withPending(
   { ranges, nextOffset }: FrameRanges,
   pending: PendingQueue,
-  end: Offset,
-): FrameBatch {
-  const limits = { bytesMax: Number.MAX_SAFE_INTEGER, recordsMax: Number.MAX_SAFE_INTEGER };
-  const all = nextOffset < end ? [...ranges, pending.read(nextOffset, limits)] : ranges;
+  { end, bytesMax }: { readonly end: Offset; readonly bytesMax: number },
+): FrameBatch | undefined {
+  const parts: Uint8Array[] = [];
   const ends: number[] = [];
-  let size = 0;
-  for (const range of all) {
-    for (const frameEnd of range.ends) ends.push(size + frameEnd);
-    size += range.bytes.length;
+  const add = (frames: Pick<FrameBatch, "bytes" | "ends">) => {
+    const size = ends.at(-1) ?? 0;
+    for (const frameEnd of frames.ends) ends.push(size + frameEnd);
+    parts.push(frames.bytes);
+  };
+  for (const range of ranges) add(range);
+  for (const { batch } of nextOffset < end ? pending.from(nextOffset) : []) {
+    add(ordinaryFramesFrom(batch, toOffset(Math.max(nextOffset, batch.firstOffset))));
+    if (elementAt(ends, ends.length - 1) > bytesMax) return undefined;
   }
-  const firstOffset = all[0]?.first ?? end;
-  return { bytes: concat(all.map(({ bytes }) => bytes)), ends, count: ends.length, firstOffset };
+  return {
+    bytes: concat(parts),
+    ends,
+    count: ends.length,
+    firstOffset: ranges[0]?.first ?? nextOffset,
+  };
 }

@@ -128,6 +128,11 @@ export class Log {
     return this.#segments.diskBytes;
   }
 
+  /** About what {@link diskBytes} would be without compression. */
+  get decodedBytes(): number {
+    return this.#segments.decodedBytes;
+  }
+
   /** About how many bytes of decoded records there are from `offset` on. */
   bytesFrom(offset: Offset): number {
     return this.#segments.bytesFrom(offset);
@@ -274,18 +279,14 @@ export class Log {
   /**
    * Splits the newest segment at `offset`: the records from there on are written again to a segment of their own, so
    * that the old files can be deleted after a trim. Not while an extent is captured or synced: the old files must stay
-   * until the next one is durable. A segment with batch frames is only closed, so that a later trim can delete it.
+   * until the next one is durable.
    *
-   * @returns false when no record was moved, for example because they are more than `bytesMax`, or are being read
+   * @returns false when nothing has changed: the records are more than `bytesMax`, or are being read
    * @throws STORE_CORRUPT when one of them is damaged; DISK_FAILED, DRAINING
    */
   async splitAt(offset: Offset, bytesMax: number): Promise<boolean> {
     this.#refuseChange();
     const segment = this.#segments.newest;
-    if (segment.generation > 0) {
-      this.roll();
-      return false;
-    }
     const written = await readWritten(this, offset, {
       end: () => this.#writer.pending.firstOffset ?? this.nextOffset,
       bytesMax,
@@ -296,8 +297,8 @@ export class Log {
       const isSame = segment === this.#segments.newest && !segment.isLeased && !this.#isCutting;
       const isAllRead = written.nextOffset >= (pending.firstOffset ?? this.nextOffset);
       if (!isSame || !isAllRead || this.#isClosed || segment.base >= offset) return false;
-      const kept = withPending(written, pending, this.nextOffset);
-      if (kept.bytes.length > bytesMax) return false;
+      const kept = withPending(written, pending, { end: this.nextOffset, bytesMax });
+      if (kept === undefined) return false;
       const bytes = segment.appended.bytes - kept.bytes.length;
       pending.dropOf(segment);
       segment.endAfter({ records: offset - segment.base, bytes });

@@ -10,6 +10,7 @@ export class SegmentList {
   readonly #make: (base: Offset) => Segment;
   /** Disk bytes of all but the newest segment, which alone changes its size. Each read asks for them. */
   #closedBytes: number | undefined;
+  #closedDecodedBytes: number | undefined;
   limits: SegmentLimits;
 
   /** @param make gives an empty segment whose files are not made yet */
@@ -51,6 +52,13 @@ export class SegmentList {
   get diskBytes(): number {
     this.#closedBytes ??= this.#segments.slice(0, -1).reduce((sum, one) => sum + one.diskBytes, 0);
     return this.#closedBytes + this.newest.diskBytes;
+  }
+
+  get decodedBytes(): number {
+    this.#closedDecodedBytes ??= this.#segments
+      .slice(0, -1)
+      .reduce((sum, one) => sum + one.decodedBytes, 0);
+    return this.#closedDecodedBytes + this.newest.decodedBytes;
   }
 
   /** About how many bytes of decoded records there are from `offset` on. */
@@ -120,6 +128,7 @@ export class SegmentList {
 
   #splice(at: number, count: number, ...added: readonly Segment[]): Segment[] {
     this.#closedBytes = undefined;
+    this.#closedDecodedBytes = undefined;
     return this.#segments.splice(at, count, ...added);
   }
 

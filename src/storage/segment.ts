@@ -103,6 +103,11 @@ export class Segment {
     return this.appended.bytes + this.#indexBytes;
   }
 
+  /** About what {@link diskBytes} would be without compression. */
+  get decodedBytes(): number {
+    return this.appended.batches?.decodedBytes ?? this.diskBytes;
+  }
+
   get #indexBytes(): number {
     const isCounted = this.#sparse === undefined || this.appended.batches !== undefined;
     return isCounted ? frameCountOf(this.appended) * ENTRY_BYTES : this.#sparseIndexBytes;
@@ -221,7 +226,8 @@ export class Segment {
    * to another segment now. The files stay as they are until they are deleted.
    */
   endAfter({ records, bytes }: StoreSize): void {
-    this.appended = { records, bytes };
+    // The last frame of a sparse segment may cover later offsets too, so it keeps its size.
+    this.appended = this.#sparse === undefined ? { records, bytes } : { ...this.written, records };
     this.written = this.appended;
   }
 

@@ -40,7 +40,11 @@ interface Window extends Place {
 
 /**
  * Reads a sparse segment: one in which a frame may cover many offsets, as a run of removed records or as a batch. Its
- * results are those of a segment with one frame for each offset.
+ * results are those of a segment with one frame for each offset. A read of records takes these steps:
+ *
+ * 1. The index locates the frame that covers the offset (`sparse-index.ts`).
+ * 2. Unless that frame is in the cache of decoded batches, it is read and verified together with those that follow it.
+ * 3. Ordinary frames are returned in place. Batches are decoded, and their records copied (`batches/batch-reads.ts`).
  */
 export class SparseReader {
   readonly #segment: SegmentParts & { readonly written: StoreSize };

@@ -134,8 +134,8 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
 
   get status(): TopicStatus {
     const { startOffset, nextOffset, lastAppendTimeUs } = this.state;
-    const { diskBytes } = this.#log;
-    return { firstOffset: startOffset, nextOffset, diskBytes, lastAppendTimeUs };
+    const { decodedBytes, diskBytes } = this.#log;
+    return { firstOffset: startOffset, nextOffset, diskBytes, decodedBytes, lastAppendTimeUs };
   }
 
   get marks(): DeletionMarks {

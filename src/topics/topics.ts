@@ -50,6 +50,8 @@ export interface TopicStatus {
   readonly nextOffset: number;
   /** Stores and indexes. */
   readonly diskBytes: number;
+  /** About the same without compression. Estimates of memory must use this one. */
+  readonly decodedBytes: number;
   /** Undefined when nothing was ever appended. */
   readonly lastAppendTimeUs: number | undefined;
 }

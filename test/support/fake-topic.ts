@@ -102,6 +102,7 @@ export class FakeTopic implements Topic {
       firstOffset: this.#firstOffset,
       nextOffset: this.nextOffset,
       diskBytes: 0,
+      decodedBytes: 0,
       lastAppendTimeUs: this.#records.at(-1)?.appendTimeUs,
     };
   }

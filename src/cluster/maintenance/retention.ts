@@ -10,6 +10,9 @@
  * | 5 | `topics/compactor.ts` | The compactor finds each key's latest record, in memory or in a spill file (`topics/compaction/`). |
  * | 6 | `storage/segment-rewrite.ts` | The records that remain are written to a new segment. |
  * | 7 | `../replicas/checkpointer.ts` | A checkpoint names the new files. Only then are the old files deleted. |
+ *
+ * Compression needs no decision of the leader. `#compressAll` takes the segments that `topics/compression.ts` selects
+ * through steps 6 and 7.
  */
 
 import type { Random } from "../../base/environment.ts";
@@ -322,7 +325,7 @@ export class Retention {
       const { entry, partition } = topic;
       if (this.#abort.signal.aborted) return;
       if (partition.isStopped || !partition.machine.compactor.isDue || !isFree(partition)) continue;
-      if (this.#compacting.has(entry.id) || partition.machine.status.diskBytes > topicBytesMax)
+      if (this.#compacting.has(entry.id) || partition.machine.status.decodedBytes > topicBytesMax)
         continue;
       this.#compacting.add(entry.id);
       await this.#compact(topic);

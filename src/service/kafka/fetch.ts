@@ -1,3 +1,11 @@
+/*
+ * A Fetch of one partition. It alternates between two ways until the limits are reached:
+ *
+ * 1. Where stored batches begin, `Topic.readBatches` returns them without decoding them.
+ * 2. Elsewhere, records are read as for any other reader, up to the next stored batch.
+ *
+ * The front end then copies the first kind and converts the second (`kafka/records/encode-batch.ts`).
+ */
 import type { BatchFrame } from "../../storage/batches/batch-frame.ts";
 import type { StoredBatch } from "../../storage/batches/stored-batch.ts";
 import { outOfRange } from "../../topics/errors.ts";

@@ -149,8 +149,8 @@ export class TopicKeyedRecords implements KeyedRecords {
 
   async #read(range: Omit<KeyQuery, "max">, limits: ReadLimits): Promise<RecordRun> {
     const { from, before, newestFirst } = range;
-    const { firstOffset, nextOffset, diskBytes } = this.status();
-    const averageBytes = diskBytes / Math.max(1, nextOffset - firstOffset);
+    const { firstOffset, nextOffset, decodedBytes } = this.status();
+    const averageBytes = decodedBytes / Math.max(1, nextOffset - firstOffset);
     const result = new KeyedRun(this.#key, limits, newestFirst, averageBytes);
     const dueMs = this.#clock.monotonicMs() + SEARCH_MS_MAX;
     const max = Math.min(limits.recordsMax, RECORDS_MAX);

@@ -191,6 +191,28 @@ const RECORD_ROWS: readonly Row[] = [
       })),
     }),
   ),
+  prepared(
+    APIS.PRODUCE,
+    {
+      version: 12,
+      variant: "to a compressed topic",
+      expected: /^(?:ok|REQUEST_TIMED_OUT|MESSAGE_TOO_LARGE)$/,
+    },
+    async (scene) => {
+      const request = produceOf(await scene.topic(undefined, undefined, true), [
+        scene.compressedBatch(),
+      ]);
+      return () => request;
+    },
+  ),
+  prepared(
+    APIS.FETCH,
+    { version: 12, variant: "of a compressed topic", count: 16 },
+    async (scene) => {
+      const request = fetchOf(await scene.compressed(), 1);
+      return () => request;
+    },
+  ),
   row(APIS.INIT_PRODUCER_ID, {}, () => ({ transactionalId: null })),
   prepared(APIS.FETCH, { version: 12, variant: "of large records", count: 16 }, async (scene) => {
     const request = fetchOf(await scene.large(), 1);

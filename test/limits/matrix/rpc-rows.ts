@@ -105,6 +105,15 @@ const LOG_ROWS = [
     producerId: "p".repeat(64),
   })),
   rpc(log.consume, async (scene) => ({ topic: await scene.large() }), { count: 14 }),
+  rpc(log.consume, async (scene) => ({ topic: await scene.compressed(), key: encodeText(KEY) }), {
+    variant: "by key of a compressed topic",
+    count: 14,
+  }),
+  rpc(log.consumeStream, async (scene) => ({ topic: await scene.compressed() }), {
+    variant: "of a compressed topic",
+    count: 12,
+    waits: true,
+  }),
   rpc(log.consume, async (scene) => ({ topic: await scene.tiny(), maxRecords: 100_000 }), {
     variant: "of tiny records",
     count: 7,

@@ -1,5 +1,6 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { zstdCompressSync } from "node:zlib";
 import type { DescService } from "@bufbuild/protobuf";
 import { type Client, createClient, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
@@ -8,7 +9,11 @@ import { KIB } from "../../../src/base/units.ts";
 import { AccessService, Action } from "../../../src/gen/proglog/v1/access_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { ZSTD } from "../../../src/storage/batches/kafka-format.ts";
+import { KEPT_BYTES_MAX } from "../../../src/storage/batches/stored-batch.ts";
 import { Issuer } from "../../access/matrix/callers.ts";
+import { batchOf, produce } from "../../kafka/support/batches.ts";
+import { WireClient } from "../../kafka/support/wire-client.ts";
 import type { Caller } from "./row.ts";
 
 /** The sizes that differ between `npm test` and the release step. */
@@ -106,9 +111,13 @@ export class Scene {
   }
 
   /** Creates a topic. Its retention keeps a flood of appends from filling the disk. */
-  async topic(name = this.newName(), partitions?: number): Promise<string> {
+  async topic(name = this.newName(), partitions?: number, compression = false): Promise<string> {
     const retentionBytes = BigInt(16 * this.scale.storedBytes);
-    const settings = { retentionBytes, ...(partitions !== undefined && { partitions }) };
+    const settings = {
+      retentionBytes,
+      compression,
+      ...(partitions !== undefined && { partitions }),
+    };
     await this.admin(TopicService).createTopic({ topic: name, settings });
     return name;
   }
@@ -123,6 +132,40 @@ export class Scene {
     const count = Math.ceil(this.scale.storedBytes / LARGE_VALUE_BYTES);
     const value = Buffer.alloc(LARGE_VALUE_BYTES, "x");
     return this.once("large", async () => this.fill(await this.topic("large"), count, value));
+  }
+
+  /** The records of {@link large} in the largest batches that a topic keeps. They take almost no space. */
+  compressed(): Promise<string> {
+    return this.once("compressed", async () => {
+      const topic = await this.topic("compressed", undefined, true);
+      const batch = this.compressedBatch();
+      const client = await WireClient.connect(this.address);
+      await client.authenticate((await this.callers()).at(-1)?.secret ?? "");
+      for (
+        let bytes = 0;
+        bytes < this.scale.storedBytes;
+        bytes += this.#compressedCount * LARGE_VALUE_BYTES
+      ) {
+        const { errorCode } = await produce(client, topic, batch);
+        if (errorCode !== 0) throw new Error(`The batch was refused with code ${errorCode}`);
+      }
+      client.close();
+      return topic;
+    });
+  }
+
+  compressedBatch(): Uint8Array {
+    const records = Array(this.#compressedCount).fill({
+      key: KEY,
+      value: "x".repeat(LARGE_VALUE_BYTES),
+    });
+    return batchOf(records, { attributes: ZSTD, compress: (body) => zstdCompressSync(body) });
+  }
+
+  get #compressedCount(): number {
+    return Math.floor(
+      Math.min(this.scale.requestBytes, KEPT_BYTES_MAX) / (LARGE_VALUE_BYTES + KIB),
+    );
   }
 
   /** A topic with very many records of one byte, which cost the most as objects and in JSON. */

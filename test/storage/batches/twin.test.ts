@@ -1,5 +1,6 @@
 // Goal: a log returns the same frames and records whichever of them it stores in batch frames.
 // Method: random appends of both forms, compressions, compactions, restarts and copies are compared with a list of frames.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { poisoningPool } from "../../../src/base/buffer-pool.ts";
@@ -15,12 +16,21 @@ import {
 import { Log } from "../../../src/storage/log.ts";
 import type { LogOptions } from "../../../src/storage/log-types.ts";
 import { expandFrames, toPeerFrames } from "../../../src/storage/peer-frames.ts";
+import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { encodeRecords } from "../../../src/topics/record.ts";
 import { collect } from "../../support/in-process/api.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { keptBatch } from "../../support/stored-batches.ts";
-import { allData, checkedOptions, utf8 } from "../fixture.ts";
+import {
+  allData,
+  appendBodies,
+  BATCHES,
+  checkedOptions,
+  names,
+  ORDINARY,
+  utf8,
+} from "../fixture.ts";
 
 class Twin {
   readonly #random: () => number;
@@ -233,3 +243,24 @@ for (const seed of seedsFromEnv(12)) {
     assert.ok(twin.batchReads > 0);
   });
 }
+
+test("the records after a trim inside a batch move to a new segment, whether they are written or not", async () => {
+  const options = checkedOptions(new SimFileSystem(makeRandom(1)), {
+    writeDelayMs: 1_000,
+    clock: new SimClock(),
+  });
+  const log = await Log.openAt(options, { segments: [] });
+  const bodies = ["a", "b", "c", "d"].map(utf8);
+  const write = () => (options.clock as SimClock).advance(1_000);
+  appendBodies(log, bodies, 2, BATCHES);
+  await write();
+  for (const format of [BATCHES, ORDINARY]) appendBodies(log, bodies, 3, format);
+  const all = await allData(log);
+  assert.equal(await log.splitAt(toOffset(3), 100), false);
+  assert.equal(await log.splitAt(toOffset(3), 1_000), true);
+  await write();
+  assert.deepEqual(await allData(await Log.openReadOnly(options)), all);
+  await log.trimBefore(toOffset(3));
+  assert.deepEqual(await allData(log), all.slice(3));
+  assert.equal((await names(options.fs)).length, 2);
+});

@@ -79,7 +79,7 @@ async function storeFields(server: ServerUnderTest): Promise<void> {
   await server.produce(compressed, recentBatch(["text ".repeat(100)], GZIP));
   const batch = Buffer.from((await server.fetch(compressed, 0)).records ?? []);
   const isCompressed = (batch.readInt16BE(ATTRIBUTES_AT) & 7) !== 0;
-  server.note("A compressed batch is fetched compressed", isCompressed);
+  server.note("A compressed batch of 500 bytes is fetched compressed", isCompressed);
 }
 
 async function produceLargeRecords(server: ServerUnderTest): Promise<void> {
