@@ -62,6 +62,12 @@ export function defaultsStage(serverCount: number, options: DefaultsOptions): St
   };
 }
 
+/** A cluster accepts appends before its last server has started and created the directories of its partitions. */
+async function awaitAllServers(deployment: Deployment): Promise<void> {
+  await deployment.run(CLIENT, { topic: "ready", mode: "create", partitions: 1 });
+  await deployment.run(CLIENT, { topic: "ready", mode: "steady", rate: 1 });
+}
+
 /** Takes turns until the time is over and every codec has had one. */
 async function warmUp(
   comparison: Comparison,
@@ -69,6 +75,7 @@ async function warmUp(
   options: DefaultsOptions,
 ): Promise<void> {
   const { codecs, warmUpSeconds } = options;
+  await awaitAllServers(deployment);
   if (warmUpSeconds === 0) return;
   process.stderr.write(`Warming up ${deployment.system.title}\n`);
   const endMs = performance.now() + warmUpSeconds * (deployment.servers.length > 1 ? 2_000 : 1_000);

@@ -14,13 +14,16 @@ import (
 // stride is the number of records that a producer sends between two readings of the clock.
 const stride = 100
 
+// leadIn is load at the fixed rate that is not measured, because the topic is new.
+const leadIn = 200 * time.Millisecond
+
 // startProducer sends a few records, so that the client has its connections and its producer ID.
-func startProducer(ctx context.Context, o options) (*kgo.Client, *corpus, error) {
+func startProducer(ctx context.Context, o options, records int) (*kgo.Client, *corpus, error) {
 	client, err := o.connect()
 	if err != nil {
 		return nil, nil, err
 	}
-	source := newCorpus()
+	source := newCorpus(stride + records)
 	for range stride {
 		client.Produce(ctx, source.next(), requireAck)
 	}
@@ -35,7 +38,7 @@ func requireAck(_ *kgo.Record, err error) {
 
 // produce sends as fast as the client accepts records. The time ends with the last acknowledgement.
 func produce(ctx context.Context, o options) (result, error) {
-	client, source, err := startProducer(ctx, o)
+	client, source, err := startProducer(ctx, o, valueCount)
 	if err != nil {
 		return nil, err
 	}
@@ -58,18 +61,21 @@ func produce(ctx context.Context, o options) (result, error) {
 // produceSteadily sends at a fixed rate. A latency starts when the record is due, so a stall counts
 // for every record that it delays.
 func produceSteadily(ctx context.Context, o options) (result, error) {
-	client, source, err := startProducer(ctx, o)
+	records := int((leadIn + o.dur).Seconds() * float64(o.rate))
+	client, source, err := startProducer(ctx, o, records)
 	if err != nil {
 		return nil, err
 	}
 	var latencies measure.Latencies
 	start := time.Now()
-	for number := range int(o.dur.Seconds() * float64(o.rate)) {
+	for number := range records {
 		due := start.Add(time.Duration(number) * time.Second / time.Duration(o.rate))
 		time.Sleep(time.Until(due))
 		client.Produce(ctx, source.next(), func(record *kgo.Record, err error) {
 			requireAck(record, err)
-			latencies.Add(time.Since(due))
+			if due.Sub(start) >= leadIn {
+				latencies.Add(time.Since(due))
+			}
 		})
 	}
 	err = client.Flush(ctx)

@@ -23,19 +23,20 @@ type corpus struct {
 	records, bytes int
 }
 
-func newCorpus() *corpus {
+// newCorpus generates no more values than the number of records that the caller expects to send.
+func newCorpus(records int) *corpus {
 	c, orders := &corpus{}, newOrders()
 	for number := range keyCount {
 		c.keys = append(c.keys, fmt.Appendf(nil, "k%d", number))
 	}
-	for number := range valueCount {
+	for number := range min(records, valueCount) {
 		c.values = append(c.values, orders.event(number))
 	}
 	return c
 }
 
 func (c *corpus) next() *kgo.Record {
-	record := &kgo.Record{Key: c.keys[c.records%keyCount], Value: c.values[c.records%valueCount]}
+	record := &kgo.Record{Key: c.keys[c.records%keyCount], Value: c.values[c.records%len(c.values)]}
 	c.records++
 	c.bytes += len(record.Key) + len(record.Value)
 	return record
