@@ -1,5 +1,6 @@
 /** Kafka's record batches for tests, written independently of the server's converters. */
 import assert from "node:assert/strict";
+import { gunzipSync, zstdDecompressSync } from "node:zlib";
 import { FETCH, PRODUCE } from "../../../src/kafka/gen/messages.ts";
 import { crc32c } from "../../../src/platform/crc32c.ts";
 import type { WireClient } from "./wire-client.ts";
@@ -68,16 +69,24 @@ export function withChecksum(batch: Buffer): Buffer {
   return batch;
 }
 
+/** By the codec's number in a batch's attributes. */
+const DECOMPRESSORS: Readonly<Record<number, (bytes: Buffer) => Buffer>> = {
+  0: (bytes) => bytes,
+  1: gunzipSync,
+  4: zstdDecompressSync,
+};
+
 /** The records that a consumer would get from fetched batches, and its position after them. */
 export function readBatches(fetched: Uint8Array | null, { showsMarkers = false } = {}) {
   const bytes = Buffer.from(fetched ?? []);
   const records: (TestRecord & { readonly offset: number })[] = [];
   let position: number | undefined;
+  let body: Buffer;
   let at = 0;
   const number = () => {
     let value = 0n;
     for (let shift = 0n, more = true; more; shift += 7n) {
-      const byte = bytes.readUInt8(at++);
+      const byte = body.readUInt8(at++);
       value |= BigInt(byte & 127) << shift;
       more = byte > 127;
     }
@@ -86,16 +95,17 @@ export function readBatches(fetched: Uint8Array | null, { showsMarkers = false }
   const text = () => {
     const length = number();
     at += Math.max(0, length);
-    return length < 0 ? null : bytes.toString("latin1", at - length, at);
+    return length < 0 ? null : body.toString("latin1", at - length, at);
   };
-  while (at < bytes.length) {
-    const start = at;
+  for (let start = 0; start < bytes.length; ) {
     const end = start + 12 + bytes.readInt32BE(start + 8);
     assert.equal(bytes.readUInt32BE(start + 17), crc32c(bytes, start + 21, end));
     const baseOffset = Number(bytes.readBigInt64BE(start));
     const isControl = (bytes.readInt16BE(start + 21) & 32) !== 0;
     position = baseOffset + bytes.readInt32BE(start + 23) + 1;
-    at += 61;
+    const decompress = DECOMPRESSORS[bytes.readInt16BE(start + 21) & 7] ?? assert.fail("codec");
+    body = decompress(bytes.subarray(start + 61, end));
+    at = 0;
     for (let left = bytes.readInt32BE(start + 57); left > 0; left -= 1) {
       const recordEnd = number() + at++;
       const timeMs = Number(bytes.readBigInt64BE(start + 27)) + number();
@@ -104,7 +114,8 @@ export function readBatches(fetched: Uint8Array | null, { showsMarkers = false }
       assert.equal(at, recordEnd);
       if (showsMarkers || !isControl) records.push({ offset, key, value, timeMs, headers });
     }
-    assert.equal(at, end);
+    assert.equal(at, body.length);
+    start = end;
   }
   return { records, position };
 }

@@ -59,6 +59,8 @@ export class Cluster {
   readonly hosts: Host[] = [];
   /** The names of the machines that start {@link OUTDATED_VERSION}. */
   readonly outdated: Set<string>;
+  /** False if the run begins with outdated servers, because it then stays below that feature level. */
+  readonly hasCompression: boolean;
   /** The `--archive` of the machines that start with another one than {@link ARCHIVE_DIR}; undefined: without the flag. */
   readonly otherArchives = new Map<string, string | undefined>();
   readonly core: RaftCore;
@@ -102,6 +104,7 @@ export class Cluster {
     this.#administrator = newSecret(new SeededRandom(seed()));
     const names = Array.from({ length: serverCount }, (_, at) => `server-${at + 1}`);
     this.outdated = new Set(isOutdated ? names : []);
+    this.hasCompression = !isOutdated;
     const join = serverCount === 1 ? [] : names.map((name) => `${name}:7420`);
     this.machines = names.map((name) => {
       return new Machine({

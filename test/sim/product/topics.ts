@@ -80,6 +80,7 @@ export async function createTopic(
   const isByClient = topic === BY_CLIENT_TOPIC && partitions > 1 && world.chance(0.6);
   const settings = {
     ...STANDING[like as keyof typeof STANDING],
+    ...(world.cluster.hasCompression && world.chance(0.5) && { compression: true }),
     ...(partitions > 1 && { partitions }),
     ...(isByClient && { partitioning: Partitioning.CLIENT }),
   };

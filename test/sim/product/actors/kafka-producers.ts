@@ -7,6 +7,7 @@ import { RECORD_TOPICS } from "../topics.ts";
 export const KAFKA_PRODUCERS: Feature = {
   counts: [
     ...["Kafka: batch acknowledged", "Kafka: stored batch sent again"],
+    ...["Kafka: large compressed batch", "Kafka: large uncompressed batch"],
     ...["Kafka: five batches in flight", "Kafka: batches in flight at two leaders"],
     ...["Kafka: producer began a new epoch", "Kafka: producer outlived its topic"],
     ...["Kafka: single attempt refused", "Kafka: single attempt with unknown outcome"],

@@ -5,7 +5,7 @@ import { createTopic, deleteTopic, STANDING_TOPICS, tidyTopics } from "../topics
 /** Trims and updates topics, and deletes and creates them again while applications keep running. */
 export const OPERATOR: Feature = {
   counts: [
-    ...["topic trimmed", "partition trimmed", "partitioned topic updated"],
+    ...["topic trimmed", "partition trimmed", "partitioned topic updated", "compression changed"],
     ...["topic created again", "topic created again with another partition count"],
   ],
   create(world) {
@@ -39,8 +39,10 @@ export const OPERATOR: Feature = {
       if (topic === undefined) return;
       maxRecordBytes += 1;
       const { name } = topic.whole;
-      const request = { topic: name, settings: { maxRecordBytes } };
+      const compression = world.cluster.hasCompression && { compression: world.chance(0.5) };
+      const request = { topic: name, settings: { maxRecordBytes, ...compression } };
       const { failure } = await world.attempt(() => admin.topics.updateTopic(request));
+      if (compression && failure === undefined) world.count("compression changed");
       // The request has only a name, so it may reach a topic that was created again meanwhile.
       const isChanged = (one: TopicHistory) => one.recordLimits.has(maxRecordBytes);
       const changed = world.witness.named(name).filter(isChanged);

@@ -1,5 +1,8 @@
+import { createHash } from "node:crypto";
+import { gzipSync } from "node:zlib";
 import type { KafkaCodeName } from "../../../../src/base/kafka-errors.ts";
 import { PRODUCE } from "../../../../src/kafka/gen/messages.ts";
+import { compressZstd } from "../../../../src/platform/codecs/zstd.ts";
 import { type BatchOptions, batchOf } from "../../../kafka/support/batches.ts";
 import type { ActorContext } from "../actor-context.ts";
 import { ID_HEADER } from "../history.ts";
@@ -11,6 +14,15 @@ export const PRODUCE_BY_NAME = 12;
 
 /** Less than the client's timeout, so that the server's can be seen too. */
 const SERVER_TIMEOUT_MS = 2_500;
+
+const CODECS: readonly BatchOptions[] = [
+  {},
+  { attributes: 1, compress: (records) => gzipSync(records) },
+  { attributes: 4, compress: compressZstd },
+];
+
+/** A topic stores only batches of 4 KiB and more as they arrive. */
+const PADDING_BYTES = 4_200;
 
 interface ProduceOptions extends Pick<BatchOptions, "producer"> {
   readonly version: number;
@@ -29,7 +41,8 @@ export async function produceOnce(
   { version, acks = -1, ...options }: ProduceOptions,
 ): Promise<KafkaCodeName | "unknown"> {
   const { world } = client;
-  const batch = batchOf(records.map(toRecord), options);
+  const codec = world.pick(CODECS);
+  const batch = batchOf(records.map(toRecord), { ...options, ...codec });
   const topicData = [{ name, topicId, partitionData: [{ index, records: batch }] }];
   const request = { acks, timeoutMs: SERVER_TIMEOUT_MS, topicData };
   const response = await client.call(address, PRODUCE, request, { version });
@@ -39,6 +52,8 @@ export async function produceOnce(
   const producer = JSON.stringify(options.producer);
   world.trace(`${what} by ${producer}: ${code} ${result?.errorMessage ?? result?.baseOffset}`);
   if (result === undefined || code === undefined) return "unknown";
+  if (code === "NONE" && batch.length > PADDING_BYTES)
+    world.count(`Kafka: large ${codec.compress ? "compressed" : "uncompressed"} batch`);
   if (code === "NONE") acknowledge(world, records, index, result.baseOffset);
   else if (result.baseOffset !== -1) world.report(`${what} got ${code} with an offset`);
   return code === "REQUEST_TIMED_OUT" ? "unknown" : code;
@@ -46,8 +61,14 @@ export async function produceOnce(
 
 function toRecord({ id, key, isDeletion, sentUs }: Sent) {
   const fields = { key: key === "" ? null : key, timeMs: Math.floor(sentUs / 1_000) };
-  if (!isDeletion) return { ...fields, value: id };
-  return { ...fields, value: null, headers: [[ID_HEADER, id] as const] };
+  if (!isDeletion) return { ...fields, value: id, headers: paddingOf(id) };
+  return { ...fields, value: null, headers: [[ID_HEADER, id] as const, ...paddingOf(id)] };
+}
+
+/** A large header for a quarter of the records. It depends only on the ID, so a retry sends the same records. */
+function paddingOf(id: string): (readonly [string, string])[] {
+  const noise = createHash("shake128", { outputLength: PADDING_BYTES }).update(id).digest();
+  return noise.readUInt8() % 4 === 0 ? [["padding", noise.toString("base64")]] : [];
 }
 
 /** Kafka's partition 0 is also the only log of a topic that is not partitioned. */

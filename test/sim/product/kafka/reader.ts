@@ -128,7 +128,9 @@ export class Reader {
       const isInRange = offset >= firstOffset && offset <= before.nextOffset;
       return isInRange ? `is out of range, in offsets ${firstOffset} to ${nextOffset}` : undefined;
     }
-    const { records, position = offset } = readBatches(fetched.records);
+    const { records: sent, position = offset } = readBatches(fetched.records);
+    // A stored batch is sent whole, and a consumer skips the records before its position.
+    const records = sent.filter((record) => record.offset >= offset);
     const { highWatermark } = fetched;
     if (topic.mayHaveUnseen(highWatermark - 1)) return undefined;
     if (highWatermark < Math.max(position, endMin) || highWatermark > nextOffset)
