@@ -41,6 +41,8 @@ interface Holder {
   readonly kafka: KafkaClient;
   /** Its tickets, by the path of the stream. */
   readonly tickets: Map<string, string>;
+  /** When its creation was requested, and when it was acknowledged. */
+  readonly creationUs: readonly [number, number];
   /** Its revocation has been requested, so servers may refuse it. */
   isRevoking: boolean;
   /** From this time on every server must refuse the token. */
@@ -263,6 +265,7 @@ export const TOKENS: Feature = {
       }));
 
     const addHolder = async (grants: Grant[]) => {
+      const requestedUs = world.nowUs;
       const token = await createToken(grants);
       if (token === undefined) return;
       const clients = {
@@ -276,10 +279,12 @@ export const TOKENS: Feature = {
         ...clients,
         grants,
         tickets: new Map(),
+        creationUs: [requestedUs, world.nowUs] as const,
         isRevoking: false,
         refusedFromUs: Number.POSITIVE_INFINITY,
       };
       holders.push(holder);
+      world.trace(`created ${token.name}`);
       world.count("token created");
       void follow(world, holder, world.pick(STANDING_TOPICS));
       void follow(
@@ -350,6 +355,13 @@ function isGranted(
   });
 }
 
+/** A server that was cut off misses a new token for as long as it would miss a revocation. */
+function mayBeUnknown(world: ActorContext, { creationUs: [fromUs, toUs] }: Holder): boolean {
+  const { cluster, nowUs } = world;
+  const wasCutOff = cluster.machines.some(({ address }) => cluster.wasIsolated(address, fromUs));
+  return wasCutOff && nowUs < toUs + revocationUs(world);
+}
+
 async function tryOperation(world: ActorContext, holder: Holder): Promise<void> {
   const [name, operation] = world.pick(Object.entries(OPERATIONS));
   const key = operation.isKeyed ? world.pick([OWN_KEY, world.pick(KEYS)]) : "";
@@ -378,7 +390,7 @@ async function tryOperation(world: ActorContext, holder: Holder): Promise<void> 
     world.count("narrow token refused another key");
   if (isDenied && !isAllowed)
     world.count(isRevoked ? "revoked token refused" : `token may not ${name}`);
-  if (isDenied && isAllowed && !holder.isRevoking) {
+  if (isDenied && isAllowed && !holder.isRevoking && !mayBeUnknown(world, holder)) {
     world.report(`${who} may not ${name}, on topic ${topic}`);
   }
 }

@@ -181,6 +181,7 @@ export class KafkaClient {
     if (response.errorCode === 0) return true;
     wire.close();
     this.isRejected = true;
+    this.world.trace(`a token is refused: ${response.errorMessage}`);
     const { applicationToken, cluster } = this.world;
     if ([applicationToken, cluster.administratorToken].includes(this.#token))
       this.world.report(`A valid token was refused: ${response.errorMessage}`);
