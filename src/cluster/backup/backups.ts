@@ -40,7 +40,6 @@ import {
   type CapturedTopic,
   compressBlock,
   decodeBlock,
-  decompressedBytesOf,
   encodeBlock,
 } from "../../storage/record-block.ts";
 import type { SummedRange } from "../../storage/record-checksum.ts";
@@ -317,7 +316,7 @@ export class ClusterBackups implements TopicBackups {
 type RestoringCommand = Extract<ProposedCommand, { readonly source: string }>;
 
 function bytesOf(command: RestoringCommand): number {
-  if (command.kind === "restore") return command.block.length + decompressedBytesOf(command.block);
+  if (command.kind === "restore") return command.block.length;
   return command.kind === "restore-state" ? command.piece.length : command.state.length;
 }
 
