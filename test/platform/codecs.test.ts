@@ -96,6 +96,9 @@ const NOT_STANDARD: Record<CodecName, Record<string, readonly [Uint8Array, strin
     "a block that exceeds the window": [zstdFrame([THOUSAND + THOUSAND])],
     "a match beyond the window": [zstdFrame([THOUSAND, THOUSAND, zstdMatch(1_025)])],
     "a Huffman code of 12 bits": [zstdFrame([zstdLiteral(12)])],
+    "Huffman weights that end inside a symbol": [
+      Buffer.from("KLUv/SBGHQEAIsQGB+DpWyYGoDoRZN+r7iXPGs9kRWOFslRaH6guAQB0UJ4=", "base64"),
+    ],
     "a block of two bytes": [zstdFrame([TEXT, join(0, 0)])],
     "a long count of no sequences": [zstdFrame([join(8, "a", 128, 0)])],
     "many tiny blocks": [zstdFrame([...THOUSAND]), THOUSAND],
