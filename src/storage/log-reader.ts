@@ -94,7 +94,7 @@ export class LogReader {
         return {
           frames,
           retryOffset: isBatch ? firstOffset + count : undefined,
-          isTooLarge: frame !== undefined,
+          isTooLarge: frame !== undefined && frame.endOffset <= end,
         };
       }
       frames.push(frame);
@@ -129,7 +129,7 @@ export class LogReader {
   /** The next piece of a copy for a peer: whole batch frames, or one frame for each offset. @throws STORE_CORRUPT */
   async readForPeer(from: Offset, { bytesMax, end }: BatchLimits): Promise<StoredFrames> {
     let found = await this.readBatches(from, { bytesMax, end });
-    if (found.isTooLarge && found.retryOffset !== undefined && found.retryOffset <= end)
+    if (found.isTooLarge && found.retryOffset !== undefined)
       found = await this.readBatches(from, {
         bytesMax: DECLARED_BYTES_MAX,
         end: toOffset(found.retryOffset),

@@ -31,7 +31,12 @@ import {
 } from "./recovery.ts";
 import { leased, Segment, type SegmentHome } from "./segment.ts";
 import { SegmentList } from "./segment-list.ts";
-import { compactionStopped, type Rewriting, SegmentReplacer } from "./segment-rewrite.ts";
+import {
+  type Repairing,
+  type Rewriting,
+  rewriteStopped,
+  SegmentReplacer,
+} from "./segment-rewrite.ts";
 import type { BatchFrames } from "./sparse-reader.ts";
 import { measureStored } from "./sparse-walk.ts";
 
@@ -417,23 +422,21 @@ export class Log {
   }
 
   /**
-   * As {@link repair}, of frames that do not take exactly the place of the damaged ones, since one of the two replicas
-   * has compacted them: closes their segment and writes it to new files.
+   * Closes the segment of `offset`, and writes it to new files without any damage. This is needed where a peer's frames
+   * do not take exactly the place of the damaged ones, because either replica has compacted or compressed them.
    *
-   * @throws MESSAGE_INVALID, STORE_CORRUPT (a wider range is wanted), DISK_FULL, DRAINING
+   * @throws what `repairing` throws; MESSAGE_INVALID, DISK_FULL, DRAINING
    */
-  async repairAnew(copied: StoredFrames): Promise<void> {
+  async repairSegment(offset: Offset, repairing: Repairing): Promise<void> {
     this.#refuseChange();
-    for (const { segment, batch } of piecesOf(this.#segments, copied)) {
-      if (segment === this.#segments.newest) this.roll();
-      await this.#replacer.repair(batch, this.#refuseReplacing);
-      this.#compactAgain(copied.firstOffset);
-    }
+    if (!repairing.mayReplace()) throw rewriteStopped();
+    if (this.#segments.find(offset) === this.#segments.newest) this.roll();
+    this.#compactAgain(await this.#replacer.repair(offset, repairing, this.#refuseReplacing));
   }
 
   readonly #refuseReplacing = (): void => {
     this.#refuseChange();
-    if (this.#isCutting) throw compactionStopped();
+    if (this.#isCutting) throw rewriteStopped();
   };
 
   /** The frames from `offset` on came from a peer, which may still have records that compaction had removed here. */

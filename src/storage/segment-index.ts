@@ -100,6 +100,7 @@ const BLOCK_ENTRIES = 256;
 export interface StoreSize {
   readonly records: number;
   readonly bytes: number;
+  /** Set if and only if the segment may have batch frames. */
   readonly batches?: BatchTotals | undefined;
 }
 

@@ -1,13 +1,17 @@
 import { ProglogError, platformCode } from "../base/errors.ts";
 import { Serial } from "../base/serial.ts";
 import { KIB, type Offset, toOffset } from "../base/units.ts";
-import type { FrameBatch } from "./frame.ts";
+import { ifSound } from "./errors.ts";
+import { encodeRun } from "./frame.ts";
+import { copiedBatch, type StoredFrames } from "./frame-run.ts";
 import type { LogFiles } from "./log-files.ts";
 import type { LogWriter } from "./log-writer.ts";
 import { Segment, type SegmentHome } from "./segment.ts";
 import { removeSegments } from "./segment-index.ts";
 import type { SegmentList } from "./segment-list.ts";
+import { damagedAt } from "./segment-repair.ts";
 import { SparseWriter } from "./sparse-writer.ts";
+import { splitFrames } from "./stored-runs.ts";
 
 /** What is read and written at once. */
 const PIECE_BYTES = 256 * KIB;
@@ -24,56 +28,77 @@ export interface Rewriting {
   readonly mayReplace: () => boolean;
 }
 
+/** What a repair by rewriting needs of the log's owner. */
+export interface Repairing extends Pick<Rewriting, "mayReplace"> {
+  /** Damaged records below this offset are not needed, and become removed ones. Peers may not have them. */
+  readonly neededFrom: number;
+  /** A peer's frames of [first, end), one for each offset. It may end early, but not before the first. */
+  copy(first: number, end: number): AsyncIterable<StoredFrames>;
+}
+
+/** The offsets that a repair requests at least, since it cannot tell where the damage ends. */
+const COPIED_OFFSETS_MIN = 256;
+
 /** Writes the records of closed segments that follow each other to a new one. @throws as `Log.rewrite` */
 async function writeAnew(
   old: readonly Segment[],
   made: Segment,
-  { isRemoved, pace }: Rewriting,
+  rewriting: Rewriting,
 ): Promise<void> {
   const writer = new SparseWriter(made);
-  await made.create();
+  const { isRemoved, pace } = rewriting;
   for (const segment of old) {
-    await copyFrames(segment, writer, segment.nextOffset, isRemoved, pace);
+    while (writer.nextOffset < segment.nextOffset) {
+      const stored = await segment.readStored(toOffset(writer.nextOffset), PIECE_BYTES);
+      await writer.write(stored, { isRemoved, pace, end: segment.nextOffset });
+    }
   }
   await writer.end();
 }
 
 /**
- * Writes the records of a closed segment to a new one, which has no files yet, with sound frames of a peer in the place
- * of damaged ones. Either replica may have removed some of the records: the other one has by now, or will.
+ * Writes the records of a closed segment to a new one, with the frames of a peer wherever it meets damage. Either replica
+ * may have removed some of the records: the other one has by now, or will.
  *
- * @throws STORE_CORRUPT when others are damaged too; errors of the platform
+ * @returns the first offset that was damaged; infinity if none was
  */
-async function writeRepaired(old: Segment, made: Segment, batch: FrameBatch): Promise<void> {
+async function writeRepaired(old: Segment, made: Segment, repairing: Repairing): Promise<number> {
   const writer = new SparseWriter(made);
-  const isRemoved = () => false;
-  await made.create();
-  await copyFrames(old, writer, batch.firstOffset, isRemoved);
-  const offsets = Array.from({ length: batch.count + 1 }, (_, at) => batch.firstOffset + at);
-  await writer.write(
-    { bytes: batch.bytes, offsets, ends: [...batch.ends] },
-    { isRemoved, end: old.nextOffset },
-  );
-  await copyFrames(old, writer, old.nextOffset, isRemoved);
-  await writer.end();
-}
-
-async function copyFrames(
-  old: Segment,
-  writer: SparseWriter,
-  end: number,
-  isRemoved: Rewriting["isRemoved"],
-  pace?: Rewriting["pace"],
-): Promise<void> {
-  while (writer.nextOffset < end) {
-    const stored = await old.readStored(toOffset(writer.nextOffset), PIECE_BYTES);
-    await writer.write(stored, { isRemoved, end, pace });
+  const selection = { isRemoved: () => false, end: old.nextOffset };
+  let damagedFrom = Number.POSITIVE_INFINITY;
+  while (writer.nextOffset < old.nextOffset) {
+    const offset = toOffset(writer.nextOffset);
+    const stored = await ifSound(old.readStored(offset, PIECE_BYTES));
+    if (stored !== undefined) {
+      await writer.write(stored, selection);
+      continue;
+    }
+    damagedFrom = Math.min(damagedFrom, offset);
+    if (offset < repairing.neededFrom) {
+      const run = {
+        offset,
+        count: repairing.neededFrom - offset,
+        raftIndex: 0,
+        appendTimeUs: 0,
+        lastOfEntry: true,
+      };
+      await writer.write(splitFrames(encodeRun(run), offset), selection);
+      continue;
+    }
+    const end = Math.max((await old.frameAt(offset)).end, offset + COPIED_OFFSETS_MIN);
+    for await (const piece of repairing.copy(offset, Math.min(end, old.nextOffset))) {
+      const { bytes, firstOffset } = copiedBatch(piece, writer.nextOffset);
+      await writer.write(splitFrames(bytes, firstOffset), selection);
+    }
+    if (writer.nextOffset === offset) throw damagedAt(offset, old.store.path);
   }
+  await writer.end();
+  return damagedFrom;
 }
 
-/** The error when a segment was trimmed, or the log closed, during a compaction. */
-export function compactionStopped(): ProglogError {
-  return new ProglogError("DRAINING", "Cannot continue compaction: the log was closed or changed");
+/** The error when a segment was trimmed, or the log closed, while it was rewritten. */
+export function rewriteStopped(): ProglogError {
+  return new ProglogError("DRAINING", "Cannot rewrite a segment: the log was closed or changed");
 }
 
 /**
@@ -101,23 +126,29 @@ export class SegmentReplacer {
     return this.#turns.run(async () => {
       const old = this.#segments.all().filter((one) => one.base >= base && one.base < end);
       const isThere = old[0]?.base === base && old.at(-1)?.nextOffset === end;
-      if (!isThere) throw compactionStopped();
+      if (!isThere) throw rewriteStopped();
       const write = async (made: Segment) => {
         await writeAnew(old, made, rewriting);
-        if (!rewriting.mayReplace()) throw compactionStopped();
+        if (!rewriting.mayReplace()) throw rewriteStopped();
       };
       return await this.#replace(old, refuse, write, rewriting.compresses);
     });
   }
 
   /**
-   * Writes a segment anew with sound frames, which are all of that segment, in the place of damaged ones.
+   * See `Log.repairSegment`.
    * @param refuse as in {@link rewrite}
+   * @returns the first offset that was damaged
    */
-  async repair(batch: FrameBatch, refuse: () => void): Promise<void> {
-    await this.#turns.run(() => {
-      const segment = this.#segments.find(batch.firstOffset);
-      return this.#replace([segment], refuse, (made) => writeRepaired(segment, made, batch));
+  repair(offset: Offset, repairing: Repairing, refuse: () => void): Promise<number> {
+    return this.#turns.run(async () => {
+      const segment = this.#segments.find(offset);
+      let damagedFrom: number = offset;
+      await this.#replace([segment], refuse, async (made) => {
+        damagedFrom = await writeRepaired(segment, made, repairing);
+        if (!repairing.mayReplace()) throw rewriteStopped();
+      });
+      return damagedFrom;
     });
   }
 
@@ -134,7 +165,7 @@ export class SegmentReplacer {
   ): Promise<number> {
     refuse();
     const { newest } = this.#segments;
-    if (old.includes(newest)) throw compactionStopped();
+    if (old.includes(newest)) throw rewriteStopped();
     await this.#writer.writtenUpTo(old.at(-1)?.nextOffset ?? newest.base);
     const generation = 1 + Math.max(...old.map((segment) => segment.generation));
     const { fs, dir } = this.#home;
@@ -147,9 +178,10 @@ export class SegmentReplacer {
     try {
       // An attempt before this one may have left something.
       await removeSegments(fs, dir, [made]);
+      await made.create();
       await write(made);
       refuse();
-      if (!this.#segments.replace(old, made)) throw compactionStopped();
+      if (!this.#segments.replace(old, made)) throw rewriteStopped();
     } catch (error) {
       await made.close();
       await removeSegments(fs, dir, [made]).catch(() => {}); // the next start does it

@@ -1,3 +1,4 @@
+import { assert } from "../base/errors.ts";
 import { Serial } from "../base/serial.ts";
 import { KIB, type Offset, toOffset, toPosition } from "../base/units.ts";
 import type { FileSystem } from "../platform/file-system.ts";
@@ -203,6 +204,10 @@ export class Segment {
   /** Drops the reserved batches, and cuts off the written ones, after `end`. May be repeated. */
   async cutBack(end: SegmentExtent): Promise<void> {
     const { records, storeBytes: bytes } = end;
+    assert(
+      records === 0 || (end.generation ?? 0) === this.generation,
+      "Cannot cut back a segment that was rewritten",
+    );
     // The segment may have replaced the empty one that `end` describes.
     const isEmptied = records === 0 && this.appended.batches !== undefined;
     this.appended = isEmptied ? EMPTY_WITH_BATCHES : sizeOfExtent(end);
@@ -254,14 +259,14 @@ export class Segment {
     return (this.#sparse ?? this.#reader).read(from, limits, this.written);
   }
 
-  /** Frames from the one on that stands for `from`, as they are in the store. @throws STORE_CORRUPT */
+  /** The stored frames from the one that covers `from`, up to a damaged one; at least one. @throws STORE_CORRUPT */
   async readStored(from: Offset, bytesMax: number): Promise<StoredRuns> {
     if (this.#sparse !== undefined) return await this.#sparse.readStored(from, bytesMax);
     const limits = { bytesMax, recordsMax: Number.MAX_SAFE_INTEGER };
-    const { bytes, ends } = await this.read(from, limits);
+    const { bytes } = await this.read(from, limits);
     const found = splitFrames(bytes, from);
-    if (found.ends.length === ends.length) return found;
-    throw damagedAt(from + found.ends.length, this.store.path);
+    if (found.ends.length > 0) return found;
+    throw damagedAt(from, this.store.path);
   }
 
   /**

@@ -2,7 +2,7 @@
 
 import { bytesEqual } from "../base/bytes.ts";
 import { platformCode } from "../base/errors.ts";
-import { type Offset, toOffset, toPosition } from "../base/units.ts";
+import { KIB, type Offset, toOffset, toPosition } from "../base/units.ts";
 import type { BatchCache } from "./batches/batch-cache.ts";
 import { type BatchFrame, leadingBatchFrames } from "./batches/batch-frame.ts";
 import { framesOfBatch, runOfBatches, stretchesOf } from "./batches/batch-reads.ts";
@@ -25,13 +25,20 @@ export interface BatchFrames {
   readonly frames: readonly BatchFrame[];
   /** If there are no frames: a later offset at which there may be some, as far as one is known. */
   readonly retryOffset?: number | undefined;
-  /** There are no frames because the one at the offset exceeds the limits. */
+  /** There are no frames because the one at the offset has too many bytes. */
   readonly isTooLarge?: boolean | undefined;
   /** Lets others use the memory of the frames. */
   readonly giveBack?: (() => void) | undefined;
 }
 
 export const NO_BATCH_FRAMES: BatchFrames = { frames: [] };
+
+/** Up to this many records, the index is asked where a read ends. */
+const SHORT_READ_RECORDS = 256;
+
+/** A read of frames is at most this many times as large as what the previous one has used, plus the minimum. */
+const WINDOW_GROWTH = 4;
+const WINDOW_BYTES_MIN = 4 * KIB;
 
 /** The bytes of a store that begin with a frame. */
 interface Window extends Place {
@@ -53,6 +60,9 @@ export class SparseReader {
   readonly #writeIndex: WriteIndex | undefined;
   /** The comparison of the index with the store, which is made once. */
   #checking: Promise<void> | undefined;
+
+  /** How much the next {@link read} reads. A batch frame, which the index may not show, ends its result. */
+  #windowBytes = Number.POSITIVE_INFINITY;
 
   /** @param writeIndex undefined when nothing may be written */
   constructor(
@@ -138,16 +148,14 @@ export class SparseReader {
   /** See `SegmentReader.read`. It always reads the file, so that it finds damage. */
   async read(from: Offset, wanted: FrameLimits): Promise<FrameRange> {
     const limits = this.#withinSegment(wanted);
-    const places = await this.#index.placesFrom(from, this.#segment.written, limits.recordsMax);
-    // The frames come from one batch or end at the next, so more need not be read.
-    const stop = places.find((_, at) => mayBeBatch(places, at) || at === limits.recordsMax);
-    const sizeBytes = stop === undefined ? limits.bytesMax : stop.position - places[0]!.position;
-    const stored = await this.readStored(from, Math.min(sizeBytes, limits.bytesMax));
+    const stored = await this.readStored(from, Math.min(this.#windowBytes, limits.bytesMax));
     const [frame] = leadingBatchFrames(stored);
     const range =
       frame === undefined
         ? framePerOffset(stored, from, limits)
         : framesOfBatch(this.#decode(frame), from, limits);
+    const usedBytes = frame === undefined ? range.bytes.length : 0;
+    this.#windowBytes = WINDOW_BYTES_MIN + WINDOW_GROWTH * usedBytes;
     return { ...range, file: this.#segment.store.path, position: toPosition(stored.position) };
   }
 
@@ -155,20 +163,26 @@ export class SparseReader {
   async readRun(from: Offset, wanted: FrameLimits): Promise<FrameRun | undefined> {
     const limits = this.#withinSegment(wanted);
     const { written } = this.#segment;
-    const [place, next] = await this.#index.placesFrom(from, written);
+    const wantedCount = Math.min(limits.recordsMax, limits.end - from);
+    const isShort = wantedCount <= SHORT_READ_RECORDS;
+    const places = await this.#index.placesFrom(from, written, isShort ? wantedCount : 1);
+    const [place, next] = places;
     if (place === undefined || next === undefined) return undefined;
     const readCached = () => {
       const batch = this.#cache.find(this.#segment, place.offset);
       return batch && from < batch.endOffset ? runOfBatches(batch, from, limits) : undefined;
     };
     const frameBytes = next.position - place.position;
-    const isOneFrame = limits.end <= next.offset;
-    const ratio = written.bytes / (written.batches?.decodedBytes ?? written.bytes);
-    const rangeBytes = frameBytes + (2 * (limits.end - from) * written.bytes) / written.records;
-    const wantedBytes = isOneFrame
-      ? 0
-      : Math.ceil(Math.min(rangeBytes, limits.bytesMax * Math.min(1, ratio)));
-    const sizeBytes = Math.max(frameBytes, Math.min(wantedBytes, written.bytes - place.position));
+    const last = isShort
+      ? (places.find(({ offset }) => offset >= limits.end) ?? places.at(-1))
+      : undefined;
+    const rangeBytes = (last?.position ?? written.bytes) - place.position;
+    // The limit counts decoded bytes, so less is read from a segment that is compressed.
+    const ratio = Math.min(1, written.bytes / (written.batches?.decodedBytes ?? written.bytes));
+    const sizeBytes = Math.max(
+      frameBytes,
+      Math.min(rangeBytes, Math.ceil(limits.bytesMax * ratio)),
+    );
     const read = async () =>
       readCached() ?? (await this.#readWindow({ ...place, sizeBytes }, from, limits));
     const isLarge = frameBytes > Math.min(limits.bytesMax, READ_BUFFER_BYTES);
@@ -237,7 +251,8 @@ export class SparseReader {
       offset <= end && position - first.position <= bytesMax;
     const last = places.slice(0, endOfBatches(places, 0) + 1).findLast(fits) ?? first;
     const sizeBytes = last.position - first.position;
-    if (sizeBytes === 0) return { frames: [], retryOffset: second.offset, isTooLarge: true };
+    if (sizeBytes === 0)
+      return { frames: [], retryOffset: second.offset, isTooLarge: second.offset <= end };
     const buffer = wanted.givesBack === true ? this.#cache.takeBuffer(sizeBytes) : undefined;
     const bytes = buffer?.bytes ?? new Uint8Array(sizeBytes);
     await store.readInto(bytes, first.position);

@@ -123,6 +123,7 @@ export class SparseWriter {
     const [frames, readBytes] = [this.#unwritten, this.#stepBytes];
     this.#unwritten = [];
     this.#stepBytes = 0;
+    this.#builder?.copyFrames();
     const writtenBytes = frames.length === 0 ? 0 : await this.#segment.writeSparse(frames);
     if (this.#segment.isSyncDue) await this.#segment.sync();
     if (readBytes > 0) await pace?.(readBytes + writtenBytes);

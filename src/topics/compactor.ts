@@ -403,7 +403,7 @@ function hasGap([oldest]: readonly SegmentInfo[]): boolean {
   return oldest !== undefined && !oldest.isOpen && oldest.nextOffset === oldest.base;
 }
 
-/** True for files that hold frames as they were appended, or as another replica has sent them: one for each offset. */
+/** True for files with one frame for each offset, also for the records that the sender of a copy had removed. */
 function isCopy({ generation = 0 }: SegmentInfo): boolean {
   return generation === 0;
 }

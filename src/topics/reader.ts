@@ -161,26 +161,15 @@ export class TopicReader {
   async readBatches(offset: number, bytesMax: number): Promise<BatchFrames> {
     const { log, recent } = this.#topic;
     if (offset < this.#state.startOffset || recent.has(offset)) return NO_BATCH_FRAMES;
-    const end = toOffset(this.#state.nextOffset);
-    const found = await log.readBatches(toOffset(offset), {
+    // Only consumer groups may see the copies of delayed records.
+    const { delays, nextOffset } = this.#state;
+    const end = toOffset(Math.min(nextOffset, delays.copies.nextFrom(offset)));
+    return await log.readBatches(toOffset(offset), {
       bytesMax,
       bytesMin: BATCHES_BYTES_MIN,
       end,
       givesBack: true,
     });
-    // A trim also forgets which of its records were copies.
-    const { delays, startOffset } = this.#state;
-    const hidden = found.frames.findIndex(
-      ({ batch, endOffset, firstOffset }) =>
-        firstOffset < startOffset ||
-        (batch.supplement.length > 0 && delays.copies.mayHaveBetween(firstOffset, endOffset)),
-    );
-    if (hidden < 0) return found;
-    return {
-      ...found,
-      frames: found.frames.slice(0, hidden),
-      retryOffset: found.frames[hidden]?.endOffset,
-    };
   }
 
   /** The first offset from `offset` on that compaction has left, or one before it. */

@@ -8,6 +8,7 @@ import type {
   DurableStateMachine,
   TrimmedCapture,
 } from "../raft/state-machine.ts";
+import { compressFrames } from "../storage/batches/batch-builder.ts";
 import { encodeBatch, encodeBatchFrame } from "../storage/frame.ts";
 import type { StoredFrames } from "../storage/frame-run.ts";
 import type { Log } from "../storage/log.ts";
@@ -125,7 +126,7 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     this.reader = new TopicReader(options);
     this.keys = new KeyIndex(keyFiles, this.reader, state);
     this.conflicts = new ConflictWindow(this.reader, state, keyFiles.memory);
-    const mayReplace = () => !this.#isPreparing && this.canCapture;
+    const mayReplace = () => this.mayReplaceFiles;
     this.compactor = new Compactor(options, mayReplace);
     this.compressor = new Compressor(options, mayReplace);
     this.#savedCompacted = log.compacted;
@@ -240,7 +241,10 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     const firstOffset = block?.firstOffset ?? this.state.startOffset;
     if (log.nextOffset < firstOffset) log.beginAt(toOffset(firstOffset));
     if (block !== undefined) {
-      log.appendMissing(framesOfBlock(block, raftIndex));
+      const frames = framesOfBlock(block, raftIndex);
+      // The restored topic must not need several times the space of its original until it is compressed.
+      for (const part of block.isCompressed ? compressFrames(frames) : [frames])
+        log.appendMissing(part);
     } else if (!this.state.isRestoring) {
       this.effectiveSettings = this.#configure();
       this.keys.reset();
@@ -376,6 +380,11 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
   /** Tries to have the damaged record at `offset` repaired. @returns true when it is to be read again */
   async repair(offset: number): Promise<boolean> {
     return (await this.#options.repair?.repair(offset)) ?? false;
+  }
+
+  /** False while a copy is unfinished, whose notes on disk and in memory describe the present files. */
+  get mayReplaceFiles(): boolean {
+    return !this.#isPreparing && this.canCapture;
   }
 
   get canCapture(): boolean {

@@ -6,6 +6,7 @@ import { gzipSync, zstdCompressSync, zstdDecompressSync } from "node:zlib";
 import { API_VERSIONS, CREATE_TOPICS, FETCH } from "../../src/kafka/gen/messages.ts";
 import { BATCH, ZSTD } from "../../src/storage/batches/kafka-format.ts";
 import { eventually } from "../support/eventually.ts";
+import { readsOf } from "../support/store-reads.ts";
 import {
   batchOf,
   fetchFrom,
@@ -198,3 +199,26 @@ for (const [type, codec] of [
     );
   });
 }
+
+test("a Fetch does not read more large records at once than its response can hold", async (t) => {
+  const known = await (await startKafka(t, () => ({ "retention-interval": "1h" }))).connect();
+  const names = Array.from({ length: 4 }, (_, at) => `large${at}`);
+  const configs = [{ name: "max.message.bytes", value: "8000000" }];
+  await known.call(CREATE_TOPICS, {
+    topics: names.map((name) => ({ name, numPartitions: 1, replicationFactor: 1, configs })),
+  });
+  const batches = [batchOf(["x".repeat(5_000_000)]), batchOf(recordsAt(0), WITH_ZSTD)];
+  for (const name of names)
+    for (const batch of batches) assert.equal((await produce(known, name, batch)).errorCode, 0);
+  for (const name of names)
+    await eventually(
+      "the write",
+      async () => (await readsOf(() => fetchFrom(known, name, 1))).count > 0,
+    );
+  const topics = names.map((topic) => ({
+    topic,
+    partitions: [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 1 << 20 }],
+  }));
+  const { bytes } = await readsOf(() => known.call(FETCH, { topics, maxBytes: 8 << 20 }, 12));
+  assert.ok(bytes > 5e6 && bytes < 15e6, `${bytes} bytes were read`);
+});

@@ -242,3 +242,73 @@ test("a crash at any step of appending, compressing and compacting batches loses
   }
   assert.ok(step > 100);
 });
+
+for (const compression of [0, 1]) {
+  test(`damage after a trim inside a batch is repaired from replicas that begin at the trim (compression ${compression})`, async () => {
+    const cluster = new Several(1);
+    const first = await cluster.start("a", NO_CACHES);
+    await cluster.create(TOPIC, { ...SETTINGS, compression, replicationFactor: 3 });
+    await append(cluster, 12, () => true);
+    await cluster.run(first.topics.topic(TOPIC).trim(107));
+    await cluster.stop("a");
+    for (const name of ["a", "b", "c"]) await cluster.start(name, NO_CACHES);
+    await cluster.until(() => cluster.isReplicated(TOPIC));
+    await assertRecords(cluster, cluster.node("a"), 107, 240);
+    const path = cluster.files("a", TOPIC).find((one) => /0100(\.1)?\.log$/.test(one));
+    await cluster.damage("a", path ?? assert.fail(), compression ? 150 : 3_000, 4);
+    await assertRecords(cluster, cluster.node("a"), 107, 240);
+  });
+}
+
+test("two damaged batches at the ends of a segment with 75 MB of records are repaired", async () => {
+  const batchCount = 75;
+  const cluster = await three({
+    compression: 1,
+    maxSegmentBytes: 65_536 * KIB,
+    maxSegmentRecords: 1e6,
+  });
+  const topic = (await cluster.leads(TOPIC)).node.topics.topic(TOPIC);
+  const batch = keptBatch(Array.from({ length: 10 }, () => "x".repeat(100_000)));
+  for (let left = batchCount; left > 0; left -= 1) await cluster.run(topic.produce(batch));
+  await append(cluster, 0, () => true);
+  await cluster.clock.advance(2_000);
+  const name = followerOf(cluster);
+  const replica = cluster.node(name).topics.topic(TOPIC);
+  const path = cluster.files(name, TOPIC).find((one) => one.endsWith(".log")) ?? assert.fail();
+  for (const at of [100, replica.status().diskBytes - 16 * batchCount - 20])
+    await cluster.damage(name, path, at, 1);
+  assert.equal((await cluster.run(replica.readRun(0, LIMITS))).count, 1);
+});
+
+test("a segment is not rewritten by a repair while a copy is unfinished", async () => {
+  const history = new History();
+  for (let entry = 0; entry < 12; entry += 1)
+    history.append(
+      [0, 1].map((at) => ({ key: `${entry}.${at}`, value: "value" })),
+      true,
+    );
+  const mirrorWith = async (entryCount: number) => {
+    const mirror = new Mirror(
+      makeRandom(1),
+      { segmentBytesMax: 64 * KIB, segmentRecordsMax: 10 },
+      64 * KIB,
+    );
+    await mirror.open();
+    mirror.apply(history, entryCount);
+    await mirror.checkpoint();
+    return mirror;
+  };
+  const [leader, follower] = [await mirrorWith(12), await mirrorWith(3)];
+  const interrupted = follower.replica.prepare(leader.replica.state.encode(), {
+    signal: new AbortController().signal,
+    copy: (firstOffset) => leader.replica.stored({ firstOffset, endOffset: 16 }),
+    isSaveDue: () => false,
+    save: async () => {},
+  });
+  await assert.rejects(interrupted, { reason: "OFFSET_OUT_OF_RANGE" });
+  await follower.damage(0);
+  await assert.rejects(follower.repairFrom(leader, 0), { reason: "DRAINING" });
+  await follower.copyFrom(leader);
+  await follower.repairFrom(leader, 0);
+  assert.deepEqual(await follower.read(), await leader.read());
+});

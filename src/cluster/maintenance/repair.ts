@@ -2,6 +2,7 @@ import { hasReason, ProglogError } from "../../base/errors.ts";
 import { MIB, toOffset } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
 import { hasRecord } from "../../storage/frame.ts";
+import type { StoredFrames } from "../../storage/frame-run.ts";
 import { soundUpTo } from "../../storage/frame-run.ts";
 import type { Log } from "../../storage/log.ts";
 import { expandFrames } from "../../storage/peer-frames.ts";
@@ -38,8 +39,14 @@ interface Source extends Omit<CopyRequest, keyof OffsetRange> {
 interface RepairedPartition {
   readonly partitionId: number;
   readonly replicaId: number;
-  readonly raft: Pick<Replica<unknown, unknown>, "role" | "conf" | "transferLeadership">;
-  readonly machine: { readonly state: Pick<TopicState, "gapEnd"> };
+  readonly raft: Pick<
+    Replica<unknown, unknown>,
+    "role" | "conf" | "transferLeadership" | "sentSnapshots"
+  >;
+  readonly machine: {
+    readonly state: Pick<TopicState, "gapEnd" | "startOffset">;
+    readonly mayReplaceFiles: boolean;
+  };
 }
 
 /**
@@ -105,7 +112,7 @@ export class ReplicaRepair implements RecordRepair {
           logger.debug("Failed to transfer leadership away from a corrupt replica", { topic, why });
         });
       }
-      await this.#overwrite(range, sources, partition.machine.state.gapEnd);
+      await this.#overwrite(range, sources, partition);
       damage.repaired += 1;
       logger.info("Repaired corrupt records", fields);
       return true;
@@ -139,10 +146,14 @@ export class ReplicaRepair implements RecordRepair {
     return usable.sort((left, right) => Number(isUp(right)) - Number(isUp(left)));
   }
 
-  /** @param gapEnd frames below this offset may be shorter in one of the two replicas */
-  async #overwrite(range: OffsetRange, sources: readonly Source[], gapEnd: number): Promise<void> {
+  async #overwrite(
+    range: OffsetRange,
+    sources: readonly Source[],
+    partition: RepairedPartition,
+  ): Promise<void> {
     await this.#log.written();
     const segment = this.#segmentOf(range.firstOffset);
+    if (segment.isSparse) return await this.#rewrite(range.firstOffset, sources, partition);
     for (let margin = 0; ; margin = margin === 0 ? FIRST_MARGIN : margin * 4) {
       const wide = {
         firstOffset: Math.max(segment.firstOffset, range.firstOffset - margin),
@@ -150,57 +161,83 @@ export class ReplicaRepair implements RecordRepair {
       };
       const isAll =
         wide.firstOffset === segment.firstOffset && wide.endOffset === segment.endOffset;
-      const frames = await this.#copyFromAny(wide, sources);
-      const copied = { firstOffset: wide.firstOffset, frames };
-      // What a peer has removed beyond that may still be needed here, by conditions over keys.
-      const mayRewrite =
-        (gapEnd > 0 || segment.isSparse) &&
-        frames.every((data, at) => wide.firstOffset + at < gapEnd || hasRecord(data));
+      const copied = await this.#copyAll(wide, sources);
+      // Frames below this offset may be shorter in one of the two replicas.
+      const { gapEnd } = partition.machine.state;
+      const mayRewrite = gapEnd > 0 && usableCount(copied, gapEnd) === copied.frames.length;
       if (await isRepaired(this.#log.repair(copied), isAll && !mayRewrite)) return;
-      if (!mayRewrite) continue;
-      if (await isRepaired(this.#log.repairAnew(copied), isAll)) return;
+      if (mayRewrite) return await this.#rewrite(range.firstOffset, sources, partition);
     }
+  }
+
+  #rewrite(
+    offset: number,
+    sources: readonly Source[],
+    { machine, raft }: RepairedPartition,
+  ): Promise<void> {
+    return this.#log.repairSegment(toOffset(offset), {
+      // A snapshot that is being sent may begin before a later trim.
+      neededFrom: raft.sentSnapshots.isIdle ? machine.state.startOffset : 0,
+      mayReplace: () => machine.mayReplaceFiles,
+      copy: (firstOffset, endOffset) =>
+        this.#copySome({ firstOffset, endOffset }, sources, machine.state.gapEnd),
+    });
+  }
+
+  /** Each source continues where the records of the previous one were damaged. @throws as {@link #copySome} */
+  async #copyAll(
+    { firstOffset, endOffset }: OffsetRange,
+    sources: readonly Source[],
+  ): Promise<StoredFrames> {
+    const frames: Uint8Array[] = [];
+    let bytes = 0;
+    while (firstOffset + frames.length < endOffset) {
+      for await (const piece of this.#copySome(
+        { firstOffset: firstOffset + frames.length, endOffset },
+        sources,
+      )) {
+        for (const frame of piece.frames) bytes += frame.length;
+        if (bytes > RANGE_BYTES_MAX) throw tooWide(firstOffset, endOffset);
+        frames.push(...piece.frames);
+      }
+    }
+    return { firstOffset, frames };
   }
 
   /**
-   * Asks one source after the other: each continues where the records of the previous one were damaged.
-   * @throws what the last one says when none has the next record
+   * The frames that the first source with the beginning of the range has of it.
+   * @param gapEnd a source that has removed a record from this offset on counts as not having it
+   * @throws what the last source says when none has the first record
    */
-  async #copyFromAny(range: OffsetRange, sources: readonly Source[]): Promise<Uint8Array[]> {
-    const frames: Uint8Array[] = [];
-    let failure: unknown;
-    for (let before = -1; before < frames.length; ) {
-      before = frames.length;
-      for (const source of sources) {
-        try {
-          await this.#copy(range, source, frames);
-          return frames;
-        } catch (error) {
-          this.#abort.signal.throwIfAborted();
-          failure = error;
+  async *#copySome(
+    range: OffsetRange,
+    sources: readonly Source[],
+    gapEnd = Number.POSITIVE_INFINITY,
+  ): AsyncGenerator<StoredFrames, void, void> {
+    const options = { timeoutMs: PEER_SILENCE_MS, signal: this.#abort.signal };
+    let next = range.firstOffset;
+    let failure: unknown = tooShort(next);
+    for (const { nodeId, ...request } of sources) {
+      try {
+        for await (const piece of expandFrames(
+          this.#context.peers.copyRange(nodeId, { ...request, ...range }, options),
+        )) {
+          if (piece.firstOffset !== next) break;
+          const frames = piece.frames.slice(
+            0,
+            Math.min(usableCount(piece, gapEnd), range.endOffset - next),
+          );
+          if (frames.length === 0) break;
+          yield { firstOffset: next, frames };
+          next += frames.length;
         }
+      } catch (error) {
+        this.#abort.signal.throwIfAborted();
+        failure = error;
       }
+      if (next > range.firstOffset) return;
     }
     throw failure;
-  }
-
-  /** Adds what the source has of the range after the frames that are there already. */
-  async #copy(range: OffsetRange, source: Source, frames: Uint8Array[]): Promise<void> {
-    const { firstOffset: first, endOffset } = range;
-    const { nodeId, ...request } = source;
-    const pieces = this.#context.peers.copyRange(
-      nodeId,
-      { ...request, firstOffset: first + frames.length, endOffset },
-      { timeoutMs: PEER_SILENCE_MS, signal: this.#abort.signal },
-    );
-    let bytes = frames.reduce((total, { length }) => total + length, 0);
-    for await (const piece of expandFrames(pieces)) {
-      if (piece.firstOffset !== first + frames.length) throw tooShort(first);
-      for (const frame of piece.frames) bytes += frame.length;
-      if (bytes > RANGE_BYTES_MAX) throw tooWide(first, endOffset);
-      frames.push(...piece.frames);
-    }
-    if (frames.length !== endOffset - first) throw tooShort(first);
   }
 
   /** The damaged records around `offset` that are found one by one; the range may be too small. */
@@ -241,6 +278,12 @@ export class ReplicaRepair implements RecordRepair {
       isSparse: found.generation !== undefined,
     };
   }
+}
+
+/** The frames before the first record that a peer has removed from `gapEnd` on. Conditions over keys may still need it. */
+function usableCount({ firstOffset, frames }: StoredFrames, gapEnd: number): number {
+  const missing = frames.findIndex((data, at) => firstOffset + at >= gapEnd && !hasRecord(data));
+  return missing < 0 ? frames.length : missing;
 }
 
 /** False when a wider range is wanted; if there is none, that is an error. */

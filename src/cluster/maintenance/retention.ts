@@ -450,7 +450,7 @@ export class Retention {
     if (await topic.partition.checkpoint()) return;
     throw new ProglogError(
       "DISK_FULL",
-      "Compaction is postponed: there is no disk space for a checkpoint",
+      "Compaction or compression is postponed: there is no disk space for a checkpoint",
     );
   }
 
@@ -465,7 +465,7 @@ export class Retention {
       return;
     throw new ProglogError(
       "DISK_FULL",
-      `Compaction is postponed: the disk has ${space.freeBytes} bytes free, but ${neededBytes} are needed for a segment and any spilled keys`,
+      `Compaction or compression is postponed: the disk has ${space.freeBytes} bytes free, but ${neededBytes} are needed for a segment and any spilled keys`,
     );
   }
 

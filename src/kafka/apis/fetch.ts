@@ -3,7 +3,6 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { KAFKA_CODES } from "../../base/kafka-errors.ts";
-import { MIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
 import { FETCH_PARTITION, type Fetched } from "../../service/kafka/fetch.ts";
 import { CONSUME_WAIT_MS_MAX } from "../../service/limits.ts";
@@ -25,9 +24,6 @@ const HOLD_CHECK_MS = 100;
 /** Partitions of one request whose offsets are checked at the same time. */
 const CHECKS_MAX = 64;
 
-/** A read may return one record beyond its limit, so each concurrent one needs at least this much of the reserved memory. */
-const READ_BYTES_MIN = MIB;
-
 /** One response takes at most this part of the budget, so that a few consumers that stop reading cannot fill it. */
 const RESPONSE_BYTES_PART = 1 / 8;
 
@@ -47,10 +43,11 @@ class Source implements WaitingReader {
   /** What the partition's own limit still allows. */
   bytesLeft: number;
   batches: Uint8Array[] | undefined;
-  /** These three are from the last read. The partition is undefined until one has succeeded. */
+  /** These four are from the last read. The partition is undefined until one has succeeded. */
   partition: Fetched["partition"] | undefined;
   firstOffset = -1;
   highWatermark = -1;
+  recordBytesMax = 0;
   errorCode: number = KAFKA_CODES.NONE;
   /** Records have been appended since the last read. */
   isWoken = false;
@@ -206,7 +203,9 @@ class Fetch {
     let freeBytes = hasQuota ? 0 : reservedBytes - this.#byteCount;
     let end = first;
     for (; end < sources.length; end += 1) {
-      freeBytes -= Math.max(READ_BYTES_MIN, elementAt(sources, end).bytesLeft);
+      // A read returns one record whatever its limit.
+      const { bytesLeft, recordBytesMax } = elementAt(sources, end);
+      freeBytes -= Math.max(bytesLeft, recordBytesMax);
       if (freeBytes < 0) break;
     }
     return sources.slice(first, Math.max(end, first + 1));
@@ -259,6 +258,7 @@ class Fetch {
       source.partition = fetched.partition;
       source.firstOffset = fetched.firstOffset;
       source.highWatermark = fetched.highWatermark;
+      source.recordBytesMax = fetched.recordBytesMax;
       return fetched;
     } catch (thrown) {
       this.#fail(source, thrown);

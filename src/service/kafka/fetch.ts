@@ -42,6 +42,7 @@ class PartitionRead {
   readonly firstOffset: number;
   /** The topic's config `compression.type` is `zstd`. */
   readonly isZstdTopic: boolean;
+  readonly recordBytesMax: number;
   highWatermark: number;
   recordCount = 0;
   byteLength = 0;
@@ -55,7 +56,9 @@ class PartitionRead {
     this.#topic = topic;
     this.#request = request;
     this.firstOffset = status.firstOffset;
-    this.isZstdTopic = topic.info.settings["compression.type"] === "zstd";
+    const { effectiveSettings } = topic.info;
+    this.recordBytesMax = effectiveSettings.maxRecordBytes;
+    this.isZstdTopic = effectiveSettings["compression.type"] === "zstd";
     this.highWatermark = status.nextOffset;
     this.resumeOffset = request.offset;
   }

@@ -56,6 +56,15 @@ export class BatchBuilder {
     if (isRecord) this.#usedCount = this.#frames.length;
   }
 
+  /** Copies the frames that it holds, so that a few small ones do not keep the large buffers in which they lie. */
+  copyFrames(): void {
+    this.#frames = this.#frames.map((frame) =>
+      frame.bytes.length === frame.bytes.buffer.byteLength
+        ? frame
+        : { ...frame, bytes: new Uint8Array(frame.bytes) },
+    );
+  }
+
   /** Emits everything that has been added. */
   flush(): void {
     const frames = this.#frames;

@@ -54,6 +54,11 @@ export class BatchCache {
       buffer = this.#buffers?.take(byteCount);
       return buffer?.bytes;
     });
+    // The records of a batch with many headers can outgrow the buffer.
+    if (buffer?.bytes.buffer !== batch.bytes.buffer) {
+      buffer?.release();
+      buffer = undefined;
+    }
     const bytes =
       batch.bytes.buffer.byteLength +
       batch.count * DECODED_RECORD_BYTES +

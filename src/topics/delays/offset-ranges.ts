@@ -70,6 +70,11 @@ export class OffsetRanges {
     return from < this.end && (this.#ranges[this.#indexOf(from)]?.start ?? end) < end;
   }
 
+  /** Returns an offset such that no member lies between `from` and it. It is infinity if none follows. */
+  nextFrom(from: number): number {
+    return Math.max(from, this.#ranges[this.#indexOf(from)]?.start ?? Number.POSITIVE_INFINITY);
+  }
+
   /** Counts the members in [from, end). The result is an estimate if a bound lies inside a merged range. */
   countBetween(from: number, end: number): number {
     if (from >= this.end || from >= end) return 0;

@@ -249,30 +249,17 @@ export class Mirror {
     await file.close();
   }
 
-  /** Writes what `source` has over a damaged record, and over all of its segment if there are others. */
+  /** Writes what `source` has over a damaged record, or rewrites its segment if that does not fit. */
   async repairFrom(source: Mirror, offset: number): Promise<void> {
     await this.log.written();
-    const segment = this.log.segments().findLast(({ base }) => base <= offset);
-    if (segment === undefined) throw new Error(`There is no offset ${offset}`);
-    const ranges = [
-      { firstOffset: offset, endOffset: offset + 1 },
-      { firstOffset: segment.base, endOffset: segment.nextOffset },
-    ];
-    for (const range of ranges) {
-      const frames: Uint8Array[] = [];
-      for await (const piece of expandFrames(source.replica.stored(range)))
-        frames.push(...piece.frames);
-      const copied = { firstOffset: range.firstOffset, frames };
-      for (const repair of ["repair", "repairAnew"] as const) {
-        const isDone = await this.log[repair](copied).then(
-          () => true,
-          (error) => {
-            if (!hasReason(error, "STORE_CORRUPT")) throw error;
-            return false;
-          },
-        );
-        if (isDone) return;
-      }
+    const copy = (firstOffset: number, endOffset: number) =>
+      expandFrames(source.replica.stored({ firstOffset, endOffset }));
+    try {
+      for await (const piece of copy(offset, offset + 1)) await this.log.repair(piece);
+    } catch (error) {
+      if (!hasReason(error, "STORE_CORRUPT")) throw error;
+      const mayReplace = () => this.replica.mayReplaceFiles;
+      await this.log.repairSegment(toOffset(offset), { copy, mayReplace, neededFrom: 0 });
     }
   }
 
