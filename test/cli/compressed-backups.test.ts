@@ -3,7 +3,10 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
+import { Code, ConnectError, createRouterTransport } from "@connectrpc/connect";
 import { extract } from "tar";
+import { remoteTarget } from "../../src/cli/backup/backup-client.ts";
+import { BackupService } from "../../src/gen/proglog/v1/backup_service_pb.ts";
 import { isCompressedBlock } from "../../src/storage/record-block.ts";
 import { TopicState } from "../../src/topics/topic-state.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
@@ -64,4 +67,20 @@ test("backups of a compressed topic", async (t) => {
     await run(older, `restore ${archive} packed`);
     assert.equal(await run(older, "consume packed"), LINES);
   });
+});
+
+test("a restore names the setting that a server of version 0.8 refuses", async () => {
+  const transport = createRouterTransport(({ rpc }) =>
+    rpc(BackupService.method.beginRestore, () => {
+      const message = "Cannot read state: A topic setting has the unknown tag 17";
+      throw new ConnectError(message, Code.InvalidArgument);
+    }),
+  );
+  const limits = { timeoutMs: 60_000, signal: new AbortController().signal };
+  const bytes = TopicState.empty({ compression: 1 }).encode();
+  const state = { bytes, timeUs: 0, startOffset: 0, nextOffset: 0, topicsMade: 0 };
+  await assert.rejects(
+    remoteTarget(transport, false, limits).begin("t", state),
+    /too old for its setting compression/,
+  );
 });

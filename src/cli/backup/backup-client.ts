@@ -11,6 +11,7 @@ import { assert, ProglogError } from "../../base/errors.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { pauseUnlessAborted } from "../../base/pause.ts";
 import type { Reason } from "../../base/reasons.ts";
+import { flagOf, TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import {
   BackupService,
@@ -184,7 +185,14 @@ function beginRestore(
   const isLarge = bytes.length > PIECE_BYTES;
   const state = isLarge ? TopicState.empty(TopicState.decode(bytes).settings).encode() : bytes;
   const request = { topic, state, source, topicsMade: BigInt(topicsMade + lostIds) };
-  return repeat((client) => client.beginRestore(request));
+  return repeat((client) => client.beginRestore(request)).catch((cause) => {
+    // A released server reports a setting that it does not know only by its tag, as an invalid field.
+    const tag = /topic setting has the unknown tag (\d+)/.exec(failureOf(cause).message)?.[1];
+    const setting = Object.values(TOPIC_SETTINGS).find((one) => `${one.tag}` === tag);
+    if (setting === undefined) throw cause;
+    const message = `Cannot restore topic "${topic}": the server is too old for its setting ${flagOf(setting)}. Upgrade the cluster, or reset the setting on the original topic and back it up again`;
+    throw new ProglogError("FEATURE_LEVEL_LOW", message, { cause });
+  });
 }
 
 function remoteSteps(
