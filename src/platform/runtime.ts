@@ -16,6 +16,8 @@ export const BUN = (
 ).Bun;
 
 let due: (() => void)[] = [];
+let dueLast: (() => void)[] = [];
+let isTickDue = false;
 
 /**
  * Runs `callback` when all that is ready now has run, promises too, and before the
@@ -25,13 +27,36 @@ let due: (() => void)[] = [];
  * The runtime is told once a turn, however many ask: a thousand tails of one topic do.
  */
 export function atEndOfTurn(callback: () => void): void {
-  if (due.length === 0) process.nextTick(runDue);
   due.push(callback);
+  requestTick();
+}
+
+/** As {@link atEndOfTurn}, but after the callbacks given to that: for a write to a socket, to which they may add. */
+export function lastInTurn(callback: () => void): void {
+  dueLast.push(callback);
+  requestTick();
+}
+
+function requestTick(): void {
+  if (!isTickDue) process.nextTick(runDue);
+  isTickDue = true;
 }
 
 function runDue(): void {
-  const callbacks = due;
-  due = [];
+  try {
+    const first = due;
+    due = [];
+    runAll(first, atEndOfTurn);
+    const last = dueLast;
+    dueLast = [];
+    runAll(last, lastInTurn);
+  } finally {
+    isTickDue = false;
+    if (due.length + dueLast.length > 0) requestTick();
+  }
+}
+
+function runAll(callbacks: readonly (() => void)[], postpone: typeof atEndOfTurn): void {
   let begun = 0;
   try {
     for (const callback of callbacks) {
@@ -40,7 +65,7 @@ function runDue(): void {
     }
   } finally {
     // The others run even when one throws.
-    if (begun < callbacks.length) callbacks.slice(begun).forEach(atEndOfTurn);
+    if (begun < callbacks.length) callbacks.slice(begun).forEach(postpone);
   }
 }
 

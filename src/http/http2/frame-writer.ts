@@ -2,7 +2,7 @@ import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import { KIB, MIB } from "../../base/units.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
-import { atEndOfTurn, IS_BUN } from "../../platform/runtime.ts";
+import { IS_BUN, lastInTurn } from "../../platform/runtime.ts";
 import * as h2 from "./frames.ts";
 import { writeUint32 } from "./frames.ts";
 
@@ -251,7 +251,7 @@ export class FrameWriter {
   flushSoon(): void {
     if (this.isHeld || this.#isFlushDue) return;
     this.#isFlushDue = true;
-    atEndOfTurn(this.#onTurn);
+    lastInTurn(this.#onTurn);
   }
 
   readonly #onTurn = (): void => {
