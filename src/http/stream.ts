@@ -47,6 +47,8 @@ export const WAITING_BYTES_MAX = 16 * KIB;
 export interface BodyReader {
   /** A piece of it. `bytes` do not change later; copy a small part that is kept for long. */
   onData(bytes: Uint8Array): void;
+  /** True if no view of the last piece is in use after `onData`, so that the connection may free its memory. */
+  readonly hasCopied?: boolean;
   /** The body is complete. If the client aborts, the stream closes instead. */
   onEnd(): void;
 }

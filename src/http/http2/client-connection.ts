@@ -476,8 +476,9 @@ export class ClientStream extends StreamState {
 
   // For the connection.
 
-  takeBody(bytes: Uint8Array): void {
+  takeBody(bytes: Uint8Array): boolean {
     this.#reader?.onData(bytes);
+    return false;
   }
 
   /** The response may go on when the request has ended. */

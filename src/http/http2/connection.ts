@@ -1,6 +1,7 @@
 import type { Socket } from "node:net";
 import type { Clock } from "../../base/environment.ts";
 import { MIB } from "../../base/units.ts";
+import { freeChunk, isFreeable } from "../../platform/socket-chunks.ts";
 import {
   ANSWERED_LINGER_MS,
   HTTP2_LIMITS,
@@ -110,6 +111,8 @@ export class Http2Connection extends Endpoint<Http2Stream> implements StreamOwne
     this.#requestsTaken = 0;
     // A connection that sends more while others wait goes to the end of the line.
     this.#take(chunk, this.#port.hasUnread ? 1 : REQUESTS_AT_A_TIME);
+    const isInUse = this.isChunkKept || this.#unread !== undefined || this.state === "ended";
+    if (!isInUse && isFreeable(this.socket, chunk)) freeChunk(chunk);
   }
 
   /** Goes on with what {@link take} has left. */

@@ -39,6 +39,8 @@ export abstract class Endpoint<S extends StreamState> implements FrameListener, 
   /** The stream whose DATA is arriving; undefined when it is dropped. */
   #data: S | undefined;
   #isDataLast = false;
+  /** A stream may have kept a view of the last chunk that was handled. Headers and other frames are always copied. */
+  protected isChunkKept = false;
 
   /** Bytes that all bodies may still send. */
   protected receiveWindow: number;
@@ -97,6 +99,7 @@ export abstract class Endpoint<S extends StreamState> implements FrameListener, 
   /** Handles what has arrived with `read`, and sends all answers together. */
   protected handle(chunk: Buffer): void {
     this.frames.isHeld = true;
+    this.isChunkKept = false;
     this.messages.beginTurn();
     try {
       this.read(chunk);
@@ -149,7 +152,7 @@ export abstract class Endpoint<S extends StreamState> implements FrameListener, 
 
   onBody(bytes: Uint8Array, isLast: boolean): void {
     const stream = this.#data;
-    if (bytes.length > 0) stream?.takeBody(bytes);
+    if (bytes.length > 0 && stream?.takeBody(bytes) === false) this.isChunkKept = true;
     if (!isLast) return;
     this.#data = undefined;
     this.renewWindow();

@@ -59,8 +59,8 @@ export abstract class StreamState {
     return this.waiting?.byteLength ?? 0;
   }
 
-  /** The next piece of what the peer sends. */
-  abstract takeBody(bytes: Uint8Array): void;
+  /** The next piece of what the peer sends. @returns true if no view of it is kept */
+  abstract takeBody(bytes: Uint8Array): boolean;
   /** Called when nothing more is written. */
   abstract drop(): void;
   /** Called when everything that was written has been sent. */

@@ -116,15 +116,17 @@ export class Http2Stream extends StreamState implements HttpStream {
     return this.#reader !== undefined && !this.#isPaused && this.#queue === undefined;
   }
 
-  takeBody(bytes: Uint8Array): void {
-    if (this.#isDropped) return;
-    if (this.#reader !== undefined && !this.#isPaused && this.#queue === undefined) {
-      this.#reader.onData(bytes);
-      return;
+  takeBody(bytes: Uint8Array): boolean {
+    if (this.#isDropped) return true;
+    const reader = this.#reader;
+    if (reader !== undefined && !this.#isPaused && this.#queue === undefined) {
+      reader.onData(bytes);
+      return reader.hasCopied === true;
     }
     this.#queue ??= new BodyQueue();
     this.#queue.add(bytes);
     this.#onQueued(bytes.length);
+    return false;
   }
 
   /** The whole request has arrived. */

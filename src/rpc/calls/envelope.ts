@@ -152,8 +152,10 @@ function copiedBytes(messages: readonly Encoded[], isAlone: boolean): number {
 export class EnvelopeReader implements Gathering {
   /** The peer is a server of the cluster: memory for a message is allocated before it has arrived. */
   isTrusted = false;
-  /** Provides that memory. With a pool, call {@link takeBuffer} after each {@link read}. */
+  /** Provides that memory. With a pool, every message is a copy; call {@link takeBuffer} after each {@link read}. */
   pool: BufferPool | undefined;
+  /** No message of the last {@link read} is a view of its chunk. */
+  hasCopied = true;
   /** The pooled buffers of the incomplete message, and of the last one that was completed. */
   #restBuffer: PooledBuffer | undefined;
   #completeBuffer: PooledBuffer | undefined;
@@ -185,6 +187,7 @@ export class EnvelopeReader implements Gathering {
    * @returns an error when the stream cannot be read any further
    */
   read(chunk: Uint8Array, messages: Uint8Array[]): ProglogError | undefined {
+    this.hasCopied = true;
     let at = 0;
     while (this.#rest.length > 0 && at < chunk.length) {
       const end = Math.min(at + this.#wantedBytes - this.#rest.length, chunk.length);
@@ -267,7 +270,10 @@ export class EnvelopeReader implements Gathering {
         break;
       }
       at = start + byteLength;
-      if ((flags & endFlag) === 0) messages.push(bytes.subarray(start, at));
+      if ((flags & endFlag) !== 0) continue;
+      const message = bytes.subarray(start, at);
+      this.hasCopied = this.pool !== undefined;
+      messages.push(this.hasCopied ? new Uint8Array(message) : message);
     }
     if (at < length) this.#gather(bytes.subarray(at));
     return undefined;

@@ -42,6 +42,10 @@ export class SingleRequestCall
     if (this.#gathered !== undefined) this.#reserve(this.#gathered);
   }
 
+  get hasCopied(): boolean {
+    return this.#gathered instanceof EnvelopedMessage && this.#gathered.hasCopied;
+  }
+
   onData(bytes: Uint8Array): void {
     if (!this.#isReading) return;
     this.awaitBody();
@@ -160,6 +164,10 @@ export class EnvelopedMessage implements Gathering {
   /** The size of the message while it is incomplete; 0: not known. */
   get announcedBytes(): number {
     return this.#reader.announcedBytes;
+  }
+
+  get hasCopied(): boolean {
+    return this.#reader.hasCopied;
   }
 
   get gathered(): GatheredBytes {

@@ -130,6 +130,10 @@ export class BidiCall
     this.#reading = reservation && new LargeMessage(this, reservation, this.#reader);
   }
 
+  get hasCopied(): boolean {
+    return this.#reader.hasCopied;
+  }
+
   onData(chunk: Uint8Array): void {
     const before = this.#waiting.length;
     this.#reading?.makeRoom(chunk.length);
@@ -234,6 +238,10 @@ export class DuplexCall extends DirectCall<DuplexMethod> implements BodyReader {
     this.#reader.pool = this.server.buffers;
     this.stream.read(this);
     this.whenAborted(() => this.fail(this.reason));
+  }
+
+  get hasCopied(): boolean {
+    return this.#reader.hasCopied;
   }
 
   onData(bytes: Uint8Array): void {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { Socket } from "node:net";
 import { test } from "node:test";
-import { BufferPool } from "../../../src/base/buffer-pool.ts";
+import { BufferPool, POISON } from "../../../src/base/buffer-pool.ts";
 import type { RecordSpans } from "../../../src/base/bytes.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
@@ -111,9 +111,11 @@ function setUp(limits: Partial<RequestLimits> = {}) {
       },
     };
     calls.handle(stream as unknown as HttpStream, `/${LogService.typeName}/${method}`);
-    const send = (bytes: Uint8Array) => {
-      for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
-        reader?.onData(bytes.subarray(at, at + PIECE_BYTES));
+    const send = (bytes: Uint8Array, pieceBytes = PIECE_BYTES) => {
+      for (let at = 0; at < bytes.length; at += pieceBytes) {
+        const piece = new Uint8Array(bytes.subarray(at, at + pieceBytes));
+        reader?.onData(piece);
+        if (reader?.hasCopied === true) piece.fill(POISON);
       }
       return settle();
     };
@@ -159,6 +161,24 @@ for (const [name, headers, body] of [
     assert.equal(countedBytes(context), 0);
   });
 }
+
+test("a call that keeps a view of a piece does not let the connection free it", async () => {
+  for (const [method, headers, body] of [
+    ["Produce", undefined, envelope(UNARY)],
+    ["Produce", BARE, UNARY],
+    [
+      "ProduceStream",
+      undefined,
+      envelope(encode(ProduceStreamRequestSchema, { batches: [BATCH] })),
+    ],
+  ] as const) {
+    const { appends, call } = setUp();
+    const { send, end } = call(method, headers);
+    await send(body, body.length);
+    await end();
+    assert.ok(appends[0]?.isIntact(), method);
+  }
+});
 
 test("the records of a canceled append stay valid, because its command may still be queued", async () => {
   const { appends, call } = setUp();
