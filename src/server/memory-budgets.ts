@@ -21,8 +21,8 @@ const REQUEST_COPIES = 16;
 /** An upload to the archive holds this many parts: one being read, one being merged, and their copies. */
 const ARCHIVE_PARTS = 4;
 
-/** Free buffers that are kept for later appends. */
-const POOL_BYTES = 32 * MIB;
+/** Free buffers that are kept for later appends: five batches of 1 MB, as Kafka's producers send, for 12 partitions. */
+const POOL_BYTES = 64 * MIB;
 
 /** The smallest memory limit that a server with these settings can keep. */
 export function memoryBytesMin(settings: Pick<Settings, "archive" | "request-bytes-max">): number {
@@ -51,7 +51,8 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
   const windowBytes = scaled(HTTP_LIMITS.streamWindowBytes / 2);
   return {
     limitBytes,
-    poolBytesMax: scaled(POOL_BYTES),
+    // The runtime itself takes much of a small limit.
+    poolBytesMax: scaled(limitBytes < GIB ? POOL_BYTES / 2 : POOL_BYTES),
     http:
       part === 1
         ? {}
