@@ -36,37 +36,24 @@ export class OpenTopic implements Topic {
   readonly #appender: Appender;
   readonly #runs: Set<Promise<void>>;
 
-  /** @param plain the handle without a schema, whose order of appends this one shares */
-  constructor(
-    log: Session,
-    name: string,
-    sender?: BatchSender,
-    schema?: Schema,
-    plain?: OpenTopic,
-  ) {
+  /** @param plain the handle without a schema, whose workers this one shares */
+  constructor(log: Session, name: string, appender?: Appender, schema?: Schema, plain?: OpenTopic) {
     this.name = name;
     this.#log = log;
     this.#schema = schema;
-    this.#appender = plain
-      ? plain.#appender
-      : new Appender(
-          sender ?? new BatchSender(log.calls, this, log.timeoutMs),
-          () => import("./append/partitioned-appends.ts"),
-        );
+    this.#appender = appender ?? new Appender(new BatchSender(log.calls, this, log.timeoutMs));
     this.#runs = plain ? plain.#runs : new Set();
   }
 
   /** The handle for these options of `Log.topic`. */
   with(options: TopicOptions | undefined): OpenTopic {
     const schema = schemaOf(options);
-    return schema ? new OpenTopic(this.#log, this.name, undefined, schema, this) : this;
+    return schema ? new OpenTopic(this.#log, this.name, this.#appender, schema, this) : this;
   }
 
   async whenIdle(): Promise<void> {
-    const { sender } = this.#appender;
-    await Promise.allSettled([...this.#runs, this.#appender.whenIdle()]);
-    await sender.whenIdle();
-    await sender.partitions?.whenIdle();
+    await Promise.allSettled(this.#runs);
+    await this.#appender.whenIdle();
   }
 
   append(record: AnyRecord, options: AppendOptions = {}): Promise<Appended> {
@@ -189,8 +176,9 @@ export class OpenTopic implements Topic {
   ): Promise<Result> {
     const log = this.#log;
     log.closing.throwIfAborted();
-    const [sender, signal] = [this.#appender.sender, this.#orClosing(options.signal)];
-    return work(await load(), { log, sender, schema: this.#schema, options, signal });
+    const [appender, signal] = [this.#appender, this.#orClosing(options.signal)];
+    const { sender } = appender;
+    return work(await load(), { log, appender, sender, schema: this.#schema, options, signal });
   }
 
   #orClosing(signal: AbortSignal | undefined): AbortSignal {

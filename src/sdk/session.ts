@@ -1,6 +1,7 @@
 /** What the methods of a topic get from the client that they belong to. */
 import type { Names } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
+import type { Appender } from "./append/appender.ts";
 import type { BatchSender } from "./append/batch-sender.ts";
 import type { FetchCalls } from "./transport/fetch-calls.ts";
 import type { Schema, TransactOptions } from "./types.ts";
@@ -17,6 +18,7 @@ export interface Session {
 /** A call of a method whose code is loaded on first use. */
 export interface TopicCall<Options = TransactOptions> {
   readonly log: Session;
+  readonly appender: Appender;
   readonly sender: BatchSender;
   readonly schema: Schema | undefined;
   readonly options: Options;

@@ -5,6 +5,7 @@
  */
 import { warnExtra } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
+import { Appender } from "./append/appender.ts";
 import { BatchSender } from "./append/batch-sender.ts";
 import { checkGroup, checkName, schemaOf } from "./arguments.ts";
 import { ensureTopic } from "./create-topic.ts";
@@ -43,7 +44,7 @@ class Scope implements Session {
   readonly waitsForServer: boolean;
   readonly stop = new AbortController();
   readonly closing: AbortSignal = this.stop.signal;
-  readonly sender: BatchSender;
+  readonly appender: Appender;
   readonly topic: OpenTopic;
   callCount = 0;
   /** The deadline of the latest append, in monotonic time. */
@@ -51,12 +52,12 @@ class Scope implements Session {
   /** An I/O object that is never used. workerd has no other way to tell requests apart than to refuse access to one. */
   readonly #socket = new WebSocketPair()[0];
 
-  constructor(log: WorkerdLog, name: string, sender?: BatchSender) {
+  constructor(log: WorkerdLog, name: string, appender?: Appender) {
     this.calls = log.calls;
     this.timeoutMs = log.timeoutMs;
     this.waitsForServer = log.waitsForServer;
-    this.sender = sender ?? new BatchSender(log.calls, { name }, log.timeoutMs);
-    this.topic = new OpenTopic(this, name, this.sender);
+    this.appender = appender ?? new Appender(new BatchSender(log.calls, { name }, log.timeoutMs));
+    this.topic = new OpenTopic(this, name, this.appender);
   }
 
   get isOfThisRequest(): boolean {
@@ -81,7 +82,7 @@ class WorkerdLog implements Log, Session {
   /** Those with appends. Further appends of the same request join them, and so keep their order. */
   readonly #writing = new Set<Scope>();
   /** Producers without a batch in flight. Reusing one saves a round trip, and spares the server a producer per request. */
-  readonly #idle: BatchSender[] = [];
+  readonly #idle: Appender[] = [];
   #closed: LogError | undefined;
 
   constructor(calls: FetchCalls, timeoutMs: number, waitsForServer: boolean) {
@@ -161,7 +162,7 @@ class WorkerdLog implements Log, Session {
       (one) => one.topic.name === name && one.isOfThisRequest,
     );
     if (scope === undefined) {
-      const at = this.#idle.findLastIndex(({ topic }) => topic.name === name);
+      const at = this.#idle.findLastIndex(({ sender }) => sender.topic.name === name);
       scope = new Scope(this, name, at < 0 ? undefined : this.#idle.splice(at, 1)[0]);
       this.#writing.add(scope);
     }
@@ -184,11 +185,11 @@ class WorkerdLog implements Log, Session {
     if (scope.callCount > 0) return;
     // A canceled append returns before its batch has ended.
     void scope.topic.whenIdle().then(() => {
-      if (scope.callCount > 0 || !scope.sender.isIdle) return;
+      const { sender, router } = scope.appender;
+      if (scope.callCount > 0 || !sender.isIdle) return;
       this.#scopes.delete(scope);
-      const { producer, partitions } = scope.sender;
-      if (!this.#writing.delete(scope) || !(producer.isOpen || partitions)) return;
-      if (this.#idle.push(scope.sender) > IDLE_PRODUCERS_MAX) this.#idle.shift();
+      if (!this.#writing.delete(scope) || (router.isAssuming && !sender.producer.isOpen)) return;
+      if (this.#idle.push(scope.appender) > IDLE_PRODUCERS_MAX) this.#idle.shift();
     });
   }
 }

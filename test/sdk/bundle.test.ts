@@ -17,10 +17,10 @@ for await (const record of topic.read()) console.log(record.json());
 const dir = mkdtempSync(join(tmpdir(), "proglog-bundle-"));
 after(() => rmSync(dir, { recursive: true, force: true }));
 
-test("append and read take about 13 KB in a page", () => {
+test("append and read take about 15 KB in a page", () => {
   // What a page loads at once. The code of the other methods, and of schemas and record options, comes when it is used.
   const later = ["extras", "bulk", "create-topic", "follow", "group", "keys", "schema"];
-  later.push("partitioned-read", "partitioned-appends");
+  later.push("partitioned-read", "layouts");
   const flags = ["--minify", "--target=browser", "--outfile=page.js"];
   const externals = later.map((name) => `--external=*/${name}.js`);
   writeFileSync(join(dir, "main.js"), PROGRAM);

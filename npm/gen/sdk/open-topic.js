@@ -14,26 +14,22 @@ export class OpenTopic {
     #schema;
     #appender;
     #runs;
-    /** @param plain the handle without a schema, whose order of appends this one shares */
-    constructor(log, name, sender, schema, plain) {
+    /** @param plain the handle without a schema, whose workers this one shares */
+    constructor(log, name, appender, schema, plain) {
         this.name = name;
         this.#log = log;
         this.#schema = schema;
-        this.#appender = plain
-            ? plain.#appender
-            : new Appender(sender ?? new BatchSender(log.calls, this, log.timeoutMs), () => import("./append/partitioned-appends.js"));
+        this.#appender = appender ?? new Appender(new BatchSender(log.calls, this, log.timeoutMs));
         this.#runs = plain ? plain.#runs : new Set();
     }
     /** The handle for these options of `Log.topic`. */
     with(options) {
         const schema = schemaOf(options);
-        return schema ? new OpenTopic(this.#log, this.name, undefined, schema, this) : this;
+        return schema ? new OpenTopic(this.#log, this.name, this.#appender, schema, this) : this;
     }
     async whenIdle() {
-        const { sender } = this.#appender;
-        await Promise.allSettled([...this.#runs, this.#appender.whenIdle()]);
-        await sender.whenIdle();
-        await sender.partitions?.whenIdle();
+        await Promise.allSettled(this.#runs);
+        await this.#appender.whenIdle();
     }
     append(record, options = {}) {
         // Not an async function, whose frame would take more memory than a short record.
@@ -127,8 +123,9 @@ export class OpenTopic {
     async #later(load, options, work) {
         const log = this.#log;
         log.closing.throwIfAborted();
-        const [sender, signal] = [this.#appender.sender, this.#orClosing(options.signal)];
-        return work(await load(), { log, sender, schema: this.#schema, options, signal });
+        const [appender, signal] = [this.#appender, this.#orClosing(options.signal)];
+        const { sender } = appender;
+        return work(await load(), { log, appender, sender, schema: this.#schema, options, signal });
     }
     #orClosing(signal) {
         return signal === undefined ? this.#log.closing : AbortSignal.any([this.#log.closing, signal]);

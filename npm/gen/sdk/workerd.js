@@ -5,6 +5,7 @@
  * data, and all work belongs to the request that started it: requests share no batch, stream, promise or signal.
  */
 import { warnExtra } from "../base/option-names.js";
+import { Appender } from "./append/appender.js";
 import { BatchSender } from "./append/batch-sender.js";
 import { checkGroup, checkName, schemaOf } from "./arguments.js";
 import { ensureTopic } from "./create-topic.js";
@@ -31,19 +32,19 @@ class Scope {
     waitsForServer;
     stop = new AbortController();
     closing = this.stop.signal;
-    sender;
+    appender;
     topic;
     callCount = 0;
     /** The deadline of the latest append, in monotonic time. */
     endMs = 0;
     /** An I/O object that is never used. workerd has no other way to tell requests apart than to refuse access to one. */
     #socket = new WebSocketPair()[0];
-    constructor(log, name, sender) {
+    constructor(log, name, appender) {
         this.calls = log.calls;
         this.timeoutMs = log.timeoutMs;
         this.waitsForServer = log.waitsForServer;
-        this.sender = sender ?? new BatchSender(log.calls, { name }, log.timeoutMs);
-        this.topic = new OpenTopic(this, name, this.sender);
+        this.appender = appender ?? new Appender(new BatchSender(log.calls, { name }, log.timeoutMs));
+        this.topic = new OpenTopic(this, name, this.appender);
     }
     get isOfThisRequest() {
         try {
@@ -141,7 +142,7 @@ class WorkerdLog {
                 this.#writing.delete(old);
         let scope = [...this.#writing].findLast((one) => one.topic.name === name && one.isOfThisRequest);
         if (scope === undefined) {
-            const at = this.#idle.findLastIndex(({ topic }) => topic.name === name);
+            const at = this.#idle.findLastIndex(({ sender }) => sender.topic.name === name);
             scope = new Scope(this, name, at < 0 ? undefined : this.#idle.splice(at, 1)[0]);
             this.#writing.add(scope);
         }
@@ -165,13 +166,13 @@ class WorkerdLog {
             return;
         // A canceled append returns before its batch has ended.
         void scope.topic.whenIdle().then(() => {
-            if (scope.callCount > 0 || !scope.sender.isIdle)
+            const { sender, router } = scope.appender;
+            if (scope.callCount > 0 || !sender.isIdle)
                 return;
             this.#scopes.delete(scope);
-            const { producer, partitions } = scope.sender;
-            if (!this.#writing.delete(scope) || !(producer.isOpen || partitions))
+            if (!this.#writing.delete(scope) || (router.isAssuming && !sender.producer.isOpen))
                 return;
-            if (this.#idle.push(scope.sender) > IDLE_PRODUCERS_MAX)
+            if (this.#idle.push(scope.appender) > IDLE_PRODUCERS_MAX)
                 this.#idle.shift();
         });
     }

@@ -18,10 +18,9 @@ import { checkInput, Input } from "../produce/input.ts";
 import { LineNumbers } from "../produce/line-numbers.ts";
 import { LineError, LineSplitter } from "../produce/line-splitter.ts";
 import { MultilineWatch } from "../produce/multiline-input.ts";
-import { PartitionsError, WrongPartitionError } from "../produce/partitioned-writer.ts";
 import { explainFailure, explainPartitions } from "../produce/reports.ts";
 import { openTarget } from "../produce/targets.ts";
-import type { InputRecord } from "../produce/topic-writer.ts";
+import { type InputRecord, PartitionsError, WrongPartitionError } from "../produce/topic-writer.ts";
 import { parseJsonRecord } from "../record-formats.ts";
 import { progressOf } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
@@ -367,7 +366,7 @@ async function produce(
     for await (const chunk of input?.chunks() ?? []) {
       writer.resume();
       await splitter.push(chunk);
-      await writer.pause();
+      writer.pause();
     }
     writer.resume();
     // After an interrupt the last line may be half a line.

@@ -15,7 +15,7 @@ import { failureOf } from "../client/failure.ts";
 import { PipelinedWriter } from "../client/pipelined-writer.ts";
 import { BatchOptions } from "../produce/batch-options.ts";
 import type { CopiedHeaders } from "../produce/copied-headers.ts";
-import { STREAMS_MAX } from "../produce/partitioned-writer.ts";
+import { STREAMS_MAX } from "../produce/topic-writer.ts";
 import { type ServerConnection, withLimits } from "../server-connection.ts";
 import { ImportPositions } from "./positions.ts";
 import { hidesRecords, ImportedStreams, stateKeyOf } from "./streams.ts";

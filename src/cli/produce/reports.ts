@@ -6,7 +6,7 @@ import { printKey } from "../consume/selection.ts";
 import { withFix } from "../errors.ts";
 import { countRecords } from "../results.ts";
 import type { LineNumbers } from "./line-numbers.ts";
-import type { FailedPartition } from "./partitioned-writer.ts";
+import type { FailedPartition } from "./topic-writer.ts";
 
 /* What `produce` says about the records that it has, and has not, appended. */
 

@@ -6,16 +6,15 @@ import { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
 import type { GetTopicResponse } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
-import { failureOf } from "../client/failure.ts";
+import { type Failure, failureOf } from "../client/failure.ts";
 import type { WriteTarget } from "../client/pipelined-writer.ts";
 import { printKey } from "../consume/selection.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT } from "../errors.ts";
 import { checkPartition, type Layout, layoutIn } from "../partitions.ts";
 import { lossReport, type ServerConnection } from "../server-connection.ts";
-import { PartitionedWriter } from "./partitioned-writer.ts";
 import { describeAppended } from "./reports.ts";
-import { type BatchLimits, SingleWriter, type TopicWriter } from "./topic-writer.ts";
+import { type BatchLimits, TopicWriter } from "./topic-writer.ts";
 
 /** How long `produce` waits to learn the settings and the leaders of partitions, which it can do without. */
 const PARTITIONS_MS = 2_000;
@@ -64,22 +63,72 @@ export async function openTarget(
   flags: TargetFlags,
   onFailed: () => void,
 ): Promise<Target> {
-  const found = await findTopic(server, flags.topic);
+  const { topic, limits, unchanged } = flags;
+  const found = await findTopic(server, topic);
   const isPartitioned = "partitionCount" in found;
-  checkPartition(flags.topic, isPartitioned ? found : undefined, flags.partition);
-  const opened = isPartitioned
-    ? await openPartitions(server, context, flags, found, onFailed)
-    : await openSingle(server, context, flags, found, onFailed);
+  checkPartition(topic, isPartitioned ? found : undefined, flags.partition);
+  const layout = layoutOfFound(found);
+  const partition = isPartitioned ? partitionOfAll(flags, found) : 0;
+  const inspected = isPartitioned ? await inspect(server, topic, partition) : found;
+  // A producer of this run's own prevents duplicates when records without an answer are sent again to another server,
+  // and keeps a condition from failing because of the run's own records.
+  const isRepeated = isPartitioned || server.names.length > 1 || unchanged !== undefined;
+  const producerId = flags.producerId ?? (isRepeated ? `proglog-cli-${randomUUID()}` : undefined);
+  const hasProducer = producerId !== undefined;
+  let { topicId } = layout;
+  // The producer of a topic's only partition is opened before any input is read.
+  const opened = isPartitioned ? undefined : await openProducer(server, topic, topicId, producerId);
+  const optionsOf = (own: number) => {
+    const name = isPartitioned ? partitionName(topic, own) : topic;
+    let attempts = 0;
+    const open = () => {
+      const timeoutMs = Math.min(server.callOptions.timeoutMs, OPEN_MS_MIN * 2 ** attempts++);
+      // Without the signal of the interrupt, after which what was read is still appended.
+      return openProducer(server, name, topicId, producerId, { timeoutMs });
+    };
+    const reopen = async () => {
+      const next = layoutOfFound(await findTopic(server, topic));
+      // The records that wait for this partition would belong to others.
+      if (next.partitionCount !== layout.partitionCount) return;
+      if (next.topicId !== topicId) {
+        if (!flags.followsReplacement || next.isByKey !== layout.isByKey) return;
+        context.say(`Topic ${topic} was restored or created again: appending to the new one`);
+        topicId = next.topicId;
+      }
+      return await open();
+    };
+    const target = opened ?? { topicId, open };
+    return { ...writerOptions(server, flags, name, hasProducer), ...target, reopen };
+  };
+  const writer = new TopicWriter({
+    clock: new SystemClock(),
+    layout,
+    limits,
+    partition,
+    optionsOf,
+    onFailed,
+    spread: isPartitioned ? spreadOf(found, inspected) : [0],
+    isOneBatch: unchanged !== undefined,
+    ...(isPartitioned ? partitionLossReport(topic, context) : lossReport(server, context)),
+  });
+  const recordBytesMax = recordBytesMaxOf(inspected);
   // If no server can tell, what was known at the start decides.
   const refresh = () =>
     refreshed(server, flags, found).catch((thrown: unknown) => {
       if (thrown instanceof CommandError) throw thrown;
-      return opened.recordBytesMax;
+      return recordBytesMax;
     });
-  return { ...opened, refresh };
+  const describe = () => describeAppended(topic, writer.summaries, topicId !== layout.topicId);
+  return { writer, hasProducer, recordBytesMax, refresh, describe };
 }
 
-type Opened = Omit<Target, "refresh">;
+function partitionLossReport(topic: string, context: CommandContext) {
+  return {
+    onLost: ({ message }: Failure, lost: number) =>
+      context.say(`Cannot reach partition ${lost} of ${topic}: ${message}; retrying`),
+    onResumed: () => context.say(`Reached all partitions of ${topic} again`),
+  };
+}
 
 /** See {@link Target.refresh}. @param first what was found at the start */
 async function refreshed(
@@ -108,97 +157,6 @@ function findTopic(
   topic: string,
 ): Promise<GetTopicResponse | Layout> {
   return topics.getTopic({ topic }).catch(layoutIn);
-}
-
-async function openSingle(
-  server: ServerConnection,
-  context: CommandContext,
-  flags: TargetFlags,
-  found: GetTopicResponse,
-  onFailed: () => void,
-): Promise<Opened> {
-  const { topic, producerId, unchanged } = flags;
-  // A producer of this run's own prevents duplicates when records without an answer are sent again to another server,
-  // and keeps a condition from failing because of the run's own records.
-  const isRepeated = server.names.length > 1 || unchanged !== undefined;
-  const open = async (topicId: number): Promise<WriteTarget> => {
-    const id = producerId ?? (isRepeated ? newProducerId() : undefined);
-    return id === undefined ? { topicId } : await openProducer(server, topic, topicId, id);
-  };
-  const first = await open(Number(found.topic?.id ?? 0n));
-  let { topicId } = first;
-  const reopen = async () => {
-    const id = Number((await server.topics.getTopic({ topic })).topic?.id ?? 0n);
-    if (id !== topicId && !flags.followsReplacement) return undefined;
-    const next = await open(id);
-    if (id !== topicId) sayReplaced(topic, context);
-    topicId = id;
-    return next;
-  };
-  const hasProducer = first.producer !== undefined;
-  const options = { ...writerOptions(server, flags, topic, hasProducer), ...first };
-  const reports = { ...lossReport(server, context), onFailed };
-  const writer = new SingleWriter({ ...options, ...reports, reopen }, flags.limits);
-  return {
-    writer,
-    hasProducer,
-    recordBytesMax: recordBytesMaxOf(found),
-    describe: () => describeAppended(topic, [writer.writer.summary], topicId !== first.topicId),
-  };
-}
-
-async function openPartitions(
-  server: ServerConnection,
-  context: CommandContext,
-  flags: TargetFlags,
-  layout: Layout,
-  onFailed: () => void,
-): Promise<Opened> {
-  const { topic, limits, unchanged } = flags;
-  const partition = partitionOfAll(flags, layout);
-  const found = await inspect(server, topic, partition);
-  const producerId = flags.producerId ?? newProducerId();
-  let { topicId } = layout;
-  const optionsOf = (own: number) => {
-    const name = partitionName(topic, own);
-    let attempts = 0;
-    const open = () => {
-      const timeoutMs = Math.min(server.callOptions.timeoutMs, OPEN_MS_MIN * 2 ** attempts++);
-      // Without the signal of the interrupt, after which what was read is still appended.
-      return openProducer(server, name, topicId, producerId, { timeoutMs });
-    };
-    const reopen = async () => {
-      const next = await findTopic(server, topic);
-      // The records that wait for this partition would belong to others.
-      if (!("partitionCount" in next) || next.partitionCount !== layout.partitionCount) return;
-      if (next.topicId !== topicId) {
-        if (!flags.followsReplacement || next.isByKey !== layout.isByKey) return;
-        sayReplaced(topic, context);
-        topicId = next.topicId;
-      }
-      return await open();
-    };
-    return { ...writerOptions(server, flags, name, true), topicId, open, reopen };
-  };
-  const writer = new PartitionedWriter({
-    clock: new SystemClock(),
-    layout,
-    limits,
-    partition,
-    optionsOf,
-    onFailed,
-    spread: spreadOf(layout, found),
-    isOneBatch: unchanged !== undefined,
-    onLost: ({ message }, lost) =>
-      context.say(`Cannot reach partition ${lost} of ${topic}: ${message}; retrying`),
-    onResumed: () => context.say(`Reached all partitions of ${topic} again`),
-  });
-  return {
-    writer,
-    hasProducer: true,
-    recordBytesMax: recordBytesMaxOf(found),
-    describe: () => describeAppended(topic, writer.summaries, topicId !== layout.topicId),
-  };
 }
 
 /** The partition that the flags select for all records, if any. @throws {CommandError} if they contradict each other */
@@ -257,17 +215,14 @@ function recordBytesMaxOf(found: GetTopicResponse | undefined): number {
   return max === undefined ? Number.POSITIVE_INFINITY : max - ENVELOPE_BYTES_MAX;
 }
 
-function newProducerId(): string {
-  return `proglog-cli-${randomUUID()}`;
-}
-
 async function openProducer(
   { log }: ServerConnection,
   topic: string,
   topicId: number,
-  id: string,
+  id: string | undefined,
   options: { readonly timeoutMs?: number } = {},
 ): Promise<WriteTarget> {
+  if (id === undefined) return { topicId };
   const { epoch, maxInFlight } = await log.openProducer({ topic, producerId: id }, options);
   return { topicId, producer: { id, epoch: Number(epoch), inFlightMax: maxInFlight } };
 }
@@ -289,8 +244,4 @@ function writerOptions(
     // An interrupt ends the input; what was read is still sent and acknowledged.
     signal: new AbortController().signal,
   };
-}
-
-function sayReplaced(topic: string, context: CommandContext): void {
-  context.say(`Topic ${topic} was restored or created again: appending to the new one`);
 }

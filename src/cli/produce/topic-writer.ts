@@ -1,10 +1,39 @@
+import type { Clock } from "../../base/environment.ts";
+import { elementAt } from "../../base/errors.ts";
+import { partitionOfId, partitionOfKey } from "../../base/partitions.ts";
+import { KIB, MIB } from "../../base/units.ts";
+import { Wakeup } from "../../base/wakeup.ts";
+import { nextTurn } from "../../client-core/append/partition-chooser.ts";
+import type { PartitionLayout } from "../../client-core/partition-layout.ts";
 import { BatchEncoder, type RecordFrame } from "../../client-core/records.ts";
-import { PipelinedWriter, type PipelinedWriterOptions } from "../client/pipelined-writer.ts";
+import type { Failure } from "../client/failure.ts";
+import {
+  PipelinedWriter,
+  type PipelinedWriterOptions,
+  type RecordSpan,
+  type WriteError,
+} from "../client/pipelined-writer.ts";
+import { printKey } from "../consume/selection.ts";
 import { CommandError } from "../errors.ts";
 import { BatchOptions, type OptionFields } from "./batch-options.ts";
+import { LineError } from "./line-splitter.ts";
+
+/** What all partitions together may gather, and again what they may have in flight. */
+const BYTES_MAX = 32 * MIB;
+const BATCH_BYTES_MIN = 16 * KIB;
+
+/** Open streams, well below what a server allows on one connection or to one user. */
+export const STREAMS_MAX = 64;
+
+/**
+ * A piece of input fills the batches of many partitions only in part, and each batch has a fixed cost. So they are sent
+ * early only when the input has paused for the first time, or when their records have waited for the second.
+ */
+const PAUSE_MS = 2;
+const LINGER_MS = 100;
 
 /** While fewer batches are in flight, a batch is sent before it is full, since input may be slow. */
-export const EAGER_BATCHES = 2;
+const EAGER_BATCHES = 2;
 
 export type BatchLimits = ConstructorParameters<typeof BatchEncoder>[0];
 
@@ -19,90 +48,281 @@ export interface InputRecord {
   readonly options: OptionFields | undefined;
 }
 
-/** Gathers the records of `produce` into batches, and appends them. Its promises reject when an append has failed. */
-export interface TopicWriter {
-  /** The records that were added. */
-  readonly recordCount: number;
-  /** Includes duplicates. */
-  readonly acknowledgedCount: number;
-  /** @returns a promise if the next record has to wait for it */
-  add(record: InputRecord): Promise<void> | undefined;
-  /** Called when the input has nothing more for now. What was added must not wait for more. */
-  pause(): Promise<void> | undefined;
-  /** Called when there is input again. */
-  resume(): void;
-  /** Appends what was added, and waits for the acknowledgements. */
-  finish(): Promise<void>;
+export interface TopicWriterOptions {
+  readonly clock: Clock;
+  readonly layout: PartitionLayout;
+  readonly limits: BatchLimits;
+  /** The partition of all records. Undefined: that of each record's key, else of its ID, else any. */
+  readonly partition: number | undefined;
+  /** The partitions that take turns at the records without a key and an ID. At least one. */
+  readonly spread: readonly number[];
+  /** Under a condition, all records are appended or none. Requires `partition`. */
+  readonly isOneBatch: boolean;
+  /** The options of a partition's writer, which is created for its first record. */
+  readonly optionsOf: (partition: number) => PipelinedWriterOptions;
+  /** Called when a partition has to retry while no other one does. */
+  readonly onLost: (failure: Failure, partition: number) => void;
+  /** Called when no partition has to retry any more. */
+  readonly onResumed: () => void;
+  readonly onFailed: () => void;
 }
 
-/** The error for records that do not fit in the one batch of a conditional append. */
-export function batchOverflow(recordCount: number): CommandError {
-  return new CommandError(
-    `Cannot append more than ${recordCount} of these records with --unchanged-since: they must all fit in one batch. Increase --batch-records or --batch-bytes`,
-  );
+/** What became of the unacknowledged records of a partition. They are numbered from 0, in the order of the input. */
+export interface FailedPartition {
+  readonly partition: number;
+  readonly failure: Failure;
+  /** The batch that the server has refused, if any. */
+  readonly refused: readonly number[];
+  /** These may have been appended. */
+  readonly unknown: readonly number[];
+  /** These were not appended. They include `refused`. */
+  readonly missing: readonly number[];
 }
 
-/** Appends to a topic with one partition. It fails with a `WriteError`. */
-export class SingleWriter implements TopicWriter {
-  readonly writer: PipelinedWriter;
-  readonly #encoder: BatchEncoder;
-  readonly #batch: BatchOptions;
-  /** Under a condition, all records are appended or none. */
-  readonly #isOneBatch: boolean;
-  #isPaused = false;
+/** Appends to some partitions have failed. All other records that were added have been acknowledged. */
+export class PartitionsError extends Error {
+  override readonly name = "PartitionsError";
+  /** In the order in which they have failed. */
+  readonly failed: readonly FailedPartition[];
 
-  constructor(options: PipelinedWriterOptions, limits: BatchLimits) {
-    this.#encoder = new BatchEncoder(limits);
-    this.#batch = new BatchOptions(this.#encoder);
-    this.#isOneBatch = options.unchanged !== undefined;
-    // The rest of a burst must not wait for more input. The next send, or the end, reports a failure.
-    const onAnswered = () => {
-      if (this.#isPaused) this.#sendEagerly().catch(() => {});
-    };
-    this.writer = new PipelinedWriter({ ...options, onAnswered });
+  constructor(failed: readonly FailedPartition[], cause: unknown) {
+    super(failed[0]?.failure.message, { cause });
+    this.failed = failed;
   }
+}
 
-  get recordCount(): number {
-    return this.writer.recordCount + this.#encoder.recordCount;
+/** The key of a record belongs to another partition than the selected one. Nothing of it or after it was sent. */
+export class WrongPartitionError extends LineError {
+  override readonly name = "WrongPartitionError";
+}
+
+/** The batches of one partition. */
+interface PartitionQueue {
+  readonly partition: number;
+  readonly writer: PipelinedWriter;
+  readonly encoder: BatchEncoder;
+  readonly batch: BatchOptions;
+  /** The numbers of the records in `encoder`. The writer of a topic's only partition counts them itself. */
+  gathered: number[];
+  /** The unacknowledged batches, oldest first. */
+  readonly sent: { readonly numbers: readonly number[]; readonly byteCount: number }[];
+}
+
+/** Gathers the records of `produce` into batches for the partitions of a topic, each of which has its own producer and stream. */
+export class TopicWriter {
+  /** The records that were added. */
+  recordCount = 0;
+  /** The topic has one partition. */
+  readonly #isPlain: boolean;
+  readonly #options: TopicWriterOptions;
+  readonly #limits: BatchLimits;
+  /** By partition. */
+  readonly #queues: (PartitionQueue | undefined)[];
+  /** The queues with gathered records, those that have waited longest first. */
+  readonly #gathering = new Set<PartitionQueue>();
+  /** The queues with batches in flight. A failed one has none. */
+  readonly #busy = new Set<PartitionQueue>();
+  readonly #retrying = new Set<number>();
+  readonly #failed = new Map<PartitionQueue, WriteError>();
+  readonly #room = new Wakeup();
+  #inFlightBytes = 0;
+  /** The index in `spread` of the partition whose turn it is. */
+  #turn = 0;
+  #cancelPause: (() => void) | undefined;
+  /** The input has paused for {@link PAUSE_MS}. */
+  #isIdle = false;
+  #flushedMs: number;
+
+  constructor(options: TopicWriterOptions) {
+    const { layout, limits, partition, clock } = options;
+    this.#options = options;
+    this.#isPlain = layout.partitionCount === 1;
+    this.#queues = Array.from({ length: layout.partitionCount });
+    const share = Math.max(BYTES_MAX, limits.bytesMax) / layout.partitionCount;
+    const bytesMax = Math.min(limits.bytesMax, Math.max(BATCH_BYTES_MIN, Math.floor(share)));
+    this.#limits = partition === undefined ? { ...limits, bytesMax } : limits;
+    this.#flushedMs = clock.monotonicMs();
   }
 
   get acknowledgedCount(): number {
-    return this.writer.summary.records;
+    return this.summaries.reduce((sum, { records }) => sum + records, 0);
   }
 
-  add({ frame, bytes, start, end, options }: InputRecord): Promise<void> | undefined {
-    const encoder = this.#encoder;
-    if (encoder.add(frame, bytes, start, end)) {
-      this.#batch.set(options);
-      return undefined;
-    }
-    if (this.#isOneBatch) throw batchOverflow(encoder.recordCount);
-    return this.#send().then(() => {
-      encoder.add(frame, bytes, start, end);
-      this.#batch.set(options);
-    });
+  /** What each partition that was given a record has acknowledged. */
+  get summaries() {
+    return this.#queues.flatMap((queue) =>
+      queue === undefined
+        ? []
+        : [{ ...queue.writer.summary, ...(!this.#isPlain && { partition: queue.partition }) }],
+    );
   }
 
-  async pause(): Promise<void> {
-    await this.#sendEagerly();
-    this.#isPaused = true;
+  /** @returns a promise if the next record has to wait for it. It rejects like {@link finish} */
+  add(record: InputRecord): Promise<void> | undefined {
+    if (this.#failed.size > 0) return this.finish();
+    const queue = this.#queueOf(this.#isPlain ? 0 : this.#partitionOf(record));
+    if (this.#gather(queue, record)) return undefined;
+    if (!this.#options.isOneBatch) return this.#addToNextBatch(queue, record);
+    throw new CommandError(
+      `Cannot append more than ${queue.encoder.recordCount} of these records with --unchanged-since: they must all fit in one batch. Increase --batch-records or --batch-bytes`,
+    );
+  }
+
+  async #addToNextBatch(queue: PartitionQueue, record: InputRecord): Promise<void> {
+    await this.#sendInTurn(queue);
+    await this.add(record);
+  }
+
+  /** Called when the input has nothing more for now. What was added must not wait for more. */
+  pause(): void {
+    const { clock, isOneBatch } = this.#options;
+    if (isOneBatch) return;
+    if (clock.monotonicMs() - this.#flushedMs >= LINGER_MS) this.#sendEagerly();
+    const becomeIdle = () => {
+      this.#isIdle = true;
+      this.#sendEagerly();
+    };
+    if (this.#isPlain) becomeIdle();
+    else this.#cancelPause = clock.schedule(PAUSE_MS, becomeIdle);
   }
 
   resume(): void {
-    this.#isPaused = false;
+    this.#cancelPause?.();
+    this.#isIdle = false;
   }
 
+  /** Appends what was added. @throws {PartitionsError}, or the `WriteError` of a topic's only partition */
   async finish(): Promise<void> {
-    this.#isPaused = false;
-    await this.#send();
-    await this.writer.finish();
+    this.resume();
+    // A partition that is retrying must not delay the others.
+    const isSlow = ({ partition }: PartitionQueue) => Number(this.#retrying.has(partition));
+    for (const queue of [...this.#gathering].sort((one, other) => isSlow(one) - isSlow(other)))
+      await this.#sendInTurn(queue);
+    await Promise.allSettled(this.#queues.map((queue) => queue?.writer.finish()));
+    if (this.#failed.size === 0) return;
+    const [first] = this.#failed.values();
+    if (this.#isPlain) throw first;
+    throw new PartitionsError(
+      [...this.#failed].map(([queue, error]) => outcomeOf(queue, error)),
+      first,
+    );
   }
 
-  async #sendEagerly(): Promise<void> {
-    if (this.writer.inFlight < EAGER_BATCHES && !this.#isOneBatch) await this.#send();
+  /** @throws {WrongPartitionError} */
+  #partitionOf({ key, options }: InputRecord): number {
+    const { layout, partition, spread } = this.#options;
+    const ofKey = key.length === 0 ? undefined : partitionOfKey(key, layout.partitionCount);
+    if (partition !== undefined) {
+      if (!layout.isByKey || (ofKey ?? partition) === partition) return partition;
+      const why = this.#options.isOneBatch ? ", in which the condition applies" : "";
+      throw new WrongPartitionError(
+        `its key ${printKey(key)} belongs to partition ${ofKey}, not to partition ${partition}${why}`,
+      );
+    }
+    if (ofKey !== undefined) return ofKey;
+    if (options?.id) return partitionOfId(options.id, layout.partitionCount);
+    return elementAt(spread, this.#turn);
   }
 
-  async #send(): Promise<void> {
-    if (this.#encoder.recordCount > 0) await this.writer.send(this.#batch.take());
+  /** @returns false if the queue's batch has to be sent first */
+  #gather(queue: PartitionQueue, { frame, bytes, start, end, options }: InputRecord): boolean {
+    if (!queue.encoder.add(frame, bytes, start, end)) return false;
+    queue.batch.set(options);
+    if (!this.#isPlain) queue.gathered.push(this.recordCount);
+    if (queue.encoder.recordCount === 1) this.#gathering.add(queue);
+    this.recordCount += 1;
+    return true;
   }
+
+  #hasRoom(queue: PartitionQueue): boolean {
+    const hasStream = this.#busy.has(queue) || this.#busy.size < STREAMS_MAX;
+    return hasStream && queue.writer.hasRoom && this.#inFlightBytes < BYTES_MAX;
+  }
+
+  async #sendInTurn(queue: PartitionQueue): Promise<void> {
+    while (!this.#failed.has(queue) && !this.#hasRoom(queue)) await this.#room.wait();
+    this.#send(queue);
+  }
+
+  #sendEagerly(): void {
+    this.#flushedMs = this.#options.clock.monotonicMs();
+    for (const queue of this.#gathering) {
+      if (queue.writer.inFlight < EAGER_BATCHES && this.#hasRoom(queue)) this.#send(queue);
+    }
+  }
+
+  #send(queue: PartitionQueue): void {
+    if (!this.#gathering.delete(queue) || this.#failed.has(queue)) return;
+    const batch = queue.batch.take();
+    queue.sent.push({ numbers: queue.gathered, byteCount: batch.bytes.length });
+    queue.gathered = [];
+    this.#inFlightBytes += batch.bytes.length;
+    this.#busy.add(queue);
+    // `onFailed` reports the error.
+    queue.writer.send(batch).catch(() => {});
+    const { spread } = this.#options;
+    if (queue.partition !== spread[this.#turn]) return;
+    const stateOf = (at: number) =>
+      this.#retrying.has(elementAt(spread, at)) ? "failing" : "idle";
+    this.#turn = nextTurn(this.#turn, spread.length, stateOf);
+  }
+
+  #queueOf(partition: number): PartitionQueue {
+    return this.#queues[partition] ?? this.#createQueue(partition);
+  }
+
+  #createQueue(partition: number): PartitionQueue {
+    const { layout, optionsOf, onLost, onResumed, onFailed } = this.#options;
+    const writer = new PipelinedWriter({
+      ...optionsOf(partition),
+      endsIdleStream: layout.partitionCount > STREAMS_MAX,
+      onLost: (failure) => {
+        if (this.#retrying.size === 0) onLost(failure, partition);
+        this.#retrying.add(partition);
+      },
+      onResumed: () => {
+        if (this.#retrying.delete(partition) && this.#retrying.size === 0) onResumed();
+      },
+      onAnswered: () => {
+        this.#release(queue, queue.sent.splice(0, queue.sent.length - writer.inFlight));
+        if (this.#isIdle) this.#sendEagerly();
+      },
+      onFailed: (error) => {
+        this.#failed.set(queue, error);
+        this.#release(queue, queue.sent);
+        onFailed();
+      },
+    });
+    const encoder = new BatchEncoder(this.#limits);
+    const batch = new BatchOptions(encoder);
+    const queue: PartitionQueue = { partition, writer, encoder, batch, gathered: [], sent: [] };
+    this.#queues[partition] = queue;
+    return queue;
+  }
+
+  #release(queue: PartitionQueue, batches: PartitionQueue["sent"]): void {
+    for (const { byteCount } of batches) this.#inFlightBytes -= byteCount;
+    if (queue.sent.length === 0 || this.#failed.has(queue)) this.#busy.delete(queue);
+    this.#room.wake();
+  }
+}
+
+function outcomeOf(
+  { partition, writer, sent, gathered }: PartitionQueue,
+  error: WriteError,
+): FailedPartition {
+  const open = [...sent.flatMap(({ numbers }) => numbers), ...gathered];
+  // The writer counts only the records of its partition.
+  const within = (span: RecordSpan | undefined) => {
+    const first = (span?.first ?? 0) - writer.summary.records;
+    return span === undefined ? [] : open.slice(first, first + span.count);
+  };
+  const unknown = new Set(within(error.unknown));
+  return {
+    partition,
+    failure: error.failure,
+    refused: within(error.refused),
+    unknown: [...unknown],
+    missing: open.filter((number) => !unknown.has(number)),
+  };
 }

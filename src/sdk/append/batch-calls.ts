@@ -1,5 +1,4 @@
 import { concat, varintSize, viewOf, writeVarint } from "../../base/bytes.ts";
-import { encodeRequestHead } from "../../client-core/produce-request.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
 import { FieldCursor } from "../../client-core/wire.ts";
 import {
@@ -38,32 +37,20 @@ export class BatchCalls {
     return sender.inTurn(async () => {
       // A slow connection may delay these batches without limit. An outage may not.
       if (sender.isFailing && sender.calls.clock.monotonicMs() > endMs) throw sender.expired();
-      const isStream = batches.length > 1 && !this.#isOneByOne;
-      if (isStream && (await this.#stream(batches, tell))) {
-        sender.producer.markUnknown(0, batches.length - count);
-      }
-      for (const batch of batches.slice(count)) tell(await sender.deliver(batch.bytes));
+      for (const batch of batches) sender.queue.push(batch);
+      if (batches.length > 1 && !this.#isOneByOne) await this.#stream(tell);
+      while (count < batches.length) tell(await sender.deliver());
     });
   }
 
-  /** Never rejects. @returns true if the batches that were not acknowledged may have been appended */
-  async #stream(
-    batches: readonly EncodedBatch[],
-    tell: (appended: AppendedBatch) => void,
-  ): Promise<boolean> {
+  /** Never rejects. */
+  async #stream(tell: (appended: AppendedBatch) => void): Promise<void> {
     const sender = this.#sender;
-    const { calls } = sender;
+    const { calls, queue } = sender;
     const endMs = sender.deadlineMs();
     try {
-      await sender.open(endMs);
-      const parts = batches.flatMap((batch, at) => {
-        const stamp = sender.producer.stamp(at);
-        return [
-          requestHead(encodeRequestHead(sender.topic.name, 0, stamp, {}), batch),
-          batch.bytes,
-        ];
-      });
-      const request = concat(parts);
+      await sender.begin(endMs);
+      const request = concat(queue.batches.flatMap(() => enveloped(...sender.take())));
       const leftMs = endMs - calls.clock.monotonicMs();
       const method = "LogService/ProduceStream";
       const answers = await calls.callOnce(method, request, leftMs, "connect+proto");
@@ -72,9 +59,9 @@ export class BatchCalls {
       const { code, isRetryable, mayBeDone, metadata } = calls.failureOf(thrown);
       const isRefused = metadata["httpStatus"] !== undefined && !isRetryable;
       this.#isOneByOne = isRefused || code === "deadline_exceeded";
-      return sender.producer.isOpen && mayBeDone;
+      if (!mayBeDone) return;
     }
-    return true;
+    queue.lost();
   }
 }
 
@@ -90,12 +77,12 @@ async function* answersIn(response: Uint8Array): AsyncGenerator<Uint8Array> {
   }
 }
 
-/** The envelope of a request with one batch, and all of it before the records. */
-function requestHead(head: Uint8Array, { bytes }: EncodedBatch): Uint8Array {
+/** The parts of a stream's message with one batch. */
+function enveloped(head: Uint8Array, bytes: Uint8Array): Uint8Array[] {
   const batchBytes = head.length + bytes.length;
   const result = new Uint8Array(ENVELOPE_HEAD_BYTES + 1 + varintSize(batchBytes) + head.length);
   viewOf(result).setUint32(1, result.length - ENVELOPE_HEAD_BYTES + bytes.length);
   result[ENVELOPE_HEAD_BYTES] = PRODUCE_STREAM_REQUEST_BATCHES_TAG;
   result.set(head, writeVarint(result, ENVELOPE_HEAD_BYTES + 1, batchBytes));
-  return result;
+  return [result, bytes];
 }

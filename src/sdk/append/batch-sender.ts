@@ -1,9 +1,9 @@
-import { Backoff } from "../../base/backoff.ts";
 import { ByteWriter, concat } from "../../base/bytes.ts";
 import { pause } from "../../base/pause.ts";
+import { BatchQueue } from "../../client-core/append/batch-queue.ts";
+import type { ProducerState } from "../../client-core/append/producer-state.ts";
 import type { AppendConditions } from "../../client-core/produce-request.ts";
 import { encodeRequestHead } from "../../client-core/produce-request.ts";
-import { ProducerState } from "../../client-core/producer-state.ts";
 import { randomId } from "../../client-core/random.ts";
 import { numberIn, splitFields } from "../../client-core/wire.ts";
 import {
@@ -17,7 +17,6 @@ import {
 } from "../../gen/fields.ts";
 import { LogError, toReport, withMore } from "../log-error.ts";
 import type { FetchCalls } from "../transport/fetch-calls.ts";
-import type { Partitions } from "./waiting.ts";
 
 /** What must be so when a batch is appended. @property topicId 0, or absent: any topic of that name */
 interface Conditions extends AppendConditions {
@@ -31,19 +30,17 @@ export interface AppendedBatch {
   readonly answer: Uint8Array;
 }
 
-/**
- * Sends batches to one topic, one after the other, and retries each until it is appended or refused, or its deadline has
- * passed. It is an idempotent producer, so a batch that is sent again is appended once.
- */
+export type Call = (endMs: number) => Promise<Uint8Array>;
+
+/** Drives the {@link BatchQueue} of one topic or partition with unary calls, for callers that take turns. */
 export class BatchSender {
   declare readonly calls: FetchCalls;
   declare readonly topic: { readonly name: string };
   declare readonly timeoutMs: number;
-  /** Set once the topic has proved to be partitioned, or a call has named a partition. All appends then go there. */
-  declare partitions?: Partitions;
-  /** The memory of the appends that wait to be sent, here or to a partition. */
-  waitingBytes = 0;
-  /** Only work that runs {@link inTurn} may use this state. */
+  /** Makes each call. */
+  supervise = (call: Call, endMs: number) => call(endMs);
+  /** Only work that runs {@link inTurn} may change these two. It leaves the queue empty. */
+  readonly queue: BatchQueue<{ readonly bytes: Uint8Array; readonly conditions?: Conditions }>;
   readonly producer: ProducerState;
   readonly #id: string;
   /** The append time of the last batch of this epoch. */
@@ -63,7 +60,9 @@ export class BatchSender {
     this.topic = topic;
     this.timeoutMs = timeoutMs;
     this.#id = id ?? randomId();
-    this.producer = new ProducerState(id === undefined ? "private" : "shared");
+    const kind = id === undefined ? "private" : "shared";
+    this.queue = new BatchQueue({ kind, random: calls.random, hasProducer: true });
+    this.producer = this.queue.producer;
   }
 
   get isIdle(): boolean {
@@ -91,10 +90,10 @@ export class BatchSender {
   }
 
   /** Starts a new epoch, so that the server refuses batches with this ID that are still in flight. @throws {LogError} */
-  fence(): Promise<void> {
+  fence(endMs?: number): Promise<void> {
     return this.inTurn(() => {
       this.producer.fence();
-      return this.open(this.deadlineMs());
+      return this.begin(endMs ?? this.deadlineMs());
     }).catch((thrown) => {
       throw this.calls.failureOf(thrown);
     });
@@ -103,7 +102,7 @@ export class BatchSender {
   /** Takes its turn after the batches before, and fails at `endMs` at the latest. @throws {LogError} */
   send(
     records: Uint8Array,
-    conditions?: Conditions,
+    conditions: Conditions = {},
     endMs = this.deadlineMs(),
   ): Promise<AppendedBatch> {
     const { clock } = this.calls;
@@ -116,7 +115,8 @@ export class BatchSender {
       this.inTurn(async () => {
         cancel();
         if (isExpired || clock.monotonicMs() >= endMs) throw this.expired();
-        return await this.deliver(records, conditions, endMs);
+        this.queue.push({ bytes: records, conditions });
+        return await this.deliver(endMs);
       }).then(resolve, reject);
     });
   }
@@ -133,35 +133,28 @@ export class BatchSender {
     return done;
   }
 
-  /**
-   * Sends the oldest unacknowledged batch until it is appended or refused, or its deadline has passed.
-   * @param records encoded as fields of a request
-   * @throws {LogError}
-   */
-  async deliver(
-    records: Uint8Array,
-    conditions: Conditions = {},
-    endMs = this.deadlineMs(),
-  ): Promise<AppendedBatch> {
-    const { calls, producer } = this;
-    const backoff = new Backoff(calls.random);
+  /** Sends the oldest batch until it is appended. @throws {LogError} when the queue has given up all of its batches */
+  async deliver(endMs = this.deadlineMs()): Promise<AppendedBatch> {
+    const { calls, queue } = this;
     let error: LogError | undefined;
     for (;;) {
       try {
-        await this.open(endMs);
-        const { topicId = 0 } = conditions;
-        const head = encodeRequestHead(this.topic.name, topicId, producer.stamp(0), conditions);
-        return this.appended(await this.call("LogService/Produce", concat([head, records]), endMs));
+        await this.begin(endMs);
+        return this.appended(await this.#call("LogService/Produce", concat(this.take()), endMs));
       } catch (thrown) {
         error = toReport(calls.failureOf(thrown), error);
         this.#failure = error.isRetryable ? error : undefined;
-        const mayRetry = producer.callFailed(error);
-        const delayMs = backoff.nextDelayMs();
-        const isLate = calls.clock.monotonicMs() + delayMs > endMs;
-        if (isLate || !mayRetry) throw withMore(error, { mayBeDone: producer.giveUp(error) });
-        await pause(calls.clock, delayMs);
+        const retry = queue.failed(error, calls.clock.monotonicMs(), endMs);
+        if (!retry) throw withMore(error, { mayBeDone: queue.giveUp(error).unknown.length > 0 });
+        await pause(calls.clock, retry.delayMs);
       }
     }
+  }
+
+  /** The two parts of the ProduceRequest for the next batch of this attempt. */
+  take(): [head: Uint8Array, records: Uint8Array] {
+    const [{ bytes, conditions = {} }, stamp] = this.queue.take();
+    return [encodeRequestHead(this.topic.name, conditions.topicId ?? 0, stamp, conditions), bytes];
   }
 
   /**
@@ -183,7 +176,7 @@ export class BatchSender {
     }
     this.#failure = undefined;
     this.#timeUs = timeUs;
-    this.producer.acknowledge();
+    this.queue.acknowledge();
     return {
       firstOffset: numberIn(answer, PRODUCE_RESPONSE_FIRST_OFFSET_TAG),
       time: new Date(timeUs / 1_000),
@@ -191,17 +184,20 @@ export class BatchSender {
     };
   }
 
-  /** Opens the producer unless it is open. */
-  async open(endMs: number): Promise<void> {
-    if (this.producer.isOpen) return;
+  /** Begins an attempt, and opens the producer if necessary. */
+  async begin(endMs: number): Promise<void> {
+    this.queue.begin(this.calls.clock.monotonicMs());
+    if (!this.queue.needsOpening) return;
     const request = new ByteWriter().u8(OPEN_PRODUCER_REQUEST_TOPIC_TAG).text(this.topic.name);
     request.u8(OPEN_PRODUCER_REQUEST_PRODUCER_ID_TAG).text(this.#id);
-    const answer = await this.call("LogService/OpenProducer", request.finish(), endMs);
-    this.producer.open({ id: this.#id, epoch: numberIn(answer, OPEN_PRODUCER_RESPONSE_EPOCH_TAG) });
+    const answer = await this.#call("LogService/OpenProducer", request.finish(), endMs);
+    this.queue.open({ id: this.#id, epoch: numberIn(answer, OPEN_PRODUCER_RESPONSE_EPOCH_TAG) });
     this.#timeUs = 0;
   }
 
-  protected call(method: string, request: Uint8Array, endMs: number): Promise<Uint8Array> {
-    return this.calls.callOnce(method, request, endMs - this.calls.clock.monotonicMs());
+  #call(method: string, request: Uint8Array, endMs: number): Promise<Uint8Array> {
+    const { calls } = this;
+    const call: Call = (byMs) => calls.callOnce(method, request, byMs - calls.clock.monotonicMs());
+    return this.supervise(call, endMs);
   }
 }

@@ -1,4 +1,5 @@
 import { ByteWriter, concat, varintSize, writeVarint } from "../../base/bytes.ts";
+import { BATCH_BYTES_MAX, BATCH_RECORDS_MAX } from "../../client-core/append/record-router.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
 import {
   HEADER_IS_NULL_TAG,
@@ -14,9 +15,6 @@ import type { AnyRecord } from "../types.ts";
 import { NULL_VALUE, partsOf, type RecordParts, toContent } from "../values/values.ts";
 import { encodeOptions, writeOptions } from "./record-options.ts";
 
-const RECORDS_MAX = 10_000;
-const BYTES_MAX = 2 ** 20;
-
 const UTF8 = new TextEncoder();
 /** Of a character of a string. */
 const UTF8_BYTES_MAX = 3;
@@ -29,7 +27,7 @@ const FIELD_HEAD_BYTES_MAX = 10;
 
 /** Writes records straight into the encoding of a batch, without anything in between. */
 export class BatchWriter {
-  #bytes = new Uint8Array(BYTES_MAX);
+  #bytes = new Uint8Array(BATCH_BYTES_MAX);
   #size = 0;
   #count = 0;
   /** The options of the records, which follow them in the batch. */
@@ -44,7 +42,7 @@ export class BatchWriter {
    * @throws {TypeError} for what is no record
    */
   add(record: AnyRecord): boolean {
-    if (this.#count === RECORDS_MAX) return false;
+    if (this.#count === BATCH_RECORDS_MAX) return false;
     const before = this.#size;
     let options: Uint8Array | undefined;
     try {
@@ -62,7 +60,7 @@ export class BatchWriter {
       throw thrown;
     }
     // A larger record is alone in its batch.
-    if (this.#count > 0 && this.#size + this.#options.size > BYTES_MAX) {
+    if (this.#count > 0 && this.#size + this.#options.size > BATCH_BYTES_MAX) {
       this.#size = before;
       return false;
     }

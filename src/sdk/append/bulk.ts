@@ -1,18 +1,21 @@
 import { onAbort } from "../../base/abortable.ts";
 import { deferred } from "../../base/deferred.ts";
 import { warnUnknown } from "../../base/option-names.ts";
+import { WINDOW_BATCHES } from "../../client-core/append/batch-queue.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
+import { FieldCursor } from "../../client-core/wire.ts";
+import { PRODUCE_REQUEST_RECORDS_TAG } from "../../gen/fields.ts";
 import { toCount } from "../input.ts";
 import { canceled, type LogError, withMore } from "../log-error.ts";
 import { CALL_OPTIONS, type TopicCall } from "../session.ts";
-import type { AnyRecord, AppendedAll, Schema } from "../types.ts";
+import type { AnyRecord, Appended, AppendedAll, AppendedToPartition, Schema } from "../types.ts";
 import { checked } from "../values/schema.ts";
 import { checkOptions } from "../values/values.ts";
+import type { Appender } from "./appender.ts";
 import { BatchCalls } from "./batch-calls.ts";
-import type { BatchSender } from "./batch-sender.ts";
 import { BatchWriter } from "./batch-writer.ts";
-import type { PartitionedBulk } from "./partitioned-bulk.ts";
 import { checkRecordOptions, NOTHING_APPENDED, withBatch } from "./record-options.ts";
+import type { Waiting } from "./waiting.ts";
 
 /** So many records are taken in one turn of the event loop. */
 const TURN_RECORDS = 1_000;
@@ -21,18 +24,22 @@ const TURN_RECORDS = 1_000;
 const later: (callback: () => void) => unknown = globalThis.setImmediate ?? setTimeout;
 const nextTurn = () => new Promise<void>((resolve) => later(resolve));
 
-/** What is gathered for one call. A server remembers the answers to the last 32 batches of a producer. */
-const CALL_BATCHES_MAX = 16;
+/** What is gathered for one call. */
 const CALL_BYTES_MAX = 4 * 2 ** 20;
+/** The memory of the routed records that are not acknowledged, and that of one record besides its bytes. */
+const HELD_BYTES_MAX = 32 * 2 ** 20;
+const RECORD_OVERHEAD_BYTES = 256;
+/** Stands for the partition of a topic that has only one. */
+const ONLY = -1;
 
 /**
- * Appends records in order: while some batches are under way, the next ones are filled, and then `records` waits.
+ * Appends records in order: while some batches are in flight, the next ones are filled, and then `records` waits.
  *
  * @throws {LogError} with the number of records that were appended; what `records` throws, when those before it are
  *   appended
  */
 export async function appendAll(
-  { sender, schema, options, signal }: TopicCall,
+  { appender, schema, options, signal }: TopicCall,
   given: Iterable<AnyRecord> | AsyncIterable<AnyRecord>,
 ): Promise<AppendedAll> {
   checkOptions(options, "ifNextOffset");
@@ -40,7 +47,7 @@ export async function appendAll(
   warnUnknown("appendAll", options, CALL_OPTIONS);
   if (options.partition !== undefined) toCount(options.partition, "partition");
   const records = schema === undefined ? given : allChecked(schema, given);
-  const bulk = new Bulk(sender, options.partition);
+  const bulk = new Bulk(appender, options.partition);
   const aborted = deferred<never>();
   const stop = onAbort(signal, () => aborted.reject(bulk.abort(signal)));
   try {
@@ -83,14 +90,77 @@ async function take(
   return await bulk.finish();
 }
 
+/** The records of one batch of the source, which share its memory. */
+interface Chunk {
+  readonly bulk: Bulk;
+  readonly records: BulkRecord[];
+  readonly memoryBytes: number;
+  readonly endMs: number;
+  openCount: number;
+}
+
+class BulkRecord implements Waiting {
+  readonly chunk: Chunk;
+  readonly bytes: Uint8Array;
+  options: Uint8Array | undefined;
+  isSent = false;
+  isAppended = false;
+
+  constructor(chunk: Chunk, bytes: Uint8Array) {
+    this.chunk = chunk;
+    this.bytes = bytes;
+  }
+
+  /** `appendAll` has its own limit, at which it waits instead of failing. */
+  get memoryBytes(): number {
+    return 0;
+  }
+
+  get partition(): number | undefined {
+    return this.chunk.bulk.partition;
+  }
+
+  /** It is fixed, so that the record shares a batch with the appends of its time, however long they have waited. */
+  get endMs(): number {
+    return this.chunk.endMs;
+  }
+
+  get extendedEndMs(): number {
+    return this.chunk.bulk.endMs;
+  }
+
+  /** After a failure nothing more is sent, so that no key gets a gap. */
+  get isDropped(): boolean {
+    return this.chunk.bulk.isStopped;
+  }
+
+  resolve(appended: Appended): void {
+    this.chunk.bulk.count(this, appended);
+  }
+
+  reject(error: unknown): void {
+    this.chunk.bulk.fail(error as LogError);
+  }
+}
+
+type Tally = { -readonly [Name in keyof AppendedToPartition]: AppendedToPartition[Name] };
+
+/** Sends its batches as they are while the topic is assumed to have one partition. Otherwise their records are routed. */
 class Bulk {
-  readonly #sender: BatchSender;
-  readonly #partition: number | undefined;
+  readonly partition: number | undefined;
+  /** It moves with every acknowledged batch: a slow connection may delay records without limit, but an outage may not. */
+  endMs = 0;
+  readonly #appender: Appender;
   readonly #calls: BatchCalls;
-  /** Takes all batches once the topic has proved to be partitioned. */
-  #split: PartitionedBulk | undefined;
   readonly #writer = new BatchWriter();
-  #appended: AppendedAll = { ...NOTHING_APPENDED };
+  #isRouting = false;
+  /** The routed batches, from the oldest one that has a record without an acknowledgement. */
+  readonly #chunks: Chunk[] = [];
+  #heldBytes = 0;
+  /** The records before those. */
+  #doneCount = 0;
+  readonly #tallies = new Map<number, Tally>();
+  #lastTime: Date | undefined;
   /** The full batches that wait for the call in flight. */
   #batches: EncodedBatch[] = [];
   #batchBytes = 0;
@@ -100,17 +170,21 @@ class Bulk {
   /** Resolves at the next change. */
   #changed = deferred<void>();
 
-  constructor(sender: BatchSender, partition: number | undefined) {
-    this.#sender = sender;
-    this.#partition = partition;
-    this.#calls = new BatchCalls(sender);
+  constructor(appender: Appender, partition: number | undefined) {
+    this.#appender = appender;
+    this.partition = partition;
+    this.#calls = new BatchCalls(appender.sender);
+  }
+
+  get isStopped(): boolean {
+    return this.#error !== undefined;
   }
 
   /** @returns undefined if the next record may follow at once, or else a promise to await first */
   add(record: AnyRecord): Promise<void> | undefined {
     if (this.#error !== undefined) throw this.#error;
     if (this.#writer.add(record)) {
-      // The batch that is under way needs the event loop, and so does the rest of the program.
+      // The batch that is in flight needs the event loop, and so does the rest of the program.
       return this.#writer.recordCount % TURN_RECORDS === 0 ? nextTurn() : undefined;
     }
     return this.#whenTaken().then(() => {
@@ -118,7 +192,7 @@ class Bulk {
     });
   }
 
-  /** Sends what was gathered, unless a call is under way: then it is sent after that. */
+  /** Sends what was gathered, unless a call is in flight: then it is sent after that. */
   sendNext(): void {
     if (this.#isSending || this.#error !== undefined) return;
     if (this.#writer.recordCount > 0) this.#takeBatch();
@@ -133,20 +207,30 @@ class Bulk {
   /** @throws {LogError} */
   async finish(): Promise<AppendedAll> {
     this.sendNext();
-    while (this.#isSending && this.#error === undefined) await this.#changed.promise;
-    const appended = (await this.#split?.finish(this.#appended)) ?? this.#appended;
+    while ((this.#isSending || this.#chunks.length > 0) && !this.isStopped)
+      await this.#changed.promise;
     if (this.#error !== undefined) throw this.#error;
-    return appended;
+    const tallies = [...this.#tallies.values()].sort((a, b) => a.partition - b.partition);
+    const only = tallies.length === 1 ? tallies[0] : undefined;
+    const partitions = tallies.filter(({ partition }) => partition !== ONLY);
+    const count = tallies.reduce((sum, tally) => sum + tally.count, 0);
+    return {
+      count,
+      firstOffset: only?.firstOffset,
+      lastOffset: only?.lastOffset,
+      ...(count < this.#doneCount && { duplicateCount: this.#doneCount - count }),
+      ...(partitions.length > 0 && { partitions }),
+    };
   }
 
   /** @returns why nothing more is sent */
   abort(signal: AbortSignal): LogError {
-    return this.#fail(canceled(signal, this.#isSending && !this.#split));
+    return this.fail(canceled(signal, this.#isSending && !this.#isRouting));
   }
 
   /** Resolves when there is room for another batch. */
   async #whenTaken(): Promise<void> {
-    while (this.#batches.length === CALL_BATCHES_MAX || this.#batchBytes >= CALL_BYTES_MAX) {
+    while (this.#batches.length === WINDOW_BATCHES || this.#batchBytes >= CALL_BYTES_MAX) {
       if (this.#error !== undefined) throw this.#error;
       await this.#changed.promise;
     }
@@ -165,7 +249,7 @@ class Bulk {
     try {
       await this.#append(batches);
     } catch (thrown) {
-      this.#fail(thrown as LogError);
+      this.fail(thrown as LogError);
     }
     this.#isSending = false;
     this.sendNext();
@@ -173,38 +257,92 @@ class Bulk {
   }
 
   async #append(batches: readonly EncodedBatch[]): Promise<void> {
-    let doneCount = 0;
-    let required: LogError | undefined;
-    if (this.#sender.partitions === undefined && this.#partition === undefined) {
+    const appender = this.#appender;
+    let sentCount = 0;
+    if (appender.router.isAssuming && this.partition === undefined) {
       try {
         return await this.#calls.append(batches, (appended, { recordCount }) => {
-          this.#appended = withBatch(this.#appended, appended, recordCount);
-          doneCount += 1;
+          const { count } = withBatch(NOTHING_APPENDED, appended, recordCount);
+          if (count > 0) this.#tally(ONLY, appended.firstOffset, count);
+          this.#doneCount += recordCount;
+          sentCount += 1;
         });
       } catch (thrown) {
-        required = thrown as LogError;
-        if (required.reason !== "PARTITION_REQUIRED" || required.mayBeDone) throw thrown;
+        const error = thrown as LogError;
+        if (error.reason !== "PARTITION_REQUIRED" || error.mayBeDone) throw thrown;
+        appender.required = error;
       }
     }
-    if (this.#split === undefined) {
-      const { PartitionedBulk } = await import("./partitioned-bulk.ts");
-      if (this.#error !== undefined) return;
-      const onError = (error: LogError) => this.#fail(error);
-      this.#split = new PartitionedBulk(this.#sender, required, this.#partition, onError);
+    this.#isRouting = true;
+    if (appender.router.isAssuming) await appender.layouts();
+    for (const batch of batches.slice(sentCount)) {
+      if (this.isStopped) return;
+      const chunk = this.#split(batch);
+      if (this.#chunks.push(chunk) === 1) this.endMs = chunk.endMs;
+      this.#heldBytes += chunk.memoryBytes;
+      for (const record of chunk.records) appender.add(record);
+      while (this.#heldBytes > HELD_BYTES_MAX && !this.isStopped) await this.#changed.promise;
     }
-    await this.#split.add(batches.slice(doneCount));
     // The records of an asynchronous source gather meanwhile, instead of making a batch each.
     await nextTurn();
   }
 
-  #fail(error: LogError): LogError {
+  /** A batch has its records, and then the options of some, each of which begins with the index of its record. */
+  #split({ bytes, recordCount }: EncodedBatch): Chunk {
+    const memoryBytes = bytes.length + recordCount * RECORD_OVERHEAD_BYTES;
+    const endMs = this.#appender.sender.deadlineMs();
+    const chunk: Chunk = { bulk: this, records: [], memoryBytes, endMs, openCount: recordCount };
+    const [field, index] = [new FieldCursor(), new FieldCursor()];
+    field.reset(bytes);
+    for (let start = 0; field.next(); start = field.end) {
+      if (field.tag === PRODUCE_REQUEST_RECORDS_TAG) {
+        chunk.records.push(new BulkRecord(chunk, bytes.subarray(start, field.end)));
+        continue;
+      }
+      index.reset(bytes, field.start, field.end);
+      index.next();
+      (chunk.records[index.safeInteger()] as BulkRecord).options = bytes.subarray(
+        index.end,
+        field.end,
+      );
+    }
+    return chunk;
+  }
+
+  count(record: BulkRecord, { offset, time, isDuplicate, partition = ONLY }: Appended): void {
+    record.isAppended = true;
+    // The records of a batch share this object.
+    if (time !== this.#lastTime) this.endMs = this.#appender.sender.deadlineMs();
+    this.#lastTime = time;
+    if (!isDuplicate) this.#tally(partition, offset, 1);
+    record.chunk.openCount -= 1;
+    while (this.#chunks[0]?.openCount === 0) {
+      const { records, memoryBytes } = this.#chunks.shift() as Chunk;
+      this.#doneCount += records.length;
+      this.#heldBytes -= memoryBytes;
+      this.#wake();
+    }
+  }
+
+  #tally(partition: number, firstOffset: number, count: number): void {
+    const tally = this.#tallies.get(partition) ?? {
+      partition,
+      count: 0,
+      firstOffset,
+      lastOffset: 0,
+    };
+    if (tally.count === 0) this.#tallies.set(partition, tally);
+    tally.count += count;
+    tally.lastOffset = firstOffset + count - 1;
+  }
+
+  /** Adds how many records, counted from the first, were acknowledged, and whether any later one was or may be. */
+  fail(error: LogError): LogError {
     if (this.#error !== undefined) return this.#error;
-    const { count, duplicateCount = 0 } = this.#appended;
-    const { appendedCount = 0, mayBeDone = error.mayBeDone } = this.#split?.stop(error) ?? {};
-    this.#error = withMore(error, {
-      appendedCount: count + duplicateCount + appendedCount,
-      mayBeDone,
-    });
+    const open = this.#chunks.flatMap(({ records }) => records);
+    const at = open.length === 0 ? 0 : open.findIndex(({ isAppended }) => !isAppended);
+    const mayBeDone = error.mayBeDone || open.slice(at).some(({ isSent }) => isSent);
+    this.#error = withMore(error, { appendedCount: this.#doneCount + at, mayBeDone });
     this.#wake();
     return this.#error;
   }

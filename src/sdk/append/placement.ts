@@ -1,8 +1,15 @@
 /** Finds the partition of a record in its encoding. */
 import { partitionOfId, partitionOfKey } from "../../base/partitions.ts";
+import type { RoutedRecord } from "../../client-core/append/record-router.ts";
+import type { PartitionLayout } from "../../client-core/partition-layout.ts";
 import { FieldCursor } from "../../client-core/wire.ts";
 import { RECORD_KEY_TAG, RECORD_OPTIONS_ID_TAG } from "../../gen/fields.ts";
-import type { Placed } from "../partition-errors.ts";
+import {
+  noSuchPartition,
+  type Placed,
+  partitionRequired,
+  wrongPartition,
+} from "../partition-errors.ts";
 
 export interface EncodedRecord {
   /** A batch of one record. */
@@ -33,4 +40,19 @@ export function placeOf({ bytes, options }: EncodedRecord, count: number): Place
 export function placeOfKey(selector: Uint8Array, count: number): Placed | undefined {
   const partition = partitionOfKey(selector, count);
   return partition === undefined ? undefined : { selector, partition };
+}
+
+/** Why a topic with this layout cannot take the record, if it cannot. */
+export function refusalOf(name: string, layout: PartitionLayout, one: RoutedRecord) {
+  const { partitionCount, isByKey } = layout;
+  const { partition } = one;
+  if (partition === undefined) {
+    if (one.nextOffset === undefined || partitionCount === 1) return undefined;
+    return partitionRequired(name, layout, "append with ifNextOffset");
+  }
+  if (partition >= partitionCount) return noSuchPartition(name, partition, partitionCount);
+  const placed = isByKey ? placeOf(one, partitionCount) : undefined;
+  // The server would refuse the whole batch, with the records of other callers.
+  const isWrong = placed?.selector instanceof Uint8Array && placed.partition !== partition;
+  return isWrong ? wrongPartition(name, placed, partition) : undefined;
 }

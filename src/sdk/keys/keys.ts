@@ -1,8 +1,8 @@
 import { concat } from "../../base/bytes.ts";
 import { warnUnknown } from "../../base/option-names.ts";
 import { partitionName, topicOfName } from "../../base/partitions.ts";
+import { FAILED_CONDITIONS } from "../../client-core/append/producer-state.ts";
 import { layoutOf } from "../../client-core/partition-layout.ts";
-import { FAILED_CONDITIONS } from "../../client-core/producer-state.ts";
 import {
   checkRecordOptions,
   encodeOptions,
@@ -112,7 +112,7 @@ export async function transact(
     const target =
       partition === undefined || topicOfName(name) !== name
         ? sender
-        : await (await loadPartitions()).senderFor(sender, found, keys, encoded, isNamed);
+        : await (await loadPartitions()).senderFor(call.appender, found, keys, encoded, isNamed);
     try {
       const appended = await target.send(batch, { unchanged: { keys, since }, topicId });
       const result = withBatch(NOTHING_APPENDED, appended, encoded.length);

@@ -1,8 +1,8 @@
 /** What `latest` and `transact` need on partitioned topics. This code is loaded on first use. */
 import { partitionIdOf, partitionName } from "../../base/partitions.ts";
 import { layoutOf } from "../../client-core/partition-layout.ts";
+import type { Appender } from "../append/appender.ts";
 import type { BatchSender } from "../append/batch-sender.ts";
-import { partitionsOf } from "../append/partitioned-appends.ts";
 import { type EncodedRecord, placeOf, placeOfKey } from "../append/placement.ts";
 import type { LogError } from "../log-error.ts";
 import { inPartition, keysSpanPartitions, wrongPartition } from "../partition-errors.ts";
@@ -66,19 +66,19 @@ export function spanError(topic: string, keys: readonly Uint8Array[], wrong: Log
  * @throws {LogError} if a record belongs to another partition than the keys that were read
  */
 export async function senderFor(
-  root: BatchSender,
+  appender: Appender,
   { partition = 0, topicId }: Latest,
   keys: readonly Uint8Array[],
   records: readonly EncodedRecord[],
   isNamed: boolean,
 ): Promise<BatchSender> {
-  const partitions = partitionsOf(root);
-  let layout = await partitions.layout();
+  const layouts = await appender.layouts();
+  let layout = await layouts.current();
   if (partitionIdOf(layout.topicId, partition) !== topicId) {
-    partitions.retire(layout);
-    layout = await partitions.layout();
+    appender.router.retire(layout);
+    layout = await layouts.current();
   }
-  const { name } = root.topic;
+  const { name } = appender.sender.topic;
   for (const record of layout.isByKey ? records : []) {
     const placed = placeOf(record, layout.partitionCount);
     if (placed === undefined || placed.partition === partition) continue;
@@ -86,5 +86,5 @@ export async function senderFor(
     if (!isNamed) throw keysSpanPartitions(name, { selector, partition }, placed);
     if (typeof placed.selector !== "string") throw wrongPartition(name, placed, partition);
   }
-  return partitions.appenderOf(layout, partition).sender;
+  return appender.router.queueOf(layout, partition).sender;
 }

@@ -167,3 +167,12 @@ test("a batch whose response was lost stays unknown when its topic is gone at th
   await clock.advance(5_000);
   await assert.rejects(writer.finish(), { refused: undefined, unknown: { first: 0, count: 2 } });
 });
+
+test("a batch whose response was lost stays unknown when its producer is fenced at the retry", async () => {
+  const clock = new SimClock();
+  const fenced = refusal("PRODUCER_FENCED", "", { batchNumber: "0" });
+  const writer = failing([new ConnectError("cut", Code.Unavailable), fenced], clock);
+  await writer.send(BATCH);
+  await clock.advance(5_000);
+  await assert.rejects(writer.finish(), { refused: undefined, unknown: { first: 0, count: 2 } });
+});

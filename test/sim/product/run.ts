@@ -20,9 +20,7 @@ const RUN_MS_MAX = 1_800_000;
 /** Modules that the product loads on first use. That takes real time, during which the simulated clock would advance. */
 const LAZY_MODULES = [
   ...[
-    ...["extras", "bulk", "partitioned-appends", "partitioned-bulk"].map(
-      (name) => `append/${name}`,
-    ),
+    ...["extras", "bulk", "layouts"].map((name) => `append/${name}`),
     "create-topic",
     "read/follow",
     "read/partitioned-read",

@@ -1,6 +1,5 @@
 // Generated from src/sdk/append/batch-calls.ts by "npm run generate". Do not edit.
 import { concat, varintSize, viewOf, writeVarint } from "../../base/bytes.js";
-import { encodeRequestHead } from "../../client-core/produce-request.js";
 import { FieldCursor } from "../../client-core/wire.js";
 import { ENVELOPE_HEAD_BYTES, messagesIn } from "../transport/envelopes.js";
 /**
@@ -28,29 +27,22 @@ export class BatchCalls {
             // A slow connection may delay these batches without limit. An outage may not.
             if (sender.isFailing && sender.calls.clock.monotonicMs() > endMs)
                 throw sender.expired();
-            const isStream = batches.length > 1 && !this.#isOneByOne;
-            if (isStream && (await this.#stream(batches, tell))) {
-                sender.producer.markUnknown(0, batches.length - count);
-            }
-            for (const batch of batches.slice(count))
-                tell(await sender.deliver(batch.bytes));
+            for (const batch of batches)
+                sender.queue.push(batch);
+            if (batches.length > 1 && !this.#isOneByOne)
+                await this.#stream(tell);
+            while (count < batches.length)
+                tell(await sender.deliver());
         });
     }
-    /** Never rejects. @returns true if the batches that were not acknowledged may have been appended */
-    async #stream(batches, tell) {
+    /** Never rejects. */
+    async #stream(tell) {
         const sender = this.#sender;
-        const { calls } = sender;
+        const { calls, queue } = sender;
         const endMs = sender.deadlineMs();
         try {
-            await sender.open(endMs);
-            const parts = batches.flatMap((batch, at) => {
-                const stamp = sender.producer.stamp(at);
-                return [
-                    requestHead(encodeRequestHead(sender.topic.name, 0, stamp, {}), batch),
-                    batch.bytes,
-                ];
-            });
-            const request = concat(parts);
+            await sender.begin(endMs);
+            const request = concat(queue.batches.flatMap(() => enveloped(...sender.take())));
             const leftMs = endMs - calls.clock.monotonicMs();
             const method = "LogService/ProduceStream";
             const answers = await calls.callOnce(method, request, leftMs, "connect+proto");
@@ -61,9 +53,10 @@ export class BatchCalls {
             const { code, isRetryable, mayBeDone, metadata } = calls.failureOf(thrown);
             const isRefused = metadata["httpStatus"] !== undefined && !isRetryable;
             this.#isOneByOne = isRefused || code === "deadline_exceeded";
-            return sender.producer.isOpen && mayBeDone;
+            if (!mayBeDone)
+                return;
         }
-        return true;
+        queue.lost();
     }
 }
 /** The answers to single batches in the response of a stream. @throws the error with which it ends, after them */
@@ -77,12 +70,12 @@ async function* answersIn(response) {
         }
     }
 }
-/** The envelope of a request with one batch, and all of it before the records. */
-function requestHead(head, { bytes }) {
+/** The parts of a stream's message with one batch. */
+function enveloped(head, bytes) {
     const batchBytes = head.length + bytes.length;
     const result = new Uint8Array(ENVELOPE_HEAD_BYTES + 1 + varintSize(batchBytes) + head.length);
     viewOf(result).setUint32(1, result.length - ENVELOPE_HEAD_BYTES + bytes.length);
     result[ENVELOPE_HEAD_BYTES] = /* PRODUCE_STREAM_REQUEST_BATCHES_TAG */ 0x0a;
     result.set(head, writeVarint(result, ENVELOPE_HEAD_BYTES + 1, batchBytes));
-    return result;
+    return [result, bytes];
 }

@@ -1,20 +1,17 @@
 // Generated from src/sdk/append/batch-sender.ts by "npm run generate". Do not edit.
-import { Backoff } from "../../base/backoff.js";
 import { ByteWriter, concat } from "../../base/bytes.js";
 import { pause } from "../../base/pause.js";
+import { BatchQueue } from "../../client-core/append/batch-queue.js";
 import { encodeRequestHead } from "../../client-core/produce-request.js";
-import { ProducerState } from "../../client-core/producer-state.js";
 import { randomId } from "../../client-core/random.js";
 import { numberIn, splitFields } from "../../client-core/wire.js";
 import { LogError, toReport, withMore } from "../log-error.js";
-/**
- * Sends batches to one topic, one after the other, and retries each until it is appended or refused, or its deadline has
- * passed. It is an idempotent producer, so a batch that is sent again is appended once.
- */
+/** Drives the {@link BatchQueue} of one topic or partition with unary calls, for callers that take turns. */
 export class BatchSender {
-    /** The memory of the appends that wait to be sent, here or to a partition. */
-    waitingBytes = 0;
-    /** Only work that runs {@link inTurn} may use this state. */
+    /** Makes each call. */
+    supervise = (call, endMs) => call(endMs);
+    /** Only work that runs {@link inTurn} may change these two. It leaves the queue empty. */
+    queue;
     producer;
     #id;
     /** The append time of the last batch of this epoch. */
@@ -33,7 +30,9 @@ export class BatchSender {
         this.topic = topic;
         this.timeoutMs = timeoutMs;
         this.#id = id ?? randomId();
-        this.producer = new ProducerState(id === undefined ? "private" : "shared");
+        const kind = id === undefined ? "private" : "shared";
+        this.queue = new BatchQueue({ kind, random: calls.random, hasProducer: true });
+        this.producer = this.queue.producer;
     }
     get isIdle() {
         return this.#waitingCount === 0;
@@ -56,16 +55,16 @@ export class BatchSender {
             await this.#last;
     }
     /** Starts a new epoch, so that the server refuses batches with this ID that are still in flight. @throws {LogError} */
-    fence() {
+    fence(endMs) {
         return this.inTurn(() => {
             this.producer.fence();
-            return this.open(this.deadlineMs());
+            return this.begin(endMs ?? this.deadlineMs());
         }).catch((thrown) => {
             throw this.calls.failureOf(thrown);
         });
     }
     /** Takes its turn after the batches before, and fails at `endMs` at the latest. @throws {LogError} */
-    send(records, conditions, endMs = this.deadlineMs()) {
+    send(records, conditions = {}, endMs = this.deadlineMs()) {
         const { clock } = this.calls;
         return new Promise((resolve, reject) => {
             let isExpired = false;
@@ -77,7 +76,8 @@ export class BatchSender {
                 cancel();
                 if (isExpired || clock.monotonicMs() >= endMs)
                     throw this.expired();
-                return await this.deliver(records, conditions, endMs);
+                this.queue.push({ bytes: records, conditions });
+                return await this.deliver(endMs);
             }).then(resolve, reject);
         });
     }
@@ -92,33 +92,29 @@ export class BatchSender {
         });
         return done;
     }
-    /**
-     * Sends the oldest unacknowledged batch until it is appended or refused, or its deadline has passed.
-     * @param records encoded as fields of a request
-     * @throws {LogError}
-     */
-    async deliver(records, conditions = {}, endMs = this.deadlineMs()) {
-        const { calls, producer } = this;
-        const backoff = new Backoff(calls.random);
+    /** Sends the oldest batch until it is appended. @throws {LogError} when the queue has given up all of its batches */
+    async deliver(endMs = this.deadlineMs()) {
+        const { calls, queue } = this;
         let error;
         for (;;) {
             try {
-                await this.open(endMs);
-                const { topicId = 0 } = conditions;
-                const head = encodeRequestHead(this.topic.name, topicId, producer.stamp(0), conditions);
-                return this.appended(await this.call("LogService/Produce", concat([head, records]), endMs));
+                await this.begin(endMs);
+                return this.appended(await this.#call("LogService/Produce", concat(this.take()), endMs));
             }
             catch (thrown) {
                 error = toReport(calls.failureOf(thrown), error);
                 this.#failure = error.isRetryable ? error : undefined;
-                const mayRetry = producer.callFailed(error);
-                const delayMs = backoff.nextDelayMs();
-                const isLate = calls.clock.monotonicMs() + delayMs > endMs;
-                if (isLate || !mayRetry)
-                    throw withMore(error, { mayBeDone: producer.giveUp(error) });
-                await pause(calls.clock, delayMs);
+                const retry = queue.failed(error, calls.clock.monotonicMs(), endMs);
+                if (!retry)
+                    throw withMore(error, { mayBeDone: queue.giveUp(error).unknown.length > 0 });
+                await pause(calls.clock, retry.delayMs);
             }
         }
+    }
+    /** The two parts of the ProduceRequest for the next batch of this attempt. */
+    take() {
+        const [{ bytes, conditions = {} }, stamp] = this.queue.take();
+        return [encodeRequestHead(this.topic.name, conditions.topicId ?? 0, stamp, conditions), bytes];
     }
     /**
      * Counts the next batch as appended.
@@ -137,24 +133,27 @@ export class BatchSender {
         }
         this.#failure = undefined;
         this.#timeUs = timeUs;
-        this.producer.acknowledge();
+        this.queue.acknowledge();
         return {
             firstOffset: numberIn(answer, /* PRODUCE_RESPONSE_FIRST_OFFSET_TAG */ 0x08),
             time: new Date(timeUs / 1_000),
             answer,
         };
     }
-    /** Opens the producer unless it is open. */
-    async open(endMs) {
-        if (this.producer.isOpen)
+    /** Begins an attempt, and opens the producer if necessary. */
+    async begin(endMs) {
+        this.queue.begin(this.calls.clock.monotonicMs());
+        if (!this.queue.needsOpening)
             return;
         const request = new ByteWriter().u8(/* OPEN_PRODUCER_REQUEST_TOPIC_TAG */ 0x0a).text(this.topic.name);
         request.u8(/* OPEN_PRODUCER_REQUEST_PRODUCER_ID_TAG */ 0x12).text(this.#id);
-        const answer = await this.call("LogService/OpenProducer", request.finish(), endMs);
-        this.producer.open({ id: this.#id, epoch: numberIn(answer, /* OPEN_PRODUCER_RESPONSE_EPOCH_TAG */ 0x08) });
+        const answer = await this.#call("LogService/OpenProducer", request.finish(), endMs);
+        this.queue.open({ id: this.#id, epoch: numberIn(answer, /* OPEN_PRODUCER_RESPONSE_EPOCH_TAG */ 0x08) });
         this.#timeUs = 0;
     }
-    call(method, request, endMs) {
-        return this.calls.callOnce(method, request, endMs - this.calls.clock.monotonicMs());
+    #call(method, request, endMs) {
+        const { calls } = this;
+        const call = (byMs) => calls.callOnce(method, request, byMs - calls.clock.monotonicMs());
+        return this.supervise(call, endMs);
     }
 }

@@ -1,9 +1,8 @@
 // Generated from src/sdk/append/batch-writer.ts by "npm run generate". Do not edit.
 import { ByteWriter, concat, varintSize, writeVarint } from "../../base/bytes.js";
+import { BATCH_BYTES_MAX, BATCH_RECORDS_MAX } from "../../client-core/append/record-router.js";
 import { NULL_VALUE, partsOf, toContent } from "../values/values.js";
 import { encodeOptions, writeOptions } from "./record-options.js";
-const RECORDS_MAX = 10_000;
-const BYTES_MAX = 2 ** 20;
 const UTF8 = new TextEncoder();
 /** Of a character of a string. */
 const UTF8_BYTES_MAX = 3;
@@ -13,7 +12,7 @@ const SHORT_TEXT_MAX = 32;
 const FIELD_HEAD_BYTES_MAX = 10;
 /** Writes records straight into the encoding of a batch, without anything in between. */
 export class BatchWriter {
-    #bytes = new Uint8Array(BYTES_MAX);
+    #bytes = new Uint8Array(BATCH_BYTES_MAX);
     #size = 0;
     #count = 0;
     /** The options of the records, which follow them in the batch. */
@@ -26,7 +25,7 @@ export class BatchWriter {
      * @throws {TypeError} for what is no record
      */
     add(record) {
-        if (this.#count === RECORDS_MAX)
+        if (this.#count === BATCH_RECORDS_MAX)
             return false;
         const before = this.#size;
         let options;
@@ -46,7 +45,7 @@ export class BatchWriter {
             throw thrown;
         }
         // A larger record is alone in its batch.
-        if (this.#count > 0 && this.#size + this.#options.size > BYTES_MAX) {
+        if (this.#count > 0 && this.#size + this.#options.size > BATCH_BYTES_MAX) {
             this.#size = before;
             return false;
         }

@@ -2,6 +2,8 @@
 import { onAbort } from "../../base/abortable.js";
 import { deferred } from "../../base/deferred.js";
 import { warnUnknown } from "../../base/option-names.js";
+import { WINDOW_BATCHES } from "../../client-core/append/batch-queue.js";
+import { FieldCursor } from "../../client-core/wire.js";
 import { toCount } from "../input.js";
 import { canceled, withMore } from "../log-error.js";
 import { CALL_OPTIONS } from "../session.js";
@@ -15,23 +17,27 @@ const TURN_RECORDS = 1_000;
 /** Browsers have no `setImmediate`. */
 const later = globalThis.setImmediate ?? setTimeout;
 const nextTurn = () => new Promise((resolve) => later(resolve));
-/** What is gathered for one call. A server remembers the answers to the last 32 batches of a producer. */
-const CALL_BATCHES_MAX = 16;
+/** What is gathered for one call. */
 const CALL_BYTES_MAX = 4 * 2 ** 20;
+/** The memory of the routed records that are not acknowledged, and that of one record besides its bytes. */
+const HELD_BYTES_MAX = 32 * 2 ** 20;
+const RECORD_OVERHEAD_BYTES = 256;
+/** Stands for the partition of a topic that has only one. */
+const ONLY = -1;
 /**
- * Appends records in order: while some batches are under way, the next ones are filled, and then `records` waits.
+ * Appends records in order: while some batches are in flight, the next ones are filled, and then `records` waits.
  *
  * @throws {LogError} with the number of records that were appended; what `records` throws, when those before it are
  *   appended
  */
-export async function appendAll({ sender, schema, options, signal }, given) {
+export async function appendAll({ appender, schema, options, signal }, given) {
     checkOptions(options, "ifNextOffset");
     checkRecordOptions(options);
     warnUnknown("appendAll", options, CALL_OPTIONS);
     if (options.partition !== undefined)
         toCount(options.partition, "partition");
     const records = schema === undefined ? given : allChecked(schema, given);
-    const bulk = new Bulk(sender, options.partition);
+    const bulk = new Bulk(appender, options.partition);
     const aborted = deferred();
     const stop = onAbort(signal, () => aborted.reject(bulk.abort(signal)));
     try {
@@ -71,14 +77,57 @@ async function take(records, bulk) {
     }
     return await bulk.finish();
 }
+class BulkRecord {
+    chunk;
+    bytes;
+    options;
+    isSent = false;
+    isAppended = false;
+    constructor(chunk, bytes) {
+        this.chunk = chunk;
+        this.bytes = bytes;
+    }
+    /** `appendAll` has its own limit, at which it waits instead of failing. */
+    get memoryBytes() {
+        return 0;
+    }
+    get partition() {
+        return this.chunk.bulk.partition;
+    }
+    /** It is fixed, so that the record shares a batch with the appends of its time, however long they have waited. */
+    get endMs() {
+        return this.chunk.endMs;
+    }
+    get extendedEndMs() {
+        return this.chunk.bulk.endMs;
+    }
+    /** After a failure nothing more is sent, so that no key gets a gap. */
+    get isDropped() {
+        return this.chunk.bulk.isStopped;
+    }
+    resolve(appended) {
+        this.chunk.bulk.count(this, appended);
+    }
+    reject(error) {
+        this.chunk.bulk.fail(error);
+    }
+}
+/** Sends its batches as they are while the topic is assumed to have one partition. Otherwise their records are routed. */
 class Bulk {
-    #sender;
-    #partition;
+    partition;
+    /** It moves with every acknowledged batch: a slow connection may delay records without limit, but an outage may not. */
+    endMs = 0;
+    #appender;
     #calls;
-    /** Takes all batches once the topic has proved to be partitioned. */
-    #split;
     #writer = new BatchWriter();
-    #appended = { ...NOTHING_APPENDED };
+    #isRouting = false;
+    /** The routed batches, from the oldest one that has a record without an acknowledgement. */
+    #chunks = [];
+    #heldBytes = 0;
+    /** The records before those. */
+    #doneCount = 0;
+    #tallies = new Map();
+    #lastTime;
     /** The full batches that wait for the call in flight. */
     #batches = [];
     #batchBytes = 0;
@@ -87,24 +136,27 @@ class Bulk {
     #error;
     /** Resolves at the next change. */
     #changed = deferred();
-    constructor(sender, partition) {
-        this.#sender = sender;
-        this.#partition = partition;
-        this.#calls = new BatchCalls(sender);
+    constructor(appender, partition) {
+        this.#appender = appender;
+        this.partition = partition;
+        this.#calls = new BatchCalls(appender.sender);
+    }
+    get isStopped() {
+        return this.#error !== undefined;
     }
     /** @returns undefined if the next record may follow at once, or else a promise to await first */
     add(record) {
         if (this.#error !== undefined)
             throw this.#error;
         if (this.#writer.add(record)) {
-            // The batch that is under way needs the event loop, and so does the rest of the program.
+            // The batch that is in flight needs the event loop, and so does the rest of the program.
             return this.#writer.recordCount % TURN_RECORDS === 0 ? nextTurn() : undefined;
         }
         return this.#whenTaken().then(() => {
             this.#writer.add(record);
         });
     }
-    /** Sends what was gathered, unless a call is under way: then it is sent after that. */
+    /** Sends what was gathered, unless a call is in flight: then it is sent after that. */
     sendNext() {
         if (this.#isSending || this.#error !== undefined)
             return;
@@ -121,20 +173,29 @@ class Bulk {
     /** @throws {LogError} */
     async finish() {
         this.sendNext();
-        while (this.#isSending && this.#error === undefined)
+        while ((this.#isSending || this.#chunks.length > 0) && !this.isStopped)
             await this.#changed.promise;
-        const appended = (await this.#split?.finish(this.#appended)) ?? this.#appended;
         if (this.#error !== undefined)
             throw this.#error;
-        return appended;
+        const tallies = [...this.#tallies.values()].sort((a, b) => a.partition - b.partition);
+        const only = tallies.length === 1 ? tallies[0] : undefined;
+        const partitions = tallies.filter(({ partition }) => partition !== ONLY);
+        const count = tallies.reduce((sum, tally) => sum + tally.count, 0);
+        return {
+            count,
+            firstOffset: only?.firstOffset,
+            lastOffset: only?.lastOffset,
+            ...(count < this.#doneCount && { duplicateCount: this.#doneCount - count }),
+            ...(partitions.length > 0 && { partitions }),
+        };
     }
     /** @returns why nothing more is sent */
     abort(signal) {
-        return this.#fail(canceled(signal, this.#isSending && !this.#split));
+        return this.fail(canceled(signal, this.#isSending && !this.#isRouting));
     }
     /** Resolves when there is room for another batch. */
     async #whenTaken() {
-        while (this.#batches.length === CALL_BATCHES_MAX || this.#batchBytes >= CALL_BYTES_MAX) {
+        while (this.#batches.length === WINDOW_BATCHES || this.#batchBytes >= CALL_BYTES_MAX) {
             if (this.#error !== undefined)
                 throw this.#error;
             await this.#changed.promise;
@@ -154,48 +215,104 @@ class Bulk {
             await this.#append(batches);
         }
         catch (thrown) {
-            this.#fail(thrown);
+            this.fail(thrown);
         }
         this.#isSending = false;
         this.sendNext();
         this.#wake();
     }
     async #append(batches) {
-        let doneCount = 0;
-        let required;
-        if (this.#sender.partitions === undefined && this.#partition === undefined) {
+        const appender = this.#appender;
+        let sentCount = 0;
+        if (appender.router.isAssuming && this.partition === undefined) {
             try {
                 return await this.#calls.append(batches, (appended, { recordCount }) => {
-                    this.#appended = withBatch(this.#appended, appended, recordCount);
-                    doneCount += 1;
+                    const { count } = withBatch(NOTHING_APPENDED, appended, recordCount);
+                    if (count > 0)
+                        this.#tally(ONLY, appended.firstOffset, count);
+                    this.#doneCount += recordCount;
+                    sentCount += 1;
                 });
             }
             catch (thrown) {
-                required = thrown;
-                if (required.reason !== "PARTITION_REQUIRED" || required.mayBeDone)
+                const error = thrown;
+                if (error.reason !== "PARTITION_REQUIRED" || error.mayBeDone)
                     throw thrown;
+                appender.required = error;
             }
         }
-        if (this.#split === undefined) {
-            const { PartitionedBulk } = await import("./partitioned-bulk.js");
-            if (this.#error !== undefined)
+        this.#isRouting = true;
+        if (appender.router.isAssuming)
+            await appender.layouts();
+        for (const batch of batches.slice(sentCount)) {
+            if (this.isStopped)
                 return;
-            const onError = (error) => this.#fail(error);
-            this.#split = new PartitionedBulk(this.#sender, required, this.#partition, onError);
+            const chunk = this.#split(batch);
+            if (this.#chunks.push(chunk) === 1)
+                this.endMs = chunk.endMs;
+            this.#heldBytes += chunk.memoryBytes;
+            for (const record of chunk.records)
+                appender.add(record);
+            while (this.#heldBytes > HELD_BYTES_MAX && !this.isStopped)
+                await this.#changed.promise;
         }
-        await this.#split.add(batches.slice(doneCount));
         // The records of an asynchronous source gather meanwhile, instead of making a batch each.
         await nextTurn();
     }
-    #fail(error) {
+    /** A batch has its records, and then the options of some, each of which begins with the index of its record. */
+    #split({ bytes, recordCount }) {
+        const memoryBytes = bytes.length + recordCount * RECORD_OVERHEAD_BYTES;
+        const endMs = this.#appender.sender.deadlineMs();
+        const chunk = { bulk: this, records: [], memoryBytes, endMs, openCount: recordCount };
+        const [field, index] = [new FieldCursor(), new FieldCursor()];
+        field.reset(bytes);
+        for (let start = 0; field.next(); start = field.end) {
+            if (field.tag === /* PRODUCE_REQUEST_RECORDS_TAG */ 0x12) {
+                chunk.records.push(new BulkRecord(chunk, bytes.subarray(start, field.end)));
+                continue;
+            }
+            index.reset(bytes, field.start, field.end);
+            index.next();
+            chunk.records[index.safeInteger()].options = bytes.subarray(index.end, field.end);
+        }
+        return chunk;
+    }
+    count(record, { offset, time, isDuplicate, partition = ONLY }) {
+        record.isAppended = true;
+        // The records of a batch share this object.
+        if (time !== this.#lastTime)
+            this.endMs = this.#appender.sender.deadlineMs();
+        this.#lastTime = time;
+        if (!isDuplicate)
+            this.#tally(partition, offset, 1);
+        record.chunk.openCount -= 1;
+        while (this.#chunks[0]?.openCount === 0) {
+            const { records, memoryBytes } = this.#chunks.shift();
+            this.#doneCount += records.length;
+            this.#heldBytes -= memoryBytes;
+            this.#wake();
+        }
+    }
+    #tally(partition, firstOffset, count) {
+        const tally = this.#tallies.get(partition) ?? {
+            partition,
+            count: 0,
+            firstOffset,
+            lastOffset: 0,
+        };
+        if (tally.count === 0)
+            this.#tallies.set(partition, tally);
+        tally.count += count;
+        tally.lastOffset = firstOffset + count - 1;
+    }
+    /** Adds how many records, counted from the first, were acknowledged, and whether any later one was or may be. */
+    fail(error) {
         if (this.#error !== undefined)
             return this.#error;
-        const { count, duplicateCount = 0 } = this.#appended;
-        const { appendedCount = 0, mayBeDone = error.mayBeDone } = this.#split?.stop(error) ?? {};
-        this.#error = withMore(error, {
-            appendedCount: count + duplicateCount + appendedCount,
-            mayBeDone,
-        });
+        const open = this.#chunks.flatMap(({ records }) => records);
+        const at = open.length === 0 ? 0 : open.findIndex(({ isAppended }) => !isAppended);
+        const mayBeDone = error.mayBeDone || open.slice(at).some(({ isSent }) => isSent);
+        this.#error = withMore(error, { appendedCount: this.#doneCount + at, mayBeDone });
         this.#wake();
         return this.#error;
     }

@@ -2,6 +2,7 @@
 /** Finds the partition of a record in its encoding. */
 import { partitionOfId, partitionOfKey } from "../../base/partitions.js";
 import { FieldCursor } from "../../client-core/wire.js";
+import { noSuchPartition, partitionRequired, wrongPartition, } from "../partition-errors.js";
 /** Shared by all calls, which are synchronous. */
 const field = new FieldCursor();
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -25,4 +26,20 @@ export function placeOf({ bytes, options }, count) {
 export function placeOfKey(selector, count) {
     const partition = partitionOfKey(selector, count);
     return partition === undefined ? undefined : { selector, partition };
+}
+/** Why a topic with this layout cannot take the record, if it cannot. */
+export function refusalOf(name, layout, one) {
+    const { partitionCount, isByKey } = layout;
+    const { partition } = one;
+    if (partition === undefined) {
+        if (one.nextOffset === undefined || partitionCount === 1)
+            return undefined;
+        return partitionRequired(name, layout, "append with ifNextOffset");
+    }
+    if (partition >= partitionCount)
+        return noSuchPartition(name, partition, partitionCount);
+    const placed = isByKey ? placeOf(one, partitionCount) : undefined;
+    // The server would refuse the whole batch, with the records of other callers.
+    const isWrong = placed?.selector instanceof Uint8Array && placed.partition !== partition;
+    return isWrong ? wrongPartition(name, placed, partition) : undefined;
 }

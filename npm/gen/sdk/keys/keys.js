@@ -2,8 +2,8 @@
 import { concat } from "../../base/bytes.js";
 import { warnUnknown } from "../../base/option-names.js";
 import { partitionName, topicOfName } from "../../base/partitions.js";
+import { FAILED_CONDITIONS } from "../../client-core/append/producer-state.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
-import { FAILED_CONDITIONS } from "../../client-core/producer-state.js";
 import { checkRecordOptions, encodeOptions, NOTHING_APPENDED, optionFields, withBatch, } from "../append/record-options.js";
 import { toCount } from "../input.js";
 import { partitionRequired } from "../partition-errors.js";
@@ -93,7 +93,7 @@ export async function transact(call, keys, decide) {
         const isNamed = options.partition !== undefined;
         const target = partition === undefined || topicOfName(name) !== name
             ? sender
-            : await (await loadPartitions()).senderFor(sender, found, keys, encoded, isNamed);
+            : await (await loadPartitions()).senderFor(call.appender, found, keys, encoded, isNamed);
         try {
             const appended = await target.send(batch, { unchanged: { keys, since }, topicId });
             const result = withBatch(NOTHING_APPENDED, appended, encoded.length);

@@ -2,7 +2,6 @@
 /** What `latest` and `transact` need on partitioned topics. This code is loaded on first use. */
 import { partitionIdOf, partitionName } from "../../base/partitions.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
-import { partitionsOf } from "../append/partitioned-appends.js";
 import { placeOf, placeOfKey } from "../append/placement.js";
 import { inPartition, keysSpanPartitions, wrongPartition } from "../partition-errors.js";
 import { readLatest } from "../read/read-latest.js";
@@ -54,14 +53,14 @@ export function spanError(topic, keys, wrong) {
  * @param isNamed the caller has chosen the partition
  * @throws {LogError} if a record belongs to another partition than the keys that were read
  */
-export async function senderFor(root, { partition = 0, topicId }, keys, records, isNamed) {
-    const partitions = partitionsOf(root);
-    let layout = await partitions.layout();
+export async function senderFor(appender, { partition = 0, topicId }, keys, records, isNamed) {
+    const layouts = await appender.layouts();
+    let layout = await layouts.current();
     if (partitionIdOf(layout.topicId, partition) !== topicId) {
-        partitions.retire(layout);
-        layout = await partitions.layout();
+        appender.router.retire(layout);
+        layout = await layouts.current();
     }
-    const { name } = root.topic;
+    const { name } = appender.sender.topic;
     for (const record of layout.isByKey ? records : []) {
         const placed = placeOf(record, layout.partitionCount);
         if (placed === undefined || placed.partition === partition)
@@ -72,5 +71,5 @@ export async function senderFor(root, { partition = 0, topicId }, keys, records,
         if (typeof placed.selector !== "string")
             throw wrongPartition(name, placed, partition);
     }
-    return partitions.appenderOf(layout, partition).sender;
+    return appender.router.queueOf(layout, partition).sender;
 }

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ProducerState } from "../../src/client-core/producer-state.ts";
+import { ProducerState } from "../../../src/client-core/append/producer-state.ts";
 
 test("a batch keeps its sequence number and its unknown outcome until it is acknowledged", () => {
   const state = new ProducerState("private");

@@ -1,6 +1,6 @@
 /**
- * The client's side of an idempotent producer, without I/O. It alone decides when a producer is reopened: writers report
- * what happened to their batches, and call OpenProducer when it tells them to.
+ * The client's side of an idempotent producer, without I/O. It alone decides when a producer is reopened, from what
+ * its `BatchQueue` reports.
  *
  * The server appends a batch only once, however often it is sent, as long as it carries the same epoch and sequence
  * number. Two rules follow:
@@ -11,15 +11,15 @@
  *    still arrive. The epoch ends instead, and opening the next one fences that attempt.
  *
  *                                 open
- *          closed  ---------------------------------->  open  <--+  acknowledge, markUnknown, streamFailed;
- *                  <----------------------------------    |      |  open again, if needsReopening
+ *          closed  ---------------------------------->  open  <--+  acknowledge, markUnknown
+ *                  <----------------------------------    |      |
  *                   callFailed, giveUp, release, fence    +------+
  *
  * Batches are acknowledged in order. The methods name a batch by its index among the unacknowledged ones, where 0 is the
  * oldest. A writer without a producer stays closed: its batches have no stamp, but their outcomes are still tracked.
  */
-import type { ProducerStamp } from "./produce-request.ts";
-import type { CallFailure } from "./servers.ts";
+import type { ProducerStamp } from "../produce-request.ts";
+import type { CallFailure } from "../servers.ts";
 
 /** A producer as OpenProducer has opened it. */
 export type ProducerEpoch = Omit<ProducerStamp, "sequence">;
@@ -48,13 +48,7 @@ const REOPENING_REASONS = {
   streaming: ["TOPIC_REPLACED", "PRODUCER_UNKNOWN"] as readonly unknown[],
 };
 
-/** The producer's state is gone, so the refusal of a repeated batch says nothing about its earlier attempts. */
-const STATE_LOST: readonly unknown[] = [
-  "TOPIC_REPLACED",
-  "PRODUCER_UNKNOWN",
-  "TOPIC_NOT_FOUND",
-  "PARTITION_REQUIRED",
-];
+export type ProducerKind = keyof typeof REOPENING_REASONS;
 
 export class ProducerState {
   readonly #reopeningReasons: readonly unknown[];
@@ -65,7 +59,7 @@ export class ProducerState {
   /** The sequence numbers of the batches that may have been appended. Invariant: none is below `#sequence`. */
   readonly #unknown = new Set<number>();
 
-  constructor(kind: keyof typeof REOPENING_REASONS) {
+  constructor(kind: ProducerKind) {
     this.#reopeningReasons = REOPENING_REASONS[kind];
   }
 
@@ -117,28 +111,15 @@ export class ProducerState {
   }
 
   /**
-   * Records the failure of a call for the oldest batch, and closes the producer if it has to be reopened.
+   * Records the failure of a call for the oldest `sentCount` batches, and closes the producer if it has to be reopened.
    * @returns true if another attempt may succeed
    */
-  callFailed(failure: CallFailure): boolean {
+  callFailed(failure: CallFailure, sentCount = 1): boolean {
     // If the producer is not open, the failure is that of OpenProducer, and the batch was not sent.
-    if (this.isOpen && failure.mayBeDone) this.markUnknown(0, 1);
+    if (this.isOpen && failure.mayBeDone) this.markUnknown(0, sentCount);
     if (!this.needsReopening(failure)) return failure.isRetryable;
     this.fence();
     return true;
-  }
-
-  /**
-   * Records the failure of a stream that has taken `sentCount` batches without acknowledging them.
-   * @param isRefusal the server has refused the oldest batch. It may still append those behind it
-   */
-  streamFailed({ mayBeDone }: CallFailure, sentCount: number, isRefusal: boolean): void {
-    if (mayBeDone || isRefusal) this.markUnknown(mayBeDone ? 0 : 1, sentCount);
-  }
-
-  /** True if an earlier attempt may have appended the oldest batch, and this refusal cannot tell. */
-  isInDoubt({ reason }: CallFailure): boolean {
-    return STATE_LOST.includes(reason) && this.mayBeAppended(0);
   }
 
   /** Gives up the oldest batch after its last failure. @returns true if it may have been appended */

@@ -1,4 +1,4 @@
-// Generated from src/client-core/producer-state.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/append/producer-state.ts by "npm run generate". Do not edit.
 /** Reasons for which a condition does not hold. */
 export const FAILED_CONDITIONS = [
     "OFFSET_MISMATCH",
@@ -20,13 +20,6 @@ const REOPENING_REASONS = {
     /** The command line keeps a stream open, and finds the topic again when it reopens the producer. */
     streaming: ["TOPIC_REPLACED", "PRODUCER_UNKNOWN"],
 };
-/** The producer's state is gone, so the refusal of a repeated batch says nothing about its earlier attempts. */
-const STATE_LOST = [
-    "TOPIC_REPLACED",
-    "PRODUCER_UNKNOWN",
-    "TOPIC_NOT_FOUND",
-    "PARTITION_REQUIRED",
-];
 export class ProducerState {
     #reopeningReasons;
     /** This is undefined while the state is closed. */
@@ -78,29 +71,17 @@ export class ProducerState {
         return this.#reopeningReasons.includes(reason) && !mayBeDone && this.canRenumber;
     }
     /**
-     * Records the failure of a call for the oldest batch, and closes the producer if it has to be reopened.
+     * Records the failure of a call for the oldest `sentCount` batches, and closes the producer if it has to be reopened.
      * @returns true if another attempt may succeed
      */
-    callFailed(failure) {
+    callFailed(failure, sentCount = 1) {
         // If the producer is not open, the failure is that of OpenProducer, and the batch was not sent.
         if (this.isOpen && failure.mayBeDone)
-            this.markUnknown(0, 1);
+            this.markUnknown(0, sentCount);
         if (!this.needsReopening(failure))
             return failure.isRetryable;
         this.fence();
         return true;
-    }
-    /**
-     * Records the failure of a stream that has taken `sentCount` batches without acknowledging them.
-     * @param isRefusal the server has refused the oldest batch. It may still append those behind it
-     */
-    streamFailed({ mayBeDone }, sentCount, isRefusal) {
-        if (mayBeDone || isRefusal)
-            this.markUnknown(mayBeDone ? 0 : 1, sentCount);
-    }
-    /** True if an earlier attempt may have appended the oldest batch, and this refusal cannot tell. */
-    isInDoubt({ reason }) {
-        return STATE_LOST.includes(reason) && this.mayBeAppended(0);
     }
     /** Gives up the oldest batch after its last failure. @returns true if it may have been appended */
     giveUp({ reason }) {
