@@ -171,6 +171,7 @@ const FRONT_END_MAY_USE = new Set([
     "topics/server-headers.ts",
     "storage/batches/from-kafka.ts",
     "storage/batches/kafka-format.ts",
+    "storage/batches/kept-batch.ts",
     "storage/batches/stored-batch.ts",
     "storage/batches/to-kafka.ts",
     "storage/frame.ts",

@@ -11,9 +11,9 @@ import {
 import { ANONYMOUS_GROWN_BYTES_MIN, ANONYMOUS_GROWTH_MAX } from "../service/limits.ts";
 import type { TopicRequest } from "../service/operation.ts";
 import { type ConvertedRecords, convertRecords } from "../storage/batches/from-kafka.ts";
-import { KEPT_BYTES_MIN, keepBatch, type StoredBatch } from "../storage/batches/stored-batch.ts";
+import { KeptBatch } from "../storage/batches/kept-batch.ts";
+import { KEPT_BYTES_MIN, keepBatch } from "../storage/batches/stored-batch.ts";
 import type { KafkaProducerBatch } from "../topics/topics.ts";
-import type { BorrowedBuffers } from "./borrowed-buffers.ts";
 import type { KafkaCall } from "./call.ts";
 import type { FirstBatches } from "./first-batches.ts";
 import { type Batch, readBatch } from "./records/decode-batch.ts";
@@ -38,9 +38,8 @@ export interface Appending {
 }
 
 interface Converted extends ConvertedRecords {
-  /** A copy of the batch that its topic may store instead of the records. */
-  readonly stored: StoredBatch | undefined;
-  readonly buffers: BorrowedBuffers;
+  /** Returns its buffers to the pool. */
+  readonly release: () => void;
 }
 
 /**
@@ -88,13 +87,12 @@ export class BatchAppender {
     const mayKeep = !isPlain && (await call.run(CHECK_KAFKA_APPEND, address)).keepsBatches;
     let converted: Converted | undefined = await this.#convert(batch, mayKeep);
     const addedBytes = Math.max(0, converted.records.bytes.length - batch.body.length);
-    const grownBytes =
-      addedBytes + batch.count * RECORD_COST_BYTES + (converted.stored?.bytes.length ?? 0);
+    const grownBytes = addedBytes + batch.count * RECORD_COST_BYTES;
     this.#meter(addedBytes);
     const { growth } = this.#shared;
     if (!growth.tryTake(call, grownBytes)) {
       // A refusal would let later batches overtake this one. So it waits, and holds no more than its own size meanwhile.
-      converted.buffers.release();
+      converted.release();
       converted = undefined;
       await growth.takeLater(call, grownBytes);
     }
@@ -103,16 +101,15 @@ export class BatchAppender {
       shrink();
       throw thrown;
     });
-    const { buffers, hasNullKey, records, stored } = converted;
+    const { hasNullKey, records, release } = converted;
     const result = call.run(KAFKA_APPEND, {
       ...address,
       records,
-      stored,
       hasNullKey,
       kafkaProducer,
     });
     // The proposal of a batch that has failed may still hold its records.
-    result.then(buffers.release, () => {});
+    result.then(release, () => {});
     return { result: result.finally(shrink) };
   }
 
@@ -128,12 +125,19 @@ export class BatchAppender {
     const call = this.#call;
     const { batchBytesMax } = call.server.limits;
     const buffers = call.borrowBuffers();
+    const copy = call.borrowBuffers();
     try {
       const converted = convertRecords(batch, body, batchBytesMax, buffers.allocate);
       const stored = mayKeep
-        ? keepBatch({ ...batch, bodyBytes: body.length }, converted, buffers.allocate)
+        ? keepBatch({ ...batch, bodyBytes: body.length }, converted, copy.allocate)
         : undefined;
-      return { ...converted, stored, buffers };
+      if (stored === undefined) return { ...converted, release: buffers.release };
+      const kept = new KeptBatch(stored, converted.records, buffers.release);
+      const release = () => {
+        kept.dropRecords();
+        copy.release();
+      };
+      return { ...converted, records: kept, release };
     } catch (thrown) {
       this.#meter(Math.max(0, body.length - batch.body.length));
       throw thrown;

@@ -5,6 +5,7 @@ import type { Clock } from "../base/environment.ts";
 import { elementAt, hasReason, ProglogError } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import type { Replica } from "../raft/replica.ts";
+import { KeptBatch } from "../storage/batches/kept-batch.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
 import { RECORD_BYTES_MAX } from "../storage/scan.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
@@ -263,8 +264,8 @@ export class TopicHandle implements Topic {
     }
     const records = marked?.records ?? sent;
     const bytes = recordBytes + records.count * RECORD_OVERHEAD_BYTES + PROPOSAL_BYTES;
-    // The records differ from the producer's if the server has added headers, or has dropped some.
-    const isAsSent = marked === undefined && batch.stored?.recordBytes === recordBytes;
+    const isKept = records instanceof KeptBatch && this.#replica.state.settings.compression === 1;
+    if (isKept) records.dropRecords();
     const command: ProposedCommand = {
       kind: "append",
       expectedNextOffset,
@@ -274,7 +275,7 @@ export class TopicHandle implements Topic {
       unchanged: unchanged && hashesOf(unchanged),
       marks: marked?.marks,
       kafkaProducer,
-      stored: isAsSent && this.#replica.state.settings.compression === 1 ? batch.stored : undefined,
+      stored: isKept ? records.stored : undefined,
       records,
     };
     const { caller, span } = options;

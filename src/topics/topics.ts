@@ -2,7 +2,6 @@ import type { Abortable } from "../base/abortable.ts";
 import type { RecordSpans } from "../base/bytes.ts";
 import type { Span } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
-import type { StoredBatch } from "../storage/batches/stored-batch.ts";
 import type { CompactedExtent } from "../storage/log-types.ts";
 import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
@@ -130,11 +129,10 @@ export interface DeduplicationStatus {
 export interface ProduceBatch {
   /**
    * Bytes of valid `proglog.v1.Record` messages, one by one or in one buffer. They must not change until the call has
-   * settled. One buffer is cheaper, since it needs no object for each record.
+   * settled. One buffer is cheaper, since it needs no object for each record. A topic with compression stores a
+   * `KeptBatch` as its producer has sent it, unless the server adds headers.
    */
   readonly records: readonly Uint8Array[] | RecordSpans;
-  /** The same records as their Kafka producer has sent them. A topic with compression stores this if it can. */
-  readonly stored?: StoredBatch | undefined;
   /** Append only if this is the topic's next offset. */
   readonly expectedNextOffset?: number | undefined;
   readonly producer?: ProducerBatch | undefined;

@@ -3,6 +3,7 @@ import { readBatch } from "../../src/kafka/records/decode-batch.ts";
 import { compressZstd } from "../../src/platform/codecs/zstd.ts";
 import { convertRecords } from "../../src/storage/batches/from-kafka.ts";
 import { ZSTD } from "../../src/storage/batches/kafka-format.ts";
+import { KeptBatch } from "../../src/storage/batches/kept-batch.ts";
 import { KEPT_BYTES_MAX, keepBatch } from "../../src/storage/batches/stored-batch.ts";
 import { batchOf } from "../kafka/support/batches.ts";
 
@@ -12,5 +13,6 @@ export function keptBatch(given: Parameters<typeof batchOf>[0], isCompressed = t
   const converted = convertRecords(plain, plain.body, KEPT_BYTES_MAX);
   const sent = isCompressed ? { ...plain, codec: ZSTD, body: compressZstd(plain.body) } : plain;
   const stored = keepBatch({ ...sent, bodyBytes: plain.body.length }, converted);
-  return { records: converted.records, stored: stored ?? assert.fail("The batch was not kept") };
+  assert.ok(stored !== undefined, "The batch was not kept");
+  return { records: new KeptBatch(stored, converted.records, () => {}), stored };
 }

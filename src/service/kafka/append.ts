@@ -27,9 +27,10 @@ const TO_THIS_LEADER = { ...AT_LEADER_ONLY, isWrite: true };
 /** Checks that this server leads a partition, and that the caller may append to some part of it. */
 export const CHECK_KAFKA_APPEND = operation(
   withUse(TO_THIS_LEADER, () => ANY_PART),
-  async (node, request) => ({
-    keepsBatches: node.topicOf(request).info.settings.compression === 1,
-  }),
+  async (node, request) => {
+    const { compression, stampWriter } = node.topicOf(request).info.settings;
+    return { keepsBatches: compression === 1 && stampWriter !== 1 };
+  },
 );
 
 /** Appends a batch of a Kafka producer, all of it or nothing. Batches are appended in the order of the calls. */
