@@ -1,6 +1,7 @@
 import type { Allocate } from "../base/buffer-pool.ts";
 import { KIB } from "../base/units.ts";
 import { Wakeup } from "../base/wakeup.ts";
+import { freeChunk, isFreeable } from "../platform/socket-chunks.ts";
 import type { Connection } from "../service/origin.ts";
 
 /** The part of a TCP or TLS socket that the front end uses. */
@@ -24,7 +25,7 @@ const UNREAD_BYTES_MAX = 16 * KIB;
 interface ReadOptions {
   /** Gets the bytes that have arrived already, even if none have, and then the size of each part. */
   readonly onProgress?: (bytes: number) => void;
-  /** Provides the memory, if the bytes have arrived in several chunks. */
+  /** Provides the memory, if the bytes are copied. */
   readonly allocate?: Allocate | undefined;
 }
 
@@ -36,6 +37,8 @@ export class SocketInput {
   readonly #socket: KafkaSocket;
   readonly #onQueued: ((bytes: number) => void) | undefined;
   readonly #chunks: Uint8Array[] = [];
+  /** The buffers of the chunks that are freed when they have been read. No read returns a view of them. */
+  readonly #freeable = new WeakSet<ArrayBufferLike>();
   readonly #wakeup = new Wakeup();
   #byteCount = 0;
   /** The bytes that were taken from the first chunk. Its rest keeps them in memory. */
@@ -71,7 +74,9 @@ export class SocketInput {
   async read(count: number, options?: ReadOptions): Promise<Buffer | undefined> {
     if (!(await this.whenArrived(count, options?.onProgress))) return undefined;
     if (this.#byteCount < count) return undefined;
-    const bytes = this.#first(count, options?.allocate);
+    let bytes = this.#view(count);
+    if (bytes === undefined || this.#freeable.has(bytes.buffer))
+      bytes = this.#copy(count, options?.allocate);
     this.drop(count);
     return bytes;
   }
@@ -91,9 +96,9 @@ export class SocketInput {
     }
   }
 
-  /** Returns the next `count` bytes, which must have arrived, and leaves them in the input. */
+  /** Returns the next `count` bytes, which must have arrived, and leaves them in the input. They are valid while they are there. */
   peek(count: number): Buffer {
-    return this.#first(count, undefined);
+    return this.#view(count) ?? this.#copy(count, undefined);
   }
 
   /** Removes the next `count` bytes, which must have arrived. */
@@ -108,6 +113,7 @@ export class SocketInput {
       }
       this.#takenBytes = 0;
       left -= chunk.length;
+      if (this.#freeable.delete(chunk.buffer)) freeChunk(chunk);
     }
     if (droppedCount > 0) this.#chunks.splice(0, droppedCount);
     this.#byteCount -= count;
@@ -118,6 +124,7 @@ export class SocketInput {
 
   #add(chunk: Uint8Array): void {
     if (this.#isEnded) return;
+    if (isFreeable(this.#socket, chunk)) this.#freeable.add(chunk.buffer);
     const last = this.#chunks.at(-1);
     // An object for each of many tiny chunks would take far more memory than the budgets count.
     if (last !== undefined && last.length + chunk.length <= KIB)
@@ -128,11 +135,14 @@ export class SocketInput {
     this.#wakeup.wake();
   }
 
-  /** The first `count` bytes: a view if they are in one chunk, and otherwise a copy. */
-  #first(count: number, allocate: Allocate | undefined): Buffer {
+  /** The first `count` bytes, if they are in one chunk. */
+  #view(count: number): Buffer | undefined {
     const [first] = this.#chunks;
-    if (first !== undefined && first.length >= count)
-      return Buffer.from(first.buffer, first.byteOffset, count);
+    if (first === undefined || first.length < count) return undefined;
+    return Buffer.from(first.buffer, first.byteOffset, count);
+  }
+
+  #copy(count: number, allocate: Allocate | undefined): Buffer {
     const whole = allocate?.(count) ?? Buffer.allocUnsafe(count);
     let at = 0;
     for (const chunk of this.#chunks) {
