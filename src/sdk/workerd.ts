@@ -47,6 +47,8 @@ class Scope implements Session {
   readonly appender: Appender;
   readonly topic: OpenTopic;
   callCount = 0;
+  /** The client waits for the scope to become idle. One wait serves all calls, because it lasts while appends follow. */
+  isLeaving = false;
   /** The deadline of the latest append, in monotonic time. */
   endMs = 0;
   /** An I/O object that is never used. workerd has no other way to tell requests apart than to refuse access to one. */
@@ -182,9 +184,11 @@ class WorkerdLog implements Log, Session {
 
   #leave(scope: Scope): void {
     scope.callCount -= 1;
-    if (scope.callCount > 0) return;
+    if (scope.callCount > 0 || scope.isLeaving) return;
+    scope.isLeaving = true;
     // A canceled append returns before its batch has ended.
     void scope.topic.whenIdle().then(() => {
+      scope.isLeaving = false;
       const { sender, router } = scope.appender;
       if (scope.callCount > 0 || !sender.isIdle) return;
       this.#scopes.delete(scope);

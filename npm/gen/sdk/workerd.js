@@ -35,6 +35,8 @@ class Scope {
     appender;
     topic;
     callCount = 0;
+    /** The client waits for the scope to become idle. One wait serves all calls, because it lasts while appends follow. */
+    isLeaving = false;
     /** The deadline of the latest append, in monotonic time. */
     endMs = 0;
     /** An I/O object that is never used. workerd has no other way to tell requests apart than to refuse access to one. */
@@ -162,10 +164,12 @@ class WorkerdLog {
     }
     #leave(scope) {
         scope.callCount -= 1;
-        if (scope.callCount > 0)
+        if (scope.callCount > 0 || scope.isLeaving)
             return;
+        scope.isLeaving = true;
         // A canceled append returns before its batch has ended.
         void scope.topic.whenIdle().then(() => {
+            scope.isLeaving = false;
             const { sender, router } = scope.appender;
             if (scope.callCount > 0 || !sender.isIdle)
                 return;

@@ -141,6 +141,8 @@ export class Appender {
         for (const one of router.takeUnrouted(addedCount)) one.reject(error);
       }
     }
+    // The code for partitions could not be loaded, and later records may not need it.
+    if (!this.#layouts) router.layout = router.assumed.layout;
     this.#routing = undefined;
   }
 

@@ -39,7 +39,17 @@ export class BatchCalls {
       if (sender.isFailing && sender.calls.clock.monotonicMs() > endMs) throw sender.expired();
       for (const batch of batches) sender.queue.push(batch);
       if (batches.length > 1 && !this.#isOneByOne) await this.#stream(tell);
-      while (count < batches.length) tell(await sender.deliver());
+      while (count < batches.length) {
+        const appended = await sender.deliver();
+        try {
+          tell(appended);
+        } catch (thrown) {
+          // The next caller would otherwise send the remaining batches in place of its own.
+          const error = sender.calls.failureOf(thrown);
+          sender.queue.giveUp(error);
+          throw error;
+        }
+      }
     });
   }
 

@@ -136,6 +136,9 @@ export class Appender {
                     one.reject(error);
             }
         }
+        // The code for partitions could not be loaded, and later records may not need it.
+        if (!this.#layouts)
+            router.layout = router.assumed.layout;
         this.#routing = undefined;
     }
     /** Never rejects: each record has its own result. */

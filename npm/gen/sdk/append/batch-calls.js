@@ -31,8 +31,18 @@ export class BatchCalls {
                 sender.queue.push(batch);
             if (batches.length > 1 && !this.#isOneByOne)
                 await this.#stream(tell);
-            while (count < batches.length)
-                tell(await sender.deliver());
+            while (count < batches.length) {
+                const appended = await sender.deliver();
+                try {
+                    tell(appended);
+                }
+                catch (thrown) {
+                    // The next caller would otherwise send the remaining batches in place of its own.
+                    const error = sender.calls.failureOf(thrown);
+                    sender.queue.giveUp(error);
+                    throw error;
+                }
+            }
         });
     }
     /** Never rejects. */
