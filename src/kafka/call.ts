@@ -14,6 +14,7 @@ import type { CallStats } from "../service/stats.ts";
 import { BorrowedBuffers } from "./borrowed-buffers.ts";
 import { type ErrorCodes, type ErrorFields, errorFields } from "./errors.ts";
 import type { FetchOrder } from "./fetch-order.ts";
+import type { Codecs } from "./records/stored-batches.ts";
 import type { KafkaSocket } from "./socket.ts";
 import type { MessageReader } from "./wire/decode.ts";
 
@@ -35,8 +36,8 @@ export interface Session {
   /** The SASL exchange that a handshake has begun. Version 0 continues with a frame that has no header. */
   sasl: { readonly mechanism: string; readonly isBare: boolean } | undefined;
   readonly fetchOrder: FetchOrder;
-  /** The client has named a library that can decompress every batch. */
-  hasAllCodecs: boolean;
+  /** Those of the library that the client has named in ApiVersions; undefined before that request. */
+  codecs: Codecs | undefined;
   /** Aborted when the connection is finishing or closed, so that no request waits for a limit any longer. */
   readonly ending: Abortable;
   /** Logs the limit for which a request waits. */

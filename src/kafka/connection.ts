@@ -58,7 +58,7 @@ export class KafkaConnection implements Session {
   authenticated: string | undefined;
   sasl: Session["sasl"];
   readonly fetchOrder = new FetchOrder();
-  hasAllCodecs = false;
+  codecs: Session["codecs"];
   readonly ending = new AbortSource();
   readonly #host: ConnectionHost;
   readonly #input: SocketInput;

@@ -15,6 +15,8 @@ export interface FrameLimits {
 export interface BatchLimits extends Pick<FrameLimits, "givesBack"> {
   /** Their size as they are stored. */
   readonly bytesMax: number;
+  /** The reader applies `bytesMax` to their decompressed size, so fewer need to be read. */
+  readonly decompresses?: boolean;
   /** If fewer bytes of batch frames precede an ordinary frame in a file, none is returned. */
   readonly bytesMin?: number;
   /** None covers this offset or a later one. */

@@ -75,6 +75,7 @@ async function writeRepaired(old: Segment, made: Segment, repairing: Repairing):
     }
     damagedFrom = Math.min(damagedFrom, offset);
     if (offset < repairing.neededFrom) {
+      // Only a replica that has never had a peer relies on the Raft indexes of its frames, if it loses its checkpoint.
       const run = {
         offset,
         count: repairing.neededFrom - offset,

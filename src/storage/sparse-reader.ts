@@ -177,11 +177,9 @@ export class SparseReader {
       ? (places.find(({ offset }) => offset >= limits.end) ?? places.at(-1))
       : undefined;
     const rangeBytes = (last?.position ?? written.bytes) - place.position;
-    // The limit counts decoded bytes, so less is read from a segment that is compressed.
-    const ratio = Math.min(1, written.bytes / (written.batches?.decodedBytes ?? written.bytes));
     const sizeBytes = Math.max(
       frameBytes,
-      Math.min(rangeBytes, Math.ceil(limits.bytesMax * ratio)),
+      Math.min(rangeBytes, this.#storedSizeOf(limits.bytesMax)),
     );
     const read = async () =>
       readCached() ?? (await this.#readWindow({ ...place, sizeBytes }, from, limits));
@@ -247,8 +245,11 @@ export class SparseReader {
     const none = { frames: [], retryOffset: first.offset < from ? second.offset : retry?.offset };
     if (first.offset < from || !isWorthwhile(0)) return none;
     if (!mayBeBatch(places, 0) && !(await this.#isBatchAt(first))) return none;
+    const usefulBytes = wanted.decompresses
+      ? Math.max(second.position - first.position, this.#storedSizeOf(bytesMax))
+      : bytesMax;
     const fits = ({ offset, position }: Place) =>
-      offset <= end && position - first.position <= bytesMax;
+      offset <= end && position - first.position <= Math.min(bytesMax, usefulBytes);
     const last = places.slice(0, endOfBatches(places, 0) + 1).findLast(fits) ?? first;
     const sizeBytes = last.position - first.position;
     if (sizeBytes === 0)
@@ -271,6 +272,12 @@ export class SparseReader {
   }
 
   readonly #decode = (frame: BatchFrame) => this.#cache.decode(this.#segment, frame);
+
+  /** What records of that decoded size take in this segment on average. */
+  #storedSizeOf(decodedBytes: number): number {
+    const { batches, bytes } = this.#segment.written;
+    return Math.ceil(decodedBytes * Math.min(1, bytes / (batches?.decodedBytes ?? bytes)));
+  }
 
   get #endOffset(): number {
     return this.#segment.base + this.#segment.written.records;

@@ -377,6 +377,11 @@ export function mayNeedKeys(payload: Uint8Array): boolean {
   return (CONDITIONS_BY_KIND[kind] ?? 0) >= CONDITIONS_OF_KEYS;
 }
 
+/** True for an entry with only appends. The payload may be malformed. */
+export function hasOnlyAppends(payload: Uint8Array): boolean {
+  return payload[0] === COMMAND_VERSION && CONDITIONS_BY_KIND[payload[1] ?? 0] !== undefined;
+}
+
 /** Decodes an entry's payload. @throws MalformedBytesError when it is not exactly what is known */
 export function decodeEntry(payload: Uint8Array): DecodedEntry {
   return decodeIfAppends(payload) ?? decodeOther(payload);

@@ -11,6 +11,14 @@ type Forgotten =
   | "offsets of erased copies"
   | "restore";
 
+const RESTORE_KINDS: ReadonlySet<TopicCommand["kind"]> = new Set([
+  "restore",
+  "restore-state",
+  "end-restore",
+  "end-restore-above",
+  "end-restore-exact",
+]);
+
 /**
  * Tells which of the commands after a lost checkpoint come out as they did before, though the producers, the fencing
  * tokens and the window for conditions over keys that only it knew are forgotten. The others must not be
@@ -40,8 +48,9 @@ export class ForgottenState {
    * @returns undefined when the command's outcome is the same without it
    */
   decided(command: TopicCommand): Forgotten | undefined {
-    if ("source" in command) return "restore";
-    if ("producerId" in command) this.#opened.add(command.producerId);
+    if (RESTORE_KINDS.has(command.kind)) return "restore";
+    if (command.kind === "open" || command.kind === "open-above")
+      this.#opened.add(command.producerId);
     if (command.kind !== "append") return undefined;
     const { producer, fencingToken, unchanged, marks } = command;
     if (marks !== undefined && marks.ids.length > 0) return "record IDs";

@@ -13,7 +13,7 @@ import { withoutCopies } from "./delays/views.ts";
 import { inTopic, outOfRange } from "./errors.ts";
 import type { RecentRecords } from "./recent-records.ts";
 import type { TopicState } from "./topic-state.ts";
-import type { ReadLimits, RecordRun, StartPlace } from "./topics.ts";
+import type { BatchReadLimits, ReadLimits, RecordRun, StartPlace } from "./topics.ts";
 
 /** Offsets that are looked at together in the search for the last records of a compacted topic. */
 const SEARCHED_MIN = 1_024;
@@ -158,14 +158,14 @@ export class TopicReader {
   }
 
   /** See `Topic.readBatches`. */
-  async readBatches(offset: number, bytesMax: number): Promise<BatchFrames> {
+  async readBatches(offset: number, limits: BatchReadLimits): Promise<BatchFrames> {
     const { log, recent } = this.#topic;
     if (offset < this.#state.startOffset || recent.has(offset)) return NO_BATCH_FRAMES;
     // Only consumer groups may see the copies of delayed records.
     const { delays, nextOffset } = this.#state;
     const end = toOffset(Math.min(nextOffset, delays.copies.nextFrom(offset)));
     return await log.readBatches(toOffset(offset), {
-      bytesMax,
+      ...limits,
       bytesMin: BATCHES_BYTES_MIN,
       end,
       givesBack: true,

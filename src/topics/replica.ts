@@ -16,7 +16,13 @@ import { emptyExtent, extentFrom, type LogExtent } from "../storage/log-types.ts
 import { endOfFrames } from "../storage/peer-frames.ts";
 import { framesOfBlock, type RecordBlock } from "../storage/record-block.ts";
 import { AcceptedRecords, type NewRecords } from "./accepted-records.ts";
-import { canShare, encodeEntry, mayNeedKeys, type ProposedCommand } from "./commands.ts";
+import {
+  canShare,
+  encodeEntry,
+  hasOnlyAppends,
+  mayNeedKeys,
+  type ProposedCommand,
+} from "./commands.ts";
 import { Compactor, newBytesOf } from "./compactor.ts";
 import { Compressor } from "./compression.ts";
 import { ConflictWindow } from "./conflict-window.ts";
@@ -165,6 +171,10 @@ export class TopicReplica implements DurableStateMachine<TopicOutcome, ProposedC
     const { clock, otherTimesUs } = this.#options;
     const timesUs = otherTimesUs?.(this.effectiveSettings.deduplicationWindowMs);
     return encodeEntry(commands, clockUs, clock.monotonicMs(), allocate, timesUs);
+  }
+
+  keepsNoView(payload: Uint8Array): boolean {
+    return hasOnlyAppends(payload);
   }
 
   canShare(command: ProposedCommand): boolean {

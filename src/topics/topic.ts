@@ -41,6 +41,7 @@ import type { TopicOutcome } from "./topic-state.ts";
 import type {
   Acknowledgement,
   Appending,
+  BatchReadLimits,
   CompactionProgress,
   DeduplicationStatus,
   DeletionMarks,
@@ -466,8 +467,8 @@ export class TopicHandle implements Topic {
     return await this.#reading(offset, (reader) => reader.readRun(offset, limits));
   }
 
-  async readBatches(offset: number, bytesMax: number): Promise<BatchFrames> {
-    return await this.#reading(offset, (reader) => reader.readBatches(offset, bytesMax));
+  async readBatches(offset: number, limits: BatchReadLimits): Promise<BatchFrames> {
+    return await this.#reading(offset, (reader) => reader.readBatches(offset, limits));
   }
 
   mayHaveFrom(offset: number): boolean {

@@ -3,6 +3,7 @@ import type { RecordSpans } from "../base/bytes.ts";
 import type { Span } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
 import type { CompactedExtent } from "../storage/log-types.ts";
+import type { BatchLimits } from "../storage/read-types.ts";
 import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
@@ -175,6 +176,8 @@ export type StartPlace =
   | { readonly at: "time"; readonly timeUs: number };
 
 /** How much one read may return. */
+export type BatchReadLimits = Pick<BatchLimits, "bytesMax" | "decompresses">;
+
 export interface ReadLimits {
   /** 1 or more. */
   readonly recordsMax: number;
@@ -456,9 +459,8 @@ export interface Topic extends RecordSource {
   /**
    * Reads the stored batches that begin at `offset`, if there are any, and if a reader may see all of their records. The
    * caller gives them back.
-   * @param bytesMax their size as they are stored
    */
-  readBatches(offset: number, bytesMax: number): Promise<BatchFrames>;
+  readBatches(offset: number, limits: BatchReadLimits): Promise<BatchFrames>;
   /** The records with this key; with an empty one, all of them. @throws WRONG_PARTITION */
   ofKey(key: Uint8Array): KeyedRecords;
 }

@@ -109,6 +109,12 @@ test("a consumer gets the producer's bytes if it has the codec, and the same rec
   const expected = [0, 20, 40].flatMap((offset) => recordsAt(offset));
   assert.deepEqual(decompressed.map(codecOf), [0, 0, 0]);
   assert.deepEqual(decompressed.flatMap(recordsOf), expected);
+  await other.call(
+    API_VERSIONS,
+    { clientSoftwareName: "librdkafka", clientSoftwareVersion: "2" },
+    3,
+  );
+  assert.deepEqual((await fetchBatches(other, 0)).map(codecOf), [0, 0, 0]);
   assert.equal(await run(`consume ${TOPIC}`), expected.map(({ value }) => `${value}\n`).join(""));
 });
 
@@ -221,4 +227,18 @@ test("a Fetch does not read more large records at once than its response can hol
   }));
   const { bytes } = await readsOf(() => known.call(FETCH, { topics, maxBytes: 8 << 20 }, 12));
   assert.ok(bytes > 5e6 && bytes < 15e6, `${bytes} bytes were read`);
+});
+
+test("a Fetch that decompresses reads little more than it sends", async (t) => {
+  const { other, send } = await start(t);
+  const batch = batchOf(recordsAt(0), WITH_ZSTD);
+  for (let left = 30; left > 0; left -= 1) await send(batch);
+  await eventually(
+    "the write",
+    async () => (await readsOf(() => fetchBatches(other, 29 * COUNT))).count > 0,
+  );
+  const { bytes } = await readsOf(async () =>
+    assert.equal((await fetchBatches(other, 0, { partitionMaxBytes: 21_000 })).length, 3),
+  );
+  assert.ok(bytes < 6 * batch.length, `${bytes} bytes were read`);
 });

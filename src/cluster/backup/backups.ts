@@ -361,7 +361,7 @@ export function captureTopic(
   { entry, partition }: OpenTopic,
   { acceptsCompression = true }: BackupReader = {},
 ): CapturedTopic {
-  const { state } = partition.machine;
+  const { state, status } = partition.machine;
   if (state.isRestoring) throw topicRestoring(entry.name);
   const { startOffset, nextOffset, lastAppendTimeUs = 0 } = state;
   const nowUs = clock.wallUs();
@@ -377,7 +377,11 @@ export function captureTopic(
     timeUs: nowUs < lastAppendTimeUs ? lastAppendTimeUs + 1 : nowUs,
     startOffset,
     nextOffset,
-    diskBytes: partition.machine.status.diskBytes,
+    // It is compared with the size of the archive.
+    diskBytes:
+      acceptsCompression && state.settings.compression === 1
+        ? status.diskBytes
+        : status.decodedBytes,
     topicsMade: catalogue.topicsMade,
     state: state.encode("backup", TOPIC_SETTING_TABLE.change(state.settings, {}, omitted)),
     hasPartLists: hasLevel(PART_LISTS_LEVEL),

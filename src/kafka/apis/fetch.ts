@@ -13,7 +13,7 @@ import type { KafkaCall } from "../call.ts";
 import { READ_CODES } from "../errors.ts";
 import { FETCH, type FetchRequest, type FetchResponse } from "../gen/messages.ts";
 import { encodeFetched, encodeGap, measureBatch } from "../records/encode-batch.ts";
-import { type Consumer, sizeOfStored } from "../records/stored-batches.ts";
+import { type Consumer, codecsOfLibrary, sizeOfStored } from "../records/stored-batches.ts";
 import type { Init } from "../wire/schema.ts";
 
 type WantedPartition = FetchRequest["topics"][0]["partitions"][0];
@@ -97,7 +97,9 @@ class Fetch {
   constructor(request: FetchRequest, call: KafkaCall) {
     this.#request = request;
     this.#call = call;
-    this.#consumer = { hasAllCodecs: call.session.hasAllCodecs, version: call.version };
+    // Older versions of franz-go send ApiVersions on another connection. Their default client ID is their name.
+    const codecs = call.session.codecs ?? codecsOfLibrary(call.clientId);
+    this.#consumer = { codecs, version: call.version };
     call.responseBuffers = call.borrowBuffers();
     const shareBytes = Math.floor(RESPONSE_BYTES_PART * call.server.limits.answerBytesMax);
     this.#bytesMax = call.responseBytesMax(Math.min(request.maxBytes, shareBytes));
@@ -252,6 +254,7 @@ class Fetch {
         offset: source.offset,
         bytesMax,
         maySplit,
+        decompresses: this.#consumer.codecs.size === 0,
         measure: measureBatch,
         sizeOfBatch: (batch, isZstdTopic) => sizeOfStored(batch, this.#consumer, isZstdTopic),
       });

@@ -1,7 +1,7 @@
 import { KAFKA_CODES } from "../../base/kafka-errors.ts";
 import { type Api, api, SMALL_REQUEST_BYTES } from "../api.ts";
 import { API_VERSIONS } from "../gen/messages.ts";
-import { hasAllCodecs } from "../records/stored-batches.ts";
+import { codecsOfLibrary } from "../records/stored-batches.ts";
 
 /** Version 5 asks the server to check the IDs of the cluster and the broker, which topic IDs make unnecessary here. */
 const SPEC = { ...API_VERSIONS, last: 4 };
@@ -17,7 +17,7 @@ export function withApiVersions(others: readonly Api[]): readonly Api[] {
   const versions = api(
     SPEC,
     async ({ clientSoftwareName }, call) => {
-      call.session.hasAllCodecs = hasAllCodecs(clientSoftwareName);
+      call.session.codecs = codecsOfLibrary(clientSoftwareName);
       return { apiKeys };
     },
     { bytesMax: SMALL_REQUEST_BYTES },

@@ -1,26 +1,36 @@
 /* Sends stored batches to consumers: as they are if the consumer can decompress them, and decompressed otherwise. */
+
 import { viewOf } from "../../base/bytes.ts";
+import type { CodecName } from "../../platform/codecs/decompress.ts";
 import type { BatchFrame } from "../../storage/batches/batch-frame.ts";
-import { BATCH, UNCOMPRESSED, ZSTD } from "../../storage/batches/kafka-format.ts";
+import { BATCH, CODECS, UNCOMPRESSED, ZSTD } from "../../storage/batches/kafka-format.ts";
 import { bodyOf, type StoredBatch } from "../../storage/batches/stored-batch.ts";
 import { writeWithBody } from "../../storage/batches/to-kafka.ts";
 
-/**
- * The names in ApiVersions of the libraries that include every codec. Others, such as kafkajs and kafka-python, need an
- * additional package for each, and the protocol does not tell whether they have it.
- */
-const HAS_ALL_CODECS = /^(?:apache-kafka-java|kgo|sarama|librdkafka|confluent-kafka-[a-z]+)$/;
+/** The codecs that a consumer is known to have. */
+export type Codecs = ReadonlySet<CodecName>;
+
+const NO_CODECS: Codecs = new Set();
+const ALL_CODECS: Codecs = new Set(["gzip", "snappy", "lz4", "zstd"]);
+/** The others are options of its build, which Confluent's packages include. */
+const LIBRDKAFKA_CODECS: Codecs = new Set(["snappy", "lz4"]);
 
 /** The first version of Fetch whose responses may contain zstd. */
 const ZSTD_VERSION = 10;
 
-export function hasAllCodecs(softwareName: string): boolean {
-  return HAS_ALL_CODECS.test(softwareName);
+/**
+ * The protocol does not tell which codecs a client has. Libraries such as kafkajs and kafka-python need a package for each.
+ * @param softwareName from ApiVersions
+ */
+export function codecsOfLibrary(softwareName: string): Codecs {
+  if (/^(?:apache-kafka-java|kgo|sarama|confluent-kafka-[a-z]+)$/.test(softwareName))
+    return ALL_CODECS;
+  return softwareName === "librdkafka" ? LIBRDKAFKA_CODECS : NO_CODECS;
 }
 
 /** The client of a Fetch, and the version of its request. */
 export interface Consumer {
-  readonly hasAllCodecs: boolean;
+  readonly codecs: Codecs;
   readonly version: number;
 }
 
@@ -33,8 +43,10 @@ function isSentAsStored(
   consumer: Consumer,
   isZstdTopic: boolean,
 ): boolean {
-  if (codec === UNCOMPRESSED) return true;
-  if (!consumer.hasAllCodecs || (codec === ZSTD && consumer.version < ZSTD_VERSION)) return false;
+  const name = CODECS[codec];
+  if (name === undefined) return true;
+  if (!consumer.codecs.has(name) || (codec === ZSTD && consumer.version < ZSTD_VERSION))
+    return false;
   return supplement.length === 0 || isZstdTopic;
 }
 

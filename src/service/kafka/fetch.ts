@@ -25,6 +25,8 @@ interface FetchRequest extends TopicRequest, Pick<SliceLimits, "measure"> {
   readonly bytesMax: number;
   /** What a stored batch takes in the response. */
   readonly sizeOfBatch: (batch: StoredBatch, isZstdTopic: boolean) => number;
+  /** Every batch is sent decompressed. */
+  readonly decompresses: boolean;
   /** If the first stored batch exceeds the limits, some of its records are returned rather than none. */
   readonly maySplit: boolean;
 }
@@ -100,8 +102,10 @@ class PartitionRead {
     context: RequestContext,
   ): Promise<boolean> {
     const [topic, offset] = [this.#topic, this.resumeOffset];
-    const { maySplit, measure } = this.#request;
-    const found = await context.keepingShare(() => topic.readBatches(offset, limits.bytesMax));
+    const { decompresses, maySplit, measure } = this.#request;
+    const found = await context.keepingShare(() =>
+      topic.readBatches(offset, { bytesMax: limits.bytesMax, decompresses }),
+    );
     const count = this.#addBatches(found.frames, limits);
     if (count > 0) {
       this.#lent.push(found);
