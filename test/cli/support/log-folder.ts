@@ -1,4 +1,3 @@
-import type { Finding } from "../../../src/cli/offline/findings.ts";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -6,6 +5,7 @@ import { spansOf } from "../../../src/base/bytes.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { toOffset } from "../../../src/base/units.ts";
 import { openFolder } from "../../../src/cli/offline/data-folder.ts";
+import type { Finding } from "../../../src/cli/offline/findings.ts";
 import { verifyFolder } from "../../../src/cli/offline/verify-folder.ts";
 import { diskFileSystem } from "../../../src/platform/disk-file-system.ts";
 import type { FileSystem } from "../../../src/platform/file-system.ts";
