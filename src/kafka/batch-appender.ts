@@ -1,4 +1,4 @@
-import { ProglogError } from "../base/errors.ts";
+import { hasReason, ProglogError } from "../base/errors.ts";
 import { pause } from "../base/pause.ts";
 import { MIB } from "../base/units.ts";
 import type { Decompressed } from "../platform/codecs/decompress.ts";
@@ -82,9 +82,8 @@ export class BatchAppender {
 
   async #append(address: TopicRequest, batch: Batch, kafkaProducer?: KafkaProducerBatch) {
     const call = this.#call;
-    // Nothing is decompressed for a caller without a grant on the topic, or for a partition that is led elsewhere.
     const isPlain = batch.codec === 0 && batch.body.length < KEPT_BYTES_MIN;
-    const mayKeep = !isPlain && (await call.run(CHECK_KAFKA_APPEND, address)).keepsBatches;
+    const mayKeep = !isPlain && (await this.#mayKeep(address, batch));
     let converted: Converted | undefined = await this.#convert(batch, mayKeep);
     const addedBytes = Math.max(0, converted.records.bytes.length - batch.body.length);
     const grownBytes = addedBytes + batch.count * RECORD_COST_BYTES;
@@ -111,6 +110,18 @@ export class BatchAppender {
     // The proposal of a batch that has failed may still hold its records.
     result.then(release, () => {});
     return { result: result.finally(shrink) };
+  }
+
+  /** Whether the topic stores batches as they are sent. */
+  async #mayKeep(address: TopicRequest, { codec }: Batch): Promise<boolean> {
+    try {
+      return (await this.#call.run(CHECK_KAFKA_APPEND, address)).keepsBatches;
+    } catch (thrown) {
+      // Nothing is decompressed for a caller without a grant on the topic, or for a partition that is led elsewhere.
+      if (codec !== 0 || hasReason(thrown, "ACCESS_DENIED")) throw thrown;
+      // The append reports the error, unless the caller lacks a grant on a key. That denial comes first.
+      return false;
+    }
   }
 
   async #convert(batch: Batch, mayKeep: boolean): Promise<Converted> {

@@ -27,7 +27,7 @@ interface Rebuilt {
   readonly delays: DelayTable;
   /** The end of the removed records that only copies follow; 0 if there are none. They may have been copies too. */
   readonly erasedEnd: number;
-  /** The end of the last removed record in a segment that compaction may have written; 0 if there is none. */
+  /** The end of the last sparse segment with removed records, which compaction may have written; 0 if there is none. */
   readonly compactedEnd: number;
   /** Why the frames end there, when they end in damage, or do not say what they are of. */
   readonly damage: ProglogError | undefined;
@@ -145,7 +145,7 @@ class Sum {
     if (record.appendTimeUs < (this.last?.appendTimeUs ?? 0)) this.timeResets.push(record.offset);
     this.last = record;
     if (record.kind === "removed" && this.#generation !== undefined)
-      this.#compactedEnd = record.offset + 1;
+      this.#compactedEnd = this.#segments.get(this.#base)?.nextOffset ?? 0;
     if (!record.lastOfEntry) return;
     this.lastWhole = record;
     this.#whole = { closed: this.#closed.length, last: this.#open() };
