@@ -98,3 +98,16 @@ test("where a proxy takes no large requests, each batch has its own", async () =
   assert.deepEqual(await append(2), { appendedCount: 2, end: "done" });
   assert.deepEqual(calls, ["a OpenProducer", "a ProduceStream", "a Produce", "a Produce"]);
 });
+
+test("batches that a stream has acknowledged are not sent again", async () => {
+  const acknowledged = (offset: number) => [0, 0, 0, 0, 4, 0x0a, 2, 0x08, offset];
+  const { append, calls } = open((_server, method) => {
+    if (method !== "ProduceStream") return Uint8Array.of(0x08, 3);
+    return Uint8Array.of(...acknowledged(1), ...acknowledged(2), ...ended({ code: "unavailable" }));
+  });
+  assert.deepEqual(await append(3), { appendedCount: 3, end: "done" });
+  assert.deepEqual(
+    calls.map((call) => call.slice(2)),
+    ["OpenProducer", "ProduceStream", "Produce"],
+  );
+});

@@ -18,6 +18,7 @@ import { encodedOf } from "../../src/rpc/calls/envelope.ts";
 import type { OpenTail } from "../../src/rpc/services/follow-stream.ts";
 import { FollowStream } from "../../src/rpc/services/follow-stream.ts";
 import { DeadlineWatch } from "../../src/service/admission/deadlines.ts";
+import { NestedShare } from "../../src/service/admission/nested-share.ts";
 import { ResponseBudget, type ResponseShare } from "../../src/service/admission/response-budget.ts";
 import type { Entrance } from "../../src/service/context.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
@@ -499,4 +500,17 @@ test("over HTTP/1.1 the connection of a client that never reads is closed", asyn
   response.resume();
   await closed;
   assert.equal(response.complete, false);
+});
+
+test("a subscription that the server's budget refuses holds nothing of its stream's budget", () => {
+  const clock = new SimClock();
+  const ofStream = new ResponseBudget(100, 10, clock);
+  const ofServer = new ResponseBudget(100, 10, clock);
+  const other = ofServer.open(() => {});
+  other.hold(100);
+  const share = new NestedShare(ofStream, other.another());
+  assert.deepEqual([share.tryTake(50), ofStream.bytes], [false, 0]);
+  assert.deepEqual([share.tryHold(50), ofStream.bytes], [false, 0]);
+  other.close();
+  assert.deepEqual([share.tryTake(50), ofStream.bytes], [true, 50]);
 });

@@ -3,7 +3,10 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
+import { poisoningPool } from "../../../src/base/buffer-pool.ts";
 import { KIB, MIB, toOffset } from "../../../src/base/units.ts";
+import { BatchCache } from "../../../src/storage/batches/batch-cache.ts";
+import { batchFrameOf } from "../../../src/storage/batches/batch-frame.ts";
 import { encodeBatchFrame } from "../../../src/storage/frame.ts";
 import { Log } from "../../../src/storage/log.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
@@ -77,4 +80,34 @@ test("compaction does not hold the batches of which it keeps one small record", 
   };
   await log.rewrite(toOffset(0), log.nextOffset, { ...REWRITING, isRemoved });
   assert.ok(held < 40 * MIB, `${Math.round(held / MIB)} MiB are held`);
+});
+
+test("the cache holds a pooled buffer only if the decoded records are in it", () => {
+  const freeBytesAfterDecoding = (headerCount: number) => {
+    const headers = Array.from({ length: headerCount }, () => ["name", "value"] as const);
+    const { stored } = keptBatch(Array(10).fill({ value: "x".repeat(500), headers }));
+    const mark = { offset: toOffset(0), raftIndex: 2, appendTimeUs: 1, lastOfEntry: true };
+    const frame = batchFrameOf(encodeBatchFrame(mark, stored).bytes, 0) ?? assert.fail();
+    const pool = poisoningPool();
+    new BatchCache(MIB, pool).decode({}, frame);
+    return pool.freeBytes;
+  };
+  assert.equal(freeBytesAfterDecoding(0), 0);
+  assert.ok(freeBytesAfterDecoding(50) > 0, "The outgrown buffer is still held");
+});
+
+test("a search for batches does not read a large ordinary record, or report it as a batch", async () => {
+  const log = await open();
+  const batch = keptBatch(Array(10).fill("x".repeat(500)));
+  appendKept(log, batch);
+  appendBodies(log, [utf8("x".repeat(100 * KIB))]);
+  appendKept(log, batch);
+  await log.written();
+  for (const bytesMax of [MIB, KIB]) {
+    const { bytes } = await readsOf(async () => {
+      const found = await log.readBatches(toOffset(10), { bytesMax, end: log.nextOffset });
+      assert.deepEqual(found, { frames: [], retryOffset: 11 });
+    });
+    assert.ok(bytes < KIB, `${bytes} bytes were read`);
+  }
 });
