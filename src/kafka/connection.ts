@@ -16,7 +16,7 @@ import { isDenial, isUnauthenticated } from "./errors.ts";
 import { FetchOrder } from "./fetch-order.ts";
 import { KafkaOrigin } from "./origin.ts";
 import { RequestBody } from "./request-body.ts";
-import { type KafkaSocket, SocketInput } from "./socket.ts";
+import { type KafkaSocket, SocketInput, writeParts } from "./socket.ts";
 import { encodeResponse } from "./wire/encode.ts";
 import { API_VERSIONS_KEY } from "./wire/schema.ts";
 
@@ -284,8 +284,7 @@ export class KafkaConnection implements Session {
       call.responseBuffers?.release();
       this.#sent.wake();
     };
-    for (const [at, part] of frame.entries())
-      this.socket.write(part, at === frame.length - 1 ? onSent : undefined);
+    writeParts(this.socket, frame, onSent);
     this.#activeMs = server.clock.monotonicMs();
     if (isSent || this.socket.writableLength <= SMALL_HOLD_BYTES) return;
     const error = admission.holdUnread(call, sizeOf(frame));

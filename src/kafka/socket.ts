@@ -1,7 +1,9 @@
 import type { Allocate } from "../base/buffer-pool.ts";
+import { elementAt } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
 import { Wakeup } from "../base/wakeup.ts";
 import { freeChunk, isFreeable } from "../platform/socket-chunks.ts";
+import { SMALL_HOLD_BYTES } from "../service/limits.ts";
 import type { Connection } from "../service/origin.ts";
 
 /** The part of a TCP or TLS socket that the front end uses. */
@@ -17,6 +19,32 @@ export interface KafkaSocket extends Connection {
   /** @param onSent called when the socket no longer needs these bytes, nor earlier ones, or when it has failed */
   write(bytes: Uint8Array, onSent?: (error?: Error | null) => void): unknown;
   end(): unknown;
+}
+
+/**
+ * Writes parts in order, and holds back the rest while the socket has more than `SMALL_HOLD_BYTES` queued. Bun would copy
+ * all queued parts into new memory. Nothing else may be written to the socket meanwhile.
+ * @param onSent called once, unless there are no parts
+ */
+export function writeParts(
+  socket: Pick<KafkaSocket, "write" | "writableLength">,
+  parts: readonly Uint8Array[],
+  onSent: (error?: Error | null) => void,
+): void {
+  let [writtenCount, sentCount] = [0, 0];
+  let failure: Error | null | undefined;
+  const writeSome = () => {
+    do socket.write(elementAt(parts, writtenCount++), onPartSent);
+    while (writtenCount < parts.length && !failure && socket.writableLength <= SMALL_HOLD_BYTES);
+  };
+  const onPartSent = (error?: Error | null) => {
+    failure ??= error;
+    sentCount += 1;
+    if (sentCount < writtenCount) return;
+    if (failure || sentCount === parts.length) onSent(failure);
+    else writeSome();
+  };
+  if (parts.length > 0) writeSome();
 }
 
 /** The socket is paused when this much has arrived that nobody has asked for. */

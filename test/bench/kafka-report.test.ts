@@ -1,7 +1,7 @@
 // @runtimes node
 
 import assert from "node:assert/strict";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -40,9 +40,8 @@ const defaults = invent(DEFAULTS_ROWS, {
 });
 const synced = invent(SYNCED_ROWS, { recordsPerSecond: 200, peakMb: 30 });
 const incomplete = { ...defaults, measurements: defaults.measurements.slice(0, -1) };
-const skip = !existsSync(resultsPath(RESULTS_DIR, "defaults")) && "needs a recorded run";
 
-test("the pages and the chart match the recorded comparison with Kafka", { skip }, () => {
+test("the pages and the chart match the recorded comparison with Kafka", () => {
   for (const [path, content] of publishedFiles(readResults(RESULTS_DIR))) {
     const hint = `${path} is stale: run npm run bench:kafka -- --from ${RESULTS_DIR}`;
     assert.equal(readFileSync(path, "utf8"), content, hint);

@@ -3,8 +3,9 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { Socket } from "node:net";
+import { Writable } from "node:stream";
 import { test } from "node:test";
-import { SocketInput } from "../../src/kafka/socket.ts";
+import { SocketInput, writeParts } from "../../src/kafka/socket.ts";
 
 test("a large chunk is freed when it has been read, and what was read from it stays valid", async (t) => {
   const socket = new Socket();
@@ -22,3 +23,24 @@ test("a large chunk is freed when it has been read, and what was read from it st
   parts.push((await input.read(input.byteCount)) ?? assert.fail());
   assert.ok(Buffer.concat(parts).equals(sent));
 });
+
+for (const failure of [undefined, new Error("The connection was reset")]) {
+  test(`a response's large parts are queued one at a time, ${failure ? "up to an error" : "in order"}`, async () => {
+    const parts = [1, 2, 3].map((byte) => Buffer.alloc(100_000, byte));
+    const written: (readonly [number | undefined, number])[] = [];
+    const socket: Writable = new Writable({
+      write(chunk: Buffer, _, done) {
+        setImmediate(() => {
+          written.push([chunk[0], socket.writableLength]);
+          done(chunk[0] === 2 ? failure : undefined);
+        });
+      },
+    }).on("error", () => {});
+    const result = await new Promise((resolve) => writeParts(socket, parts, resolve));
+    assert.equal(result ?? undefined, failure);
+    assert.deepEqual(
+      written,
+      (failure ? [1, 2] : [1, 2, 3]).map((byte) => [byte, 100_000]),
+    );
+  });
+}
