@@ -58,7 +58,7 @@ test("the client libraries", { concurrency: true }, async (t) => {
   async function runOnServer(servers: Servers, all: readonly Scenario[]): Promise<void> {
     const restoring = all.filter((scenario) => sharesFault(scenario, "restore"));
     const runQueue = (language: Language) => {
-      const queue = all.filter((scenario) => !restoring.includes(scenario)).values();
+      const queue = all.filter((one) => !one.isTimed && !restoring.includes(one)).values();
       return Array.from({ length: SCENARIOS_AT_ONCE }, async () => {
         for (const scenario of queue) await runTogether(servers, [[scenario, language]]);
       });
@@ -67,6 +67,8 @@ test("the client libraries", { concurrency: true }, async (t) => {
       ...languages.flatMap(runQueue),
       runTogether(servers, restoring.flatMap(runsOf)),
     ]);
+    for (const scenario of all.filter(({ isTimed }) => isTimed))
+      await runTogether(servers, runsOf(scenario));
   }
 
   /** The failovers come last, so that one kill serves all of them. */

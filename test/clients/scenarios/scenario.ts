@@ -35,6 +35,8 @@ export interface Scenario {
   readonly isPublic?: true;
   /** Runs once, with clients in all languages, instead of once for each language. */
   readonly isMixed?: true;
+  /** It fails if calls take seconds, so no other scenario uses the server and the drivers meanwhile. */
+  readonly isTimed?: true;
   readonly steps: readonly Step[];
 }
 

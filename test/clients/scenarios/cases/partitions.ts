@@ -236,7 +236,8 @@ export const PARTITIONS: readonly Scenario[] = [
   {
     name: "a worker of a partitioned topic renews its lease, and stops gracefully",
     topic: { partitions: 2 },
-    group: { lease: "6s" },
+    isTimed: true,
+    group: { lease: "10s" },
     steps: [
       { given: EACH },
       { op: "work", start: "first" },
@@ -245,7 +246,7 @@ export const PARTITIONS: readonly Scenario[] = [
       { op: "work", client: "peer", start: "rival" },
       { serve: ["rival"] },
       { cancel: "first", waits: false },
-      { pauseMs: 8_000 },
+      { pauseMs: 12_000 },
       { pending: "first" },
       { serve: ["first"] },
       { cancel: "first" },

@@ -19,7 +19,8 @@ const firstDelivery = (name: string, check: { event?: unknown; as?: string }): S
 export const WORKERS: readonly Scenario[] = [
   {
     name: "a handler that blocks for longer than the lease keeps its record",
-    group: { lease: "6s" },
+    isTimed: true,
+    group: { lease: "10s" },
     steps: [
       { given: plain("slow") },
       { op: "work", start: "slow" },
@@ -27,7 +28,7 @@ export const WORKERS: readonly Scenario[] = [
       { op: "connect", client: "peer", language: "typescript" },
       { op: "work", client: "peer", start: "rival" },
       { serve: ["rival"] },
-      { reply: "slow", with: { blockMs: 9_000 } },
+      { reply: "slow", with: { blockMs: 13_000 } },
       { handled: plain("slow") },
     ],
   },
