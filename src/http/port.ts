@@ -10,6 +10,7 @@ import type { Clock } from "../base/environment.ts";
 import { pause } from "../base/pause.ts";
 import { limitReceiveBuffers } from "../platform/libc.ts";
 import { IS_BUN, IS_DENO } from "../platform/runtime.ts";
+import { resetSocket } from "../platform/socket-reset.ts";
 import { Http1Connections } from "./http1.ts";
 import { Http2Connections } from "./http2/connection.ts";
 import { HTTP_LIMITS, type HttpLimits } from "./limits.ts";
@@ -311,7 +312,7 @@ export class Port {
 
   /** franz-go retries after a reset. It takes an orderly close for wrong TLS settings, and gives up its partitions. */
   #acceptKafka(socket: Socket, bare: Socket | undefined): void {
-    if (this.#options.draining?.aborted && bare?.destroyed === false) bare.resetAndDestroy();
+    if (this.#options.draining?.aborted && bare?.destroyed === false) resetSocket(bare);
     else this.#options.onKafka?.(socket);
   }
 

@@ -1,6 +1,7 @@
 import net from "node:net";
 import { Duplex } from "node:stream";
 import tls from "node:tls";
+import { resetSocket } from "../../../src/platform/socket-reset.ts";
 
 /** How a client leaves after all was sent. */
 export const LEAVINGS = ["half-close", "reset", "destroy", "wait"] as const;
@@ -43,7 +44,7 @@ export async function talk(
   if (leaving === "half-close" || leaving === "wait") {
     await Promise.race([new Promise((resolve) => setTimeout(resolve, WAIT_MS)), closed]);
   }
-  if (leaving === "reset") plain.resetAndDestroy();
+  if (leaving === "reset") resetSocket(plain);
   socket.destroy();
   plain.destroy(); // it outlives a socket that does not know it
   await closed;

@@ -1,6 +1,7 @@
 import { type IncomingHttpHeaders, request as requestHttp1 } from "node:http";
 import { connect, type Socket } from "node:net";
 import { KIB } from "../../../src/base/units.ts";
+import { resetSocket } from "../../../src/platform/socket-reset.ts";
 import { decodeText, type HttpRequest } from "../../access/matrix/sender.ts";
 import { infoOf } from "../../support/in-process/api.ts";
 import { errorOf, toHeaders } from "../../support/raw-calls.ts";
@@ -69,7 +70,7 @@ class HttpFlood implements Flood {
   close(): void {
     this.#isClosed = true;
     // A reset reaches a server that is not reading, and leaves no socket in TIME_WAIT.
-    for (const socket of this.#sockets) if (!socket.destroyed) socket.resetAndDestroy();
+    for (const socket of this.#sockets) resetSocket(socket);
   }
 
   send(request: HttpRequest): void {

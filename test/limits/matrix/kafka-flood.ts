@@ -1,5 +1,6 @@
 import type { Socket } from "node:net";
 import type { ApiSpec, Init } from "../../../src/kafka/wire/schema.ts";
+import { resetSocket } from "../../../src/platform/socket-reset.ts";
 import { answerOf } from "../../access/matrix/kafka-matrix.ts";
 import { encodeRequest, WireClient } from "../../kafka/support/wire-client.ts";
 import type { Caller, Outcome, Sender } from "./row.ts";
@@ -51,7 +52,7 @@ export function kafkaSender<Request>(
           );
         },
         close() {
-          for (const socket of sockets) if (!socket.destroyed) socket.resetAndDestroy();
+          for (const socket of sockets) resetSocket(socket);
         },
       };
     },
