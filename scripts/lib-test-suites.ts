@@ -42,6 +42,7 @@ const SUITES = {
   "clients:python-git": system("test/clients/python-git.test.ts"),
   "clients:rust": system("test/clients/rust.test.ts"),
   "clients:scenarios": system("test/clients/scenarios.test.ts"),
+  "clients:shop": system("test/clients/shop.test.ts"),
   "clients:pages": system(
     "test/clients/answers.test.ts",
     "test/clients/application.test.ts",

@@ -3,12 +3,14 @@ import { ADMINISTRATION } from "./administration.ts";
 import { APPENDS } from "./appends.ts";
 import { CONNECTIONS } from "./connections.ts";
 import { FAILOVERS } from "./failovers.ts";
+import { JOBS } from "./jobs.ts";
 import { PARTITIONS } from "./partitions.ts";
 import { READS } from "./reads.ts";
 import { WORKERS } from "./workers.ts";
 
 export const SCENARIOS: readonly Scenario[] = [
   WORKERS,
+  JOBS,
   APPENDS,
   CONNECTIONS,
   READS,
