@@ -1,5 +1,7 @@
 /** The page of limits. Every number comes from the constant or setting that enforces it; `text` refuses any other. */
+
 import { GRANTS_PER_HOLDER_MAX, HOLDER_COUNT_MAX } from "../../src/access/access-state.ts";
+import { RETRY_DELAY_MS_MAX } from "../../src/base/retries.ts";
 import {
   GROUP_SETTINGS as GROUP,
   TOPIC_SETTINGS as TOPIC,
@@ -13,7 +15,7 @@ import { MEMBER_COUNT_MAX } from "../../src/metadata/members.ts";
 import { TYPE_LIMITS } from "../../src/rpc/check-request.ts";
 import { SEEDS_MAX } from "../../src/server/setting-types.ts";
 import type { SettingName } from "../../src/server/settings.ts";
-import { DELAY_MS_MAX, REASON_BYTES_MAX } from "../../src/service/groups.ts";
+import { DELAY_MS_MAX } from "../../src/service/groups.ts";
 import { PROTOCOLS_MAX, SESSION_TIMEOUT_MS } from "../../src/service/kafka/groups/classic-group.ts";
 import { NAME_BYTES_MAX } from "../../src/service/kafka/groups/errors.ts";
 import { CONSUMER_SESSION_MS } from "../../src/service/kafka/groups/incremental-group.ts";
@@ -26,6 +28,11 @@ import { ENVELOPE_BYTES_MAX } from "../../src/storage/frame.ts";
 import * as streams from "../../src/streams/requests.ts";
 import { WAITING_RECORDS_MAX } from "../../src/topics/delays/table.ts";
 import { FENCING_SCOPES_MAX } from "../../src/topics/fencing.ts";
+import {
+  REASON_BYTES_MAX,
+  REASONS_LENGTH_MAX,
+  SHORT_REASON_BYTES_MAX,
+} from "../../src/topics/groups/failures.ts";
 import { MEMBERS_MAX } from "../../src/topics/groups/members.ts";
 import {
   GROUPS_MAX,
@@ -33,7 +40,6 @@ import {
   SHARE,
   SHARED_MAX,
 } from "../../src/topics/groups/shared-limits.ts";
-import { RETRY_DELAY_MS_MAX } from "../../src/topics/groups/state.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../src/topics/kafka-offsets.ts";
 import {
   GROUP_NAME,
@@ -149,7 +155,7 @@ A stream whose client has not read anything for ${time(calls.REQUEST_LIMITS.stuc
 | Blocked keys | ${adjustable(GROUP.keysBehindMax)} (\`max_keys_behind\`) |
 | Records in a \`Receive\` response | ${calls.RECEIVE_RECORDS_DEFAULT} by default, at most ${calls.RECEIVE_RECORDS_MAX} |
 | Offsets that one request can acknowledge, retry or skip | ${calls.SETTLED_OFFSETS_MAX} |
-| Stored failure reason | The first ${bytes(REASON_BYTES_MAX)} |
+| Stored failure reason | The first ${bytes(REASON_BYTES_MAX)}. The groups of a topic have equal shares of ${count(REASONS_LENGTH_MAX)} characters. Beyond its share, a group stores ${bytes(SHORT_REASON_BYTES_MAX)} for a dead letter, and no reason for a record that awaits a retry. |
 
 The consumer groups of a topic share further limits if there are more than ${RESERVED_MAX.groups} of them, or if their \`max_aside_records\`
 total more than ${RESERVED_MAX.max_aside_records} or their \`max_keys_behind\` more than ${RESERVED_MAX.max_keys_behind}. These limits apply to what the groups actually

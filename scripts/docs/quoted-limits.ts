@@ -1,16 +1,19 @@
 /** The limits that handwritten pages state in passing. Each page must contain its phrases, with the values of the code. */
+
 import { PARTITION_COUNT_MAX } from "../../src/base/partitions.ts";
+import { RETRY_DELAY_MS_MAX } from "../../src/base/retries.ts";
 import {
   GROUP_SETTINGS as GROUP,
   TOPIC_SETTINGS as TOPIC,
 } from "../../src/base/setting-definitions.ts";
 import { HTTP_LIMITS } from "../../src/http/limits.ts";
-import { DELAY_MS_MAX, REASON_BYTES_MAX } from "../../src/service/groups.ts";
+import { DELAY_MS_MAX } from "../../src/service/groups.ts";
 import * as calls from "../../src/service/limits.ts";
 import { RECORD_BYTES_MAX } from "../../src/storage/scan.ts";
 import { MESSAGES_MAX } from "../../src/streams/writer.ts";
 import { WAITING_RECORDS_MAX } from "../../src/topics/delays/table.ts";
-import { POSTPONED_MAX, RETRY_DELAY_MS_MAX } from "../../src/topics/groups/state.ts";
+import { REASON_BYTES_MAX } from "../../src/topics/groups/failures.ts";
+import { POSTPONED_MAX } from "../../src/topics/groups/state.ts";
 import { RECORD_ID_LENGTH_MAX, TOPIC_NAME_LENGTH } from "../../src/topics/names.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";

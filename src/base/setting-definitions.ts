@@ -3,7 +3,9 @@
  * tables, so a new setting needs a field in the proto file and an entry here. Each client library has public types of its
  * own, and a test that fails until they have the new field.
  */
+
 import { PARTITION_COUNT_MAX } from "./partitions.ts";
+import { ATTEMPTS_MAX, RETRY_DELAY_MS_MAX } from "./retries.ts";
 import { DAY_MS, GIB, KIB, MIB } from "./units.ts";
 
 /** Every value is stored as an integer: a duration in milliseconds, a switch as 0 or 1, and a choice as its index. */
@@ -285,7 +287,7 @@ export const GROUP_SETTINGS = {
     field: "max_attempts",
     kind: "count",
     min: 1,
-    max: 100,
+    max: ATTEMPTS_MAX,
     fallback: 5,
     help: "Number of failed attempts after which a record is dead-lettered (set aside).",
     hint: "Failed attempts after which a record becomes a dead letter.",
@@ -295,7 +297,7 @@ export const GROUP_SETTINGS = {
     field: "retry_delay",
     kind: "duration",
     min: 0,
-    max: 600_000,
+    max: RETRY_DELAY_MS_MAX,
     fallback: 1_000,
     help: "Delay before a failed record is retried. It doubles after each further failure.",
     hint: "Delay before the first retry. It doubles after each further failure.",

@@ -30,6 +30,8 @@ import { ProglogError } from "../base/errors.ts";
  *              topics: the command `erase-copies` and its section; checkpoints of version 3
  *     level 13 topics: the setting `compression`; entries and frames that hold a Kafka record batch; checkpoints of
  *              version 4. Archives: compressed blocks
+ *     level 14 topics: consumer groups store the details of failures, and retry or skip records that await a retry;
+ *              cancellations of delayed records
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -44,7 +46,7 @@ import { ProglogError } from "../base/errors.ts";
  * when an entry is applied: that depends on the entry and the state alone. Only `raise` comes before its
  * level is in force: it is proposed when every member knows that.
  */
-export const FEATURE_LEVEL = 13;
+export const FEATURE_LEVEL = 14;
 
 /** Clusters below this level admit servers of every version. */
 export const FIRST_GUARDED_LEVEL = 2;
@@ -90,6 +92,8 @@ export const ARCHIVE_STATE_LEVEL = 12;
 export const ERASURE_LEVEL = 12;
 /** Topics and their archives can store records in compressed batches. */
 export const COMPRESSION_LEVEL = 13;
+/** Consumer groups store the details of failures, and waiting records can be canceled. */
+export const JOBS_LEVEL = 14;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

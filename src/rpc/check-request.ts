@@ -182,6 +182,9 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.ListAsideRequest": { ...IN_GROUP, page_token: PAGE_TOKEN },
   "proglog.v1.RetryAsideRequest": { ...IN_GROUP, offsets: SETTLED_OFFSETS },
   "proglog.v1.SkipAsideRequest": { ...IN_GROUP, offsets: { ...SETTLED_OFFSETS, min: 1 } },
+  "proglog.v1.ListRetryingRequest": { ...IN_GROUP, page_token: PAGE_TOKEN },
+  "proglog.v1.ListDelayedRequest": { topic: TOPIC, page_token: PAGE_TOKEN },
+  "proglog.v1.CancelDelayedRequest": { topic: TOPIC, offsets: { ...SETTLED_OFFSETS, min: 1 } },
 
   "proglog.v1.ListServersRequest": { page_token: PAGE_TOKEN },
   "proglog.v1.ListReplicasRequest": {

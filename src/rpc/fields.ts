@@ -203,3 +203,8 @@ export function toConsistency(consistency: ReadConsistency): TopicNeed | undefin
   if (consistency === ReadConsistency.UNSPECIFIED) return undefined;
   return consistency === ReadConsistency.LINEARIZABLE ? "leader" : "replica";
 }
+
+/** @throws FIELD_INVALID */
+export function toOffsets(offsets: readonly bigint[], field: string): readonly number[] {
+  return offsets.map((offset) => toSafeInteger(offset, field));
+}

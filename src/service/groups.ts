@@ -1,24 +1,19 @@
 import type { Abortable } from "../base/abortable.ts";
-import { encodeText } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
-import { Serial } from "../base/serial.ts";
-import { KIB } from "../base/units.ts";
 import { HISTORY_INTERVAL_MS } from "../cluster/cluster-view.ts";
 import { refusalError, refuse } from "../topics/errors.ts";
 import type { Settlement } from "../topics/groups/commands.ts";
+import { REASON_BYTES_MAX, shortReason } from "../topics/groups/failures.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
 import { type GroupSettingName, type GroupSettings, ORDER_TOTAL } from "../topics/settings.ts";
 import type {
-  AsideRecord,
   MemberCall,
   ReceiveResult,
-  StoredRecord,
   TopicGroups,
   TopicInfo,
   TopicStatus,
 } from "../topics/topics.ts";
 import { type TopicUse, WHOLE_TOPIC } from "./access/topic-use.ts";
-import type { RequestContext } from "./context.ts";
 import {
   CONSUME_WAIT_MS_MAX,
   RECEIVE_RECORDS_DEFAULT,
@@ -34,17 +29,11 @@ import type { Operation, PageRequest, Rule, TopicRequest } from "./operation.ts"
 import { FROM_LEADER, operation, TO_ALL_LEADERS, TO_LEADER, withUse } from "./operation.ts";
 import { fieldError } from "./request-errors.ts";
 
-/** Bytes of a settlement's reason that are kept. */
-export const REASON_BYTES_MAX = 200;
-
 /** Records that are ready are delivered within this time. A call that waits longer holds no memory. */
 const RESERVED_MS = 100;
 
 /** Longest delay that a settlement may ask for. */
 export const DELAY_MS_MAX = 7 * 86_400_000;
-
-/** A page of dead letters ends before its records exceed this size, unless it has only one. */
-export const DEAD_LETTER_PAGE_BYTES = 256 * KIB;
 
 /** A page of the consumer groups of a partitioned topic has about this many statuses of partitions at most. */
 const PARTITION_STATUSES_MAX = 8_192;
@@ -175,6 +164,8 @@ export interface ReceiveRequest extends SettleRequest {
 export interface Receipt {
   readonly result: ReceiveResult;
   readonly topic: TopicInfo;
+  /** The setting of the consumer group, or 0 if the group has just been deleted. */
+  readonly attemptsMax: number;
 }
 
 /** Applies a member's settlements, and then waits for records to deliver to it. */
@@ -209,10 +200,14 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
       });
       return receive().finally(cancel);
     };
+    const toReceipt = (result: ReceiveResult) => {
+      const attemptsMax = groups.settingsOf(call.group)?.attemptsMax ?? 0;
+      return { result, topic: topic.info, attemptsMax };
+    };
     // The reservations of idle members would keep all other reads of their caller waiting.
-    if (groups.hasNothingFor(call)) return { result: await receive(), topic: topic.info };
+    if (groups.hasNothingFor(call)) return toReceipt(await receive());
     const bytes = context.isUntrusted ? undefined : usualBytes(topic.status(), call);
-    return { result: await context.reserving(receiveReserved, bytes), topic: topic.info };
+    return toReceipt(await context.reserving(receiveReserved, bytes));
   },
 
   meterResult(receipt, meter) {
@@ -240,79 +235,6 @@ export const MOVE_GROUP = operation(
   },
 );
 
-interface ListDeadLettersRequest extends GroupRequest, PageRequest {
-  readonly includesRecords: boolean;
-}
-
-export interface DeadLetter extends AsideRecord {
-  /** Undefined if it was not requested, or cannot be read. */
-  readonly record?: StoredRecord | undefined;
-}
-
-/** As with every page, a last item at `limit` only shows that there is another page. */
-interface DeadLetterPage {
-  readonly found: readonly DeadLetter[];
-  readonly limit: number;
-  /** Undefined unless the topic is partitioned. */
-  readonly partition: number | undefined;
-}
-
-/** The key after which a page of dead letters begins. In a list of a whole partitioned topic, it has the partition. */
-export function deadLetterKey(offset: number | bigint, partition?: number): string {
-  return partition === undefined ? `${offset}` : `${offset} ${partition}`;
-}
-
-export function parseDeadLetterKey(key = "-1"): { offset: number; partition: number | undefined } {
-  const [offset = -1, partition] = key.split(" ").map(Number);
-  return { offset, partition };
-}
-
-/** A request has one reservation of memory at a time, so the partitions that serve it read their records in turn. */
-const readsOfRequest = new WeakMap<RequestContext, Serial>();
-
-export const LIST_DEAD_LETTERS: Operation<ListDeadLettersRequest, DeadLetterPage> = {
-  ...FROM_LEADER,
-
-  async serve(node, request, context) {
-    const { after, group, includesRecords, limit } = request;
-    const groups = await confirmedGroups(node, request, context);
-    const partition = node.topicOf(request).partition?.index;
-    const last = parseDeadLetterKey(after);
-    const from = (last.partition ?? partition) === partition ? last.offset + 1 : 0;
-    const found: DeadLetter[] = [...groups.listAside(group, from, limit)];
-    if (!includesRecords || found.length === 0) return { found, limit, partition };
-    const read = async () => {
-      let bytesLeft = context.responseBytesMax(DEAD_LETTER_PAGE_BYTES);
-      for (const [at, letter] of found.slice(0, limit - 1).entries()) {
-        const record = await groups.readRecord(letter.offset);
-        bytesLeft -= record?.bytes.length ?? 0;
-        if (bytesLeft < 0 && at > 0) return { found, limit: at + 1, partition };
-        found[at] = { ...letter, record };
-      }
-      return { found, limit, partition };
-    };
-    const reads = readsOfRequest.get(context) ?? new Serial();
-    readsOfRequest.set(context, reads);
-    return await reads.run(() => context.reserving(read));
-  },
-};
-
-interface DeadLetterRequest extends GroupRequest {
-  readonly offsets: readonly number[];
-}
-
-/** Without offsets, it retries all dead letters. */
-export const RETRY_DEAD_LETTERS = operation(TO_LEADER, async (node, request: DeadLetterRequest) => {
-  const { groups } = node.topicOf(request);
-  return await groups.retryAside(request.group, checkOffsets(request.offsets, "offsets"));
-});
-
-export const SKIP_DEAD_LETTERS = operation(TO_LEADER, async (node, request: DeadLetterRequest) => {
-  const { groups } = node.topicOf(request);
-  if (request.offsets.length === 0) throw fieldError("offsets", "at least one offset is required");
-  return await groups.skipAside(request.group, checkOffsets(request.offsets, "offsets"));
-});
-
 /** The consumer groups of a topic, once this server has confirmed that it still leads the topic. */
 async function confirmedGroups(
   node: NodeSource,
@@ -339,12 +261,18 @@ function checkSettlements(settlements: readonly Settlement[]): readonly Settleme
     if ((delayMs ?? 0) > DELAY_MS_MAX)
       throw fieldError(`${field}.delay`, "the delay must not exceed 7 days");
     const checked = checkOffsets(offsets, `${field}.offsets`);
-    return { deliveryId, offsets: checked, outcome, delayMs, reason: shortReason(reason) };
+    return {
+      deliveryId,
+      offsets: checked,
+      outcome,
+      delayMs,
+      reason: shortReason(reason, REASON_BYTES_MAX),
+    };
   });
 }
 
 /** Returns the offsets in rising order, each once. @throws FIELD_INVALID */
-function checkOffsets(offsets: readonly number[], field: string): readonly number[] {
+export function checkOffsets(offsets: readonly number[], field: string): readonly number[] {
   if (offsets.length > SETTLED_OFFSETS_MAX) {
     throw fieldError(field, `expected at most ${SETTLED_OFFSETS_MAX} items, got ${offsets.length}`);
   }
@@ -354,17 +282,4 @@ function checkOffsets(offsets: readonly number[], field: string): readonly numbe
     last = offset;
   }
   return offsets;
-}
-
-/** Truncates a reason between two characters. */
-function shortReason(reason: string): string {
-  if (reason.length * 3 <= REASON_BYTES_MAX) return reason;
-  let bytes = 0;
-  let end = 0;
-  for (const character of reason) {
-    bytes += encodeText(character).length;
-    if (bytes > REASON_BYTES_MAX) break;
-    end += character.length;
-  }
-  return reason.slice(0, end);
 }

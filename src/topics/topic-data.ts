@@ -133,6 +133,8 @@ interface Section<T> {
   readonly isLarge?: true;
   /** A backup omits the section, because it is not true of a restored copy. */
   readonly isOmittedFromBackups?: true;
+  /** Replaces the codec's `write` in a backup. */
+  readonly writeBackup?: Codec<NonNullable<T>>["write"];
 }
 
 type SectionName = keyof SectionData;
@@ -146,7 +148,13 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     isUsed: (tokens) => !tokens.isEmpty,
     isLarge: true,
   },
-  groups: { tag: 3, codec: codecOf(GroupTable), isUsed: (table) => !table.isUnused, isLarge: true },
+  groups: {
+    tag: 3,
+    codec: codecOf(GroupTable),
+    writeBackup: (writer, table) => table.encode(writer, true),
+    isUsed: (table) => !table.isUnused,
+    isLarge: true,
+  },
   compaction: { tag: 4, codec: COMPACTION_POINT, isUsed: (point) => point !== NOT_COMPACTED },
   // Since feature level 5.
   restore: { tag: 5, codec: RESTORE_POINT, isUsed: () => true },
@@ -240,12 +248,13 @@ function encodeSection<Name extends SectionName>(
   name: Name,
   purpose: EncodingPurpose,
 ): EncodedSection | undefined {
-  const { tag, codec, isUsed, isOmittedFromBackups } = SECTIONS[name];
+  const { tag, codec, isUsed, isOmittedFromBackups, writeBackup } = SECTIONS[name];
   const value = data[name];
   if (value === undefined || !isUsed(value)) return undefined;
   if (purpose === "backup" && isOmittedFromBackups) return undefined;
   const writer = new ByteWriter();
-  codec.write(writer, value);
+  if (purpose === "backup" && writeBackup) writeBackup(writer, value);
+  else codec.write(writer, value);
   return { tag, bytes: writer.finish() };
 }
 

@@ -309,7 +309,7 @@ export class TopicState {
         const clock = { term, atMs };
         const isLate = change.kind === "deliver" && change.isEarly && change.to !== data.nextOffset;
         if (!isLate) return this.#changeGroups(change, clock, clockUs);
-        data.groups.apply({ kind: "tick" }, clock, clockUs);
+        data.groups.apply({ kind: "tick", storesFailures: change.storesFailures }, clock, clockUs);
         return { kind: "delivered", delivered: undefined };
       }
       case "compact":

@@ -103,7 +103,7 @@ export class TopicHandle implements Topic {
   readonly #levels: TopicLevels;
   readonly #delayHost: DelayHost;
   readonly #dueTimes: DueTimes;
-  readonly #releaser: Releaser;
+  readonly delays: Releaser;
   /** Set while records are read for a condition or a comparison: all appends wait, so that they keep their order. */
   #held: Promise<unknown> | undefined;
   #gone: ProglogError | undefined;
@@ -114,9 +114,9 @@ export class TopicHandle implements Topic {
     const { entry, replica, raft, isSynced, usage, clock, levels, topicsBefore, delayHost } =
       options;
     this.#delayHost = delayHost;
-    this.#releaser = new Releaser(replica, raft, clock, delayHost);
+    this.delays = new Releaser(replica, raft, clock, delayHost, levels);
     this.#dueTimes = new DueTimes(entry.name);
-    replica.onDelayed = () => this.#releaser.update();
+    replica.onDelayed = () => this.delays.update();
     this.#levels = levels;
     this.#clock = clock;
     this.usage = new TopicUsage(usage);
@@ -488,14 +488,14 @@ export class TopicHandle implements Topic {
   /** Reports that this server may have gained or lost the topic's leadership, or that a restore has ended. */
   leaderChanged(): void {
     this.groups.leaderChanged();
-    this.#releaser.update();
+    this.delays.update();
   }
 
   /** The topic was deleted, or the server stops: all calls that wait, and later ones, fail with `reason`. */
   end(reason: ProglogError): void {
     this.#gone ??= reason;
     this.groups.end(this.#gone);
-    this.#releaser.close();
+    this.delays.close();
     this.#replica.waitingReaders.close(this.#gone);
     this.#replica.keys.waiters.close(this.#gone);
   }

@@ -7,7 +7,9 @@ import type { BatchLimits } from "../storage/read-types.ts";
 import type { ArchivedBlock, CapturedTopic } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
+import type { Waiting as DelayedRecord } from "./delays/schedule.ts";
 import type { Settlement } from "./groups/commands.ts";
+import type { Failure } from "./groups/failures.ts";
 import type { Lag } from "./groups/lag.ts";
 import type { Delivered, Halt } from "./groups/state.ts";
 import type { Partition } from "./partitioning.ts";
@@ -434,6 +436,7 @@ export interface Topic extends RecordSource {
   /** Undefined if the topic has no record IDs and has evicted none. */
   readonly deduplication: DeduplicationStatus | undefined;
   readonly groups: TopicGroups;
+  readonly delays: TopicDelays;
   /**
    * Appends a batch, all or none, and resolves when it is durable and readable. Batches that a caller sends without
    * waiting are appended in the order of the calls.
@@ -613,10 +616,24 @@ export interface ReceiveResult {
 }
 
 /** A record that was set aside. */
-export interface AsideRecord {
+export interface AsideRecord extends Failure {
   readonly offset: number;
   readonly attempts: number;
-  readonly reason: string;
+}
+
+/** A record that awaits a retry. */
+export interface RetryingRecord extends AsideRecord {
+  readonly dueTimeUs: number;
+}
+
+/** The delayed records of one topic that are not due yet. */
+export interface TopicDelays {
+  /** Returns up to `limit` of them, from `fromOffset` on. */
+  list(fromOffset: number, limit: number): readonly DelayedRecord[];
+  /** @returns undefined if the record was removed or is corrupt */
+  readRecord(offset: number): Promise<StoredRecord | undefined>;
+  /** @returns how many of them were still waiting. @throws FEATURE_LEVEL_LOW, and what {@link Topic.trim} throws */
+  cancel(offsets: readonly number[]): Promise<number>;
 }
 
 /**
@@ -661,14 +678,21 @@ export interface TopicGroups {
   move(group: string, offset: number): Promise<{ readonly inFlightRecords: number }>;
   /** Up to `limit` records that were set aside, from `fromOffset` on. */
   listAside(group: string, fromOffset: number, limit: number): readonly AsideRecord[];
+  listRetrying(group: string, fromOffset: number, limit: number): readonly RetryingRecord[];
+  /** Returns undefined if this replica does not have the consumer group. It never throws. */
+  settingsOf(group: string): EffectiveGroupSettings | undefined;
   /** Reads a record as a member would get it. @returns undefined if it was removed or is corrupt */
   readRecord(offset: number): Promise<StoredRecord | undefined>;
   /** The members that the consumer group remembers, the one that was served last first. */
   members(group: string): readonly GroupMember[];
   /** @param offsets none: all. @returns how many are delivered again */
-  retryAside(group: string, offsets: readonly number[]): Promise<number>;
+  retryAside(
+    group: string,
+    offsets: readonly number[],
+    includesRetrying?: boolean,
+  ): Promise<number>;
   /** @returns how many count as done now */
-  skipAside(group: string, offsets: readonly number[]): Promise<number>;
+  skipAside(group: string, offsets: readonly number[], includesRetrying?: boolean): Promise<number>;
 }
 
 /** What the cluster's feature level lets a topic write. */
@@ -677,6 +701,10 @@ export interface TopicLevels {
   needKeys(what: string): void;
   /** @throws FEATURE_LEVEL_LOW in a cluster without record IDs and delays */
   needRecordOptions(): void;
+  /** @throws FEATURE_LEVEL_LOW in a cluster that cannot cancel waiting records */
+  needJobs(what: string): void;
+  /** See `groups/failures.ts`. */
+  mayStoreFailures(): boolean;
   /** See `GroupState.leaveBehind`. */
   mayLeaveBehind(): boolean;
   /** See `OUTCOME_POSTPONED`. */

@@ -84,6 +84,10 @@ export class FakeTopic implements Topic {
     };
   }
 
+  get delays(): never {
+    throw new Error("A fake topic has no delayed records");
+  }
+
   get groups(): TopicGroups {
     return { list: () => [] } as Pick<TopicGroups, "list"> as TopicGroups;
   }

@@ -241,7 +241,8 @@ async function openTopicLog(
       if (record.kind === "removed") return undefined;
       if (!findCopy(record.body, 0, record.body.length, found)) return record;
       // The target makes its own copies of delayed records.
-      if (found.originalOffset < this.start) this.orphanCount += 1;
+      const isCancellation = found.start === record.body.length;
+      if (!isCancellation && found.originalOffset < this.start) this.orphanCount += 1;
       return undefined;
     },
   };

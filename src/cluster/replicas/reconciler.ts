@@ -4,6 +4,7 @@ import { Serial } from "../../base/serial.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import {
   ID_BASE_LEVEL,
+  JOBS_LEVEL,
   KEYS_LEVEL,
   LEAVE_BEHIND_LEVEL,
   MANY_GROUPS_LEVEL,
@@ -503,6 +504,8 @@ export class Reconciler {
       needKeys: (what: string) => needLevel(hasLevel, KEYS_LEVEL, what),
       needRecordOptions: () =>
         needLevel(hasLevel, RECORD_OPTIONS_LEVEL, "append a record with an ID or a delay"),
+      needJobs: (what: string) => needLevel(hasLevel, JOBS_LEVEL, what),
+      mayStoreFailures: () => hasLevel(JOBS_LEVEL),
       mayLeaveBehind: () => hasLevel(LEAVE_BEHIND_LEVEL),
       mayOversubscribe: () => hasLevel(MANY_GROUPS_LEVEL),
       mayPostpone: () => hasLevel(RECORD_OPTIONS_LEVEL),

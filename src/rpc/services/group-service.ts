@@ -1,5 +1,4 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import { fromBinary } from "@bufbuild/protobuf";
 import { RECEIVE_RESPONSE_RECORDS_NUMBER } from "../../gen/fields.ts";
 import {
   type GroupSchema,
@@ -9,21 +8,15 @@ import {
   ReceiveRequestSchema,
   type Settlement as SettlementMessage,
 } from "../../gen/proglog/v1/group_service_pb.ts";
-import { RecordSchema } from "../../gen/proglog/v1/record_pb.ts";
-import type { GroupRequest, Receipt, ReceiveRequest } from "../../service/groups.ts";
+import type { Receipt, ReceiveRequest } from "../../service/groups.ts";
 import {
   CREATE_GROUP,
   DELETE_GROUP,
-  type DeadLetter,
-  deadLetterKey,
   GET_GROUP,
-  LIST_DEAD_LETTERS,
   LIST_GROUPS,
   MOVE_GROUP,
   RECEIVE,
-  RETRY_DEAD_LETTERS,
   SETTLE,
-  SKIP_DEAD_LETTERS,
   UPDATE_GROUP,
 } from "../../service/groups.ts";
 import { LIST_KAFKA_GROUPS } from "../../service/kafka-group-lag.ts";
@@ -39,10 +32,9 @@ import {
   readPage,
   toDuration,
   toMilliseconds,
-  toSafeInteger,
+  toOffsets,
   toStart,
   toTimestamp,
-  toTopicRequest,
 } from "../fields.ts";
 import type { ForwardingClient } from "../forward/forwarding-client.ts";
 import { limitForJson, messages } from "../message-method.ts";
@@ -51,19 +43,18 @@ import { recordsAt } from "../record-count.ts";
 import { spanning } from "../spanning.ts";
 import { toLagHistoryMessage } from "./load-messages.ts";
 import {
-  type AcceptsPartitions,
   createInPartitions,
   deleteInPartitions,
   getFromPartitions,
-  listDeadLettersOfPartitions,
   listFromPartitions,
   moveInPartitions,
-  retryInPartitions,
+  toGroupRequest,
   updateInPartitions,
 } from "./partitioned-groups.ts";
 import { findReadyPartitions } from "./ready-partitions.ts";
 import { encodeReceiveResponse, takeSettlements } from "./receive-messages.ts";
 import { GROUP_FIELDS } from "./setting-fields.ts";
+import { WAITING_RECORD_METHODS } from "./waiting-records.ts";
 
 /** `proglog.v1.GroupService`, by the local names of its methods. */
 export function groupService(forwarding: ForwardingClient): Readonly<Record<string, Method>> {
@@ -196,45 +187,7 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
       moveInPartitions,
     ),
 
-    listAside: spanning(
-      messages(
-        method.listAside,
-        LIST_DEAD_LETTERS,
-        (message) => ({
-          ...toGroupRequest(message),
-          ...readPage(message, `aside ${message.topic} ${message.group}`),
-          includesRecords: message.includeRecords,
-        }),
-        ({ found, limit, partition }, { list }) => {
-          const page = pageOf(found, { limit, list }, ({ offset }) => deadLetterKey(offset));
-          const records = page.items.map((letter) => ({ ...toAsideMessage(letter), partition }));
-          return { records, nextPageToken: page.nextPageToken };
-        },
-      ),
-      method.listAside.output,
-      listDeadLettersOfPartitions,
-    ),
-
-    retryAside: spanning(
-      messages(
-        method.retryAside,
-        RETRY_DEAD_LETTERS,
-        (message) => ({
-          ...toGroupRequest(message),
-          offsets: toOffsets(message.offsets, "offsets"),
-        }),
-        (count) => ({ count }),
-      ),
-      method.retryAside.output,
-      retryInPartitions,
-    ),
-
-    skipAside: messages(
-      method.skipAside,
-      SKIP_DEAD_LETTERS,
-      (message) => ({ ...toGroupRequest(message), offsets: toOffsets(message.offsets, "offsets") }),
-      (count) => ({ count }),
-    ),
+    ...WAITING_RECORD_METHODS,
   };
 }
 
@@ -259,32 +212,11 @@ const RECEIVE_METHOD: UnaryMethod<ReceiveRequest, Receipt> = {
       waitMs: message.wait === undefined ? 0 : toMilliseconds(message.wait, "wait"),
     };
   },
-  encode: ({ result, topic }, { group }) => encodeReceiveResponse(result, topic, group),
+  encode: ({ result, topic, attemptsMax }, { group }) =>
+    encodeReceiveResponse(result, topic, group, attemptsMax),
   toForward: (body, { bytesMax }, call) => limitForJson(body, bytesMax, call),
   countRelayed: recordsAt(RECEIVE_RESPONSE_RECORDS_NUMBER),
 };
-
-function toAsideMessage({ offset, attempts, reason, record }: DeadLetter) {
-  const message = { offset: BigInt(offset), attempts, reason };
-  if (record === undefined) return message;
-  const place = { offset: BigInt(record.offset), appendTimeUnixUs: BigInt(record.appendTimeUs) };
-  try {
-    return { ...message, record: { ...place, record: fromBinary(RecordSchema, record.bytes) } };
-  } catch {
-    // A record that cannot be decoded is a likely dead letter, and must not hide the others.
-    return message;
-  }
-}
-
-function toGroupRequest(message: {
-  readonly topic: string;
-  readonly topicId?: bigint;
-  readonly group: string;
-  readonly includePartitions?: boolean;
-}): GroupRequest & AcceptsPartitions {
-  const { group, includePartitions: includesPartitions = false } = message;
-  return { ...toTopicRequest(message), group, includesPartitions };
-}
 
 function toSettlement(
   { deliveryId, offsets, outcome, delay, reason }: SettlementMessage,
@@ -300,11 +232,6 @@ function toSettlement(
     delayMs,
     reason,
   };
-}
-
-/** @throws FIELD_INVALID */
-function toOffsets(offsets: readonly bigint[], field: string): readonly number[] {
-  return offsets.map((offset) => toSafeInteger(offset, field));
 }
 
 const REACHED_LIMITS = {

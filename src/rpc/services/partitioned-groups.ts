@@ -1,39 +1,36 @@
-import { toBinary } from "@bufbuild/protobuf";
 import type { ProglogError } from "../../base/errors.ts";
 import { partitionName } from "../../base/partitions.ts";
-import {
-  type AsideRecord,
-  AsideRecordSchema,
-  type CreateGroupResponse,
-  type GetGroupResponse,
-  type Group,
-  type ListAsideResponse,
-  type ListGroupsResponse,
-  type MoveGroupResponse,
-  type RetryAsideResponse,
-  type UpdateGroupResponse,
+import type {
+  CreateGroupResponse,
+  GetGroupResponse,
+  Group,
+  ListGroupsResponse,
+  MoveGroupResponse,
+  RetryAsideResponse,
+  UpdateGroupResponse,
 } from "../../gen/proglog/v1/group_service_pb.ts";
-import {
-  DEAD_LETTER_PAGE_BYTES,
-  deadLetterKey,
-  type GroupRequest,
-  groupRefusal,
-  parseDeadLetterKey,
-} from "../../service/groups.ts";
+import { type GroupRequest, groupRefusal } from "../../service/groups.ts";
 import type { StartRequest } from "../../service/log/selection.ts";
 import { type PartitionOutcome, requireAll } from "../../service/routing/all-partitions.ts";
 import type { SpanningRequest } from "../../service/service.ts";
 import { type PartitionedTopic, partitionRequired } from "../../topics/partitioning.ts";
-import { type Page, writePageToken } from "../fields.ts";
+import { type Page, toTopicRequest, writePageToken } from "../fields.ts";
 import { sumGroup, sumHistory, sumMembers } from "./group-sums.ts";
 
 /* The responses of GroupService for a partitioned topic, made from those of its partitions (ADR 58). */
 
-/** The partitions that are asked for their dead letters at the same time. Each may return a whole page. */
-const LISTED_AT_ONCE = 16;
-
 export interface AcceptsPartitions {
   readonly includesPartitions: boolean;
+}
+
+export function toGroupRequest(message: {
+  readonly topic: string;
+  readonly topicId?: bigint;
+  readonly group: string;
+  readonly includePartitions?: boolean;
+}): GroupRequest & AcceptsPartitions {
+  const { group, includePartitions: includesPartitions = false } = message;
+  return { ...toTopicRequest(message), group, includesPartitions };
 }
 
 type Spanning<Request, Response> = SpanningRequest<
@@ -128,38 +125,6 @@ export async function listFromPartitions(
   return { groups, nextPageToken, ...(mayHaveKafkaGroups && { mayHaveKafkaGroups }) };
 }
 
-/** Lists partition by partition. It fails at one that cannot be reached, so that the list has no silent gap. */
-export async function listDeadLettersOfPartitions(call: Spanning<Page, ListAsideResponse>) {
-  checkAccepted(call);
-  const { topic, request, serve } = call;
-  const records: AsideRecord[] = [];
-  const endPage = () => {
-    const { offset = 0n, partition } = records.at(-1) ?? {};
-    const after = deadLetterKey(offset, partition);
-    return { records, nextPageToken: writePageToken({ list: request.list, after }) };
-  };
-  let bytes = 0;
-  let hasGroup = false;
-  const { partition: first = 0 } = parseDeadLetterKey(request.after);
-  for (let from = first; from < topic.partitionCount; from += LISTED_AT_ONCE) {
-    const length = Math.min(LISTED_AT_ONCE, topic.partitionCount - from);
-    for (const outcome of await Promise.all(Array.from({ length }, (_, at) => serve(from + at)))) {
-      if (outcome.error?.reason === "GROUP_NOT_FOUND") continue;
-      if (outcome.error) throw outcome.error;
-      hasGroup = true;
-      for (const letter of outcome.value.records) {
-        if (letter.record !== undefined) bytes += toBinary(AsideRecordSchema, letter).length;
-        const isFull = records.length === request.limit - 1 || bytes > DEAD_LETTER_PAGE_BYTES;
-        if (isFull && records.length > 0) return endPage();
-        records.push(letter);
-      }
-      if (outcome.value.nextPageToken !== "") return endPage();
-    }
-  }
-  if (!hasGroup) throw refusalOf(call, "GROUP_NOT_FOUND");
-  return { records };
-}
-
 /**
  * Makes a change in all partitions. A partition that refuses it with `reason` has it already, or has nothing to change.
  * @throws `reason` if all refuse it so; otherwise as {@link requireAll}
@@ -176,7 +141,10 @@ async function changeAll<Response>(
 }
 
 /** A client that knows nothing of partitions would show the missing offsets as 0. */
-function checkAccepted({ topic, request }: SpanningRequest<AcceptsPartitions, unknown>): void {
+export function checkAccepted({
+  topic,
+  request,
+}: SpanningRequest<AcceptsPartitions, unknown>): void {
   if (!request.includesPartitions)
     throw partitionRequired(topic, "the request does not set include_partitions");
 }

@@ -116,6 +116,7 @@ export function encodeReceiveResponse(
   result: ReceiveResult,
   topic: Pick<TopicInfo, "name" | "id">,
   group: string,
+  attemptsMax = 0,
 ): Encoded {
   const { settled, received, leaseEndsAfterMs } = result;
   const { delivered, records, allSettled } = received;
@@ -133,6 +134,7 @@ export function encodeReceiveResponse(
       lostOffsets: settled.lost.map(BigInt),
       lostCount: settled.lostCount,
       allSettled,
+      maxAttempts: delivered === undefined ? 0 : attemptsMax,
       topicId: BigInt(topic.id),
     }),
   );

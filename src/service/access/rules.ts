@@ -148,6 +148,9 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.GroupService/ListAside": CONSUME,
   "proglog.v1.GroupService/RetryAside": CHANGE_GROUP,
   "proglog.v1.GroupService/SkipAside": CHANGE_GROUP,
+  "proglog.v1.GroupService/ListRetrying": CONSUME,
+  "proglog.v1.GroupService/ListDelayed": CONSUME,
+  "proglog.v1.GroupService/CancelDelayed": CHANGE_GROUP,
 
   "proglog.v1.ClusterService/GetStatus": MONITOR,
   "proglog.v1.ClusterService/ListServers": MONITOR,

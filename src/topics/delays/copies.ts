@@ -10,6 +10,9 @@
  *
  * So it has no key, and neither reads by key nor conditions on keys can find it. What follows the varint is the record
  * that consumer groups deliver. No append can set a header that begins with `proglog-`.
+ *
+ * A *cancellation* is a copy whose value ends after the varint. Neither readers nor consumer groups get it. It is in the
+ * log so that a restore, or the recovery from a lost checkpoint, does not make the original wait again.
  */
 import {
   ByteWriter,
@@ -54,7 +57,7 @@ export function notBeforeOf(bytes: Uint8Array, start: number, end: number): numb
 /** What {@link findCopy} has found. The caller keeps and reuses it. */
 export interface FoundCopy {
   originalOffset: number;
-  /** The record for consumer groups begins here, and ends with the copy. */
+  /** The record for consumer groups begins here, and ends with the copy. In a cancellation it is empty. */
   start: number;
 }
 
@@ -91,6 +94,12 @@ export function isDelayed(bytes: Uint8Array, start = 0, end = bytes.length): boo
 export function hasDelayed({ bytes, starts, ends, count }: RecordSpans): boolean {
   for (let at = 0; at < count; at += 1) if (isDelayed(bytes, starts[at], ends[at])) return true;
   return false;
+}
+
+/** Returns the cancellation of the original at `offset`. */
+export function cancellationOf(offset: number): Uint8Array {
+  const header = new ByteWriter().raw(COPY_PREFIX).varint(varintSize(offset)).varint(offset);
+  return new ByteWriter().u8(RECORD_HEADERS_TAG).sized(header.bytes).finish();
 }
 
 /** Returns the copy of the original at `offset`, in new memory. */

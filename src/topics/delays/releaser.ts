@@ -1,13 +1,14 @@
 import type { Clock } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
+import { Serial } from "../../base/serial.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
 import type { ProposedCommand } from "../commands.ts";
-import { placeOf } from "../groups/received.ts";
+import { placeOf, readRecord } from "../groups/received.ts";
 import type { TopicReplica } from "../replica.ts";
 import type { TopicOutcome } from "../topic-state.ts";
-import type { RecordRun } from "../topics.ts";
-import { copyOf } from "./copies.ts";
+import type { RecordRun, StoredRecord, TopicDelays, TopicLevels } from "../topics.ts";
+import { cancellationOf, copyOf } from "./copies.ts";
 import type { Waiting } from "./schedule.ts";
 
 /** The limits of one release. A single record may be larger. */
@@ -57,12 +58,15 @@ export function clusterAheadUs(offsetsUs: readonly number[]): number {
  * Releases the delayed records of one topic when they are due: it reads their originals and proposes the copies, one
  * release at a time. It runs only on the leader. Its timer proposes nothing, so the partition can quiesce meanwhile.
  */
-export class Releaser {
+export class Releaser implements TopicDelays {
   readonly #replica: TopicReplica;
   readonly #raft: Replica<TopicOutcome, ProposedCommand>;
   readonly #clock: Clock;
   readonly #host: DelayHost;
-  #cancel = () => {};
+  readonly #levels: TopicLevels;
+  /** A release is ignored if another one overtakes it, so releases and cancellations take turns. */
+  readonly #turns = new Serial();
+  #stopTimer = () => {};
   /** When the timer fires, by the monotonic clock. */
   #timerMs = Number.POSITIVE_INFINITY;
   /** No release begins before this time of the monotonic clock. */
@@ -80,11 +84,41 @@ export class Releaser {
     raft: Replica<TopicOutcome, ProposedCommand>,
     clock: Clock,
     host: DelayHost,
+    levels: TopicLevels,
   ) {
     this.#replica = replica;
     this.#raft = raft;
     this.#clock = clock;
     this.#host = host;
+    this.#levels = levels;
+  }
+
+  list(fromOffset: number, limit: number): readonly Waiting[] {
+    return this.#replica.state.delays.waiting.from(fromOffset, limit);
+  }
+
+  readRecord(offset: number): Promise<StoredRecord | undefined> {
+    return readRecord(this.#replica.reader, offset);
+  }
+
+  cancel(offsets: readonly number[]): Promise<number> {
+    this.#levels.needJobs("cancel a delayed record");
+    return this.#turns.run(async () => {
+      // A release whose outcome was unknown can still be applied first.
+      for (;;) {
+        const { delays, nextOffset } = this.#replica.state;
+        const waiting = offsets.filter((offset) => delays.waiting.has(offset));
+        if (waiting.length === 0) return 0;
+        const outcome = await this.#propose(nextOffset, waiting.map(cancellationOf), []);
+        if (outcome.kind !== "due") return 0;
+        if (outcome.copies.length > 0) return waiting.length;
+      }
+    });
+  }
+
+  #propose(seenOffset: number, copies: readonly Uint8Array[], lost: readonly number[]) {
+    const bytes = copies.reduce((sum, { length }) => sum + length, PROPOSAL_BYTES);
+    return this.#raft.propose({ kind: "release", seenOffset, lost, copies }, { bytes });
   }
 
   /** Must be called when delayed records were appended or restored, and when the leader changes. */
@@ -98,14 +132,14 @@ export class Releaser {
     const startMs = this.#clock.monotonicMs();
     const delayMs = Math.max(0, Math.min(dueInMs, CHECK_MS), this.#pausedUntilMs - startMs);
     if (startMs + delayMs >= this.#timerMs) return;
-    this.#cancel();
+    this.#stopTimer();
     this.#timerMs = startMs + delayMs;
-    this.#cancel = this.#clock.schedule(Math.ceil(delayMs), () => void this.#run());
+    this.#stopTimer = this.#clock.schedule(Math.ceil(delayMs), () => void this.#run());
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#cancel();
+    this.#stopTimer();
   }
 
   get #hasWork(): boolean {
@@ -133,7 +167,7 @@ export class Releaser {
     this.#timerMs = Number.POSITIVE_INFINITY;
     this.#isReleasing = true;
     try {
-      if (this.#hasWork) await this.#releaseDue();
+      if (this.#hasWork) await this.#turns.run(() => this.#releaseDue());
     } catch (error) {
       const isExpected = EXPECTED.some((reason) => hasReason(error, reason));
       if (!isExpected && this.#hasWork) this.#host.failed(error);
@@ -154,14 +188,11 @@ export class Releaser {
     // A trim may have removed some of them during the reads.
     const kept = [...copies].filter(([offset]) => delays.waiting.has(offset));
     if (kept.length + lost.length === 0) return this.#pause(CHECK_MS);
-    const command = {
-      kind: "release",
+    const outcome = await this.#propose(
       seenOffset,
+      kept.map(([, copy]) => copy),
       lost,
-      copies: kept.map(([, copy]) => copy),
-    } as const;
-    const bytes = command.copies.reduce((sum, { length }) => sum + length, PROPOSAL_BYTES);
-    const outcome = await this.#raft.propose(command, { bytes });
+    );
     if (outcome.kind === "due" && outcome.lostCount > 0) {
       this.#host.removed(outcome.lostCount, "missing");
     }

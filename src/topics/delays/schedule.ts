@@ -99,6 +99,18 @@ export class Schedule {
     }
   }
 
+  /** Returns up to `limit` records from `offset` on. */
+  from(offset: number, limit: number): Waiting[] {
+    const found: Waiting[] = [];
+    for (const chunk of this.#chunks.slice(Math.max(0, this.#chunkOf(offset)))) {
+      for (let at = chunk.indexOf(offset); at < chunk.count; at += 1) {
+        if (found.length === limit) return found;
+        found.push({ offset: chunk.offsets[at]!, dueMs: chunk.duesMs[at]! });
+      }
+    }
+    return found;
+  }
+
   /** The index of the last chunk that begins at or before `offset`, or -1. */
   #chunkOf(offset: number): number {
     const chunks = this.#chunks;

@@ -22,7 +22,10 @@ const found: FoundCopy = { originalOffset: 0, start: 0 };
 export class DelayTable {
   /** The originals that have no copy yet. */
   waiting: Schedule;
-  /** The offsets of all originals and of all copies. They let reads skip them, and keep the originals out of the lag. */
+  /**
+   * The offsets of all originals and of all copies. They let reads skip them, and keep the originals out of the lag. A
+   * cancellation is in both.
+   */
   readonly originals: OffsetRanges;
   readonly copies: OffsetRanges;
   /** The number of records that were removed while they waited. */
@@ -54,6 +57,7 @@ export class DelayTable {
     if (findCopy(bytes, start, end, found)) {
       this.waiting.remove(found.originalOffset);
       this.copies.add(offset);
+      if (found.start === end) this.originals.add(offset);
       return;
     }
     const notBeforeUs = notBeforeOf(bytes, start, end);

@@ -16,7 +16,7 @@ const found: FoundCopy = { originalOffset: 0, start: 0 };
 const forReaders: Select = (bytes, start, end) => (isCopy(bytes, start, end) ? HIDDEN : start);
 
 const forGroups: Select = (bytes, start, end) => {
-  if (findCopy(bytes, start, end, found)) return found.start;
+  if (findCopy(bytes, start, end, found)) return found.start < end ? found.start : HIDDEN;
   return notBeforeOf(bytes, start, end) === undefined ? start : HIDDEN;
 };
 

@@ -22,6 +22,8 @@ const LANE_BYTES = 6;
 const KIND_CREATE_ABOVE = 10;
 /** Precedes a `create-group` or `update-group` that may oversubscribe the topic. */
 const KIND_OVERSUBSCRIBE = 32;
+/** Precedes a command with `storesFailures`. */
+const KIND_STORE_FAILURES = 33;
 
 /** Shared by all calls, which are synchronous. */
 const varint: Varint = { value: 0, next: -1 };
@@ -118,7 +120,12 @@ export interface CreateGroupCommand {
 }
 
 /** A change of a topic's groups. */
-export type GroupCommand =
+export type GroupCommand = GroupChange & {
+  /** Failures are stored with their details (`failures.ts`). Any command can end a lease. Of feature level 14. */
+  readonly storesFailures?: boolean | undefined;
+};
+
+type GroupChange =
   | CreateGroupCommand
   | {
       readonly kind: "update-group";
@@ -136,7 +143,8 @@ export type GroupCommand =
   | DeliverCommand
   | { readonly kind: "move-group"; readonly group: string; readonly offset: number }
   | {
-      readonly kind: "retry-aside" | "skip-aside";
+      /** The last two also apply to records that await a retry. They are of feature level 14. */
+      readonly kind: "retry-aside" | "skip-aside" | "retry-failed" | "skip-failed";
       readonly group: string;
       readonly offsets: readonly number[];
     };
@@ -153,6 +161,9 @@ const KINDS = [
   "retry-aside",
   "skip-aside",
   "leave-behind",
+  "create-group",
+  "retry-failed",
+  "skip-failed",
 ] as const satisfies readonly GroupCommand["kind"][];
 
 /**
@@ -174,13 +185,16 @@ const KINDS = [
  *     8 skip    [group][offsets]
  *     9 leave   [group]. Since feature level 7
  *     10 create [id base], then the fields of kind 1. Since feature level 8
+ *     11, 12    as 7 and 8, also for records that await a retry. Since feature level 14
  *     32        a command of kind 10 or 2, which may oversubscribe the topic. Since feature level 9
+ *     33        a command of another kind, which stores the details of failures. Since feature level 14
  *
  *     offsets   [count][first one][differences]
  *
  * Texts have their length before them; numbers are varints.
  */
 export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): void {
+  if (command.storesFailures === true) writer.u8(KIND_STORE_FAILURES);
   const isSetting = command.kind === "create-group" || command.kind === "update-group";
   if (isSetting && command.mayOversubscribe === true) writer.u8(KIND_OVERSUBSCRIBE);
   if (command.kind === "create-group" && command.idBase !== undefined) {
@@ -234,6 +248,11 @@ function readCreate(reader: ByteReader, group: string): CreateGroupCommand {
 /** Reads what {@link writeGroupCommand} wrote. @throws NewerFormatError for an unknown kind or setting */
 export function readGroupCommand(reader: ByteReader): GroupCommand {
   const number = reader.u8();
+  if (number !== KIND_STORE_FAILURES) return readChange(reader, number);
+  return { ...readChange(reader, reader.u8()), storesFailures: true };
+}
+
+function readChange(reader: ByteReader, number: number): GroupChange {
   if (number !== KIND_OVERSUBSCRIBE) return readOfKind(reader, number);
   const command = readOfKind(reader, reader.u8());
   if (command.kind === "create-group" || command.kind === "update-group") {

@@ -6,7 +6,12 @@ import { toOffset } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
 import type { ProposedCommand } from "../commands.ts";
 import type { TopicReplica } from "../replica.ts";
-import { GROUP_SETTING_TABLE, type GroupSettingName, type GroupSettings } from "../settings.ts";
+import {
+  type EffectiveGroupSettings,
+  GROUP_SETTING_TABLE,
+  type GroupSettingName,
+  type GroupSettings,
+} from "../settings.ts";
 import type { TopicOutcome } from "../topic-state.ts";
 import type {
   AsideRecord,
@@ -17,6 +22,7 @@ import type {
   ReceiveCall,
   Received,
   ReceiveResult,
+  RetryingRecord,
   SettleResult,
   StoredRecord,
   TopicGroups,
@@ -24,8 +30,10 @@ import type {
 } from "../topics.ts";
 import { OUTCOME_DONE, OUTCOME_POSTPONED, OUTCOME_RELEASED, type Settlement } from "./commands.ts";
 import { Dispatcher } from "./dispatcher.ts";
+import { parseFailure, SHORT_REASON_BYTES_MAX, shortReason } from "./failures.ts";
 import { blockingOffsetOf, lagOf, oldestOpenOf } from "./lag.ts";
 import { type GroupBugListener, LedGroups } from "./led-groups.ts";
+import { awaitsRetry, type OpenRecord } from "./open-record.ts";
 import { PassedCounter } from "./passed-counter.ts";
 import { SETTLE_MS_MAX } from "./poll-queue.ts";
 import { NOTHING_RECEIVED, readRecord } from "./received.ts";
@@ -38,10 +46,17 @@ const NOTHING_LOST: SettleResult = { lost: [], lostCount: 0, leaseEndsAfterMs: u
 /** A release with at least this delay postpones its records. */
 const POSTPONED_MS_MIN = 1_000;
 
-function toLogged(settlement: Settlement): Settlement {
-  const { outcome, delayMs = 0 } = settlement;
-  const isPostponed = outcome === OUTCOME_RELEASED && delayMs >= POSTPONED_MS_MIN;
-  return isPostponed ? { ...settlement, outcome: OUTCOME_POSTPONED } : settlement;
+function toLogged(settlement: Settlement, levels: TopicLevels): Settlement {
+  const { outcome, delayMs = 0, reason } = settlement;
+  if (outcome === OUTCOME_RELEASED && delayMs >= POSTPONED_MS_MIN && levels.mayPostpone()) {
+    return { ...settlement, outcome: OUTCOME_POSTPONED, reason: "" };
+  }
+  if (reason === "" || levels.mayStoreFailures()) return settlement;
+  return { ...settlement, reason: shortReason(reason, SHORT_REASON_BYTES_MAX) };
+}
+
+function toFailed({ offset, attempts, reason }: Readonly<OpenRecord>): AsideRecord {
+  return { offset, attempts, ...parseFailure(reason) };
 }
 
 interface LaterSettling {
@@ -328,7 +343,7 @@ export class GroupsHandle implements TopicGroups {
     let settled: Settled;
     try {
       const command = { kind: "settle", group, member, isReceive, sequence } as const;
-      const logged = this.#led.levels.mayPostpone() ? settlements.map(toLogged) : settlements;
+      const logged = settlements.map((one) => toLogged(one, this.#led.levels));
       const count = settlements.reduce((sum, { offsets }) => sum + offsets.length, 0);
       ({ settled } = await this.#led.propose(
         { ...command, settlements: logged },
@@ -355,7 +370,28 @@ export class GroupsHandle implements TopicGroups {
   listAside(group: string, from: number, limit: number): readonly AsideRecord[] {
     const records = this.#led.group(group).state.asideRecords();
     const first = records.findIndex(({ offset }) => offset >= from);
-    return first < 0 ? [] : records.slice(first, first + limit);
+    return first < 0 ? [] : records.slice(first, first + limit).map(toFailed);
+  }
+
+  listRetrying(group: string, from: number, limit: number): readonly RetryingRecord[] {
+    const { nowMs, clock } = this.#led;
+    return this.#retrying(this.#led.group(group).state)
+      .filter(({ offset }) => offset >= from)
+      .sort((left, right) => left.offset - right.offset)
+      .slice(0, limit)
+      .map((record) => {
+        const dueTimeUs = clock.wallUs() + Math.max(0, record.readyMs - nowMs) * 1_000;
+        return { ...toFailed(record), dueTimeUs };
+      });
+  }
+
+  #retrying(state: GroupState): Readonly<OpenRecord>[] {
+    const { nowMs } = this.#led;
+    return [...state.keptRecords()].filter((record) => awaitsRetry(record, nowMs));
+  }
+
+  settingsOf(group: string): EffectiveGroupSettings | undefined {
+    return this.#led.table.get(group)?.state.settings;
   }
 
   readRecord(offset: number): Promise<StoredRecord | undefined> {
@@ -370,21 +406,27 @@ export class GroupsHandle implements TopicGroups {
     })).reverse();
   }
 
-  async retryAside(group: string, offsets: readonly number[]): Promise<number> {
-    const all = () =>
-      this.listAside(group, 0, Number.POSITIVE_INFINITY).map(({ offset }) => offset);
-    return await this.#release("retry-aside", group, offsets.length > 0 ? offsets : all());
+  async retryAside(group: string, offsets: readonly number[], includesRetrying = false) {
+    const kind = includesRetrying ? "retry-failed" : "retry-aside";
+    if (offsets.length > 0) return await this.#release(kind, group, offsets);
+    const { state } = this.#led.group(group);
+    const records = [...state.asideRecords(), ...(includesRetrying ? this.#retrying(state) : [])];
+    const all = records.map(({ offset }) => offset).sort((left, right) => left - right);
+    return await this.#release(kind, group, all);
   }
 
-  async skipAside(group: string, offsets: readonly number[]): Promise<number> {
-    return await this.#release("skip-aside", group, offsets);
+  async skipAside(group: string, offsets: readonly number[], includesRetrying = false) {
+    return await this.#release(includesRetrying ? "skip-failed" : "skip-aside", group, offsets);
   }
 
   async #release(
-    kind: "retry-aside" | "skip-aside",
+    kind: "retry-aside" | "skip-aside" | "retry-failed" | "skip-failed",
     group: string,
     offsets: readonly number[],
   ): Promise<number> {
+    if (kind === "retry-failed" || kind === "skip-failed") {
+      this.#led.levels.needJobs("retry or skip a record that awaits a retry");
+    }
     const { count } = await this.#led.propose({ kind, group, offsets }, "released", offsets.length);
     this.#changed(group);
     return count;

@@ -124,10 +124,11 @@ export class LedGroups {
    * @throws the reason for which the command was refused, and the errors of `Replica.propose`
    */
   async propose<K extends GroupOutcome["kind"]>(
-    command: GroupCommand,
+    change: GroupCommand,
     wanted: K,
     offsetCount = 0,
   ): Promise<OutcomeOf<K>> {
+    const command = { ...change, storesFailures: this.levels.mayStoreFailures() };
     const bytes = PROPOSAL_BYTES + offsetCount * OFFSET_BYTES;
     const outcome = await this.#raft.propose({ kind: "group", command }, { bytes });
     if (outcome.kind === wanted) return outcome as OutcomeOf<K>;

@@ -43,7 +43,7 @@ export interface OpenRecord {
   isPostponed: boolean;
   /** The lane that lists the record. There is none if it has no lane, or is a dead letter that does not block its lane. */
   within: LaneState | undefined;
-  /** Why the record is a dead letter. */
+  /** Why the record is a dead letter or awaits a retry: see `failures.ts`. */
   reason: string;
   /** The last attempt ended because its lease expired. This is not saved, and only the picker may depend on it. */
   isOverdue: boolean;
@@ -88,6 +88,13 @@ export function newRecord(
 
 export function isInFlight({ status, deliveryId }: OpenRecord, id: number): boolean {
   return status === IN_FLIGHT && deliveryId === id;
+}
+
+/** Whether the record waits because it has failed or was postponed, and not only for a member or for its lane. */
+export function awaitsRetry(record: Readonly<OpenRecord>, nowMs: number): boolean {
+  const { status, within, attempts, readyMs } = record;
+  if (status !== WAITING || (within !== undefined && within.open[0] !== record)) return false;
+  return attempts > 0 || readyMs > nowMs;
 }
 
 /** Returns the index of the first record at or after `offset`. */

@@ -41,6 +41,8 @@ const IS_ORDERED = 4;
 const HAS_LANE = 8;
 /** Since feature level 9. */
 const IS_POSTPONED = 16;
+/** A waiting record has a reason. Since feature level 14. */
+const HAS_REASON = 32;
 
 /**
  * Writes the state of a consumer group, without its settings. The same state has the same bytes on every replica.
@@ -50,8 +52,8 @@ const IS_POSTPONED = 16;
  *             [name: text][received sequence][delivery][fencing token] [settled call] by Receive, by Settle
  *     [count] per delivery  [id][member: text][lease end]
  *     [count] per open record, by rising offset
- *             [difference][flags u8: 0 to 1 status, 2 ordered, 3 has a lane, 4 postponed][lane]?[attempts]
- *             [last delivery - its delivery][ready at]? of one that waits, [reason: text]? of one that is set aside
+ *             [difference][flags u8: 0 to 1 status, 2 ordered, 3 has a lane, 4 postponed, 5 has a reason][lane]?[attempts]
+ *             [last delivery - its delivery][ready at]? of one that waits, [reason: text]? of a dead letter or with flag 5
  *     [count] per lane behind, by rising lane  [lane][next offset]
  *
  *     settled call  [sequence][lost count][offsets]
@@ -86,6 +88,14 @@ export function writeGroupState(
   for (const { lane, next } of state.behind) writer.u48(lane).varint(next);
 }
 
+/** Omits the reasons of waiting records, which versions before 0.10.0 cannot read. The next failure replaces them anyway. */
+export function forBackup(state: SavedState): SavedState {
+  const records = state.records.map((one) =>
+    one.status === WAITING ? { ...one, reason: "" } : one,
+  );
+  return { ...state, records };
+}
+
 function writeRecords(
   writer: ByteWriter,
   records: readonly SavedRecord[],
@@ -95,12 +105,14 @@ function writeRecords(
   let last = 0;
   for (const { offset, status, isOrdered, lane, ...record } of records) {
     const flags = status | (isOrdered ? IS_ORDERED : 0) | (lane > 0 ? HAS_LANE : 0);
-    writer.varint(offset - last).u8(flags | (record.isPostponed ? IS_POSTPONED : 0));
+    const hasReason = status === WAITING && record.reason !== "";
+    const waitFlags = (record.isPostponed ? IS_POSTPONED : 0) | (hasReason ? HAS_REASON : 0);
+    writer.varint(offset - last).u8(flags | waitFlags);
     last = offset;
     if (lane > 0) writer.u48(lane);
     writer.varint(record.attempts).varint(lastDeliveryId - record.deliveryId);
     if (status === WAITING) writer.varint(record.readyMs);
-    if (status === ASIDE) writer.text(record.reason);
+    if (status === ASIDE || hasReason) writer.text(record.reason);
   }
 }
 
@@ -158,6 +170,7 @@ function readRecords(reader: ByteReader, lastDeliveryId: number): SavedRecord[] 
     offset += reader.varint();
     const flags = reader.u8();
     const status = statusOf(flags & 3);
+    const hasReason = status === WAITING && (flags & HAS_REASON) !== 0;
     return {
       offset,
       status,
@@ -167,7 +180,7 @@ function readRecords(reader: ByteReader, lastDeliveryId: number): SavedRecord[] 
       attempts: reader.varint(),
       deliveryId: lastDeliveryId - reader.varint(),
       readyMs: status === WAITING ? reader.varint() : 0,
-      reason: status === ASIDE ? reader.text() : "",
+      reason: status === ASIDE || hasReason ? reader.text() : "",
     };
   });
 }

@@ -1,6 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import { elementAt } from "../../base/errors.ts";
+import { retryDelayMs } from "../../base/retries.ts";
 import { type EffectiveGroupSettings, ORDER_TOTAL } from "../settings.ts";
 import {
   type DeliverCommand,
@@ -15,12 +16,14 @@ import {
   type Settlement,
   type SinglePicks,
 } from "./commands.ts";
+import { type FailureContext, Reasons } from "./failures.ts";
 import type { Lane } from "./lane.ts";
 import { Lanes, type LaneView, ownLane } from "./lanes.ts";
 import { Leases } from "./leases.ts";
 import { Members, NOTHING_SETTLED, type SettledCall } from "./members.ts";
 import {
   ASIDE,
+  awaitsRetry,
   DONE,
   IN_FLIGHT,
   isInFlight,
@@ -35,8 +38,6 @@ import type { SavedRecord, SavedState } from "./state-format.ts";
 
 /** A response lists at most this many lost offsets, and only counts the others. */
 const LOST_MAX = 100;
-/** The limit on the exponential back-off between attempts. */
-export const RETRY_DELAY_MS_MAX = 600_000;
 
 /** Postponed records are exempt from the limit on open records, up to this multiple of it and up to this number. */
 const POSTPONED_FACTOR = 10;
@@ -48,7 +49,6 @@ interface Return {
   readonly cause: "failed" | "expired" | "postponed" | "released";
   /** It is undefined if the settings determine the delay. */
   readonly delayMs: number | undefined;
-  /** It is stored if the record becomes a dead letter. */
   readonly reason: string;
 }
 
@@ -60,6 +60,8 @@ export interface GroupCounters {
   nowMs: number;
   lastDeliveryId: number;
   lastFencingToken: number;
+  /** It is set by each command, and is not saved. */
+  failures?: FailureContext | undefined;
 }
 
 const NO_SINGLES: SinglePicks = { lanes: [], offsets: [] };
@@ -110,6 +112,7 @@ export class GroupState {
   readonly #counters: GroupCounters;
   readonly #leases: Leases;
   readonly #lanes = new Lanes();
+  readonly #reasons = new Reasons();
   /** It is not replicated, so no command may depend on it. */
   readonly passed = new PassedTally(this.#lanes);
   /** Retention has removed the records below this offset. */
@@ -619,6 +622,7 @@ export class GroupState {
     const known = this.#kept.get(offset);
     if (known !== undefined) {
       known.deliveryId = deliveryId;
+      this.#reasons.clear(known);
       this.#setStatus(known, IN_FLIGHT);
       return known;
     }
@@ -659,14 +663,16 @@ export class GroupState {
       this.#setAside(record, reason);
       return;
     }
-    record.readyMs = this.#counters.nowMs + (delayMs ?? (counts ? this.#retryDelayMs(record) : 0));
+    if (counts) this.#storeReason(record, reason, false);
+    const usualMs = counts ? retryDelayMs(this.settings.retryDelayMs, record.attempts) : 0;
+    record.readyMs = this.#counters.nowMs + (delayMs ?? usualMs);
     this.#setStatus(record, WAITING, cause === "postponed");
     this.#takeBackBehind(record);
   }
 
-  #retryDelayMs({ attempts }: OpenRecord): number {
-    const factor = 2 ** Math.min(attempts - 1, 20);
-    return Math.min(this.settings.retryDelayMs * factor, RETRY_DELAY_MS_MAX);
+  #storeReason(record: OpenRecord, reason: string, isDeadLetter: boolean): void {
+    const member = this.#leases.get(record.deliveryId)?.member ?? "";
+    this.#reasons.store(record, { reason, member }, isDeadLetter, this.#counters.failures);
   }
 
   #takeBackBehind({ lane, offset, isPostponed }: OpenRecord): void {
@@ -681,7 +687,7 @@ export class GroupState {
   }
 
   #setAside(record: OpenRecord, reason: string): void {
-    record.reason = reason;
+    this.#storeReason(record, reason, true);
     this.#setStatus(record, ASIDE);
     this.#takeBackBehind(record);
     if (this.settings.continuesPastAside === 1) this.#lanes.leave(record);
@@ -725,15 +731,22 @@ export class GroupState {
     return runs;
   }
 
-  /** Retries dead letters if `again` is true, and otherwise skips them. @returns how many of the offsets were dead letters */
-  release(offsets: readonly number[], again: boolean): number {
+  /**
+   * Retries dead letters if `again` is true, and otherwise skips them.
+   * @param includesRetrying does the same with records that await a retry
+   * @returns how many of the offsets were such records
+   */
+  release(offsets: readonly number[], again: boolean, includesRetrying = false): number {
     let count = 0;
     for (const offset of offsets) {
       const record = this.#kept.get(offset);
-      if (record?.status !== ASIDE) continue;
+      if (record === undefined) continue;
+      const isRetrying = includesRetrying && awaitsRetry(record, this.#counters.nowMs);
+      if (record.status !== ASIDE && !isRetrying) continue;
       count += 1;
-      if (again) this.#retry(record);
-      else this.#finish(record);
+      if (!again) this.#finish(record);
+      else if (isRetrying) record.readyMs = 0;
+      else this.#retry(record);
     }
     return count;
   }
@@ -743,13 +756,14 @@ export class GroupState {
     if (record.within === undefined) record.lane = 0;
     record.attempts = 0;
     record.readyMs = 0;
-    record.reason = "";
+    this.#reasons.clear(record);
     this.#setStatus(record, WAITING);
   }
 
   /** Closes an open record, which may free its lane. */
   #finish(record: OpenRecord): void {
     this.#count(record, -1);
+    this.#reasons.clear(record);
     this.#kept.delete(record.offset);
     if (record.lane === 0) this.#unordered.delete(record);
     else this.#lanes.leave(record);
@@ -922,6 +936,7 @@ export class GroupState {
       const record: OpenRecord = { ...fields, within, isOverdue: false };
       const { deliveryId, lane, offset, status } = record;
       this.#count(record, 1);
+      this.#reasons.add(record);
       if (within !== undefined) {
         within.open.push(record);
         within.busy += Number(status !== WAITING);

@@ -6,7 +6,7 @@ import type { CreateGroupCommand, GroupCommand } from "./commands.ts";
 import { oldestOpenOf } from "./lag.ts";
 import { exceededBy, GROUPS_MAX, RESERVED_MAX, SharedLimits } from "./shared-limits.ts";
 import { type Delivered, type GroupCounters, GroupState, type Settled } from "./state.ts";
-import { readGroupState, writeGroupState } from "./state-format.ts";
+import { forBackup, readGroupState, writeGroupState } from "./state-format.ts";
 
 /** A topic issues fewer fencing tokens between its last backup and its loss. */
 const TOKENS_LOST_MAX = 2 ** 24;
@@ -132,6 +132,9 @@ export class GroupTable {
   apply(command: GroupCommand, clock: LeaderClock, clockUs: number): GroupOutcome {
     this.#counters.nowMs = this.nowMs(clock);
     this.#clock = clock;
+    this.#counters.failures = command.storesFailures
+      ? { timeUs: clockUs, groupCount: this.#groups.size }
+      : undefined;
     for (const group of this.#timed) {
       if (group.state.soonestLeaseEndMs > this.#counters.nowMs) continue;
       group.state.endLeases();
@@ -191,8 +194,10 @@ export class GroupTable {
         state.move(command.offset);
         return { kind: "group-changed", group };
       default: {
-        const isAgain = command.kind === "retry-aside";
-        return { kind: "released", count: state.release(command.offsets, isAgain) };
+        const { kind, offsets } = command;
+        const isAgain = kind === "retry-aside" || kind === "retry-failed";
+        const includesRetrying = kind === "retry-failed" || kind === "skip-failed";
+        return { kind: "released", count: state.release(offsets, isAgain, includesRetrying) };
       }
     }
   }
@@ -281,14 +286,14 @@ export class GroupTable {
    * Bytes: `[version u8 = 1][now ms][term][leader's clock, ms][last delivery id][last fencing token][count]`, then per
    * group, by name, `[name: text][create time us][settings: see GROUP_SETTING_TABLE.write][state: see writeGroupState]`.
    */
-  encode(writer: ByteWriter): void {
+  encode(writer: ByteWriter, isBackup = false): void {
     const { nowMs, lastDeliveryId, lastFencingToken } = this.#counters;
     writer.u8(1).varint(nowMs).varint(this.#clock.term).varint(this.#clock.atMs);
     writer.varint(lastDeliveryId).varint(lastFencingToken).varint(this.#groups.size);
     for (const { name, createTimeUs, settings, state } of this.#groups.values()) {
       writer.text(name).varint(createTimeUs);
       GROUP_SETTING_TABLE.write(writer, settings);
-      writeGroupState(writer, state.save(), lastDeliveryId);
+      writeGroupState(writer, isBackup ? forBackup(state.save()) : state.save(), lastDeliveryId);
     }
   }
 

@@ -244,6 +244,28 @@ async function groupOf(scene: Scene, topic: string) {
 }
 
 /** A group whose dead letters are the large records. */
+/** A topic with a full page of delayed records, and one of records that await a retry. */
+function withWaitingRecords(scene: Scene) {
+  return scene.once("waiting records", async () => {
+    const topic = scene.newName();
+    await scene.admin(TopicService).createTopic({ topic });
+    const records = times(8, () => ({ value: new Uint8Array(60_000) }));
+    const delay = { seconds: 86_400n };
+    const recordOptions = times(4, (index) => ({
+      index,
+      due: { case: "delay", value: delay } as const,
+    }));
+    await scene.admin(LogService).produce({ topic, records, recordOptions });
+    const member = { ...(await groupOf(scene, topic)), member: "first" };
+    const { deliveryId } = await scene.admin(GroupService).receive(member);
+    const settlement = { deliveryId, offsets: [4n, 5n, 6n, 7n], outcome: Outcome.FAILED, delay };
+    await scene
+      .admin(GroupService)
+      .settle({ ...member, settlements: [{ ...settlement, reason: LONGEST_TEXT }] });
+    return { topic, group: member.group };
+  });
+}
+
 function withDeadLetters(scene: Scene) {
   return scene.once("dead letters", async () => {
     const groups = scene.admin(GroupService);
@@ -324,6 +346,17 @@ const GROUP_ROWS = [
     async (scene) => ({ ...(await withDeadLetters(scene)), ...PAGE, includeRecords: true }),
     { count: 21 },
   ),
+  ...[groups.listRetrying, groups.listDelayed].map((method) =>
+    rpc(
+      method,
+      async (scene) => ({ ...(await withWaitingRecords(scene)), ...PAGE, includeRecords: true }),
+      { count: 21 },
+    ),
+  ),
+  rpc(groups.cancelDelayed, async (scene) => ({
+    ...(await withWaitingRecords(scene)),
+    offsets: offsets(scene),
+  })),
   ...[groups.retryAside, groups.skipAside].map((method) =>
     rpc(method, async (scene) => ({ ...(await withDeadLetters(scene)), offsets: offsets(scene) })),
   ),

@@ -234,7 +234,10 @@ test("groups are listed by name, changed and deleted; wrong requests are refused
   assert.deepEqual([rest.groups.map(({ name }) => name), rest.nextPageToken], [["c"], ""]);
   const a = { topic: "default", group: "a" };
   await failsWith(groups.createGroup(a), "GROUP_EXISTS");
-  await failsWith(groups.createGroup({ ...a, settings: { maxAttempts: 101 } }), "SETTING_INVALID");
+  await failsWith(
+    groups.createGroup({ ...a, settings: { maxAttempts: 10_001 } }),
+    "SETTING_INVALID",
+  );
   const order = { settings: { order: GroupOrder.NONE } };
   await failsWith(groups.updateGroup({ ...a, ...order }), "SETTING_INVALID");
   const waiting = groups.receive({ ...a, member: "m", wait: { seconds: 30n, nanos: 0 } });
@@ -272,7 +275,7 @@ test("an offset that is named twice is settled once, and a long reason is cut", 
   const { records } = await world.groups.listAside(IN_GROUP);
   assert.deepEqual(
     records.map((record) => [record.offset, record.reason]),
-    [[1n, "é".repeat(100)]],
+    [[1n, "é".repeat(500)]],
   );
 });
 

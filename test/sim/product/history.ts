@@ -18,6 +18,8 @@ export interface Entry {
   readonly isDeletion: boolean;
   /** Consumer groups get the record as a copy, when it is due. */
   readonly isDelayed?: boolean;
+  /** The entry takes the place of a copy, and nobody gets it. */
+  readonly isCancellation?: boolean;
 }
 
 /** The state of a topic besides its records. */
@@ -150,7 +152,10 @@ export class TopicHistory {
   /** The records from `firstOffset` to below `endOffset` that consumer groups get. */
   deliveredBetween(firstOffset: number, endOffset: number): Entry[] {
     const copies = this.copies.slice(firstOffset, endOffset).filter((copy) => copy !== undefined);
-    return [...this.between(firstOffset, endOffset).filter((one) => !one.isDelayed), ...copies];
+    return [
+      ...this.between(firstOffset, endOffset).filter((one) => !one.isDelayed),
+      ...copies.filter((one) => !one.isCancellation),
+    ];
   }
 
   /** Whether the record is delayed, and has not been released yet. */

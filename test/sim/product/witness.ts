@@ -110,7 +110,11 @@ export class Witness {
           const isCopy = findCopy(run.bytes, found.start, run.ends[at] ?? 0, found);
           const record = fromBinary(RecordSchema, run.bytes.subarray(found.start, run.ends[at]));
           const entry = fromWire(run.offsets[at] ?? 0, run.appendTimesUs[at] ?? 0, record);
-          if (isCopy) copies.push([entry, found.originalOffset]);
+          if (isCopy)
+            copies.push([
+              { ...entry, isCancellation: found.start === run.ends[at] },
+              found.originalOffset,
+            ]);
           else records.push(entry);
         }
         offset = run.resumeOffset;
@@ -128,7 +132,9 @@ export class Witness {
     topic.recordLimits.add(effectiveSettings.maxRecordBytes);
     for (const entry of records) topic.entries[entry.offset] = entry;
     this.#checkKeys(topic, records);
-    for (const [copy, originalOffset] of copies) {
+    for (const [found, originalOffset] of copies) {
+      const { content = "" } = topic.entries[originalOffset] ?? {};
+      const copy = found.isCancellation ? { ...found, content } : found;
       if (!isRestored) this.onReleased(topic, copy, originalOffset);
       topic.copies[copy.offset] = copy;
     }

@@ -179,6 +179,8 @@ test("the waiting records are recovered from the files when the checkpoint is lo
   const first = await start();
   await append(first.topic, "k", "released", 1_000);
   await append(first.topic, "k", "waiting", 5_000);
+  await append(first.topic, "k", "canceled", 5_000);
+  assert.equal(await first.topic.delays.cancel([2]), 1);
   await first.clock.advance(2_000);
   for (let at = 0; at < 40; at += 1) {
     await withTime(first.clock, append(first.topic, "", "x".repeat(5_000)));
@@ -216,6 +218,31 @@ test("the compaction after a lost checkpoint keeps a waiting record", async () =
   await topic.groups.create("g", 44, {});
   await life.clock.advance(21_000);
   assert.deepEqual(await withTime(life.clock, drain(topic, "g")), ["job"]);
+  await stop(life);
+});
+
+test("a canceled record reaches no consumer group, also after a restore with an older state", async () => {
+  const life = await start();
+  const { topic, clock, node, status } = life;
+  const { backups } = node.topics;
+  await append(topic, "k", "canceled", 1_000);
+  await append(topic, "k", "kept", 1_000);
+  const { state } = await backups.capture("t", 0, {});
+  assert.deepEqual(
+    await Promise.all([topic.delays.cancel([0, 7]), topic.delays.cancel([0])]),
+    [1, 0],
+  );
+  const { lagRecords, delayedRecords, overtakenRecords } = await status();
+  assert.deepEqual([lagRecords, delayedRecords, overtakenRecords], [0, 1, 0]);
+  await backups.begin("copy", state, 0, {});
+  await backups.restore("copy", 0, "source", (await backups.read(topic, 0, 3)).block, {});
+  await backups.end("copy", 0, "source", { endOffset: 3, keepsRecords: false, state }, {});
+  await clock.advance(2_000);
+  for (const one of [topic, node.topics.topic("copy")]) {
+    assert.equal(await one.delays.cancel([1]), 0);
+    assert.deepEqual(await drain(one, "g"), ["kept"]);
+    assert.deepEqual(await readValues(one), ["canceled", "kept"]);
+  }
   await stop(life);
 });
 

@@ -1880,6 +1880,7 @@ type ReceiveResponse struct {
 	AllSettled            bool                   `protobuf:"varint,8,opt,name=all_settled,json=allSettled,proto3" json:"all_settled,omitempty"`
 	TopicId               uint64                 `protobuf:"varint,9,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	RenewedLeaseEndsAfter *durationpb.Duration   `protobuf:"bytes,10,opt,name=renewed_lease_ends_after,json=renewedLeaseEndsAfter,proto3" json:"renewed_lease_ends_after,omitempty"`
+	MaxAttempts           uint32                 `protobuf:"varint,11,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -1982,6 +1983,13 @@ func (x *ReceiveResponse) GetRenewedLeaseEndsAfter() *durationpb.Duration {
 		return x.RenewedLeaseEndsAfter
 	}
 	return nil
+}
+
+func (x *ReceiveResponse) GetMaxAttempts() uint32 {
+	if x != nil {
+		return x.MaxAttempts
+	}
+	return 0
 }
 
 type SettleRequest struct {
@@ -2575,14 +2583,17 @@ func (x *MovedPartition) GetOffset() uint64 {
 }
 
 type AsideRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Offset        uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
-	Attempts      uint32                 `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	Record        *ConsumedRecord        `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
-	Partition     *uint32                `protobuf:"varint,5,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Offset         uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	Attempts       uint32                 `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	Reason         string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Record         *ConsumedRecord        `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
+	Partition      *uint32                `protobuf:"varint,5,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	FailTimeUnixUs *int64                 `protobuf:"varint,6,opt,name=fail_time_unix_us,json=failTimeUnixUs,proto3,oneof" json:"fail_time_unix_us,omitempty"`
+	Member         string                 `protobuf:"bytes,7,opt,name=member,proto3" json:"member,omitempty"`
+	DueTimeUnixUs  *int64                 `protobuf:"varint,8,opt,name=due_time_unix_us,json=dueTimeUnixUs,proto3,oneof" json:"due_time_unix_us,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AsideRecord) Reset() {
@@ -2646,6 +2657,27 @@ func (x *AsideRecord) GetRecord() *ConsumedRecord {
 func (x *AsideRecord) GetPartition() uint32 {
 	if x != nil && x.Partition != nil {
 		return *x.Partition
+	}
+	return 0
+}
+
+func (x *AsideRecord) GetFailTimeUnixUs() int64 {
+	if x != nil && x.FailTimeUnixUs != nil {
+		return *x.FailTimeUnixUs
+	}
+	return 0
+}
+
+func (x *AsideRecord) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *AsideRecord) GetDueTimeUnixUs() int64 {
+	if x != nil && x.DueTimeUnixUs != nil {
+		return *x.DueTimeUnixUs
 	}
 	return 0
 }
@@ -2787,13 +2819,14 @@ func (x *ListAsideResponse) GetNextPageToken() string {
 }
 
 type RetryAsideRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
-	Offsets       []uint64               `protobuf:"varint,3,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
-	TopicId       uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Topic           string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group           string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Offsets         []uint64               `protobuf:"varint,3,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	TopicId         uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	IncludeRetrying bool                   `protobuf:"varint,7,opt,name=include_retrying,json=includeRetrying,proto3" json:"include_retrying,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RetryAsideRequest) Reset() {
@@ -2854,6 +2887,13 @@ func (x *RetryAsideRequest) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *RetryAsideRequest) GetIncludeRetrying() bool {
+	if x != nil {
+		return x.IncludeRetrying
+	}
+	return false
+}
+
 type RetryAsideResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
@@ -2899,13 +2939,14 @@ func (x *RetryAsideResponse) GetCount() uint32 {
 }
 
 type SkipAsideRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
-	Offsets       []uint64               `protobuf:"varint,3,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
-	TopicId       uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Topic           string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group           string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Offsets         []uint64               `protobuf:"varint,3,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	TopicId         uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	IncludeRetrying bool                   `protobuf:"varint,7,opt,name=include_retrying,json=includeRetrying,proto3" json:"include_retrying,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SkipAsideRequest) Reset() {
@@ -2966,6 +3007,13 @@ func (x *SkipAsideRequest) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *SkipAsideRequest) GetIncludeRetrying() bool {
+	if x != nil {
+		return x.IncludeRetrying
+	}
+	return false
+}
+
 type SkipAsideResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
@@ -3004,6 +3052,426 @@ func (*SkipAsideResponse) Descriptor() ([]byte, []int) {
 }
 
 func (x *SkipAsideResponse) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+type ListRetryingRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Topic          string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group          string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	PageSize       int32                  `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken      string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	IncludeRecords bool                   `protobuf:"varint,5,opt,name=include_records,json=includeRecords,proto3" json:"include_records,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListRetryingRequest) Reset() {
+	*x = ListRetryingRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRetryingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRetryingRequest) ProtoMessage() {}
+
+func (x *ListRetryingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRetryingRequest.ProtoReflect.Descriptor instead.
+func (*ListRetryingRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *ListRetryingRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ListRetryingRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ListRetryingRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListRetryingRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListRetryingRequest) GetIncludeRecords() bool {
+	if x != nil {
+		return x.IncludeRecords
+	}
+	return false
+}
+
+type ListRetryingResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Records       []*AsideRecord         `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRetryingResponse) Reset() {
+	*x = ListRetryingResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRetryingResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRetryingResponse) ProtoMessage() {}
+
+func (x *ListRetryingResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRetryingResponse.ProtoReflect.Descriptor instead.
+func (*ListRetryingResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *ListRetryingResponse) GetRecords() []*AsideRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *ListRetryingResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+type DelayedRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offset        uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	DueTimeUnixUs int64                  `protobuf:"varint,2,opt,name=due_time_unix_us,json=dueTimeUnixUs,proto3" json:"due_time_unix_us,omitempty"`
+	Record        *ConsumedRecord        `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
+	Partition     *uint32                `protobuf:"varint,5,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DelayedRecord) Reset() {
+	*x = DelayedRecord{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DelayedRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DelayedRecord) ProtoMessage() {}
+
+func (x *DelayedRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DelayedRecord.ProtoReflect.Descriptor instead.
+func (*DelayedRecord) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *DelayedRecord) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *DelayedRecord) GetDueTimeUnixUs() int64 {
+	if x != nil {
+		return x.DueTimeUnixUs
+	}
+	return 0
+}
+
+func (x *DelayedRecord) GetRecord() *ConsumedRecord {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *DelayedRecord) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+type ListDelayedRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Topic          string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	PageSize       int32                  `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken      string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	IncludeRecords bool                   `protobuf:"varint,5,opt,name=include_records,json=includeRecords,proto3" json:"include_records,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListDelayedRequest) Reset() {
+	*x = ListDelayedRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListDelayedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListDelayedRequest) ProtoMessage() {}
+
+func (x *ListDelayedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListDelayedRequest.ProtoReflect.Descriptor instead.
+func (*ListDelayedRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *ListDelayedRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ListDelayedRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListDelayedRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListDelayedRequest) GetIncludeRecords() bool {
+	if x != nil {
+		return x.IncludeRecords
+	}
+	return false
+}
+
+type ListDelayedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Records       []*DelayedRecord       `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListDelayedResponse) Reset() {
+	*x = ListDelayedResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListDelayedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListDelayedResponse) ProtoMessage() {}
+
+func (x *ListDelayedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListDelayedResponse.ProtoReflect.Descriptor instead.
+func (*ListDelayedResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ListDelayedResponse) GetRecords() []*DelayedRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *ListDelayedResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+type CancelDelayedRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Offsets       []uint64               `protobuf:"varint,3,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	TopicId       uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelDelayedRequest) Reset() {
+	*x = CancelDelayedRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelDelayedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelDelayedRequest) ProtoMessage() {}
+
+func (x *CancelDelayedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelDelayedRequest.ProtoReflect.Descriptor instead.
+func (*CancelDelayedRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *CancelDelayedRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *CancelDelayedRequest) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *CancelDelayedRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+type CancelDelayedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelDelayedResponse) Reset() {
+	*x = CancelDelayedResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelDelayedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelDelayedResponse) ProtoMessage() {}
+
+func (x *CancelDelayedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelDelayedResponse.ProtoReflect.Descriptor instead.
+func (*CancelDelayedResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *CancelDelayedResponse) GetCount() uint32 {
 	if x != nil {
 		return x.Count
 	}
@@ -3176,7 +3644,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04wait\"^\n" +
 	"\x0eReceivedRecord\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xc9\x03\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xec\x03\n" +
 	"\x0fReceiveResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ReceivedRecordR\arecords\x12\x1f\n" +
 	"\vdelivery_id\x18\x02 \x01(\x04R\n" +
@@ -3191,7 +3659,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"allSettled\x12\x19\n" +
 	"\btopic_id\x18\t \x01(\x04R\atopicId\x12R\n" +
 	"\x18renewed_lease_ends_after\x18\n" +
-	" \x01(\v2\x19.google.protobuf.DurationR\x15renewedLeaseEndsAfter\"\xc4\x01\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\x15renewedLeaseEndsAfter\x12!\n" +
+	"\fmax_attempts\x18\v \x01(\rR\vmaxAttempts\"\xc4\x01\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
@@ -3238,15 +3707,20 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"partitions\"F\n" +
 	"\x0eMovedPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\xbe\x01\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\xdf\x02\n" +
 	"\vAsideRecord\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1a\n" +
 	"\battempts\x18\x02 \x01(\rR\battempts\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x122\n" +
 	"\x06record\x18\x04 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12!\n" +
-	"\tpartition\x18\x05 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\tpartition\x18\x05 \x01(\rH\x00R\tpartition\x88\x01\x01\x12.\n" +
+	"\x11fail_time_unix_us\x18\x06 \x01(\x03H\x01R\x0efailTimeUnixUs\x88\x01\x01\x12\x16\n" +
+	"\x06member\x18\a \x01(\tR\x06member\x12,\n" +
+	"\x10due_time_unix_us\x18\b \x01(\x03H\x02R\rdueTimeUnixUs\x88\x01\x01B\f\n" +
 	"\n" +
-	"_partition\"\xd2\x01\n" +
+	"_partitionB\x14\n" +
+	"\x12_fail_time_unix_usB\x13\n" +
+	"\x11_due_time_unix_us\"\xd2\x01\n" +
 	"\x10ListAsideRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
@@ -3257,20 +3731,54 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x12include_partitions\x18\x06 \x01(\bR\x11includePartitions\"n\n" +
 	"\x11ListAsideResponse\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.proglog_go.AsideRecordR\arecords\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"t\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x9f\x01\n" +
 	"\x11RetryAsideRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x18\n" +
 	"\aoffsets\x18\x03 \x03(\x04R\aoffsets\x12\x19\n" +
-	"\btopic_id\x18\x06 \x01(\x04R\atopicId\"*\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12)\n" +
+	"\x10include_retrying\x18\a \x01(\bR\x0fincludeRetrying\"*\n" +
 	"\x12RetryAsideResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\rR\x05count\"s\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\"\x9e\x01\n" +
 	"\x10SkipAsideRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x18\n" +
 	"\aoffsets\x18\x03 \x03(\x04R\aoffsets\x12\x19\n" +
-	"\btopic_id\x18\x06 \x01(\x04R\atopicId\")\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12)\n" +
+	"\x10include_retrying\x18\a \x01(\bR\x0fincludeRetrying\")\n" +
 	"\x11SkipAsideResponse\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\"\xa6\x01\n" +
+	"\x13ListRetryingRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
+	"\tpage_size\x18\x03 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\x12'\n" +
+	"\x0finclude_records\x18\x05 \x01(\bR\x0eincludeRecords\"q\n" +
+	"\x14ListRetryingResponse\x121\n" +
+	"\arecords\x18\x01 \x03(\v2\x17.proglog_go.AsideRecordR\arecords\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xb5\x01\n" +
+	"\rDelayedRecord\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12'\n" +
+	"\x10due_time_unix_us\x18\x02 \x01(\x03R\rdueTimeUnixUs\x122\n" +
+	"\x06record\x18\x04 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12!\n" +
+	"\tpartition\x18\x05 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"\x8f\x01\n" +
+	"\x12ListDelayedRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1b\n" +
+	"\tpage_size\x18\x03 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\x12'\n" +
+	"\x0finclude_records\x18\x05 \x01(\bR\x0eincludeRecords\"r\n" +
+	"\x13ListDelayedResponse\x123\n" +
+	"\arecords\x18\x01 \x03(\v2\x19.proglog_go.DelayedRecordR\arecords\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"a\n" +
+	"\x14CancelDelayedRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
+	"\aoffsets\x18\x03 \x03(\x04R\aoffsets\x12\x19\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\"-\n" +
+	"\x15CancelDelayedResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count*o\n" +
 	"\n" +
 	"GroupOrder\x12\x1b\n" +
@@ -3289,7 +3797,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x19REACHED_LIMIT_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aREACHED_LIMIT_OPEN_RECORDS\x10\x01\x12\x1f\n" +
 	"\x1bREACHED_LIMIT_ASIDE_RECORDS\x10\x02\x12\x1d\n" +
-	"\x19REACHED_LIMIT_KEYS_BEHIND\x10\x032\x9f\b\n" +
+	"\x19REACHED_LIMIT_KEYS_BEHIND\x10\x032\xa2\n" +
+	"\n" +
 	"\fGroupService\x12N\n" +
 	"\vCreateGroup\x12\x1e.proglog_go.CreateGroupRequest\x1a\x1f.proglog_go.CreateGroupResponse\x12J\n" +
 	"\bGetGroup\x12\x1b.proglog_go.GetGroupRequest\x1a\x1c.proglog_go.GetGroupResponse\"\x03\x90\x02\x01\x12P\n" +
@@ -3305,7 +3814,10 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\tListAside\x12\x1c.proglog_go.ListAsideRequest\x1a\x1d.proglog_go.ListAsideResponse\"\x03\x90\x02\x01\x12K\n" +
 	"\n" +
 	"RetryAside\x12\x1d.proglog_go.RetryAsideRequest\x1a\x1e.proglog_go.RetryAsideResponse\x12H\n" +
-	"\tSkipAside\x12\x1c.proglog_go.SkipAsideRequest\x1a\x1d.proglog_go.SkipAsideResponseB!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
+	"\tSkipAside\x12\x1c.proglog_go.SkipAsideRequest\x1a\x1d.proglog_go.SkipAsideResponse\x12V\n" +
+	"\fListRetrying\x12\x1f.proglog_go.ListRetryingRequest\x1a .proglog_go.ListRetryingResponse\"\x03\x90\x02\x01\x12S\n" +
+	"\vListDelayed\x12\x1e.proglog_go.ListDelayedRequest\x1a\x1f.proglog_go.ListDelayedResponse\"\x03\x90\x02\x01\x12T\n" +
+	"\rCancelDelayed\x12 .proglog_go.CancelDelayedRequest\x1a!.proglog_go.CancelDelayedResponseB!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
 
 var (
 	file_proglog_go_group_service_proto_rawDescOnce sync.Once
@@ -3320,7 +3832,7 @@ func file_proglog_go_group_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_proglog_go_group_service_proto_goTypes = []any{
 	(GroupOrder)(0),                     // 0: proglog_go.GroupOrder
 	(Outcome)(0),                        // 1: proglog_go.Outcome
@@ -3364,82 +3876,98 @@ var file_proglog_go_group_service_proto_goTypes = []any{
 	(*RetryAsideResponse)(nil),          // 39: proglog_go.RetryAsideResponse
 	(*SkipAsideRequest)(nil),            // 40: proglog_go.SkipAsideRequest
 	(*SkipAsideResponse)(nil),           // 41: proglog_go.SkipAsideResponse
-	(*timestamppb.Timestamp)(nil),       // 42: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 43: google.protobuf.Duration
-	(*fieldmaskpb.FieldMask)(nil),       // 44: google.protobuf.FieldMask
-	(*ConsumedRecord)(nil),              // 45: proglog_go.ConsumedRecord
-	(*LeaderHint)(nil),                  // 46: proglog_go.LeaderHint
+	(*ListRetryingRequest)(nil),         // 42: proglog_go.ListRetryingRequest
+	(*ListRetryingResponse)(nil),        // 43: proglog_go.ListRetryingResponse
+	(*DelayedRecord)(nil),               // 44: proglog_go.DelayedRecord
+	(*ListDelayedRequest)(nil),          // 45: proglog_go.ListDelayedRequest
+	(*ListDelayedResponse)(nil),         // 46: proglog_go.ListDelayedResponse
+	(*CancelDelayedRequest)(nil),        // 47: proglog_go.CancelDelayedRequest
+	(*CancelDelayedResponse)(nil),       // 48: proglog_go.CancelDelayedResponse
+	(*timestamppb.Timestamp)(nil),       // 49: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 50: google.protobuf.Duration
+	(*fieldmaskpb.FieldMask)(nil),       // 51: google.protobuf.FieldMask
+	(*ConsumedRecord)(nil),              // 52: proglog_go.ConsumedRecord
+	(*LeaderHint)(nil),                  // 53: proglog_go.LeaderHint
 }
 var file_proglog_go_group_service_proto_depIdxs = []int32{
-	42, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
+	49, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
 	5,  // 1: proglog_go.Group.settings:type_name -> proglog_go.GroupSettings
 	5,  // 2: proglog_go.Group.effective_settings:type_name -> proglog_go.GroupSettings
 	6,  // 3: proglog_go.Group.status:type_name -> proglog_go.GroupStatus
 	4,  // 4: proglog_go.Group.partitions:type_name -> proglog_go.GroupPartition
 	6,  // 5: proglog_go.GroupPartition.status:type_name -> proglog_go.GroupStatus
 	0,  // 6: proglog_go.GroupSettings.order:type_name -> proglog_go.GroupOrder
-	43, // 7: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
-	43, // 8: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
+	50, // 7: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
+	50, // 8: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
 	2,  // 9: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
 	5,  // 10: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
 	3,  // 11: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
 	3,  // 12: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
 	13, // 13: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
 	11, // 14: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	43, // 15: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
+	50, // 15: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
 	12, // 16: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
 	3,  // 17: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
 	18, // 18: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
 	5,  // 19: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	44, // 20: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
+	51, // 20: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
 	3,  // 21: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
 	1,  // 22: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
-	43, // 23: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
+	50, // 23: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
 	23, // 24: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
-	43, // 25: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	45, // 26: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
+	50, // 25: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	52, // 26: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
 	25, // 27: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
-	43, // 28: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	43, // 29: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
+	50, // 28: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	50, // 29: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
 	23, // 30: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
-	43, // 31: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	43, // 32: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
+	50, // 31: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	50, // 32: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
 	31, // 33: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
-	46, // 34: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
+	53, // 34: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
 	34, // 35: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
-	45, // 36: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
+	52, // 36: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
 	35, // 37: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
-	7,  // 38: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
-	9,  // 39: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
-	14, // 40: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
-	16, // 41: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
-	19, // 42: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
-	21, // 43: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
-	24, // 44: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
-	27, // 45: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
-	29, // 46: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
-	32, // 47: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
-	36, // 48: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
-	38, // 49: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
-	40, // 50: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
-	8,  // 51: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
-	10, // 52: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
-	15, // 53: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
-	17, // 54: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
-	20, // 55: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
-	22, // 56: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
-	26, // 57: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
-	28, // 58: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
-	30, // 59: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
-	33, // 60: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
-	37, // 61: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
-	39, // 62: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
-	41, // 63: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
-	51, // [51:64] is the sub-list for method output_type
-	38, // [38:51] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	35, // 38: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
+	52, // 39: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
+	44, // 40: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
+	7,  // 41: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
+	9,  // 42: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
+	14, // 43: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
+	16, // 44: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
+	19, // 45: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
+	21, // 46: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
+	24, // 47: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
+	27, // 48: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
+	29, // 49: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
+	32, // 50: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
+	36, // 51: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
+	38, // 52: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
+	40, // 53: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
+	42, // 54: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
+	45, // 55: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
+	47, // 56: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
+	8,  // 57: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
+	10, // 58: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
+	15, // 59: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
+	17, // 60: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
+	20, // 61: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
+	22, // 62: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
+	26, // 63: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
+	28, // 64: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
+	30, // 65: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
+	33, // 66: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
+	37, // 67: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
+	39, // 68: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
+	41, // 69: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
+	43, // 70: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
+	46, // 71: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
+	48, // 72: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
+	57, // [57:73] is the sub-list for method output_type
+	41, // [41:57] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_group_service_proto_init() }
@@ -3463,13 +3991,14 @@ func file_proglog_go_group_service_proto_init() {
 		(*MoveGroupRequest_AppendTimeUnixUs)(nil),
 	}
 	file_proglog_go_group_service_proto_msgTypes[32].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[41].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_group_service_proto_rawDesc), len(file_proglog_go_group_service_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   39,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

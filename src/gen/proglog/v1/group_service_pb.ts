@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/group_service.proto.
  */
 export const file_proglog_v1_group_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5wcm9nbG9nL3YxL2dyb3VwX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEipgIKBUdyb3VwEg0KBXRvcGljGAEgASgJEgwKBG5hbWUYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuR3JvdXBTZXR0aW5ncxInCgZzdGF0dXMYBiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEi4KCnBhcnRpdGlvbnMYCSADKAsyGi5wcm9nbG9nLnYxLkdyb3VwUGFydGl0aW9uEhIKCmluY29tcGxldGUYCiABKAgihQEKDkdyb3VwUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEg0KBWVycm9yGAMgASgJEg8KB21pc3NpbmcYBCABKAgSFwoPc2V0dGluZ3NfZGlmZmVyGAUgASgIIsQDCg1Hcm91cFNldHRpbmdzEiUKBW9yZGVyGAEgASgOMhYucHJvZ2xvZy52MS5Hcm91cE9yZGVyEigKBWxlYXNlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDG1heF9hdHRlbXB0cxgDIAEoDUgAiAEBEi4KC3JldHJ5X2RlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEh0KEG1heF9vcGVuX3JlY29yZHMYBSABKA1IAYgBARIeChFtYXhfYXNpZGVfcmVjb3JkcxgGIAEoDUgCiAEBEhwKD21heF9rZXlzX2JlaGluZBgHIAEoDUgDiAEBEiAKE2NvbnRpbnVlX3Bhc3RfYXNpZGUYCCABKAhIBIgBARIcCg9ob2xkc19yZXRlbnRpb24YCSABKAhIBYgBAUIPCg1fbWF4X2F0dGVtcHRzQhMKEV9tYXhfb3Blbl9yZWNvcmRzQhQKEl9tYXhfYXNpZGVfcmVjb3Jkc0ISChBfbWF4X2tleXNfYmVoaW5kQhYKFF9jb250aW51ZV9wYXN0X2FzaWRlQhIKEF9ob2xkc19yZXRlbnRpb24ijgQKC0dyb3VwU3RhdHVzEhAKCHBvc2l0aW9uGAEgASgEEhMKC2xhZ19yZWNvcmRzGAIgASgEEhoKEm9sZGVzdF9vcGVuX29mZnNldBgDIAEoBBIlChhvbGRlc3Rfb3Blbl90aW1lX3VuaXhfdXMYBCABKANIAIgBARIZChFpbl9mbGlnaHRfcmVjb3JkcxgFIAEoDRIXCg93YWl0aW5nX3JlY29yZHMYBiABKA0SFQoNYXNpZGVfcmVjb3JkcxgHIAEoDRITCgtrZXlzX2JlaGluZBgIIAEoDRIWCg5hY3RpdmVfbWVtYmVycxgJIAEoDRIZChFvdmVydGFrZW5fcmVjb3JkcxgKIAEoBBIOCgZtb3ZpbmcYCyABKAgSLwoNcmVhY2hlZF9saW1pdBgMIAEoDjIYLnByb2dsb2cudjEuUmVhY2hlZExpbWl0EhwKD2Jsb2NraW5nX29mZnNldBgNIAEoBEgBiAEBEhwKD2Jsb2NrZWRfcmVjb3JkcxgOIAEoBEgCiAEBEg4KBmZhaWxlZBgPIAEoCBIcCg9kZWxheWVkX3JlY29yZHMYECABKARIA4gBAUIbChlfb2xkZXN0X29wZW5fdGltZV91bml4X3VzQhIKEF9ibG9ja2luZ19vZmZzZXRCEgoQX2Jsb2NrZWRfcmVjb3Jkc0ISChBfZGVsYXllZF9yZWNvcmRzIt8BChJDcmVhdGVHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEAoGb2Zmc2V0GAMgASgESAASFgoMbGFzdF9yZWNvcmRzGAQgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgFIAEoA0gAEhAKCHRvcGljX2lkGAYgASgEEisKCHNldHRpbmdzGAcgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgIIAEoCEIHCgVzdGFydCI3ChNDcmVhdGVHcm91cFJlc3BvbnNlEiAKBWdyb3VwGAEgASgLMhEucHJvZ2xvZy52MS5Hcm91cCJoCg9HZXRHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSGwoTaW5jbHVkZV9sYWdfaGlzdG9yeRgDIAEoCBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYBCABKAgiiwEKEEdldEdyb3VwUmVzcG9uc2USIAoFZ3JvdXAYASABKAsyES5wcm9nbG9nLnYxLkdyb3VwEigKB21lbWJlcnMYAiADKAsyFy5wcm9nbG9nLnYxLkdyb3VwTWVtYmVyEisKC2xhZ19oaXN0b3J5GAMgASgLMhYucHJvZ2xvZy52MS5MYWdIaXN0b3J5ImEKCkxhZ0hpc3RvcnkSKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJgoHc2FtcGxlcxgCIAMoCzIVLnByb2dsb2cudjEuTGFnU2FtcGxlIjUKCUxhZ1NhbXBsZRIYCgtsYWdfcmVjb3JkcxgBIAEoBEgAiAEBQg4KDF9sYWdfcmVjb3JkcyI2CgtHcm91cE1lbWJlchIMCgRuYW1lGAEgASgJEhkKEWluX2ZsaWdodF9yZWNvcmRzGAIgASgNImUKEUxpc3RHcm91cHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoBRISCgpwYWdlX3Rva2VuGAMgASgJEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgEIAEoCCKOAQoSTGlzdEdyb3Vwc1Jlc3BvbnNlEiEKBmdyb3VwcxgBIAMoCzIRLnByb2dsb2cudjEuR3JvdXASFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEiIKFW1heV9oYXZlX2thZmthX2dyb3VwcxgDIAEoCEgAiAEBQhgKFl9tYXlfaGF2ZV9rYWZrYV9ncm91cHMiOwoWTGlzdEthZmthR3JvdXBzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgptYXhfZ3JvdXBzGAIgASgFInUKF0xpc3RLYWZrYUdyb3Vwc1Jlc3BvbnNlEiYKBmdyb3VwcxgBIAMoCzIWLnByb2dsb2cudjEuS2Fma2FHcm91cBIWCg5vbWl0dGVkX2dyb3VwcxgCIAEoBRIaChJ1bmtub3duX3BhcnRpdGlvbnMYAyADKAUifgoKS2Fma2FHcm91cBIMCgRuYW1lGAEgASgJEhMKC2xhZ19yZWNvcmRzGAIgASgEEhIKCmluY29tcGxldGUYAyABKAgSHAoUY29tbWl0dGVkX3BhcnRpdGlvbnMYBCABKAUSGwoTY29tbWl0X3RpbWVfdW5peF91cxgFIAEoAyK+AQoSVXBkYXRlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEisKCHNldHRpbmdzGAMgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIQCgh0b3BpY19pZBgGIAEoBBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYCCABKAgiNwoTVXBkYXRlR3JvdXBSZXNwb25zZRIgCgVncm91cBgBIAEoCzIRLnByb2dsb2cudjEuR3JvdXAiRAoSRGVsZXRlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKCHRvcGljX2lkGAYgASgEIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UikgEKClNldHRsZW1lbnQSEwoLZGVsaXZlcnlfaWQYASABKAQSDwoHb2Zmc2V0cxgCIAMoBBIkCgdvdXRjb21lGAMgASgOMhMucHJvZ2xvZy52MS5PdXRjb21lEigKBWRlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBnJlYXNvbhgFIAEoCSLgAQoOUmVjZWl2ZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDgoGbWVtYmVyGAMgASgJEhAKCHNlcXVlbmNlGAQgASgEEisKC3NldHRsZW1lbnRzGAUgAygLMhYucHJvZ2xvZy52MS5TZXR0bGVtZW50EhAKCHRvcGljX2lkGAYgASgEEhMKC21heF9yZWNvcmRzGAcgASgFEhEKCW1heF9ieXRlcxgIIAEoBRInCgR3YWl0GAkgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIk0KDlJlY2VpdmVkUmVjb3JkEioKBnJlY29yZBgBIAEoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQSDwoHYXR0ZW1wdBgCIAEoDSLEAgoPUmVjZWl2ZVJlc3BvbnNlEisKB3JlY29yZHMYASADKAsyGi5wcm9nbG9nLnYxLlJlY2VpdmVkUmVjb3JkEhMKC2RlbGl2ZXJ5X2lkGAIgASgEEjMKEGxlYXNlX2VuZHNfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFQoNZmVuY2luZ190b2tlbhgEIAEoBBIVCg1mZW5jaW5nX3Njb3BlGAUgASgJEhQKDGxvc3Rfb2Zmc2V0cxgGIAMoBBISCgpsb3N0X2NvdW50GAcgASgNEhMKC2FsbF9zZXR0bGVkGAggASgIEhAKCHRvcGljX2lkGAkgASgEEjsKGHJlbmV3ZWRfbGVhc2VfZW5kc19hZnRlchgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKOAQoNU2V0dGxlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIOCgZtZW1iZXIYAyABKAkSEAoIc2VxdWVuY2UYBCABKAQSKwoLc2V0dGxlbWVudHMYBSADKAsyFi5wcm9nbG9nLnYxLlNldHRsZW1lbnQSEAoIdG9waWNfaWQYBiABKAQibwoOU2V0dGxlUmVzcG9uc2USMwoQbGVhc2VfZW5kc19hZnRlchgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIUCgxsb3N0X29mZnNldHMYAiADKAQSEgoKbG9zdF9jb3VudBgDIAEoDSKJAQoaRmluZFJlYWR5UGFydGl0aW9uc1JlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEgoKcGFydGl0aW9ucxgDIAMoDRIQCgh0b3BpY19pZBgGIAEoBBInCgR3YWl0GAkgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIpIBChtGaW5kUmVhZHlQYXJ0aXRpb25zUmVzcG9uc2USGAoQcmVhZHlfcGFydGl0aW9ucxgBIAMoDRJAChZ1bmF2YWlsYWJsZV9wYXJ0aXRpb25zGAIgAygLMiAucHJvZ2xvZy52MS5VbmF2YWlsYWJsZVBhcnRpdGlvbhIXCg9wYXJ0aXRpb25fY291bnQYAyABKA0icAoUVW5hdmFpbGFibGVQYXJ0aXRpb24SEQoJcGFydGl0aW9uGAEgASgNEg4KBnJlYXNvbhgCIAEoCRINCgVlcnJvchgDIAEoCRImCgZsZWFkZXIYBCABKAsyFi5wcm9nbG9nLnYxLkxlYWRlckhpbnQisAEKEE1vdmVHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEAoGb2Zmc2V0GAMgASgESAASFgoMbGFzdF9yZWNvcmRzGAQgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgFIAEoA0gAEhAKCHRvcGljX2lkGAYgASgEEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgIIAEoCEIHCgVzdGFydCJuChFNb3ZlR3JvdXBSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSGQoRaW5fZmxpZ2h0X3JlY29yZHMYAiABKA0SLgoKcGFydGl0aW9ucxgDIAMoCzIaLnByb2dsb2cudjEuTW92ZWRQYXJ0aXRpb24iMwoOTW92ZWRQYXJ0aXRpb24SEQoJcGFydGl0aW9uGAEgASgNEg4KBm9mZnNldBgCIAEoBCKRAQoLQXNpZGVSZWNvcmQSDgoGb2Zmc2V0GAEgASgEEhAKCGF0dGVtcHRzGAIgASgNEg4KBnJlYXNvbhgDIAEoCRIqCgZyZWNvcmQYBCABKAsyGi5wcm9nbG9nLnYxLkNvbnN1bWVkUmVjb3JkEhYKCXBhcnRpdGlvbhgFIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24ijAEKEExpc3RBc2lkZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkSFwoPaW5jbHVkZV9yZWNvcmRzGAUgASgIEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgGIAEoCCJWChFMaXN0QXNpZGVSZXNwb25zZRIoCgdyZWNvcmRzGAEgAygLMhcucHJvZ2xvZy52MS5Bc2lkZVJlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiVAoRUmV0cnlBc2lkZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDwoHb2Zmc2V0cxgDIAMoBBIQCgh0b3BpY19pZBgGIAEoBCIjChJSZXRyeUFzaWRlUmVzcG9uc2USDQoFY291bnQYASABKA0iUwoQU2tpcEFzaWRlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIPCgdvZmZzZXRzGAMgAygEEhAKCHRvcGljX2lkGAYgASgEIiIKEVNraXBBc2lkZVJlc3BvbnNlEg0KBWNvdW50GAEgASgNKm8KCkdyb3VwT3JkZXISGwoXR1JPVVBfT1JERVJfVU5TUEVDSUZJRUQQABIXChNHUk9VUF9PUkRFUl9QRVJfS0VZEAESFQoRR1JPVVBfT1JERVJfVE9UQUwQAhIUChBHUk9VUF9PUkRFUl9OT05FEAMqigEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEhAKDE9VVENPTUVfRE9ORRABEhQKEE9VVENPTUVfUkVMRUFTRUQQAhISCg5PVVRDT01FX0ZBSUxFRBADEhUKEU9VVENPTUVfU0VUX0FTSURFEAQSEwoPT1VUQ09NRV9SRU5FV0VEEAUqjQEKDFJlYWNoZWRMaW1pdBIdChlSRUFDSEVEX0xJTUlUX1VOU1BFQ0lGSUVEEAASHgoaUkVBQ0hFRF9MSU1JVF9PUEVOX1JFQ09SRFMQARIfChtSRUFDSEVEX0xJTUlUX0FTSURFX1JFQ09SRFMQAhIdChlSRUFDSEVEX0xJTUlUX0tFWVNfQkVISU5EEAMynwgKDEdyb3VwU2VydmljZRJOCgtDcmVhdGVHcm91cBIeLnByb2dsb2cudjEuQ3JlYXRlR3JvdXBSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5DcmVhdGVHcm91cFJlc3BvbnNlEkoKCEdldEdyb3VwEhsucHJvZ2xvZy52MS5HZXRHcm91cFJlcXVlc3QaHC5wcm9nbG9nLnYxLkdldEdyb3VwUmVzcG9uc2UiA5ACARJQCgpMaXN0R3JvdXBzEh0ucHJvZ2xvZy52MS5MaXN0R3JvdXBzUmVxdWVzdBoeLnByb2dsb2cudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlIgOQAgESXwoPTGlzdEthZmthR3JvdXBzEiIucHJvZ2xvZy52MS5MaXN0S2Fma2FHcm91cHNSZXF1ZXN0GiMucHJvZ2xvZy52MS5MaXN0S2Fma2FHcm91cHNSZXNwb25zZSIDkAIBEk4KC1VwZGF0ZUdyb3VwEh4ucHJvZ2xvZy52MS5VcGRhdGVHcm91cFJlcXVlc3QaHy5wcm9nbG9nLnYxLlVwZGF0ZUdyb3VwUmVzcG9uc2USTgoLRGVsZXRlR3JvdXASHi5wcm9nbG9nLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBofLnByb2dsb2cudjEuRGVsZXRlR3JvdXBSZXNwb25zZRJCCgdSZWNlaXZlEhoucHJvZ2xvZy52MS5SZWNlaXZlUmVxdWVzdBobLnByb2dsb2cudjEuUmVjZWl2ZVJlc3BvbnNlEj8KBlNldHRsZRIZLnByb2dsb2cudjEuU2V0dGxlUmVxdWVzdBoaLnByb2dsb2cudjEuU2V0dGxlUmVzcG9uc2USawoTRmluZFJlYWR5UGFydGl0aW9ucxImLnByb2dsb2cudjEuRmluZFJlYWR5UGFydGl0aW9uc1JlcXVlc3QaJy5wcm9nbG9nLnYxLkZpbmRSZWFkeVBhcnRpdGlvbnNSZXNwb25zZSIDkAIBEkgKCU1vdmVHcm91cBIcLnByb2dsb2cudjEuTW92ZUdyb3VwUmVxdWVzdBodLnByb2dsb2cudjEuTW92ZUdyb3VwUmVzcG9uc2USTQoJTGlzdEFzaWRlEhwucHJvZ2xvZy52MS5MaXN0QXNpZGVSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5MaXN0QXNpZGVSZXNwb25zZSIDkAIBEksKClJldHJ5QXNpZGUSHS5wcm9nbG9nLnYxLlJldHJ5QXNpZGVSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5SZXRyeUFzaWRlUmVzcG9uc2USSAoJU2tpcEFzaWRlEhwucHJvZ2xvZy52MS5Ta2lwQXNpZGVSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5Ta2lwQXNpZGVSZXNwb25zZUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("Ch5wcm9nbG9nL3YxL2dyb3VwX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEipgIKBUdyb3VwEg0KBXRvcGljGAEgASgJEgwKBG5hbWUYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuR3JvdXBTZXR0aW5ncxInCgZzdGF0dXMYBiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEi4KCnBhcnRpdGlvbnMYCSADKAsyGi5wcm9nbG9nLnYxLkdyb3VwUGFydGl0aW9uEhIKCmluY29tcGxldGUYCiABKAgihQEKDkdyb3VwUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEg0KBWVycm9yGAMgASgJEg8KB21pc3NpbmcYBCABKAgSFwoPc2V0dGluZ3NfZGlmZmVyGAUgASgIIsQDCg1Hcm91cFNldHRpbmdzEiUKBW9yZGVyGAEgASgOMhYucHJvZ2xvZy52MS5Hcm91cE9yZGVyEigKBWxlYXNlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDG1heF9hdHRlbXB0cxgDIAEoDUgAiAEBEi4KC3JldHJ5X2RlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEh0KEG1heF9vcGVuX3JlY29yZHMYBSABKA1IAYgBARIeChFtYXhfYXNpZGVfcmVjb3JkcxgGIAEoDUgCiAEBEhwKD21heF9rZXlzX2JlaGluZBgHIAEoDUgDiAEBEiAKE2NvbnRpbnVlX3Bhc3RfYXNpZGUYCCABKAhIBIgBARIcCg9ob2xkc19yZXRlbnRpb24YCSABKAhIBYgBAUIPCg1fbWF4X2F0dGVtcHRzQhMKEV9tYXhfb3Blbl9yZWNvcmRzQhQKEl9tYXhfYXNpZGVfcmVjb3Jkc0ISChBfbWF4X2tleXNfYmVoaW5kQhYKFF9jb250aW51ZV9wYXN0X2FzaWRlQhIKEF9ob2xkc19yZXRlbnRpb24ijgQKC0dyb3VwU3RhdHVzEhAKCHBvc2l0aW9uGAEgASgEEhMKC2xhZ19yZWNvcmRzGAIgASgEEhoKEm9sZGVzdF9vcGVuX29mZnNldBgDIAEoBBIlChhvbGRlc3Rfb3Blbl90aW1lX3VuaXhfdXMYBCABKANIAIgBARIZChFpbl9mbGlnaHRfcmVjb3JkcxgFIAEoDRIXCg93YWl0aW5nX3JlY29yZHMYBiABKA0SFQoNYXNpZGVfcmVjb3JkcxgHIAEoDRITCgtrZXlzX2JlaGluZBgIIAEoDRIWCg5hY3RpdmVfbWVtYmVycxgJIAEoDRIZChFvdmVydGFrZW5fcmVjb3JkcxgKIAEoBBIOCgZtb3ZpbmcYCyABKAgSLwoNcmVhY2hlZF9saW1pdBgMIAEoDjIYLnByb2dsb2cudjEuUmVhY2hlZExpbWl0EhwKD2Jsb2NraW5nX29mZnNldBgNIAEoBEgBiAEBEhwKD2Jsb2NrZWRfcmVjb3JkcxgOIAEoBEgCiAEBEg4KBmZhaWxlZBgPIAEoCBIcCg9kZWxheWVkX3JlY29yZHMYECABKARIA4gBAUIbChlfb2xkZXN0X29wZW5fdGltZV91bml4X3VzQhIKEF9ibG9ja2luZ19vZmZzZXRCEgoQX2Jsb2NrZWRfcmVjb3Jkc0ISChBfZGVsYXllZF9yZWNvcmRzIt8BChJDcmVhdGVHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEAoGb2Zmc2V0GAMgASgESAASFgoMbGFzdF9yZWNvcmRzGAQgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgFIAEoA0gAEhAKCHRvcGljX2lkGAYgASgEEisKCHNldHRpbmdzGAcgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgIIAEoCEIHCgVzdGFydCI3ChNDcmVhdGVHcm91cFJlc3BvbnNlEiAKBWdyb3VwGAEgASgLMhEucHJvZ2xvZy52MS5Hcm91cCJoCg9HZXRHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSGwoTaW5jbHVkZV9sYWdfaGlzdG9yeRgDIAEoCBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYBCABKAgiiwEKEEdldEdyb3VwUmVzcG9uc2USIAoFZ3JvdXAYASABKAsyES5wcm9nbG9nLnYxLkdyb3VwEigKB21lbWJlcnMYAiADKAsyFy5wcm9nbG9nLnYxLkdyb3VwTWVtYmVyEisKC2xhZ19oaXN0b3J5GAMgASgLMhYucHJvZ2xvZy52MS5MYWdIaXN0b3J5ImEKCkxhZ0hpc3RvcnkSKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJgoHc2FtcGxlcxgCIAMoCzIVLnByb2dsb2cudjEuTGFnU2FtcGxlIjUKCUxhZ1NhbXBsZRIYCgtsYWdfcmVjb3JkcxgBIAEoBEgAiAEBQg4KDF9sYWdfcmVjb3JkcyI2CgtHcm91cE1lbWJlchIMCgRuYW1lGAEgASgJEhkKEWluX2ZsaWdodF9yZWNvcmRzGAIgASgNImUKEUxpc3RHcm91cHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoBRISCgpwYWdlX3Rva2VuGAMgASgJEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgEIAEoCCKOAQoSTGlzdEdyb3Vwc1Jlc3BvbnNlEiEKBmdyb3VwcxgBIAMoCzIRLnByb2dsb2cudjEuR3JvdXASFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEiIKFW1heV9oYXZlX2thZmthX2dyb3VwcxgDIAEoCEgAiAEBQhgKFl9tYXlfaGF2ZV9rYWZrYV9ncm91cHMiOwoWTGlzdEthZmthR3JvdXBzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgptYXhfZ3JvdXBzGAIgASgFInUKF0xpc3RLYWZrYUdyb3Vwc1Jlc3BvbnNlEiYKBmdyb3VwcxgBIAMoCzIWLnByb2dsb2cudjEuS2Fma2FHcm91cBIWCg5vbWl0dGVkX2dyb3VwcxgCIAEoBRIaChJ1bmtub3duX3BhcnRpdGlvbnMYAyADKAUifgoKS2Fma2FHcm91cBIMCgRuYW1lGAEgASgJEhMKC2xhZ19yZWNvcmRzGAIgASgEEhIKCmluY29tcGxldGUYAyABKAgSHAoUY29tbWl0dGVkX3BhcnRpdGlvbnMYBCABKAUSGwoTY29tbWl0X3RpbWVfdW5peF91cxgFIAEoAyK+AQoSVXBkYXRlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEisKCHNldHRpbmdzGAMgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIQCgh0b3BpY19pZBgGIAEoBBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYCCABKAgiNwoTVXBkYXRlR3JvdXBSZXNwb25zZRIgCgVncm91cBgBIAEoCzIRLnByb2dsb2cudjEuR3JvdXAiRAoSRGVsZXRlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKCHRvcGljX2lkGAYgASgEIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UikgEKClNldHRsZW1lbnQSEwoLZGVsaXZlcnlfaWQYASABKAQSDwoHb2Zmc2V0cxgCIAMoBBIkCgdvdXRjb21lGAMgASgOMhMucHJvZ2xvZy52MS5PdXRjb21lEigKBWRlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBnJlYXNvbhgFIAEoCSLgAQoOUmVjZWl2ZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDgoGbWVtYmVyGAMgASgJEhAKCHNlcXVlbmNlGAQgASgEEisKC3NldHRsZW1lbnRzGAUgAygLMhYucHJvZ2xvZy52MS5TZXR0bGVtZW50EhAKCHRvcGljX2lkGAYgASgEEhMKC21heF9yZWNvcmRzGAcgASgFEhEKCW1heF9ieXRlcxgIIAEoBRInCgR3YWl0GAkgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIk0KDlJlY2VpdmVkUmVjb3JkEioKBnJlY29yZBgBIAEoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQSDwoHYXR0ZW1wdBgCIAEoDSLaAgoPUmVjZWl2ZVJlc3BvbnNlEisKB3JlY29yZHMYASADKAsyGi5wcm9nbG9nLnYxLlJlY2VpdmVkUmVjb3JkEhMKC2RlbGl2ZXJ5X2lkGAIgASgEEjMKEGxlYXNlX2VuZHNfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFQoNZmVuY2luZ190b2tlbhgEIAEoBBIVCg1mZW5jaW5nX3Njb3BlGAUgASgJEhQKDGxvc3Rfb2Zmc2V0cxgGIAMoBBISCgpsb3N0X2NvdW50GAcgASgNEhMKC2FsbF9zZXR0bGVkGAggASgIEhAKCHRvcGljX2lkGAkgASgEEjsKGHJlbmV3ZWRfbGVhc2VfZW5kc19hZnRlchgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIUCgxtYXhfYXR0ZW1wdHMYCyABKA0ijgEKDVNldHRsZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDgoGbWVtYmVyGAMgASgJEhAKCHNlcXVlbmNlGAQgASgEEisKC3NldHRsZW1lbnRzGAUgAygLMhYucHJvZ2xvZy52MS5TZXR0bGVtZW50EhAKCHRvcGljX2lkGAYgASgEIm8KDlNldHRsZVJlc3BvbnNlEjMKEGxlYXNlX2VuZHNfYWZ0ZXIYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFAoMbG9zdF9vZmZzZXRzGAIgAygEEhIKCmxvc3RfY291bnQYAyABKA0iiQEKGkZpbmRSZWFkeVBhcnRpdGlvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhIKCnBhcnRpdGlvbnMYAyADKA0SEAoIdG9waWNfaWQYBiABKAQSJwoEd2FpdBgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKSAQobRmluZFJlYWR5UGFydGl0aW9uc1Jlc3BvbnNlEhgKEHJlYWR5X3BhcnRpdGlvbnMYASADKA0SQAoWdW5hdmFpbGFibGVfcGFydGl0aW9ucxgCIAMoCzIgLnByb2dsb2cudjEuVW5hdmFpbGFibGVQYXJ0aXRpb24SFwoPcGFydGl0aW9uX2NvdW50GAMgASgNInAKFFVuYXZhaWxhYmxlUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZyZWFzb24YAiABKAkSDQoFZXJyb3IYAyABKAkSJgoGbGVhZGVyGAQgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50IrABChBNb3ZlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKBm9mZnNldBgDIAEoBEgAEhYKDGxhc3RfcmVjb3JkcxgEIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBSABKANIABIQCgh0b3BpY19pZBgGIAEoBBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYCCABKAhCBwoFc3RhcnQibgoRTW92ZUdyb3VwUmVzcG9uc2USDgoGb2Zmc2V0GAEgASgEEhkKEWluX2ZsaWdodF9yZWNvcmRzGAIgASgNEi4KCnBhcnRpdGlvbnMYAyADKAsyGi5wcm9nbG9nLnYxLk1vdmVkUGFydGl0aW9uIjMKDk1vdmVkUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZvZmZzZXQYAiABKAQiiwIKC0FzaWRlUmVjb3JkEg4KBm9mZnNldBgBIAEoBBIQCghhdHRlbXB0cxgCIAEoDRIOCgZyZWFzb24YAyABKAkSKgoGcmVjb3JkGAQgASgLMhoucHJvZ2xvZy52MS5Db25zdW1lZFJlY29yZBIWCglwYXJ0aXRpb24YBSABKA1IAIgBARIeChFmYWlsX3RpbWVfdW5peF91cxgGIAEoA0gBiAEBEg4KBm1lbWJlchgHIAEoCRIdChBkdWVfdGltZV91bml4X3VzGAggASgDSAKIAQFCDAoKX3BhcnRpdGlvbkIUChJfZmFpbF90aW1lX3VuaXhfdXNCEwoRX2R1ZV90aW1lX3VuaXhfdXMijAEKEExpc3RBc2lkZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkSFwoPaW5jbHVkZV9yZWNvcmRzGAUgASgIEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgGIAEoCCJWChFMaXN0QXNpZGVSZXNwb25zZRIoCgdyZWNvcmRzGAEgAygLMhcucHJvZ2xvZy52MS5Bc2lkZVJlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkibgoRUmV0cnlBc2lkZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDwoHb2Zmc2V0cxgDIAMoBBIQCgh0b3BpY19pZBgGIAEoBBIYChBpbmNsdWRlX3JldHJ5aW5nGAcgASgIIiMKElJldHJ5QXNpZGVSZXNwb25zZRINCgVjb3VudBgBIAEoDSJtChBTa2lwQXNpZGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEg8KB29mZnNldHMYAyADKAQSEAoIdG9waWNfaWQYBiABKAQSGAoQaW5jbHVkZV9yZXRyeWluZxgHIAEoCCIiChFTa2lwQXNpZGVSZXNwb25zZRINCgVjb3VudBgBIAEoDSJzChNMaXN0UmV0cnlpbmdSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJEhcKD2luY2x1ZGVfcmVjb3JkcxgFIAEoCCJZChRMaXN0UmV0cnlpbmdSZXNwb25zZRIoCgdyZWNvcmRzGAEgAygLMhcucHJvZ2xvZy52MS5Bc2lkZVJlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiiwEKDURlbGF5ZWRSZWNvcmQSDgoGb2Zmc2V0GAEgASgEEhgKEGR1ZV90aW1lX3VuaXhfdXMYAiABKAMSKgoGcmVjb3JkGAQgASgLMhoucHJvZ2xvZy52MS5Db25zdW1lZFJlY29yZBIWCglwYXJ0aXRpb24YBSABKA1IAIgBAUIMCgpfcGFydGl0aW9uImMKEkxpc3REZWxheWVkUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglwYWdlX3NpemUYAyABKAUSEgoKcGFnZV90b2tlbhgEIAEoCRIXCg9pbmNsdWRlX3JlY29yZHMYBSABKAgiWgoTTGlzdERlbGF5ZWRSZXNwb25zZRIqCgdyZWNvcmRzGAEgAygLMhkucHJvZ2xvZy52MS5EZWxheWVkUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJIChRDYW5jZWxEZWxheWVkUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIPCgdvZmZzZXRzGAMgAygEEhAKCHRvcGljX2lkGAYgASgEIiYKFUNhbmNlbERlbGF5ZWRSZXNwb25zZRINCgVjb3VudBgBIAEoDSpvCgpHcm91cE9yZGVyEhsKF0dST1VQX09SREVSX1VOU1BFQ0lGSUVEEAASFwoTR1JPVVBfT1JERVJfUEVSX0tFWRABEhUKEUdST1VQX09SREVSX1RPVEFMEAISFAoQR1JPVVBfT1JERVJfTk9ORRADKooBCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABIQCgxPVVRDT01FX0RPTkUQARIUChBPVVRDT01FX1JFTEVBU0VEEAISEgoOT1VUQ09NRV9GQUlMRUQQAxIVChFPVVRDT01FX1NFVF9BU0lERRAEEhMKD09VVENPTUVfUkVORVdFRBAFKo0BCgxSZWFjaGVkTGltaXQSHQoZUkVBQ0hFRF9MSU1JVF9VTlNQRUNJRklFRBAAEh4KGlJFQUNIRURfTElNSVRfT1BFTl9SRUNPUkRTEAESHwobUkVBQ0hFRF9MSU1JVF9BU0lERV9SRUNPUkRTEAISHQoZUkVBQ0hFRF9MSU1JVF9LRVlTX0JFSElORBADMqIKCgxHcm91cFNlcnZpY2USTgoLQ3JlYXRlR3JvdXASHi5wcm9nbG9nLnYxLkNyZWF0ZUdyb3VwUmVxdWVzdBofLnByb2dsb2cudjEuQ3JlYXRlR3JvdXBSZXNwb25zZRJKCghHZXRHcm91cBIbLnByb2dsb2cudjEuR2V0R3JvdXBSZXF1ZXN0GhwucHJvZ2xvZy52MS5HZXRHcm91cFJlc3BvbnNlIgOQAgESUAoKTGlzdEdyb3VwcxIdLnByb2dsb2cudjEuTGlzdEdyb3Vwc1JlcXVlc3QaHi5wcm9nbG9nLnYxLkxpc3RHcm91cHNSZXNwb25zZSIDkAIBEl8KD0xpc3RLYWZrYUdyb3VwcxIiLnByb2dsb2cudjEuTGlzdEthZmthR3JvdXBzUmVxdWVzdBojLnByb2dsb2cudjEuTGlzdEthZmthR3JvdXBzUmVzcG9uc2UiA5ACARJOCgtVcGRhdGVHcm91cBIeLnByb2dsb2cudjEuVXBkYXRlR3JvdXBSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5VcGRhdGVHcm91cFJlc3BvbnNlEk4KC0RlbGV0ZUdyb3VwEh4ucHJvZ2xvZy52MS5EZWxldGVHcm91cFJlcXVlc3QaHy5wcm9nbG9nLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2USQgoHUmVjZWl2ZRIaLnByb2dsb2cudjEuUmVjZWl2ZVJlcXVlc3QaGy5wcm9nbG9nLnYxLlJlY2VpdmVSZXNwb25zZRI/CgZTZXR0bGUSGS5wcm9nbG9nLnYxLlNldHRsZVJlcXVlc3QaGi5wcm9nbG9nLnYxLlNldHRsZVJlc3BvbnNlEmsKE0ZpbmRSZWFkeVBhcnRpdGlvbnMSJi5wcm9nbG9nLnYxLkZpbmRSZWFkeVBhcnRpdGlvbnNSZXF1ZXN0GicucHJvZ2xvZy52MS5GaW5kUmVhZHlQYXJ0aXRpb25zUmVzcG9uc2UiA5ACARJICglNb3ZlR3JvdXASHC5wcm9nbG9nLnYxLk1vdmVHcm91cFJlcXVlc3QaHS5wcm9nbG9nLnYxLk1vdmVHcm91cFJlc3BvbnNlEk0KCUxpc3RBc2lkZRIcLnByb2dsb2cudjEuTGlzdEFzaWRlUmVxdWVzdBodLnByb2dsb2cudjEuTGlzdEFzaWRlUmVzcG9uc2UiA5ACARJLCgpSZXRyeUFzaWRlEh0ucHJvZ2xvZy52MS5SZXRyeUFzaWRlUmVxdWVzdBoeLnByb2dsb2cudjEuUmV0cnlBc2lkZVJlc3BvbnNlEkgKCVNraXBBc2lkZRIcLnByb2dsb2cudjEuU2tpcEFzaWRlUmVxdWVzdBodLnByb2dsb2cudjEuU2tpcEFzaWRlUmVzcG9uc2USVgoMTGlzdFJldHJ5aW5nEh8ucHJvZ2xvZy52MS5MaXN0UmV0cnlpbmdSZXF1ZXN0GiAucHJvZ2xvZy52MS5MaXN0UmV0cnlpbmdSZXNwb25zZSIDkAIBElMKC0xpc3REZWxheWVkEh4ucHJvZ2xvZy52MS5MaXN0RGVsYXllZFJlcXVlc3QaHy5wcm9nbG9nLnYxLkxpc3REZWxheWVkUmVzcG9uc2UiA5ACARJUCg1DYW5jZWxEZWxheWVkEiAucHJvZ2xvZy52MS5DYW5jZWxEZWxheWVkUmVxdWVzdBohLnByb2dsb2cudjEuQ2FuY2VsRGVsYXllZFJlc3BvbnNlQgJQAWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Group describes a consumer group.
@@ -164,10 +164,10 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
 
   /**
    * Number of failed attempts, including expired leases, after which a record is
-   * dead-lettered: 1 to 100. The default is 5. The last attempt is delivered on its own, so
-   * that a record is never dead-lettered because of another record. If the previous
-   * attempt's lease expired, the last attempt also waits until no member holds another such
-   * record.
+   * dead-lettered: 1 to 10,000 (100 before version 0.10.0). The default is 5. The last
+   * attempt is delivered on its own, so that a record is never dead-lettered because of
+   * another record. If the previous attempt's lease expired, the last attempt also waits until
+   * no member holds another such record.
    *
    * @generated from field: optional uint32 max_attempts = 3;
    */
@@ -998,7 +998,7 @@ export type Settlement = Message<"proglog.v1.Settlement"> & {
 
   /**
    * For FAILED and SET_ASIDE: a human-readable explanation. Any length is accepted, but
-   * only the first 200 bytes are stored.
+   * only the first 1,000 bytes are stored, or 200 below feature level 14.
    *
    * @generated from field: string reason = 5;
    */
@@ -1214,6 +1214,14 @@ export type ReceiveResponse = Message<"proglog.v1.ReceiveResponse"> & {
    * @generated from field: google.protobuf.Duration renewed_lease_ends_after = 10;
    */
   renewedLeaseEndsAfter?: Duration | undefined;
+
+  /**
+   * The group's `max_attempts`. A record whose `attempt` has reached it becomes a dead letter
+   * if it fails. It is 0 if the response has no records, and from servers before 0.10.0.
+   *
+   * @generated from field: uint32 max_attempts = 11;
+   */
+  maxAttempts: number;
 };
 
 /**
@@ -1584,7 +1592,7 @@ export const MovedPartitionSchema: GenMessage<MovedPartition> = /*@__PURE__*/
   messageDesc(file_proglog_v1_group_service, 31);
 
 /**
- * AsideRecord describes a dead letter.
+ * AsideRecord describes a dead letter or, in ListRetrying, a record that awaits a retry.
  *
  * @generated from message proglog.v1.AsideRecord
  */
@@ -1624,6 +1632,28 @@ export type AsideRecord = Message<"proglog.v1.AsideRecord"> & {
    * @generated from field: optional uint32 partition = 5;
    */
   partition?: number | undefined;
+
+  /**
+   * Time of the last failure, in microseconds since the Unix epoch. Not set if the record has
+   * not failed, or failed below feature level 14.
+   *
+   * @generated from field: optional int64 fail_time_unix_us = 6;
+   */
+  failTimeUnixUs?: bigint | undefined;
+
+  /**
+   * ID of the member whose attempt failed last. Empty if it is unknown.
+   *
+   * @generated from field: string member = 7;
+   */
+  member: string;
+
+  /**
+   * Only in ListRetrying: the earliest time of the next attempt.
+   *
+   * @generated from field: optional int64 due_time_unix_us = 8;
+   */
+  dueTimeUnixUs?: bigint | undefined;
 };
 
 /**
@@ -1754,6 +1784,14 @@ export type RetryAsideRequest = Message<"proglog.v1.RetryAsideRequest"> & {
    * @generated from field: uint64 topic_id = 6;
    */
   topicId: bigint;
+
+  /**
+   * Also ends the delay of records that await a retry, as ListRetrying lists them. They keep
+   * their attempt numbers. An empty `offsets` then selects all of them as well.
+   *
+   * @generated from field: bool include_retrying = 7;
+   */
+  includeRetrying: boolean;
 };
 
 /**
@@ -1818,6 +1856,14 @@ export type SkipAsideRequest = Message<"proglog.v1.SkipAsideRequest"> & {
    * @generated from field: uint64 topic_id = 6;
    */
   topicId: bigint;
+
+  /**
+   * Also skips records that await a retry, as ListRetrying lists them. A record that is in
+   * flight at that moment is not skipped.
+   *
+   * @generated from field: bool include_retrying = 7;
+   */
+  includeRetrying: boolean;
 };
 
 /**
@@ -1847,6 +1893,253 @@ export type SkipAsideResponse = Message<"proglog.v1.SkipAsideResponse"> & {
  */
 export const SkipAsideResponseSchema: GenMessage<SkipAsideResponse> = /*@__PURE__*/
   messageDesc(file_proglog_v1_group_service, 38);
+
+/**
+ * Request message for GroupService.ListRetrying.
+ *
+ * @generated from message proglog.v1.ListRetryingRequest
+ */
+export type ListRetryingRequest = Message<"proglog.v1.ListRetryingRequest"> & {
+  /**
+   * Name of the topic, or of one partition.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Name of the consumer group.
+   *
+   * @generated from field: string group = 2;
+   */
+  group: string;
+
+  /**
+   * Maximum number of records to return, as in ListAsideRequest.
+   *
+   * @generated from field: int32 page_size = 3;
+   */
+  pageSize: number;
+
+  /**
+   * The `next_page_token` of the previous page. Empty for the first page.
+   *
+   * @generated from field: string page_token = 4;
+   */
+  pageToken: string;
+
+  /**
+   * Returns the content of each record as well, as in ListAsideRequest.
+   *
+   * @generated from field: bool include_records = 5;
+   */
+  includeRecords: boolean;
+};
+
+/**
+ * Describes the message proglog.v1.ListRetryingRequest.
+ * Use `create(ListRetryingRequestSchema)` to create a new message.
+ */
+export const ListRetryingRequestSchema: GenMessage<ListRetryingRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 39);
+
+/**
+ * Response message for GroupService.ListRetrying.
+ *
+ * @generated from message proglog.v1.ListRetryingResponse
+ */
+export type ListRetryingResponse = Message<"proglog.v1.ListRetryingResponse"> & {
+  /**
+   * One page of records. The later records of their keys, which wait too, are not listed.
+   *
+   * @generated from field: repeated proglog.v1.AsideRecord records = 1;
+   */
+  records: AsideRecord[];
+
+  /**
+   * Token that retrieves the next page. Empty on the last page.
+   *
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message proglog.v1.ListRetryingResponse.
+ * Use `create(ListRetryingResponseSchema)` to create a new message.
+ */
+export const ListRetryingResponseSchema: GenMessage<ListRetryingResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 40);
+
+/**
+ * DelayedRecord describes a record that waits for its due time.
+ *
+ * @generated from message proglog.v1.DelayedRecord
+ */
+export type DelayedRecord = Message<"proglog.v1.DelayedRecord"> & {
+  /**
+   * Offset of the record, which its producer got.
+   *
+   * @generated from field: uint64 offset = 1;
+   */
+  offset: bigint;
+
+  /**
+   * Time at which consumer groups receive it, in microseconds since the Unix epoch.
+   *
+   * @generated from field: int64 due_time_unix_us = 2;
+   */
+  dueTimeUnixUs: bigint;
+
+  /**
+   * The record, if `include_records` was set. It is absent if the record is corrupt.
+   *
+   * @generated from field: proglog.v1.ConsumedRecord record = 4;
+   */
+  record?: ConsumedRecord | undefined;
+
+  /**
+   * The partition to which the offset belongs. Set only for a partitioned topic.
+   *
+   * @generated from field: optional uint32 partition = 5;
+   */
+  partition?: number | undefined;
+};
+
+/**
+ * Describes the message proglog.v1.DelayedRecord.
+ * Use `create(DelayedRecordSchema)` to create a new message.
+ */
+export const DelayedRecordSchema: GenMessage<DelayedRecord> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 41);
+
+/**
+ * Request message for GroupService.ListDelayed.
+ *
+ * @generated from message proglog.v1.ListDelayedRequest
+ */
+export type ListDelayedRequest = Message<"proglog.v1.ListDelayedRequest"> & {
+  /**
+   * Name of the topic, or of one partition.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Maximum number of records to return, as in ListAsideRequest.
+   *
+   * @generated from field: int32 page_size = 3;
+   */
+  pageSize: number;
+
+  /**
+   * The `next_page_token` of the previous page. Empty for the first page.
+   *
+   * @generated from field: string page_token = 4;
+   */
+  pageToken: string;
+
+  /**
+   * Returns the content of each record as well, as in ListAsideRequest.
+   *
+   * @generated from field: bool include_records = 5;
+   */
+  includeRecords: boolean;
+};
+
+/**
+ * Describes the message proglog.v1.ListDelayedRequest.
+ * Use `create(ListDelayedRequestSchema)` to create a new message.
+ */
+export const ListDelayedRequestSchema: GenMessage<ListDelayedRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 42);
+
+/**
+ * Response message for GroupService.ListDelayed.
+ *
+ * @generated from message proglog.v1.ListDelayedResponse
+ */
+export type ListDelayedResponse = Message<"proglog.v1.ListDelayedResponse"> & {
+  /**
+   * One page of delayed records.
+   *
+   * @generated from field: repeated proglog.v1.DelayedRecord records = 1;
+   */
+  records: DelayedRecord[];
+
+  /**
+   * Token that retrieves the next page. Empty on the last page.
+   *
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message proglog.v1.ListDelayedResponse.
+ * Use `create(ListDelayedResponseSchema)` to create a new message.
+ */
+export const ListDelayedResponseSchema: GenMessage<ListDelayedResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 43);
+
+/**
+ * Request message for GroupService.CancelDelayed.
+ *
+ * @generated from message proglog.v1.CancelDelayedRequest
+ */
+export type CancelDelayedRequest = Message<"proglog.v1.CancelDelayedRequest"> & {
+  /**
+   * Name of the topic, or of one partition if the topic has several.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Offsets of the records to cancel: 1 to 10,000. Offsets of records that do not wait, for
+   * example because they were due already, are ignored.
+   *
+   * @generated from field: repeated uint64 offsets = 3;
+   */
+  offsets: bigint[];
+
+  /**
+   * If nonzero, the request fails unless the topic has this ID.
+   *
+   * @generated from field: uint64 topic_id = 6;
+   */
+  topicId: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.CancelDelayedRequest.
+ * Use `create(CancelDelayedRequestSchema)` to create a new message.
+ */
+export const CancelDelayedRequestSchema: GenMessage<CancelDelayedRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 44);
+
+/**
+ * Response message for GroupService.CancelDelayed.
+ *
+ * @generated from message proglog.v1.CancelDelayedResponse
+ */
+export type CancelDelayedResponse = Message<"proglog.v1.CancelDelayedResponse"> & {
+  /**
+   * Number of records that this call canceled. A retry does not count those that its first
+   * attempt canceled.
+   *
+   * @generated from field: uint32 count = 1;
+   */
+  count: number;
+};
+
+/**
+ * Describes the message proglog.v1.CancelDelayedResponse.
+ * Use `create(CancelDelayedResponseSchema)` to create a new message.
+ */
+export const CancelDelayedResponseSchema: GenMessage<CancelDelayedResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 45);
 
 /**
  * GroupOrder is the ordering guarantee of a consumer group.
@@ -2034,8 +2327,8 @@ export const ReachedLimitSchema: GenEnum<ReachedLimit> = /*@__PURE__*/
  *
  * On a partitioned topic, a group exists in every partition, with the same settings. Its
  * offsets and limits apply to each partition:
- * - Receive, Settle and SkipAside name one partition, such as `events~3`. A worker finds the
- *   partitions that have records with FindReadyPartitions.
+ * - Receive, Settle, SkipAside and CancelDelayed name one partition, such as `events~3`. A
+ *   worker finds the partitions that have records with FindReadyPartitions.
  * - CreateGroup, UpdateGroup and DeleteGroup name the topic. If a partition cannot be
  *   reached, the others are changed, and the error names it; repeat the call.
  * - The other methods accept either name. A request with an offset, or with `last_records`
@@ -2255,6 +2548,42 @@ export const GroupService: GenService<{
     methodKind: "unary";
     input: typeof SkipAsideRequestSchema;
     output: typeof SkipAsideResponseSchema;
+  },
+  /**
+   * ListRetrying lists the records that have failed or were postponed, and that wait for
+   * their next attempt, in the same order as ListAside. To run or cancel one now, call
+   * RetryAside or SkipAside with `include_retrying`. Servers before 0.10.0 do not have this
+   * method, nor the next two.
+   *
+   * @generated from rpc proglog.v1.GroupService.ListRetrying
+   */
+  listRetrying: {
+    methodKind: "unary";
+    input: typeof ListRetryingRequestSchema;
+    output: typeof ListRetryingResponseSchema;
+  },
+  /**
+   * ListDelayed lists the delayed records of a topic that consumer groups have not received
+   * yet because they are not due, in the same order as ListAside.
+   *
+   * @generated from rpc proglog.v1.GroupService.ListDelayed
+   */
+  listDelayed: {
+    methodKind: "unary";
+    input: typeof ListDelayedRequestSchema;
+    output: typeof ListDelayedResponseSchema;
+  },
+  /**
+   * CancelDelayed cancels delayed records, so that no consumer group ever receives them.
+   * Readers of the topic still see them, and their record IDs stay in use. It needs the action
+   * `consume` on the topic, like SkipAside.
+   *
+   * @generated from rpc proglog.v1.GroupService.CancelDelayed
+   */
+  cancelDelayed: {
+    methodKind: "unary";
+    input: typeof CancelDelayedRequestSchema;
+    output: typeof CancelDelayedResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_proglog_v1_group_service, 0);

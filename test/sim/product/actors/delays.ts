@@ -4,24 +4,33 @@ import { newRecords, pickTarget, RECORD_TOPICS } from "../topics.ts";
 
 const encoder = new TextEncoder();
 
-/** Appends delayed records. Each is released once and not early; the actor of the groups checks that members get it. */
+/** Appends and cancels delayed records. Each other one is released once and not early; the actor of the groups checks that members get it. */
 export const DELAYS: Feature = {
   counts: [
     "delayed record acknowledged",
+    "delayed record canceled",
     "delayed record released",
     "delayed record released in a partition",
   ],
   create(world) {
-    const { log } = world.cluster.addHost("delays").services(world.cluster.administratorToken);
+    const { log, groups } = world.cluster
+      .addHost("delays")
+      .services(world.cluster.administratorToken);
     /** By ID: the earliest time at which the record may be released. */
     const dueUs = new Map<string, number>();
+    /** By ID of each record that was to be canceled: the topics in which that was acknowledged. */
+    const cancellations = new Map<string, Set<number>>();
 
     world.witness.onReleased = (topic, copy, originalOffset) => {
       const original = topic.entries[originalOffset];
       const fault = (text: string) =>
         world.report(`${topic} has released ${describe(copy)} ${text}`);
       if (original?.content !== copy.content) fault(`in place of offset ${originalOffset}`);
-      if (world.nowUs < (dueUs.get(copy.content) ?? Number.POSITIVE_INFINITY)) fault("early");
+      const mayBeCanceled = cancellations.get(copy.content);
+      if (copy.isCancellation) {
+        if (mayBeCanceled === undefined) fault("as canceled, which nobody has asked for");
+      } else if (mayBeCanceled?.has(topic.id)) fault("after it was canceled");
+      else if (world.nowUs < (dueUs.get(copy.content) ?? Number.POSITIVE_INFINITY)) fault("early");
       if (topic.copies.some((other) => other?.content === copy.content)) fault("twice");
       world.count("delayed record released");
       if (topic.partition !== undefined) world.count("delayed record released in a partition");
@@ -57,6 +66,25 @@ export const DELAYS: Feature = {
       if (value !== undefined) world.count("delayed record acknowledged");
     };
 
+    const cancel = async () => {
+      for (const topic of world.witness.usable) {
+        const { firstOffset, nextOffset } = topic.now;
+        const entry = topic.between(firstOffset, nextOffset).find((one) => topic.waits(one));
+        if (entry === undefined) continue;
+        const canceledIn = cancellations.get(entry.content) ?? new Set();
+        cancellations.set(entry.content, canceledIn);
+        const request = {
+          topic: topic.address,
+          topicId: BigInt(topic.id),
+          offsets: [BigInt(entry.offset)],
+        };
+        const { value } = await world.attempt(() => groups.cancelDelayed(request));
+        if (value?.count !== 1) continue;
+        canceledIn.add(topic.id);
+        world.count("delayed record canceled");
+      }
+    };
+
     const findWaiting = async (topic: TopicHistory) => {
       const { firstOffset, nextOffset } = topic.now;
       const waiting = topic.between(firstOffset, nextOffset).find((entry) => topic.waits(entry));
@@ -64,7 +92,9 @@ export const DELAYS: Feature = {
     };
 
     return {
-      run: () => world.repeat(500, 3_000, append),
+      async run() {
+        await Promise.all([world.repeat(500, 3_000, append), world.repeat(2_000, 6_000, cancel)]);
+      },
       async finish() {
         for (const topic of world.witness.usable) {
           await world.insist(`release the records of ${topic}`, () => findWaiting(topic));

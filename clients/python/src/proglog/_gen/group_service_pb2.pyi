@@ -344,7 +344,7 @@ class ReceivedRecord(_message.Message):
     def __init__(self, record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after")
+    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
     LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
@@ -355,6 +355,7 @@ class ReceiveResponse(_message.Message):
     ALL_SETTLED_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     RENEWED_LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
+    MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[ReceivedRecord]
     delivery_id: int
     lease_ends_after: _duration_pb2.Duration
@@ -365,7 +366,8 @@ class ReceiveResponse(_message.Message):
     all_settled: bool
     topic_id: int
     renewed_lease_ends_after: _duration_pb2.Duration
-    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: bool = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    max_attempts: int
+    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: bool = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ...) -> None: ...
 
 class SettleRequest(_message.Message):
     __slots__ = ("topic", "group", "member", "sequence", "settlements", "topic_id")
@@ -466,18 +468,24 @@ class MovedPartition(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class AsideRecord(_message.Message):
-    __slots__ = ("offset", "attempts", "reason", "record", "partition")
+    __slots__ = ("offset", "attempts", "reason", "record", "partition", "fail_time_unix_us", "member", "due_time_unix_us")
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     RECORD_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FAIL_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    DUE_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     offset: int
     attempts: int
     reason: str
     record: _record_pb2.ConsumedRecord
     partition: int
-    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ...) -> None: ...
+    fail_time_unix_us: int
+    member: str
+    due_time_unix_us: int
+    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., fail_time_unix_us: _Optional[int] = ..., member: _Optional[str] = ..., due_time_unix_us: _Optional[int] = ...) -> None: ...
 
 class ListAsideRequest(_message.Message):
     __slots__ = ("topic", "group", "page_size", "page_token", "include_records", "include_partitions")
@@ -504,16 +512,18 @@ class ListAsideResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[AsideRecord, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class RetryAsideRequest(_message.Message):
-    __slots__ = ("topic", "group", "offsets", "topic_id")
+    __slots__ = ("topic", "group", "offsets", "topic_id", "include_retrying")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     OFFSETS_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_RETRYING_FIELD_NUMBER: _ClassVar[int]
     topic: str
     group: str
     offsets: _containers.RepeatedScalarFieldContainer[int]
     topic_id: int
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ...) -> None: ...
+    include_retrying: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ..., include_retrying: bool = ...) -> None: ...
 
 class RetryAsideResponse(_message.Message):
     __slots__ = ("count",)
@@ -522,18 +532,90 @@ class RetryAsideResponse(_message.Message):
     def __init__(self, count: _Optional[int] = ...) -> None: ...
 
 class SkipAsideRequest(_message.Message):
-    __slots__ = ("topic", "group", "offsets", "topic_id")
+    __slots__ = ("topic", "group", "offsets", "topic_id", "include_retrying")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     OFFSETS_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_RETRYING_FIELD_NUMBER: _ClassVar[int]
     topic: str
     group: str
     offsets: _containers.RepeatedScalarFieldContainer[int]
     topic_id: int
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ...) -> None: ...
+    include_retrying: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ..., include_retrying: bool = ...) -> None: ...
 
 class SkipAsideResponse(_message.Message):
+    __slots__ = ("count",)
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    count: int
+    def __init__(self, count: _Optional[int] = ...) -> None: ...
+
+class ListRetryingRequest(_message.Message):
+    __slots__ = ("topic", "group", "page_size", "page_token", "include_records")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    page_size: int
+    page_token: str
+    include_records: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: bool = ...) -> None: ...
+
+class ListRetryingResponse(_message.Message):
+    __slots__ = ("records", "next_page_token")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[AsideRecord]
+    next_page_token: str
+    def __init__(self, records: _Optional[_Iterable[_Union[AsideRecord, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class DelayedRecord(_message.Message):
+    __slots__ = ("offset", "due_time_unix_us", "record", "partition")
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    DUE_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    offset: int
+    due_time_unix_us: int
+    record: _record_pb2.ConsumedRecord
+    partition: int
+    def __init__(self, offset: _Optional[int] = ..., due_time_unix_us: _Optional[int] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ...) -> None: ...
+
+class ListDelayedRequest(_message.Message):
+    __slots__ = ("topic", "page_size", "page_token", "include_records")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    page_size: int
+    page_token: str
+    include_records: bool
+    def __init__(self, topic: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: bool = ...) -> None: ...
+
+class ListDelayedResponse(_message.Message):
+    __slots__ = ("records", "next_page_token")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[DelayedRecord]
+    next_page_token: str
+    def __init__(self, records: _Optional[_Iterable[_Union[DelayedRecord, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class CancelDelayedRequest(_message.Message):
+    __slots__ = ("topic", "offsets", "topic_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    offsets: _containers.RepeatedScalarFieldContainer[int]
+    topic_id: int
+    def __init__(self, topic: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class CancelDelayedResponse(_message.Message):
     __slots__ = ("count",)
     COUNT_FIELD_NUMBER: _ClassVar[int]
     count: int

@@ -1,0 +1,125 @@
+/* The operations on records that consumer groups cannot deliver now: dead letters, retries and delayed records. */
+import { Serial } from "../base/serial.ts";
+import { KIB } from "../base/units.ts";
+import type { StoredRecord, Topic } from "../topics/topics.ts";
+import type { RequestContext } from "./context.ts";
+import { checkOffsets, type GroupRequest } from "./groups.ts";
+import type { Operation, PageRequest, TopicRequest } from "./operation.ts";
+import { FROM_LEADER, operation, TO_LEADER } from "./operation.ts";
+import { fieldError } from "./request-errors.ts";
+
+/** A page ends before its records and reasons exceed this size, unless it has only one item. */
+export const RECORD_PAGE_BYTES = 256 * KIB;
+
+interface ListRequest extends TopicRequest, PageRequest {
+  readonly includesRecords: boolean;
+}
+
+interface Item {
+  readonly offset: number;
+  readonly reason?: string;
+}
+
+/** As with every page, a last item at `limit` only shows that there is another page. */
+export interface RecordPage<Listed> {
+  /** `record` is undefined if it was not requested, or cannot be read. */
+  readonly found: readonly (Listed & { readonly record?: StoredRecord | undefined })[];
+  readonly limit: number;
+  /** Undefined unless the topic is partitioned. */
+  readonly partition: number | undefined;
+}
+
+/** The key after which a page begins. In a list of a whole partitioned topic, it has the partition. */
+export function recordPageKey(offset: number | bigint, partition?: number): string {
+  return partition === undefined ? `${offset}` : `${offset} ${partition}`;
+}
+
+export function parseRecordPageKey(key = "-1"): { offset: number; partition: number | undefined } {
+  const [offset = -1, partition] = key.split(" ").map(Number);
+  return { offset, partition };
+}
+
+/** A request has one reservation of memory at a time, so the partitions that serve it read their records in turn. */
+const readsOfRequest = new WeakMap<RequestContext, Serial>();
+
+/** @param source has the records of the listed items */
+function listing<Request extends ListRequest, Listed extends Item>(
+  source: "groups" | "delays",
+  list: (topic: Topic, request: Request, fromOffset: number) => readonly Listed[],
+): Operation<Request, RecordPage<Listed>> {
+  return operation(FROM_LEADER, async (node, request: Request, context) => {
+    const { after, includesRecords, limit } = request;
+    const topic = node.topicOf(request);
+    await topic.confirm({ caller: context });
+    const partition = topic.partition?.index;
+    const last = parseRecordPageKey(after);
+    const from = (last.partition ?? partition) === partition ? last.offset + 1 : 0;
+    const found = [...list(topic, request, from)];
+    const read = async (): Promise<RecordPage<Listed>> => {
+      let bytesLeft = context.responseBytesMax(RECORD_PAGE_BYTES);
+      for (const [at, item] of found.slice(0, limit - 1).entries()) {
+        const record = includesRecords ? await topic[source].readRecord(item.offset) : undefined;
+        bytesLeft -= (record?.bytes.length ?? 0) + (item.reason?.length ?? 0);
+        if (bytesLeft < 0 && at > 0) return { found, limit: at + 1, partition };
+        found[at] = { ...item, record };
+      }
+      return { found, limit, partition };
+    };
+    if (!includesRecords || found.length === 0) return await read();
+    const reads = readsOfRequest.get(context) ?? new Serial();
+    readsOfRequest.set(context, reads);
+    return await reads.run(() => context.reserving(read));
+  });
+}
+
+export const LIST_DEAD_LETTERS = listing(
+  "groups",
+  ({ groups }, request: ListRequest & GroupRequest, from) =>
+    groups.listAside(request.group, from, request.limit),
+);
+
+export const LIST_RETRYING = listing(
+  "groups",
+  ({ groups }, request: ListRequest & GroupRequest, from) =>
+    groups.listRetrying(request.group, from, request.limit),
+);
+
+export const LIST_DELAYED = listing("delays", ({ delays }, request: ListRequest, from) =>
+  delays.list(from, request.limit),
+);
+
+interface OffsetsRequest extends TopicRequest {
+  readonly offsets: readonly number[];
+}
+
+interface DeadLetterRequest extends OffsetsRequest, GroupRequest {
+  readonly includesRetrying: boolean;
+}
+
+/** Without offsets, it retries all dead letters. */
+export const RETRY_DEAD_LETTERS = operation(TO_LEADER, async (node, request: DeadLetterRequest) => {
+  const { groups } = node.topicOf(request);
+  const offsets = checkOffsets(request.offsets, "offsets");
+  return await groups.retryAside(request.group, offsets, request.includesRetrying);
+});
+
+export const SKIP_DEAD_LETTERS = operation(TO_LEADER, async (node, request: DeadLetterRequest) => {
+  const { groups } = node.topicOf(request);
+  return await groups.skipAside(request.group, requiredOffsets(request), request.includesRetrying);
+});
+
+export const CANCEL_DELAYED = operation(
+  TO_LEADER,
+  async (node, request: OffsetsRequest, caller) => {
+    const topic = node.topicOf(request);
+    const offsets = requiredOffsets(request);
+    // A former leader must not report that a record which it lacks is no longer waiting.
+    await topic.confirm({ caller });
+    return await topic.delays.cancel(offsets);
+  },
+);
+
+function requiredOffsets({ offsets }: OffsetsRequest): readonly number[] {
+  if (offsets.length === 0) throw fieldError("offsets", "at least one offset is required");
+  return checkOffsets(offsets, "offsets");
+}

@@ -1,0 +1,75 @@
+import type { OpenRecord } from "./open-record.ts";
+
+/** The bytes of a reason that are stored. */
+export const REASON_BYTES_MAX = 1_000;
+/** The same below feature level 14, and for dead letters beyond {@link REASONS_LENGTH_MAX}. */
+export const SHORT_REASON_BYTES_MAX = 200;
+
+/** The characters of reasons that the consumer groups of a topic store in full. Each group has an equal share. */
+export const REASONS_LENGTH_MAX = 2_000_000;
+
+const ENCODER = new TextEncoder();
+const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
+
+const SEPARATOR = "\n\u001f";
+const DETAILS = /^(\d{1,16}) ([\w.-]{0,64})$/;
+
+export interface Failure {
+  readonly reason: string;
+  /** It is undefined, and `member` is empty, if they were not stored. */
+  readonly failTimeUs: number | undefined;
+  readonly member: string;
+}
+
+/** What applies to the failures that one command causes. */
+export interface FailureContext {
+  readonly timeUs: number;
+  /** The number of the topic's consumer groups. */
+  readonly groupCount: number;
+}
+
+export function parseFailure(stored: string): Failure {
+  const at = stored.lastIndexOf(SEPARATOR);
+  const details = at < 0 ? null : DETAILS.exec(stored.slice(at + SEPARATOR.length));
+  if (details === null) return { reason: stored, failTimeUs: undefined, member: "" };
+  return { reason: stored.slice(0, at), failTimeUs: Number(details[1]), member: details[2] ?? "" };
+}
+
+/** Truncates a reason between two characters. The result does not keep a longer original in memory. */
+export function shortReason(reason: string, bytesMax: number): string {
+  if (reason.length * 3 <= bytesMax) return reason;
+  const bytes = new Uint8Array(bytesMax);
+  return DECODER.decode(bytes.subarray(0, ENCODER.encodeInto(reason, bytes).written));
+}
+
+/** Sets the reasons of one consumer group's records, and bounds their total length. It is a part of `GroupState`. */
+export class Reasons {
+  /** Invariant: it is the sum over the open records, and no record in flight has a reason. */
+  #length = 0;
+
+  /** @param context is undefined below feature level 14, where only a dead letter has a reason */
+  store(
+    record: OpenRecord,
+    { reason, member }: Pick<Failure, "reason" | "member">,
+    isDeadLetter: boolean,
+    context: FailureContext | undefined,
+  ): void {
+    this.clear(record);
+    const hasRoom = context !== undefined && this.#length * context.groupCount < REASONS_LENGTH_MAX;
+    if (!hasRoom && !isDeadLetter) return;
+    const details = context === undefined ? "" : `${SEPARATOR}${context.timeUs} ${member}`;
+    const isWhole = hasRoom || context === undefined;
+    record.reason = (isWhole ? reason : shortReason(reason, SHORT_REASON_BYTES_MAX)) + details;
+    this.add(record);
+  }
+
+  /** Counts the reason that a record has. */
+  add({ reason }: OpenRecord): void {
+    this.#length += reason.length;
+  }
+
+  clear(record: OpenRecord): void {
+    this.#length -= record.reason.length;
+    record.reason = "";
+  }
+}

@@ -1,0 +1,90 @@
+// @runtimes bun
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { createClient } from "@connectrpc/connect";
+import { encodeText } from "../../../src/base/bytes.ts";
+import { GroupService, Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
+import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
+import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { failsWith, GRPC } from "../../support/in-process/api.ts";
+import { startNodeApi } from "../../support/in-process/node-api.ts";
+
+const NAMES = { topic: "default", group: "billing" };
+const HOUR = { seconds: 3_600n };
+
+async function begin(t: TestContext) {
+  const transport = GRPC.open((await startNodeApi(t)).port);
+  return {
+    log: createClient(LogService, transport),
+    groups: createClient(GroupService, transport),
+    topics: createClient(TopicService, transport),
+  };
+}
+
+test("records that await a retry are listed with their failure, and can be run or skipped", async (t) => {
+  const { log, groups } = await begin(t);
+  await log.produce({
+    topic: "default",
+    records: ["a", "a", "b"].map((key) => ({ key: encodeText(key) })),
+  });
+  await groups.createGroup({ ...NAMES, settings: { maxAttempts: 154 } });
+  const member = { ...NAMES, member: "web-1.42.0123456789abcdef" };
+  const { deliveryId, maxAttempts } = await groups.receive(member);
+  assert.equal(maxAttempts, 154);
+  const failure = {
+    deliveryId,
+    offsets: [0n, 2n],
+    outcome: Outcome.FAILED,
+    delay: HOUR,
+    reason: "No route",
+  };
+  await groups.settle({ ...member, settlements: [failure] });
+
+  const { records } = await groups.listRetrying({ ...NAMES, includeRecords: true });
+  assert.deepEqual(
+    records.map((one) => [one.record?.offset, one.attempts, one.reason, one.member]),
+    [0n, 2n].map((offset) => [offset, 1, "No route", member.member]),
+  );
+  const { failTimeUnixUs = 0n, dueTimeUnixUs = 0n } = records[0] ?? {};
+  assert.equal(Math.round(Number(dueTimeUnixUs - failTimeUnixUs) / 3.6e9), 1);
+
+  const chosen = { ...NAMES, offsets: [0n, 1n] };
+  assert.equal((await groups.skipAside(chosen)).count, 0);
+  assert.equal((await groups.skipAside({ ...chosen, includeRetrying: true })).count, 1);
+  assert.equal((await groups.retryAside({ ...NAMES, includeRetrying: true })).count, 1);
+  const next = await groups.receive(member);
+  assert.deepEqual(
+    next.records.map(({ record, attempt }) => [record?.offset, attempt]),
+    [
+      [1n, 1],
+      [2n, 2],
+    ],
+  );
+});
+
+test("the delayed records of all partitions are listed in pages, and canceled by partition", async (t) => {
+  const { log, groups, topics } = await begin(t);
+  await topics.createTopic({ topic: "jobs", settings: { partitions: 2 } });
+  for (const topic of ["jobs~0", "jobs~0", "jobs~1"]) {
+    await log.produce({
+      topic,
+      records: [{}],
+      recordOptions: [{ due: { case: "delay", value: HOUR } }],
+    });
+  }
+  const list = async (pageToken = ""): Promise<string[]> => {
+    const page = await groups.listDelayed({
+      topic: "jobs",
+      pageSize: 1,
+      pageToken,
+      includeRecords: true,
+    });
+    const places = page.records.map(({ partition, record }) => `${partition}:${record?.offset}`);
+    return [...places, ...(page.nextPageToken ? await list(page.nextPageToken) : [])];
+  };
+  assert.deepEqual(await list(), ["0:0", "0:1", "1:0"]);
+  await failsWith(groups.cancelDelayed({ topic: "jobs", offsets: [0n] }), "PARTITION_REQUIRED");
+  assert.equal((await groups.cancelDelayed({ topic: "jobs~0", offsets: [0n] })).count, 1);
+  assert.deepEqual(await list(), ["0:1", "1:0"]);
+});
