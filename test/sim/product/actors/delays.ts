@@ -74,7 +74,7 @@ export const DELAYS: Feature = {
         const canceledIn = cancellations.get(entry.content) ?? new Set();
         cancellations.set(entry.content, canceledIn);
         const request = {
-          topic: topic.address,
+          topic: topic.name,
           topicId: BigInt(topic.id),
           offsets: [BigInt(entry.offset)],
         };
