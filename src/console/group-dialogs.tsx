@@ -4,6 +4,7 @@ import { type Group, GroupOrder } from "../gen/proglog/v1/group_service_pb.ts";
 import { isPartitioned } from "./group-state.ts";
 import { placeOf } from "./hooks.ts";
 import { Dialog, Form, PartitionField } from "./parts.tsx";
+import { RETRY_CHOICES } from "./retries.ts";
 import { offsetNeedsPartition, type PartitionPlace, parsePlace, startOf } from "./search.ts";
 import { groups } from "./session.ts";
 import { ORDERS } from "./settings.ts";
@@ -20,7 +21,10 @@ export function NewGroupDialog(props: {
   const send = async (fields: FormData) => {
     const group = `${fields.get("name")}`.trim();
     const start = startOf(parseStart(`${fields.get("place")}`, !includePartitions));
-    const settings = { order: Number(fields.get("order")) as GroupOrder };
+    const settings = {
+      order: Number(fields.get("order")) as GroupOrder,
+      ...RETRY_CHOICES.get(`${fields.get("retries")}`),
+    };
     await groups.createGroup({ topic, group, start, settings, includePartitions });
     location.hash = placeOf("topics", topic, "groups", group);
   };
@@ -47,6 +51,14 @@ export function NewGroupDialog(props: {
             </select>
           </label>
         </div>
+        <label>
+          Retry a failed record for
+          <select name="retries">
+            {[...RETRY_CHOICES.keys()].map((title) => (
+              <option key={title}>{title}</option>
+            ))}
+          </select>
+        </label>
       </Form>
     </Dialog>
   );

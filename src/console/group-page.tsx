@@ -4,22 +4,24 @@ import {
   type Group,
   type GroupMember,
   GroupSettingsSchema,
-  ReachedLimit,
 } from "../gen/proglog/v1/group_service_pb.ts";
 import { Chart, type ChartKind } from "./chart.tsx";
-import { DeadLetters } from "./dead-letters.tsx";
 import { MoveDialog } from "./group-dialogs.tsx";
 import {
   exactLagOf,
   figureOf,
   groupWarnings,
   isPartitioned,
+  isStopped,
   lagText,
   oldestPendingText,
 } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
+import { DeadLetters, RetryingRecords } from "./job-kinds.tsx";
+import { workerOf } from "./jobs.ts";
 import { PartitionTable } from "./partition-table.tsx";
 import { Deletion, Failure, Figures, Heading, Table, Tabs } from "./parts.tsx";
+import { retriesText } from "./retries.ts";
 import { groups } from "./session.ts";
 import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
@@ -29,7 +31,7 @@ import { useSeries } from "./use-series.ts";
 
 const EVERY_MS = 2_000;
 
-const MORE_COLUMNS = ["Position", "Oldest pending", "In flight", "Awaiting retry"];
+const MORE_COLUMNS = ["Position", "Oldest pending", "In flight", "Awaiting redelivery"];
 const PARTITION_COLUMNS = ["Lag", ...MORE_COLUMNS, "Dead letters"];
 
 const LAG: ChartKind<number> = {
@@ -59,6 +61,7 @@ export function GroupPage(props: {
   const found = value?.group;
   const tabs = {
     overview: "Overview",
+    retries: "Awaiting retry",
     ...(found && isPartitioned(found) && { partitions: "Partitions" }),
     settings: "Settings",
   };
@@ -85,6 +88,8 @@ export function GroupPage(props: {
       />
       {value === undefined || found === undefined ? null : part === "settings" ? (
         <SettingsPart found={found} onChange={refresh} />
+      ) : part === "retries" ? (
+        <RetriesPart found={found} onChange={refresh} />
       ) : part === "partitions" && isPartitioned(found) ? (
         <PartitionsPart found={found} />
       ) : (
@@ -98,10 +103,8 @@ export function GroupPage(props: {
 }
 
 function GroupBadge({ group }: { readonly group: Group }) {
-  const { failed, reachedLimit, moving, activeMembers } = group.status ?? {};
-  if (failed || reachedLimit === ReachedLimit.ASIDE_RECORDS) {
-    return <span class="badge bad">stopped</span>;
-  }
+  const { moving, activeMembers } = group.status ?? {};
+  if (isStopped(group)) return <span class="badge bad">stopped</span>;
   if (moving) return <span class="badge">moving</span>;
   if (activeMembers) return <span class="badge accent">working</span>;
   return exactLagOf(group) === 0 ? <span class="badge accent">up to date</span> : null;
@@ -128,27 +131,55 @@ function Overview(props: {
   });
   return (
     <>
-      {groupWarnings(found, Date.now()).map((warning) => (
-        <p key={warning} class="warning">
-          {warning}
-        </p>
-      ))}
+      <Warnings found={found} />
       <Figures
         all={[
           ["Lag", lagText(found)],
           ["In flight", figureOf(found, "inFlightRecords")],
-          ["Awaiting retry", figureOf(found, "waitingRecords")],
+          ["Awaiting redelivery", figureOf(found, "waitingRecords")],
           ["Blocked", figureOf(found, "blockedRecords")],
           ["Delayed", figureOf(found, "delayedRecords")],
           ["Dead letters", figureOf(found, "asideRecords")],
           ["Oldest pending", oldestPendingText(found)],
         ]}
       />
-      <div class="columns uneven">
+      <div class="columns">
         <Chart kind={LAG} points={points} />
         <Members response={response} />
       </div>
+      <p class="soft note">{retriesText(found.effectiveSettings)}</p>
       <DeadLetters found={found} onChange={onChange} />
+    </>
+  );
+}
+
+function Warnings({ found }: { readonly found: Group }) {
+  return (
+    <>
+      {groupWarnings(found, Date.now()).map((warning) => (
+        <p key={warning} class="warning">
+          {warning}
+        </p>
+      ))}
+    </>
+  );
+}
+
+function RetriesPart({
+  found,
+  onChange,
+}: {
+  readonly found: Group;
+  readonly onChange: () => void;
+}) {
+  return (
+    <>
+      <Warnings found={found} />
+      <p class="soft note">
+        {retriesText(found.effectiveSettings)} Records that were appended with a delay are among the
+        topic's <a href={placeOf("topics", found.topic, "delayed")}>delayed records</a>.
+      </p>
+      <RetryingRecords found={found} onChange={onChange} />
     </>
   );
 }
@@ -184,10 +215,11 @@ function Members({ response: { members, group } }: { readonly response: GetGroup
     <section class="card members" aria-label="Members">
       <h2>Members</h2>
       {members.length > 0 ? (
-        <Table columns={["Member", "In flight"]} isScrolled>
-          {members.toSorted(busyFirst).map(({ name, inFlightRecords }) => (
+        <Table columns={["Worker", "Members", "In flight"]} isScrolled>
+          {workersOf(members).map(({ name, memberCount, inFlightRecords }) => (
             <tr key={name}>
               <th scope="row">{name}</th>
+              <td>{count(memberCount)}</td>
               <td>{count(inFlightRecords)}</td>
             </tr>
           ))}
@@ -205,16 +237,25 @@ function Members({ response: { members, group } }: { readonly response: GetGroup
   );
 }
 
-/** The server's order changes with every delivery. */
-function busyFirst(left: GroupMember, right: GroupMember): number {
-  const isIdle = ({ inFlightRecords }: GroupMember) => Number(inFlightRecords === 0);
-  return isIdle(left) - isIdle(right) || left.name.localeCompare(right.name);
+/** Combines the members of each process. They are sorted, because the server's order changes with every delivery. */
+function workersOf(members: readonly GroupMember[]) {
+  const workers = [...Map.groupBy(members, ({ name }) => workerOf(name))].map(([name, own]) => ({
+    name,
+    memberCount: own.length,
+    inFlightRecords: own.reduce((sum, one) => sum + one.inFlightRecords, 0),
+  }));
+  return workers.sort(
+    (left, right) =>
+      Math.sign(right.inFlightRecords) - Math.sign(left.inFlightRecords) ||
+      left.name.localeCompare(right.name),
+  );
 }
 
 function SettingsPart(props: { readonly found: Group; readonly onChange: () => void }) {
   const { topic, name: group, settings, effectiveSettings } = props.found;
   return (
     <>
+      <p class="soft note">{retriesText(effectiveSettings)}</p>
       <SettingsForm
         all={settingsOf(GroupSettingsSchema, settings, effectiveSettings)}
         onSave={async (edits) => {

@@ -26,6 +26,10 @@ export function isPartitioned({ partitions }: Group): boolean {
   return partitions.length > 0;
 }
 
+export function isStopped({ status }: Group): boolean {
+  return status?.failed === true || status?.reachedLimit === ReachedLimit.ASIDE_RECORDS;
+}
+
 /** Prints a number of the status, which is a lower bound if partitions are left out. */
 export function figureOf(
   { status, incomplete }: Group,

@@ -10,7 +10,13 @@ import { type Layout, PARTITIONS_MS } from "./topic-state.ts";
 
 const EVERY_MS = 2_000;
 
-const MORE_COLUMNS = ["Oldest pending", "In flight", "Awaiting retry", "Delayed", "Active members"];
+const MORE_COLUMNS = [
+  "Oldest pending",
+  "In flight",
+  "Awaiting redelivery",
+  "Delayed",
+  "Active members",
+];
 const COLUMNS = ["Group", "Lag", ...MORE_COLUMNS, "Dead letters"];
 
 export function GroupsPart(props: { readonly topic: string; readonly layout: Layout | undefined }) {
@@ -52,7 +58,9 @@ export function GroupsPart(props: { readonly topic: string; readonly layout: Lay
           ))}
         </Table>
       )}
-      {value?.mayHaveKafkaGroups && <KafkaGroups topic={topic} />}
+      {value?.mayHaveKafkaGroups && (
+        <KafkaGroups topic={topic} partitionCount={layout?.partitionCount} />
+      )}
       {isNew && (
         <NewGroupDialog
           topic={topic}

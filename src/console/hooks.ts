@@ -9,35 +9,45 @@ interface Polled<T> {
 
 /**
  * Polls with a pause between an answer and the next request, while the page is visible.
+ * @param ask can `show` a partial result before it returns
+ * @param everyMs the pause, or a function of the last result that returns it
  * @param key identifies the request: a new key starts anew
  */
 export function usePolled<T>(
-  ask: (signal: AbortSignal) => Promise<T>,
-  everyMs: number,
+  ask: (signal: AbortSignal, show: (partial: T) => void) => Promise<T>,
+  everyMs: number | ((last: T | undefined) => number),
   key: string,
 ): Polled<T> {
   const [state, setState] = useState<{ key: string; value?: T; error?: string }>({ key });
   const [turn, setTurn] = useState(0);
   useEffect(() => {
     const stop = new AbortController();
+    const show = (value: T) => {
+      if (!stop.signal.aborted) setState({ key, value });
+    };
     const run = async () => {
       while (!stop.signal.aborted) {
+        let value: T | undefined;
         if (!document.hidden) {
           try {
-            const value = await ask(stop.signal);
-            setState({ key, value });
+            value = await ask(stop.signal, show);
+            show(value);
           } catch (thrown) {
             if (stop.signal.aborted) return;
-            setState((before) => ({ ...before, key, error: messageOf(thrown) }));
+            setState((before) => ({
+              ...(before.key === key && before),
+              key,
+              error: messageOf(thrown),
+            }));
             if (isRefused(thrown)) void enter().catch(() => {});
           }
         }
-        await pause(everyMs, stop.signal);
+        await pause(typeof everyMs === "number" ? everyMs : everyMs(value), stop.signal);
       }
     };
     void run();
     return () => stop.abort();
-  }, [key, everyMs, turn]);
+  }, [key, turn]);
   const refresh = useCallback(() => setTurn((before) => before + 1), []);
   const isCurrent = state.key === key;
   return {

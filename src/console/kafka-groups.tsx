@@ -9,7 +9,7 @@ import { PARTITIONS_MS } from "./topic-state.ts";
 const EVERY_MS = 2_000;
 const SHOWN_MAX = 1_000;
 
-const COLUMNS = ["Kafka group", "Lag", "Partitions", "Last commit"];
+const COLUMNS = ["Kafka group", "Lag", "Partitions with offsets", "Last commit"];
 
 export function listKafkaGroups(topic: string, maxGroups: number, signal: AbortSignal) {
   return groups.listKafkaGroups({ topic, maxGroups }, { signal, timeoutMs: PARTITIONS_MS });
@@ -22,7 +22,11 @@ export function kafkaBehindText({ lagRecords, incomplete }: KafkaGroup): string 
 }
 
 /** The consumer groups of Kafka's clients that have committed offsets in a topic. */
-export function KafkaGroups({ topic }: { readonly topic: string }) {
+export function KafkaGroups(props: {
+  readonly topic: string;
+  readonly partitionCount: number | undefined;
+}) {
+  const { topic, partitionCount } = props;
   const { value, error } = usePolled(
     (signal) => listKafkaGroups(topic, SHOWN_MAX, signal),
     EVERY_MS,
@@ -38,11 +42,17 @@ export function KafkaGroups({ topic }: { readonly topic: string }) {
         </p>
       )}
       {found.length > 0 && (
-        <Table columns={COLUMNS} more={["Partitions"]}>
+        <Table columns={COLUMNS} more={["Partitions with offsets"]}>
           {found.map((group) => (
-            <Row key={group.name} group={group} />
+            <Row key={group.name} group={group} partitionCount={partitionCount} />
           ))}
         </Table>
+      )}
+      {found.some(({ incomplete }) => incomplete) && (
+        <p class="soft">
+          The lag leaves out partitions in which a group has no offset, because its consumers choose
+          where they start there.
+        </p>
       )}
       {omittedGroups > 0 && (
         <p class="soft">
@@ -53,13 +63,17 @@ export function KafkaGroups({ topic }: { readonly topic: string }) {
   );
 }
 
-function Row({ group }: { readonly group: KafkaGroup }) {
+function Row(props: { readonly group: KafkaGroup; readonly partitionCount: number | undefined }) {
+  const { group, partitionCount } = props;
   const behind = kafkaBehindText(group);
   return (
     <tr>
       <th scope="row">{visible(group.name)}</th>
       <td class={behind === undefined ? "" : "wrapped behind"}>{behind ?? "up to date"}</td>
-      <td class="more">{count(group.committedPartitions)}</td>
+      <td class="more">
+        {count(group.committedPartitions)}
+        {partitionCount !== undefined && ` of ${count(partitionCount)}`}
+      </td>
       <td>{ago(group.commitTimeUnixUs)}</td>
     </tr>
   );

@@ -6,6 +6,7 @@ import { SecretDialog } from "./access-dialogs.tsx";
 import { AccessPage } from "./access-page.tsx";
 import { ClusterPage } from "./cluster-page.tsx";
 import { GroupPage } from "./group-page.tsx";
+import { GroupsPage } from "./groups-page.tsx";
 import { placeOf, usePlace } from "./hooks.ts";
 import { Icon } from "./icons.tsx";
 import { Failure, Form } from "./parts.tsx";
@@ -59,6 +60,7 @@ function App() {
 
 function Page({ parts, query }: { readonly parts: readonly string[]; readonly query: string }) {
   const [section, name, part = "records", group, groupPart = "overview"] = parts;
+  if (section === "groups") return <GroupsPage />;
   if (section === "cluster") return <ClusterPage />;
   if (section === "access") return <AccessPage part={name ?? "tokens"} />;
   if (name === undefined) return <TopicsPage />;
@@ -78,7 +80,8 @@ function Page({ parts, query }: { readonly parts: readonly string[]; readonly qu
 
 function Sidebar({ section }: { readonly section: string }) {
   const known = refusal.value === undefined ? visitor.value : undefined;
-  const chosen = section === "cluster" || section === "access" ? section : "topics";
+  const chosen =
+    section === "groups" || section === "cluster" || section === "access" ? section : "topics";
   const link = (name: typeof chosen, title: string, place: string) => (
     <a href={place} {...(name === chosen && { "aria-current": "page" as const })}>
       <Icon name={name} />
@@ -97,6 +100,7 @@ function Sidebar({ section }: { readonly section: string }) {
       {known !== undefined && (
         <nav aria-label="Pages">
           {link("topics", "Topics", placeOf())}
+          {link("groups", "Groups", placeOf("groups"))}
           {may(Action.MONITOR) && link("cluster", "Cluster", placeOf("cluster"))}
           {may(Action.ADMIN) && link("access", "Access", placeOf("access"))}
         </nav>

@@ -1,8 +1,8 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { placeOf } from "./hooks.ts";
+import { usePage } from "./pager.tsx";
 import { Choice, Table } from "./parts.tsx";
-import { count } from "./text.ts";
 
 const PAGE = 32;
 
@@ -29,14 +29,12 @@ export function PartitionTable<Status>(props: {
 }) {
   const { topic, rows, columns, more, cellsOf, weightOf } = props;
   const [order, setOrder] = useState<"number" | "weight">("number");
-  const [first, setFirst] = useState(0);
   const rankOf = ({ status }: Row<Status>) => {
     if (status === undefined) return Number.MAX_VALUE;
     return order === "weight" ? weightOf(status) : 0;
   };
-  const shown = rows
-    .toSorted((one, other) => rankOf(other) - rankOf(one))
-    .slice(first, first + PAGE);
+  const sorted = rows.toSorted((one, other) => rankOf(other) - rankOf(one));
+  const { shown, pager } = usePage(sorted, PAGE, order);
   return (
     <section aria-label="Partitions">
       <div class="bar">
@@ -44,29 +42,10 @@ export function PartitionTable<Status>(props: {
           label="Order of the partitions"
           all={{ number: "By partition", weight: props.largest }}
           chosen={order}
-          onChoose={(chosen) => {
-            setOrder(chosen);
-            setFirst(0);
-          }}
+          onChoose={setOrder}
         />
         <span class="gap" />
-        {rows.length > PAGE && (
-          <>
-            <span class="soft" role="status">
-              Rows {count(first + 1)} to {count(first + shown.length)} of {count(rows.length)}
-            </span>
-            <button type="button" disabled={first === 0} onClick={() => setFirst(first - PAGE)}>
-              Previous
-            </button>
-            <button
-              type="button"
-              disabled={first + PAGE >= rows.length}
-              onClick={() => setFirst(first + PAGE)}
-            >
-              Next
-            </button>
-          </>
-        )}
+        {pager}
       </div>
       <Table columns={["Partition", ...columns]} more={more}>
         {shown.map(({ partition, status, error }) => (

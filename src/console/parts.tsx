@@ -205,6 +205,23 @@ export function Choice<Name extends string>(props: {
   );
 }
 
+/** Filters a list while the visitor types. */
+export function SearchField(props: {
+  readonly label: string;
+  readonly text: string;
+  readonly onInput: (text: string) => void;
+}) {
+  return (
+    <input
+      type="search"
+      aria-label={props.label}
+      placeholder={props.label}
+      value={props.text}
+      onInput={(event) => props.onInput(event.currentTarget.value)}
+    />
+  );
+}
+
 /** Browsers allow copying only on HTTPS and localhost. Elsewhere there is no button. */
 export function CopyButton(props: { readonly text: () => string; readonly title?: string }) {
   const { text } = props;

@@ -1,5 +1,6 @@
+import type { ComponentChildren } from "preact";
 import { useMemo } from "preact/hooks";
-import type { ConsumedRecord } from "../gen/proglog/v1/record_pb.ts";
+import type { ConsumedRecord, Record as LogRecord } from "../gen/proglog/v1/record_pb.ts";
 import { placeOf } from "./hooks.ts";
 import { jsonTokens } from "./json-tokens.ts";
 import { queryOf } from "./search.ts";
@@ -7,12 +8,13 @@ import { clockTime, dump, type Form, jsonOf, preview, textOf, visible } from "./
 
 /** The record that a group gets for a delayed one is a copy, which readers skip. */
 const ORIGINAL_OFFSET = "proglog-original-offset";
+const NOT_BEFORE = "proglog-not-before";
 
 /** The headers that only the server sets, by their names. */
 const RESERVED_HEADERS: ReadonlyMap<string, string> = new Map([
   ["proglog-writer", "Writer"],
   ["proglog-id", "ID"],
-  ["proglog-not-before", "Due"],
+  [NOT_BEFORE, "Due"],
   [ORIGINAL_OFFSET, "Original offset"],
 ]);
 
@@ -35,21 +37,35 @@ export function RecordLink(props: {
   );
 }
 
-/** The time, the key and the headers of a record. */
-export function RecordFacts({ found }: { readonly found: ConsumedRecord }) {
+/** The time, the key and the headers of a record, after the terms that the children define. */
+export function RecordFacts(props: {
+  readonly found: ConsumedRecord | undefined;
+  readonly children?: ComponentChildren;
+}) {
+  const { found, children } = props;
+  if (found === undefined) return <dl class="facts">{children}</dl>;
   const { key, headers = [] } = found.record ?? {};
   const reserved = headers.filter(({ name }) => RESERVED_HEADERS.has(name));
   const others = headers.filter(({ name }) => !RESERVED_HEADERS.has(name));
   return (
     <dl class="facts">
+      {children}
       <dt>Appended</dt>
       <dd>{clockTime(found.appendTimeUnixUs)}</dd>
       <dt>Key</dt>
-      <dd>{key === undefined || key.length === 0 ? <i>none</i> : preview(key, 1_024)}</dd>
+      <dd>
+        {key === undefined || key.length === 0 ? (
+          <i>none</i>
+        ) : (
+          <Preview bytes={key} charactersMax={1_024} />
+        )}
+      </dd>
       {reserved.slice(0, HEADERS_MAX).map(({ name, value }, at) => (
         <div key={at}>
           <dt>{RESERVED_HEADERS.get(name)}</dt>
-          <dd>{name === "proglog-not-before" ? dueText(value) : preview(value, 2_000)}</dd>
+          <dd>
+            {name === NOT_BEFORE ? dueText(value) : <Preview bytes={value} charactersMax={2_000} />}
+          </dd>
         </div>
       ))}
       {/* These are marked, so that a header named "Writer" cannot pass for the server's. */}
@@ -58,7 +74,11 @@ export function RecordFacts({ found }: { readonly found: ConsumedRecord }) {
           <dt>Header</dt>
           <dd>
             <code>{visible(name)}:</code>{" "}
-            {isNull && value.length === 0 ? <i>null</i> : preview(value, 2_000)}
+            {isNull && value.length === 0 ? (
+              <i>null</i>
+            ) : (
+              <Preview bytes={value} charactersMax={2_000} />
+            )}
           </dd>
         </div>
       ))}
@@ -77,12 +97,12 @@ export function RecordFacts({ found }: { readonly found: ConsumedRecord }) {
 /** The offset at which readers find a record that a group got. */
 export function readableOffsetOf({ offset, record }: ConsumedRecord): bigint {
   const header = record?.headers.find(({ name }) => name === ORIGINAL_OFFSET);
-  const text = header === undefined ? "" : preview(header.value, 100);
+  const text = header === undefined ? "" : preview(header.value, 100).text;
   return /^\d+$/.test(text) ? BigInt(text) : offset;
 }
 
 function dueText(value: Uint8Array): string {
-  const text = preview(value, 100);
+  const { text } = preview(value, 100);
   return /^\d{1,18}$/.test(text) ? clockTime(BigInt(text)) : text;
 }
 
@@ -127,9 +147,32 @@ export function RecordValue(props: {
   );
 }
 
-/** The beginning of a value, for one line of a list. */
-export function ValuePreview({ bytes }: { readonly bytes: Uint8Array }) {
-  const text = preview(bytes);
+/** Marks a record that was appended with a delay. */
+export function DelayMark({ record }: { readonly record: LogRecord }) {
+  const due = record.headers.find(({ name }) => name === NOT_BEFORE);
+  return due === undefined ? null : (
+    <>
+      <span class="mark delayed" title={`Due ${dueText(due.value)}`}>
+        delayed
+      </span>{" "}
+    </>
+  );
+}
+
+export function ValuePreview({ record }: { readonly record: LogRecord }) {
+  return record.deletion ? <i>tombstone</i> : <Preview bytes={record.value} />;
+}
+
+/** The beginning of a key, a value or a header, in one line. */
+export function Preview(props: { readonly bytes: Uint8Array; readonly charactersMax?: number }) {
+  const { text, isHex } = preview(props.bytes, props.charactersMax);
+  if (isHex) {
+    return (
+      <>
+        <span class="mark">hex</span> {text}
+      </>
+    );
+  }
   return /^(?:\{\s*"|\[\s*[[{"\d])/.test(text) ? <Json text={text} /> : text;
 }
 

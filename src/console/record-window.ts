@@ -4,7 +4,7 @@ import type { ConsumeResponse, LogService } from "../gen/proglog/v1/log_service_
 import { type ConsumedRecord, ReadDirection } from "../gen/proglog/v1/record_pb.ts";
 import type { TopicService, TopicStatus } from "../gen/proglog/v1/topic_service_pb.ts";
 import type { PartitionPlace } from "./search.ts";
-import { textOf } from "./text.ts";
+import { recordContains } from "./text.ts";
 
 export interface RecordFilter {
   /** Only records with exactly this key; the server picks them. Empty: all. */
@@ -183,17 +183,8 @@ export class RecordWindow {
     return page;
   }
 
-  readonly #matches = ({ record }: ConsumedRecord): boolean => {
-    const { text } = this.filter;
-    if (text === "" || record === undefined) return true;
-    const wanted = text.toLowerCase();
-    const has = (bytes: Uint8Array) => textOf(bytes)?.toLowerCase().includes(wanted) === true;
-    return (
-      has(record.value) ||
-      has(record.key) ||
-      record.headers.some(({ name, value }) => name.toLowerCase().includes(wanted) || has(value))
-    );
-  };
+  readonly #matches = (found: ConsumedRecord): boolean =>
+    this.filter.text === "" || recordContains(found, this.filter.text);
 
   #add(added: readonly ConsumedRecord[], isOlder: boolean): void {
     if (added.length === 0) return;
@@ -221,5 +212,6 @@ function clamp(value: bigint, min: bigint, max: bigint): bigint {
 
 export function bytesOf({ record }: ConsumedRecord): number {
   // Objects take about 200 bytes besides their content.
-  return 200 + (record?.key.length ?? 0) + (record?.value.length ?? 0);
+  const headers = record?.headers.reduce((sum, one) => sum + one.name.length + one.value.length, 0);
+  return 200 + (headers ?? 0) + (record?.key.length ?? 0) + (record?.value.length ?? 0);
 }

@@ -4,7 +4,7 @@ import { placeOf } from "./hooks.ts";
 import { Dialog, download, Failure } from "./parts.tsx";
 import { ProduceForm } from "./produce-form.tsx";
 import { RecordDetails } from "./record-details.tsx";
-import { ValuePreview } from "./record-view.tsx";
+import { DelayMark, Preview, ValuePreview } from "./record-view.tsx";
 import type { ListedRecord } from "./record-window.ts";
 import {
   parsePlace,
@@ -14,7 +14,7 @@ import {
   queryOf,
   type Search,
 } from "./search.ts";
-import { clockTime, count, countRecords, preview, toCsv } from "./text.ts";
+import { clockTime, count, countRecords, toCsv } from "./text.ts";
 import type { Layout } from "./topic-state.ts";
 import { type Source, useRecords } from "./use-records.ts";
 import { VirtualList } from "./virtual-list.tsx";
@@ -192,9 +192,12 @@ export function RecordsPart(props: {
                   )}
                   <span class="offset">{`${offset}`}</span>
                   <span class="time">{clockTime(appendTimeUnixUs ?? 0n)}</span>
-                  <span>{preview(content.key, 60)}</span>
                   <span>
-                    {content.deletion ? <i>tombstone</i> : <ValuePreview bytes={content.value} />}
+                    <Preview bytes={content.key} charactersMax={60} />
+                  </span>
+                  <span>
+                    <DelayMark record={content} />
+                    <ValuePreview record={content} />
                   </span>
                 </>
               );

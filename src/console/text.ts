@@ -25,12 +25,32 @@ export function count(value: number | bigint): string {
   return value.toLocaleString("en");
 }
 
+export function countOf(value: number, noun: string): string {
+  return `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
+}
+
 export function countRecords(value: number): string {
-  return value === 1 ? "1 record" : `${count(value)} records`;
+  return countOf(value, "record");
 }
 
 export function countDeadLetters(value: number): string {
-  return value === 1 ? "1 dead letter" : `${count(value)} dead letters`;
+  return countOf(value, "dead letter");
+}
+
+/** All searches ignore case. */
+export function contains(text: string, wanted: string): boolean {
+  return text.toLowerCase().includes(wanted.toLowerCase());
+}
+
+/** Searches the key, the value and the headers. */
+export function recordContains({ record }: ConsumedRecord, wanted: string): boolean {
+  if (record === undefined) return false;
+  const has = (bytes: Uint8Array) => contains(textOf(bytes) ?? "", wanted);
+  return (
+    has(record.value) ||
+    has(record.key) ||
+    record.headers.some(({ name, value }) => contains(name, wanted) || has(value))
+  );
 }
 
 /** Adds a full stop to a server message that has none, so that another sentence can follow it. */
@@ -95,17 +115,24 @@ export function textOf(bytes: Uint8Array): string | undefined {
   }
 }
 
-/** One line for a list, with what is invisible shown. */
-export function preview(bytes: Uint8Array, charactersMax = 300): string {
+/** Undefined for binary data. Formats such as Avro are often valid UTF-8 by chance, but have zero bytes. */
+function readableTextOf(bytes: Uint8Array): string | undefined {
+  return bytes.includes(0) ? undefined : textOf(bytes);
+}
+
+/** One line for a list, with what is invisible shown. Binary data is written in hexadecimal. */
+export function preview(bytes: Uint8Array, charactersMax = 300): { text: string; isHex: boolean } {
   // A character has up to 4 bytes. One that is cut in the middle is left out, as if more came.
   const part = bytes.subarray(0, charactersMax * 4);
+  const asHex = () => ({ text: hex(part.subarray(0, charactersMax / 3)), isHex: true });
+  if (part.includes(0)) return asHex();
   try {
     const text = new TextDecoder("utf-8", STRICT).decode(part, {
       stream: part.length < bytes.length,
     });
-    return visible(text.slice(0, charactersMax));
+    return { text: visible(text.slice(0, charactersMax)), isHex: false };
   } catch {
-    return hex(part.subarray(0, charactersMax / 3));
+    return asHex();
   }
 }
 
@@ -125,7 +152,7 @@ export function hex(bytes: Uint8Array): string {
 
 /** The form in which a value says most. */
 export function formOf(bytes: Uint8Array): Form {
-  const text = textOf(bytes);
+  const text = readableTextOf(bytes);
   if (text === undefined) return "bytes";
   return /^\s*[[{]/.test(text) && jsonOf(text) !== undefined ? "json" : "text";
 }
@@ -203,7 +230,7 @@ export function toCsv(
 function notesOf(record: ConsumedRecord["record"]): string {
   if (record === undefined) return "";
   const ifHex = (what: string, bytes: Uint8Array) =>
-    textOf(bytes) === undefined ? [`${what} in hex`] : [];
+    readableTextOf(bytes) === undefined ? [`${what} in hex`] : [];
   return [
     ...(record.deletion ? ["tombstone"] : []),
     ...ifHex("key", record.key),
@@ -216,7 +243,7 @@ function notesOf(record: ConsumedRecord["record"]): string {
 
 function cellOf(bytes: Uint8Array | undefined): string {
   if (bytes === undefined) return "";
-  return textOf(bytes) ?? hex(bytes);
+  return readableTextOf(bytes) ?? hex(bytes);
 }
 
 function quoted(cell: string): string {

@@ -10,6 +10,7 @@ import {
 import { FirstRecord } from "./first-record.tsx";
 import { GroupsPart } from "./groups-part.tsx";
 import { placeOf, usePolled } from "./hooks.ts";
+import { DelayedRecords } from "./job-kinds.tsx";
 import { LoadCharts, useLoads } from "./load-charts.tsx";
 import { PartitionsPart } from "./partitions-part.tsx";
 import { Deletion, Failure, Figures, Heading, Tabs } from "./parts.tsx";
@@ -41,6 +42,7 @@ export function TopicPage(props: {
   const damage = value && describeArchiveDamage(verificationsOf(value));
   const tabs = {
     records: "Records",
+    delayed: "Delayed",
     ...(partitions.length > 0 && { partitions: "Partitions" }),
     groups: "Consumer groups",
     ...(may(Action.MONITOR) && { load: "Load" }),
@@ -76,6 +78,8 @@ export function TopicPage(props: {
         <GroupsPart topic={topic} layout={layout} />
       ) : part === "partitions" && partitions.length > 0 ? (
         <PartitionsPart topic={topic} partitions={partitions} />
+      ) : part === "delayed" ? (
+        value && <DelayedRecords key={found?.id} topic={topic} found={value} />
       ) : part === "load" ? (
         <LoadPart topic={topic} />
       ) : part === "settings" ? (

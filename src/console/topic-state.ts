@@ -6,10 +6,13 @@ import {
   type TopicService,
   type TopicStatus,
 } from "../gen/proglog/v1/topic_service_pb.ts";
-import { count, UNKNOWN } from "./text.ts";
+import { contains, count, UNKNOWN } from "./text.ts";
 
 /** The server waits for a partition without a leader for half of this deadline, and then reports the others. */
 export const PARTITIONS_MS = 6_000;
+
+/** The largest page of any list. */
+export const PAGE_MAX = 1_000;
 
 /** What never changes about a topic. */
 export interface Layout {
@@ -23,6 +26,24 @@ export interface Layout {
 export function layoutOf({ name, id, settings }: Topic): Layout {
   const isByKey = settings?.partitioning !== Partitioning.CLIENT;
   return { name, id, partitionCount: settings?.partitions || 1, isByKey };
+}
+
+/** Returns the first topics whose names contain a text. The server can filter only by prefix. */
+export async function findTopics(
+  topics: Client<typeof TopicService>,
+  text: string,
+  countMax: number,
+  signal: AbortSignal,
+): Promise<Layout[]> {
+  const found: Layout[] = [];
+  const pageSize = text === "" ? Math.min(countMax, PAGE_MAX) : PAGE_MAX;
+  let pageToken = "";
+  do {
+    const page = await topics.listTopics({ pageSize, pageToken }, { signal });
+    found.push(...page.topics.filter(({ name }) => contains(name, text)).map(layoutOf));
+    pageToken = page.nextPageToken;
+  } while (pageToken !== "" && found.length < countMax);
+  return found.slice(0, countMax);
 }
 
 /** Gets a topic with the status of all of its partitions. */

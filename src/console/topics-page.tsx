@@ -11,10 +11,11 @@ import { kafkaBehindText, listKafkaGroups } from "./kafka-groups.tsx";
 import { LoadCharts, type Loads, useLoads } from "./load-charts.tsx";
 import { loadOf } from "./load-samples.ts";
 import { MissingTopics } from "./missing-topics.tsx";
-import { Dialog, Failure, Form, Heading, Table } from "./parts.tsx";
+import { Dialog, Failure, Form, Heading, SearchField, Table } from "./parts.tsx";
 import { groups, may, topics } from "./session.ts";
 import { ago, count, orUnknown, rate, size, visible } from "./text.ts";
 import {
+  findTopics,
   type Layout,
   layoutOf,
   PARTITIONS_MS,
@@ -29,9 +30,9 @@ const SIZES_MS = 5_000;
 
 const COLUMNS = [
   ...["Name", "Appended/s", "Read/s", "Records", "Size", "Last append"],
-  "Highest lag",
+  ...["Highest lag", "Dead letters"],
 ];
-const MORE_COLUMNS = ["Read/s", "Size", "Last append"];
+const MORE_COLUMNS = ["Appended/s", "Read/s", "Size", "Last append"];
 
 /** What the servers did not report is undefined. */
 interface Row {
@@ -44,28 +45,26 @@ interface Row {
 }
 
 export function TopicsPage() {
-  const [prefix, setPrefix] = useState("");
+  const [filter, setFilter] = useState("");
   const [shown, setShown] = useState(PAGE);
   const [isNew, setNew] = useState(false);
   const loads = useLoads();
   const list = usePolled(
-    (signal) => readRows(prefix, shown, signal),
+    (signal) => readRows(filter, shown, signal),
     SIZES_MS,
-    `${prefix}/${shown}`,
+    `${filter}/${shown}`,
   );
   const { rows, hasMore } = list.value ?? { rows: undefined, hasMore: false };
-  const isEmpty = prefix === "" && !hasMore && rows?.every((row) => row.totals?.isUnused);
+  const isEmpty = filter === "" && !hasMore && rows?.every((row) => row.totals?.isUnused);
   // The topic that was created, if there is one beside `default`.
   const first = isEmpty ? (rows?.find(({ name }) => name !== "default") ?? rows?.[0]) : undefined;
   return (
     <>
       <Heading title="Topics">
-        <input
-          type="search"
-          aria-label="Filter topics by name prefix"
-          placeholder="Filter by prefix"
-          value={prefix}
-          onInput={(event) => setPrefix(event.currentTarget.value.trim())}
+        <SearchField
+          label="Filter by name"
+          text={filter}
+          onInput={(text) => setFilter(text.trim())}
         />
         <button type="button" class="main" onClick={() => setNew(true)}>
           New topic
@@ -80,7 +79,7 @@ export function TopicsPage() {
       )}
       {rows?.length === 0 && (
         <p class="card empty">
-          {prefix === "" ? "There are no topics yet." : "No topics match this prefix."}
+          {filter === "" ? "There are no topics yet." : "No topics match this filter."}
         </p>
       )}
       {rows !== undefined && rows.length > 0 && <TopicTable rows={rows} loads={loads} />}
@@ -157,7 +156,7 @@ function TopicTable({ rows, loads }: { readonly rows: readonly Row[]; readonly l
               {partitionCount > 1 && <small class="soft">{count(partitionCount)} partitions</small>}
               {isPartial && <small class="behind">No status for {namePartitions(unknown)}</small>}
             </th>
-            <td>{orUnknown(now.appended, rate)}</td>
+            <td class="more">{orUnknown(now.appended, rate)}</td>
             <td class="more">{orUnknown(now.read, rate)}</td>
             <td class={isPartial ? "wrapped" : ""}>{sumText(totals?.records, isPartial)}</td>
             <td class="more">{sumText(totals?.diskBytes, isPartial, size)}</td>
@@ -167,10 +166,26 @@ function TopicTable({ rows, loads }: { readonly rows: readonly Row[]; readonly l
             <td class="wrapped">
               <HighestLag topic={name} own={found} kafka={kafka} />
             </td>
+            <td class="wrapped">
+              <DeadLetterCount topic={name} own={found} />
+            </td>
           </tr>
         );
       })}
     </Table>
+  );
+}
+
+function DeadLetterCount({ topic, own }: { readonly topic: string; readonly own: Row["groups"] }) {
+  if (own?.length === 0) return <>–</>;
+  const sum = own?.reduce((all, { status }) => all + (status?.asideRecords ?? 0), 0);
+  const text = sumText(sum, own?.some((one) => one.incomplete || !one.status) === true);
+  return sum ? (
+    <a class="behind" href={placeOf("topics", topic, "groups")}>
+      {text}
+    </a>
+  ) : (
+    text
   );
 }
 
@@ -195,16 +210,10 @@ function HighestLag(props: {
   return <>{orUnknown(props.own && props.kafka, () => "–")}</>;
 }
 
-async function readRows(namePrefix: string, wanted: number, signal: AbortSignal) {
-  const names: string[] = [];
-  let pageToken = "";
-  do {
-    const page = await topics.listTopics({ namePrefix, pageSize: PAGE, pageToken }, { signal });
-    names.push(...page.topics.map(({ name }) => name));
-    pageToken = page.nextPageToken;
-  } while (pageToken !== "" && names.length < wanted);
-  const rows = await askEach(names, (name) => readRow(name, signal));
-  return { rows, hasMore: pageToken !== "" };
+async function readRows(filter: string, wanted: number, signal: AbortSignal) {
+  const found = await findTopics(topics, filter, wanted + 1, signal);
+  const rows = await askEach(found.slice(0, wanted), ({ name }) => readRow(name, signal));
+  return { rows, hasMore: found.length > wanted };
 }
 
 async function readRow(name: string, signal: AbortSignal): Promise<Row> {

@@ -135,7 +135,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
         [],
         `${name}, ${colorScheme}`,
       );
-      for (const width of [400, 1280]) {
+      for (const width of [390, 1280]) {
         await page.setViewportSize({ width, height: 800 });
         const isFitting = "document.documentElement.scrollWidth <= innerWidth";
         assert.equal(await page.evaluate(isFitting), true, `${name} is wider than ${width} pixels`);
@@ -287,9 +287,11 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await page.getByRole("figure").getByText("records 20,002").waitFor();
     await page.getByText("Delayed0").waitFor();
     const letter = page.getByRole("article", { name: "Dead letter 1" });
+    await letter.getByRole("button", { expanded: false }).click();
+    await letter.getByRole("region").waitFor();
     assert.match(await letter.innerText(), /The card was declined.*order-1.*"item": "pear"/s);
-    await examine("group");
     await letter.getByRole("button", { name: "Skip" }).click();
+    await button("Skip 1 dead letter").click();
     await button("Retry all 1").click();
     await page.getByText("This group has no dead letters.").waitFor();
     const dialog = page.getByRole("dialog");
@@ -462,7 +464,10 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     const cells = (text: string) =>
       page.getByRole("row").filter({ hasText: text }).getByRole("cell");
     await cells("orders").first().waitFor();
-    assert.deepEqual((await cells("orders").allTextContents()).slice(2), Array(4).fill("unknown"));
+    assert.deepEqual((await cells("orders").allTextContents()).slice(2), Array(5).fill("unknown"));
+    await page.getByRole("link", { name: "Groups" }).click();
+    await page.getByText("some groups of 2 topics could not be listed").waitFor();
+    assert.deepEqual((await cells("orders").allTextContents()).slice(1), Array(5).fill("unknown"));
     await visit("#/cluster");
     await cells(server.address).first().waitFor();
     const counts = (await cells(server.address).allTextContents()).slice(1, 3);
@@ -488,7 +493,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await option(`${offset}`).click();
     const shown = await page.getByRole("region", { name: "Value" }).innerText();
     assert.equal(shown.replaceAll(/\s/g, "").length, value.length);
-    for (const width of [400, 800, 1280]) {
+    for (const width of [390, 800, 1280]) {
       await page.setViewportSize({ width, height: 800 });
       const cell = `document.querySelector(".rows .offset")`;
       const isWhole = await page.evaluate(`${cell}.scrollWidth <= ${cell}.clientWidth + 1`);
@@ -507,11 +512,12 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await respond(ListServersResponseSchema, { servers: [{ load }] });
     for (const [title, place] of [
       ["topics", ""],
+      ["groups of all topics", "#/groups"],
       ["groups", "#/topics/orders/groups"],
     ]) {
       await visit(`${place}`);
       await page.getByRole("cell", { name: "123,456,789,012" }).first().waitFor();
-      for (const width of [400, 1280]) {
+      for (const width of [390, 1280]) {
         await page.setViewportSize({ width, height: 800 });
         const table = `document.querySelector(".wide")`;
         const isInView = await page.evaluate(`${table}.scrollWidth <= ${table}.clientWidth`);
@@ -533,6 +539,10 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await page.getByRole("row", { name: "<b>x</b>\u240a at least 42" }).waitFor();
     await page.getByRole("row", { name: "cut off unknown" }).waitFor();
     await page.getByText("unknown in partition 2").waitFor();
+    await page.getByRole("link", { name: "Groups", exact: true }).click();
+    await page.getByRole("row", { name: /^<b>x<.b>\u240a Kafka .* orders at least 42/ }).waitFor();
+    await page.getByRole("row", { name: /^cut off Kafka .* orders unknown/ }).waitFor();
+    await page.getByText("could not be read in partition 2").waitFor();
   });
 
   test("the topics that Kafka's clients wait for are named, as text", async () => {
@@ -644,9 +654,10 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     }
     const letter = (partition: number) =>
       page.getByRole("article", { name: `Dead letter 0 of partition ${partition}` });
-    await letter(37).waitFor();
+    await letter(37).getByRole("button", { expanded: false }).click();
     await examine("partitioned-group");
     await letter(37).getByRole("button", { name: "Skip" }).click();
+    await button("Skip 1 dead letter").click();
     await letter(37).waitFor({ state: "detached" });
     await letter(2).waitFor();
     await page.getByRole("link", { name: "Partitions" }).click();
@@ -676,6 +687,136 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
       await dialogButton("Trim").click();
       await page.getByText(`Records${left}`, { exact: true }).waitFor();
     }
+  });
+
+  const article = (name: string) => page.getByRole("article", { name, exact: true });
+  const MAILER = { topic: "shop.mails", group: "mailer" };
+  const TIMEOUT = "TimeoutError: The mail server did not respond";
+  const mail = (id: number) => ({
+    key: Buffer.from(`user-${id}`),
+    value: Buffer.from(JSON.stringify({ id, email: `user${id}@example.com` })),
+  });
+
+  /** Appends a job to the queue, and lets a member of one process fail it. */
+  async function failMail(id: number, outcome: Outcome, reason: string): Promise<void> {
+    const { log, groups } = server.clients();
+    await log.produce({ topic: MAILER.topic, records: [mail(id)] });
+    const member = { ...MAILER, member: `web-1.4242.0123456789abcdef-${id % 3}` };
+    const { deliveryId, records } = await groups.receive({ ...member, wait: { seconds: 30n } });
+    const offsets = records.flatMap(({ record }) => record?.offset ?? []);
+    const delay = outcome === Outcome.FAILED && { delay: { seconds: 86_400n } };
+    await groups.settle({
+      ...member,
+      settlements: [{ deliveryId, offsets, outcome, reason, ...delay }],
+    });
+  }
+
+  test("a new group retries for a day, and its dead letters are seen from both lists", async () => {
+    await server.clients().topics.createTopic({ topic: MAILER.topic });
+    await visit("#/topics/shop.mails/groups");
+    await button("New group").click();
+    await page.getByRole("dialog").getByLabel("Name").fill("mailer");
+    await dialogButton("Create").click();
+    await page.getByText(/Retries last at least 1 d\. .* after 154 failed attempts/).waitFor();
+    for (let id = 0; id < 6; id += 1) {
+      const reason =
+        id < 4 ? `${TIMEOUT}\n  at send (mail.ts:${id})` : "Error: <b> is not an address";
+      await failMail(id, Outcome.SET_ASIDE, reason);
+    }
+    for (const id of [6, 7, 8]) await failMail(id, Outcome.FAILED, TIMEOUT);
+    await page.getByRole("link", { name: "Topics" }).first().click();
+    await page.getByLabel("Filter by name").fill("MAILS");
+    await page.getByRole("row").nth(1).getByRole("link", { name: "6", exact: true }).waitFor();
+    await page.getByRole("link", { name: "Groups" }).click();
+    await page.getByText("Found 3 groups in 4 topics").waitFor();
+    assert.match(
+      await page.getByRole("row").nth(1).innerText(),
+      /^mailer\s+shop.mails\s+3\s.*\s6$/s,
+    );
+    await examine("groups");
+  });
+
+  test("dead letters are grouped and searched, and only those that were selected are changed", async () => {
+    await visit("#/topics/shop.mails/groups/mailer");
+    await page.getByRole("row", { name: "web-1, process 4242 3 0" }).waitFor();
+    await button(`4 ${TIMEOUT}`).click();
+    await examine("group");
+    await button(/user-1/).click();
+    await article("Dead letter 1")
+      .getByText(/Last failure20\d\d-.*Workerweb-1, process 4242/)
+      .waitFor();
+    await article("Dead letter 1").getByText("at send (mail.ts:1)").waitFor();
+    await article(TIMEOUT).getByRole("button", { name: "Skip 4" }).click();
+    await failMail(9, Outcome.SET_ASIDE, TIMEOUT);
+    await page.getByText("Retry all 7").waitFor();
+    await dialogButton("Skip 4 dead letters").click();
+    await page.getByText("Skipped 4 dead letters.").waitFor();
+    await page.getByRole("searchbox").fill("USER5@");
+    await button("1 Error: <b> is not an address").waitFor();
+    await button("Retry 1 found").click();
+    await page.getByText("Retried 1 dead letter.").waitFor();
+    const { records } = await server.clients().groups.listAside(MAILER);
+    assert.deepEqual(
+      records.map(({ offset }) => offset),
+      [4n, 9n],
+    );
+  });
+
+  test("a record that awaits a retry is run or canceled, unless it is too late", async () => {
+    const { groups } = server.clients();
+    const act = (offset: number, name: string) =>
+      article(`Waiting record ${offset}`).getByRole("button", { name }).click();
+    const receive = async () => {
+      const member = { ...MAILER, member: "worker-1" };
+      const { deliveryId, records } = await groups.receive({ ...member, wait: { seconds: 30n } });
+      const offsets = records.flatMap(({ record }) => record?.offset ?? []);
+      await groups.settle({
+        ...member,
+        settlements: [{ deliveryId, offsets, outcome: Outcome.DONE }],
+      });
+      return offsets;
+    };
+    assert.deepEqual(await receive(), [5n]);
+    await visit("#/topics/shop.mails/groups/mailer/retries");
+    await button(`3 ${TIMEOUT}`).waitFor();
+    await act(6, "Retry");
+    assert.deepEqual(await receive(), [6n]);
+    await article("Waiting record 6").waitFor({ state: "detached" });
+    await act(7, "Cancel");
+    await groups.retryAside({ ...MAILER, offsets: [7n], includeRetrying: true });
+    assert.deepEqual(await receive(), [7n]);
+    await dialogButton("Cancel 1 waiting record").click();
+    await page
+      .getByRole("alert")
+      .getByText(/^It was too late for 1 waiting record/)
+      .waitFor();
+    await article("Waiting record 7").waitFor({ state: "detached" });
+    await act(8, "Cancel");
+    await dialogButton("Cancel 1 waiting record").click();
+    await page.getByText("No records await a retry.").waitFor();
+  });
+
+  test("delayed and binary records are marked, and a delayed record is canceled in its partition", async (t) => {
+    const log = connect(`http://${server.address}`);
+    t.after(() => log.close());
+    for (const partition of [5, 6]) {
+      await log
+        .topic(`${WIDE}~${partition}`)
+        .append({ value: Uint8Array.of(0, partition), delay: "1d" });
+    }
+    await visit(`#/topics/${WIDE}/records?partition=5`);
+    await option("delayed hex 00 05").waitFor();
+    await page.getByRole("link", { name: "Delayed" }).click();
+    await article("Delayed record 0 of partition 6")
+      .getByRole("button", { name: "Cancel" })
+      .click();
+    await dialogButton("Cancel 1 delayed record").click();
+    await page.getByText("Canceled 1 delayed record.").waitFor();
+    const { records } = await server.clients().groups.listDelayed({ topic: WIDE });
+    assert.deepEqual(
+      records.map(({ partition }) => partition),
+      [5],
+    );
   });
 
   test("the first token closes the server, and its owner manages tokens and grants", async () => {

@@ -50,10 +50,20 @@ test("JSON is indented, and nothing in it changes", () => {
 
 test("what cannot be seen is shown, and a character is never cut in two", () => {
   assert.equal(visible("a\0b\x1b[31m\u202Etxt.exe\t", "\t"), "a␀b␛[31m<U+202E>txt.exe\t");
-  assert.equal(preview(utf8("€".repeat(500)), 300), "€".repeat(300));
+  assert.equal(preview(utf8("€".repeat(500)), 300).text, "€".repeat(300));
   // 40 characters of 3 bytes are cut behind the 13th.
-  assert.equal(preview(utf8("€".repeat(40)), 10), "€".repeat(10));
-  assert.equal(preview(Uint8Array.of(0xff, 0x00)), "ff 00");
+  assert.equal(preview(utf8("€".repeat(40)), 10).text, "€".repeat(10));
+});
+
+test("binary data is marked as hexadecimal, even if it is valid UTF-8", () => {
+  assert.deepEqual(preview(utf8("ff 01")), { text: "ff 01", isHex: false });
+  assert.deepEqual(preview(Uint8Array.of(0xff, 1)), { text: "ff 01", isHex: true });
+  const value = Uint8Array.of(0, 7, 0x61);
+  assert.deepEqual(preview(value), { text: "00 07 61", isHex: true });
+  assert.match(
+    toCsv([create(ConsumedRecordSchema, { record: { value } })]),
+    /"00 07 61","","value in hex"/,
+  );
 });
 
 test("numbers have the digits that matter", () => {
@@ -103,7 +113,7 @@ test("a spreadsheet gets texts, and runs none of them", () => {
 });
 
 test("a preview does not drop the last bytes of a value that ends within a character", () => {
-  assert.equal(preview(Uint8Array.of(0x61, 0xc3)), "61 c3");
+  assert.equal(preview(Uint8Array.of(0x61, 0xc3)).text, "61 c3");
 });
 
 test("a place is an offset, a time or how long ago", () => {

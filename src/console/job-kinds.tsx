@@ -1,0 +1,112 @@
+import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
+import type { GetTopicResponse } from "../gen/proglog/v1/topic_service_pb.ts";
+import { JobList } from "./job-list.tsx";
+import { groups } from "./session.ts";
+
+interface OfGroup {
+  readonly found: Group;
+  readonly onChange: () => void;
+}
+
+export function DeadLetters({ found, onChange }: OfGroup) {
+  const group = found.name;
+  return (
+    <JobList
+      topic={found.topic}
+      partitions={found.partitions.filter((one) => one.status?.asideRecords)}
+      isIncomplete={found.incomplete}
+      onChange={onChange}
+      kind={{
+        title: "Dead letters",
+        item: "Dead letter",
+        none: "This group has no dead letters.",
+        late: "already retried, skipped or removed",
+        hasReasons: true,
+        list: (request, options) =>
+          groups.listAside({ ...request, group, includePartitions: true }, options),
+        actions: [
+          {
+            verb: "Retry",
+            done: "Retried",
+            takesAll: true,
+            change: (topic, offsets) => groups.retryAside({ topic, group, offsets }),
+          },
+          {
+            verb: "Skip",
+            done: "Skipped",
+            warning:
+              "The group does not process skipped records, and continues with the later records of their keys.",
+            change: (topic, offsets) => groups.skipAside({ topic, group, offsets }),
+          },
+        ],
+      }}
+    />
+  );
+}
+
+export function RetryingRecords({ found, onChange }: OfGroup) {
+  const group = found.name;
+  return (
+    <JobList
+      topic={found.topic}
+      partitions={found.partitions.filter((one) => one.status?.waitingRecords)}
+      isIncomplete={found.incomplete}
+      onChange={onChange}
+      kind={{
+        title: "Awaiting retry",
+        item: "Waiting record",
+        none: "No records await a retry.",
+        late: "already delivered, canceled or removed",
+        hasReasons: true,
+        list: (request, options) => groups.listRetrying({ ...request, group }, options),
+        actions: [
+          {
+            verb: "Retry",
+            done: "Ended the delay of",
+            change: (topic, offsets) =>
+              groups.retryAside({ topic, group, offsets, includeRetrying: true }),
+          },
+          {
+            verb: "Cancel",
+            done: "Canceled",
+            warning:
+              "The group does not retry canceled records, and continues with the later records of their keys.",
+            change: (topic, offsets) =>
+              groups.skipAside({ topic, group, offsets, includeRetrying: true }),
+          },
+        ],
+      }}
+    />
+  );
+}
+
+export function DelayedRecords(props: {
+  readonly topic: string;
+  readonly found: GetTopicResponse;
+}) {
+  const { partitions } = props.found;
+  return (
+    <JobList
+      topic={props.topic}
+      partitions={partitions.filter((one) => one.status)}
+      isIncomplete={partitions.some((one) => !one.status)}
+      kind={{
+        title: "Delayed records",
+        item: "Delayed record",
+        none: "No records are waiting for their due time.",
+        late: "already due, canceled or removed",
+        hasReasons: false,
+        list: groups.listDelayed,
+        actions: [
+          {
+            verb: "Cancel",
+            done: "Canceled",
+            warning:
+              "No consumer group ever receives a canceled record. Readers of the topic still see it.",
+            change: (topic, offsets) => groups.cancelDelayed({ topic, offsets }),
+          },
+        ],
+      }}
+    />
+  );
+}

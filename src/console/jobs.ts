@@ -1,0 +1,112 @@
+/* Dead letters, records that await a retry, and delayed records are read, searched and changed in the same way, as jobs. */
+import { processOfMember } from "../base/member-names.ts";
+import { partitionName } from "../base/partitions.ts";
+import type { AsideRecord } from "../gen/proglog/v1/group_service_pb.ts";
+import { askEach } from "./ask-each.ts";
+import { bytesOf } from "./record-window.ts";
+import { contains, recordContains } from "./text.ts";
+
+/** A delayed record has no attempts, reason or member. */
+export type Job = Partial<Omit<AsideRecord, "$typeName">> & { readonly offset: bigint };
+
+export interface JobPage {
+  readonly records: readonly Job[];
+  readonly nextPageToken: string;
+}
+
+/** Consecutive pages of a list, as many as a browser can search at once. */
+export interface JobBatch extends JobPage {
+  readonly bytes: number;
+}
+
+const BATCH_JOBS = 10_000;
+const BATCH_BYTES = 16 * 2 ** 20;
+/** The server's limit for one request. */
+const OFFSETS_MAX = 10_000;
+
+export async function readBatch(
+  list: (pageToken: string) => Promise<JobPage>,
+  firstToken: string,
+): Promise<JobBatch> {
+  const records: Job[] = [];
+  let [bytes, nextPageToken] = [0, firstToken];
+  do {
+    const page = await list(nextPageToken);
+    records.push(...page.records);
+    for (const { record, reason = "" } of page.records) {
+      bytes += reason.length + (record === undefined ? 0 : bytesOf(record));
+    }
+    nextPageToken = page.nextPageToken;
+  } while (nextPageToken !== "" && records.length < BATCH_JOBS && bytes < BATCH_BYTES);
+  return { records, bytes, nextPageToken };
+}
+
+export function searchJobs(jobs: readonly Job[], text: string): readonly Job[] {
+  if (text === "") return jobs;
+  return jobs.filter(
+    (job) =>
+      [job.reason ?? "", workerOf(job.member ?? "")].some((one) => contains(one, text)) ||
+      (job.record !== undefined && recordContains(job.record, text)),
+  );
+}
+
+/** A dead letter has no due time. It has no failed attempts either if its worker gave up at once. */
+export function hasFailed({ attempts = 0, dueTimeUnixUs }: Job): boolean {
+  return attempts > 0 || dueTimeUnixUs === undefined;
+}
+
+/** Groups jobs by the first line of their reason. The most frequent one comes first. */
+export function byReason(jobs: readonly Job[]): [reason: string, jobs: Job[]][] {
+  const titleOf = (job: Job) =>
+    job.reason?.trim().split(/\r?\n/, 1)[0] ||
+    (hasFailed(job) ? "Unknown reason" : "Postponed without a failure");
+  return [...Map.groupBy(jobs, titleOf)].sort(([, left], [, right]) => right.length - left.length);
+}
+
+/** The host and the process of a member, or its ID if that does not contain them. */
+export function workerOf(member: string): string {
+  const found = processOfMember(member);
+  return found === undefined ? member : `${found.host}, process ${found.pid}`;
+}
+
+/** Changes jobs in one partition, and returns how many of them were still there. */
+export type Change = (topic: string, offsets: bigint[]) => Promise<{ readonly count: number }>;
+
+export interface Changed {
+  readonly doneCount: number;
+  /** The jobs that had left the list. */
+  readonly lateCount: number;
+  /** The jobs of calls that failed, which may have had an effect. */
+  readonly unknownCount: number;
+  readonly error: unknown;
+}
+
+/** Changes exactly these jobs. A partition that fails does not stop the others. */
+export async function changeJobs(
+  topic: string,
+  jobs: readonly Job[],
+  change: Change,
+): Promise<Changed> {
+  const calls: Parameters<Change>[] = [];
+  for (const [partition, own] of Map.groupBy(jobs, (job) => job.partition)) {
+    const offsets = own.map(({ offset }) => offset);
+    while (offsets.length > 0)
+      calls.push([nameOf(topic, partition), offsets.splice(0, OFFSETS_MAX)]);
+  }
+  let [doneCount, unknownCount] = [0, 0];
+  let error: unknown;
+  await askEach(calls, async ([name, offsets]) => {
+    try {
+      const { count } = await change(name, offsets);
+      doneCount += count;
+    } catch (thrown) {
+      unknownCount += offsets.length;
+      error = thrown;
+    }
+  });
+  return { doneCount, lateCount: jobs.length - doneCount - unknownCount, unknownCount, error };
+}
+
+export function nameOf(topic: string, partition: number | undefined): string {
+  return partition === undefined ? topic : partitionName(topic, partition);
+}
