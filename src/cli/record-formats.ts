@@ -225,6 +225,9 @@ export function parseJsonRecord(line: Uint8Array): JsonRecord {
     );
   }
   const fields = toObject(parsed, "a record", PLAIN_JSON_HINT);
+  if ("topic" in fields && "payload" in fields) {
+    throw new LineError("it looks like the output of kcat -J. Use --input kcat");
+  }
   checkKeys(fields, [...RECORD_KEYS, ...IGNORED_KEYS], PLAIN_JSON_HINT);
   if (countWrittenKeys(text) > countKeys(parsed)) {
     throw new LineError("an object has a duplicate field");
@@ -254,7 +257,8 @@ function decodeLine(line: Uint8Array): string {
   }
 }
 
-function parseJson(text: string): unknown {
+/** @throws {LineError} */
+export function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
@@ -304,7 +308,7 @@ function readBytes(fields: Readonly<Record<string, unknown>>, name: string): Uin
 }
 
 /** Half a surrogate pair has no UTF-8: it would become U+FFFD silently. */
-function wellFormed(text: string, name: string): string {
+export function wellFormed(text: string, name: string): string {
   if (!/\p{Surrogate}/u.test(text)) return text;
   throw new LineError(`"${name}" contains an unpaired surrogate, which is not valid Unicode`);
 }
@@ -326,7 +330,11 @@ function readClientTime(value: unknown): bigint | undefined {
   return number;
 }
 
-function toObject(value: unknown, what: string, hint = ""): Readonly<Record<string, unknown>> {
+export function toObject(
+  value: unknown,
+  what: string,
+  hint = "",
+): Readonly<Record<string, unknown>> {
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
     return value as Record<string, unknown>;
   }

@@ -191,7 +191,10 @@ test("only flags that the command has are offered, once unless it takes several"
   assert.deepEqual(await completed("proglog consume orders --fo"), ["--follow", "--format"]);
   assert.deepEqual(await completed("proglog consume orders -f --fo"), ["--format"]);
   assert.deepEqual(await completed("proglog consume orders --out"), []);
-  assert.deepEqual(await completed("proglog produce orders -H a=1 --hea"), ["--header"]);
+  assert.deepEqual(await completed("proglog produce orders -H a=1 --hea"), [
+    "--header",
+    "--header-line",
+  ]);
   assert.deepEqual(await completed("proglog topic create orders --max-rec"), [
     "--max-record-bytes",
   ]);

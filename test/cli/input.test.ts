@@ -179,10 +179,7 @@ test("marked text that is cut off or broken is refused", async () => {
     );
   }
   const half = Buffer.from(`\uFEFF${"a".repeat(40)}\uD83D\n`, "utf16le");
-  assert.match(
-    await refusal(half),
-    /^the input has a UTF-16 byte-order mark but is not valid UTF-16/,
-  );
+  assert.match(await refusal(half), /^the input is not valid UTF-16/);
   assert.match(
     await refusal(half.subarray(0, -2)),
     /^the UTF-16 input is truncated in the middle of a character/,

@@ -3,7 +3,7 @@ import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { KIB, MIB, printSize } from "../../base/units.ts";
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
 import { encodedBytes, encodeFrame, type RecordFrame } from "../../client-core/records.ts";
-import { choice, duration, integer, size } from "../../server/setting-types.ts";
+import { duration, integer, size } from "../../server/setting-types.ts";
 import { idOfRecord, RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
 import { clientTimeBytesOf } from "../../topics/record.ts";
 import type { Failure } from "../client/failure.ts";
@@ -14,15 +14,18 @@ import { CommandError, exitCodeOf, InterruptedError, UsageError, withFix } from 
 import { readPartition } from "../partitions.ts";
 import type { OptionFields } from "../produce/batch-options.ts";
 import { CopiedHeaders } from "../produce/copied-headers.ts";
-import { checkInput, Input } from "../produce/input.ts";
+import { SAMPLE_LINES } from "../produce/csv.ts";
+import { checkContent, checkInput, Input } from "../produce/input.ts";
 import { LineNumbers } from "../produce/line-numbers.ts";
 import { LineError, LineSplitter } from "../produce/line-splitter.ts";
 import { MultilineWatch } from "../produce/multiline-input.ts";
+import type { ParsedRecord } from "../produce/parsed-record.ts";
+import { INPUT_FLAGS, readEncoding, readParser } from "../produce/parsers.ts";
 import { explainFailure, explainPartitions } from "../produce/reports.ts";
 import { openTarget } from "../produce/targets.ts";
 import { type InputRecord, PartitionsError, WrongPartitionError } from "../produce/topic-writer.ts";
 import { parseJsonRecord } from "../record-formats.ts";
-import { progressOf } from "../results.ts";
+import { countRecords, progressOf } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { time } from "../time.ts";
 
@@ -39,13 +42,19 @@ const SPACE = 32;
 
 export const produceCommand = serverCommand({
   words: ["produce"],
-  summary: "Append records to a topic, one record per line of input.",
+  summary: "Append records to a topic, one record per line or row of input.",
   examples: {
     "proglog produce default -m hello": "Append one record.",
     "proglog produce orders orders.txt --key eu":
       "Append each line of a file as a record with the key eu.",
     "proglog produce orders orders.tsv --key-separator '\\t'":
       "Split each line at its first tab into a key and a value.",
+    "proglog produce orders orders.csv --key-column customer":
+      "Append each row of CSV as a JSON object, with the key from a column.",
+    "proglog produce orders orders.ndjson --key-field customer.id":
+      "Append each line of NDJSON, with the key from a field.",
+    "proglog produce orders dump.json --input kcat":
+      "Append the records that `kcat -C -e -J` has printed.",
     "proglog produce orders --key order-17 --delete":
       "Append a tombstone, so that compaction removes the records of the key.",
     "proglog produce jobs -m 'send invoice' --id invoice-17":
@@ -86,14 +95,7 @@ export const produceCommand = serverCommand({
       "--not-before TIME",
       "Let consumer groups receive the records only from this time on, such as 2030-01-01T09:00:00Z.",
     ),
-    flag(
-      "--input lines|json",
-      "Input format: each line is either a record's value or a JSON object that describes a record.",
-      {
-        fallback: "lines",
-        type: choice("lines", "json"),
-      },
-    ),
+    ...INPUT_FLAGS,
     flag(
       "--unchanged-since OFFSET",
       "Conditional append: append only if the key has no record at or after this offset. The whole input is sent as one batch.",
@@ -126,13 +128,17 @@ export const produceCommand = serverCommand({
     ),
   ],
   details: [
-    "Input is treated as bytes, and only the line feed is removed from each line. A carriage return is kept, an empty line becomes an empty record, and the last line does not need a line feed. A leading byte-order mark is dropped; if it indicates UTF-16, the records are converted to UTF-8.",
+    "With --input lines, the input is treated as bytes, and only the line feed is removed from each line. A carriage return is kept, an empty line becomes an empty record, and the last line does not need a line feed. A leading byte-order mark is dropped; if it indicates UTF-16, the records are converted to UTF-8.",
     "Compressed input (gzip, zstd, xz, bzip2, lz4, zip and others) is rejected, so decompress it first, for example with zcat. The command warns if the first MiB looks like pretty-printed JSON, or like CSV with line breaks in quoted fields.",
-    "--key-separator can read the output of `consume --format '%k\\t%v\\n'`, and tab-separated text from a spreadsheet. Quotes are kept as part of keys and values, so convert quoted CSV to JSON first.",
+    "--key-separator can read the output of `consume --format '%k\\t%v\\n'`, and tab-separated text from a spreadsheet. Quotes are kept as part of keys and values, so use --input csv for quoted fields.",
     "A key longer than 1,024 bytes is stored, but `consume --key` and `latest` cannot look it up.",
-    "With --input json, each line has the form that `consume --format json` prints. Its fields are key, value, headers (an array of objects with name, value, and isNull for the null value of a Kafka producer), clientTimeUnixUs, deletion (true for a tombstone), and id (see --id). Use keyBase64 and valueBase64 for binary data. A null key means that the record has no key. Blank lines and the fields partition, offset and time are ignored; any other field is an error. To append each line of NDJSON as a value, omit --input json.",
+    "With --input json, each line has the form that `consume --format json` prints. Its fields are key, value, headers (an array of objects with name, value, and isNull for the null value of a Kafka producer), clientTimeUnixUs, deletion (true for a tombstone), and id (see --id). Use keyBase64 and valueBase64 for binary data. A null key means that the record has no key. Blank lines and the fields partition, offset and time are ignored; any other field is an error.",
+    "With --input ndjson, each line must be valid JSON, and becomes a value without being reformatted. The field that --key-field names must exist in every line. If it is null or empty, the record has no key.",
+    `With --input csv, each row becomes a JSON object that maps the names of the columns to the cells. All cells remain strings. A key is taken without surrounding spaces, and an empty cell means no key. The separator and the header are detected in the first ${SAMPLE_LINES} lines, and the command waits for those. The header is the first row with several cells, or a wider row below it that names the key column. Titles above it and repeated headers are skipped with a notice. A row with missing or additional cells is an error.`,
+    "With --input kcat, keys, values, headers and timestamps are kept, even if they are binary. A null payload becomes a tombstone. The fields topic, partition and offset are ignored.",
+    "The formats ndjson, csv and kcat accept any line ends and skip blank lines. CSV and NDJSON need --encoding unless they are UTF-8 or have a byte-order mark. In these three formats, FILE is parsed completely before anything is appended. Standard input is appended up to the first invalid line.",
     "With --id, the first record gets the ID TEXT, and further records get `TEXT 1`, `TEXT 2` and so on, so you can run the command again with the same input. The topic remembers IDs for its deduplication-window. A duplicate is not an error.",
-    "In --input json, the headers proglog-id and proglog-writer are dropped, because only a server can set them. The header proglog-not-before keeps its effect.",
+    "In --input json and kcat, the headers proglog-id and proglog-writer are dropped, because only a server can set them. The header proglog-not-before keeps its effect.",
     "A record with --delay or --not-before is in the topic at once, and readers see it at once. Only consumer groups wait for it. The topic's max-delay limits how far ahead it can be due.",
     "With --unchanged-since, the records are appended only if the keys have not changed since you read them (optimistic concurrency). Pass the offset that follows the last record you read. Exit code 4 means that a key has changed and nothing was appended: read the keys again before you retry.",
     "Use each --producer-id in only one process at a time: a new process fences the previous one. When several servers are listed and no ID is given, each run generates its own, so that records resent after a failover are not appended twice.",
@@ -143,6 +149,7 @@ export const produceCommand = serverCommand({
   async call(server, input, context) {
     const flags = readFlags(input);
     if (flags.messages.length === 0) await checkInput(flags.path);
+    if (flags.newParser !== undefined) await checkContent(flags, flags.newParser, context);
     await produce(server, context, flags);
     if (context.interrupted.aborted) throw new InterruptedError();
   },
@@ -163,7 +170,6 @@ function readFlags(input: CommandInput) {
     if (other !== undefined) {
       throw new UsageError(`Cannot use --key-separator with --${other}: each line has its own key`);
     }
-    if (isJson) throw new UsageError("Cannot use --key-separator with --input json");
     if (keySeparator === "") throw new UsageError("Cannot use --key-separator: it is empty");
   }
   const messages = input.values("message").map((text) => toBytes(text, "--message"));
@@ -201,6 +207,9 @@ function readFlags(input: CommandInput) {
     /** Records given on the command line: then nothing is read. */
     messages,
     isJson,
+    newParser: readParser(input),
+    encoding: readEncoding(input),
+    hasKeyField: input.has("key-field") || input.has("key-column"),
     /** Ends the key at the beginning of each line; undefined: lines are values. */
     keySeparator: keySeparator === undefined ? undefined : toBytes(keySeparator, "--key-separator"),
     limits: {
@@ -266,7 +275,7 @@ class RecordTooLargeError extends LineError {
 }
 
 /**
- * Appends what the flags say, in batches. Lines and records are counted alike, since each line is a record.
+ * Appends what the flags say, in batches.
  * @throws {CommandError}
  */
 async function produce(
@@ -279,7 +288,7 @@ async function produce(
   const target = await openTarget(server, context, flags, () => input?.close());
   const { writer } = target;
   let { recordBytesMax } = target;
-  if (messages.length === 0) input = new Input(path, context);
+  if (messages.length === 0) input = new Input(path, context, flags.encoding);
   const source = input?.name ?? "--message";
   /** Under a condition all is appended or nothing. */
   const isOneBatch = unchanged !== undefined;
@@ -342,12 +351,25 @@ async function produce(
       lines.skipBefore(recordCount());
       return undefined;
     }
-    const record = parseJsonRecord(bytes.subarray(start, end));
-    const { id, key, value } = record;
-    const { headers: kept, options } = copied.split(record.headers);
-    const frame = encodeFrame({ ...record, headers: kept });
-    return add(frame, key, value, 0, value.length, id === undefined ? options : { ...options, id });
+    return addParsed(parseJsonRecord(bytes.subarray(start, end)));
   };
+  let keylessCount = 0;
+  const addParsed = (record: ParsedRecord) => {
+    const { id, key = flags.key, value } = record;
+    if (flags.hasKeyField && key.length === 0) keylessCount += 1;
+    const own = record.headers && copied.split(record.headers);
+    const frame = encodeFrame({ ...record, key, headers: own?.headers ?? headers });
+    const options = id === undefined ? own?.options : { ...own?.options, id };
+    return add(frame, key, value, 0, value.length, options);
+  };
+  const parser = flags.newParser?.({
+    source,
+    say: (notice) => context.say(notice),
+    add(record, line) {
+      lines.set(recordCount(), line);
+      return addParsed(record);
+    },
+  });
   const sayCarriageReturns = () => {
     if (carriageReturns.isWithin && recordCount() === 1) {
       context.say(
@@ -361,17 +383,20 @@ async function produce(
   };
 
   const pump = async () => {
-    const splitter = new LineSplitter(addLine);
-    for (const message of messages) await addLine(message, 0, message.length);
+    const splitter = parser ?? new LineSplitter(addLine);
+    for (const message of messages) {
+      if (parser === undefined) await addLine(message, 0, message.length);
+      else await parser.push(Buffer.concat([message, Buffer.from("\n")]));
+    }
     for await (const chunk of input?.chunks() ?? []) {
       writer.resume();
       await splitter.push(chunk);
       writer.pause();
     }
     writer.resume();
-    // After an interrupt the last line may be half a line.
-    if (!context.interrupted.aborted) await splitter.end();
-    else if (isOneBatch) return;
+    // After an interrupt or a failed append, the last line may be half a line.
+    if (context.interrupted.aborted && isOneBatch) return;
+    if (!input?.isClosed) await splitter.end();
     await writer.finish();
     sayCarriageReturns();
   };
@@ -429,6 +454,7 @@ async function produce(
     endProgress();
     input?.close();
   }
+  if (keylessCount > 0) context.say(`The key was empty in ${countRecords(keylessCount)}`);
   if (copied.notice !== undefined) context.say(copied.notice);
   context.say(target.describe());
 }

@@ -28,23 +28,29 @@ export class InputEncodingError extends Error {
  * The bytes of `chunks` as lines are cut from them: without the byte-order mark that some programs put
  * before text, and in UTF-8 when the mark says that they are UTF-16.
  *
+ * @param encoding of input that has no mark; without it, such input stays as it is
  * @throws {InputEncodingError} when they are compressed; when they are UTF-16 without saying so, since each line would be torn;
  *   and when they say so and break off or hold what is none
  */
-export async function* withoutMark(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+export async function* withoutMark(
+  chunks: AsyncIterable<Buffer>,
+  encoding?: string,
+): AsyncGenerator<Buffer> {
   let decoder: InstanceType<typeof TextDecoder> | undefined;
   let position = 0;
   let hasLineFeed = false;
   for await (const chunk of withWholeMark(chunks)) {
     const packed = position === 0 ? describePacked(chunk) : undefined;
     if (packed !== undefined) throw new InputEncodingError(packed);
+    const isMarked = position === 0 && UTF8_MARK.equals(chunk.subarray(0, UTF8_MARK.length));
     if (position === 0 && isMarkedUtf16(chunk)) {
       decoder = new TextDecoder(encodingOf(chunk), { fatal: true });
+    } else if (position === 0 && !isMarked && encoding !== undefined) {
+      decoder = new TextDecoder(encoding, { fatal: true });
     }
     if (decoder === undefined) {
       if (!hasLineFeed) refuseWide(chunk, position);
       hasLineFeed ||= chunk.includes(LINE_FEED);
-      const isMarked = position === 0 && UTF8_MARK.equals(chunk.subarray(0, UTF8_MARK.length));
       yield isMarked ? chunk.subarray(UTF8_MARK.length) : chunk;
     } else {
       yield toUtf8(decoder, chunk);
@@ -70,15 +76,16 @@ async function* withWholeMark(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buf
   if (begin !== undefined && begin.length > 0) yield begin;
 }
 
-/** A piece of UTF-16 in UTF-8; without one, only sees whether the text is whole. */
+/** A piece of the input in UTF-8; without one, only sees whether the text is whole. */
 function toUtf8(decoder: InstanceType<typeof TextDecoder>, chunk?: Buffer): Buffer {
   try {
     return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }));
   } catch (cause) {
+    const name = decoder.encoding.toUpperCase().replace(/[LB]E$/, "");
     const what =
       chunk === undefined
-        ? "the UTF-16 input is truncated in the middle of a character"
-        : "the input has a UTF-16 byte-order mark but is not valid UTF-16";
+        ? `the ${name} input is truncated in the middle of a character`
+        : `the input is not valid ${name}`;
     throw new InputEncodingError(what, { cause });
   }
 }

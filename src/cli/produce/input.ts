@@ -6,6 +6,8 @@ import { describeUnreadable, stateOf } from "../../platform/platform-errors.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError } from "../errors.ts";
 import { InputEncodingError, withoutMark } from "./input-encoding.ts";
+import { LineError } from "./line-splitter.ts";
+import type { ParserFactory } from "./parsers.ts";
 
 /** Bytes read at once from a file. A pipe gives at most 64 KiB. */
 const CHUNK_BYTES = 1024 * 1024;
@@ -22,6 +24,34 @@ export async function checkInput(path: string | undefined): Promise<void> {
   throw new CommandError(`Cannot read ${path}: expected a file, got a directory`);
 }
 
+/**
+ * Parses a regular file without appending it, so that the user can correct an error and repeat the whole command. A pipe
+ * can be read only once, and is not checked.
+ *
+ * @throws {CommandError}
+ */
+export async function checkContent(
+  { path, encoding }: { readonly path: string | undefined; readonly encoding: string | undefined },
+  newParser: ParserFactory,
+  context: CommandContext,
+): Promise<void> {
+  if (path === undefined || path === "-" || sizeOf(path) === undefined) return;
+  const input = new Input(path, context, encoding);
+  const parser = newParser({ source: path, add: () => undefined, say() {} });
+  const percent = () => Math.min(100, Math.floor((input.share ?? 0) * 100));
+  const endProgress = context.showProgress("none", () => `${percent()}% checked`);
+  try {
+    for await (const chunk of input.chunks()) await parser.push(chunk);
+    if (!input.isClosed) await parser.end();
+  } catch (cause) {
+    if (!(cause instanceof CommandError || cause instanceof LineError)) throw cause;
+    throw new CommandError(`${cause.message}\nNothing was appended`, { cause });
+  } finally {
+    endProgress();
+    input.close();
+  }
+}
+
 /** The bytes of a file or of standard input. Reading can be ended at any time. */
 export class Input {
   /** For messages: the file's name, or `standard input`. */
@@ -29,11 +59,13 @@ export class Input {
   readonly #stream: Readable;
   /** Undefined for a pipe or a terminal. */
   readonly #sizeBytes: number | undefined;
+  readonly #encoding: string | undefined;
   #readBytes = 0;
   #isClosed = false;
 
   /** An interrupt closes it. @param path standard input when it is absent or `-` */
-  constructor(path: string | undefined, context: CommandContext) {
+  constructor(path: string | undefined, context: CommandContext, encoding?: string) {
+    this.#encoding = encoding;
     const isStdin = path === undefined || path === "-";
     const [stdin] = context.streams;
     this.name = isStdin ? "standard input" : path;
@@ -50,6 +82,11 @@ export class Input {
     return this.#sizeBytes === undefined ? undefined : this.#readBytes / this.#sizeBytes;
   }
 
+  /** If true, the last line may be incomplete. */
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
   /** Ends {@link chunks} as if the input had ended. */
   close(): void {
     this.#isClosed = true;
@@ -59,7 +96,7 @@ export class Input {
   /** The input, decoded by {@link withoutMark}. @throws {CommandError} */
   async *chunks(): AsyncGenerator<Buffer> {
     try {
-      for await (const chunk of withoutMark(this.#stream)) {
+      for await (const chunk of withoutMark(this.#stream, this.#encoding)) {
         this.#readBytes += chunk.length;
         yield chunk;
         if (this.#isClosed) return;

@@ -3,7 +3,7 @@ import type { RecordSpan } from "../client/pipelined-writer.ts";
 /** The most ranges of lines that one message lists. */
 const RANGES_MAX = 8;
 
-/** The line of each record. Lines count from 1, records from 0; blank lines of JSON are no records. */
+/** The line of each record. Lines count from 1, records from 0; blank lines and headers are not records. */
 export class LineNumbers {
   /** How many blank lines came before a record, at the records where that changes. */
   readonly #blanks: { readonly record: number; readonly lines: number }[] = [];
@@ -12,6 +12,11 @@ export class LineNumbers {
     const last = this.#blanks.at(-1);
     if (last?.record === record) this.#blanks.pop();
     this.#blanks.push({ record, lines: (last?.lines ?? 0) + 1 });
+  }
+
+  /** Notes the line at which the next record begins. */
+  set(record: number, line: number): void {
+    if (this.of(record) !== line) this.#blanks.push({ record, lines: line - record - 1 });
   }
 
   of(record: number): number {

@@ -1,7 +1,7 @@
 const LINE_FEED = 10;
 
 /** A line longer than this is not gathered: a record can never be so large. */
-const LINE_BYTES_MAX = 100 * 2 ** 20;
+export const LINE_BYTES_MAX = 100 * 2 ** 20;
 
 /** Takes a line: `bytes[start, end)`, without its line feed. Only valid until it returns. */
 type LineSink = (bytes: Uint8Array, start: number, end: number) => Promise<void> | undefined;

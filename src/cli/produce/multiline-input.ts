@@ -50,7 +50,7 @@ export class MultilineWatch {
     const first = this.#quoteLine;
     this.#quoteLine = undefined;
     if (!`${SEPARATORS}\r`.includes(line.charAt(close + 1))) return undefined;
-    return `${this.#source} looks like CSV with a quoted field that spans lines ${first}-${this.#lineCount}, and each of these lines becomes a record. For one record per row, convert it to one JSON object per line`;
+    return `${this.#source} looks like CSV with a quoted field that spans lines ${first}-${this.#lineCount}, and each of these lines becomes a record. For one record per row, use --input csv`;
   }
 }
 

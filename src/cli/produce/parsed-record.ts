@@ -1,0 +1,46 @@
+import { isUtf8 } from "node:buffer";
+import type { RecordMeta } from "../../client-core/records.ts";
+import { CommandError } from "../errors.ts";
+import { LineError } from "./line-splitter.ts";
+
+/* What the parsers of CSV, NDJSON and kcat's output have in common. */
+
+/** If the key or the headers are absent, those of the flags apply. */
+export interface ParsedRecord extends Partial<RecordMeta> {
+  readonly value: Uint8Array;
+  readonly id?: string;
+}
+
+export interface ParserOutput {
+  /** The name of the input, for messages. */
+  readonly source: string;
+  /** @param line where the record begins, counted from 1 */
+  add(record: ParsedRecord, line: number): Promise<void> | undefined;
+  say(notice: string): void;
+}
+
+/** Both methods throw a {@link CommandError} for invalid input, after they have passed on all earlier records. */
+export interface InputParser {
+  push(chunk: Buffer): Promise<void>;
+  end(): Promise<void>;
+}
+
+/** Calls `read`, and adds the place to the message of a {@link LineError}. */
+export function atLine<T>(line: number, { source }: ParserOutput, read: () => T): T {
+  try {
+    return read();
+  } catch (cause) {
+    if (!(cause instanceof LineError)) throw cause;
+    throw new CommandError(`Cannot read line ${line} of ${source}: ${cause.message}`, { cause });
+  }
+}
+
+/** Legacy encodings cannot be told apart, so the error shows a sample for the user to judge. @throws {LineError} */
+export function decodeUtf8(bytes: Buffer): string {
+  if (isUtf8(bytes)) return bytes.toString();
+  const text = new TextDecoder("windows-1252").decode(bytes, { stream: true });
+  const sample = /\w{0,20}\P{ASCII}[\p{L} ]{0,20}/u.exec(text)?.[0];
+  throw new LineError(
+    `it is not UTF-8. If it contains "${sample}", add --encoding windows-1252. Otherwise, specify its encoding with --encoding`,
+  );
+}

@@ -1,0 +1,163 @@
+// @runtimes bun node
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { commandInput } from "../../src/cli/command.ts";
+import { withoutMark } from "../../src/cli/produce/input-encoding.ts";
+import type { ParsedRecord } from "../../src/cli/produce/parsed-record.ts";
+import { readEncoding, readParser } from "../../src/cli/produce/parsers.ts";
+
+type Flags = Readonly<Record<string, string>>;
+
+const CSV = { input: "csv" };
+const KCAT = { input: "kcat" };
+const latin1 = (text: string) => Buffer.from(text, "latin1");
+
+/** Parses the input at once and byte by byte, which must give the same result. */
+async function read(content: string | Buffer, flags: Flags) {
+  const given = Object.entries(flags).map(([name, value]) => [name, [value]] as const);
+  const input = commandInput(new Map(), new Map(given));
+  const bytes = Buffer.from(content);
+  const parse = async (size: number) => {
+    const records: ParsedRecord[] = [];
+    const result = { records, lines: [] as number[], notices: "", error: "" };
+    const parser = readParser(input)?.({
+      source: "FILE",
+      add(record, line) {
+        records.push(record);
+        result.lines.push(line);
+        return undefined;
+      },
+      say(notice) {
+        result.notices += `${notice}\n`;
+      },
+    });
+    async function* chunks() {
+      for (let at = 0; at < bytes.length; at += size) yield bytes.subarray(at, at + size);
+    }
+    try {
+      for await (const chunk of withoutMark(chunks(), readEncoding(input)))
+        await parser?.push(chunk);
+      await parser?.end();
+    } catch (error) {
+      result.error = String(error);
+    }
+    return result;
+  };
+  const whole = await parse(bytes.length);
+  assert.deepEqual(await parse(1), whole);
+  const values = whole.records.map(({ value }) => String(value));
+  return { ...whole, values, keys: whole.records.map(({ key }) => String(key)) };
+}
+
+test("CSV gives the same records however it was saved", async () => {
+  const plain = 'id,note\n007,"voilà, 5 €"\nb,"a ""b"""\n';
+  const separated = (separator: string) => plain.replaceAll(/,(?! )/g, separator);
+  const forms: (readonly [string | Buffer, Flags?])[] = [
+    ...[",", ";", "\t", "|", ", "].map((separator) => [separated(separator)] as const),
+    ...["\r\n", "\r", "\n\n", ",\n", "\n,\n \n"].map(
+      (end) => [plain.replaceAll("\n", end)] as const,
+    ),
+    [plain.trim()],
+    [`${plain}\x1a`],
+    [`\uFEFF${plain}\uFEFF"id","note"\n`, { encoding: "windows-1252" }],
+    [Buffer.from(`\uFEFF${plain}`, "utf16le")],
+    [Buffer.from(plain, "utf16le").swap16(), { encoding: "utf-16be" }],
+    [latin1(plain.replace("€", "\x80")), { encoding: "cp1252" }],
+    [`sep=:\n${separated(":")}`],
+    [separated("§"), { separator: "§" }],
+    [`Orders,\nMay\n\n${plain}`],
+    [`Orders, May\n${separated(";")}`],
+    [`Month,May\n${plain}`, { "header-line": "2" }],
+    [`,May\n${plain}`, { "key-column": "id" }],
+    [plain.replace("id,note\n", ""), { columns: "id,note" }],
+    ['id\tnote\n007\tvoilà, 5 €\nb\ta "b"\n'],
+  ];
+  const expected = ['{"id":"007","note":"voilà, 5 €"}', '{"id":"b","note":"a \\"b\\""}'];
+  for (const [content, flags] of forms) {
+    const { values, error } = await read(content, { ...CSV, ...flags });
+    assert.deepEqual({ content, error, values }, { content, error: "", values: expected });
+    assert.deepEqual((await read(content, { "key-column": "ID", ...flags })).keys, ["007", "b"]);
+  }
+});
+
+test("cells of CSV keep their content, and columns their names", async () => {
+  for (const [content, value] of [
+    ['a,b\n" x\r\ny", z \n', '{"a":" x\\r\\ny","b":" z "}'],
+    ['a,b\n"""x"" y",""""\n', '{"a":"\\"x\\" y","b":"\\""}'],
+    [",__proto__\n0,x\n", '{"column1":"0","__proto__":"x"}'],
+    ["name\nx;y\n", '{"name":"x;y"}'],
+    ["a,b\n1,x;y;z\n", '{"a":"1","b":"x;y;z"}'],
+  ] as const) {
+    assert.deepEqual((await read(content, CSV)).values, [value]);
+  }
+  const { notices } = await read("Title\na,b\n1,2\na,b\nTotal,2\n", CSV);
+  assert.match(notices, /^Skipped 1 line.*\nLine 2 .*: a, b\nSkipped line 4.*\nWarning: line 5 /);
+});
+
+test("an error in CSV names its line, and follows all earlier rows", async () => {
+  const { lines, error } = await read(`a,b\r\n${'1,"x\r\ny"\r\n'.repeat(60)}\r\n2,"z\r\n`, CSV);
+  assert.deepEqual([lines.length, lines.at(-1)], [60, 120]);
+  assert.match(error, /line 123 of FILE: a quote is never closed/);
+});
+
+test("input that could be misread is refused with its cause", async () => {
+  const byId = { "key-field": "id" };
+  for (const [content, flags, why] of [
+    [latin1("a,b\n1,M\xfcller\n"), CSV, /line 2 .*"Müller", add --encoding windows-1252/],
+    ["a,b\n1,2,3\n", CSV, /line 2 .*3 cells, but the table has 2 columns/],
+    ["a,b\n1\n", CSV, /line 2 .*1 cell, but/],
+    ['a,b\n1,"x\n2,"y"\n', CSV, /line 2 .*continues after its closing quote/],
+    ["a;b,c\n1;2,5\n", CSV, /could be "," or ";"/],
+    ["a,a\n1,2\n", CSV, /two columns are named "a"/],
+    ["x,17\ny,18\n", CSV, /"17" does not look like .*--columns/],
+    ["Who,,What\na,b,c\n1,2,3\n", CSV, /an empty cell .*--header-line/],
+    ['{"a":1,"b":2}\n', CSV, /--input ndjson/],
+    ["a,b\n1,c\n2,d\n", { "key-column": "c" }, /no column "c". The columns are: a, b/],
+    ["a,b\n1,2\n", { ...CSV, "header-line": "9" }, /ends before --header-line/],
+    ['\n{"Id":1}', byId, /line 2 .*no field "id". Did you mean "Id"/],
+    ["{}", { "key-field": "constructor" }, /no field/],
+    ['{"id":{}}', byId, /cannot be a key/],
+    ['{"id":"\\ud800"}', byId, /unpaired surrogate/],
+    ['[{"id":1}]', byId, /jq -c/],
+    ['{"value":"x"}', KCAT, /not the output of kcat/],
+    ['{"payload":null,"payload_error":"bad magic"}', KCAT, /bad magic/],
+    ['{"payload":"","headers":["a"]}', KCAT, /name without a value/],
+  ] as const) {
+    const { error, values } = await read(content, flags);
+    assert.match(error, why);
+    assert.deepEqual(values, []);
+  }
+});
+
+test("NDJSON keeps its lines, and gives keys without rounding them", async () => {
+  const given = ['{"a": {"b": "é"}}', '{"a":{"b":9007199254740993}}', '{"a.b":0}', '{"a.b":null}'];
+  const content = `${given[0]}\r\n \r\n\uFEFF${given[1]} \r${given[2]}\n${given[3]}\n\n`;
+  const { values, keys, lines } = await read(content, { "key-field": "a.b" });
+  assert.deepEqual(values, given);
+  assert.deepEqual(keys, ["é", "9007199254740993", "0", ""]);
+  assert.deepEqual(lines, [1, 3, 4, 5]);
+});
+
+test("the output of kcat keeps binary data, headers, timestamps and tombstones", async () => {
+  const lines = [
+    // kcat 1.7.1 prints bytes above 127 as they are.
+    '{"topic":"t","partition":0,"offset":0,"tstype":"create","ts":17,"broker":1,"headers":["h","\xfe","h",null],"key":"\xc3\xa9","payload":"\xff\\u0000"}',
+    '{"ts":-1,"key":"\\u00e9\\ud83d\\ude00\\\\u00e9","payload":null}',
+    '{"key":null,"payload":{"n":9007199254740993}}',
+  ];
+  const { records, keys, values } = await read(latin1(lines.join("\n")), KCAT);
+  assert.deepEqual(records[0], {
+    key: Buffer.from("é"),
+    value: latin1("\xff\0"),
+    headers: [
+      { name: "h", value: latin1("\xfe"), isNull: false },
+      { name: "h", value: latin1(""), isNull: true },
+    ],
+    clientTimeUs: 17_000n,
+    isDeletion: false,
+  });
+  assert.deepEqual([records[1]?.isDeletion, records[1]?.clientTimeUs], [true, undefined]);
+  assert.deepEqual(keys, ["é", "é😀\\u00e9", ""]);
+  assert.equal(values[2], '{"n":9007199254740993}');
+});
