@@ -23,6 +23,7 @@ import { logImportCommand } from "./commands/log-import.ts";
 import { logInspectCommand } from "./commands/log-inspect.ts";
 import { logRepairCommand, logVerifyCommand } from "./commands/log-verify.ts";
 import { produceCommand } from "./commands/produce.ts";
+import { QUEUE_COMMANDS } from "./commands/queue.ts";
 import { restoreCommand } from "./commands/restore.ts";
 import { configShowCommand, logLevelCommand, serveCommand } from "./commands/serve.ts";
 import { topCommand } from "./commands/top.ts";
@@ -198,6 +199,7 @@ export const COMMANDS: readonly Command[] = [
   latestCommand,
   ...TOPIC_COMMANDS,
   ...GROUP_COMMANDS,
+  ...QUEUE_COMMANDS,
   backupCommand,
   restoreCommand,
   archiveVerifyCommand,

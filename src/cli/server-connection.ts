@@ -206,16 +206,21 @@ function tokenInFile(path: string): TokenSource {
   };
 }
 
-async function readToken(path: string): Promise<string> {
-  const [token] = await readSecretLines(path, "--token-file").catch((error: unknown) => {
+/** The lines of a file, without blank lines and comments. @throws {CommandError} */
+export function readSecrets(path: string, flag: string): Promise<readonly string[]> {
+  return readSecretLines(path, flag).catch((error: unknown) => {
     throw withoutUsage(error);
   });
+}
+
+async function readToken(path: string): Promise<string> {
+  const [token] = await readSecrets(path, "--token-file");
   if (token !== undefined && !/\s/.test(token)) return token;
   throw new CommandError(`Cannot use ${path} for --token-file: the file does not contain a token`);
 }
 
 /** True when the connection does not leave this machine. */
-function isOnThisMachine(url: string): boolean {
+export function isOnThisMachine(url: string): boolean {
   return isLoopback(new URL(url).hostname.replace(/^\[|\]$/g, ""));
 }
 

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createClient, createRouterTransport } from "@connectrpc/connect";
-import { consumeGroup } from "../../src/cli/commands/consume.ts";
+import { commandHandler } from "../../src/cli/consume/exec.ts";
+import { consumeGroup } from "../../src/cli/consume/group-worker.ts";
 import type { CommandContext } from "../../src/cli/context.ts";
 import type { ServerConnection } from "../../src/cli/server-connection.ts";
 import { GroupService, Outcome } from "../../src/gen/proglog/v1/group_service_pb.ts";
@@ -29,7 +30,7 @@ test("an answer without records is the end only when the next one has none eithe
   await consumeGroup(server, context, {
     topic: "t",
     group: "g",
-    exec: undefined,
+    handling: undefined,
     isFollowing: false,
     countMax: Number.POSITIVE_INFINITY,
     format: ({ offset }) => printed.push(offset),
@@ -71,7 +72,12 @@ test("a mistyped command ends the worker and gives its record back, unless an ea
     const consuming = consumeGroup(server, context, {
       topic: "t",
       group: "g",
-      exec: command,
+      handling: {
+        handler: commandHandler(command, context.streams),
+        concurrency: 1,
+        timeLimitMs: undefined,
+        permanentCodes: [],
+      },
       isFollowing: false,
       countMax: Number.POSITIVE_INFINITY,
       format() {},

@@ -88,11 +88,11 @@ test("a command runs for each record, and one that fails keeps its key waiting u
   ]);
   assert.equal(stdout.toString(), "a0:0\nb1:1\nb3:3\n");
   assert.equal(code, 1);
-  assert.match(stderr, /Offset 0, attempt 1: exit code 7/);
+  assert.match(stderr, /Offset 0, attempt 1: exit code 7\n +The record becomes a dead letter/);
   assert.match(stderr, /is retried, and dead-lettered after its last attempt/);
   assert.match(
     await run("group", "aside", "run", "g"),
-    /^OFFSET +ATTEMPTS +REASON\n0 +1 +exit code 7\n$/,
+    /^OFFSET +ATTEMPTS +FAILED +WORKER +REASON\n0 +1 +\S+ +\S+ +exit code 7\n$/,
   );
 
   await run("group", "skip", "run", "g", "--offsets", "0", "--yes");

@@ -71,7 +71,7 @@ proglog consume orders --group billing --exec 'grep -q good' || true
 test("records that a group has set aside", async () => {
   const end = "proglog consume orders --group billing --format 'again %v\\n'";
   const printed = await follow(`${FAILING}${recipe("operations/consumer-groups", "groups")}${end}`);
-  assert.match(printed, /^1 +1 +exit code 1$/m);
+  assert.match(printed, /^1 +1 +\S+ +\S+ +exit code 1$/m);
   assert.match(printed, /^bad$/m);
   assert.deepEqual(printed.match(/^again .*$/gm), ["again worse"]);
 });

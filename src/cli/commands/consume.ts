@@ -1,24 +1,13 @@
-import { isUtf8 } from "node:buffer";
-import { spawn } from "node:child_process";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { onAbort } from "../../base/abortable.ts";
-import {
-  namePartitions,
-  parsePartitionName,
-  partitionName,
-  topicOfName,
-} from "../../base/partitions.ts";
+import { partitionName } from "../../base/partitions.ts";
+import { printDuration } from "../../base/units.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
-import { type Delivery, type GroupMember, groupMember } from "../../client-core/group-member.ts";
-import { runPartitions } from "../../client-core/group-scheduler.ts";
-import { idempotencyKeyOf } from "../../client-core/idempotency-key.ts";
-import { WEB_RANDOM } from "../../client-core/random.ts";
-import { Outcome, type ReceivedRecord } from "../../gen/proglog/v1/group_service_pb.ts";
-import { SystemClock } from "../../platform/runtime.ts";
-import { failureOf } from "../client/failure.ts";
 import { COUNT, type CommandInput, flag } from "../command.ts";
 import { CursorFile } from "../consume/cursor-file.ts";
+import { KILL_MS, VARIABLE_KEY_BYTES_MAX } from "../consume/exec.ts";
+import { consumeGroup } from "../consume/group-worker.ts";
+import { HANDLER_FLAGS, readHandling } from "../consume/handler-flags.ts";
 import {
   ignoredSelection,
   parseStartPlace,
@@ -29,20 +18,16 @@ import {
   START_PLACES,
 } from "../consume/selection.ts";
 import { openReader, type TopicReader } from "../consume/topic-reader.ts";
-import type { CommandContext, StandardStreams } from "../context.ts";
-import { CommandError, OutputClosedError, UsageError } from "../errors.ts";
+import type { CommandContext } from "../context.ts";
+import { OutputClosedError, UsageError } from "../errors.ts";
 import { addressOf, readPartition } from "../partitions.ts";
 import { PATTERN_HELP, parseFormat, type RecordFormat, showMessage } from "../record-formats.ts";
 import { plural, progressOf } from "../results.ts";
-import { lossReport, type ServerConnection, serverCommand } from "../server-connection.ts";
-import { printTime } from "../time.ts";
+import { serverCommand } from "../server-connection.ts";
 
 /** What a command finds in its environment, for help. */
 const RECORD_VARIABLES =
   "PROGLOG_TOPIC, PROGLOG_PARTITION, PROGLOG_OFFSET, PROGLOG_TIME, PROGLOG_ATTEMPT, PROGLOG_IDEMPOTENCY_KEY (which identifies the record, and is the same on every attempt) and PROGLOG_KEY (or PROGLOG_KEY_BASE64 for a binary key)";
-
-/** Systems limit the environment: longer keys are left out. */
-const KEY_BYTES_MAX = 32_768;
 
 /** Written at once: smaller pieces cost calls, larger ones delay the reader of a pipe. */
 const FLUSH_BYTES = 256 * 1024;
@@ -62,6 +47,8 @@ export const consumeCommand = serverCommand({
       "Print the records of all partitions that have arrived since the last run.",
     "proglog consume orders --group billing --follow --exec './bill'":
       "Run a program for each record, sharing the work with the other members of a consumer group.",
+    "proglog consume orders --group mailer --follow --post http://localhost:3000/orders":
+      "Deliver each record to a webhook, with the group's order, retries and dead letters.",
   },
   arguments: [{ name: "TOPIC", help: "Topic to read." }],
   flags: [
@@ -92,10 +79,7 @@ export const consumeCommand = serverCommand({
       { fallback: "text" },
     ),
     flag("--group NAME", "Read as a member of this consumer group, which must already exist."),
-    flag(
-      "--exec COMMAND",
-      "With --group, run this shell command for each record instead of printing the record.",
-    ),
+    ...HANDLER_FLAGS,
   ],
   details: [
     `A pattern can contain these placeholders: ${PATTERN_HELP.join("; ")}. It can also contain the escapes \\n \\t \\r \\0 \\\\. No line feed is added, so end the pattern with \\n.`,
@@ -107,12 +91,13 @@ export const consumeCommand = serverCommand({
     "A cursor is a position in all partitions that are read. --cursor-file saves it at the end and about once a second, and only after the records before it have been written to standard output. If the command is killed, the next run repeats the records since then.",
     "With --key, -N and --count count only the records that have the key. The key can be at most 1,024 bytes. The first reads by key in a large topic are slower, because the server has to scan the topic once. In a topic that is partitioned by client, all partitions are searched.",
     "--offset N assumes that you are resuming an earlier read. In a compacted topic, the command fails with exit code 3 if tombstones at or after N may have been removed, because you would miss those deletions. Add --anew to read from there anyway. Compaction leaves gaps in the offsets, so the first record printed may come after N.",
-    "A consumer group keeps its own position, which you set with `proglog group create` or `proglog group move`. A record is acknowledged once it has been written to standard output, or once the --exec command exits with code 0. Otherwise it is delivered again, to this member or another one. Without --follow, the command exits as soon as no record is ready for delivery.",
-    "When the --exec command has failed for a record as many times as the group's `--max-attempts` (5 by default), the record is dead-lettered, and its key is blocked until you run `group retry` or `group skip`. The command should therefore fail only when the record itself is the problem. If a database is down, for example, it should wait instead.",
+    "A consumer group keeps its own position, which you set with `proglog group create` or `proglog group move`. A record is acknowledged once it has been written to standard output, once the --exec command exits with code 0, or once the --post request gets a status from 200 to 299. Otherwise it is delivered again, to this member or another one. Without --follow, the command exits as soon as no record is ready for delivery.",
+    "When a record has failed as many times as the group's `--max-attempts`, it is dead-lettered, and its key is blocked until you run `group retry` or `group skip`. By default, that takes only 15 seconds. To outlast an outage, create the group with `proglog queue create`, or set its --retry-for.",
     "Records written to a pipe are acknowledged even if the next program never reads them. To take only a few records, use --count instead of head.",
-    `The --exec command receives the value on standard input, with no line feed added and without --format applied. Its environment contains ${RECORD_VARIABLES}. It can run for as long as it needs, because the lease is renewed automatically. To stop a command that hangs, wrap it: \`timeout 5m ./bill\`.`,
-    "SIGTERM lets the running --exec command finish and reports its outcome to the server; a second signal stops both processes immediately. SIGINT stops the command and releases its record for redelivery.",
-    `PROGLOG_DELETION is 1 for a tombstone and unset for other records. Neither key variable is set if the record has no key, or if the key is longer than ${KEY_BYTES_MAX.toLocaleString("en-US")} bytes. An omitted key is reported on standard error.`,
+    `The --exec command receives the value on standard input, with no line feed added and without --format applied. Its environment contains ${RECORD_VARIABLES}. It can run for as long as it needs, because the lease is renewed automatically. At --time-limit, its process group gets SIGTERM, and SIGKILL ${printDuration(KILL_MS)} later; the record fails once those processes have ended.`,
+    "--post sends the value as the body, with an Idempotency-Key header that is the same on every attempt. It respects Retry-After, and does not follow redirects. docs/guides/webhooks.md lists the headers and the effect of each response.",
+    "SIGTERM lets running commands and requests finish; a second signal stops them immediately. SIGINT stops them and releases their records for redelivery.",
+    `PROGLOG_DELETION is 1 for a tombstone and unset for other records. Neither key variable is set if the record has no key, or if the key is longer than ${VARIABLE_KEY_BYTES_MAX.toLocaleString("en-US")} bytes. An omitted key is reported on standard error.`,
   ],
   async call(server, input, context) {
     const named = readPartition(input, input.argument("TOPIC"));
@@ -125,16 +110,13 @@ export const consumeCommand = serverCommand({
     const countMax = input.read("count", COUNT) ?? Number.POSITIVE_INFINITY;
     const isFollowing = input.has("follow");
     const group = input.value("group");
-    const exec = input.value("exec");
+    const handling = await readHandling(input, context);
     if (group !== undefined) {
       refuseWithGroup(input);
-      // A blank command succeeds: each record would count as done.
-      if (exec?.trim() === "") throw new UsageError("Cannot use --exec: the command is empty");
       const address = await addressOf(server, topic, named.partition);
-      const what = { topic: address, group, format, exec, countMax, isFollowing };
+      const what = { topic: address, group, format, handling, countMax, isFollowing };
       return await consumeGroup(server, context, what);
     }
-    if (exec !== undefined) throw new UsageError("Cannot use --exec without --group");
     const closed = new AbortController();
     const path = input.value("cursor-file");
     const file =
@@ -303,273 +285,3 @@ export const latestCommand = serverCommand({
     context.say(`As of offset ${readOffset}${where}${without}`);
   },
 });
-
-/** Records that a member prints at once. */
-const PRINTED_AT_ONCE = 1_000;
-
-/** With `--follow`: one call waits so long for records. */
-const WAIT_MS = 20_000;
-
-type Work = (
-  member: GroupMember<ReceivedRecord>,
-  delivery: Delivery<ReceivedRecord>,
-  partition: number | undefined,
-) => Promise<void>;
-
-interface GroupConsumption {
-  readonly topic: string;
-  readonly group: string;
-  readonly format: RecordFormat;
-  /** Command of the shell to run for each record, instead of printing it. */
-  readonly exec: string | undefined;
-  readonly countMax: number;
-  readonly isFollowing: boolean;
-}
-
-/**
- * Works on the records of a group as one of its members: prints each, or runs a command for it. A record is done when
- * it is written, or when the command has exited with 0.
- *
- * @throws {CommandError} at the end, when a command has failed
- */
-export async function consumeGroup(
-  server: ServerConnection,
-  context: CommandContext,
-  { topic, group, format, exec, countMax, isFollowing }: GroupConsumption,
-): Promise<void> {
-  const { stdout } = context;
-  const closed = new AbortController();
-  const unwatch = stdout.watch(() => closed.abort(new OutputClosedError()));
-  const signal = AbortSignal.any([context.interrupted, closed.signal]);
-  // A supervisor sends SIGTERM at every deployment: work that has begun is finished, not repeated.
-  const cancelled = new AbortController();
-  const stopListening = onAbort(signal, () => {
-    if ((signal.reason as Error | undefined)?.cause !== "SIGTERM") cancelled.abort();
-  });
-  const { timeoutMs } = server.callOptions;
-  const options = {
-    groups: server.groups,
-    failureOf,
-    topic,
-    group,
-    signal,
-    clock: new SystemClock(),
-    random: WEB_RANDOM,
-    answerMs: timeoutMs,
-    giveUpMs: isFollowing ? Number.POSITIVE_INFINITY : timeoutMs,
-    ...lossReport(server, context),
-    onTaken: (count: number) => {
-      context.say(
-        `The lease expired for ${plural(count, "record")}, which the group redelivered to other members`,
-      );
-    },
-  };
-  const record = new ConsumedRecord();
-  let failedCount = 0;
-  /** A command has been found and run, so that a missing one later is the record's fault. */
-  let hasRun = false;
-
-  const print: Work = async (member, delivery, partition) => {
-    const offsets: bigint[] = [];
-    for (const { record: message } of delivery.records) {
-      if (message === undefined) continue;
-      showMessage(record, message);
-      format(record, stdout, { partition });
-      offsets.push(message.offset);
-    }
-    let outcome: Outcome = Outcome.RELEASED;
-    try {
-      await member.whileLeased(delivery, () => stdout.flush());
-      outcome = Outcome.DONE;
-    } finally {
-      member.settle(delivery, offsets, outcome);
-    }
-  };
-
-  const execute =
-    (command: string): Work =>
-    async (member, delivery, partition) => {
-      const place = partition === undefined ? "Offset" : `Partition ${partition}, offset`;
-      for (const { record: message, attempt } of delivery.records) {
-        if (message === undefined) continue;
-        showMessage(record, message);
-        if (record.key.length > KEY_BYTES_MAX) {
-          context.say(
-            `${place} ${message.offset}: running the command without the key, because it is ${record.key.length} bytes and the limit is ${KEY_BYTES_MAX}`,
-          );
-        }
-        const [failure, wasLeased] = await member.whileLeased(delivery, async (leaseEnded) => {
-          const env = variablesOf(record, topicOfName(topic), partition, attempt);
-          const ended = AbortSignal.any([cancelled.signal, leaseEnded]);
-          const found = await runCommand(command, record.value, env, context.streams, ended);
-          return [found, !leaseEnded.aborted];
-        });
-        const offsets = [message.offset];
-        hasRun ||= failure === undefined || !NOT_RUNNABLE.includes(failure);
-        if (!wasLeased) {
-          failedCount += 1;
-          context.say(
-            `${place} ${message.offset}, attempt ${attempt}: stopped the command because the lease expired; another member may receive the record`,
-          );
-        } else if (failure === undefined) {
-          member.settle(delivery, offsets, Outcome.DONE);
-        } else if (signal.aborted) {
-          member.settle(delivery, offsets, Outcome.RELEASED);
-        } else if (!hasRun) {
-          member.settle(delivery, offsets, Outcome.RELEASED);
-          throw new CommandError(
-            `Cannot run the --exec command: ${failure}, which means that it was not found or is not executable. The record was released for redelivery`,
-          );
-        } else {
-          failedCount += 1;
-          context.say(`${place} ${message.offset}, attempt ${attempt}: ${failure}`);
-          member.settle(delivery, offsets, Outcome.FAILED, failure);
-        }
-        signal.throwIfAborted();
-      }
-    };
-
-  const processRecords = exec === undefined ? print : execute(exec);
-  let count = 0;
-  // One at a time, since a command may take long: other members get the next records.
-  const recordsMax = () => Math.min(exec === undefined ? PRINTED_AT_ONCE : 1, countMax - count);
-  const work: Work = async (member, delivery, partition) => {
-    // A partition that responds late may deliver more records than are still wanted.
-    const records = delivery.records.slice(0, countMax - count);
-    const surplus = delivery.records.slice(records.length).map((one) => one.record?.offset ?? 0n);
-    count += records.length;
-    await processRecords(member, { ...delivery, records }, partition);
-    member.settle(delivery, surplus, Outcome.RELEASED);
-  };
-
-  const runMember = async () => {
-    const member = groupMember<ReceivedRecord>(options);
-    try {
-      // A server that stops, or leads no more, also answers without records: one more question decides.
-      for (let emptyCount = 0; count < countMax && (isFollowing || emptyCount < 2); ) {
-        const delivery = await member.receive(recordsMax(), isFollowing ? WAIT_MS : 0);
-        emptyCount = delivery === undefined ? emptyCount + 1 : 0;
-        if (delivery !== undefined)
-          await work(member, delivery, parsePartitionName(topic)?.partition);
-      }
-    } finally {
-      // Even if this fails nothing is lost: the lease ends, and the records are delivered again.
-      await member.close().catch((error: unknown) => {
-        if (!signal.aborted) throw error;
-      });
-    }
-  };
-
-  try {
-    await runMember().catch(async (thrown: unknown) => {
-      if (failureOf(thrown).reason !== "PARTITION_REQUIRED") throw thrown;
-      await runPartitions<ReceivedRecord>({
-        ...options,
-        concurrency: 1,
-        recordsMax,
-        work,
-        endsWhenIdle: !isFollowing,
-        onUnavailable(partitions) {
-          const named = namePartitions(partitions.map(({ partition }) => partition));
-          context.say(`Continuing without ${named} for now. ${partitions[0]?.error}`);
-        },
-      });
-      signal.throwIfAborted();
-    });
-  } finally {
-    unwatch();
-    stopListening();
-  }
-  if (failedCount === 0) return;
-  const times = failedCount === 1 ? "once" : `${failedCount} times`;
-  throw new CommandError(
-    `The command failed ${times}. A failed record is retried, and dead-lettered after its last attempt`,
-  );
-}
-
-/** What shells say when they find no command, or may not run it. */
-const NOT_RUNNABLE: readonly string[] = ["exit code 127", "exit code 126"];
-
-/** A command that ignores SIGTERM is killed after this time. */
-const KILL_MS = 5_000;
-
-/**
- * Runs a command of the shell with a record's value as its standard input.
- * @param streams what it prints goes there
- * @returns why it failed; undefined when it has exited with 0
- */
-function runCommand(
-  command: string,
-  value: Uint8Array,
-  env: NodeJS.ProcessEnv,
-  [, stdout, stderr]: StandardStreams,
-  signal: AbortSignal,
-): Promise<string | undefined> {
-  // In a process group of its own, so that all processes that it has started end with it.
-  const isGrouped = process.platform !== "win32";
-  const stdio = ["pipe" as const, stdout, stderr];
-  const child = spawn(command, { shell: true, detached: isGrouped, env, stdio });
-  const end = (how: "SIGTERM" | "SIGKILL") => {
-    try {
-      if (isGrouped && child.pid !== undefined) process.kill(-child.pid, how);
-      else child.kill(how);
-    } catch {
-      // It has ended already.
-    }
-  };
-  let killing: ReturnType<typeof setTimeout> | undefined;
-  const stopListening = onAbort(signal, () => {
-    end("SIGTERM");
-    killing = setTimeout(() => end("SIGKILL"), KILL_MS);
-  });
-  // A second signal exits at once: the command must not go on without a lease.
-  const onExit = () => end("SIGKILL");
-  process.once("exit", onExit);
-  // The command may end without reading its input.
-  child.stdin?.on("error", () => {});
-  child.stdin?.end(value);
-  const { promise, resolve } = Promise.withResolvers<string | undefined>();
-  child.once("error", (error) => resolve(`cannot be run: ${error.message}`));
-  child.once("exit", (code, ended) => {
-    if (code === 0) resolve(undefined);
-    else resolve(code === null ? `terminated by ${ended}` : `exit code ${code}`);
-  });
-  return promise.finally(() => {
-    stopListening();
-    process.off("exit", onExit);
-    clearTimeout(killing);
-  });
-}
-
-/** The environment of a command: what the record says does not become part of the command's text. */
-function variablesOf(
-  record: ConsumedRecord,
-  topic: string,
-  partition: number | undefined,
-  attempt: number,
-): NodeJS.ProcessEnv {
-  // This process may be the command of another member: the variables of that record must not be passed on.
-  const { PROGLOG_KEY, PROGLOG_KEY_BASE64, PROGLOG_DELETION, ...inherited } = process.env;
-  return {
-    ...inherited,
-    PROGLOG_TOPIC: topic,
-    PROGLOG_PARTITION: String(partition ?? 0),
-    PROGLOG_OFFSET: String(record.offset),
-    PROGLOG_TIME: printTime(record.appendTimeUs),
-    PROGLOG_ATTEMPT: String(attempt),
-    PROGLOG_IDEMPOTENCY_KEY: idempotencyKeyOf(
-      partition === undefined ? topic : partitionName(topic, partition),
-      record,
-    ),
-    ...keyVariable(record.key),
-    ...(record.isDeletion() && { PROGLOG_DELETION: "1" }),
-  };
-}
-
-/** Environment variables are texts without zero bytes. */
-function keyVariable(key: Uint8Array): Record<string, string> {
-  if (key.length === 0 || key.length > KEY_BYTES_MAX) return {};
-  const bytes = Buffer.from(key);
-  if (isUtf8(bytes) && !bytes.includes(0)) return { PROGLOG_KEY: bytes.toString() };
-  return { PROGLOG_KEY_BASE64: bytes.toString("base64") };
-}

@@ -3,6 +3,7 @@ import { partitionName, topicOfName } from "../../base/partitions.ts";
 import {
   type AsideRecord,
   AsideRecordSchema,
+  GroupMemberSchema,
   GroupSchema,
   KafkaGroupSchema,
 } from "../../gen/proglog/v1/group_service_pb.ts";
@@ -20,10 +21,24 @@ import {
 import { findPlace, parseStartPlace, START_PLACES, type StartPlace } from "../consume/selection.ts";
 import { UsageError } from "../errors.ts";
 import { addressOf, layoutIn, readPartition } from "../partitions.ts";
-import { countRecords, plural, protoJson, protoLines, table } from "../results.ts";
+import { countRecords, plural, protoJson, protoLines } from "../results.ts";
+import {
+  attemptsToLast,
+  describeRetries,
+  firstDelayMsOf,
+  RETRY_FOR_FLAG,
+  readRetryFor,
+} from "../retries.ts";
 import { itemsOf, type ServerConnection, serverCommand } from "../server-connection.ts";
 import { GROUP_SETTINGS } from "../settings.ts";
-import { describeGroup, groupTable, printLag, warningsOf } from "../status/group-reports.ts";
+import {
+  describeGroup,
+  groupTable,
+  memberTable,
+  printLag,
+  warningsOf,
+} from "../status/group-reports.ts";
+import { FAILURE_COLUMNS, printJobs } from "../status/job-reports.ts";
 import { kafkaGroupTable, listKafkaGroups } from "../status/kafka-groups.ts";
 import { printTime } from "../time.ts";
 
@@ -37,7 +52,7 @@ const OFFSETS_FLAG = flag("--offsets N,...", "Offsets of the dead letters.", {
   isRepeatable: true,
 });
 
-const PARTITION_FLAG = flag("--partition N", "Only this partition of a partitioned topic.");
+export const PARTITION_FLAG = flag("--partition N", "Only this partition of a partitioned topic.");
 
 /** Those that `group update` can change. What it is not given stays as it is: no default applies. */
 const CHANGEABLE_FLAGS = GROUP_SETTINGS.flags
@@ -64,20 +79,28 @@ export const GROUP_COMMANDS: readonly Command[] = [
         { fallback: "start" },
       ),
       ...GROUP_SETTINGS.flags,
+      RETRY_FOR_FLAG,
       OUTPUT_FLAG,
     ],
     details: [
       `A consumer group name has ${GROUP_NAME.form}.`,
       "On a partitioned topic, the group spans all partitions. Its --offset must be start, end or a time, and its order cannot be total. If a partition is unavailable, repeat the command to complete the group.",
+      "The default retries last only 15 seconds. For a job queue, use `proglog queue create` or set --retry-for.",
       "To join the group from the command line, run `proglog consume TOPIC --group GROUP`. Applications use GroupService.",
     ],
     async call(server, input, context) {
       const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
       const place = parseStartPlace(input.value("offset") ?? "start", "--offset");
       const settings = GROUP_SETTINGS.read(input);
+      const retryForMs = readRetryFor(input);
+      if (retryForMs !== undefined) {
+        settings.maxAttempts = attemptsToLast(retryForMs, firstDelayMsOf(settings));
+      }
       const { request, text } = await resolvePlace(server, topic, place);
       const answer = await server.groups.createGroup({ ...request, group, settings });
-      context.say(`Created consumer group ${group} of topic ${topic}, starting at ${text}`);
+      context.say(
+        `Created consumer group ${group} of topic ${topic}, starting at ${text}. ${describeRetries(answer.group)}`,
+      );
       context.print(protoJson(GroupSchema, answer.group));
     },
   }),
@@ -137,15 +160,33 @@ export const GROUP_COMMANDS: readonly Command[] = [
     },
     arguments: ARGUMENTS,
     flags: [PARTITION_FLAG, OUTPUT_FLAG],
-    details: ["For a partitioned topic, the totals are followed by one row for each partition."],
+    details: [
+      "For a partitioned topic, the totals are followed by one row for each partition. The members that hold records are listed last.",
+    ],
     async call(server, input, context) {
-      const group = await getGroup(
-        server,
-        await readAddress(server, input),
-        input.argument("GROUP"),
-      );
+      const { group = create(GroupSchema), members } = await getWithMembers(server, input);
       for (const warning of warningsOf(group)) context.say(warning);
       context.print(protoJson(GroupSchema, group), describeGroup(group));
+      const busy = members.filter(({ inFlightRecords }) => inFlightRecords > 0);
+      if (busy.length > 0) context.print("", `\n${memberTable(busy)}`);
+    },
+  }),
+  serverCommand({
+    words: ["group", "members"],
+    summary: "List a consumer group's members, with their hosts and processes.",
+    examples: {
+      "proglog group members orders billing": "Show how many records each member holds.",
+      "proglog group members orders billing -o json | jq -r .name": "Print only their IDs.",
+    },
+    arguments: ARGUMENTS,
+    flags: [PARTITION_FLAG, OUTPUT_FLAG],
+    details: [
+      "A member is listed once it has received a record, and may still be listed after it has stopped. The host and the process are part of the ID that the member chooses, so they are unknown for browsers and for clients before version 0.10.0.",
+    ],
+    async call(server, input, context) {
+      const { group = create(GroupSchema), members } = await getWithMembers(server, input);
+      for (const warning of warningsOf(group)) context.say(warning);
+      context.print(protoLines(GroupMemberSchema, members), memberTable(members));
     },
   }),
   serverCommand({
@@ -159,16 +200,26 @@ export const GROUP_COMMANDS: readonly Command[] = [
     arguments: ARGUMENTS,
     flags: [
       ...CHANGEABLE_FLAGS,
+      RETRY_FOR_FLAG,
       flag("--reset SETTING", "Restore a setting to its default.", {
         isRepeatable: true,
         type: choice(...CHANGEABLE_NAMES),
       }),
       OUTPUT_FLAG,
     ],
-    async call({ groups }, input, context) {
+    async call(server, input, context) {
+      const { groups } = server;
       const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
       const settings = GROUP_SETTINGS.read(input);
-      const { changed, paths } = readChanges(input, CHANGEABLE_NAMES);
+      const retryForMs = readRetryFor(input);
+      const has = (name: string) =>
+        input.has(name) || (name === "max-attempts" && retryForMs !== undefined);
+      const { changed, paths } = readChanges({ ...input, has }, CHANGEABLE_NAMES);
+      const isDelayChanged = changed.includes("retry-delay");
+      if (retryForMs !== undefined) {
+        const base = isDelayChanged ? settings : (await getGroup(server, topic, group)).settings;
+        settings.maxAttempts = attemptsToLast(retryForMs, firstDelayMsOf(base));
+      }
       const request = { topic, group, settings, updateMask: { paths } };
       const answer = await groups.updateGroup(request).catch((thrown: unknown) => {
         layoutIn(thrown);
@@ -176,6 +227,9 @@ export const GROUP_COMMANDS: readonly Command[] = [
         return groups.updateGroup({ ...request, includePartitions: true });
       });
       context.say(`Updated consumer group ${group} of topic ${topic}: ${changed.join(", ")}`);
+      if (isDelayChanged || changed.includes("max-attempts")) {
+        context.say(describeRetries(answer.group));
+      }
       context.print(protoJson(GroupSchema, answer.group));
     },
   }),
@@ -228,25 +282,20 @@ export const GROUP_COMMANDS: readonly Command[] = [
     summary: "List a consumer group's dead letters (records set aside) and why they failed.",
     examples: {
       "proglog group aside orders billing":
-        "Show the offset, attempts and failure reason of each dead letter.",
+        "Show when, on which worker and why each dead letter failed.",
       "proglog group dead-letters orders billing -o json | jq -r .offset":
         "Print only their offsets.",
     },
     arguments: ARGUMENTS,
     flags: [PARTITION_FLAG, OUTPUT_FLAG],
     details: [
+      "A worker is shown as HOST[PID]. The table has the first line of each reason, and the JSON output has all of it.",
       "To view a dead-lettered record with its key, run `proglog consume TOPIC --offset N --anew --count 1 --format json`. For a partitioned topic, add --partition.",
     ],
     async call(server, input, context) {
       const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
-      const records = await server.listAside(topic, group);
-      const from = records[0]?.partition === undefined ? 1 : 0;
-      const rows = records.map(({ partition, offset, attempts, reason }) => {
-        return [partition, offset, attempts, reason.replaceAll(/\s+/g, " ")].slice(from);
-      });
-      context.print(
-        protoLines(AsideRecordSchema, records),
-        table(["PARTITION", "OFFSET", "ATTEMPTS", "REASON"].slice(from), rows),
+      await printJobs(context, AsideRecordSchema, FAILURE_COLUMNS, (page) =>
+        server.groups.listAside({ topic, group, includePartitions: true, ...page }),
       );
     },
   }),
@@ -259,11 +308,16 @@ export const GROUP_COMMANDS: readonly Command[] = [
         "Retry the dead letters at offsets 17 and 42.",
     },
     arguments: ARGUMENTS,
-    flags: [{ ...OFFSETS_FLAG, fallback: "all" }, PARTITION_FLAG],
+    flags: [
+      { ...OFFSETS_FLAG, fallback: "all" },
+      flag("--include-retrying", "Also deliver the records that await a retry now."),
+      PARTITION_FLAG,
+    ],
     async call(server, input, context) {
       const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
       const offsets = readOffsets(input.values("offsets"));
-      const { count } = await server.groups.retryAside({ topic, group, offsets });
+      const includeRetrying = input.has("include-retrying");
+      const { count } = await server.groups.retryAside({ topic, group, offsets, includeRetrying });
       context.say(
         `Consumer group ${group} will retry ${countRecords(count)}${notAside(offsets, count)}`,
       );
@@ -325,7 +379,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
   }),
 ];
 
-function readOffsets(values: readonly string[]): bigint[] {
+export function readOffsets(values: readonly string[]): bigint[] {
   return values
     .flatMap((value) => value.split(","))
     .map((text) => {
@@ -343,14 +397,19 @@ function notAside(offsets: readonly bigint[], count: number): string {
 }
 
 /** The name that requests use: that of the topic, or of the partition that the command selects. */
-async function readAddress(server: ServerConnection, input: CommandInput): Promise<string> {
+export async function readAddress(server: ServerConnection, input: CommandInput): Promise<string> {
   const { topic, partition } = readPartition(input, input.argument("TOPIC"));
   return await addressOf(server, topic, partition);
 }
 
-async function getGroup({ groups }: ServerConnection, topic: string, name: string) {
+export async function getGroup({ groups }: ServerConnection, topic: string, name: string) {
   const { group } = await groups.getGroup({ topic, group: name, includePartitions: true });
   return group ?? create(GroupSchema);
+}
+
+async function getWithMembers(server: ServerConnection, input: CommandInput) {
+  const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
+  return await server.groups.getGroup({ topic, group, includePartitions: true });
 }
 
 /** Turns a place into the fields of a request, and into text. The partitions of a topic each find their own offset. */

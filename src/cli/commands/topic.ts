@@ -89,6 +89,8 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       const partitions = count > 1 ? ` with ${count} partitions` : "";
       context.say(`Created topic ${name}${partitions}, id ${topic?.id}`);
       context.print(protoJson(TopicSchema, topic));
+      // One partition is the default, which servers do not store.
+      if (settings.partitions === 1) delete settings.partitions;
       refuseUnknown(name, TOPIC_SETTINGS.missing(settings, topic?.settings));
     },
   }),

@@ -1,10 +1,13 @@
+import { processOfMember } from "../../base/member-names.ts";
 import { namePartitions } from "../../base/partitions.ts";
 import {
   type Group,
+  type GroupMember,
   type GroupStatus,
   ReachedLimit,
 } from "../../gen/proglog/v1/group_service_pb.ts";
 import { type Cell, columns, countRecords, plural, table } from "../results.ts";
+import { retriesOf } from "../retries.ts";
 import { GROUP_SETTINGS } from "../settings.ts";
 import { printRoughly, printTime } from "../time.ts";
 
@@ -61,6 +64,14 @@ export function groupTable(groups: readonly Group[]): string {
   return table(["GROUP", ...STATUS_COLUMNS, ...(hasDelayed ? ["DELAYED"] : [])], rows);
 }
 
+export function memberTable(members: readonly GroupMember[]): string {
+  const rows = members.map(({ name, inFlightRecords }) => {
+    const worker = processOfMember(name);
+    return [worker?.host, worker?.pid, inFlightRecords, name];
+  });
+  return table(["HOST", "PID", "IN FLIGHT", "MEMBER"], rows);
+}
+
 /** The progress and the settings of a consumer group, followed by a table of its partitions if it has any. */
 export function describeGroup(group: Group): string {
   const { name, topic, settings, effectiveSettings, status, partitions } = group;
@@ -68,6 +79,7 @@ export function describeGroup(group: Group): string {
     ["name", name],
     ["topic", topic],
     ...(status === undefined ? [] : describeStatus(group, status)),
+    ["retries last", retriesOf(group).text],
     ...GROUP_SETTINGS.describe(settings, effectiveSettings),
   ];
   return partitions.length === 0 ? columns(rows) : `${columns(rows)}\n${partitionTable(group)}`;

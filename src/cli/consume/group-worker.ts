@@ -1,0 +1,317 @@
+import { setMaxListeners } from "node:events";
+import { hostname } from "node:os";
+import { onAbort } from "../../base/abortable.ts";
+import {
+  namePartitions,
+  parsePartitionName,
+  partitionName,
+  topicOfName,
+} from "../../base/partitions.ts";
+import { pause } from "../../base/pause.ts";
+import { retryDelayMs } from "../../base/retries.ts";
+import { printDuration } from "../../base/units.ts";
+import { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import { type Delivery, type GroupMember, groupMember } from "../../client-core/group-member.ts";
+import { runPartitions } from "../../client-core/group-scheduler.ts";
+import { idempotencyKeyOf } from "../../client-core/idempotency-key.ts";
+import { WEB_RANDOM } from "../../client-core/random.ts";
+import { Outcome, type ReceivedRecord } from "../../gen/proglog/v1/group_service_pb.ts";
+import { SystemClock } from "../../platform/runtime.ts";
+import { failureOf } from "../client/failure.ts";
+import type { CommandContext } from "../context.ts";
+import { CommandError, OutputClosedError } from "../errors.ts";
+import { type RecordFormat, showMessage } from "../record-formats.ts";
+import { plural } from "../results.ts";
+import { firstDelayMsOf } from "../retries.ts";
+import { lossReport, type ServerConnection } from "../server-connection.ts";
+import type { Job, JobFailure } from "./handler.ts";
+import type { Handling } from "./handler-flags.ts";
+
+/** Records that a member prints at once. */
+const PRINTED_AT_ONCE = 1_000;
+
+/** With `--follow`, one call waits this long for records. */
+const WAIT_MS = 20_000;
+
+const DEAD_LETTERED = "The record becomes a dead letter";
+
+/** The records that a member holds. */
+interface Lease {
+  readonly member: GroupMember<ReceivedRecord>;
+  readonly delivery: Delivery<ReceivedRecord>;
+  /** Undefined for a topic that is not partitioned. */
+  readonly partition: number | undefined;
+}
+
+interface GroupConsumption {
+  readonly topic: string;
+  readonly group: string;
+  readonly format: RecordFormat;
+  /** If undefined, the records are printed. */
+  readonly handling: Handling | undefined;
+  readonly countMax: number;
+  readonly isFollowing: boolean;
+}
+
+/**
+ * Works as a member of a consumer group. A record is done when it has been printed, or when its handler has succeeded.
+ * @throws {CommandError} at the end, if a handler has failed
+ */
+export function consumeGroup(
+  server: ServerConnection,
+  context: CommandContext,
+  consumption: GroupConsumption,
+): Promise<void> {
+  return new GroupWorker(server, context, consumption).run();
+}
+
+class GroupWorker {
+  readonly #server: ServerConnection;
+  readonly #context: CommandContext;
+  readonly #what: GroupConsumption;
+  readonly #clock = new SystemClock();
+  readonly #outputClosed = new AbortController();
+  /** Aborted by a signal, or when standard output is closed. */
+  readonly #stopped: AbortSignal;
+  /** Stops the running handlers. */
+  readonly #canceled = new AbortController();
+  /** Servers before 0.10.0 do not report it. */
+  #attemptsMax = Number.POSITIVE_INFINITY;
+  #count = 0;
+  #failedCount = 0;
+
+  constructor(server: ServerConnection, context: CommandContext, what: GroupConsumption) {
+    this.#server = server;
+    this.#context = context;
+    this.#what = what;
+    this.#stopped = AbortSignal.any([context.interrupted, this.#outputClosed.signal]);
+    setMaxListeners(0, this.#stopped);
+  }
+
+  async run(): Promise<void> {
+    const stopped = this.#stopped;
+    const { stdout } = this.#context;
+    const unwatch = stdout.watch(() => this.#outputClosed.abort(new OutputClosedError()));
+    // A supervisor sends SIGTERM at every deployment: work that has begun is finished, not repeated.
+    const stopListening = onAbort(stopped, () => {
+      if ((stopped.reason as Error | undefined)?.cause !== "SIGTERM") this.#canceled.abort();
+    });
+    try {
+      await this.#runMembers().catch((thrown: unknown) => {
+        if (failureOf(thrown).reason !== "PARTITION_REQUIRED") throw thrown;
+        return this.#runPartitions();
+      });
+    } finally {
+      unwatch();
+      stopListening();
+    }
+    if (this.#failedCount === 0) return;
+    const times = this.#failedCount === 1 ? "once" : `${this.#failedCount} times`;
+    throw new CommandError(
+      `The ${this.#what.handling?.handler.noun} failed ${times}. A failed record is retried, and dead-lettered after its last attempt`,
+    );
+  }
+
+  #memberOptions(signal: AbortSignal) {
+    const { topic, group, isFollowing } = this.#what;
+    const { groups, callOptions } = this.#server;
+    const receive: typeof groups.receive = async (request, options) => {
+      const response = await groups.receive(request, options);
+      if (response.maxAttempts > 0) this.#attemptsMax = response.maxAttempts;
+      return response;
+    };
+    return {
+      groups: { ...groups, receive },
+      failureOf,
+      topic,
+      group,
+      signal,
+      owner: { host: hostname(), pid: process.pid },
+      clock: this.#clock,
+      random: WEB_RANDOM,
+      answerMs: callOptions.timeoutMs,
+      giveUpMs: isFollowing ? Number.POSITIVE_INFINITY : callOptions.timeoutMs,
+      onTaken: (count: number) => {
+        this.#context.say(
+          `The lease expired for ${plural(count, "record")}, which the group redelivered to other members`,
+        );
+      },
+    };
+  }
+
+  /** A handler may take long, so it gets one record at a time, and other members get the next ones. */
+  #recordsMax(): number {
+    const { handling, countMax } = this.#what;
+    return Math.min(handling === undefined ? PRINTED_AT_ONCE : 1, countMax - this.#count);
+  }
+
+  /** Works on one partition. When a member fails or reaches `--count`, the others finish their records and end. */
+  async #runMembers(): Promise<void> {
+    const ended = new AbortController();
+    const errors: unknown[] = [];
+    const members = Array.from({ length: this.#what.handling?.concurrency ?? 1 }, async (_, at) => {
+      const signal = AbortSignal.any([this.#stopped, ended.signal]);
+      const report = at === 0 && lossReport(this.#server, this.#context);
+      const member = groupMember<ReceivedRecord>({ ...this.#memberOptions(signal), ...report });
+      await this.#runMember(member, signal).catch((error: unknown) => {
+        if (error !== ended.signal.reason) errors.push(error);
+      });
+      // Even if this fails nothing is lost: the lease ends, and the records are delivered again.
+      const closing = member.close().catch((error: unknown) => {
+        if (!this.#stopped.aborted) errors.push(error);
+      });
+      if (errors.length > 0 || this.#recordsMax() === 0) ended.abort();
+      await closing;
+    });
+    await Promise.all(members);
+    if (errors.length > 0) throw errors[0];
+  }
+
+  async #runMember(member: Lease["member"], signal: AbortSignal): Promise<void> {
+    const { topic, isFollowing } = this.#what;
+    const partition = parsePartitionName(topic)?.partition;
+    // A server that stops, or is no longer the leader, also responds without records: a second call decides.
+    for (let emptyCount = 0; this.#recordsMax() > 0 && (isFollowing || emptyCount < 2); ) {
+      signal.throwIfAborted();
+      const delivery = await member.receive(this.#recordsMax(), isFollowing ? WAIT_MS : 0);
+      emptyCount = delivery === undefined ? emptyCount + 1 : 0;
+      if (delivery !== undefined) await this.#work({ member, delivery, partition });
+    }
+  }
+
+  async #runPartitions(): Promise<void> {
+    await runPartitions<ReceivedRecord>({
+      ...this.#memberOptions(this.#stopped),
+      ...lossReport(this.#server, this.#context),
+      concurrency: this.#what.handling?.concurrency ?? 1,
+      recordsMax: () => this.#recordsMax(),
+      work: (member, delivery, partition) => this.#work({ member, delivery, partition }),
+      endsWhenIdle: !this.#what.isFollowing,
+      onUnavailable: (partitions) => {
+        const named = namePartitions(partitions.map(({ partition }) => partition));
+        this.#context.say(`Continuing without ${named} for now. ${partitions[0]?.error}`);
+      },
+    });
+    this.#stopped.throwIfAborted();
+  }
+
+  async #work(lease: Lease): Promise<void> {
+    const { member, delivery } = lease;
+    const { handling, countMax } = this.#what;
+    // Concurrent calls may deliver more records than are still wanted.
+    const records = delivery.records.slice(0, countMax - this.#count);
+    this.#count += records.length;
+    if (handling === undefined) await this.#print(lease, records);
+    else for (const record of records) await this.#handle(lease, record, handling);
+    member.settle(delivery, offsetsOf(delivery.records.slice(records.length)), Outcome.RELEASED);
+  }
+
+  async #print({ member, delivery, partition }: Lease, records: ReceivedRecord[]): Promise<void> {
+    const { stdout } = this.#context;
+    const record = new ConsumedRecord();
+    for (const { record: message } of records) {
+      if (message === undefined) continue;
+      showMessage(record, message);
+      this.#what.format(record, stdout, { partition });
+    }
+    let outcome: Outcome = Outcome.RELEASED;
+    try {
+      await member.whileLeased(delivery, () => stdout.flush());
+      outcome = Outcome.DONE;
+    } finally {
+      member.settle(delivery, offsetsOf(records), outcome);
+    }
+  }
+
+  async #handle(lease: Lease, received: ReceivedRecord, handling: Handling): Promise<void> {
+    const { member, delivery, partition } = lease;
+    const { record: message, attempt } = received;
+    if (message === undefined) return;
+    const record = new ConsumedRecord();
+    showMessage(record, message);
+    const topic = topicOfName(this.#what.topic);
+    const address = partition === undefined ? topic : partitionName(topic, partition);
+    const place = `${partition === undefined ? "Offset" : `Partition ${partition}, offset`} ${message.offset}`;
+    const job: Job = {
+      record,
+      topic,
+      partition: partition ?? 0,
+      attempt,
+      idempotencyKey: idempotencyKeyOf(address, record),
+      say: (notice) => this.#context.say(`${place}: ${notice}`),
+    };
+    const { failure, delayMs, wasLeased } = await member.whileLeased(
+      delivery,
+      async (leaseEnded) => {
+        const failure = await this.#attempt(job, handling, leaseEnded);
+        // A short Retry-After must not use up the attempts sooner than the group's back-off would.
+        const delayMs =
+          failure?.delayMs && Math.max(failure.delayMs, await this.#backoffMs(address, attempt));
+        return { failure, delayMs, wasLeased: !leaseEnded.aborted };
+      },
+    );
+    const report = (text: string) => {
+      this.#failedCount += 1;
+      this.#context.say(`${place}, attempt ${attempt}: ${text}`);
+    };
+    const offsets = [message.offset];
+    if (!wasLeased) {
+      report(
+        `stopped the ${handling.handler.noun} because the lease expired; another member may receive the record`,
+      );
+    } else if (failure === undefined) {
+      member.settle(delivery, offsets, Outcome.DONE);
+    } else if (this.#stopped.aborted) {
+      member.settle(delivery, offsets, Outcome.RELEASED);
+    } else if (failure.isUntried) {
+      if (failure.fatal === undefined) report(`${failure.reason}; this attempt does not count`);
+      member.settle(delivery, offsets, Outcome.RELEASED);
+      await this.#holdOff(member, failure);
+    } else if (handling.permanentCodes.includes(failure.code ?? 0)) {
+      report(`${failure.reason}\n${DEAD_LETTERED}`);
+      member.settle(delivery, offsets, Outcome.SET_ASIDE, failure.reason);
+    } else {
+      report(attempt < this.#attemptsMax ? failure.reason : `${failure.reason}\n${DEAD_LETTERED}`);
+      member.settle(delivery, offsets, Outcome.FAILED, failure.reason, delayMs);
+      await this.#holdOff(member, failure);
+    }
+    this.#stopped.throwIfAborted();
+  }
+
+  /** Runs the handler within its time limit. */
+  async #attempt(
+    job: Job,
+    { handler, timeLimitMs }: Handling,
+    leaseEnded: AbortSignal,
+  ): Promise<JobFailure | undefined> {
+    const expired = new AbortController();
+    const signal = AbortSignal.any([this.#canceled.signal, leaseEnded, expired.signal]);
+    if (timeLimitMs === undefined) return await handler.handle(job, signal);
+    const cancel = this.#clock.schedule(timeLimitMs, () => expired.abort());
+    const failure = await handler.handle(job, signal).finally(cancel);
+    if (failure === undefined || !expired.signal.aborted) return failure;
+    return { reason: `exceeded the time limit of ${printDuration(timeLimitMs)}` };
+  }
+
+  /** The group's own delay after this attempt. If its settings cannot be read, the default is assumed. */
+  async #backoffMs(topic: string, attempt: number): Promise<number> {
+    const request = { topic, group: this.#what.group };
+    const response = await this.#server.groups.getGroup(request).catch(() => undefined);
+    return retryDelayMs(firstDelayMsOf(response?.group?.effectiveSettings), attempt);
+  }
+
+  /** Waits or exits after a failure that other records would have too. The member holds no record meanwhile. */
+  async #holdOff(member: Lease["member"], { fatal, pauseMs }: JobFailure): Promise<void> {
+    if (fatal !== undefined) throw new CommandError(fatal);
+    if (pauseMs === undefined || this.#recordsMax() === 0) return;
+    if (!this.#what.isFollowing) {
+      throw new CommandError("The webhook is unavailable. To wait for it, add --follow");
+    }
+    await member.flush();
+    await pause(this.#clock, pauseMs, this.#stopped);
+  }
+}
+
+function offsetsOf(records: readonly ReceivedRecord[]): bigint[] {
+  return records.flatMap(({ record }) => record?.offset ?? []);
+}

@@ -1,0 +1,136 @@
+import { splitList } from "../../base/text.ts";
+import { DAY_MS, printDuration } from "../../base/units.ts";
+import { duration, integer } from "../../server/setting-types.ts";
+import { type CommandInput, flag, readValue } from "../command.ts";
+import type { CommandContext } from "../context.ts";
+import { UsageError } from "../errors.ts";
+import { isOnThisMachine, readSecrets } from "../server-connection.ts";
+import { commandHandler } from "./exec.ts";
+import type { Handler } from "./handler.ts";
+import { type Webhook, webhookHandler } from "./webhook.ts";
+
+const POST_TIME_LIMIT_MS = 30_000;
+const TIME_LIMIT = duration({ min: 1, max: 7 * DAY_MS });
+const CONCURRENCY = integer({ min: 1, max: 100 });
+const EXIT_CODE = integer({ min: 1, max: 255 });
+const HTTP_STATUS = integer({ min: 300, max: 599 });
+
+const HEADERS_VARIABLE = "PROGLOG_POST_HEADERS";
+const HEADER_LINE = /^([\w!#$%&'*+.^`|~-]+):[ \t]*([!-~][\t -~]*)$/;
+const RESERVED_HEADER =
+  /^(proglog-.*|idempotency-key|content-length|transfer-encoding|connection|upgrade|expect)$/;
+
+export const HANDLER_FLAGS = [
+  flag(
+    "--exec COMMAND",
+    "With --group, run this shell command for each record instead of printing the record.",
+  ),
+  flag(
+    "--post URL",
+    "With --group, send each record to this URL in a POST request. If the URL is a secret, write @FILE to read it from a file.",
+  ),
+  flag(
+    "--post-headers FILE",
+    `File with additional headers for --post, one \`Name: value\` per line. Alternatively, put the lines themselves in ${HEADERS_VARIABLE}.`,
+  ),
+  flag("--time-limit DURATION", "Stop a command or request after this time, and fail its record.", {
+    fallback: `${printDuration(POST_TIME_LIMIT_MS)} for --post, none for --exec`,
+  }),
+  flag(
+    "--concurrency N",
+    "Run up to this many commands or requests at once, as far as the group's order allows.",
+    { fallback: "1" },
+  ),
+  flag(
+    "--dead-letter-on CODE,...",
+    "Dead-letter a record without retries if it fails with one of these exit codes or HTTP statuses.",
+    { isRepeatable: true },
+  ),
+];
+
+export interface Handling {
+  readonly handler: Handler;
+  readonly concurrency: number;
+  readonly timeLimitMs: number | undefined;
+  readonly permanentCodes: readonly number[];
+}
+
+/** @returns undefined if the records are to be printed @throws {UsageError} */
+export async function readHandling(
+  input: CommandInput,
+  context: CommandContext,
+): Promise<Handling | undefined> {
+  const given = HANDLER_FLAGS.find(({ name }) => input.has(name))?.name;
+  if (given === undefined) return undefined;
+  if (!input.has("group")) throw new UsageError(`Cannot use --${given} without --group`);
+  const [exec, isPost] = [input.value("exec"), input.has("post")];
+  if (!isPost && input.has("post-headers")) {
+    throw new UsageError("Cannot use --post-headers without --post");
+  }
+  if (!isPost && exec === undefined) {
+    throw new UsageError(`Cannot use --${given} without --exec or --post`);
+  }
+  const other = ["exec", "format"].find(input.has);
+  if (isPost && other !== undefined) throw new UsageError(`Cannot use --post with --${other}`);
+  // A blank command succeeds: each record would count as done.
+  if (exec?.trim() === "") throw new UsageError("Cannot use --exec: the command is empty");
+  return {
+    concurrency: input.read("concurrency", CONCURRENCY) ?? 1,
+    timeLimitMs: input.read("time-limit", TIME_LIMIT) ?? (isPost ? POST_TIME_LIMIT_MS : undefined),
+    permanentCodes: input
+      .values("dead-letter-on")
+      .flatMap(splitList)
+      .map((code) => readValue(code, "--dead-letter-on", isPost ? HTTP_STATUS : EXIT_CODE)),
+    handler:
+      exec === undefined
+        ? webhookHandler(await readWebhook(input, context))
+        : commandHandler(exec, context.streams),
+  };
+}
+
+/** The errors do not quote the URL or a header's value, which may be secrets. */
+async function readWebhook(input: CommandInput, context: CommandContext): Promise<Webhook> {
+  const given = input.value("post") ?? "";
+  const lines = given.startsWith("@") ? await readSecrets(given.slice(1), "--post") : [given];
+  const text = lines.join(" ").trim();
+  if (!/^https?:\/\/[^\s/]\S*$/i.test(text) || !URL.canParse(text)) {
+    throw new UsageError(
+      "Cannot read --post: expected one URL that begins with http:// or https://",
+    );
+  }
+  const url = new URL(text);
+  if (url.username !== "" || url.password !== "") {
+    throw new UsageError(
+      "Cannot use credentials in the URL of --post: set an Authorization header with --post-headers",
+    );
+  }
+  const headers = await readHeaders(input.value("post-headers"), context);
+  if (Object.keys(headers).length > 0 && url.protocol === "http:" && !isOnThisMachine(text)) {
+    context.say(
+      `Warning: sending the headers to ${url.origin} in plain text, where they can be intercepted. Use https://`,
+    );
+  }
+  return { url, headers };
+}
+
+async function readHeaders(path: string | undefined, { env }: CommandContext) {
+  const lines =
+    path === undefined
+      ? (env[HEADERS_VARIABLE]?.match(/\S.*/g) ?? [])
+      : await readSecrets(path, "--post-headers");
+  if (path !== undefined && lines.length === 0) {
+    throw new UsageError(`Cannot use ${path} for --post-headers: the file contains no header`);
+  }
+  const headers = new Map<string, string>();
+  for (const [at, line] of lines.entries()) {
+    const refusal = (why: string) =>
+      new UsageError(`Cannot use header ${at + 1} of ${path ?? HEADERS_VARIABLE}: ${why}`);
+    const [, written = "", value] = HEADER_LINE.exec(line.trim()) ?? [];
+    const name = written.toLowerCase();
+    if (value === undefined) throw refusal('expected "Name: value" in printable ASCII');
+    if (RESERVED_HEADER.test(name)) throw refusal(`the name ${written} is reserved`);
+    if (headers.has(name)) throw refusal(`${written} is already set`);
+    headers.set(name, value);
+  }
+  return Object.fromEntries(headers);
+}
