@@ -20,6 +20,7 @@ const APIS = `
   FindCoordinator Heartbeat IncrementalAlterConfigs InitProducerId JoinGroup LeaveGroup ListGroups ListOffsets
   ListPartitionReassignments Metadata OffsetCommit OffsetDelete OffsetFetch Produce SaslAuthenticate SaslHandshake
   ShareGroupHeartbeat SyncGroup
+  AlterShareGroupOffsets DeleteShareGroupOffsets DescribeShareGroupOffsets ShareAcknowledge ShareFetch ShareGroupDescribe
 `
   .trim()
   .split(/\s+/);

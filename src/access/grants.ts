@@ -91,7 +91,7 @@ function groupProblem(actions: number, group: string | undefined): string | unde
   const [other] = namesOf(actions & ~ACTIONS.work);
   if (other !== undefined) return `only work can be limited to consumer groups, not ${other}`;
   if (GROUP_PATTERN.test(group)) return undefined;
-  return 'expected the name of a consumer group, a prefix followed by "*", or "*"';
+  return 'expected the name of a consumer group, a prefix followed by "*", or "*", in up to 64 lowercase characters';
 }
 
 /** Whether servers below feature level 9 refuse the grant. That includes every valid grant with a key or a group. */

@@ -12,6 +12,6 @@ export async function forEachOf<T>(
       await work(item).catch((error: unknown) => errors.push(error));
     }
   };
-  await Promise.all(Array.from({ length: sideBySideMax }, worker));
+  await Promise.all(Array.from({ length: Math.min(sideBySideMax, items.length) }, worker));
   if (errors.length > 0) throw errors[0];
 }

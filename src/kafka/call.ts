@@ -15,6 +15,7 @@ import { BorrowedBuffers } from "./borrowed-buffers.ts";
 import { type ErrorCodes, type ErrorFields, errorFields } from "./errors.ts";
 import type { FetchOrder } from "./fetch-order.ts";
 import type { Codecs } from "./records/stored-batches.ts";
+import type { ShareSession } from "./shares/share-session.ts";
 import type { KafkaSocket } from "./socket.ts";
 import type { MessageReader } from "./wire/decode.ts";
 
@@ -36,6 +37,9 @@ export interface Session {
   /** The SASL exchange that a handshake has begun. Version 0 continues with a frame that has no header. */
   sasl: { readonly mechanism: string; readonly isBare: boolean } | undefined;
   readonly fetchOrder: FetchOrder;
+  shares: ShareSession | undefined;
+  /** Counts the memory of this state again, and closes the connection if there is no room for it. */
+  countMemory(): void;
   /** Those of the library that the client has named in ApiVersions; undefined before that request. */
   codecs: Codecs | undefined;
   /** Aborted when the connection is finishing or closed, so that no request waits for a limit any longer. */
@@ -127,7 +131,7 @@ export class KafkaCall extends RequestContext {
   constructor(name: string, session: Session, shared: KafkaContext, origin = session.origin) {
     const method = `kafka/${name}`;
     // A Fetch waits and returns much, so it counts as a stream, and gets a share of the memory for responses.
-    const isStreaming = name === "Fetch";
+    const isStreaming = name === "Fetch" || name === "ShareFetch";
     const stats = shared.stats.of(method);
     const channel = new CallChannel(session);
     const isHandshake = HANDSHAKES.has(name);

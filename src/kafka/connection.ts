@@ -58,13 +58,14 @@ export class KafkaConnection implements Session {
   authenticated: string | undefined;
   sasl: Session["sasl"];
   readonly fetchOrder = new FetchOrder();
+  shares: Session["shares"];
   codecs: Session["codecs"];
   readonly ending = new AbortSource();
   readonly #host: ConnectionHost;
   readonly #input: SocketInput;
   /** Aborted when no more responses can be sent. */
   readonly #closed = new AbortSource();
-  /** Counts what has arrived for later requests, and the order of fetched partitions. */
+  /** Counts what has arrived for later requests, the order of fetched partitions, and the share session. */
   readonly #hold: ConnectionHold;
   /** The requests that have been read and not answered, oldest first. */
   readonly #inFlight = new Set<KafkaCall>();
@@ -77,6 +78,7 @@ export class KafkaConnection implements Session {
   /** Resolves when the last request has been answered. It never rejects. */
   #answered: Promise<void> = Promise.resolve();
   #meter: CallerMeter | undefined;
+  #queuedBytes = 0;
   #isFinishing = false;
   #closingDelayMs = 0;
   /** Requests whose API has not returned yet. */
@@ -89,7 +91,7 @@ export class KafkaConnection implements Session {
     this.origin = new KafkaOrigin(socket);
     this.#host = host;
     this.#hold = host.admission.holdFor(socket);
-    this.#input = new SocketInput(socket, (queuedBytes) => this.#countMemory(queuedBytes));
+    this.#input = new SocketInput(socket, (queuedBytes) => this.countMemory(queuedBytes));
     this.#activeMs = host.server.clock.monotonicMs();
     socket.on("close", () => this.#onClosed());
     if (socket.destroyed) this.#onClosed();
@@ -294,8 +296,11 @@ export class KafkaConnection implements Session {
       this.#host.logClosing(this.socket, call.outcome);
   }
 
-  #countMemory(queuedBytes: number): void {
-    const error = this.#hold.set(queuedBytes + this.fetchOrder.byteCount);
+  countMemory(queuedBytes = this.#queuedBytes): void {
+    this.#queuedBytes = queuedBytes;
+    const error = this.#hold.set(
+      queuedBytes + this.fetchOrder.byteCount + (this.shares?.byteCount ?? 0),
+    );
     if (error === undefined) return;
     this.#host.logClosing(this.socket, error);
     this.destroy();

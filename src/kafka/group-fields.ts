@@ -1,5 +1,6 @@
 import { shortened } from "../base/errors.ts";
 import { KAFKA_CODES, KafkaError } from "../base/kafka-errors.ts";
+import { uuidOf } from "./addressing.ts";
 import type { KafkaCall } from "./call.ts";
 import { denialsAs, type ErrorCodes, type ErrorFields } from "./errors.ts";
 
@@ -34,4 +35,21 @@ export function clientOf({ clientId, session }: KafkaCall) {
 /** Some clients send an empty instance ID for a member that is not static. */
 export function memberOf(request: { memberId: string; groupInstanceId: string | null }) {
   return { memberId: request.memberId, instanceId: request.groupInstanceId || undefined };
+}
+
+/** The assignment of a member of a share group. */
+export function allPartitionsOf(
+  { service }: KafkaCall,
+  topics: readonly {
+    readonly name: string;
+    readonly id: number;
+    readonly partitionCount: number;
+  }[],
+) {
+  const topicPartitions = topics.map(({ id, name, partitionCount: length }) => ({
+    topicId: uuidOf(service.clusterId, id),
+    topicName: name,
+    partitions: Array.from({ length }, (_, index) => index),
+  }));
+  return { topicPartitions };
 }

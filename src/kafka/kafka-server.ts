@@ -2,6 +2,7 @@ import { onAbort } from "../base/abortable.ts";
 import type { Random } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
 import type { Reason } from "../base/reasons.ts";
+import type { RemoteGroups } from "../service/remote-groups.ts";
 import type { RemoteTopics } from "../service/remote-topics.ts";
 import { classicGroupApis } from "./apis/classic-groups.ts";
 import { configApis } from "./apis/configs.ts";
@@ -15,6 +16,8 @@ import { offsetApis } from "./apis/offsets.ts";
 import { produceApis, type Warn } from "./apis/produce.ts";
 import { refusedApis } from "./apis/refused.ts";
 import { saslApis } from "./apis/sasl.ts";
+import { shareFetchApis } from "./apis/share-fetch.ts";
+import { shareGroupApis } from "./apis/share-groups.ts";
 import { topicApis } from "./apis/topics.ts";
 import { withApiVersions } from "./apis/versions.ts";
 import type { KafkaContext } from "./call.ts";
@@ -30,6 +33,7 @@ const UNLOGGED_REASONS: ReadonlySet<Reason> = new Set(["CANCELED", "DRAINING", "
 export interface KafkaServerOptions extends KafkaContext {
   readonly random: Random;
   readonly remoteTopics: RemoteTopics;
+  readonly remoteGroups: RemoteGroups;
   /** The partitions of a topic that is created on first use. Default: 0, with which none is created. */
   readonly autoCreatePartitions?: number;
 }
@@ -41,7 +45,8 @@ export class KafkaServer {
   readonly #loggedMs = new Map<string, number>();
 
   constructor(options: KafkaServerOptions) {
-    const { random, server } = options;
+    const { random, remoteGroups, server } = options;
+    const warn: Warn = (message, fields) => this.#warn(message, fields);
     const admin = { autoCreatePartitions: 0, ...options };
     const apis = withApiVersions([
       ...saslApis(),
@@ -49,14 +54,16 @@ export class KafkaServer {
       ...topicApis(admin),
       ...configApis(admin),
       ...refusedApis(),
-      ...produceApis(server, random, (message, fields) => this.#warn(message, fields)),
+      ...produceApis(server, random, warn),
       ...fetchApis(),
       ...listOffsetsApis(),
       ...coordinatorApis(),
       ...classicGroupApis(),
       ...consumerGroupApis(),
       ...offsetApis(),
-      ...groupAdminApis(),
+      ...groupAdminApis(remoteGroups),
+      ...shareGroupApis(remoteGroups),
+      ...shareFetchApis(warn),
     ]);
     this.#host = {
       ...options,

@@ -32,6 +32,7 @@ import { ProglogError } from "../base/errors.ts";
  *              version 4. Archives: compressed blocks
  *     level 14 topics: consumer groups store the details of failures, and retry or skip records that await a retry;
  *              cancellations of delayed records
+ *              the catalogue: Kafka's share groups and their configs
  *
  * Nothing is added to a level that a released version has: the next one begins.
  *
@@ -94,6 +95,8 @@ export const ERASURE_LEVEL = 12;
 export const COMPRESSION_LEVEL = 13;
 /** Consumer groups store the details of failures, and waiting records can be canceled. */
 export const JOBS_LEVEL = 14;
+/** The catalogue has Kafka's share groups and their configs. */
+export const SHARE_GROUPS_LEVEL = 14;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;

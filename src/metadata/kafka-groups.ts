@@ -13,6 +13,9 @@ export type KafkaGroupChange = Decoded<typeof KAFKA_GROUP_CHANGE>;
 /** The stored form of a group. Only the coordinator interprets the keys and values. */
 export type GroupParts = ReadonlyMap<string, Uint8Array>;
 
+/** The configs of a group are stored like a group whose ID has this prefix, with one part for each. */
+export const CONFIGS_PREFIX = "\0configs ";
+
 const GROUPS = listOf(struct({ group: TEXT, parts: PARTS }));
 
 /**

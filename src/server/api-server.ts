@@ -22,6 +22,7 @@ import { CallServer } from "../rpc/calls/call-server.ts";
 import { ErrorMap } from "../rpc/calls/error-map.ts";
 import { answerUnknownMethod, ORIGIN } from "../rpc/connect/connect-server.ts";
 import { ForwardingClient } from "../rpc/forward/forwarding-client.ts";
+import { grpcRemoteGroups } from "../rpc/forward/grpc-remote-groups.ts";
 import { GrpcRemoteLog } from "../rpc/forward/grpc-remote-log.ts";
 import { GrpcRemoteTopics } from "../rpc/forward/grpc-remote-topics.ts";
 import { logService, proglogRsService } from "../rpc/log/log-service.ts";
@@ -171,13 +172,16 @@ export class ApiServer {
     const { kafka } = options;
     if (kafka === undefined) return;
     const { admission, context: server } = this.#calls;
-    const remoteTopics = new GrpcRemoteTopics(forwarding);
+    const remote = {
+      remoteTopics: new GrpcRemoteTopics(forwarding),
+      remoteGroups: grpcRemoteGroups(forwarding),
+    };
     // Servers that no Kafka client connects to never load the front end.
     let loaded: Promise<KafkaServer> | undefined;
     this.onKafka = (socket) => {
       loaded ??= import("../kafka/kafka-server.ts").then(
         ({ KafkaServer }) =>
-          new KafkaServer({ ...kafka, admission, remoteTopics, server, service, stats }),
+          new KafkaServer({ ...kafka, ...remote, admission, server, service, stats }),
       );
       loaded
         .then((frontEnd) => frontEnd.serve(socket))

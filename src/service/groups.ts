@@ -49,7 +49,7 @@ export function useOfGroup({ group }: GroupRequest): TopicUse {
 /** The calls of a member. */
 const OF_MEMBER = withUse(TO_LEADER, useOfGroup);
 
-interface CreateRequest extends GroupRequest, StartRequest {
+export interface CreateRequest extends GroupRequest, StartRequest {
   readonly settings: GroupSettings;
 }
 
@@ -121,7 +121,7 @@ export const LIST_GROUPS = operation(
   },
 );
 
-interface UpdateRequest extends GroupRequest {
+export interface UpdateRequest extends GroupRequest {
   readonly changes: GroupSettings;
   /** The settings that return to their defaults. */
   readonly cleared: readonly GroupSettingName[];
@@ -217,7 +217,7 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
 };
 
 /** The size of a full response with records of the topic's mean size. Many members can reserve that at the same time. */
-function usualBytes(
+export function usualBytes(
   { decodedBytes, firstOffset, nextOffset }: TopicStatus,
   { bytesMax, recordsMax }: Pick<ReceiveRequest, "bytesMax" | "recordsMax">,
 ): number {

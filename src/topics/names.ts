@@ -23,9 +23,9 @@ export const PRODUCER_ID = {
 /** What a group of a topic may be called. */
 export const GROUP_NAME = {
   min: 1,
-  max: 64,
-  pattern: /^[a-z0-9](?:[a-z0-9._-]{0,62}[a-z0-9])?$/,
-  form: "1 to 64 characters from [a-z0-9._-], beginning and ending with a letter or digit",
+  max: 128,
+  pattern: /^[A-Za-z0-9](?:[A-Za-z0-9._-]{0,126}[A-Za-z0-9])?$/,
+  form: "1 to 128 characters from [A-Za-z0-9._-], beginning and ending with a letter or digit",
 };
 
 /** What a fencing token can protect, other than the topic. Empty: the topic. */

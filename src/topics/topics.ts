@@ -11,7 +11,7 @@ import type { Waiting as DelayedRecord } from "./delays/schedule.ts";
 import type { Settlement } from "./groups/commands.ts";
 import type { Failure } from "./groups/failures.ts";
 import type { Lag } from "./groups/lag.ts";
-import type { Delivered, Halt } from "./groups/state.ts";
+import type { Delivered, Halt, HeldRecords } from "./groups/state.ts";
 import type { Partition } from "./partitioning.ts";
 import type {
   EffectiveGroupSettings,
@@ -575,6 +575,8 @@ export interface ReceiveCall extends MemberCall {
   readonly recordsMax: number;
   readonly bytesMax: number;
   readonly waitMs: number;
+  /** See `WaitingMember`. */
+  readonly takesOnePerLane?: boolean;
 }
 
 /** What came of settlements. */
@@ -665,6 +667,8 @@ export interface TopicGroups {
   hasNothingFor(call: ReceiveCall): boolean;
   /** Whether records have been delivered to this call, or to the one that it repeats. */
   hasDelivered(call: ReceiveCall): boolean;
+  /** The records that are leased to a member. */
+  heldBy(group: string, member: string): readonly HeldRecords[];
   /** Whether a call of {@link receive} may get records now, or would report that the consumer group has stopped. */
   isReady(group: string): boolean;
   /**

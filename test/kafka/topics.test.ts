@@ -15,7 +15,6 @@ import {
   INIT_PRODUCER_ID,
   LIST_PARTITION_REASSIGNMENTS,
   METADATA,
-  SHARE_GROUP_HEARTBEAT,
 } from "../../src/kafka/gen/messages.ts";
 import { eventually } from "../support/eventually.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
@@ -170,8 +169,7 @@ test("topics are administered on one server", async (t) => {
       [created.results[0], "SECURITY_DISABLED", /no Kafka ACLs/],
       [deleted.filterResults[0], "SECURITY_DISABLED", /no Kafka ACLs/],
       [await found(1), "TRANSACTIONAL_ID_AUTHORIZATION_FAILED", /transactions/],
-      [await found(2), "INVALID_REQUEST", /share groups/],
-      [await client.call(SHARE_GROUP_HEARTBEAT, {}), "UNSUPPORTED_VERSION", /share groups/],
+      [await found(2), "INVALID_REQUEST", /Only groups/],
     ] as const;
     for (const [fields, code, message] of cases) {
       assert.equal(fields?.errorCode, CODES[code]);

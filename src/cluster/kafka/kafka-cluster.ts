@@ -79,6 +79,12 @@ export interface KafkaCluster {
   admitProducer(partitionId: number, storedId: string): void;
   /** Begins to coordinate groups in the catalogue's current term. @throws NOT_LEADER */
   beginCoordinating(): CoordinatorTerm;
+  /** A group as this server's catalogue has it. */
+  storedGroup(group: string): GroupParts | undefined;
+  /** The configs that were set for a share group, as this server's catalogue has them. */
+  groupConfigs(group: string): ReadonlyMap<string, string>;
+  /** Changes them through the leader of the catalogue. An empty value deletes a config. */
+  configureGroup(group: string, changes: ReadonlyMap<string, string>): Promise<void>;
   /** The servers that are not known to be down. */
   brokers(): readonly KafkaBroker[];
   /** Finds a topic by its name or its ID, but not by those of a partition. */

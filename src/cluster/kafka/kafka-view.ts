@@ -1,9 +1,12 @@
+import { ProglogError } from "../../base/errors.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { COMPRESSION_LEVEL, KAFKA_SETTINGS_LEVEL } from "../../metadata/feature-levels.ts";
+import type { GroupParts } from "../../metadata/kafka-groups.ts";
 import type { Member } from "../../metadata/members.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { CatalogueTerm, notCoordinator } from "./coordinator-term.ts";
+import { readGroupConfigs } from "./group-configs.ts";
 import { readLags } from "./group-lag.ts";
 import type {
   CoordinatorTerm,
@@ -17,6 +20,7 @@ import type {
 import { MissingTopics } from "./missing-topics.ts";
 import { PartitionLeaders } from "./partition-leaders.ts";
 import { PartitionOffsets } from "./partition-offsets.ts";
+import { callServer } from "./peer-calls.ts";
 
 /** Answers from the catalogue and the replicas on this server. */
 export class KafkaView implements KafkaCluster {
@@ -51,6 +55,22 @@ export class KafkaView implements KafkaCluster {
   beginCoordinating(): CoordinatorTerm {
     if (!this.#node.catalogue.isLedHere) throw notCoordinator();
     return new CatalogueTerm(this.#node);
+  }
+
+  storedGroup(group: string): GroupParts | undefined {
+    return this.#node.catalogue.state.kafka.groups.all.get(group);
+  }
+
+  groupConfigs(group: string): ReadonlyMap<string, string> {
+    return readGroupConfigs(this.#node, group);
+  }
+
+  async configureGroup(group: string, changes: ReadonlyMap<string, string>): Promise<void> {
+    const { catalogue, directory, server } = this.#node;
+    const leader = directory.leaderOf(catalogue.replica)?.nodeId ?? server.nodeId;
+    const configs = Array.from(changes, ([name, value]) => ({ name, value }));
+    const result = await callServer(this.#node, leader, "configure", { group, configs });
+    if (result instanceof ProglogError) throw result;
   }
 
   brokers(): readonly KafkaBroker[] {

@@ -4,6 +4,7 @@ import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import { KAFKA_LEVEL, needLevel } from "../../metadata/feature-levels.ts";
 import type { LocalNode, OpenTopic } from "../replicas/reconciler.ts";
+import { storeGroupConfigs } from "./group-configs.ts";
 import {
   formatOf,
   KAFKA_CALLS,
@@ -123,6 +124,8 @@ const HANDLERS: Handlers = {
     }
     return { replicas, nextId: undefined };
   },
+
+  configure: storeGroupConfigs,
 
   async leaders(node) {
     return node.replicas.topics().map(({ partition: { partitionId, raft } }) => ({

@@ -93,6 +93,12 @@ export const KAFKA_CALLS = {
     request: struct({}),
     response: listOf(struct({ partitionId: INTEGER, term: INTEGER, leaderReplicaId: INTEGER })),
   },
+  /** Has the leader of the catalogue change the configs of a share group. An empty value deletes one. Of feature level 14. */
+  configure: {
+    tag: 5,
+    request: struct({ group: TEXT, configs: listOf(struct({ name: TEXT, value: TEXT })) }),
+    response: struct({}),
+  },
 } as const;
 
 export type KafkaCallKind = keyof typeof KAFKA_CALLS;

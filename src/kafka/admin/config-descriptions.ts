@@ -21,9 +21,9 @@ import { parseValue } from "./config-values.ts";
 export const SETTINGS_ITEMS = 32;
 
 /** Kafka's numbers for where a value comes from. Tools copy and list only the values of a topic's own. */
-const SOURCES = { topic: 1, broker: 4, default: 5 } as const;
+export const SOURCES = { topic: 1, broker: 4, default: 5, group: 8 } as const;
 
-const TYPES = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
+export const TYPES = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
 
 interface Synonym {
   readonly name: string;

@@ -1,6 +1,7 @@
 import { forEachOf } from "../../base/for-each.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
 import { pause } from "../../base/pause.ts";
+import type { RemoteGroups } from "../../service/remote-groups.ts";
 import type { RemoteTopics } from "../../service/remote-topics.ts";
 import type { KafkaCall } from "../call.ts";
 import { denialsAs, type ErrorCodes, type ErrorFields, MESSAGES_MAX } from "../errors.ts";
@@ -8,6 +9,7 @@ import { denialsAs, type ErrorCodes, type ErrorFields, MESSAGES_MAX } from "../e
 /** What the APIs that administer topics need from the server. */
 export interface AdminOptions {
   readonly remoteTopics: RemoteTopics;
+  readonly remoteGroups: RemoteGroups;
   /** The partitions of a topic that is created on first use. With 0, none is created. */
   readonly autoCreatePartitions: number;
 }
@@ -20,6 +22,7 @@ export const ADMIN_CODES: ErrorCodes = {
     TOPIC_REPLACED: "UNKNOWN_TOPIC_OR_PARTITION",
     TOPIC_EXISTS: "TOPIC_ALREADY_EXISTS",
     TOPIC_LIMIT: "POLICY_VIOLATION",
+    GROUP_LIMIT: "POLICY_VIOLATION",
     TOPIC_RESERVED: "POLICY_VIOLATION",
     SETTING_INVALID: "INVALID_CONFIG",
     DISK_FULL: "KAFKA_STORAGE_ERROR",

@@ -2,7 +2,6 @@ import { KafkaError } from "../../base/kafka-errors.ts";
 import { GET_ENVIRONMENT, GET_TOPIC_INFO, PREPARE_TOPIC } from "../../service/kafka/topics.ts";
 import type { ConsistentRead } from "../../service/operation.ts";
 import { requireAll } from "../../service/routing/all-partitions.ts";
-import { SPANNED_PARTITION_BYTES } from "../../service/service.ts";
 import { UPDATE_TOPIC } from "../../service/topics.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
 import { type ConfigEntry, changesOfTopic } from "../admin/config-changes.ts";
@@ -15,7 +14,7 @@ import {
   refuseRepeated,
   serveItems,
 } from "../admin/items.ts";
-import { type Api, api, ITEM_BYTES } from "../api.ts";
+import { type Api, api } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import {
   ALTER_CONFIGS,
@@ -23,9 +22,12 @@ import {
   type DescribeConfigsRequest,
   INCREMENTAL_ALTER_CONFIGS,
 } from "../gen/messages.ts";
+import { spannedItems } from "../shares/backing-groups.ts";
+import { alterGroupConfigs, describeGroupConfigs } from "../shares/group-configs.ts";
 
 const TOPIC = 2;
 const BROKER = 4;
+const GROUP = 32;
 
 interface Resource {
   readonly resourceType: number;
@@ -53,11 +55,11 @@ export function configApis(options: AdminOptions): Api[] {
 }
 
 /** A change goes to every partition of its topic. */
-function changedItemsOf({ resources }: AlterRequest, { service }: KafkaCall): number {
-  const countOf = ({ resourceName }: Resource) =>
-    service.kafka.findTopic(resourceName)?.partitionCount ?? 0;
-  const partitionCount = resources.reduce((sum, one) => sum + countOf(one), 0);
-  return (partitionCount * SPANNED_PARTITION_BYTES) / ITEM_BYTES;
+function changedItemsOf({ resources }: AlterRequest, call: KafkaCall): number {
+  return spannedItems(
+    call,
+    resources.map(({ resourceName }) => resourceName),
+  );
 }
 
 function keyOf({ resourceName, resourceType }: Resource): string {
@@ -92,7 +94,8 @@ async function describe(resource: Resource, call: KafkaCall, options: AdminOptio
     const info = await getInfo({ topic: name, consistency: "replica" }, call, options);
     return describeTopic(info, environment);
   }
-  if (resourceType !== BROKER) throw unsupported("Only topics and brokers have settings");
+  if (resourceType === GROUP) return await describeGroupConfigs(name, call, options.remoteGroups);
+  if (resourceType !== BROKER) throw unsupported("Only topics, groups and brokers have settings");
   // The empty name selects the defaults that have been set for all brokers through this protocol.
   if (name === "") return [];
   const environment = await call.nested("DescribeBrokerConfigs", (nested) =>
@@ -122,13 +125,21 @@ async function alterConfigs(
   outer.limitTime();
   const isComplete = apiName === ALTER_CONFIGS.name;
   const responses = await serveItems(outer, distinct(resources, keyOf), ADMIN_CODES, (item) => {
-    if (item.resourceType !== TOPIC)
+    if (item.resourceType !== TOPIC && item.resourceType !== GROUP)
       throw unsupported(
-        "Only the settings of topics can be changed; a server reads its own when it starts",
+        "Only the settings of topics and groups can be changed; a server reads its own when it starts",
       );
     refuseRepeated(item);
     return change(outer, apiName, async (call) => {
       const { configs, resourceName: topic } = item;
+      if (item.resourceType === GROUP) {
+        await alterGroupConfigs(
+          { group: item.resourceName, configs, isComplete, validateOnly },
+          call,
+          options.remoteGroups,
+        );
+        return {};
+      }
       const environment = await call.run(PREPARE_TOPIC, { topic });
       const { settings } = await getInfo({ topic, consistency: "leader" }, call, options);
       const request = { topic, ...changesOfTopic(configs, isComplete, settings, environment) };

@@ -31,11 +31,7 @@ export function coordinatorApis(): Api[] {
 async function findCoordinator(keyType: number, call: KafkaCall) {
   if (keyType === TRANSACTION_KEY) throw noTransactions();
   if (keyType !== GROUP_KEY)
-    throw new KafkaError(
-      "INVALID_REQUEST",
-      "UNIMPLEMENTED",
-      "proglog does not support share groups",
-    );
+    throw new KafkaError("INVALID_REQUEST", "UNIMPLEMENTED", "Only groups have a coordinator");
   const { brokers, controllerId } = await call.run(DESCRIBE_BROKERS, undefined);
   const coordinator = brokers.find(({ id }) => id === controllerId);
   if (coordinator !== undefined) return brokerFields(coordinator, call);

@@ -8,6 +8,7 @@ import {
 } from "../../service/kafka/groups/administration.ts";
 import { OffsetSearch } from "../../service/kafka/groups/offset-search.ts";
 import { GROUP_BYTES_MAX } from "../../service/kafka/groups/room.ts";
+import type { RemoteGroups } from "../../service/remote-groups.ts";
 import { uuidOf } from "../addressing.ts";
 import { type Api, api, ITEM_BYTES } from "../api.ts";
 import { GROUP_OPERATIONS } from "../authorized-operations.ts";
@@ -22,8 +23,11 @@ import {
   type DescribeGroupsRequest,
   LIST_GROUPS,
   type ListGroupsRequest,
+  SHARE_GROUP_DESCRIBE,
+  type ShareGroupDescribeRequest,
 } from "../gen/messages.ts";
-import { reportOfGroup } from "../group-fields.ts";
+import { allPartitionsOf, reportOfGroup } from "../group-fields.ts";
+import { BackingGroups } from "../shares/backing-groups.ts";
 
 /** Earlier versions describe a group that does not exist as `Dead`, without an error. */
 const DESCRIBE_VERSION_WITH_NOT_FOUND = 6;
@@ -39,7 +43,7 @@ const LIST_CODES: ErrorCodes = {
   otherwise: "COORDINATOR_NOT_AVAILABLE",
 };
 
-export function groupAdminApis(): Api[] {
+export function groupAdminApis(remote: RemoteGroups): Api[] {
   return [
     api(LIST_GROUPS, listGroups, { describedItems: () => GROUP_ITEMS }),
     api(DESCRIBE_GROUPS, describeGroups, {
@@ -48,7 +52,10 @@ export function groupAdminApis(): Api[] {
     api(CONSUMER_GROUP_DESCRIBE, describeConsumerGroups, {
       describedItems: ({ groupIds }) => GROUP_ITEMS * groupIds.length,
     }),
-    api(DELETE_GROUPS, deleteGroups),
+    api(SHARE_GROUP_DESCRIBE, describeShareGroups, {
+      describedItems: ({ groupIds }) => GROUP_ITEMS * groupIds.length,
+    }),
+    api(DELETE_GROUPS, (request, call) => deleteGroups(request, call, remote)),
   ];
 }
 
@@ -136,6 +143,27 @@ async function describeConsumerGroups(request: ConsumerGroupDescribeRequest, cal
   return { groups };
 }
 
+async function describeShareGroups(request: ShareGroupDescribeRequest, call: KafkaCall) {
+  const groups = (await describe(request.groupIds, "share", call)).map(({ found, groupId }) => {
+    if (found instanceof ProglogError) return { groupId, ...reportOfGroup(call, found) };
+    return {
+      groupId,
+      groupState: found.state,
+      groupEpoch: found.epoch,
+      assignmentEpoch: found.epoch,
+      assignorName: "simple",
+      members: found.members.map((member) => ({
+        ...member,
+        memberEpoch: member.epoch,
+        subscribedTopicNames: member.topics,
+        assignment: allPartitionsOf(call, member.assigned),
+      })),
+      authorizedOperations: request.includeAuthorizedOperations ? GROUP_OPERATIONS : undefined,
+    };
+  });
+  return { groups };
+}
+
 /** A group that a request repeats is described once, so that a small request cannot cause a huge response. */
 async function describe<Type extends GroupDescription["type"]>(
   ids: readonly string[],
@@ -155,12 +183,17 @@ async function describe<Type extends GroupDescription["type"]>(
   }));
 }
 
-async function deleteGroups({ groupsNames }: DeleteGroupsRequest, call: KafkaCall) {
+async function deleteGroups(
+  { groupsNames }: DeleteGroupsRequest,
+  call: KafkaCall,
+  remote: RemoteGroups,
+) {
   call.limitTime();
   const search = new OffsetSearch();
   const results = [];
   for (const group of new Set(groupsNames)) {
-    const remove = (one: KafkaCall) => one.run(DELETE_KAFKA_GROUP, { group, search });
+    const deleteIn = (topic: string) => new BackingGroups(call, remote, group).delete(topic);
+    const remove = (one: KafkaCall) => one.run(DELETE_KAFKA_GROUP, { group, search, deleteIn });
     // The audit log has the outcome of a call, so each of several groups needs its own.
     const isOwnCall = groupsNames.length > 1 && (call.refusal ?? call.reason) === undefined;
     const fields = await (isOwnCall ? call.nested(DELETE_GROUPS.name, remove) : remove(call)).then(

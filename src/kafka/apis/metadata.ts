@@ -164,7 +164,14 @@ function deniedMetadata(
 }
 
 function topicFields({ id, name, partitions }: TopicMetadata, clusterId: string): TopicFields {
-  return { name, topicId: uuidOf(clusterId, id), partitions: partitions.map(partitionFields) };
+  // proglog does not create this topic, but if someone does, patterns skip it as they do in Kafka.
+  const isInternal = name === "__consumer_offsets";
+  return {
+    name,
+    isInternal,
+    topicId: uuidOf(clusterId, id),
+    partitions: partitions.map(partitionFields),
+  };
 }
 
 /** The leader epoch keeps its default of -1: readers never see uncommitted records, so no log is ever truncated. */

@@ -2,13 +2,7 @@ import { KafkaError } from "../../base/kafka-errors.ts";
 import { type Api, api, SMALL_REQUEST_BYTES } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import type { ErrorCodes, ErrorFields } from "../errors.ts";
-import {
-  CREATE_ACLS,
-  CREATE_PARTITIONS,
-  DELETE_ACLS,
-  DESCRIBE_ACLS,
-  SHARE_GROUP_HEARTBEAT,
-} from "../gen/messages.ts";
+import { CREATE_ACLS, CREATE_PARTITIONS, DELETE_ACLS, DESCRIBE_ACLS } from "../gen/messages.ts";
 
 const CODES: ErrorCodes = { byReason: {}, otherwise: "UNKNOWN_SERVER_ERROR" };
 
@@ -38,15 +32,6 @@ export function refusedApis(): Api[] {
     api(
       DELETE_ACLS,
       async ({ filters }, call) => ({ filterResults: Array(filters.length).fill(noAcls(call)) }),
-      OPTIONS,
-    ),
-    // If this API is not listed, librdkafka's share consumer looks for another coordinator for ever.
-    api(
-      SHARE_GROUP_HEARTBEAT,
-      async (_request, call) => {
-        const message = "proglog does not support share groups; use a consumer group instead";
-        return call.report(new KafkaError("UNSUPPORTED_VERSION", "UNIMPLEMENTED", message), CODES);
-      },
       OPTIONS,
     ),
   ];

@@ -1814,3 +1814,445 @@ export const SYNC_GROUP: ApiSpec<SyncGroupRequest, SyncGroupResponse> = {
     { name: "assignment", first: 0, last: 32767, type: "bytes" },
   ],
 };
+
+export interface AlterShareGroupOffsetsRequest {
+  /** Versions 0+. */ readonly groupId: string;
+  /** Versions 0+. */ readonly topics: readonly {
+    /** Versions 0+. */ readonly topicName: string;
+    /** Versions 0+. */ readonly partitions: readonly {
+      /** Versions 0+. */ readonly partitionIndex: number;
+      /** Versions 0+. */ readonly startOffset: number;
+    }[];
+  }[];
+}
+
+export interface AlterShareGroupOffsetsResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly errorCode: number;
+  /** Versions 0+. */ readonly errorMessage: string | null;
+  /** Versions 0+. */ readonly responses: readonly {
+    /** Versions 0+. */ readonly topicName: string;
+    /** Versions 0+. */ readonly topicId: string;
+    /** Versions 0+. */ readonly partitions: readonly {
+      /** Versions 0+. */ readonly partitionIndex: number;
+      /** Versions 0+. */ readonly errorCode: number;
+      /** Versions 0+. */ readonly errorMessage: string | null;
+    }[];
+  }[];
+}
+
+export const ALTER_SHARE_GROUP_OFFSETS: ApiSpec<AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse> = {
+  name: "AlterShareGroupOffsets", key: 91, first: 0, last: 0, flexibleFrom: 0,
+  request: [
+    { name: "groupId", first: 0, last: 32767, type: "string" },
+    { name: "topics", first: 0, last: 32767, isList: true, type: [
+      { name: "topicName", first: 0, last: 32767, type: "string" },
+      { name: "partitions", first: 0, last: 32767, isList: true, type: [
+        { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+        { name: "startOffset", first: 0, last: 32767, type: "int64" },
+      ] },
+    ] },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "errorCode", first: 0, last: 32767, type: "int16" },
+    { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    { name: "responses", first: 0, last: 32767, isList: true, type: [
+      { name: "topicName", first: 0, last: 32767, type: "string" },
+      { name: "topicId", first: 0, last: 32767, type: "uuid" },
+      { name: "partitions", first: 0, last: 32767, isList: true, type: [
+        { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+        { name: "errorCode", first: 0, last: 32767, type: "int16" },
+        { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+      ] },
+    ] },
+  ],
+};
+
+export interface DeleteShareGroupOffsetsRequest {
+  /** Versions 0+. */ readonly groupId: string;
+  /** Versions 0+. */ readonly topics: readonly {
+    /** Versions 0+. */ readonly topicName: string;
+  }[];
+}
+
+export interface DeleteShareGroupOffsetsResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly errorCode: number;
+  /** Versions 0+. */ readonly errorMessage: string | null;
+  /** Versions 0+. */ readonly responses: readonly {
+    /** Versions 0+. */ readonly topicName: string;
+    /** Versions 0+. */ readonly topicId: string;
+    /** Versions 0+. */ readonly errorCode: number;
+    /** Versions 0+. */ readonly errorMessage: string | null;
+  }[];
+}
+
+export const DELETE_SHARE_GROUP_OFFSETS: ApiSpec<DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse> = {
+  name: "DeleteShareGroupOffsets", key: 92, first: 0, last: 0, flexibleFrom: 0,
+  request: [
+    { name: "groupId", first: 0, last: 32767, type: "string" },
+    { name: "topics", first: 0, last: 32767, isList: true, type: [
+      { name: "topicName", first: 0, last: 32767, type: "string" },
+    ] },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "errorCode", first: 0, last: 32767, type: "int16" },
+    { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    { name: "responses", first: 0, last: 32767, isList: true, type: [
+      { name: "topicName", first: 0, last: 32767, type: "string" },
+      { name: "topicId", first: 0, last: 32767, type: "uuid" },
+      { name: "errorCode", first: 0, last: 32767, type: "int16" },
+      { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    ] },
+  ],
+};
+
+export interface DescribeShareGroupOffsetsRequest {
+  /** Versions 0+. */ readonly groups: readonly {
+    /** Versions 0+. */ readonly groupId: string;
+    /** Versions 0+. */ readonly topics: readonly {
+      /** Versions 0+. */ readonly topicName: string;
+      /** Versions 0+. */ readonly partitions: readonly number[];
+    }[] | null;
+  }[];
+}
+
+export interface DescribeShareGroupOffsetsResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly groups: readonly {
+    /** Versions 0+. */ readonly groupId: string;
+    /** Versions 0+. */ readonly topics: readonly {
+      /** Versions 0+. */ readonly topicName: string;
+      /** Versions 0+. */ readonly topicId: string;
+      /** Versions 0+. */ readonly partitions: readonly {
+        /** Versions 0+. */ readonly partitionIndex: number;
+        /** Versions 0+. */ readonly startOffset: number;
+        /** Versions 0+. */ readonly leaderEpoch: number;
+        /** Versions 1+. */ readonly lag: number;
+        /** Versions 0+. */ readonly errorCode: number;
+        /** Versions 0+. */ readonly errorMessage: string | null;
+      }[];
+    }[];
+    /** Versions 0+. */ readonly errorCode: number;
+    /** Versions 0+. */ readonly errorMessage: string | null;
+  }[];
+}
+
+export const DESCRIBE_SHARE_GROUP_OFFSETS: ApiSpec<DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse> = {
+  name: "DescribeShareGroupOffsets", key: 90, first: 0, last: 1, flexibleFrom: 0,
+  request: [
+    { name: "groups", first: 0, last: 32767, isList: true, type: [
+      { name: "groupId", first: 0, last: 32767, type: "string" },
+      { name: "topics", first: 0, last: 32767, isList: true, nullableFrom: 0, type: [
+        { name: "topicName", first: 0, last: 32767, type: "string" },
+        { name: "partitions", first: 0, last: 32767, isList: true, type: "int32" },
+      ] },
+    ] },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "groups", first: 0, last: 32767, isList: true, type: [
+      { name: "groupId", first: 0, last: 32767, type: "string" },
+      { name: "topics", first: 0, last: 32767, isList: true, type: [
+        { name: "topicName", first: 0, last: 32767, type: "string" },
+        { name: "topicId", first: 0, last: 32767, type: "uuid" },
+        { name: "partitions", first: 0, last: 32767, isList: true, type: [
+          { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+          { name: "startOffset", first: 0, last: 32767, type: "int64" },
+          { name: "leaderEpoch", first: 0, last: 32767, type: "int32" },
+          { name: "lag", first: 1, last: 32767, fallback: -1, type: "int64" },
+          { name: "errorCode", first: 0, last: 32767, type: "int16" },
+          { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+        ] },
+      ] },
+      { name: "errorCode", first: 0, last: 32767, type: "int16" },
+      { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    ] },
+  ],
+};
+
+export interface ShareAcknowledgeRequest {
+  /** Versions 0+. */ readonly groupId: string | null;
+  /** Versions 0+. */ readonly memberId: string | null;
+  /** Versions 0+. */ readonly shareSessionEpoch: number;
+  /** Versions 2+. */ readonly isRenewAck: boolean;
+  /** Versions 0+. */ readonly topics: readonly {
+    /** Versions 0+. */ readonly topicId: string;
+    /** Versions 0+. */ readonly partitions: readonly {
+      /** Versions 0+. */ readonly partitionIndex: number;
+      /** Versions 0+. */ readonly acknowledgementBatches: readonly {
+        /** Versions 0+. */ readonly firstOffset: number;
+        /** Versions 0+. */ readonly lastOffset: number;
+        /** Versions 0+. */ readonly acknowledgeTypes: readonly number[];
+      }[];
+    }[];
+  }[];
+}
+
+export interface ShareAcknowledgeResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly errorCode: number;
+  /** Versions 0+. */ readonly errorMessage: string | null;
+  /** Versions 2+. */ readonly acquisitionLockTimeoutMs: number;
+  /** Versions 0+. */ readonly responses: readonly {
+    /** Versions 0+. */ readonly topicId: string;
+    /** Versions 0+. */ readonly partitions: readonly {
+      /** Versions 0+. */ readonly partitionIndex: number;
+      /** Versions 0+. */ readonly errorCode: number;
+      /** Versions 0+. */ readonly errorMessage: string | null;
+      /** Versions 0+. */ readonly currentLeader: {
+        /** Versions 0+. */ readonly leaderId: number;
+        /** Versions 0+. */ readonly leaderEpoch: number;
+      };
+    }[];
+  }[];
+  /** Versions 0+. */ readonly nodeEndpoints: readonly {
+    /** Versions 0+. */ readonly nodeId: number;
+    /** Versions 0+. */ readonly host: string;
+    /** Versions 0+. */ readonly port: number;
+    /** Versions 0+. */ readonly rack: string | null;
+  }[];
+}
+
+export const SHARE_ACKNOWLEDGE: ApiSpec<ShareAcknowledgeRequest, ShareAcknowledgeResponse> = {
+  name: "ShareAcknowledge", key: 79, first: 1, last: 2, flexibleFrom: 0,
+  request: [
+    { name: "groupId", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    { name: "memberId", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    { name: "shareSessionEpoch", first: 0, last: 32767, type: "int32" },
+    { name: "isRenewAck", first: 2, last: 32767, fallback: false, type: "bool" },
+    { name: "topics", first: 0, last: 32767, isList: true, type: [
+      { name: "topicId", first: 0, last: 32767, type: "uuid" },
+      { name: "partitions", first: 0, last: 32767, isList: true, type: [
+        { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+        { name: "acknowledgementBatches", first: 0, last: 32767, isList: true, type: [
+          { name: "firstOffset", first: 0, last: 32767, type: "int64" },
+          { name: "lastOffset", first: 0, last: 32767, type: "int64" },
+          { name: "acknowledgeTypes", first: 0, last: 32767, isList: true, type: "int8" },
+        ] },
+      ] },
+    ] },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "errorCode", first: 0, last: 32767, type: "int16" },
+    { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    { name: "acquisitionLockTimeoutMs", first: 2, last: 32767, type: "int32" },
+    { name: "responses", first: 0, last: 32767, isList: true, type: [
+      { name: "topicId", first: 0, last: 32767, type: "uuid" },
+      { name: "partitions", first: 0, last: 32767, isList: true, type: [
+        { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+        { name: "errorCode", first: 0, last: 32767, type: "int16" },
+        { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+        { name: "currentLeader", first: 0, last: 32767, type: [
+          { name: "leaderId", first: 0, last: 32767, type: "int32" },
+          { name: "leaderEpoch", first: 0, last: 32767, type: "int32" },
+        ] },
+      ] },
+    ] },
+    { name: "nodeEndpoints", first: 0, last: 32767, isList: true, type: [
+      { name: "nodeId", first: 0, last: 32767, type: "int32" },
+      { name: "host", first: 0, last: 32767, type: "string" },
+      { name: "port", first: 0, last: 32767, type: "int32" },
+      { name: "rack", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    ] },
+  ],
+};
+
+export interface ShareFetchRequest {
+  /** Versions 0+. */ readonly groupId: string | null;
+  /** Versions 0+. */ readonly memberId: string | null;
+  /** Versions 0+. */ readonly shareSessionEpoch: number;
+  /** Versions 0+. */ readonly maxWaitMs: number;
+  /** Versions 0+. */ readonly minBytes: number;
+  /** Versions 0+. */ readonly maxBytes: number;
+  /** Versions 1+. */ readonly maxRecords: number;
+  /** Versions 1+. */ readonly batchSize: number;
+  /** Versions 2+. */ readonly shareAcquireMode: number;
+  /** Versions 2+. */ readonly isRenewAck: boolean;
+  /** Versions 0+. */ readonly topics: readonly {
+    /** Versions 0+. */ readonly topicId: string;
+    /** Versions 0+. */ readonly partitions: readonly {
+      /** Versions 0+. */ readonly partitionIndex: number;
+      /** Versions 0. */ readonly partitionMaxBytes: number;
+      /** Versions 0+. */ readonly acknowledgementBatches: readonly {
+        /** Versions 0+. */ readonly firstOffset: number;
+        /** Versions 0+. */ readonly lastOffset: number;
+        /** Versions 0+. */ readonly acknowledgeTypes: readonly number[];
+      }[];
+    }[];
+  }[];
+  /** Versions 0+. */ readonly forgottenTopicsData: readonly {
+    /** Versions 0+. */ readonly topicId: string;
+    /** Versions 0+. */ readonly partitions: readonly number[];
+  }[];
+}
+
+export interface ShareFetchResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly errorCode: number;
+  /** Versions 0+. */ readonly errorMessage: string | null;
+  /** Versions 1+. */ readonly acquisitionLockTimeoutMs: number;
+  /** Versions 0+. */ readonly responses: readonly {
+    /** Versions 0+. */ readonly topicId: string;
+    /** Versions 0+. */ readonly partitions: readonly {
+      /** Versions 0+. */ readonly partitionIndex: number;
+      /** Versions 0+. */ readonly errorCode: number;
+      /** Versions 0+. */ readonly errorMessage: string | null;
+      /** Versions 0+. */ readonly acknowledgeErrorCode: number;
+      /** Versions 0+. */ readonly acknowledgeErrorMessage: string | null;
+      /** Versions 0+. */ readonly currentLeader: {
+        /** Versions 0+. */ readonly leaderId: number;
+        /** Versions 0+. */ readonly leaderEpoch: number;
+      };
+      /** Versions 0+. */ readonly records: Uint8Array | null;
+      /** Versions 0+. */ readonly acquiredRecords: readonly {
+        /** Versions 0+. */ readonly firstOffset: number;
+        /** Versions 0+. */ readonly lastOffset: number;
+        /** Versions 0+. */ readonly deliveryCount: number;
+      }[];
+    }[];
+  }[];
+  /** Versions 0+. */ readonly nodeEndpoints: readonly {
+    /** Versions 0+. */ readonly nodeId: number;
+    /** Versions 0+. */ readonly host: string;
+    /** Versions 0+. */ readonly port: number;
+    /** Versions 0+. */ readonly rack: string | null;
+  }[];
+}
+
+export const SHARE_FETCH: ApiSpec<ShareFetchRequest, ShareFetchResponse> = {
+  name: "ShareFetch", key: 78, first: 1, last: 2, flexibleFrom: 0,
+  request: [
+    { name: "groupId", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    { name: "memberId", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    { name: "shareSessionEpoch", first: 0, last: 32767, type: "int32" },
+    { name: "maxWaitMs", first: 0, last: 32767, type: "int32" },
+    { name: "minBytes", first: 0, last: 32767, type: "int32" },
+    { name: "maxBytes", first: 0, last: 32767, fallback: 2147483647, type: "int32" },
+    { name: "maxRecords", first: 1, last: 32767, type: "int32" },
+    { name: "batchSize", first: 1, last: 32767, type: "int32" },
+    { name: "shareAcquireMode", first: 2, last: 32767, fallback: 0, type: "int8" },
+    { name: "isRenewAck", first: 2, last: 32767, fallback: false, type: "bool" },
+    { name: "topics", first: 0, last: 32767, isList: true, type: [
+      { name: "topicId", first: 0, last: 32767, type: "uuid" },
+      { name: "partitions", first: 0, last: 32767, isList: true, type: [
+        { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+        { name: "partitionMaxBytes", first: 0, last: 0, type: "int32" },
+        { name: "acknowledgementBatches", first: 0, last: 32767, isList: true, type: [
+          { name: "firstOffset", first: 0, last: 32767, type: "int64" },
+          { name: "lastOffset", first: 0, last: 32767, type: "int64" },
+          { name: "acknowledgeTypes", first: 0, last: 32767, isList: true, type: "int8" },
+        ] },
+      ] },
+    ] },
+    { name: "forgottenTopicsData", first: 0, last: 32767, isList: true, type: [
+      { name: "topicId", first: 0, last: 32767, type: "uuid" },
+      { name: "partitions", first: 0, last: 32767, isList: true, type: "int32" },
+    ] },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "errorCode", first: 0, last: 32767, type: "int16" },
+    { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    { name: "acquisitionLockTimeoutMs", first: 1, last: 32767, type: "int32" },
+    { name: "responses", first: 0, last: 32767, isList: true, type: [
+      { name: "topicId", first: 0, last: 32767, type: "uuid" },
+      { name: "partitions", first: 0, last: 32767, isList: true, type: [
+        { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+        { name: "errorCode", first: 0, last: 32767, type: "int16" },
+        { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+        { name: "acknowledgeErrorCode", first: 0, last: 32767, type: "int16" },
+        { name: "acknowledgeErrorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+        { name: "currentLeader", first: 0, last: 32767, type: [
+          { name: "leaderId", first: 0, last: 32767, type: "int32" },
+          { name: "leaderEpoch", first: 0, last: 32767, type: "int32" },
+        ] },
+        { name: "records", first: 0, last: 32767, nullableFrom: 0, type: "bytes" },
+        { name: "acquiredRecords", first: 0, last: 32767, isList: true, type: [
+          { name: "firstOffset", first: 0, last: 32767, type: "int64" },
+          { name: "lastOffset", first: 0, last: 32767, type: "int64" },
+          { name: "deliveryCount", first: 0, last: 32767, type: "int16" },
+        ] },
+      ] },
+    ] },
+    { name: "nodeEndpoints", first: 0, last: 32767, isList: true, type: [
+      { name: "nodeId", first: 0, last: 32767, type: "int32" },
+      { name: "host", first: 0, last: 32767, type: "string" },
+      { name: "port", first: 0, last: 32767, type: "int32" },
+      { name: "rack", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+    ] },
+  ],
+};
+
+export interface ShareGroupDescribeRequest {
+  /** Versions 0+. */ readonly groupIds: readonly string[];
+  /** Versions 0+. */ readonly includeAuthorizedOperations: boolean;
+}
+
+export interface ShareGroupDescribeResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly groups: readonly {
+    /** Versions 0+. */ readonly errorCode: number;
+    /** Versions 0+. */ readonly errorMessage: string | null;
+    /** Versions 0+. */ readonly groupId: string;
+    /** Versions 0+. */ readonly groupState: string;
+    /** Versions 0+. */ readonly groupEpoch: number;
+    /** Versions 0+. */ readonly assignmentEpoch: number;
+    /** Versions 0+. */ readonly assignorName: string;
+    /** Versions 0+. */ readonly members: readonly {
+      /** Versions 0+. */ readonly memberId: string;
+      /** Versions 0+. */ readonly rackId: string | null;
+      /** Versions 0+. */ readonly memberEpoch: number;
+      /** Versions 0+. */ readonly clientId: string;
+      /** Versions 0+. */ readonly clientHost: string;
+      /** Versions 0+. */ readonly subscribedTopicNames: readonly string[];
+      /** Versions 0+. */ readonly assignment: {
+        /** Versions 0+. */ readonly topicPartitions: readonly {
+          /** Versions 0+. */ readonly topicId: string;
+          /** Versions 0+. */ readonly topicName: string;
+          /** Versions 0+. */ readonly partitions: readonly number[];
+        }[];
+      };
+    }[];
+    /** Versions 0+. */ readonly authorizedOperations: number;
+  }[];
+}
+
+export const SHARE_GROUP_DESCRIBE: ApiSpec<ShareGroupDescribeRequest, ShareGroupDescribeResponse> = {
+  name: "ShareGroupDescribe", key: 77, first: 1, last: 1, flexibleFrom: 0,
+  request: [
+    { name: "groupIds", first: 0, last: 32767, isList: true, type: "string" },
+    { name: "includeAuthorizedOperations", first: 0, last: 32767, type: "bool" },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "groups", first: 0, last: 32767, isList: true, type: [
+      { name: "errorCode", first: 0, last: 32767, type: "int16" },
+      { name: "errorMessage", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+      { name: "groupId", first: 0, last: 32767, type: "string" },
+      { name: "groupState", first: 0, last: 32767, type: "string" },
+      { name: "groupEpoch", first: 0, last: 32767, type: "int32" },
+      { name: "assignmentEpoch", first: 0, last: 32767, type: "int32" },
+      { name: "assignorName", first: 0, last: 32767, type: "string" },
+      { name: "members", first: 0, last: 32767, isList: true, type: [
+        { name: "memberId", first: 0, last: 32767, type: "string" },
+        { name: "rackId", first: 0, last: 32767, nullableFrom: 0, fallback: null, type: "string" },
+        { name: "memberEpoch", first: 0, last: 32767, type: "int32" },
+        { name: "clientId", first: 0, last: 32767, type: "string" },
+        { name: "clientHost", first: 0, last: 32767, type: "string" },
+        { name: "subscribedTopicNames", first: 0, last: 32767, isList: true, type: "string" },
+        { name: "assignment", first: 0, last: 32767, type: [
+          { name: "topicPartitions", first: 0, last: 32767, isList: true, type: [
+            { name: "topicId", first: 0, last: 32767, type: "uuid" },
+            { name: "topicName", first: 0, last: 32767, type: "string" },
+            { name: "partitions", first: 0, last: 32767, isList: true, type: "int32" },
+          ] },
+        ] },
+      ] },
+      { name: "authorizedOperations", first: 0, last: 32767, fallback: -2147483648, type: "int32" },
+    ] },
+  ],
+};

@@ -223,7 +223,7 @@ function toSelectionFields(selection: Selection) {
   };
 }
 
-function toStartField(start: Start | undefined): ConsumeRequest["start"] {
+export function toStartField(start: Start | undefined): ConsumeRequest["start"] {
   if (start === undefined) return { case: undefined };
   if (start.at === "offset") return { case: "offset", value: BigInt(start.offset) };
   if (start.at === "last") return { case: "lastRecords", value: BigInt(start.count) };

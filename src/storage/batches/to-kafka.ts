@@ -38,6 +38,40 @@ export function writeBatch(
   return at;
 }
 
+/** Writes parts of runs, whose offsets rise, as few uncompressed batches. @returns the position after them */
+export function writeSelected(
+  target: Buffer,
+  parts: readonly { readonly run: PlacedRecords; readonly first: number; readonly end: number }[],
+): number {
+  let [start, at] = [0, 0];
+  let header = { baseOffset: 0, endOffset: 0, count: 0, baseTimeMs: 0, maxTimeMs: 0 };
+  for (const { run, first, end } of parts) {
+    for (let index = first; index < end; index += 1) {
+      const offset = run.offsets[index]!;
+      layout.read(run, index);
+      const { timeMs } = layout;
+      if (at === 0 || offset - header.baseOffset > OFFSET_DELTA_MAX) {
+        if (at > 0) writeHeader(target.subarray(start, at), header, 0);
+        header = { baseOffset: offset, endOffset: 0, count: 0, baseTimeMs: timeMs, maxTimeMs: 0 };
+        start = at;
+        at += BATCH.recordsAt;
+      }
+      at = writeRecord(
+        target,
+        at,
+        run.bytes,
+        timeMs - header.baseTimeMs,
+        offset - header.baseOffset,
+      );
+      header.count += 1;
+      header.endOffset = offset + 1;
+      if (timeMs > header.maxTimeMs) header.maxTimeMs = timeMs;
+    }
+  }
+  if (at > 0) writeHeader(target.subarray(start, at), header, 0);
+  return at;
+}
+
 /** Writes the record that {@link layout} has read. @returns the position after it */
 function writeRecord(
   target: Uint8Array,

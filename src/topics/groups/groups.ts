@@ -37,7 +37,7 @@ import { awaitsRetry, type OpenRecord } from "./open-record.ts";
 import { PassedCounter } from "./passed-counter.ts";
 import { SETTLE_MS_MAX } from "./poll-queue.ts";
 import { NOTHING_RECEIVED, readRecord } from "./received.ts";
-import type { GroupState, Settled } from "./state.ts";
+import type { GroupState, HeldRecords, Settled } from "./state.ts";
 import type { Group } from "./table.ts";
 import { Ticker } from "./ticker.ts";
 
@@ -247,7 +247,16 @@ export class GroupsHandle implements TopicGroups {
   }
 
   #poll(
-    { group, member, sequence, settlements, recordsMax, bytesMax, waitMs }: ReceiveCall,
+    {
+      group,
+      member,
+      sequence,
+      settlements,
+      recordsMax,
+      bytesMax,
+      waitMs,
+      takesOnePerLane,
+    }: ReceiveCall,
     startMs: number,
     settling: LaterSettling | undefined,
     caller: Abortable,
@@ -268,6 +277,7 @@ export class GroupsHandle implements TopicGroups {
         sequence,
         recordsMax,
         bytesMax,
+        takesOnePerLane,
         caller,
         draining,
         settle: settling?.begin,
@@ -315,6 +325,10 @@ export class GroupsHandle implements TopicGroups {
   hasDelivered({ group, member, sequence }: ReceiveCall): boolean {
     const last = this.#led.table.get(group)?.state.members.receivedSequence(member);
     return sequence !== 0 && sequence === last;
+  }
+
+  heldBy(group: string, member: string): readonly HeldRecords[] {
+    return this.#led.group(group).state.heldBy(member);
   }
 
   isReady(group: string): boolean {

@@ -33,6 +33,8 @@ export interface WaitingMember {
   readonly sequence: number;
   readonly recordsMax: number;
   readonly bytesMax: number;
+  /** The member gets one record of a lane at a time, because it cannot be told to leave the later ones after a failure. */
+  readonly takesOnePerLane?: boolean | undefined;
 }
 
 /** Replaces the lane of a single pick that has become an {@link OpenPick}. */
@@ -299,14 +301,15 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     const portion = isAlone ? this.#takeWhole() : this.#portion;
     if (portion === undefined) return;
     const run: number[] = [];
+    const mayAdd = !isAlone && portion.waiting.takesOnePerLane !== true;
     for (const record of known.open) {
-      const isNext = run.length === 0 || (!isAlone && !this.#isLastAttempt(record));
+      const isNext = run.length === 0 || (mayAdd && !this.#isLastAttempt(record));
       if (!isNext || !this.#isReady(record) || (!isAlone && !portion.fits(0))) break;
       run.push(record.offset);
       this.#add(portion, 0);
     }
     const pick: OpenPick = { lane, run, next: known.next, portion, isFull: true };
-    if (run.length === known.open.length && !isAlone) this.#pickBehind([pick]);
+    if (run.length === known.open.length && mayAdd) this.#pickBehind([pick]);
     if (run.length > 0 || pick.next !== known.next) this.#keep(pick);
   }
 
@@ -359,7 +362,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
       this.#room -= 1;
       // A lower bound is enough.
       pick.next += 1;
-      if (!this.#advance(pick)) continue;
+      if (!this.#advance(pick) || pick.portion.waiting.takesOnePerLane) continue;
       const { next } = pick;
       const place = firstNotBefore(0, queue.length, (at) => (queue[at]?.next ?? 0) > next);
       queue.splice(place, 0, pick);
@@ -440,7 +443,8 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     } else if (pick.next < 0 && (pick.run.at(-1) ?? -1) < this.#state.position) {
       this.#keysRoom -= 1;
     }
-    if (!pick.isFull && pick.portion === portion) {
+    const mayAdd = pick.run.length === 0 || portion.waiting.takesOnePerLane !== true;
+    if (!pick.isFull && pick.portion === portion && mayAdd) {
       pick.run.push(offset);
       this.#add(portion, bytes);
       this.#room -= 1;

@@ -23,6 +23,7 @@ export class Poll implements WaitingMember {
   readonly member: string;
   readonly sequence: number;
   readonly canSettleLater: boolean;
+  readonly takesOnePerLane: boolean | undefined;
   recordsMax: number;
   bytesMax: number;
   /** When the poll gets an empty response, by the monotonic clock. */
@@ -38,6 +39,7 @@ export class Poll implements WaitingMember {
     this.member = first.member;
     this.sequence = first.sequence;
     this.canSettleLater = first.canSettleLater;
+    this.takesOnePerLane = first.takesOnePerLane;
     this.recordsMax = first.recordsMax;
     this.bytesMax = first.bytesMax;
     this.settle = first.settle;

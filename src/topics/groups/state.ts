@@ -66,11 +66,15 @@ export interface GroupCounters {
 
 const NO_SINGLES: SinglePicks = { lanes: [], offsets: [] };
 
-/** The records that one member got from a delivery. */
-export interface Delivered {
+/** Records of one delivery that are in flight. */
+export interface HeldRecords {
   readonly deliveryId: number;
   /** The offsets rise. */
   readonly offsets: readonly number[];
+}
+
+/** The records that one member got from a delivery. */
+export interface Delivered extends HeldRecords {
   /** The number of each record's attempt, starting at 1. */
   readonly attempts: readonly number[];
   /** When the lease expires, by the groups' clock. */
@@ -277,6 +281,21 @@ export class GroupState {
   lastDelivery(name: string): Delivered | undefined {
     const member = this.members.get(name);
     return member && this.#delivered(member.deliveryId, member.fencingToken);
+  }
+
+  /** Returns what a member holds, by delivery. */
+  heldBy(name: string): HeldRecords[] {
+    const found: HeldRecords[] = [];
+    if (!this.members.get(name)?.inFlight) return found;
+    for (const [deliveryId, { member, singles, records, inFlight }] of this.#leases.all) {
+      if (member !== name) continue;
+      const isUntouched = records.length === 0 && inFlight === singles.offsets.length;
+      const offsets = isUntouched
+        ? singles.offsets
+        : this.#inFlightOf(deliveryId).map(({ offset }) => offset);
+      found.push({ deliveryId, offsets });
+    }
+    return found;
   }
 
   /** Takes back the records whose leases have expired. It must be called before each command. */

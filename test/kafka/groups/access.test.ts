@@ -22,7 +22,15 @@ function callerOf(owner: string, ...topics: string[]) {
     for (const topic of needed) if (!grants.has(topic)) throw new ProglogError(DENIED, "Denied");
   };
   const mayConsume = (topic: string) => grants.has(topic);
-  return { owner, grants, mayConsume, needTopics: need, needGroup: need, needOwner() {} };
+  return {
+    owner,
+    grants,
+    mayConsume,
+    needTopics: need,
+    needGroup: need,
+    mayWork: () => false,
+    needOwner() {},
+  };
 }
 
 function setUp() {

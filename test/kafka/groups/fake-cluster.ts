@@ -22,7 +22,14 @@ import { subscriptionOf } from "../support/groups.ts";
 export const NEVER = new AbortSource();
 
 export function requesterNamed(owner: string): Requester {
-  return { owner, mayConsume: () => true, needTopics() {}, needGroup() {}, needOwner() {} };
+  return {
+    owner,
+    mayConsume: () => true,
+    mayWork: () => true,
+    needTopics() {},
+    needGroup() {},
+    needOwner() {},
+  };
 }
 
 export const ANYONE = requesterNamed("anyone");

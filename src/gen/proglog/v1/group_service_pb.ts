@@ -2319,8 +2319,8 @@ export const ReachedLimitSchema: GenEnum<ReachedLimit> = /*@__PURE__*/
  * record with the same key, even after a failover.
  *
  * A consumer group belongs to its topic, and is replicated and deleted with it. Group names
- * follow the rules for topic names, but have at most 64 characters. A topic can have up to
- * 1,000 groups.
+ * have up to 128 characters from `[A-Za-z0-9._-]`, and begin and end with a letter or digit.
+ * A topic can have up to 1,000 groups.
  *
  * Names that contain "aside" refer to dead letters: records that the group has stopped
  * delivering because they could not be processed.

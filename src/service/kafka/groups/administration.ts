@@ -30,6 +30,8 @@ interface DescribeRequest {
 
 interface DeleteRequest extends GroupRequest {
   readonly search: OffsetSearch;
+  /** Deletes the consumer group of a share group in one topic. */
+  readonly deleteIn: (topic: string) => Promise<void>;
 }
 
 const EMPTY_GROUP = {
@@ -96,9 +98,12 @@ export const DESCRIBE_KAFKA_GROUPS = operation(
   },
 );
 
-/** Deletes all offsets of a group that has no members. If it fails, some may have been deleted. */
+/** Deletes all offsets of a group that has no members, or the consumer groups of a share group. If it fails, some may have been deleted. */
 export const DELETE_KAFKA_GROUP = groupOperation(
-  async ({ group: id, search }: DeleteRequest, { context, coordinator, requester, view }) => {
+  async (
+    { group: id, search, deleteIn }: DeleteRequest,
+    { context, coordinator, requester, view },
+  ) => {
     const checkEmpty = () => {
       const group = coordinator.group(id);
       if (group !== undefined && [...group.topics()].every(requester.mayConsume))
@@ -106,6 +111,18 @@ export const DELETE_KAFKA_GROUP = groupOperation(
     };
     if (context.reason !== undefined) throw context.reason;
     await coordinator.confirm();
+    const share = coordinator.group(id);
+    if (share?.type === "share" && !share.hasMembers) {
+      if (![...share.topics()].some(requester.mayConsume)) throw groupNotFound();
+      requester.needGroup(share.topics());
+      for (const topic of share.topics()) {
+        await deleteIn(topic);
+        await coordinator.changeShare(id, requester, (group) =>
+          group.removeTopics((name) => name === topic),
+        );
+      }
+      return;
+    }
     checkEmpty();
     await coordinator.keeper.settled(id);
     const found = await search.find(view.kafka.offsets, id).catch(notLoaded);

@@ -4,7 +4,7 @@ import { hasReason, ProglogError } from "../../../base/errors.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import type { CommittedOffsets } from "../../../cluster/kafka/committed-offsets.ts";
 import type { CoordinatorTerm, KafkaTopic } from "../../../cluster/kafka/kafka-cluster.ts";
-import type { GroupParts } from "../../../metadata/kafka-groups.ts";
+import { CONFIGS_PREFIX, type GroupParts } from "../../../metadata/kafka-groups.ts";
 import {
   ClassicGroup,
   type GenerationRequest,
@@ -27,6 +27,7 @@ import { OffsetKeeper } from "./offset-keeper.ts";
 import { loadPatternCompiler } from "./pattern-compiler.ts";
 import type { Requester } from "./requester.ts";
 import { GroupAccount, Room } from "./room.ts";
+import { ShareGroup } from "./share-group.ts";
 import { decoded, GROUP_TYPE } from "./stored-forms.ts";
 import { TopicPatterns } from "./topic-patterns.ts";
 
@@ -38,7 +39,19 @@ const CONFIRMED_MS = 1_000;
 /** At most one refusal is logged in this time. */
 const REFUSAL_LOG_MS = 10_000;
 
-export type AnyGroup = ClassicGroup | IncrementalGroup;
+export type AnyGroup = ClassicGroup | IncrementalGroup | ShareGroup;
+
+/** For a client that uses another protocol than the group. */
+const PROTOCOL_MESSAGES = {
+  classic: "The group's members use the classic protocol",
+  consumer: "The group's members use the consumer protocol (KIP-848)",
+  share: "The group is a share group",
+} as const;
+
+/** Whether the group has members, or is a share group that has topics. */
+function isActive(group: AnyGroup): boolean {
+  return group.type === "share" ? !group.isVacant : group.hasMembers;
+}
 
 export interface CoordinatorOptions {
   readonly term: CoordinatorTerm;
@@ -61,8 +74,8 @@ interface Entry {
  * operation in `membership.ts`, and takes these steps:
  *
  * 1. {@link confirmRecently} checks that the term lasts.
- * 2. The group's state machine (`classic-group.ts`, or `incremental-group.ts` for KIP-848) decides, synchronously, and
- *    changes the group's record. A JoinGroup or a SyncGroup may then wait for the other members.
+ * 2. The group's state machine (`classic-group.ts`, `incremental-group.ts` for KIP-848, or `share-group.ts`) decides,
+ *    synchronously, and changes the group's record. A JoinGroup or a SyncGroup may then wait for the other members.
  * 3. The record is stored in the catalogue, if it has changed.
  * 4. The member gets the response. So the next coordinator knows every assignment that any member knows.
  */
@@ -84,6 +97,7 @@ export class Coordinator {
     this.#patterns = new TopicPatterns(options.topicNames);
     this.#room = new Room(options.memoryBytesMax);
     for (const [id, parts] of term.groups()) {
+      if (id.startsWith(CONFIGS_PREFIX)) continue;
       const header = parts.get(HEADER_KEY);
       this.#open(id, header === undefined ? "classic" : decoded(GROUP_TYPE, header), parts);
     }
@@ -117,17 +131,17 @@ export class Coordinator {
     if (this.#options.clock.monotonicMs() - this.#confirmedMs > CONFIRMED_MS) await this.confirm();
   }
 
-  /** Undefined if the group has no members. @throws NOT_LEADER */
+  /** Undefined unless the group {@link isActive}. @throws NOT_LEADER */
   group(id: string): AnyGroup | undefined {
     this.checkTerm();
     const group = this.#entries.get(id)?.group;
-    return group?.hasMembers ? group : undefined;
+    return group !== undefined && isActive(group) ? group : undefined;
   }
 
-  /** The groups that have members. @throws NOT_LEADER */
+  /** The groups that are active. @throws NOT_LEADER */
   groups(): Map<string, AnyGroup> {
     this.checkTerm();
-    const entries = [...this.#entries].filter(([, { group }]) => group.hasMembers);
+    const entries = [...this.#entries].filter(([, { group }]) => isActive(group));
     return new Map(entries.map(([id, { group }]) => [id, group]));
   }
 
@@ -158,8 +172,7 @@ export class Coordinator {
     return await this.#change<Joined | IdRequired>(id, () => {
       const group = this.#groupToJoin(id, "classic", requester);
       if (group.type === "classic") return group.join(request, requester, caller);
-      const message = "The group's members use the consumer protocol (KIP-848)";
-      throw invalid(message, "INCONSISTENT_GROUP_PROTOCOL");
+      throw invalid(PROTOCOL_MESSAGES[group.type], "INCONSISTENT_GROUP_PROTOCOL");
     });
   }
 
@@ -193,9 +206,20 @@ export class Coordinator {
       const isJoin = request.epoch === JOIN_EPOCH;
       const group = isJoin ? this.#groupToJoin(id, "consumer", requester) : this.group(id);
       if (group?.type === "consumer") return group.heartbeat(request, requester);
-      throw isJoin
-        ? groupNotFound("The group's members use the classic protocol")
-        : unknownMember();
+      throw isJoin ? groupNotFound(group && PROTOCOL_MESSAGES[group.type]) : unknownMember();
+    });
+  }
+
+  /** Runs `work` on a share group, which is created if necessary, and stores the result. */
+  async changeShare<T>(
+    id: string,
+    requester: Requester,
+    work: (group: ShareGroup) => T,
+  ): Promise<T> {
+    return await this.#change(id, () => {
+      const group = this.#groupToJoin(id, "share", requester);
+      if (group.type !== "share") throw groupNotFound(PROTOCOL_MESSAGES[group.type]);
+      return work(group);
     });
   }
 
@@ -232,7 +256,7 @@ export class Coordinator {
     const entry = this.#entries.get(id) ?? this.#open(id, type, undefined);
     if (entry.group.type === type) return entry.group;
     requester.needGroup(entry.group.topics());
-    if (!entry.group.hasMembers) {
+    if (!isActive(entry.group)) {
       entry.host.account.releaseAll();
       entry.group = this.#create(entry.host, type);
     }
@@ -251,6 +275,7 @@ export class Coordinator {
 
   #create(host: GroupHost, type: AnyGroup["type"]): AnyGroup {
     if (type === "classic") return new ClassicGroup(host);
+    if (type === "share") return new ShareGroup(host, this.#options.findTopic);
     return new IncrementalGroup(host, this.#options.findTopic, this.#patterns);
   }
 

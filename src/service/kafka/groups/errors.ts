@@ -1,10 +1,13 @@
 import { type KafkaCodeName, KafkaError } from "../../../base/kafka-errors.ts";
+import { CONFIGS_PREFIX } from "../../../metadata/kafka-groups.ts";
 
 /** Group IDs, member IDs, instance IDs and the names of protocols. */
 export const NAME_BYTES_MAX = 255;
 
 /** @throws INVALID_GROUP_ID */
 export function checkGroupId(group: string): void {
+  if (group.startsWith(CONFIGS_PREFIX))
+    throw invalid("The group ID is reserved", "INVALID_GROUP_ID");
   if (group !== "" && Buffer.byteLength(group) <= NAME_BYTES_MAX) return;
   throw invalid(`The group ID must have 1 to ${NAME_BYTES_MAX} bytes`, "INVALID_GROUP_ID");
 }

@@ -33,14 +33,14 @@ export interface GroupHost {
 }
 
 /**
- * What the state machines of both protocols share. They do no I/O: they change their {@link GroupRecord}, and the
+ * What the state machines of all protocols share. They do no I/O: they change their {@link GroupRecord}, and the
  * coordinator stores it before it sends a response that depends on it.
  *
  * A member's caller must be allowed to consume the topics of all members. That can stop being true when another member
  * joins or a grant is revoked, so every request of a member checks it again: see {@link reauthorize}.
  */
 export abstract class Group<Member extends BaseMember = BaseMember> {
-  abstract readonly type: "classic" | "consumer";
+  abstract readonly type: "classic" | "consumer" | "share";
   protected readonly host: GroupHost;
   /** In the order in which they joined. */
   protected readonly members = new Map<string, Member>();

@@ -1,4 +1,5 @@
 import { mayDo, refusal, refusalOf, writerOf } from "../../../access/caller.ts";
+import { matches } from "../../../access/grants.ts";
 import type { ProglogError } from "../../../base/errors.ts";
 import type { RequestContext } from "../../context.ts";
 
@@ -7,6 +8,8 @@ export interface Requester {
   /** Identifies the caller. A member belongs to the caller that joined. */
   readonly owner: string;
   mayConsume(topic: string): boolean;
+  /** Whether the caller may be a member of that consumer group of the topic. */
+  mayWork(topic: string, group: string): boolean;
   /** @throws ACCESS_DENIED, CREDENTIALS_MISSING unless the caller may consume all of them */
   needTopics(topics: Iterable<string>): void;
   /** @throws ACCESS_DENIED, CREDENTIALS_MISSING unless the caller may consume all topics of the group's members */
@@ -26,13 +29,24 @@ export function requesterOf(context: RequestContext): Requester {
   };
   // Only a server without a guard admits a group request that has no caller.
   if (caller === undefined)
-    return { owner: "", mayConsume: () => true, needTopics() {}, needGroup() {}, needOwner() {} };
+    return {
+      owner: "",
+      mayConsume: () => true,
+      mayWork: () => true,
+      needTopics() {},
+      needGroup() {},
+      needOwner() {},
+    };
   const owner = writerOf(caller);
   // While a request waits, the guard replaces its caller whenever grants change.
   const mayConsume = (topic: string) => mayDo(context.access.caller ?? caller, "consume", topic);
   return {
     owner,
     mayConsume,
+    mayWork(topic, group) {
+      const patterns = (context.access.caller ?? caller).grants.patternsOf("work", topic);
+      return mayConsume(topic) || patterns.some((pattern) => matches(pattern, group));
+    },
     needTopics(topics) {
       for (const topic of topics)
         refuse(refusalOf(context.access.caller ?? caller, "consume", topic));

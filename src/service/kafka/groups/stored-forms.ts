@@ -14,7 +14,7 @@ import {
 /* The values of a group's parts in the catalogue. They are a released format: see docs/reference/formats.md. */
 
 /** Begins every header. */
-export const GROUP_TYPE = wordOf("type of a Kafka group", { classic: 1, consumer: 2 });
+export const GROUP_TYPE = wordOf("type of a Kafka group", { classic: 1, consumer: 2, share: 3 });
 
 const MEMBER = {
   instanceId: optional(TEXT),
@@ -58,6 +58,20 @@ export const CONSUMER_MEMBER = struct({
   assigned: PARTITIONS,
   revoking: PARTITIONS,
 });
+
+/** A share group has the header of a consumer group. Since feature level 14. */
+export const SHARE_MEMBER = struct({
+  owner: TEXT,
+  clientId: TEXT,
+  clientHost: TEXT,
+  rackId: optional(TEXT),
+  topics: listOf(TEXT),
+  epoch: INTEGER,
+  assigned: listOf(struct({ name: TEXT, id: INTEGER, partitionCount: INTEGER })),
+});
+
+/** The topics in which a share group has a consumer group, and the caller that they count against. */
+export const SHARE_TOPICS = struct({ owner: TEXT, names: listOf(TEXT) });
 
 export function encoded<T>(codec: Codec<T>, value: NoInfer<T>): Uint8Array {
   const writer = new ByteWriter();

@@ -1,0 +1,99 @@
+/* The operations of a share group's member on one partition that this server leads. */
+import { KafkaError } from "../../../base/kafka-errors.ts";
+import type { ReceivedRecords } from "../../../topics/topics.ts";
+import { type GroupRequest, useOfGroup, usualBytes } from "../../groups.ts";
+import { AT_LEADER_ONLY, type Operation, operation, withUse } from "../../operation.ts";
+import { type AcknowledgementBatch, toSettlements } from "./acknowledgements.ts";
+import { waitInTurn } from "./waiting-members.ts";
+
+export interface MemberRequest extends GroupRequest {
+  readonly member: string;
+}
+
+export interface AcquireLimits {
+  readonly recordsMax: number;
+  readonly bytesMax: number;
+}
+
+const OF_MEMBER = withUse(AT_LEADER_ONLY, useOfGroup);
+
+/** What a member can expect of a partition. */
+export interface SharedPartition {
+  /** {@link ACQUIRE} may get records now. */
+  readonly isReady: boolean;
+  /** The member holds some of its records. */
+  readonly isHeld: boolean;
+  readonly leaseMs: number | undefined;
+  /** The memory to reserve for such a read. */
+  usualBytes(limits: AcquireLimits): number;
+  /** See {@link waitInTurn}. */
+  waitInTurn(listener: () => void): () => void;
+}
+
+export const INSPECT = operation(
+  OF_MEMBER,
+  async (node, request: MemberRequest): Promise<SharedPartition> => {
+    const { group, member } = request;
+    const topic = node.topicOf(request);
+    const { groups } = topic;
+    return {
+      isReady: groups.isReady(group),
+      isHeld: groups.heldBy(group, member).length > 0,
+      leaseMs: groups.settingsOf(group)?.leaseMs,
+      usualBytes: (limits) => usualBytes(topic.status(), limits),
+      waitInTurn: (listener) => waitInTurn(groups, group, listener),
+    };
+  },
+);
+
+interface AcknowledgeRequest extends MemberRequest {
+  readonly batches: readonly AcknowledgementBatch[];
+  /** The member is stopping, and gives back all records that it has not finished. */
+  readonly isClosing: boolean;
+}
+
+/**
+ * Settles records. The settlements are proposed before this yields, so a delivery that follows can share their entry.
+ * @returns the duration of a lease
+ * @throws INVALID_RECORD_STATE if the member did not hold all of them; the others are settled
+ */
+export const ACKNOWLEDGE = operation(
+  { ...OF_MEMBER, isWrite: true },
+  async (node, request: AcknowledgeRequest) => {
+    const { batches, group, isClosing, member } = request;
+    const { groups } = node.topicOf(request);
+    const { isComplete, settlements } = toSettlements(
+      batches,
+      groups.heldBy(group, member),
+      isClosing,
+    );
+    const settled =
+      settlements.length > 0
+        ? await groups.settle({ group, member, sequence: 0, settlements })
+        : undefined;
+    if (isComplete && !settled?.lostCount) return groups.settingsOf(group)?.leaseMs;
+    const message =
+      "The member does not hold all of these records: their lease has expired, or they were acknowledged already";
+    throw new KafkaError("INVALID_RECORD_STATE", "FENCED", message);
+  },
+);
+
+/** Leases records to the member, without waiting for any. */
+export const ACQUIRE: Operation<MemberRequest & AcquireLimits, ReceivedRecords> = {
+  ...OF_MEMBER,
+  isWrite: true,
+
+  async serve(node, request, context) {
+    const { groups } = node.topicOf(request);
+    const call = { ...request, sequence: 0, settlements: [], waitMs: 0, takesOnePerLane: true };
+    const { received } = await context.keepingShare(() =>
+      groups.receive(call, context, context.server.draining),
+    );
+    return received.records;
+  },
+
+  meterResult(records, meter) {
+    meter.use("records", records.attempts.length);
+    return records;
+  },
+};

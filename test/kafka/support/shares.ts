@@ -1,0 +1,84 @@
+import assert from "node:assert/strict";
+import {
+  SHARE_ACKNOWLEDGE,
+  SHARE_FETCH,
+  SHARE_GROUP_HEARTBEAT,
+  type ShareFetchRequest,
+} from "../../../src/kafka/gen/messages.ts";
+import type { Init } from "../../../src/kafka/wire/schema.ts";
+import { ACKNOWLEDGE_TYPES } from "../../../src/service/kafka/shares/acknowledgements.ts";
+import { readBatches } from "./batches.ts";
+import type { WireClient } from "./wire-client.ts";
+
+export const GROUP_RESOURCE = 32;
+
+/** By offset. */
+type Acknowledgements = Readonly<Record<number, keyof typeof ACKNOWLEDGE_TYPES>>;
+
+/** A member of a share group that reads partition 0 of one topic, on a single server. */
+export class ShareMember {
+  readonly #client: WireClient;
+  readonly #names: { readonly groupId: string; readonly memberId: string };
+  #topicId = "";
+  #epoch = 0;
+
+  constructor(client: WireClient, groupId: string, memberId: string) {
+    this.#client = client;
+    this.#names = { groupId, memberId };
+  }
+
+  async join(topic: string) {
+    const response = await this.#client.call(SHARE_GROUP_HEARTBEAT, {
+      ...this.#names,
+      subscribedTopicNames: [topic],
+    });
+    this.#topicId = response.assignment?.topicPartitions[0]?.topicId ?? "";
+    return response;
+  }
+
+  async leave(): Promise<void> {
+    const { errorCode } = await this.#client.call(SHARE_GROUP_HEARTBEAT, {
+      ...this.#names,
+      memberEpoch: -1,
+    });
+    assert.equal(errorCode, 0);
+  }
+
+  /** @returns each record as `OFFSET#DELIVERY_COUNT` */
+  async fetch(
+    acknowledgements: Acknowledgements = {},
+    fields: Init<ShareFetchRequest> = {},
+  ): Promise<string[]> {
+    const request = { ...this.#request(acknowledgements), maxRecords: 500, ...fields };
+    const { errorCode, responses } = await this.#client.call(SHARE_FETCH, request);
+    const partition = responses[0]?.partitions[0] ?? assert.fail(`The error code is ${errorCode}`);
+    assert.deepEqual([partition.errorMessage, partition.acknowledgeErrorMessage], [null, null]);
+    return readBatches(partition.records).records.map(({ offset }) => {
+      const range = partition.acquiredRecords.find(
+        (one) => one.firstOffset <= offset && offset <= one.lastOffset,
+      );
+      return `${offset}#${range?.deliveryCount}`;
+    });
+  }
+
+  /** @returns the error code */
+  async acknowledge(
+    acknowledgements: Acknowledgements,
+    shareSessionEpoch = this.#epoch,
+  ): Promise<number | undefined> {
+    const request = { ...this.#request(acknowledgements), shareSessionEpoch };
+    const { errorCode, responses } = await this.#client.call(SHARE_ACKNOWLEDGE, request);
+    return errorCode || responses[0]?.partitions[0]?.errorCode;
+  }
+
+  #request(acknowledgements: Acknowledgements) {
+    const acknowledgementBatches = Object.entries(acknowledgements).map(([offset, type]) => ({
+      firstOffset: Number(offset),
+      lastOffset: Number(offset),
+      acknowledgeTypes: [ACKNOWLEDGE_TYPES[type]],
+    }));
+    const topics = [{ topicId: this.#topicId, partitions: [{ acknowledgementBatches }] }];
+    this.#epoch += 1;
+    return { ...this.#names, shareSessionEpoch: this.#epoch - 1, topics };
+  }
+}
