@@ -262,12 +262,20 @@ func (g *Group) Ensure(ctx context.Context, from Position, settings GroupSetting
 
 // Info returns the settings and the progress of the consumer group.
 func (g *Group) Info(ctx context.Context) (GroupInfo, error) {
+	group, err := g.get(ctx)
+	if err != nil {
+		return GroupInfo{}, err
+	}
+	return groupInfo(group), nil
+}
+
+func (g *Group) get(ctx context.Context) (*pb.Group, *Error) {
 	var response pb.GetGroupResponse
 	request := &pb.GetGroupRequest{Topic: g.topic.name, Group: g.name, IncludePartitions: true}
 	if err := g.topic.client.admin(ctx, g.check(), newCall("GroupService/GetGroup", request, &response)); err != nil {
-		return GroupInfo{}, err.withOutcome(false)
+		return nil, err.withOutcome(false)
 	}
-	return groupInfo(response.Group), nil
+	return response.Group, nil
 }
 
 // Update changes the settings that are set. reset is as in [Topic.Update].

@@ -31,14 +31,21 @@ func IfNextOffset(offset int64) AppendOption { return AppendOption{offset} }
 // is retried until the client's timeout, and retries never create a duplicate. After an error, [Error.MayBeDone] tells
 // whether the record may have been appended.
 func (t *Topic) Append(ctx context.Context, record Record, options ...AppendOption) (Appended, error) {
-	p, err := t.submit(ctx, record, options, false)
+	e, done, err := t.newEntry(ctx, record, options)
 	if err != nil {
 		return Appended{}, err
 	}
-	if err := p.await(ctx); err != nil {
-		return Appended{}, err
+	results, err := t.appendEntry(ctx, e)
+	done.call(resultAt(results, 0), err)
+	return resultAt(results, 0), err.orNil()
+}
+
+// resultAt accepts the results of a failed append, which has none.
+func resultAt(results []Appended, index int) Appended {
+	if len(results) == 0 {
+		return Appended{}
 	}
-	return p.results[0], nil
+	return results[index]
 }
 
 // AppendAsync is like [Topic.Append], but returns as soon as the record is in the topic's buffer. It waits only while
@@ -47,33 +54,42 @@ func (t *Topic) Append(ctx context.Context, record Record, options ...AppendOpti
 // If the append then fails, [Pending.Wait] returns the error, or else [Client.Flush] or [Client.Close] does. A failure
 // does not stop later appends.
 func (t *Topic) AppendAsync(ctx context.Context, record Record, options ...AppendOption) (*Pending, error) {
-	p, err := t.submit(ctx, record, options, true)
+	e, done, err := t.newEntry(ctx, record, options)
+	if err != nil {
+		return nil, err
+	}
+	e.done = done
+	p, err := t.enqueue(ctx, e, true)
 	return p, err.orNil()
 }
 
-func (t *Topic) submit(ctx context.Context, record Record, options []AppendOption, isAsync bool) (*Pending, *Error) {
-	e, err := t.newEntry(&record)
-	if err != nil {
-		return nil, err
+func (t *Topic) newEntry(ctx context.Context, record Record, options []AppendOption) (*entry, AppendDone, *Error) {
+	if t.err != nil {
+		return nil, nil, t.err
 	}
+	var condition *conditional
 	for _, option := range options {
 		if option.nextOffset < 0 || option.nextOffset >= numberLimit {
-			return nil, invalid("cannot use %d as the next offset", option.nextOffset)
+			return nil, nil, invalid("cannot use %d as the next offset", option.nextOffset)
 		}
-		e.conditional = &conditional{nextOffset: new(uint64(option.nextOffset))}
+		condition = &conditional{nextOffset: new(uint64(option.nextOffset))}
 	}
-	return t.enqueue(ctx, e, isAsync)
+	encoded, done, err := t.prepare(ctx, record)
+	if err != nil {
+		return nil, nil, err
+	}
+	return &entry{encodedRecord: encoded, partition: t.partition, conditional: condition}, done, nil
 }
 
-func (t *Topic) newEntry(record *Record) (*entry, *Error) {
-	if t.err != nil {
-		return nil, t.err
-	}
-	encoded, options, err := record.encode()
+func (t *Topic) appendEntry(ctx context.Context, e *entry) ([]Appended, *Error) {
+	p, err := t.enqueue(ctx, e, false)
 	if err != nil {
 		return nil, err
 	}
-	return &entry{encodedRecord: encodedRecord{encoded, options}, partition: t.partition}, nil
+	if err := p.await(ctx); err != nil {
+		return nil, err
+	}
+	return p.results, nil
 }
 
 func (t *Topic) enqueue(ctx context.Context, e *entry, isAsync bool) (*Pending, *Error) {
@@ -226,9 +242,9 @@ func (t *Topic) AppendAll(ctx context.Context, records iter.Seq[Record]) (Append
 	var a *appender
 	index := 0
 	for record := range records {
-		e, err := t.newEntry(&record)
+		e, done, err := t.newEntry(ctx, record, nil)
 		if err == nil {
-			e.owner, e.index = b, index
+			e.owner, e.index, e.done = b, index, done
 			a, err = t.add(ctx, a, e)
 		}
 		if !b.mayContinue(index, err) {

@@ -43,6 +43,8 @@ type entry struct {
 	// conditional is set for an entry that is a batch of its own.
 	conditional *conditional
 	owner       owner
+	// done is set if middleware awaits the result, and the caller does not.
+	done AppendDone
 	// index is the position in an AppendAll.
 	index     int
 	partition int
@@ -77,6 +79,14 @@ func (e *entry) records(yield func(encodedRecord) bool) {
 	if yield(e.encodedRecord) && e.conditional != nil {
 		slices.Values(e.conditional.more)(yield)
 	}
+}
+
+// refused tells the middleware of an error that keeps the entry out of the buffer. It returns err, which may be nil.
+func (e *entry) refused(err *Error) *Error {
+	if err != nil {
+		e.done.call(Appended{}, err)
+	}
+	return err
 }
 
 func (e *entry) isWanted() bool { return e.owner.wants(e) }
@@ -159,11 +169,11 @@ func (t *Topic) add(ctx context.Context, a *appender, e *entry) (*appender, *Err
 	for ; ; a = nil {
 		if a == nil {
 			if a = t.client.appender(t.name); a == nil {
-				return nil, closedError()
+				return nil, e.refused(closedError())
 			}
 		}
 		if isOpen, err := a.add(ctx, e); isOpen {
-			return a, err
+			return a, e.refused(err)
 		}
 	}
 }
@@ -253,6 +263,11 @@ func (a *appender) finish(e *entry, results []Appended, err *Error) {
 		if e.number < f.end {
 			f.left--
 		}
+	}
+	if e.done != nil {
+		// Middleware must not run under the lock.
+		result := resultAt(results, 0)
+		a.client.tasks.start(func() { e.done.call(result, err) })
 	}
 	e.owner.finished(e, results, err)
 	a.wake()

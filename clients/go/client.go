@@ -31,6 +31,7 @@ type config struct {
 	isIndirect    bool
 	trusts        func(url string) bool
 	logger        *slog.Logger
+	middleware    []Middleware
 }
 
 // Option configures a [Client].
@@ -93,7 +94,8 @@ func WithoutDirectCalls() Option {
 	return option(true, "", func(c *config) { c.isIndirect = true })
 }
 
-// WithLogger receives the warnings that no call can return, such as a handler's panic. The default is [slog.Default].
+// WithLogger receives what no call can return: failed attempts and outages as warnings, and dead letters as errors. The
+// default is [slog.Default].
 func WithLogger(logger *slog.Logger) Option {
 	return option(logger != nil, "the logger is nil", func(c *config) { c.logger = logger })
 }
@@ -103,18 +105,20 @@ const (
 	appendersMax = 1000
 	// Sums of timeouts must not overflow.
 	timeoutMax = 100 * 365 * 24 * time.Hour
+	// After its deadline, Shutdown waits this long for the workers to release their records.
+	releaseTime = shutdownGrace + 5*time.Second
 )
 
 // Client is a client of a proglog server or cluster.
 type Client struct {
 	config
 	transport *transport
-	// stopping ends when Shutdown begins, and life when it has waited for workers and appends.
-	stopping, life context.Context
-	stop, end      context.CancelCauseFunc
-	workers        sync.WaitGroup
-	tasks          tasks
-	closed         chan struct{}
+	// stopping ends when Shutdown begins, handling at its deadline, and life when it has waited for workers and appends.
+	stopping, handling, life context.Context
+	stop, interrupt, end     context.CancelCauseFunc
+	workers                  sync.WaitGroup
+	tasks                    tasks
+	closed                   chan struct{}
 
 	mu        sync.Mutex
 	appenders map[string]*appender
@@ -148,6 +152,7 @@ func Connect(servers string, options ...Option) (*Client, error) {
 	}
 	c.life, c.end = context.WithCancelCause(context.Background())
 	c.stopping, c.stop = context.WithCancelCause(c.life)
+	c.handling, c.interrupt = context.WithCancelCause(c.life)
 	c.transport = newTransport(c, urls)
 	return c, nil
 }
@@ -169,16 +174,19 @@ func (c *Client) Flush(ctx context.Context) error {
 // Close is [Client.Shutdown] without a deadline.
 func (c *Client) Close() error { return c.Shutdown(context.Background()) }
 
-// Shutdown stops workers and reads with [Follow], waits for the handlers in progress and for pending appends, and
-// closes the connections, which fails all other calls. It returns the error of [Client.Flush], and also logs it. If ctx
-// ends first, it cancels the contexts of the handlers and fails the appends. Do not call it from a handler, because it
-// waits for that handler.
+// Shutdown stops workers, schedules and reads with [Follow], waits for the handlers in progress and for pending appends,
+// and closes the connections, which fails all other calls. It returns the error of [Client.Flush], and also logs it. Do
+// not call it from a handler, because it waits for that handler.
+//
+// If ctx ends first, Shutdown cancels the contexts of the handlers, releases their records without using an attempt,
+// and fails the appends. That takes up to 1 second more if a handler ignores its context, and up to 6 seconds if the
+// server does not respond.
 func (c *Client) Shutdown(ctx context.Context) error {
 	c.mu.Lock()
 	isFirst := c.stopping.Err() == nil
 	c.stop(ErrClosed)
 	c.mu.Unlock()
-	defer context.AfterFunc(ctx, func() { c.end(ErrClosed) })()
+	defer context.AfterFunc(ctx, func() { c.interrupt(ErrClosed) })()
 	if !isFirst {
 		<-c.closed
 		return nil
@@ -193,8 +201,13 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	}()
 	select {
 	case <-finished:
-	case <-c.life.Done():
+	case <-c.handling.Done():
+		select {
+		case <-finished:
+		case <-time.After(releaseTime):
+		}
 	}
+	defer context.AfterFunc(c.handling, func() { c.end(ErrClosed) })()
 	c.mu.Lock()
 	c.isSealed = true
 	c.mu.Unlock()
@@ -208,7 +221,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 		c.logger.Warn("proglog: the client was closed after appends had failed", "error", err)
 	}
 	var forced *Error
-	if c.life.Err() != nil && ctx.Err() != nil {
+	if c.handling.Err() != nil && ctx.Err() != nil {
 		forced = contextError(ctx, false)
 	}
 	c.end(ErrClosed)

@@ -330,7 +330,11 @@ func TestInterruptedStreamsAppendOnceAndInOrder(t *testing.T) {
 		client, err := Connect(proxy.url)
 		must(t, err)
 		const count, keyCount = 8000, 10
+		// A server that keeps up with the iterator would get one batch at a time.
+		queued := make(chan struct{})
+		proxy.before.Store(new(func(string, []byte) { <-queued }))
 		all, err := client.Topic(name).AppendAll(t.Context(), func(yield func(Record) bool) {
+			defer close(queued)
 			for at := range count {
 				if !yield(Record{Key: []byte{byte(at % keyCount)}, Value: fmt.Appendf(nil, "%1000d", at)}) {
 					return

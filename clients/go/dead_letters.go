@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"time"
 
 	"example.com/proglog/internal/pb"
 )
@@ -17,8 +18,12 @@ type DeadLetterInfo struct {
 	Offset    int64
 	// Attempts is the number of failed attempts.
 	Attempts int
-	// Reason is the handler's error, cut to 200 bytes, or a note that the lease expired.
+	// Reason is the handler's error, shortened to 1,000 bytes, or a note that the lease expired.
 	Reason string
+	// Failed is the time of the last failure, and Member the ID of its worker, which starts with the host and the
+	// process ID. They are zero if they are unknown.
+	Failed time.Time
+	Member string
 	// Record is nil if the record has been removed, or the server is older than 0.5.0.
 	Record *StoredRecord
 }
@@ -42,11 +47,19 @@ func (g *Group) deadLetters(ctx context.Context, hasRecords bool) iter.Seq2[Dead
 func deadLetterInfo(r *pb.AsideRecord) DeadLetterInfo {
 	info := DeadLetterInfo{
 		Partition: int(r.GetPartition()), Offset: int64(r.Offset), Attempts: int(r.Attempts), Reason: r.Reason,
+		Member: r.Member, Record: listedRecord(r.Record, r.GetPartition()),
 	}
-	if r.Record != nil {
-		info.Record = decodeRecord(r.Record, info.Partition)
+	if r.FailTimeUnixUs != nil {
+		info.Failed = time.UnixMicro(*r.FailTimeUnixUs)
 	}
 	return info
+}
+
+func listedRecord(record *pb.ConsumedRecord, partition uint32) *StoredRecord {
+	if record == nil {
+		return nil
+	}
+	return decodeRecord(record, int(partition))
 }
 
 // RetryDeadLetters delivers these dead letters again, from attempt 1, and returns how many of them were still dead

@@ -20,6 +20,8 @@ var (
 	ErrClosed = errors.New("the client is closed")
 	// ErrLeaseLost is the [context.Cause] of a handler's context when another member may have received its record.
 	ErrLeaseLost = errors.New("proglog: the lease on the record was lost")
+	// ErrTimeLimit is the [context.Cause] of a handler's context after the TimeLimit of its [RunOptions].
+	ErrTimeLimit = errors.New("the handler exceeded its time limit")
 )
 
 // Error is the error of a failed call. Get it with [errors.As], or test for one reason with [errors.Is]:

@@ -121,26 +121,29 @@ func (t *Topic) Transact(
 		if decideErr != nil || len(records) == 0 {
 			return nil, decideErr
 		}
-		encoded := make([]encodedRecord, len(records))
-		for at := range records {
-			if encoded[at].bytes, encoded[at].options, err = records[at].encode(); err != nil {
-				return nil, err
-			}
-		}
-		condition := &conditional{
-			more: encoded[1:], unchangedKeys: owned, unchangedSince: &found.readOffset, topicID: found.topicID,
-			isPlaced: t.partition == anyPartition,
-		}
-		e := &entry{encodedRecord: encoded[0], partition: found.partition, conditional: condition}
-		p, err := t.enqueue(ctx, e, false)
-		if err == nil {
-			err = p.await(ctx)
-		}
-		if err == nil {
-			return p.results, nil
-		}
-		if !err.Reason.isFailedCondition() {
-			return nil, err
+		results, err := t.appendIfUnchanged(ctx, records, owned, found)
+		if err == nil || !err.Reason.isFailedCondition() {
+			return results, err.orNil()
 		}
 	}
+}
+
+func (t *Topic) appendIfUnchanged(
+	ctx context.Context, records []Record, keys [][]byte, since snapshot,
+) (results []Appended, err *Error) {
+	encoded, done := make([]encodedRecord, len(records)), make([]AppendDone, len(records))
+	for at := 0; at < len(records) && err == nil; at++ {
+		encoded[at], done[at], err = t.prepare(ctx, records[at])
+	}
+	if err == nil {
+		e := &entry{encodedRecord: encoded[0], partition: since.partition, conditional: &conditional{
+			more: encoded[1:], unchangedKeys: keys, unchangedSince: &since.readOffset, topicID: since.topicID,
+			isPlaced: t.partition == anyPartition,
+		}}
+		results, err = t.appendEntry(ctx, e)
+	}
+	for at := range done {
+		done[at].call(resultAt(results, at), err)
+	}
+	return results, err
 }

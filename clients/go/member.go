@@ -1,9 +1,8 @@
 package proglog
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,46 +19,23 @@ const (
 	slowTime           = 200 * time.Millisecond
 	deliveryRecordsMax = 100
 	renewDelayMin      = 100 * time.Millisecond
-	// The server stores this many bytes of a failure's reason.
-	reasonBytesMax = 200
 )
 
 // deliverySize adapts the number of records to ask for to the speed of the handler.
-type deliverySize struct{ value atomic.Int32 }
+type deliverySize struct {
+	value atomic.Int32
+	// fixed is the size that a batch handler has chosen, or 0.
+	fixed int
+}
 
-func (s *deliverySize) get() int32 { return max(s.value.Load(), 1) }
+func (s *deliverySize) get() int { return cmp.Or(s.fixed, int(s.value.Load()), 1) }
 
 func (s *deliverySize) adapt(took time.Duration) {
 	if took < quickTime {
-		s.value.Store(min(2*s.get(), deliveryRecordsMax))
+		s.value.Store(int32(min(2*s.get(), deliveryRecordsMax)))
 	} else if took > slowTime {
-		s.value.Store(s.get() / 2)
+		s.value.Store(int32(s.get() / 2))
 	}
-}
-
-type outcome struct {
-	kind   pb.Outcome
-	reason string
-	delay  *durationpb.Duration
-}
-
-var released = outcome{kind: pb.Outcome_OUTCOME_RELEASED}
-
-// outcomeOf interprets the result of a handler.
-func outcomeOf(err error) outcome {
-	if err == nil {
-		return outcome{kind: pb.Outcome_OUTCOME_DONE}
-	}
-	if delay, ok := errors.AsType[retryAfter](err); ok {
-		return outcome{kind: pb.Outcome_OUTCOME_RELEASED, delay: durationpb.New(time.Duration(delay))}
-	}
-	text := err.Error()
-	validText := strings.ToValidUTF8(text[:min(len(text), reasonBytesMax)], "?")
-	result := outcome{kind: pb.Outcome_OUTCOME_FAILED, reason: validText}
-	if _, ok := errors.AsType[deadLetter](err); ok {
-		result.kind = pb.Outcome_OUTCOME_SET_ASIDE
-	}
-	return result
 }
 
 // member receives the records of one partition and reports their outcomes. The server recognizes a repeated call by its
@@ -86,12 +62,34 @@ type lease struct {
 	records []*pb.ReceivedRecord
 	// end is when other members may get the records. It belongs to keep.
 	end time.Time
-	// The records from begun to held have not been passed to the handler.
+	// The records from begun to held have not been passed to the handler. Each has a permit of the rate limit.
 	begun, held int
+	maxAttempts int
+	// isTotal is true if the group processes all records in order, whatever their keys.
+	isTotal bool
+}
+
+// receivePermitted is receive for a caller that has taken count permits. They pass to the lease, or are given back.
+func (m *member) receivePermitted(count int, wait time.Duration) (*lease, *Error) {
+	permits := m.worker.permits
+	// A partition without a leader must not keep the permits from the others.
+	stall := time.AfterFunc(wait+busyTimeMax, func() { permits.giveBack(count) })
+	l, err := m.receive(count, wait)
+	taken := count
+	if !stall.Stop() {
+		taken = permits.tryTake(count)
+	}
+	if l != nil {
+		l.held = min(len(l.records), taken)
+		m.settle(l, l.records[l.held:], released)
+		taken -= l.held
+	}
+	permits.giveBack(taken)
+	return l, err
 }
 
 // receive reports the waiting settlements and gets more records. It returns nil if there are none.
-func (m *member) receive(count int32, wait time.Duration) (*lease, *Error) {
+func (m *member) receive(count int, wait time.Duration) (*lease, *Error) {
 	// The first response shows that the server is the right one.
 	if !m.isAnswered {
 		wait = 0
@@ -99,7 +97,7 @@ func (m *member) receive(count int32, wait time.Duration) (*lease, *Error) {
 	m.receives++
 	m.unanswered = &pb.ReceiveRequest{
 		Topic: m.topic, Group: m.worker.name, Member: m.id, Sequence: m.receives,
-		Settlements: m.waiting, MaxRecords: count, Wait: durationpb.New(wait),
+		Settlements: m.waiting, MaxRecords: int32(count), Wait: durationpb.New(wait),
 	}
 	var response pb.ReceiveResponse
 	c := &call{
@@ -116,8 +114,10 @@ func (m *member) receive(count int32, wait time.Duration) (*lease, *Error) {
 	if len(response.Records) == 0 {
 		return nil, nil
 	}
-	end := c.sent.Add(response.LeaseEndsAfter.AsDuration())
-	return &lease{id: response.DeliveryId, records: response.Records, end: end, held: len(response.Records)}, nil
+	return &lease{
+		id: response.DeliveryId, records: response.Records, end: c.sent.Add(response.LeaseEndsAfter.AsDuration()),
+		maxAttempts: int(response.GetMaxAttempts()), isTotal: response.FencingScope != "",
+	}, nil
 }
 
 func (m *member) noteLost(count uint32) {
@@ -142,6 +142,12 @@ func (m *member) settle(l *lease, records []*pb.ReceivedRecord, result outcome) 
 // release gives back the records that were not begun. The lock must be held.
 func (m *member) release(l *lease) {
 	m.settle(l, l.records[l.begun:l.held], released)
+	m.forget(l)
+}
+
+// forget gives back the permits of the records that were not begun. The lock must be held.
+func (m *member) forget(l *lease) {
+	m.worker.permits.giveBack(l.held - l.begun)
 	l.held = l.begun
 }
 
@@ -161,7 +167,7 @@ func (m *member) try(ctx context.Context, c *call) *Error {
 	return t.inTurn(ctx, c, len(t.urls))
 }
 
-// work passes the records of a lease to the handler, one after the other. It calls before first, if that is not nil.
+// work passes the records of a lease to the handler, singly or as a batch. It calls before first, if that is not nil.
 func (m *member) work(l *lease, size *deliverySize, before func()) {
 	w := m.worker
 	leased, lose := context.WithCancelCause(w.values)
@@ -177,23 +183,19 @@ func (m *member) work(l *lease, size *deliverySize, before func()) {
 	if before != nil {
 		before()
 	}
+	handling, done := until(leased, w.handling)
+	defer done()
 	start := time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for l.begun < l.held && w.ctx.Err() == nil && leased.Err() == nil {
-		received := l.records[l.begun : l.begun+1]
-		l.begun++
+		received := l.records[l.begun:min(l.begun+max(w.batchSize, 1), l.held)]
+		l.begun += len(received)
 		m.mu.Unlock()
-		record := decodeRecord(received[0].Record, m.partition)
-		record.source = m.topic
-		result := w.attempt(leased, Delivery{record, int(received[0].Attempt)})
+		w.permits.spend(len(received))
+		results := w.attempt(handling, m.deliveries(l, received))
 		m.mu.Lock()
-		if leased.Err() != nil {
-			break
-		}
-		m.settle(l, received, result)
-		// Later records of its key must wait for it.
-		if result.kind != pb.Outcome_OUTCOME_DONE {
+		if leased.Err() != nil || !m.settleInOrder(l, received, results) {
 			break
 		}
 	}
@@ -202,7 +204,57 @@ func (m *member) work(l *lease, size *deliverySize, before func()) {
 	} else if context.Cause(leased) == ErrLeaseLost {
 		w.warn("a lease was lost, so its records will be delivered again", "partition", m.partition)
 	}
+	m.forget(l)
 	size.adapt(time.Since(start))
+}
+
+func (m *member) deliveries(l *lease, received []*pb.ReceivedRecord) []Delivery {
+	deliveries := make([]Delivery, len(received))
+	for at, one := range received {
+		record := decodeRecord(one.Record, m.partition)
+		record.source = m.topic
+		deliveries[at] = Delivery{
+			StoredRecord: record, Attempt: int(one.Attempt), MaxAttempts: l.maxAttempts,
+			Topic: m.worker.topic.name, Group: m.worker.name,
+		}
+	}
+	return deliveries
+}
+
+// settleInOrder queues the outcomes of an attempt, and reports whether all records are done. After a record that is
+// not, the later ones of its key are released, because they must wait for it. The lock must be held.
+func (m *member) settleInOrder(l *lease, received []*pb.ReceivedRecord, results []outcome) bool {
+	blocked := map[string]bool{}
+	for at, result := range results {
+		key := received[at].Record.GetRecord().GetKey()
+		if len(key) > 0 && blocked[string(key)] || l.isTotal && len(blocked) > 0 {
+			result = released
+		}
+		if result.kind != pb.Outcome_OUTCOME_DONE {
+			blocked[string(key)] = true
+		}
+		if result.err != nil {
+			m.logFailure(l, received[at], result)
+		}
+		m.settle(l, received[at:at+1], result)
+	}
+	return len(blocked) == 0
+}
+
+func (m *member) logFailure(l *lease, received *pb.ReceivedRecord, result outcome) {
+	w, attempt := m.worker, int(received.Attempt)
+	args := []any{
+		"topic", w.topic.name, "group", w.name, "partition", m.partition, "offset", received.Record.GetOffset(),
+		"attempt", attempt, "error", result.err,
+	}
+	if result.stack != "" {
+		args = append(args, "stack", result.stack)
+	}
+	if result.kind == pb.Outcome_OUTCOME_SET_ASIDE || l.maxAttempts > 0 && attempt >= l.maxAttempts {
+		w.client.logger.ErrorContext(w.values, "proglog: a record became a dead letter", args...)
+	} else {
+		w.client.logger.WarnContext(w.values, "proglog: an attempt to process a record failed", args...)
+	}
 }
 
 // keep releases the records that have waited too long, and renews the lease until ctx ends.

@@ -74,6 +74,27 @@ type Header struct {
 	Value []byte
 }
 
+// Header returns the value of the last header with this name, or nil if there is none.
+func (r Record) Header(name string) []byte {
+	for _, header := range slices.Backward(r.Headers) {
+		if header.Name == name {
+			return header.Value
+		}
+	}
+	return nil
+}
+
+// SetHeader replaces all headers with this name by one. It does not affect copies of the record.
+func (r *Record) SetHeader(name string, value []byte) {
+	hasName := func(header Header) bool { return header.Name == name }
+	// The other headers keep their positions where possible, because those identify the null values.
+	at := slices.IndexFunc(r.Headers, hasName)
+	if at < 0 {
+		at = len(r.Headers)
+	}
+	r.Headers = slices.Insert(slices.DeleteFunc(slices.Clone(r.Headers), hasName), at, Header{name, value})
+}
+
 // StoredRecord is a record that was read from a topic.
 type StoredRecord struct {
 	Record

@@ -23,8 +23,8 @@ const (
 //
 //  1. FindReadyPartitions queues a turn for each partition that may have records. It is called when the worker is idle,
 //     and otherwise every refreshTime, so that a busy partition does not hide the others.
-//  2. A turn waits for one of the worker's slots. It then receives and works until a Receive is empty, or until
-//     turnTime has passed and another partition waits.
+//  2. A turn waits for the rate limit and for one of the worker's slots. It then receives and works until a Receive is
+//     empty, the rate limit is reached, or turnTime has passed and another partition waits.
 //  3. A full delivery queues another turn. So one partition can occupy all slots, and several share them in rotation.
 //  4. A Receive without a response after stallTime gives up its slot, so that a partition without a leader holds up no
 //     other.
@@ -53,7 +53,7 @@ type scheduled struct {
 func runPartitions(w *worker, count, concurrency int) {
 	s := &scheduler{
 		worker: w, slots: make(chan struct{}, concurrency), idle: make(chan struct{}, 1),
-		partitions: make([]scheduled, count),
+		partitions: make([]scheduled, count), size: deliverySize{fixed: w.batchSize},
 	}
 	defer s.turns.Wait()
 	retrier := &retrier{client: w.client, isPatient: true, isReached: true}
@@ -131,7 +131,8 @@ func (s *scheduler) acquire() bool {
 }
 
 func (s *scheduler) turn(partition int, p *scheduled) {
-	hasSlot := s.acquire()
+	wanted := s.permits.take(s.ctx, s.size.get())
+	hasSlot := wanted > 0 && s.acquire()
 	if !hasSlot {
 		return
 	}
@@ -148,21 +149,23 @@ func (s *scheduler) turn(partition int, p *scheduled) {
 	s.mu.Unlock()
 
 	var err *Error
-	for start := time.Now(); hasSlot && s.ctx.Err() == nil && (time.Since(start) < turnTime || !s.isOtherQueued(p)); {
+	for start := time.Now(); wanted > 0 && s.ctx.Err() == nil; wanted = s.permits.tryTake(s.size.get()) {
 		var l *lease
-		wanted := s.size.get()
 		s.noteReceiving(p, 1)
 		stall := time.AfterFunc(stallTime, func() { <-s.slots })
-		l, err = m.receive(wanted, 0)
+		l, err = m.receivePermitted(wanted, 0)
 		hasSlot = stall.Stop()
 		s.noteReceiving(p, -1)
 		if l == nil {
 			break
 		}
-		if len(l.records) == int(wanted) {
+		if len(l.records) == wanted {
 			s.queue(partition, true)
 		}
 		m.work(l, &s.size, func() { hasSlot = hasSlot || s.acquire() })
+		if !hasSlot || time.Since(start) >= turnTime && s.isOtherQueued(p) {
+			break
+		}
 	}
 	if hasSlot {
 		<-s.slots

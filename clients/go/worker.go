@@ -4,18 +4,20 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
-	"runtime/debug"
+	"os"
+	"regexp"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 )
 
 const (
 	concurrencyMax = 1000
-	// The server rejects a longer delay, and with it the member's whole call.
-	retryAfterMax = 7 * 24 * time.Hour
+	batchSizeMax   = 1000
+	// hostLengthMax keeps the ID of a member within 64 characters.
+	hostLengthMax = 32
 )
 
 // Group is a handle to a consumer group: workers that share the records of a topic.
@@ -37,69 +39,37 @@ func (g *Group) check() *Error {
 	return g.topic.checkWhole()
 }
 
-// Delivery is a record that a consumer group has delivered.
-type Delivery struct {
-	*StoredRecord
-	// Attempt is the number of this attempt to process the record, starting at 1.
-	Attempt int
-}
-
-// IdempotencyKey identifies the record. It is the same on every attempt, and differs for every other record of any
-// partition or topic. Store it with the result of the work, so that a repeated delivery has no effect.
-func (d Delivery) IdempotencyKey() string {
-	return fmt.Sprintf("%s:%d:%d", d.source, d.Offset, d.Time.UnixMicro())
-}
-
-// Handler processes one record. Returning nil acknowledges it. After an error or a panic, the record is retried after a
-// delay, and dead-lettered after the last attempt. See also [RetryAfter] and [DeadLetter].
-//
-// ctx has the values of the context of [Group.Run], but does not end with it. It ends with the cause [ErrLeaseLost]
-// when another member may have received the record, for example after a long network outage. The handler should then
-// stop.
-type Handler func(ctx context.Context, delivery Delivery) error
-
-type retryAfter time.Duration
-
-func (r retryAfter) Error() string { return "retry after " + time.Duration(r).String() }
-
-// RetryAfter returns an error with which a handler asks for its record to be delivered again after delay, which can be
-// up to 7 days, without using an attempt. Later records with the same key wait for it.
-func RetryAfter(delay time.Duration) error {
-	if delay < 0 || delay > retryAfterMax {
-		return invalid("cannot retry after %v: expected 0 to 7 days", delay)
-	}
-	return retryAfter(delay)
-}
-
-type deadLetter struct{ error }
-
-func (d deadLetter) Unwrap() error { return d.error }
-
-// DeadLetter wraps an error that a retry would not cure. A handler that returns it dead-letters its record at once.
-func DeadLetter(cause error) error {
-	if cause == nil {
-		cause = errors.New("the handler rejected the record")
-	}
-	return deadLetter{cause}
-}
-
-// RunOptions configures [Group.Run].
+// RunOptions configures [Group.Run] and [Group.RunBatch].
 type RunOptions struct {
-	// Concurrency is the maximum number of records to process at once, up to 1,000. The default is 1.
+	// Concurrency is the maximum number of handlers that run at once, up to 1,000. The default is 1.
 	Concurrency int
 	// CreateAt creates the group at this position if it does not exist. Without it, the group must exist.
 	CreateAt *Position
+	// TimeLimit ends the context of a handler that has run this long, and fails its attempt. A handler that has not
+	// returned 5 seconds later is abandoned: it may then overlap with the retry and with later records of its key. The
+	// default is no limit.
+	TimeLimit time.Duration
+	// RateLimit limits how many records all handlers of this worker begin. The default is no limit.
+	RateLimit RateLimit
+	// ShutdownTimeout limits the wait for the handlers in progress when the worker stops. They are then canceled, and
+	// their records are released without using an attempt, as by [Client.Shutdown]. The default is no limit.
+	ShutdownTimeout time.Duration
 }
 
 // worker is the state of one Run.
 type worker struct {
 	*Group
 	client *Client
-	handle Handler
+	handle BatchHandler
+	// batchSize is 0 if the handler takes single records.
+	batchSize int
+	timeLimit time.Duration
+	permits   *permits
 	// ctx ends when the worker stops receiving. values lasts as long as the client, and is the parent of the handlers.
-	ctx, values context.Context
-	stop        func()
-	id          string
+	// handling ends at the deadline of a shutdown.
+	ctx, values, handling context.Context
+	stop                  func()
+	id                    string
 
 	mu  sync.Mutex
 	err *Error
@@ -111,13 +81,36 @@ type worker struct {
 // When ctx ends or the client is closed, Run waits for the handlers in progress, reports their outcomes, releases the
 // other records, and returns nil. It returns an error if its first request reaches no server, or an error is final.
 func (g *Group) Run(ctx context.Context, handle Handler, options RunOptions) error {
+	if handle == nil {
+		return invalid("the handler is nil")
+	}
+	return g.run(ctx, 0, func(ctx context.Context, one []Delivery) error { return handle(ctx, one[0]) }, options)
+}
+
+// RunBatch is like [Group.Run], but passes up to size records, at most 1,000, to each call of handle. It does not wait
+// for a batch to fill.
+func (g *Group) RunBatch(ctx context.Context, size int, handle BatchHandler, options RunOptions) error {
+	if handle == nil {
+		return invalid("the handler is nil")
+	}
+	if size < 1 || size > batchSizeMax {
+		return invalid("cannot use %d as the size of a batch: expected 1 to %d", size, batchSizeMax)
+	}
+	return g.run(ctx, size, handle, options)
+}
+
+func (g *Group) run(ctx context.Context, batchSize int, handle BatchHandler, options RunOptions) error {
 	c := g.topic.client
 	concurrency := cmp.Or(options.Concurrency, 1)
 	switch {
 	case g.check() != nil:
 		return g.check()
-	case handle == nil:
-		return invalid("the handler is nil")
+	case options.TimeLimit < 0:
+		return invalid("cannot use the negative time limit %v", options.TimeLimit)
+	case options.ShutdownTimeout < 0:
+		return invalid("cannot use the negative shutdown timeout %v", options.ShutdownTimeout)
+	case options.RateLimit.check() != nil:
+		return options.RateLimit.check()
 	case concurrency < 1 || concurrency > concurrencyMax:
 		return invalid("cannot use %d as the concurrency: expected 1 to %d", concurrency, concurrencyMax)
 	}
@@ -134,15 +127,28 @@ func (g *Group) Run(ctx context.Context, handle Handler, options RunOptions) err
 	defer done()
 	values, done := until(context.WithoutCancel(ctx), c.life)
 	defer done()
+	handling, cancel := context.WithCancel(c.handling)
+	defer cancel()
 	if options.CreateAt != nil {
 		_, err := g.create(ctx, c.retrier(true), *options.CreateAt, GroupSettings{})
 		if err != nil && err.Reason != ReasonGroupExists && ctx.Err() == nil {
 			return err
 		}
 	}
+	host, _ := os.Hostname()
 	newWorker := func() *worker {
-		w := &worker{Group: g, client: c, handle: handle, values: values, id: rand.Text()}
+		w := &worker{
+			Group: g, client: c, handle: c.wrapHandler(handle), values: values, id: workerID(host),
+			batchSize: batchSize, timeLimit: min(options.TimeLimit, timeoutMax), permits: newPermits(options.RateLimit),
+		}
 		w.ctx, w.stop = context.WithCancel(ctx)
+		var interrupt context.CancelCauseFunc
+		w.handling, interrupt = context.WithCancelCause(handling)
+		context.AfterFunc(w.ctx, func() {
+			if options.ShutdownTimeout > 0 && sleep(handling, options.ShutdownTimeout) {
+				interrupt(ErrClosed)
+			}
+		})
 		return w
 	}
 	// The server shares the records among the members, and gives those of a key to one member at a time.
@@ -159,6 +165,17 @@ func (g *Group) Run(ctx context.Context, handle Handler, options RunOptions) err
 		runPartitions(w, layout.count, concurrency)
 	}
 	return w.err.orNil()
+}
+
+var notInHost = regexp.MustCompile(`[^A-Za-z0-9_-]`)
+
+// workerID has the form HOST.PID.RANDOM, from which the console and the CLI show where a member runs.
+func workerID(host string) string {
+	host, _, _ = strings.Cut(host, ".")
+	host = cmp.Or(notInHost.ReplaceAllString(host, "-"), "unknown")
+	var random [8]byte
+	rand.Read(random[:])
+	return fmt.Sprintf("%s.%d.%x", host[max(len(host)-hostLengthMax, 0):], os.Getpid(), random)
 }
 
 // fail stops the worker. An error that results from stopping does not count.
@@ -184,34 +201,24 @@ func (w *worker) newMember(topic string, partition, number int) *member {
 
 func (w *worker) runMember(m *member) {
 	defer m.close()
-	var size deliverySize
+	size := deliverySize{fixed: w.batchSize}
 	for w.ctx.Err() == nil {
-		l, err := m.receive(size.get(), pollTime)
+		count := w.permits.tryTake(size.get())
+		if count == 0 {
+			// The wait may be longer than the lease of the finished records.
+			if err := m.drain(); err != nil {
+				w.fail(err)
+				return
+			}
+			if count = w.permits.take(w.ctx, size.get()); count == 0 {
+				return
+			}
+		}
+		l, err := m.receivePermitted(count, pollTime)
 		if err != nil {
 			w.fail(err)
 		} else if l != nil {
 			m.work(l, &size, nil)
 		}
 	}
-}
-
-// attempt runs the handler in a goroutine of its own, so that neither a panic nor runtime.Goexit ends the member.
-func (w *worker) attempt(ctx context.Context, delivery Delivery) (result outcome) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		hasReturned := false
-		defer func() {
-			if !hasReturned {
-				value := recover()
-				result = outcomeOf(fmt.Errorf("panic: %v", value))
-				w.warn("the handler panicked", "partition", delivery.Partition, "offset", delivery.Offset,
-					"panic", value, "stack", string(debug.Stack()))
-			}
-		}()
-		result = outcomeOf(w.handle(ctx, delivery))
-		hasReturned = true
-	}()
-	<-done
-	return result
 }

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { removeFolder, runCommand } from "../support/child-process/server.ts";
-import { MODULE_DIR, startServer } from "./support/go-module.ts";
+import { codeBlocks, installScript, MODULE_DIR, startServer } from "./support/go-module.ts";
 import { runBuildStep, skipWithout } from "./support/test-client.ts";
 
 const OPTIONS = { skip: skipWithout(["go"]), timeout: 600_000 };
@@ -21,9 +21,7 @@ const PRINTED = [
 
 /** The guide's program, which performs all other examples before it starts its worker. */
 function guideProgram(guide: string, address: string): string {
-  const [program = "", ...examples] = [...guide.matchAll(/^```go\n(.*?)^```$/gms)].map(
-    ([, body]) => body,
-  );
+  const [program = "", ...examples] = codeBlocks(guide);
   return program
     .replace("127.0.0.1:8400", address)
     .replace("import (", 'import (\n"crypto/tls"\n"errors"\n"slices"\n"time"')
@@ -38,15 +36,10 @@ test(
     context.after(() => removeFolder(cwd));
     const guide = readFileSync("docs/guides/go.md", "utf8");
     writeFileSync(join(cwd, "main.go"), guideProgram(guide, await startServer(context)));
-    const [, install = ""] = /^```sh\n(.*?)^```$/ms.exec(guide) ?? [];
-    const script = [
-      "go mod init example.com/shop",
-      install.replace("/path/to/proglog/clients/go", '"$MODULE_DIR"'),
-      'go build -ldflags="-s -w" -o shop',
-    ];
+    const script = `go mod init example.com/shop\n${installScript("go")}`;
     // With the checksums at hand, Go need not reach the checksum database.
     cpSync(join(MODULE_DIR, "go.sum"), join(cwd, "go.sum"));
-    await runBuildStep(["sh", "-ec", script.join("\n")], { cwd, env: { MODULE_DIR } });
+    await runBuildStep(["sh", "-ec", script], { cwd, env: { MODULE_DIR } });
 
     const child = spawn(join(cwd, "shop"), { stdio: ["ignore", "pipe", "inherit"] });
     context.after(() => child.kill("SIGKILL"));
@@ -63,7 +56,9 @@ test(
 );
 
 test("the Go library passes gofmt", OPTIONS, async () => {
-  const { code, stdout } = await runCommand(["-l", "."], { command: "gofmt", cwd: MODULE_DIR });
+  const { code, stdout } = await runCommand(["-l", MODULE_DIR, "examples/shop/go"], {
+    command: "gofmt",
+  });
   assert.deepEqual([code, String(stdout)], [0, ""]);
 });
 

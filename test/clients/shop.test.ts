@@ -18,6 +18,7 @@ import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { EXECUTABLE, removeFolder, ServerProcess } from "../support/child-process/server.ts";
 import { eventually } from "../support/eventually.ts";
+import { installScript, MODULE_DIR } from "./support/go-module.ts";
 import { runBuildStep, skipWithout } from "./support/test-client.ts";
 
 interface Shop {
@@ -26,11 +27,26 @@ interface Shop {
   readonly tools: readonly string[];
   /** The file of the program, which may have `LINES_MAX` lines that are not blank. */
   readonly source: string;
+  /** A part of the program that is exempt from that limit. */
+  readonly uncounted?: RegExp;
   /** Installs the library in a copy of the shop. @returns the commands that run the shop and its test there */
   install(cwd: string): Promise<{ run: string[]; test: string[]; env?: Record<string, string> }>;
 }
 
-const SHOPS: readonly Shop[] = [];
+const SHOPS: readonly Shop[] = [
+  {
+    language: "go",
+    tools: ["go"],
+    source: "main.go",
+    // gofmt puts each import on a line of its own.
+    uncounted: /^import \(.*?^\)/ms,
+    async install(cwd) {
+      const script = installScript("go-jobs", "go");
+      await runBuildStep(["sh", "-ec", script], { cwd, env: { MODULE_DIR } });
+      return { run: [join(cwd, "shop")], test: ["go", "test"] };
+    },
+  },
+];
 
 const LINES_MAX = 40;
 const ORDER_COUNT = 30;
@@ -71,7 +87,8 @@ async function checkShop(t: TestContext, shop: Shop): Promise<void> {
   let server = await ServerProcess.start(dataDir);
   t.after(() => server.kill().then(() => removeFolder(dir)));
   cpSync(join("examples/shop", shop.language), cwd, { recursive: true });
-  const { length } = readFileSync(join(cwd, shop.source), "utf8").match(/^.*\S/gm) ?? [];
+  const source = readFileSync(join(cwd, shop.source), "utf8").replace(shop.uncounted ?? "", "");
+  const { length } = source.match(/^.*\S/gm) ?? [];
   assert.ok(length <= LINES_MAX, `The shop has ${length} lines`);
   const commands = await shop.install(cwd);
   await runBuildStep(commands.test, { cwd, env: { ...commands.env, PROGLOG_BIN: EXECUTABLE } });

@@ -39,11 +39,13 @@ type request struct {
 	Partition                                            *int
 	Limit, Concurrency                                   int
 	Settings                                             settings
+	jobFields
 }
 
 type client struct {
 	*proglog.Client
 	token atomic.Pointer[string]
+	logs  logs
 }
 
 var (
@@ -100,17 +102,21 @@ func (r *request) ask(ctx context.Context, event object) (*request, error) {
 			log.Fatalf("the handler's context ended with %v", cause)
 		}
 	}
-	time.Sleep(time.Duration(reply.BlockMs) * time.Millisecond)
-	if reply.Fail != nil {
-		return nil, errors.New(*reply.Fail)
+	if reply.AwaitsCancel {
+		<-ctx.Done()
+		return nil, ctx.Err()
 	}
-	return reply, nil
+	time.Sleep(time.Duration(reply.BlockMs) * time.Millisecond)
+	return reply, reply.result()
 }
 
 func (r *request) connect() (err error) {
 	c := &client{}
 	c.token.Store(r.Token)
-	options := []proglog.Option{proglog.WithLogger(slog.New(slog.DiscardHandler))}
+	options := []proglog.Option{
+		proglog.WithLogger(slog.New(slog.NewTextHandler(&c.logs, nil))),
+		proglog.WithMiddleware(mapped(r.Middleware, newMiddleware)...),
+	}
 	if r.IsTokenFunction {
 		currentToken := func(context.Context) (string, error) { return *c.token.Load(), nil }
 		options = append(options, proglog.WithTokenFunc(currentToken))
@@ -182,6 +188,18 @@ func (r *request) perform(ctx context.Context) (object, error) {
 		return object{}, nil
 	case "close":
 		return object{}, c.Close()
+	case "cancelDelayed":
+		return r.changeJob(ctx, c.Topic(r.Topic).CancelDelayed)
+	case "cancelRetrying":
+		return r.changeJob(ctx, c.Topic(r.Topic).Group(r.Group).CancelRetrying)
+	case "retryNow":
+		return r.changeJob(ctx, c.Topic(r.Topic).Group(r.Group).RetryNow)
+	case "logs":
+		return object{"entries": c.logs.all()}, nil
+	case "createQueue":
+		options := proglog.QueueOptions{RetryFor: *duration(&r.RetryForMs), Partitions: r.Partitions}
+		_, err := c.CreateQueue(ctx, r.Topic, r.Group, options)
+		return object{}, err
 	}
 	if strings.HasSuffix(r.Op, "Topic") || strings.HasSuffix(r.Op, "Group") {
 		return r.administer(ctx, topic)

@@ -182,22 +182,8 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 			return mapped(reply.Records, newRecord.record), nil
 		})
 		return object{"count": len(appended)}, err
-	case "work":
-		options := proglog.RunOptions{Concurrency: r.Concurrency}
-		if r.From != nil {
-			options.CreateAt = new(r.position())
-		}
-		return object{}, topic.Group(r.Group).Run(ctx, func(ctx context.Context, d proglog.Delivery) error {
-			reply, err := r.ask(ctx, object{
-				"record": describeRecord(d.StoredRecord), "attempt": d.Attempt, "idempotencyKey": d.IdempotencyKey(),
-			})
-			if err == nil && reply.RetryAfterMs != nil {
-				return proglog.RetryAfter(*duration(reply.RetryAfterMs))
-			}
-			return err
-		}, options)
 	}
-	return nil, errors.New("unknown operation: " + r.Op)
+	return r.useJobs(ctx, topic)
 }
 
 func (r *request) read(ctx context.Context, topic *proglog.Topic) (count int, _ error) {

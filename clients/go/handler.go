@@ -1,0 +1,110 @@
+package proglog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// The server rejects a longer delay, and with it the member's whole call.
+const retryAfterMax = 7 * 24 * time.Hour
+
+// Delivery is a record that a consumer group has delivered.
+type Delivery struct {
+	*StoredRecord
+	// Attempt is the number of this attempt to process the record, starting at 1.
+	Attempt int
+	// MaxAttempts is the number of the last attempt. It is 0 if the server is older than 0.10.0.
+	MaxAttempts int
+	// Topic and Group are the names of the topic and of the consumer group.
+	Topic, Group string
+}
+
+// IdempotencyKey identifies the record. It is the same on every attempt, and differs for every other record of any
+// partition or topic. Store it with the result of the work, so that a repeated delivery has no effect.
+func (d Delivery) IdempotencyKey() string {
+	return fmt.Sprintf("%s:%d:%d", d.source, d.Offset, d.Time.UnixMicro())
+}
+
+// Handler processes one record. Returning nil acknowledges it. After an error or a panic, the record is retried after a
+// delay, and dead-lettered after the last attempt. See also [RetryAfter] and [DeadLetter].
+//
+// ctx has the values of the context of [Group.Run], but does not end with it. If it ends, the handler should stop,
+// and its result is ignored. The [context.Cause] is [ErrTimeLimit], [ErrClosed] at the deadline of a shutdown,
+// or [ErrLeaseLost] when another member may have received the record, for example after a long network outage.
+type Handler func(ctx context.Context, delivery Delivery) error
+
+type retryAfter time.Duration
+
+func (r retryAfter) Error() string { return "retry after " + time.Duration(r).String() }
+
+// RetryAfter returns an error with which a handler asks for its record to be delivered again after delay, which can be
+// up to 7 days, without using an attempt. Later records with the same key wait for it.
+func RetryAfter(delay time.Duration) error {
+	if delay < 0 || delay > retryAfterMax {
+		return invalid("cannot retry after %v: expected 0 to 7 days", delay)
+	}
+	return retryAfter(delay)
+}
+
+type deadLetter struct{ error }
+
+func (d deadLetter) Unwrap() error { return d.error }
+
+// DeadLetter wraps an error that a retry would not cure. A handler that returns it dead-letters its record at once.
+func DeadLetter(cause error) error {
+	if cause == nil {
+		cause = errors.New("the handler rejected the record")
+	}
+	return deadLetter{cause}
+}
+
+// BatchHandler is a [Handler] for several records of one partition, in the order of their offsets. Its result applies
+// to all of them, unless it is a [BatchError].
+type BatchHandler func(ctx context.Context, deliveries []Delivery) error
+
+// BatchError holds the results of single records, by their index in the batch. A record without an error is
+// acknowledged, unless an earlier record of its key has one. It is then delivered again, without using an attempt.
+type BatchError map[int]error
+
+func (b BatchError) Error() string {
+	for _, index := range slices.Sorted(maps.Keys(b)) {
+		if b[index] != nil {
+			return fmt.Sprintf("record %d of the batch: %v", index, b[index])
+		}
+	}
+	return "no record of the batch has failed"
+}
+
+// errorsOf returns the result of each of count records, given that of their handler.
+func errorsOf(err error, count int) []error {
+	// errors.As would also search joined errors, of which the others concern the whole batch.
+	for inner := err; inner != nil; inner = errors.Unwrap(inner) {
+		batch, ok := inner.(BatchError)
+		if !ok {
+			continue
+		}
+		each := make([]error, count)
+		for index, one := range batch {
+			if index < 0 || index >= count {
+				return errorsOf(invalid("cannot fail record %d of a batch of %d: %v", index, count, one), count)
+			}
+			each[index] = one
+		}
+		return each
+	}
+	return slices.Repeat([]error{err}, count)
+}
+
+// IsFailure reports whether the result of a handler fails any record. It is false for nil, for [RetryAfter], and for a
+// [BatchError] that holds only those.
+func IsFailure(err error) bool {
+	if batch, ok := err.(BatchError); ok {
+		return slices.ContainsFunc(slices.Collect(maps.Values(batch)), IsFailure)
+	}
+	_, isPostponed := errors.AsType[retryAfter](err)
+	return err != nil && !isPostponed
+}

@@ -1,0 +1,116 @@
+// Package proglogtest starts proglog servers for integration tests, and builds deliveries for unit tests of handlers.
+package proglogtest
+
+import (
+	"cmp"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"example.com/proglog"
+)
+
+const (
+	startTimeMax = 2 * time.Minute
+	stopTimeMax  = 10 * time.Second
+)
+
+var listening = regexp.MustCompile(`(?m)^listening on (\S+)\r?\n`)
+
+// StartServer starts an empty server on a free port of 127.0.0.1, and returns its URL. The server is stopped and its
+// data is removed when the test ends. The program is the one in the variable PROGLOG_BIN, or else proglog on the PATH.
+// flags are further flags of "proglog serve". Other PROGLOG_ variables do not reach the server.
+func StartServer(t testing.TB, flags ...string) string {
+	t.Helper()
+	dir := t.TempDir()
+	output, err := os.Create(filepath.Join(dir, "server.log"))
+	if err != nil {
+		t.Fatalf("proglogtest: cannot create the server's log: %v", err)
+	}
+	defer output.Close()
+	args := append([]string{"serve", "--listen", "127.0.0.1:0", "--data-dir", filepath.Join(dir, "data")}, flags...)
+	server := exec.Command(cmp.Or(os.Getenv("PROGLOG_BIN"), "proglog"), args...)
+	server.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "PROGLOG_") })
+	server.Stderr = output
+	if err := server.Start(); err != nil {
+		t.Fatalf("proglogtest: cannot start a server: %v; put proglog on the PATH, or its path in PROGLOG_BIN", err)
+	}
+	exited := make(chan struct{})
+	go func() {
+		server.Wait()
+		close(exited)
+	}()
+	t.Cleanup(func() { stop(server.Process, exited) })
+
+	for problem, timeout := "", time.After(startTimeMax); ; {
+		select {
+		case <-exited:
+			problem = "ended with " + server.ProcessState.String()
+		case <-timeout:
+			problem = "was not ready after " + startTimeMax.String()
+		case <-time.After(10 * time.Millisecond):
+		}
+		printed, _ := os.ReadFile(output.Name())
+		if problem != "" {
+			t.Fatalf("proglogtest: the server %s:\n%s", problem, printed)
+		}
+		if match := listening.FindSubmatch(printed); match != nil {
+			return "http://" + string(match[1])
+		}
+	}
+}
+
+// stop tries a signal first, because the program may be a launcher that has to pass it on.
+func stop(server *os.Process, exited <-chan struct{}) {
+	if server.Signal(os.Interrupt) == nil {
+		select {
+		case <-exited:
+		case <-time.After(stopTimeMax):
+		}
+	}
+	server.Kill()
+	<-exited
+}
+
+// NewClient returns a client of a new server from [StartServer]. When the test ends, the client is closed and its
+// handlers are canceled.
+func NewClient(t testing.TB, options ...proglog.Option) *proglog.Client {
+	t.Helper()
+	client, err := proglog.Connect(StartServer(t), options...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Shutdown(t.Context()) })
+	return client
+}
+
+var deliveryCount atomic.Int64
+
+// NewDelivery returns the first delivery of a record, without a server. Each one has its own offset and idempotency
+// key. Change its fields as the test requires.
+func NewDelivery(record proglog.Record) proglog.Delivery {
+	offset := deliveryCount.Add(1) - 1
+	stored := &proglog.StoredRecord{Record: record, Offset: offset, OriginalOffset: offset, Time: time.Now()}
+	return proglog.Delivery{StoredRecord: stored, Attempt: 1, MaxAttempts: 5, Topic: "test", Group: "test"}
+}
+
+// NewJob is [NewDelivery] for a typed handler. The value is encoded and decoded, as it would be on its way to a worker.
+func NewJob[T any](t testing.TB, value T) proglog.Job[T] {
+	t.Helper()
+	var codec proglog.TypedTopic[T]
+	record, err := codec.Encode(value, proglog.Record{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	job := proglog.Job[T]{Delivery: NewDelivery(record)}
+	if job.Value, err = codec.Decode(job.StoredRecord); err != nil {
+		t.Fatal(err)
+	}
+	return job
+}

@@ -1,0 +1,155 @@
+package proglog
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+)
+
+// TypedTopic is a topic whose values are of type T, encoded by [encoding/json]. If T or *T has the method
+// Validate() error, it is called before a value is encoded and after it is decoded.
+type TypedTopic[T any] struct {
+	// Topic has the methods that do not depend on T.
+	Topic *Topic
+}
+
+// Typed returns a typed handle without sending a request.
+func Typed[T any](topic *Topic) TypedTopic[T] { return TypedTopic[T]{topic} }
+
+// Job is a delivery with its decoded value. The encoded one is Delivery.Value.
+type Job[T any] struct {
+	Delivery
+	Value T
+}
+
+// Encode returns record, which must have no Value, with the encoding of value. Use it with the other ways to append,
+// such as [Topic.AppendAll].
+func (TypedTopic[T]) Encode(value T, record Record) (Record, error) {
+	if len(record.Value) > 0 {
+		return Record{}, invalid("cannot use both a typed value and the Value of the record")
+	}
+	err := validate(&value)
+	if err == nil {
+		record.Value, err = json.Marshal(&value)
+	}
+	if err != nil {
+		failure := invalid("cannot encode the value of type %v: %v", reflect.TypeFor[T](), err)
+		failure.cause = errors.Join(ErrInvalid, err)
+		return Record{}, failure
+	}
+	return record, nil
+}
+
+// Decode returns the value of a record. That of a tombstone is the zero value.
+func (TypedTopic[T]) Decode(record *StoredRecord) (value T, err error) {
+	if record == nil {
+		return value, invalid("cannot decode a nil record")
+	}
+	if record.Tombstone {
+		return value, nil
+	}
+	// Unmarshal accepts null for every type, and leaves the zero value.
+	if string(bytes.TrimSpace(record.Value)) == "null" && !hasNull[T]() {
+		err = errors.New("it is null")
+	} else if err = json.Unmarshal(record.Value, &value); err == nil {
+		err = validate(&value)
+	}
+	if err != nil {
+		return *new(T), fmt.Errorf("cannot decode the value as %v: %w", reflect.TypeFor[T](), err)
+	}
+	return value, nil
+}
+
+func hasNull[T any]() bool {
+	zero, _ := json.Marshal(new(T))
+	return string(zero) == "null"
+}
+
+func validate[T any](value *T) error {
+	for _, form := range []any{value, *value} {
+		if validator, ok := form.(interface{ Validate() error }); ok {
+			if v := reflect.ValueOf(form); v.Kind() == reflect.Pointer && v.IsNil() {
+				return errors.New("it is null")
+			}
+			return validator.Validate()
+		}
+	}
+	return nil
+}
+
+// Append is [Topic.Append] for a typed value. record holds its other fields, such as Key, ID and Delay.
+func (t TypedTopic[T]) Append(ctx context.Context, value T, record Record, options ...AppendOption) (Appended, error) {
+	record, err := t.Encode(value, record)
+	if err != nil {
+		return Appended{}, err
+	}
+	return t.Topic.Append(ctx, record, options...)
+}
+
+// Schedule is [Topic.Schedule] for a typed value.
+func (t TypedTopic[T]) Schedule(ctx context.Context, name string, times Recurrence, value T) error {
+	record, err := t.Encode(value, Record{})
+	if err != nil {
+		return err
+	}
+	return t.Topic.Schedule(ctx, name, times, record.Value)
+}
+
+// TypedGroup is a consumer group whose handlers get decoded values. A record that cannot be decoded becomes a dead
+// letter at once.
+type TypedGroup[T any] struct {
+	*Group
+	typed TypedTopic[T]
+}
+
+// Group returns a handle without sending a request.
+func (t TypedTopic[T]) Group(name string) TypedGroup[T] { return TypedGroup[T]{t.Topic.Group(name), t} }
+
+// Run is [Group.Run] for typed values.
+func (g TypedGroup[T]) Run(ctx context.Context, handle func(context.Context, Job[T]) error, options RunOptions) error {
+	if handle == nil {
+		return invalid("the handler is nil")
+	}
+	return g.Group.Run(ctx, func(ctx context.Context, delivery Delivery) error {
+		value, err := g.typed.Decode(delivery.StoredRecord)
+		if err != nil {
+			return DeadLetter(err)
+		}
+		return handle(ctx, Job[T]{delivery, value})
+	}, options)
+}
+
+// RunBatch is [Group.RunBatch] for typed values. A batch ends before a record that cannot be decoded.
+func (g TypedGroup[T]) RunBatch(
+	ctx context.Context, size int, handle func(context.Context, []Job[T]) error, options RunOptions,
+) error {
+	if handle == nil {
+		return invalid("the handler is nil")
+	}
+	return g.Group.RunBatch(ctx, size, func(ctx context.Context, deliveries []Delivery) error {
+		var jobs []Job[T]
+		results := BatchError{}
+		for at, delivery := range deliveries {
+			if value, err := g.typed.Decode(delivery.StoredRecord); err != nil {
+				results[at] = DeadLetter(err)
+			} else if len(results) > 0 {
+				// The group's order may require it to wait for the dead letter.
+				results[at] = RetryAfter(0)
+			} else {
+				jobs = append(jobs, Job[T]{delivery, value})
+			}
+		}
+		if len(results) == 0 {
+			return handle(ctx, jobs)
+		}
+		if len(jobs) > 0 {
+			maps.Insert(results, slices.All(errorsOf(handle(ctx, jobs), len(jobs))))
+		}
+		return results
+	}, options)
+}
