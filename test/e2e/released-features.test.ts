@@ -5,6 +5,7 @@ import { readFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { extract } from "tar";
+import * as AT_4B74C3E2 from "../released/4b74c3e2/checks.ts";
 import * as AT_68F01D7E from "../released/68f01d7e/checks.ts";
 import * as AT_579F2A18 from "../released/579f2a18/checks.ts";
 import * as AT_E9E6049C from "../released/e9e6049c/checks.ts";
@@ -28,6 +29,7 @@ const RELEASES = [
   { version: "0.6.0", revision: "f699abc4", ...AT_F699ABC4 },
   { version: "0.7.0", revision: "68f01d7e", ...AT_68F01D7E },
   { version: "0.8.0", revision: "579f2a18", ...AT_579F2A18 },
+  { version: "0.9.0", revision: "4b74c3e2", ...AT_4B74C3E2 },
 ];
 
 /** Returns the lines of each check, by its title. */
