@@ -6,6 +6,7 @@
 import { execFileSync } from "node:child_process";
 import { copyFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { bundle, revision, VERSION } from "./lib-build.ts";
+import { withOptionalPeers } from "./lib-manifest.js";
 
 const DIR = "dist/npm";
 const DOCUMENTS = ["LICENSE", "NOTICE", "README.md", "CHANGELOG.md"] as const;
@@ -55,5 +56,5 @@ function manifest(): object {
   const exports: unknown = JSON.parse(JSON.stringify(kept["exports"]), (condition, target) =>
     condition === "bun" ? undefined : target,
   );
-  return { ...kept, exports, revision: revision() };
+  return { ...withOptionalPeers(kept), exports, revision: revision() };
 }

@@ -1,5 +1,5 @@
 /**
- * Makes a release in `dist/release/`: an archive for each platform, Debian packages, the npm package, the Python wheel,
+ * Makes a release in `dist/release/`: an archive for each platform, Debian packages, the npm packages, the Python wheel,
  * `install.sh`, the container file, the SBOM, the changes, and `SHA256SUMS` of them all. The runtimes are
  * those that npm publishes, of the version in package.json.
  *
@@ -137,6 +137,8 @@ mkdirSync(OUT, { recursive: true });
 for (const target of chosen) await release(target);
 execFileSync("node", ["scripts/build-npm.ts"], { stdio: ["ignore", "ignore", "inherit"] });
 copyFileSync(`dist/proglog-${VERSION}.tgz`, join(OUT, `proglog-${VERSION}.tgz`));
+execFileSync("node", ["scripts/build-client.js"], { stdio: ["ignore", "ignore", "inherit"] });
+copyFileSync(`dist/proglog-client-${VERSION}.tgz`, join(OUT, `proglog-client-${VERSION}.tgz`));
 buildWheel();
 copyFileSync("deploy/install.sh", join(OUT, "install.sh"));
 copyFileSync("deploy/Containerfile", join(OUT, "Containerfile"));

@@ -90,8 +90,8 @@ const MAY_TOUCH_RUNTIME = new Set([
   ...["access", "archive", "platform", "http", "observability", "server", "cli"],
 ]);
 
-/** Browsers do not load this file of the client: `test/sdk/bundle.test.ts` checks that. */
-const CLIENT_NETWORK = "sdk/transport/node-network.ts";
+/** Browsers do not load these files of the client: `test/sdk/bundle.test.ts` checks that. */
+const CLIENT_OUTSIDE_BROWSERS = /^sdk\/(transport\/node-\w+|test-helpers)\.ts$/;
 
 /** Below `server/`, time, randomness and the environment are handed in. */
 const HANDED_IN: readonly (readonly [RegExp, string])[] = [
@@ -147,7 +147,7 @@ test("imports follow the layers in ARCHITECTURE.md", async () => {
       if (
         /^(node|bun):/.test(specifier) &&
         !MAY_TOUCH_RUNTIME.has(folder) &&
-        path !== CLIENT_NETWORK
+        !CLIENT_OUTSIDE_BROWSERS.test(path)
       ) {
         faults.push(`${path}: "${specifier}" belongs in platform/`);
       }

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
-import { connect } from "proglog";
+import { connect, PermanentError } from "proglog";
 import { createAdmin, type GroupDetails } from "proglog/admin";
 import { startServer } from "proglog/server";
 import { z } from "zod";
@@ -17,8 +17,8 @@ const server = await startServer({ dataDir });
 const adminLog = connect(server.address, { token: server.adminToken });
 const admin = createAdmin(adminLog);
 
-await admin.createTopic("jobs", { retentionAge: "7d", deduplicationWindow: "3d" });
-await admin.createGroup("jobs", "mailer", { maxAttempts: 3, retryDelay: "100ms" });
+await adminLog.createQueue("jobs", "mailer");
+await admin.updateTopic("jobs", { retentionAge: "7d", deduplicationWindow: "3d" });
 const appToken = await admin.createToken("app", {
   grants: [{ actions: ["append"], topic: "jobs" }],
 });
@@ -36,7 +36,8 @@ const startMs = Date.now();
 const sent = new Set<string>();
 const working = mailer.run(({ data, notBefore }, { idempotencyKey }) => {
   if (sent.has(idempotencyKey)) return;
-  if (!templates.has(data.template)) throw new Error(`There is no template ${data.template}`);
+  if (!templates.has(data.template))
+    throw new PermanentError(`There is no template ${data.template}`);
   const waited = notBefore ? ` after ${Date.now() - startMs} ms` : "";
   console.log(`Sent ${data.template} to ${data.to}${waited}`);
   sent.add(idempotencyKey);
@@ -84,8 +85,8 @@ await until((group) => group.deadLetters === 2 && group.blockedRecords === 1 && 
 // Repair the queue: add the missing template and retry that job, and skip the job that can never succeed.
 
 const letters = await admin.listDeadLetters("jobs", "mailer");
-for (const { offset, attempts, reason } of letters) {
-  console.log(`Dead letter ${offset}, attempts: ${attempts}, reason: ${reason}`);
+for (const { offset, reason } of letters) {
+  console.log(`Dead letter ${offset}: ${reason.split("\n")[0]}`);
 }
 templates.add("invoice");
 const fixed = letters.filter(({ reason }) => reason.includes("no template"));

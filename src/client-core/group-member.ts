@@ -1,6 +1,7 @@
 import type { JitterSource } from "../base/backoff.ts";
 import { Backoff } from "../base/backoff.ts";
 import type { Clock } from "../base/environment.ts";
+import { type MemberProcess, memberName } from "../base/member-names.ts";
 import { pause } from "../base/pause.ts";
 import type { Outcome } from "../gen/proglog/v1/group_service_pb.ts";
 import { randomId } from "./random.ts";
@@ -89,6 +90,8 @@ export interface GroupMemberOptions<R extends Delivered> {
   readonly group: string;
   /** Its name, which no earlier member of this partition may have had. The default is a random one. */
   readonly member?: string;
+  /** The process that the default name identifies. */
+  readonly owner?: MemberProcess | undefined;
   /** Longest wait for an answer beyond the time that the call may wait for records. */
   readonly answerMs: number;
   /** How long a lost connection is made again; the first call must succeed, so that a wrong address fails. */
@@ -138,13 +141,17 @@ export function retrier(options: Omit<GroupMemberOptions<Delivered>, "groups">) 
   return { repeat, state };
 }
 
+export function newMemberName(owner: MemberProcess | undefined): string {
+  return owner ? memberName(owner, randomId().slice(0, 16)) : randomId();
+}
+
 export type GroupMember<R extends Delivered> = ReturnType<typeof groupMember<R>>;
 
 /** One member of a group: receives records, and says what became of them. Not for several loops at once. */
 export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>) {
   const { groups, clock, topic, group, answerMs, signal } = options;
   /** Never used again, so that a new process does not get what an old one had. */
-  const member = options.member ?? randomId();
+  const member = options.member ?? newMemberName(options.owner);
   let receives = 0n;
   let settles = 0n;
   /** They go with the next call. */

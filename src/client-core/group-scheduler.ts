@@ -11,6 +11,7 @@
  * 4. A Receive without a response after STALL_MS gives up its slot, so that a partition without a leader holds up no
  *    other. If it gets records later, they take the next free slot.
  */
+import { deferred } from "../base/deferred.ts";
 import { partitionName } from "../base/partitions.ts";
 import { pause } from "../base/pause.ts";
 import {
@@ -21,11 +22,12 @@ import {
   type GroupMember,
   type GroupMemberOptions,
   groupMember,
+  newMemberName,
   OUTCOME,
   retrier,
   toDuration,
 } from "./group-member.ts";
-import { randomId } from "./random.ts";
+import type { RateLimit } from "./rate-limit.ts";
 
 const WAIT_MS = 10_000;
 const REFRESH_MS = 50;
@@ -61,6 +63,8 @@ export interface SchedulerOptions<R extends Delivered> extends GroupMemberOption
   readonly concurrency: number;
   /** How many records the next Receive asks for. 0 ends the work. */
   readonly recordsMax: () => number;
+  /** A turn waits for it before each Receive. */
+  readonly limit?: RateLimit | undefined;
   /** Processes the records, and passes their outcomes to `member.settle`. */
   readonly work: (
     member: GroupMember<R>,
@@ -101,7 +105,7 @@ export function runPartitions<R extends Delivered>(options: SchedulerOptions<R>)
 class Scheduler<R extends Delivered> {
   readonly #options: SchedulerOptions<R>;
   /** All partitions use the same member names, which begin with this. */
-  readonly #id = randomId();
+  readonly #id: string;
   readonly #ended = new AbortController();
   readonly #signal: AbortSignal;
   readonly #repeat: ReturnType<typeof retrier>["repeat"];
@@ -109,7 +113,7 @@ class Scheduler<R extends Delivered> {
   readonly #queue = new Set<Partition<R>>();
   /** Turns that have records and wait for a slot. */
   readonly #late: (() => void)[] = [];
-  readonly #done = Promise.withResolvers<void>();
+  readonly #done = deferred<void>();
   #failure: { readonly error: unknown } | undefined;
   #freeSlots: number;
   /** The calls of Receive in flight that have a slot. */
@@ -121,6 +125,7 @@ class Scheduler<R extends Delivered> {
 
   constructor(options: SchedulerOptions<R>) {
     this.#options = options;
+    this.#id = newMemberName(options.owner);
     this.#freeSlots = options.concurrency;
     this.#signal = AbortSignal.any([options.signal, this.#ended.signal]);
     this.#repeat = retrier({ ...options, signal: this.#signal, waitsForServer: true }).repeat;
@@ -221,14 +226,16 @@ class Scheduler<R extends Delivered> {
 
   /** It is called with a slot. */
   async #turn(partition: Partition<R>): Promise<void> {
-    const { clock, recordsMax, work } = this.#options;
+    const { clock, limit, recordsMax, work } = this.#options;
     const member = partition.idle.pop() ?? this.#newMember(partition);
     const endMs = clock.monotonicMs() + TURN_MS;
     const slot = { isHeld: true };
     try {
       try {
         do {
-          const wanted = recordsMax();
+          const wanted = limit
+            ? await limit.reserve(member, recordsMax(), this.#signal)
+            : recordsMax();
           const delivery = await this.#receive(partition, member, wanted, slot);
           if (delivery === undefined) break;
           if (delivery.records.length === wanted) this.#queue.add(partition);
@@ -242,6 +249,7 @@ class Scheduler<R extends Delivered> {
           (clock.monotonicMs() < endMs || !this.#isWanted(partition))
         );
       } finally {
+        limit?.cancel(member);
         if (slot.isHeld) this.#freeSlots += 1;
       }
       this.#advance();

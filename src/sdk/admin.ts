@@ -6,7 +6,7 @@ import { warnExtra } from "../base/option-names.ts";
 import { partitionName, topicOfName } from "../base/partitions.ts";
 import { layoutOf } from "../client-core/partition-layout.ts";
 import { AdminCalls } from "./admin/calls.ts";
-import { listDeadLetters } from "./admin/dead-letters.ts";
+import { decodeDelayed, decodeLetter, decodeRetrying, listJobs } from "./admin/job-lists.ts";
 import {
   countOf,
   decodeAccess,
@@ -26,7 +26,7 @@ import {
   LIMIT_FIELDS,
   timeOf,
 } from "./admin/json.ts";
-import type { Admin, DeadLetterRef, Limits, Position } from "./admin/types.ts";
+import type { Admin, DeadLetterRef, Limits, ListOptions, Position } from "./admin/types.ts";
 import { readStart } from "./arguments.ts";
 import { checkKnown, invalid, toCount, toName } from "./input.ts";
 import type { LogError } from "./log-error.ts";
@@ -48,7 +48,7 @@ export function createAdmin(log: Log, extra?: unknown): Admin {
   const admin: Admin = {
     ...topicMethods(calls),
     ...groupMethods(calls),
-    ...deadLetterMethods(calls),
+    ...jobMethods(calls),
     ...accessMethods(calls),
   };
   for (const [name, method] of Object.entries(admin)) {
@@ -80,6 +80,11 @@ const PARAMETER_COUNTS: {
   listDeadLetters: 3,
   retryDeadLetters: 3,
   skipDeadLetters: 3,
+  listDelayed: 2,
+  cancelDelayed: 2,
+  listRetrying: 3,
+  cancelRetrying: 3,
+  retryNow: 3,
   createToken: 2,
   replaceToken: 2,
   listTokens: 0,
@@ -216,7 +221,9 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
   };
 }
 
-function deadLetterMethods(calls: AdminCalls): Methods<"DeadLetters"> {
+function jobMethods(
+  calls: AdminCalls,
+): Methods<"DeadLetters" | "Delayed" | "Retrying" | "retryNow"> {
   const settle = async (method: string, request: object) =>
     countOf((await calls.once(`GroupService/${method}`, request))["count"]);
   /** Makes no call for an empty list, which for the server means all. */
@@ -230,13 +237,33 @@ function deadLetterMethods(calls: AdminCalls): Methods<"DeadLetters"> {
       count += await settle(method, { ...names, topic, offsets });
     return count;
   };
+  const list = async (
+    method: Parameters<typeof listJobs>[1],
+    names: { readonly topic: string },
+    options: ListOptions = {},
+  ) => {
+    checkKnown(options, { limit: 1, partition: 1 });
+    const topic = await addressOf(calls, names.topic, options.partition);
+    const { limit = Number.MAX_SAFE_INTEGER } = options;
+    return await listJobs(calls, method, { ...names, topic }, toCount(limit, "limit"));
+  };
+  const retrying = (topic: string, group: string) => ({
+    ...groupOf(topic, group),
+    includeRetrying: true,
+  });
   return {
-    async listDeadLetters(name, group, options = {}) {
-      checkKnown(options, { limit: 1, partition: 1 });
-      const topic = await addressOf(calls, name, options.partition);
-      const { limit = Number.MAX_SAFE_INTEGER } = options;
-      return await listDeadLetters(calls, groupOf(topic, group), toCount(limit, "limit"));
-    },
+    listDelayed: async (topic, options) =>
+      (await list("ListDelayed", topicOf(topic), options)).map(decodeDelayed),
+    cancelDelayed: async (topic, job) =>
+      (await settleEach("CancelDelayed", topicOf(topic), [job])) > 0,
+    listRetrying: async (topic, group, options) =>
+      (await list("ListRetrying", groupOf(topic, group), options)).map(decodeRetrying),
+    cancelRetrying: async (topic, group, job) =>
+      (await settleEach("SkipAside", retrying(topic, group), [job])) > 0,
+    retryNow: async (topic, group, job) =>
+      (await settleEach("RetryAside", retrying(topic, group), [job])) > 0,
+    listDeadLetters: async (topic, group, options) =>
+      (await list("ListAside", groupOf(topic, group), options)).map(decodeLetter),
     async retryDeadLetters(topic, group, which) {
       const names = groupOf(topic, group);
       if (which === "all") return await settle("RetryAside", names);

@@ -1,9 +1,10 @@
 import { warnExtra } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
 import { checkName } from "./arguments.ts";
+import type { QueueArguments } from "./create-queue.ts";
 import { LogError } from "./log-error.ts";
 import { OpenTopic } from "./open-topic.ts";
-import type { Session } from "./session.ts";
+import type { Host, Session } from "./session.ts";
 import type { FetchCalls } from "./transport/fetch-calls.ts";
 import type { ConnectOptions, CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
 
@@ -11,6 +12,7 @@ import type { ConnectOptions, CreateTopicOptions, Log, Topic, TopicOptions } fro
 const TOPICS_MIN = 1_000;
 
 export class Connected implements Log, Session {
+  declare readonly host: Host;
   declare readonly calls: FetchCalls;
   declare readonly timeoutMs: number;
   declare readonly waitsForServer: boolean;
@@ -22,7 +24,12 @@ export class Connected implements Log, Session {
   readonly closing: AbortSignal = this.#closing.signal;
   #following: ReadCalls | undefined;
 
-  constructor(calls: FetchCalls, timeoutMs: number, { worker, waitForServer }: ConnectOptions) {
+  constructor(
+    calls: FetchCalls,
+    timeoutMs: number,
+    { worker, waitForServer, logger }: ConnectOptions,
+  ) {
+    this.host = { logger };
     this.calls = calls;
     this.timeoutMs = timeoutMs;
     this.waitsForServer = Boolean(waitForServer);
@@ -57,6 +64,9 @@ export class Connected implements Log, Session {
     await (await import("./create-topic.ts")).ensureTopic(this, name, options, list);
     return topic;
   }
+
+  readonly createQueue = (async (...args: QueueArguments): Promise<Topic> =>
+    (await import("./create-queue.ts")).createQueue(this, ...args)) as Log["createQueue"];
 
   async close(extra?: unknown): Promise<void> {
     warnExtra("close", extra);

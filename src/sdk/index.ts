@@ -8,13 +8,18 @@ import { readOptions } from "./options.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
+export { PermanentError } from "./groups/permanent-error.ts";
 export { LogError } from "./log-error.ts";
+export { addMiddleware } from "./middleware.ts";
+export type { HandlerCall, Middleware, OutgoingRecord } from "./middleware-types.ts";
 export type {
   AnyRecord,
   Appended,
   AppendedAll,
   AppendedToPartition,
   AppendOptions,
+  BatchHandler,
+  BatchOptions,
   Bytes,
   ConnectOptions,
   CreateTopicOptions,
@@ -25,10 +30,14 @@ export type {
   Group,
   Handler,
   InvalidRecord,
+  Job,
   KnownReason,
   Log,
+  LogDetails,
+  Logger,
   LogRecord,
   NewRecord,
+  QueueOptions,
   ReadOptions,
   RecordHeaders,
   RecordOptions,

@@ -8,9 +8,12 @@ import { readOptions } from "./options.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import { LeaderCalls } from "./transport/leader-calls.ts";
 import { isReachable, systemFetch } from "./transport/node-network.ts";
+import { thisProcess } from "./transport/node-process.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
+export { PermanentError } from "./groups/permanent-error.ts";
 export { LogError } from "./log-error.ts";
+export { addMiddleware } from "./middleware.ts";
 export { SchemaError } from "./values/schema-error.ts";
 
 /** See `index.ts`, which has the declarations. */
@@ -29,5 +32,8 @@ export function connect(
     direct === false
       ? new FetchCalls(urls, token, ...platform)
       : new LeaderCalls(urls, options, fetch === undefined ? isReachable : undefined, ...platform);
-  return new Connected(calls, timeoutMs, options);
+  const log = new Connected(calls, timeoutMs, options);
+  // A simulation must not depend on its machine.
+  if (clock === undefined) log.host.process = thisProcess;
+  return log;
 }

@@ -5,13 +5,14 @@ import { checkGroup, READ_OPTIONS, readStart, schemaOf, toKey } from "./argument
 import type { LogError } from "./log-error.ts";
 import { logRecords } from "./read/log-records.ts";
 import type { Reading } from "./read/partitioned-read.ts";
-import type { Session, TopicCall } from "./session.ts";
+import type { Session, TopicCall, TopicInternals } from "./session.ts";
 import { warnOfLimit } from "./transport/retry.ts";
 import type {
   AnyRecord,
   Appended,
   AppendedAll,
   AppendOptions,
+  BatchHandler,
   Group,
   Handler,
   LogRecord,
@@ -29,7 +30,7 @@ import type {
 const TRIES_MAX = 10;
 
 /** A handle to a topic. Only `append` and `read` are here. The code of the other methods is loaded on first use. */
-export class OpenTopic implements Topic {
+export class OpenTopic implements Topic, TopicInternals {
   readonly name: string;
   readonly #log: Session;
   readonly #schema: Schema | undefined;
@@ -51,6 +52,10 @@ export class OpenTopic implements Topic {
     return schema ? new OpenTopic(this.#log, this.name, this.#appender, schema, this) : this;
   }
 
+  internals(): [Session, Schema | undefined] {
+    return [this.#log, this.#schema];
+  }
+
   async whenIdle(): Promise<void> {
     await Promise.allSettled(this.#runs);
     await this.#appender.whenIdle();
@@ -59,11 +64,19 @@ export class OpenTopic implements Topic {
   append(record: AnyRecord, options: AppendOptions = {}): Promise<Appended> {
     // Not an async function, whose frame would take more memory than a short record.
     try {
-      this.#log.closing.throwIfAborted();
-      return handled(this.#appender.append(record, options, this.#schema));
+      return handled(
+        this.#log.host.aroundAppend?.(this.name, (change) =>
+          this.#append(change(record), options),
+        ) ?? this.#append(record, options),
+      );
     } catch (thrown) {
       return handled(Promise.reject(thrown));
     }
+  }
+
+  #append(record: AnyRecord, options: AppendOptions): Promise<Appended> {
+    this.#log.closing.throwIfAborted();
+    return this.#appender.append(record, options, this.#schema);
   }
 
   appendAll(
@@ -159,14 +172,18 @@ export class OpenTopic implements Topic {
 
   group(name: string, extra?: unknown): Group {
     checkGroup(name, extra);
-    const run = (handle: Handler, options: RunOptions = {}) => {
-      const load = () => import("./groups/group.ts");
-      const running = this.#later(load, options, (group, call) => group.run(call, name, handle));
-      this.#runs.add(running);
-      // The caller's promise has no handler here, so that a failure that nobody awaits is reported.
-      return running.finally(() => this.#runs.delete(running));
-    };
-    return { name, run };
+    const runner =
+      (isBatch: boolean) =>
+      (handle: Handler | BatchHandler, options: RunOptions = {}) => {
+        const load = () => import("./groups/group.ts");
+        const running = this.#later(load, options, (group, call) =>
+          group.run(call, name, handle, isBatch),
+        );
+        this.#runs.add(running);
+        // The caller's promise has no handler here, so that a failure that nobody awaits is reported.
+        return running.finally(() => this.#runs.delete(running));
+      };
+    return { name, run: runner(false), runBatches: runner(true) };
   }
 
   async #later<Module, Options extends TransactOptions, Result>(

@@ -16,6 +16,7 @@ export function readOptions(
     waitForServer: 1,
     direct: 1,
     worker: 1,
+    logger: 1,
   });
   const urls = (typeof url === "string" ? [url] : url).map(readUrl);
   if (urls.length === 0) throw new TypeError("Cannot connect: no URL was given");

@@ -1,12 +1,33 @@
 /** What the methods of a topic get from the client that they belong to. */
+import type { MemberProcess } from "../base/member-names.ts";
 import type { Names } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
 import type { Appender } from "./append/appender.ts";
 import type { BatchSender } from "./append/batch-sender.ts";
+import type { HandlerCall } from "./middleware-types.ts";
 import type { FetchCalls } from "./transport/fetch-calls.ts";
-import type { Schema, TransactOptions } from "./types.ts";
+import type { AnyRecord, Logger, Schema, TransactOptions } from "./types.ts";
+
+/** What middleware does to each record of an append. */
+export type Change = (record: AnyRecord) => AnyRecord;
+
+/** What a client gets from the program and the process in which it runs. */
+export interface Host {
+  readonly logger: Logger | undefined;
+  /** Browsers and simulated clients have none. */
+  process?: () => MemberProcess;
+  /** These two are set by `addMiddleware`. */
+  aroundAppend?: <T>(topic: string, work: (change: Change) => Promise<T>) => Promise<T>;
+  aroundHandler?: (call: HandlerCall, work: () => unknown) => unknown;
+}
+
+/** What the other entries of the package need from a topic's handle. */
+export interface TopicInternals {
+  internals(): [client: Session, schema: Schema | undefined];
+}
 
 export interface Session {
+  readonly host: Host;
   readonly calls: FetchCalls;
   readonly timeoutMs: number;
   readonly waitsForServer: boolean;
@@ -24,6 +45,14 @@ export interface TopicCall<Options = TransactOptions> {
   readonly options: Options;
   /** Aborted by the caller's signal, or when the log is closed. */
   readonly signal: AbortSignal;
+}
+
+/** Performs an append within the client's middleware. `work` gets no function if there is none. */
+export function inMiddleware<T>(
+  { log, sender }: TopicCall,
+  work: (change?: Change) => Promise<T>,
+): Promise<T> {
+  return log.host.aroundAppend?.(sender.topic.name, work) ?? work();
 }
 
 /** The options of `appendAll`, `latest` and `transact`. */

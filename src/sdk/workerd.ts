@@ -8,16 +8,19 @@ import type { ReadCalls } from "../client-core/reader.ts";
 import { Appender } from "./append/appender.ts";
 import { BatchSender } from "./append/batch-sender.ts";
 import { checkGroup, checkName, schemaOf } from "./arguments.ts";
+import { createQueue, type QueueArguments } from "./create-queue.ts";
 import { ensureTopic } from "./create-topic.ts";
 import { LogError } from "./log-error.ts";
 import { handled, OpenTopic } from "./open-topic.ts";
 import { readOptions } from "./options.ts";
 import { followCalls } from "./read/follow.ts";
-import type { Session } from "./session.ts";
+import type { Host, Session, TopicInternals } from "./session.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import type { ConnectOptions, CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
 
+export { PermanentError } from "./groups/permanent-error.ts";
 export { LogError } from "./log-error.ts";
+export { addMiddleware } from "./middleware.ts";
 export { SchemaError } from "./values/schema-error.ts";
 
 declare const WebSocketPair: new () => { readonly 0: { readonly readyState: number } };
@@ -34,11 +37,12 @@ export function connect(
 ): Log {
   const [urls, timeoutMs] = readOptions(url, options);
   const calls = new FetchCalls(urls, options.token, ...platform);
-  return new WorkerdLog(calls, timeoutMs, Boolean(options.waitForServer));
+  return new WorkerdLog(calls, timeoutMs, options);
 }
 
 /** The calls that one request has in progress on one topic. */
 class Scope implements Session {
+  readonly host: Host;
   readonly calls: FetchCalls;
   readonly timeoutMs: number;
   readonly waitsForServer: boolean;
@@ -55,6 +59,7 @@ class Scope implements Session {
   readonly #socket = new WebSocketPair()[0];
 
   constructor(log: WorkerdLog, name: string, appender?: Appender) {
+    this.host = log.host;
     this.calls = log.calls;
     this.timeoutMs = log.timeoutMs;
     this.waitsForServer = log.waitsForServer;
@@ -76,6 +81,7 @@ class Scope implements Session {
 }
 
 class WorkerdLog implements Log, Session {
+  readonly host: Host;
   readonly calls: FetchCalls;
   readonly timeoutMs: number;
   readonly waitsForServer: boolean;
@@ -87,10 +93,11 @@ class WorkerdLog implements Log, Session {
   readonly #idle: Appender[] = [];
   #closed: LogError | undefined;
 
-  constructor(calls: FetchCalls, timeoutMs: number, waitsForServer: boolean) {
+  constructor(calls: FetchCalls, timeoutMs: number, { logger, waitForServer }: ConnectOptions) {
+    this.host = { logger };
     this.calls = calls;
     this.timeoutMs = timeoutMs;
-    this.waitsForServer = waitsForServer;
+    this.waitsForServer = Boolean(waitForServer);
   }
 
   /** A new signal each time. */
@@ -117,8 +124,9 @@ class WorkerdLog implements Log, Session {
     const write = <T>(work: (topic: Topic) => Promise<T>) => during(this.#writer(name), work);
     const alone = <T>(work: (topic: Topic) => Promise<T>) => during(new Scope(this, name), work);
     const log = this;
-    return {
+    const handle: Topic & TopicInternals = {
       name,
+      internals: () => [log, schema],
       append: (...args) => handled(write((topic) => topic.append(...args))),
       appendAll: (...args) => handled(write((topic) => topic.appendAll(...args))),
       transact: (...args) => write((topic) => topic.transact(...args)),
@@ -134,9 +142,14 @@ class WorkerdLog implements Log, Session {
       },
       group(group, extra?: unknown) {
         checkGroup(group, extra);
-        return { name: group, run: (...args) => alone((topic) => topic.group(group).run(...args)) };
+        return {
+          name: group,
+          run: (...args) => alone((topic) => topic.group(group).run(...args)),
+          runBatches: (...args) => alone((topic) => topic.group(group).runBatches(...args)),
+        };
       },
     };
+    return handle;
   }) as Log["topic"];
 
   async createTopic(name: string, options?: CreateTopicOptions, list?: unknown): Promise<Topic> {
@@ -144,6 +157,9 @@ class WorkerdLog implements Log, Session {
     await ensureTopic(this, name, options, list);
     return topic;
   }
+
+  readonly createQueue = ((...args: QueueArguments): Promise<Topic> =>
+    createQueue(this, ...args)) as Log["createQueue"];
 
   /** Refuses all later calls, but stops and waits for only those of the current request. */
   async close(extra?: unknown): Promise<void> {

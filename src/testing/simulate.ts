@@ -91,6 +91,7 @@ async function loadClient(): Promise<void> {
   const log = connectBy(["http://localhost"], {}, refuse);
   const topic = log.topic("none");
   await log.createTopic("none").catch(() => {});
+  await log.createQueue("none", "").catch(() => {});
   await topic.append("", { id: "" }).catch(() => {});
   await topic.latest([]);
   await topic.appendAll([]);
@@ -208,14 +209,14 @@ class SimulatedCluster implements Simulation {
   }
 
   connect(options: Parameters<Simulation["connect"]>[0] = {}): SimulatedLog {
-    const { timeoutMs = TIMEOUT_MS } = options;
-    warnUnknown("simulation.connect", options, { timeoutMs: 1 });
+    const { timeoutMs = TIMEOUT_MS, logger } = options;
+    warnUnknown("simulation.connect", options, { timeoutMs: 1, logger: 1 });
     const name = `client-${this.#clients.length + 1}`;
     const port = new SimPort(this.#network, { name, address: name, clock: this.#clock });
     const http = new SimHttp(port);
     const log = connectBy(
       this.#machines.map(({ address }) => `http://${address}`),
-      { timeoutMs },
+      { timeoutMs, logger },
       (url, init) => {
         // Others are repeated for ever by readers and members that wait.
         if (/\/Produce(?:Stream)?$/.test(url)) this.#touch(0);

@@ -35,6 +35,19 @@ interface Shop {
 
 const SHOPS: readonly Shop[] = [
   {
+    language: "typescript",
+    tools: ["npm"],
+    source: "shop.ts",
+    async install(cwd) {
+      const script = [
+        'npm install --no-audit --no-fund "$(node "$CLONE/scripts/build-client.js")"',
+        '"$CLONE/node_modules/.bin/tsc" --noEmit --strict --skipLibCheck --allowImportingTsExtensions --module nodenext --types node --typeRoots "$CLONE/node_modules/@types" *.ts',
+      ];
+      await runBuildStep(["sh", "-ec", script.join("\n")], { cwd, env: { CLONE: process.cwd() } });
+      return { run: ["node", "shop.ts"], test: ["node", "shop.test.ts"] };
+    },
+  },
+  {
     language: "go",
     tools: ["go"],
     source: "main.go",

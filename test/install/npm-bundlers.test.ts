@@ -3,13 +3,14 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, globSync, readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { after, before, test } from "node:test";
 import { connect } from "proglog";
 import { CHROMIUM, withChromium } from "../clients/browser/chromium.ts";
 import { servePages } from "../clients/browser/page-server.ts";
+import { runUntilPrinted } from "../sdk/examples.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
 import { ClientProject } from "./client-project.ts";
 
@@ -81,12 +82,21 @@ window.workerFailed = new Promise((resolve) => worker.addEventListener("error", 
   await log.close();
 });
 
-test("a route of Next.js appends and reads, and its page follows", { skip }, async (t) => {
+test("a route of Next.js appends and reads, its page follows, and the recipe for jobs works", {
+  skip,
+}, async (t) => {
+  const guide = readFileSync("docs/guides/typescript-jobs.md", "utf8");
+  for (const [, name = "", text = ""] of guide.matchAll(/^```js file=(\S+)\n(.*?)^```$/gms)) {
+    const file = join(project.dir, "next", name);
+    mkdirSync(dirname(file), { recursive: true });
+    writeFileSync(file, text);
+  }
+  const env = { ...project.env, PROGLOG_SERVER: url };
   await project.run(process.execPath, NEXT, "build", "next");
   const args = [NEXT, "start", "next", "--hostname=127.0.0.1", "--port=0"];
   const next = spawn(process.execPath, args, {
     cwd: project.dir,
-    env: project.env,
+    env,
     stdio: ["ignore", "pipe", "inherit"],
   });
   const ended = once(next, "exit");
@@ -105,6 +115,17 @@ test("a route of Next.js appends and reads, and its page follows", { skip }, asy
     const response = await fetch(`${origin}/api${query}`, { method: "POST", body });
     assert.equal(await response.text(), body);
   };
+  for (const email of ["ann", "ann", "ben"]) {
+    const order = { body: JSON.stringify({ email }), headers: { "idempotency-key": "1" } };
+    assert.equal((await fetch(`${origin}/orders`, { method: "POST", ...order })).status, 202);
+  }
+  const worker = ["next/worker.mjs"];
+  const mailed = await runUntilPrinted(worker, { cwd: project.dir, env }, [
+    "mailed ann",
+    "mailed ben",
+  ]);
+  assert.equal(mailed.length, 2);
+
   await post("first");
   await withChromium(async (browser) => {
     const tab = await browser.newPage();

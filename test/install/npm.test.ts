@@ -45,7 +45,7 @@ async function tryBun(dir: string, source: string): Promise<void> {
 
 // Installing mostly waits for the disk, so it is done at the same time.
 describe("the npm package", { concurrency: true }, () => {
-  const name = [...checksums().keys()].find((file) => file.endsWith(".tgz")) ?? "";
+  const name = [...checksums().keys()].find((file) => /^proglog-\d.*\.tgz$/.test(file)) ?? "";
   const tarball = join(RELEASE, name);
   const skip = FULL_RUN_ONLY.skip || (!existsSync(".git") && "this is no git checkout");
 

@@ -134,7 +134,12 @@ test("dead letters are listed with their records, retried and skipped", async ()
   await work(3, true);
   const letters = await admin.listDeadLetters("poison", "g");
   assert.deepEqual(
-    letters.map(({ offset, attempts, reason, record }) => [offset, attempts, reason, record?.id]),
+    letters.map(({ offset, attempts, reason, record }) => [
+      offset,
+      attempts,
+      reason.split("\n")[0],
+      record?.id,
+    ]),
     ["a", "b", "c"].map((key, offset) => [offset, 1, `Error: bad ${key}`, `id-${key}`]),
   );
   assert.equal((await admin.listDeadLetters("poison", "g", { limit: 2 })).length, 2);

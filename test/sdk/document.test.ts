@@ -5,7 +5,8 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { appendFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { after, test } from "node:test";
-import { examplesOf } from "./examples.ts";
+import { examplesOf, runUntilPrinted } from "./examples.ts";
+import { ServerForTests } from "./support.ts";
 
 // Goal: what the documents about the package show works. Method: all examples of a document are one program; check its
 // types, and run it. Those of browsers.md run in outbox.test.ts, in a browser.
@@ -15,19 +16,22 @@ mkdirSync("dist", { recursive: true });
 const dir = mkdtempSync(resolve("dist/document-"));
 after(() => rmSync(dir, { recursive: true, force: true }));
 
-const [program = "", testing = "", offline = ""] = ["typescript", "testing", "browsers"].map(
-  (name) => {
-    const file = join(dir, `${name}.ts`);
-    writeFileSync(file, examplesOf(`docs/guides/${name}.md`));
-    return file;
-  },
-);
+const [program = "", testing = "", offline = "", jobs = ""] = [
+  "typescript",
+  "testing",
+  "browsers",
+  "typescript-jobs",
+].map((name) => {
+  const file = join(dir, `${name}.ts`);
+  writeFileSync(file, examplesOf(`docs/guides/${name}.md`));
+  return file;
+});
 appendFileSync(program, "\nconsole.log(count, lastOffset);\n");
 
 test("the examples have the right types", () => {
   const config = {
     extends: resolve("tsconfig.json"),
-    include: [program, testing, offline],
+    include: [program, testing, offline, jobs],
     exclude: [],
   };
   const types = { typeRoots: [resolve("node_modules/@types")], noUnusedParameters: false };
@@ -43,6 +47,14 @@ test("the examples run", () => {
   assert.deepEqual(lines.slice(0, 2), ["0 shop opened", '1 {"total":3}']);
   assert.match(lines[2] ?? "", / 3$/);
   assert.deepEqual(lines.slice(3), ["true", "10000 10001"]);
+});
+
+test("the examples of job queues run", async (t) => {
+  const server = await ServerForTests.start();
+  t.after(() => server.stop());
+  const env = { PROGLOG_BIN: "bin/proglog", ...process.env, PROGLOG_SERVER: server.address };
+  const expected = ["mailed ann@example.com", "indexed ann@example.com", "canceled true", "tested"];
+  await runUntilPrinted([jobs], { env }, expected);
 });
 
 test("the tests with a simulated cluster pass", () => {

@@ -112,6 +112,8 @@ test("whatever a handler throws, the worker continues and records a short, usefu
     new Error("x".repeat(20_000_000), { cause: new Error("disk full") }),
     new TypeError("fetch failed", { cause: new AggregateError([new Error("ECONNREFUSED")]) }),
     circular,
+    [5, 4, 3, 2, 1].reduce((cause, depth) => new Error(`${depth}`, { cause }), new Error("root")),
+    new Error("€".repeat(400), { cause: "two\n  lines" }),
   ];
   await topic.appendAll(thrown.map((_, at) => `${at}`));
   await callGroups("CreateGroup", { topic: "aside", settings: { maxAttempts: 1 } });
@@ -129,7 +131,7 @@ test("whatever a handler throws, the worker continues and records a short, usefu
     readonly records: readonly { readonly reason: string }[];
   };
   assert.deepEqual(
-    records.map(({ reason }) => reason),
+    records.map(({ reason }) => reason.split("\n")[0]),
     [
       "TypeError: fetch failed: Error: connect ECONNREFUSED",
       "duplicate key",
@@ -139,11 +141,14 @@ test("whatever a handler throws, the worker continues and records a short, usefu
       "a value that cannot be read",
       "Symbol(stop)",
       "HTTP 502",
-      `Error: ${"x".repeat(172)}...: Error: disk full`,
+      `Error: ${"x".repeat(972)}...: Error: disk full`,
       "TypeError: fetch failed: AggregateError: Error: ECONNREFUSED",
       "Error: again",
+      "Error: 1: Error: 2: Error: 3: Error: root",
+      `Error: ${"€".repeat(326)}...: two lines`,
     ],
   );
+  assert.match(`${records[0]?.reason}`, /\n +at .*group\.test\.ts:\d+/);
 });
 
 test("work that takes longer than its lease is done once", async (t) => {

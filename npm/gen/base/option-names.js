@@ -13,6 +13,7 @@ const SYNONYMS = {
     signal: /signal$/,
     token: /^(\w+token|apikey|auth\w*)$/,
     timeoutMs: /timeout/,
+    handlerTimeout: /timeout/,
     concurrency: /concurren|^(workers|parallel\w*)$/,
     partitions: /^(numpartitions|partitioncount)$/,
     retentionAge: /^(retention(ms)?|maxage|ttl)$/,

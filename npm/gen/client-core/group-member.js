@@ -1,5 +1,6 @@
 // Generated from src/client-core/group-member.ts by "npm run generate". Do not edit.
 import { Backoff } from "../base/backoff.js";
+import { memberName } from "../base/member-names.js";
 import { pause } from "../base/pause.js";
 import { randomId } from "./random.js";
 /** What became of a record: proglog.v1.Outcome without its library. */
@@ -47,11 +48,14 @@ export function retrier(options) {
     };
     return { repeat, state };
 }
+export function newMemberName(owner) {
+    return owner ? memberName(owner, randomId().slice(0, 16)) : randomId();
+}
 /** One member of a group: receives records, and says what became of them. Not for several loops at once. */
 export function groupMember(options) {
     const { groups, clock, topic, group, answerMs, signal } = options;
     /** Never used again, so that a new process does not get what an old one had. */
-    const member = options.member ?? randomId();
+    const member = options.member ?? newMemberName(options.owner);
     let receives = 0n;
     let settles = 0n;
     /** They go with the next call. */

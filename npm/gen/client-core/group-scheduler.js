@@ -12,10 +12,10 @@
  * 4. A Receive without a response after STALL_MS gives up its slot, so that a partition without a leader holds up no
  *    other. If it gets records later, they take the next free slot.
  */
+import { deferred } from "../base/deferred.js";
 import { partitionName } from "../base/partitions.js";
 import { pause } from "../base/pause.js";
-import { groupMember, OUTCOME, retrier, toDuration, } from "./group-member.js";
-import { randomId } from "./random.js";
+import { groupMember, newMemberName, OUTCOME, retrier, toDuration, } from "./group-member.js";
 const WAIT_MS = 10_000;
 const REFRESH_MS = 50;
 const TURN_MS = 50;
@@ -34,7 +34,7 @@ export function runPartitions(options) {
 class Scheduler {
     #options;
     /** All partitions use the same member names, which begin with this. */
-    #id = randomId();
+    #id;
     #ended = new AbortController();
     #signal;
     #repeat;
@@ -42,7 +42,7 @@ class Scheduler {
     #queue = new Set();
     /** Turns that have records and wait for a slot. */
     #late = [];
-    #done = Promise.withResolvers();
+    #done = deferred();
     #failure;
     #freeSlots;
     /** The calls of Receive in flight that have a slot. */
@@ -53,6 +53,7 @@ class Scheduler {
     #polledMs = Number.NEGATIVE_INFINITY;
     constructor(options) {
         this.#options = options;
+        this.#id = newMemberName(options.owner);
         this.#freeSlots = options.concurrency;
         this.#signal = AbortSignal.any([options.signal, this.#ended.signal]);
         this.#repeat = retrier({ ...options, signal: this.#signal, waitsForServer: true }).repeat;
@@ -161,14 +162,16 @@ class Scheduler {
     }
     /** It is called with a slot. */
     async #turn(partition) {
-        const { clock, recordsMax, work } = this.#options;
+        const { clock, limit, recordsMax, work } = this.#options;
         const member = partition.idle.pop() ?? this.#newMember(partition);
         const endMs = clock.monotonicMs() + TURN_MS;
         const slot = { isHeld: true };
         try {
             try {
                 do {
-                    const wanted = recordsMax();
+                    const wanted = limit
+                        ? await limit.reserve(member, recordsMax(), this.#signal)
+                        : recordsMax();
                     const delivery = await this.#receive(partition, member, wanted, slot);
                     if (delivery === undefined)
                         break;
@@ -186,6 +189,7 @@ class Scheduler {
                     (clock.monotonicMs() < endMs || !this.#isWanted(partition)));
             }
             finally {
+                limit?.cancel(member);
                 if (slot.isHeld)
                     this.#freeSlots += 1;
             }

@@ -7,7 +7,7 @@ import { warnExtra } from "../base/option-names.js";
 import { partitionName, topicOfName } from "../base/partitions.js";
 import { layoutOf } from "../client-core/partition-layout.js";
 import { AdminCalls } from "./admin/calls.js";
-import { listDeadLetters } from "./admin/dead-letters.js";
+import { decodeDelayed, decodeLetter, decodeRetrying, listJobs } from "./admin/job-lists.js";
 import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeKafkaGroups, decodeNewToken, decodeToken, decodeTopic, decodeTopicDetails, encodeChanges, encodeDuration, encodeFields, encodeGrants, GROUP_FIELDS, LIMIT_FIELDS, timeOf, } from "./admin/json.js";
 import { readStart } from "./arguments.js";
 import { checkKnown, invalid, toCount, toName } from "./input.js";
@@ -22,7 +22,7 @@ export function createAdmin(log, extra) {
     const admin = {
         ...topicMethods(calls),
         ...groupMethods(calls),
-        ...deadLetterMethods(calls),
+        ...jobMethods(calls),
         ...accessMethods(calls),
     };
     for (const [name, method] of Object.entries(admin)) {
@@ -51,6 +51,11 @@ const PARAMETER_COUNTS = {
     listDeadLetters: 3,
     retryDeadLetters: 3,
     skipDeadLetters: 3,
+    listDelayed: 2,
+    cancelDelayed: 2,
+    listRetrying: 3,
+    cancelRetrying: 3,
+    retryNow: 3,
     createToken: 2,
     replaceToken: 2,
     listTokens: 0,
@@ -170,7 +175,7 @@ function groupMethods(calls) {
         },
     };
 }
-function deadLetterMethods(calls) {
+function jobMethods(calls) {
     const settle = async (method, request) => countOf((await calls.once(`GroupService/${method}`, request))["count"]);
     /** Makes no call for an empty list, which for the server means all. */
     const settleEach = async (method, names, which) => {
@@ -179,13 +184,23 @@ function deadLetterMethods(calls) {
             count += await settle(method, { ...names, topic, offsets });
         return count;
     };
+    const list = async (method, names, options = {}) => {
+        checkKnown(options, { limit: 1, partition: 1 });
+        const topic = await addressOf(calls, names.topic, options.partition);
+        const { limit = Number.MAX_SAFE_INTEGER } = options;
+        return await listJobs(calls, method, { ...names, topic }, toCount(limit, "limit"));
+    };
+    const retrying = (topic, group) => ({
+        ...groupOf(topic, group),
+        includeRetrying: true,
+    });
     return {
-        async listDeadLetters(name, group, options = {}) {
-            checkKnown(options, { limit: 1, partition: 1 });
-            const topic = await addressOf(calls, name, options.partition);
-            const { limit = Number.MAX_SAFE_INTEGER } = options;
-            return await listDeadLetters(calls, groupOf(topic, group), toCount(limit, "limit"));
-        },
+        listDelayed: async (topic, options) => (await list("ListDelayed", topicOf(topic), options)).map(decodeDelayed),
+        cancelDelayed: async (topic, job) => (await settleEach("CancelDelayed", topicOf(topic), [job])) > 0,
+        listRetrying: async (topic, group, options) => (await list("ListRetrying", groupOf(topic, group), options)).map(decodeRetrying),
+        cancelRetrying: async (topic, group, job) => (await settleEach("SkipAside", retrying(topic, group), [job])) > 0,
+        retryNow: async (topic, group, job) => (await settleEach("RetryAside", retrying(topic, group), [job])) > 0,
+        listDeadLetters: async (topic, group, options) => (await list("ListAside", groupOf(topic, group), options)).map(decodeLetter),
         async retryDeadLetters(topic, group, which) {
             const names = groupOf(topic, group);
             if (which === "all")

@@ -13,7 +13,8 @@ export class Connected {
     #closing = new AbortController();
     closing = this.#closing.signal;
     #following;
-    constructor(calls, timeoutMs, { worker, waitForServer }) {
+    constructor(calls, timeoutMs, { worker, waitForServer, logger }) {
+        this.host = { logger };
         this.calls = calls;
         this.timeoutMs = timeoutMs;
         this.waitsForServer = Boolean(waitForServer);
@@ -46,6 +47,7 @@ export class Connected {
         await (await import("./create-topic.js")).ensureTopic(this, name, options, list);
         return topic;
     }
+    createQueue = (async (...args) => (await import("./create-queue.js")).createQueue(this, ...args));
     async close(extra) {
         warnExtra("close", extra);
         this.#closing.abort(new LogError("The log was closed", { code: "canceled" }));

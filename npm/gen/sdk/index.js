@@ -6,7 +6,9 @@
 import { Connected } from "./connected.js";
 import { readOptions } from "./options.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
+export { PermanentError } from "./groups/permanent-error.js";
 export { LogError } from "./log-error.js";
+export { addMiddleware } from "./middleware.js";
 export { SchemaError } from "./values/schema-error.js";
 export function connect(url, options = {}, ...platform) {
     const [urls, timeoutMs] = readOptions(url, options);

@@ -8,7 +8,10 @@ import { readOptions } from "./options.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
 import { LeaderCalls } from "./transport/leader-calls.js";
 import { isReachable, systemFetch } from "./transport/node-network.js";
+import { thisProcess } from "./transport/node-process.js";
+export { PermanentError } from "./groups/permanent-error.js";
 export { LogError } from "./log-error.js";
+export { addMiddleware } from "./middleware.js";
 export { SchemaError } from "./values/schema-error.js";
 /** See `index.ts`, which has the declarations. */
 export function connect(url, options = {}, ...[fetch, clock, random]) {
@@ -21,5 +24,9 @@ export function connect(url, options = {}, ...[fetch, clock, random]) {
     const calls = direct === false
         ? new FetchCalls(urls, token, ...platform)
         : new LeaderCalls(urls, options, fetch === undefined ? isReachable : undefined, ...platform);
-    return new Connected(calls, timeoutMs, options);
+    const log = new Connected(calls, timeoutMs, options);
+    // A simulation must not depend on its machine.
+    if (clock === undefined)
+        log.host.process = thisProcess;
+    return log;
 }

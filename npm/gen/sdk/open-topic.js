@@ -27,6 +27,9 @@ export class OpenTopic {
         const schema = schemaOf(options);
         return schema ? new OpenTopic(this.#log, this.name, this.#appender, schema, this) : this;
     }
+    internals() {
+        return [this.#log, this.#schema];
+    }
     async whenIdle() {
         await Promise.allSettled(this.#runs);
         await this.#appender.whenIdle();
@@ -34,12 +37,15 @@ export class OpenTopic {
     append(record, options = {}) {
         // Not an async function, whose frame would take more memory than a short record.
         try {
-            this.#log.closing.throwIfAborted();
-            return handled(this.#appender.append(record, options, this.#schema));
+            return handled(this.#log.host.aroundAppend?.(this.name, (change) => this.#append(change(record), options)) ?? this.#append(record, options));
         }
         catch (thrown) {
             return handled(Promise.reject(thrown));
         }
+    }
+    #append(record, options) {
+        this.#log.closing.throwIfAborted();
+        return this.#appender.append(record, options, this.#schema);
     }
     appendAll(records, options = {}) {
         const load = () => import("./append/bulk.js");
@@ -111,14 +117,14 @@ export class OpenTopic {
     }
     group(name, extra) {
         checkGroup(name, extra);
-        const run = (handle, options = {}) => {
+        const runner = (isBatch) => (handle, options = {}) => {
             const load = () => import("./groups/group.js");
-            const running = this.#later(load, options, (group, call) => group.run(call, name, handle));
+            const running = this.#later(load, options, (group, call) => group.run(call, name, handle, isBatch));
             this.#runs.add(running);
             // The caller's promise has no handler here, so that a failure that nobody awaits is reported.
             return running.finally(() => this.#runs.delete(running));
         };
-        return { name, run };
+        return { name, run: runner(false), runBatches: runner(true) };
     }
     async #later(load, options, work) {
         const log = this.#log;

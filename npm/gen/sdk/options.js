@@ -11,6 +11,7 @@ export function readOptions(url, options) {
         waitForServer: 1,
         direct: 1,
         worker: 1,
+        logger: 1,
     });
     const urls = (typeof url === "string" ? [url] : url).map(readUrl);
     if (urls.length === 0)

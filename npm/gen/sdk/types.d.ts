@@ -201,8 +201,8 @@ export interface Delivery {
      */
     readonly idempotencyKey: string;
     /**
-     * Aborted when the lease on the record is lost, for example after a long network outage. Stop processing the record,
-     * because another member may now receive it.
+     * Aborted when the lease on the record is lost, for example after a long network outage, and after `handlerTimeout` or
+     * `shutdownTimeout`. Stop processing the record, because another member may now receive it.
      */
     readonly signal: AbortSignal;
     /**
@@ -215,10 +215,21 @@ export interface Delivery {
 }
 /**
  * Processes one record for a consumer group. The record is acknowledged when the handler returns or its promise
- * resolves. If the handler throws, the record is retried after a delay. After the last attempt (the fifth, by default)
- * it is dead-lettered.
+ * resolves. If the handler throws, the record is retried after a delay. After the group's last attempt, or a
+ * `PermanentError`, it is dead-lettered.
  */
 export type Handler<Read = LogRecord> = (record: Read, delivery: Delivery) => unknown;
+/** A record with its delivery. */
+export interface Job<Read = LogRecord> extends Delivery {
+    readonly record: Read;
+    /**
+     * Fails only this record when the handler returns. The later records of its key in the batch are then delivered again
+     * without using an attempt, so do not process them.
+     */
+    fail(error: unknown): void;
+}
+/** Processes records of one partition, which are in offset order. A return acknowledges them all, and an error fails them all. */
+export type BatchHandler<Read = LogRecord> = (jobs: readonly Job<Read>[], batch: Pick<Delivery, "signal">) => unknown;
 export interface RunOptions {
     /**
      * The maximum number of records to process at the same time, from 1 to 1,000. Records with the same key are processed
@@ -237,6 +248,25 @@ export interface RunOptions {
     readonly onUnavailable?: (partition: number, message: string) => void;
     /** Stops the worker gracefully: `run` waits for the handlers in progress and then resolves. */
     readonly signal?: AbortSignal;
+    /**
+     * The time limit of each call of the handler, after which its signal is aborted and the attempt fails. If it still runs a
+     * second later, the worker continues without it, so it may overlap the next records of its key. By default there is none.
+     */
+    readonly handlerTimeout?: Duration;
+    /**
+     * How long a worker that stops waits for its handlers. It then aborts their signals, waits for at most another second,
+     * and releases their records without using an attempt. By default it waits indefinitely.
+     */
+    readonly shutdownTimeout?: Duration;
+    /** This worker begins at most `records` records within any period `per`. While it waits, other workers get the records. */
+    readonly rateLimit?: {
+        readonly records: number;
+        readonly per: Duration;
+    };
+}
+export interface BatchOptions extends RunOptions {
+    /** The most records in a batch, from 1 to 1,000. Defaults to 100. The worker does not wait for a batch to fill. */
+    readonly batchSize?: number;
 }
 /** A consumer group: workers that share the records of a topic. The server tracks which records they have processed. */
 export interface Group<Read = LogRecord> {
@@ -250,6 +280,8 @@ export interface Group<Read = LogRecord> {
      *   and with `waitForServer` the first request is too.
      */
     run(handle: Handler<Read>, options?: RunOptions): Promise<void>;
+    /** Like `run`, but passes several records to each call of `handle`. `concurrency` counts batches. */
+    runBatches(handle: BatchHandler<Read>, options?: BatchOptions): Promise<void>;
 }
 /** The records that `transact` appends atomically. Return undefined or an empty array to append nothing. */
 export type Decision<Written = AnyRecord> = readonly Written[] | undefined;
@@ -363,7 +395,23 @@ export interface TypedReadOptions extends ReadOptions {
 }
 /** A handle to a topic whose values are validated when they are appended and when they are read. */
 export type TypedTopic<Input, Output = Input> = Topic<TypedNewRecord<Input> | DeletionMark<RecordHeaders> | LogRecord, TypedRecord<Output>, TypedReadOptions>;
+/** Each message is complete without its details, which repeat its parts for structured logs. */
+export interface Logger {
+    warn(message: string, details: LogDetails): void;
+    error(message: string, details: LogDetails): void;
+}
+export interface LogDetails {
+    readonly topic: string;
+    readonly group?: string;
+    readonly partition?: number | undefined;
+    readonly offset?: number;
+    readonly attempt?: number;
+    /** What was thrown. */
+    readonly error?: unknown;
+}
 export interface ConnectOptions {
+    /** Receives failed attempts, dead letters, and the warnings of queues and schedules. By default they go to the console. */
+    readonly logger?: Logger | undefined;
     /** An access token or JWT, or a function that returns one. The function is called before each request. */
     readonly token?: string | (() => string | Promise<string>);
     /**
@@ -446,6 +494,12 @@ export interface CreateTopicOptions extends TopicSettings {
      */
     readonly ifExists?: "keep" | "update" | "fail";
 }
+export interface QueueOptions {
+    /** How long a job that keeps failing is retried before it becomes a dead letter. Defaults to one day. */
+    readonly retryFor?: Duration;
+    /** The number of partitions of a new topic. Defaults to 1. */
+    readonly partitions?: number;
+}
 /** A client for a proglog server or cluster, as returned by `connect`. */
 export interface Log {
     /** Returns a handle that validates the topic's values against a schema. @throws {TypeError} for any other option */
@@ -464,6 +518,16 @@ export interface Log {
     createTopic(name: string, options: CreateTopicOptions | undefined): Promise<Topic>;
     /** Creates a topic with the server's default settings, unless it exists. @throws {LogError} */
     createTopic(name: string): Promise<Topic>;
+    /** Creates a job queue, and returns a handle that validates its values against a schema. */
+    createQueue<Input, Output>(topic: string, group: string, options: QueueOptions & TopicOptions<Input, Output>): Promise<TypedTopic<Input, Output>>;
+    /**
+     * Creates a job queue: a topic, and a consumer group that starts at its oldest record and retries for a day. What exists
+     * is left unchanged, so every process can call this when it starts. It warns if the group retries for a shorter time.
+     *
+     * @throws {LogError} if a name is invalid or a request fails
+     * @throws {TypeError} if an option is unknown or invalid
+     */
+    createQueue(topic: string, group: string, options?: QueueOptions): Promise<Topic>;
     /**
      * Closes the client, so that it no longer keeps the process alive. It waits for pending `append` calls and for
      * handlers in progress. `run` and reads with `follow: true` finish normally; other reads and `appendAll` fail with an

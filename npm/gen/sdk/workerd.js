@@ -8,13 +8,16 @@ import { warnExtra } from "../base/option-names.js";
 import { Appender } from "./append/appender.js";
 import { BatchSender } from "./append/batch-sender.js";
 import { checkGroup, checkName, schemaOf } from "./arguments.js";
+import { createQueue } from "./create-queue.js";
 import { ensureTopic } from "./create-topic.js";
 import { LogError } from "./log-error.js";
 import { handled, OpenTopic } from "./open-topic.js";
 import { readOptions } from "./options.js";
 import { followCalls } from "./read/follow.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
+export { PermanentError } from "./groups/permanent-error.js";
 export { LogError } from "./log-error.js";
+export { addMiddleware } from "./middleware.js";
 export { SchemaError } from "./values/schema-error.js";
 /** Nothing tells when a request has ended, so the client forgets the oldest scopes beyond this number. */
 const SCOPES_MAX = 1_000;
@@ -23,10 +26,11 @@ const IDLE_PRODUCERS_MAX = 100;
 export function connect(url, options = {}, ...platform) {
     const [urls, timeoutMs] = readOptions(url, options);
     const calls = new FetchCalls(urls, options.token, ...platform);
-    return new WorkerdLog(calls, timeoutMs, Boolean(options.waitForServer));
+    return new WorkerdLog(calls, timeoutMs, options);
 }
 /** The calls that one request has in progress on one topic. */
 class Scope {
+    host;
     calls;
     timeoutMs;
     waitsForServer;
@@ -42,6 +46,7 @@ class Scope {
     /** An I/O object that is never used. workerd has no other way to tell requests apart than to refuse access to one. */
     #socket = new WebSocketPair()[0];
     constructor(log, name, appender) {
+        this.host = log.host;
         this.calls = log.calls;
         this.timeoutMs = log.timeoutMs;
         this.waitsForServer = log.waitsForServer;
@@ -61,6 +66,7 @@ class Scope {
     }
 }
 class WorkerdLog {
+    host;
     calls;
     timeoutMs;
     waitsForServer;
@@ -71,10 +77,11 @@ class WorkerdLog {
     /** Producers without a batch in flight. Reusing one saves a round trip, and spares the server a producer per request. */
     #idle = [];
     #closed;
-    constructor(calls, timeoutMs, waitsForServer) {
+    constructor(calls, timeoutMs, { logger, waitForServer }) {
+        this.host = { logger };
         this.calls = calls;
         this.timeoutMs = timeoutMs;
-        this.waitsForServer = waitsForServer;
+        this.waitsForServer = Boolean(waitForServer);
     }
     /** A new signal each time. */
     get closing() {
@@ -99,8 +106,9 @@ class WorkerdLog {
         const write = (work) => during(this.#writer(name), work);
         const alone = (work) => during(new Scope(this, name), work);
         const log = this;
-        return {
+        const handle = {
             name,
+            internals: () => [log, schema],
             append: (...args) => handled(write((topic) => topic.append(...args))),
             appendAll: (...args) => handled(write((topic) => topic.appendAll(...args))),
             transact: (...args) => write((topic) => topic.transact(...args)),
@@ -117,15 +125,21 @@ class WorkerdLog {
             },
             group(group, extra) {
                 checkGroup(group, extra);
-                return { name: group, run: (...args) => alone((topic) => topic.group(group).run(...args)) };
+                return {
+                    name: group,
+                    run: (...args) => alone((topic) => topic.group(group).run(...args)),
+                    runBatches: (...args) => alone((topic) => topic.group(group).runBatches(...args)),
+                };
             },
         };
+        return handle;
     });
     async createTopic(name, options, list) {
         const topic = this.topic(name);
         await ensureTopic(this, name, options, list);
         return topic;
     }
+    createQueue = ((...args) => createQueue(this, ...args));
     /** Refuses all later calls, but stops and waits for only those of the current request. */
     async close(extra) {
         warnExtra("close", extra);

@@ -7,7 +7,7 @@ import { FieldCursor } from "../../client-core/wire.ts";
 import { PRODUCE_REQUEST_RECORDS_TAG } from "../../gen/fields.ts";
 import { toCount } from "../input.ts";
 import { canceled, type LogError, withMore } from "../log-error.ts";
-import { CALL_OPTIONS, type TopicCall } from "../session.ts";
+import { CALL_OPTIONS, type Change, inMiddleware, type TopicCall } from "../session.ts";
 import type { AnyRecord, Appended, AppendedAll, AppendedToPartition, Schema } from "../types.ts";
 import { checked } from "../values/schema.ts";
 import { checkOptions } from "../values/values.ts";
@@ -38,9 +38,29 @@ const ONLY = -1;
  * @throws {LogError} with the number of records that were appended; what `records` throws, when those before it are
  *   appended
  */
-export async function appendAll(
+export function appendAll(call: TopicCall, records: Records): Promise<AppendedAll> {
+  return inMiddleware(call, (change) =>
+    append(call, change ? allChanged(records, change) : records),
+  );
+}
+
+type Records = Iterable<AnyRecord> | AsyncIterable<AnyRecord>;
+
+/** A synchronous source stays synchronous, so that it fills its batches. */
+function allChanged(records: Records, change: Change): Records {
+  if (Symbol.asyncIterator in records) {
+    return (async function* () {
+      for await (const record of records) yield change(record);
+    })();
+  }
+  return (function* () {
+    for (const record of records) yield change(record);
+  })();
+}
+
+async function append(
   { appender, schema, options, signal }: TopicCall,
-  given: Iterable<AnyRecord> | AsyncIterable<AnyRecord>,
+  given: Records,
 ): Promise<AppendedAll> {
   checkOptions(options, "ifNextOffset");
   checkRecordOptions(options);
@@ -58,17 +78,11 @@ export async function appendAll(
   }
 }
 
-async function* allChecked(
-  schema: Schema,
-  records: Iterable<AnyRecord> | AsyncIterable<AnyRecord>,
-): AsyncGenerator<AnyRecord> {
+async function* allChecked(schema: Schema, records: Records): AsyncGenerator<AnyRecord> {
   for await (const record of records) yield await checked(schema, record);
 }
 
-async function take(
-  records: Iterable<AnyRecord> | AsyncIterable<AnyRecord>,
-  bulk: Bulk,
-): Promise<AppendedAll> {
+async function take(records: Records, bulk: Bulk): Promise<AppendedAll> {
   try {
     if (Symbol.asyncIterator in records) {
       for await (const record of records) {

@@ -38,6 +38,7 @@ import {
   RECEIVE_RESPONSE_DELIVERY_ID_TAG,
   RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
   RECEIVE_RESPONSE_LOST_COUNT_TAG,
+  RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG,
   RECEIVE_RESPONSE_RECORDS_TAG,
   RECEIVED_RECORD_ATTEMPT_TAG,
   RECEIVED_RECORD_RECORD_TAG,
@@ -64,6 +65,7 @@ import { Received } from "../values/values.ts";
 interface ResponseTags {
   readonly records?: number;
   readonly deliveryId?: number;
+  readonly attemptsMax?: number;
   readonly lease: number;
   readonly lostCount: number;
 }
@@ -71,6 +73,7 @@ interface ResponseTags {
 const RECEIVED: ResponseTags = {
   records: RECEIVE_RESPONSE_RECORDS_TAG,
   deliveryId: RECEIVE_RESPONSE_DELIVERY_ID_TAG,
+  attemptsMax: RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG,
   lease: RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
   lostCount: RECEIVE_RESPONSE_LOST_COUNT_TAG,
 };
@@ -83,6 +86,8 @@ export interface GroupRecord {
   readonly record: { readonly offset: bigint };
   readonly received: Received;
   readonly attempt: number;
+  /** The group's number of attempts, or 0 from a server before 0.10.0. */
+  attemptsMax: number;
   readonly idempotencyKey: string;
 }
 
@@ -178,6 +183,7 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
   let deliveryId = 0n;
   let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
   let lostCount = 0;
+  let attemptsMax = 0;
   const field = new FieldCursor();
   field.reset(answer);
   while (field.next()) {
@@ -186,7 +192,9 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
     else if (field.tag === tags.deliveryId) deliveryId = int64At(answer, field);
     else if (field.tag === tags.lease) leaseEndsAfter = decodeDuration(content());
     else if (field.tag === tags.lostCount) lostCount = field.safeInteger();
+    else if (field.tag === tags.attemptsMax) attemptsMax = field.safeInteger();
   }
+  for (const one of records) one.attemptsMax = attemptsMax;
   return { records, deliveryId, leaseEndsAfter, lostCount };
 }
 
@@ -207,6 +215,7 @@ function decodeRecord(
     record: { offset: BigInt(record.offset) },
     received: new Received(record, partition),
     attempt,
+    attemptsMax: 0,
     idempotencyKey: idempotencyKeyOf(topic, record),
   };
 }

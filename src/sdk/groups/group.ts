@@ -1,6 +1,5 @@
-import { warnUnknown } from "../../base/option-names.ts";
+import { onAbort } from "../../base/abortable.ts";
 import { Serial } from "../../base/serial.ts";
-import { DAY_MS } from "../../base/units.ts";
 import {
   type Delivery,
   type GroupMember,
@@ -8,15 +7,14 @@ import {
   OUTCOME,
 } from "../../client-core/group-member.ts";
 import { runPartitions } from "../../client-core/group-scheduler.ts";
-import { GROUP_SETTINGS_ADVICE, readStart } from "../arguments.ts";
-import { invalid, toMs } from "../input.ts";
+import { readStart } from "../arguments.ts";
 import type { TopicCall } from "../session.ts";
 import { warnOfLimit, withRetries } from "../transport/retry.ts";
-import type { Duration, Handler, RunOptions, Schema } from "../types.ts";
-import { addData } from "../values/schema.ts";
-import { failureReason } from "./failure-reason.ts";
+import type { BatchHandler, BatchOptions, Handler, Job } from "../types.ts";
+import { Attempts } from "./attempts.ts";
 import type { GroupRecord } from "./group-calls.ts";
 import { createGroup, groupCalls } from "./group-calls.ts";
+import { readRunOptions } from "./run-options.ts";
 
 /**
  * One call waits so long for records. If its server hangs, another one gets the call after both times: within the usual
@@ -31,39 +29,51 @@ const QUICK_MS = 50;
 const SLOW_MS = 200;
 const AT_ONCE_MAX = 100;
 
-const CONCURRENCY_MAX = 1_000;
-
-/** The server refuses a longer delay, and with it the member's whole call. */
-const RETRY_AFTER_MS_MAX = 7 * DAY_MS;
-
-/**
- * Works on the records of a group until the call's signal is aborted, with as many members as records may be in work at once: the
- * server shares the records out, those of a key to one member at a time. If it refuses them because the topic is
- * partitioned, a scheduler takes their place.
- *
- * @throws {LogError} when it cannot go on
- */
+/** `Group.run` and `Group.runBatches`. @throws {LogError} when it cannot go on @throws {TypeError} */
 export async function run(
-  call: TopicCall<RunOptions>,
+  call: TopicCall<BatchOptions>,
   group: string,
-  handle: Handler,
+  handle: Handler | BatchHandler,
+  isBatch: boolean,
 ): Promise<void> {
-  const { calls, waitsForServer } = call.log;
-  const { concurrency = 1, from } = call.options;
-  const stopping = call.signal;
-  warnUnknown(
-    "run",
-    call.options,
-    { concurrency: 1, from: 1, onUnavailable: 1, signal: 1 },
-    GROUP_SETTINGS_ADVICE,
-  );
+  const settings = readRunOptions(call, isBatch);
   if (typeof handle !== "function")
     throw new TypeError("Cannot run a consumer group without a handler function");
-  if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {
-    throw new TypeError(
-      `Cannot use ${concurrency} as concurrency: expected 1 to ${CONCURRENCY_MAX}`,
-    );
+  const handleOne: BatchHandler = (jobs) => {
+    const { record, attempt, idempotencyKey, signal, retryAfter } = jobs[0] as Job;
+    return (handle as Handler)(record, { attempt, idempotencyKey, signal, retryAfter });
+  };
+  const attempts = new Attempts(
+    call,
+    group,
+    settings,
+    isBatch ? (handle as BatchHandler) : handleOne,
+  );
+  const { shutdownMs } = settings;
+  if (shutdownMs === undefined) return await runMembers(attempts, call.options);
+  let cancel = () => {};
+  const stopListening = onAbort(call.signal, () => {
+    cancel = call.log.calls.clock.schedule(shutdownMs, () => attempts.interrupt());
+  });
+  try {
+    await runMembers(attempts, call.options);
+  } finally {
+    stopListening();
+    cancel();
   }
+}
+
+/**
+ * Works on the records of a group until the call's signal is aborted, with as many members as handlers may run at once: the
+ * server shares the records out, those of a key to one member at a time. If it refuses them because the topic is
+ * partitioned, a scheduler takes their place.
+ */
+async function runMembers(attempts: Attempts, options: BatchOptions): Promise<void> {
+  const { call, group } = attempts;
+  const { calls, waitsForServer } = call.log;
+  const { concurrency, limit } = attempts.settings;
+  const { from } = options;
+  const stopping = call.signal;
   if (from !== undefined) {
     const start = readStart(from);
     const create = () => createGroup(calls, call.sender.topic.name, group, start);
@@ -77,55 +87,26 @@ export async function run(
   const signal = AbortSignal.any([stopping, failed.signal]);
   const turns = hasFewConnections(calls.urls) ? new Serial() : undefined;
   const members = Array.from({ length: concurrency }, () =>
-    runMember(call, group, handle, signal, turns).catch((error) => failed.abort(error)),
+    runMember(attempts, signal, turns).catch((error) => failed.abort(error)),
   );
   await Promise.all(members);
   if (!failed.signal.aborted) return;
   const { reason } = failed.signal;
   if (calls.failureOf(reason).reason !== "PARTITION_REQUIRED") throw reason;
-  const worker = new Worker(call, handle, stopping);
+  const worker = new Worker(attempts, stopping);
   await runPartitions({
-    ...memberOptions(call, group, stopping),
+    ...memberOptions(attempts, stopping),
     concurrency,
+    limit,
     recordsMax: () => worker.atOnce,
     work: (member, delivery) => worker.work(member, delivery),
     onUnavailable(partitions) {
-      for (const { partition, error } of partitions) call.options.onUnavailable?.(partition, error);
+      for (const { partition, error } of partitions) options.onUnavailable?.(partition, error);
     },
   });
 }
 
 type Member = GroupMember<GroupRecord>;
-
-interface Result {
-  readonly outcome: (typeof OUTCOME)[keyof typeof OUTCOME];
-  readonly reason?: string;
-  readonly delayMs?: number;
-}
-
-/** Passes one record to the handler. Never rejects. */
-async function attemptRecord(
-  { received, attempt, idempotencyKey }: GroupRecord,
-  handle: Handler,
-  schema: Schema | undefined,
-  signal: AbortSignal,
-): Promise<Result> {
-  let result: Result = { outcome: OUTCOME.done };
-  const retryAfter = (delay: Duration) => {
-    const delayMs = Math.ceil(toMs(delay, "the delay"));
-    if (delayMs > RETRY_AFTER_MS_MAX) throw invalid(delay, "the delay", "at most 7 days");
-    result = { outcome: OUTCOME.released, delayMs };
-  };
-  try {
-    const error = schema && (await addData(schema, received));
-    // Another attempt would find the same value.
-    if (error !== undefined) return { outcome: OUTCOME.setAside, reason: failureReason(error) };
-    await handle(received, { attempt, idempotencyKey, signal, retryAfter });
-    return result;
-  } catch (thrown) {
-    return { outcome: OUTCOME.failed, reason: failureReason(thrown) };
-  }
-}
 
 /** On plain HTTP a browser has six connections to a server, for all tabs together. */
 function hasFewConnections(urls: readonly string[]): boolean {
@@ -135,30 +116,32 @@ function hasFewConnections(urls: readonly string[]): boolean {
 
 /** Works on the deliveries of one or more members, and adapts their size to the speed of the handler. */
 class Worker {
-  /** How many records to ask for. */
-  atOnce = 1;
-  readonly #call: TopicCall;
-  readonly #handle: Handler;
+  #atOnce = 1;
+  readonly #attempts: Attempts;
   readonly #stopping: AbortSignal;
 
-  constructor(call: TopicCall, handle: Handler, stopping: AbortSignal) {
-    this.#call = call;
-    this.#handle = handle;
+  constructor(attempts: Attempts, stopping: AbortSignal) {
+    this.#attempts = attempts;
     this.#stopping = stopping;
   }
 
+  /** How many records to ask for. */
+  get atOnce(): number {
+    return this.#attempts.settings.batchSize ?? this.#atOnce;
+  }
+
   async work(member: Member, delivery: Delivery<GroupRecord>): Promise<void> {
-    const { clock } = this.#call.log.calls;
+    const { clock } = this.#attempts.call.log.calls;
     const startMs = clock.monotonicMs();
     await member.whileLeased(delivery, (leaseEnded) => this.#attempt(member, delivery, leaseEnded));
     const tookMs = clock.monotonicMs() - startMs;
-    if (tookMs < QUICK_MS) this.atOnce = Math.min(this.atOnce * 2, AT_ONCE_MAX);
-    else if (tookMs > SLOW_MS) this.atOnce = Math.ceil(this.atOnce / 2);
+    if (tookMs < QUICK_MS) this.#atOnce = Math.min(this.#atOnce * 2, AT_ONCE_MAX);
+    else if (tookMs > SLOW_MS) this.#atOnce = Math.ceil(this.#atOnce / 2);
   }
 
   async #attempt(member: Member, delivery: Delivery<GroupRecord>, leaseEnded: AbortSignal) {
-    const { log, schema } = this.#call;
-    const { clock } = log.calls;
+    const { clock } = this.#attempts.call.log.calls;
+    const { batchSize = 1, limit } = this.#attempts.settings;
     const startMs = clock.monotonicMs();
     const { records } = delivery;
     let begun = 0;
@@ -175,24 +158,23 @@ class Worker {
       flushed = member.flush();
     });
     try {
-      for (const one of records) {
-        const { record } = one;
-        if (begun === end) return;
+      while (begun < end) {
         // A handler that computes holds up the timer.
         if (this.#stopping.aborted || clock.monotonicMs() - startMs > SLOW_MS) return release();
-        begun += 1;
-        delivery.openOffset = record.offset;
-        const { outcome, reason, delayMs } = await attemptRecord(
-          one,
-          this.#handle,
-          schema,
-          leaseEnded,
-        );
-        // Others may have the records already.
-        if (leaseEnded.aborted) return;
-        member.settle(delivery, [record.offset], outcome, reason, delayMs);
+        const wanted = Math.min(batchSize, end - begun);
+        const taken = records.slice(begun, begun + (limit?.take(member, wanted) ?? wanted));
+        if (taken[0] === undefined) return release();
+        begun += taken.length;
+        if (begun === end) limit?.cancel(member);
+        delivery.openOffset = taken[0].record.offset;
+        const results = await this.#attempts.attempt(taken, leaseEnded);
+        if (results === undefined) return;
+        for (const [at, { outcome, reason, delayMs }] of results.entries()) {
+          const { offset } = (taken[at] as GroupRecord).record;
+          member.settle(delivery, [offset], outcome, reason, delayMs);
+        }
         // Later records of its key must wait for it.
-        if (outcome !== OUTCOME.done) return release();
+        if (results.some(({ outcome }) => outcome !== OUTCOME.done)) return release();
       }
     } finally {
       cancel();
@@ -201,7 +183,7 @@ class Worker {
   }
 }
 
-function memberOptions({ log, sender }: TopicCall, group: string, signal: AbortSignal) {
+function memberOptions({ call: { log, sender }, group }: Attempts, signal: AbortSignal) {
   const { calls, waitsForServer } = log;
   const { clock, random, failureOf } = calls;
   const topic = sender.topic.name;
@@ -213,6 +195,7 @@ function memberOptions({ log, sender }: TopicCall, group: string, signal: AbortS
     topic,
     group,
     signal,
+    owner: log.host.process?.(),
     answerMs: ANSWER_MS,
     giveUpMs: Number.POSITIVE_INFINITY,
     waitsForServer,
@@ -224,17 +207,13 @@ function memberOptions({ log, sender }: TopicCall, group: string, signal: AbortS
  * One member: works on one record after the other.
  * @param turns of the members, if only one at a time may wait for records: the others' calls would wait for it
  */
-async function runMember(
-  call: TopicCall,
-  group: string,
-  handle: Handler,
-  stopping: AbortSignal,
-  turns?: Serial,
-): Promise<void> {
-  const member = groupMember<GroupRecord>(memberOptions(call, group, stopping));
-  const worker = new Worker(call, handle, stopping);
+async function runMember(attempts: Attempts, stopping: AbortSignal, turns?: Serial): Promise<void> {
+  const member = groupMember<GroupRecord>(memberOptions(attempts, stopping));
+  const worker = new Worker(attempts, stopping);
+  const { limit } = attempts.settings;
   const receive = async () => {
-    return stopping.aborted ? undefined : await member.receive(worker.atOnce, WAIT_MS);
+    const wanted = limit ? await limit.reserve(member, worker.atOnce, stopping) : worker.atOnce;
+    return stopping.aborted ? undefined : await member.receive(wanted, WAIT_MS);
   };
   try {
     while (!stopping.aborted) {
@@ -245,6 +224,7 @@ async function runMember(
   } catch (thrown) {
     if (!stopping.aborted) throw thrown;
   } finally {
+    limit?.cancel(member);
     // If this fails nothing is lost: the lease ends, and the records are delivered again.
     await member.close().catch(() => {});
   }

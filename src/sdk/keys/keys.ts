@@ -14,10 +14,12 @@ import { toCount } from "../input.ts";
 import type { LogError } from "../log-error.ts";
 import { partitionRequired } from "../partition-errors.ts";
 import { type Latest, readLatest } from "../read/read-latest.ts";
-import { CALL_OPTIONS, type TopicCall } from "../session.ts";
+import { CALL_OPTIONS, type Change, inMiddleware, type TopicCall } from "../session.ts";
 import type { AppendedAll, Decision, LogRecord, Schema } from "../types.ts";
 import { addData, checked } from "../values/schema.ts";
 import { encodeParts, partsOf } from "../values/values.ts";
+
+type Decide = (records: readonly (LogRecord | undefined)[]) => Decision | Promise<Decision>;
 
 const loadPartitions = () => import("./partitioned-keys.ts");
 
@@ -79,10 +81,19 @@ async function checkRecords(
  *
  * @throws {LogError} and what `decide` throws
  */
-export async function transact(
+export function transact(
   call: TopicCall,
   keys: readonly Uint8Array[],
-  decide: (records: readonly (LogRecord | undefined)[]) => Decision | Promise<Decision>,
+  decide: Decide,
+): Promise<AppendedAll> {
+  return inMiddleware(call, (change) => decideAndAppend(call, keys, decide, change));
+}
+
+async function decideAndAppend(
+  call: TopicCall,
+  keys: readonly Uint8Array[],
+  decide: Decide,
+  change: Change | undefined,
 ): Promise<AppendedAll> {
   const { sender, schema, options, signal } = call;
   const { name } = sender.topic;
@@ -100,7 +111,8 @@ export async function transact(
     const decided = (await decide(records)) ?? [];
     if (!Array.isArray(decided))
       throw new TypeError("Cannot append: the transact callback must return an array of records");
-    const valid = schema ? await Promise.all(decided.map((one) => checked(schema, one))) : decided;
+    const changed = change ? decided.map(change) : decided;
+    const valid = schema ? await Promise.all(changed.map((one) => checked(schema, one))) : changed;
     signal.throwIfAborted();
     if (valid.length === 0) return { ...NOTHING_APPENDED };
     const encoded = valid.map((record) => {

@@ -167,6 +167,11 @@ export function checkOptions(options: object, ...others: readonly string[]): voi
   throw new TypeError(`Cannot use ${name} as an option here: append { key, value, headers }`);
 }
 
+/** All headers that a record would be stored with. @throws {TypeError} */
+export function headerPairsOf(record: { readonly headers?: unknown }): RecordParts["headers"] {
+  return headersOf(record.headers, Reflect.get(record, REMAINDER));
+}
+
 function headersOf(headers: unknown, remainder: Remainder | undefined): RecordParts["headers"] {
   if (headers === undefined || headers === null) return [];
   const isList = typeof headers === "object" && Symbol.iterator in headers;

@@ -1,13 +1,17 @@
 /** The driver of the TypeScript client. README.md describes the protocol. */
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setImmediate as nextTurn, setTimeout as pause } from "node:timers/promises";
+import { z } from "zod";
 import { createAdmin } from "../../../src/sdk/admin.ts";
-import { connect, LogError } from "../../../src/sdk/node.ts";
+import { schedule } from "../../../src/sdk/cron.ts";
+import type { Middleware } from "../../../src/sdk/middleware-types.ts";
+import { addMiddleware, connect, LogError, PermanentError } from "../../../src/sdk/node.ts";
 import type { Fetch } from "../../../src/sdk/transport/fetch-calls.ts";
-import type { AnyRecord, Log, LogRecord } from "../../../src/sdk/types.ts";
+import type { AnyRecord, Group, Job, Log, LogRecord } from "../../../src/sdk/types.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: a driver passes its input on unchecked, so that the library judges it.
 type Json = any;
@@ -17,7 +21,11 @@ const logs = new Map<string, Log>();
 const tokens = new Map<string, string>();
 const cancels = new Map<number, AbortController>();
 const replies = new Map<number, (reply: Json) => void>();
+const logged = new Map<string, object[]>();
+const [context, via] = [new AsyncLocalStorage<string>(), new AsyncLocalStorage<string>()];
 let callCount = 0;
+
+const TYPED = { schema: z.object({ id: z.int() }) };
 
 const text = (bytes: Uint8Array) => new TextDecoder().decode(bytes);
 
@@ -93,7 +101,8 @@ async function ask(emit: Emit, event: object): Promise<Json> {
   });
   replies.delete(call);
   if (reply.blockMs) await pause(reply.blockMs);
-  if (reply.fail) throw new Error(reply.fail);
+  const cause = reply.cause && new Error(reply.cause);
+  if (reply.fail) throw new (reply.isPermanent ? PermanentError : Error)(reply.fail, { cause });
   return reply;
 }
 
@@ -106,16 +115,73 @@ async function fetchWith({ caFile, certFile, keyFile }: Json): Promise<Fetch> {
   return (url, init) => fetch(url, { ...init, dispatcher } as RequestInit);
 }
 
+function middlewareOf(name: string): Middleware {
+  return {
+    append: (_, next) =>
+      next((record) => {
+        const headers = new Map(record.headers);
+        return {
+          ...record,
+          headers: [...headers.set("via", `${headers.get("via") ?? ""}${name}`)],
+        };
+      }),
+    handle: (_, next) => via.run(`${via.getStore() ?? ""}${name}`, next),
+  };
+}
+
+function work(group: Group, request: Json, emit: Emit, signal: AbortSignal): Promise<void> {
+  const { concurrency, batchSize, rateLimit } = request;
+  const options = defined({
+    concurrency,
+    batchSize,
+    signal,
+    from: toPosition(request.from),
+    handlerTimeout: request.handlerTimeoutMs,
+    shutdownTimeout: request.shutdownMs,
+    rateLimit: rateLimit && { records: rateLimit.records, per: rateLimit.periodMs },
+  });
+  const fromJob = ({ record, attempt, idempotencyKey }: Omit<Job<Json>, "fail">) => ({
+    record: fromRecord(record),
+    data: record.data,
+    attempt,
+    idempotencyKey,
+  });
+  const handle = async (event: object, canceled: AbortSignal) => {
+    const found = { context: context.getStore(), via: via.getStore() };
+    if (found.context) context.enterWith("of a handler");
+    const reply = await ask(emit, { ...event, ...found });
+    if ((reply.awaitsLeaseLoss || reply.awaitsCancel) && !canceled.aborted)
+      await once(canceled, "abort");
+    if (reply.awaitsCancel) throw canceled.reason;
+    return reply;
+  };
+  if (batchSize !== undefined) {
+    return group.runBatches(async (jobs, batch) => {
+      const { failAt = [] } = await handle({ batch: jobs.map(fromJob) }, batch.signal);
+      for (const at of failAt) jobs[at]?.fail(new Error("This record has failed"));
+    }, options);
+  }
+  return group.run(async (record, delivery) => {
+    const { retryAfterMs } = await handle(fromJob({ record, ...delivery }), delivery.signal);
+    if (retryAfterMs !== undefined) delivery.retryAfter(retryAfterMs);
+  }, options);
+}
+
 async function open(request: Json): Promise<void> {
   const { client, urls, timeoutMs, waitForServer, token, isTokenFunction, direct, tls } = request;
   tokens.set(client, token);
+  logged.set(client, []);
+  const logAs = (level: string) => (message: string, details: object) =>
+    logged.get(client)?.push({ level, text: `${message} ${JSON.stringify(details)}` });
   const options = defined({
+    logger: { warn: logAs("warning"), error: logAs("error") },
     timeoutMs,
     waitForServer,
     token: isTokenFunction ? () => tokens.get(client) : token,
     direct: Array.isArray(direct) ? (url: string) => direct.includes(url) : direct,
   });
-  logs.set(client, connect(urls, options, tls && (await fetchWith(tls))));
+  const log = connect(urls, options, tls && (await fetchWith(tls)));
+  logs.set(client, addMiddleware(log, ...(request.middleware ?? []).map(middlewareOf)));
 }
 
 async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<unknown> {
@@ -162,15 +228,22 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
       return await topic.transact(keys, async (records) =>
         (await ask(emit, { records: fromLatest(records) })).records?.map(toRecord),
       );
-    case "work":
-      return await topic.group(group).run(
-        async (record, { attempt, idempotencyKey, retryAfter, signal: lease }) => {
-          const reply = await ask(emit, { record: fromRecord(record), attempt, idempotencyKey });
-          if (reply.awaitsLeaseLoss && !lease.aborted) await once(lease, "abort");
-          if (reply.retryAfterMs !== undefined) retryAfter(reply.retryAfterMs);
-        },
-        defined({ concurrency: request.concurrency, from, signal }),
-      );
+    case "work": {
+      const handle = (request.isTyped ? log.topic(topic.name, TYPED) : topic).group(group);
+      return await context.run(request.context, () => work(handle, request, emit, signal));
+    }
+    case "createQueue": {
+      const options = defined({ retryFor: request.retryForMs, partitions: request.partitions });
+      return void (await log.createQueue(topic.name, group, options));
+    }
+    case "logs":
+      return { entries: logged.get(client) };
+    case "appendTyped":
+      return await log.topic(topic.name, TYPED).append({ value: request.data });
+    case "schedule": {
+      const { name, cron, timeZone, value } = request;
+      return await schedule(topic, { name, cron, timeZone, value, signal });
+    }
     default:
       return await administer(log, request);
   }
@@ -192,6 +265,21 @@ async function administer(log: Log, request: Json): Promise<unknown> {
     const { lease, maxAttempts, retryDelay } = settings;
     return { leaseMs: lease, maxAttempts, retryDelayMs: retryDelay, lag, deadLetters };
   }
+  if (op === "listDelayed" || op === "listRetrying") {
+    const found = await (op === "listDelayed"
+      ? admin.listDelayed(topic)
+      : admin.listRetrying(topic, group));
+    return {
+      jobs: found.map(({ record, dueTime, ...job }) => ({
+        ...job,
+        value: record?.text(),
+        dueMs: dueTime.getTime(),
+      })),
+    };
+  }
+  if (op === "cancelDelayed") return { isInTime: await admin.cancelDelayed(topic, request) };
+  if (op === "cancelRetrying" || op === "retryNow")
+    return { isInTime: await (admin as Json)[op](topic, group, request) };
   const names = op.endsWith("Group") ? [topic, group] : [topic];
   return void (await (admin as Json)[op](...names, toSettings(request)));
 }

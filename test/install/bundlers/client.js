@@ -20,6 +20,12 @@ const handle = () => {
 };
 await topic.group("workers").run(handle, { from: "start", signal: stop.signal });
 
+const queue = await log.createQueue(`${name}-jobs`, "workers", { partitions: 2 });
+await queue.append("job");
+const done = new AbortController();
+const limits = { handlerTimeout: "1m", rateLimit: { records: 1, per: "1s" } };
+await queue.group("workers").runBatches(() => done.abort(), { ...limits, signal: done.signal });
+
 const texts = [];
 for await (const record of topic.read({ from: 1, follow: true })) {
   if (texts.push(record.text()) === 4) break;

@@ -164,7 +164,7 @@ export interface GroupDetails extends GroupInfo {
         readonly inFlightRecords: number;
     }[];
 }
-/** An offset, or a dead letter as `listDeadLetters` returns it. A partitioned topic needs the partition. */
+/** An offset, an item of a list of jobs, or the result of `append`. A partitioned topic needs the partition. */
 export type DeadLetterRef = number | Pick<DeadLetter, "offset" | "partition">;
 export interface DeadLetter {
     readonly offset: number;
@@ -172,10 +172,26 @@ export interface DeadLetter {
     readonly partition?: number | undefined;
     /** The number of failed attempts. */
     readonly attempts: number;
-    /** What the handler threw, truncated to 200 bytes, or a note that the lease expired. */
+    /** What the handler threw, in at most 1,000 bytes, or a note that the lease expired. Further lines are stack frames. */
     readonly reason: string;
+    /** The time of the last failure, if it is known. */
+    readonly failTime?: Date;
+    /** The member whose attempt failed last, if it is known. Its name begins with its host and process ID. */
+    readonly member?: string;
     /** Undefined if the record has been removed or is corrupt, or the server is older than 0.5.0. */
     readonly record: LogRecord | undefined;
+}
+/** A record that consumer groups have not received, because it is not due. */
+export interface DelayedJob extends Pick<DeadLetter, "offset" | "partition" | "record"> {
+    readonly dueTime: Date;
+}
+/** A record that awaits its next attempt, with its last failure. */
+export interface RetryingJob extends DeadLetter, DelayedJob {
+}
+export interface ListOptions {
+    /** The most items to return. Defaults to all. */
+    readonly limit?: number;
+    readonly partition?: number;
 }
 /** docs/operations/security.md describes what each action permits. */
 export type Action = "read" | "append" | "work" | "consume" | "produce" | "manage" | "monitor" | "admin";
@@ -259,15 +275,22 @@ export interface Admin {
     seekGroup(topic: string, group: string, to: Position, options?: {
         readonly partition?: number;
     }): Promise<number | undefined>;
-    /** Lists the dead letters of a consumer group by partition and offset. @param options `limit` defaults to all of them */
-    listDeadLetters(topic: string, group: string, options?: {
-        readonly limit?: number;
-        readonly partition?: number;
-    }): Promise<DeadLetter[]>;
+    /** Lists the dead letters of a consumer group by partition and offset. */
+    listDeadLetters(topic: string, group: string, options?: ListOptions): Promise<DeadLetter[]>;
     /** Delivers dead letters again, starting at attempt 1. @returns how many of the offsets were dead letters */
     retryDeadLetters(topic: string, group: string, offsets: readonly DeadLetterRef[] | "all"): Promise<number>;
     /** Marks dead letters as done, which unblocks their keys. @returns how many of the offsets were dead letters */
     skipDeadLetters(topic: string, group: string, offsets: readonly DeadLetterRef[] | "all"): Promise<number>;
+    /** Lists the delayed records that are not due, by partition and offset. */
+    listDelayed(topic: string, options?: ListOptions): Promise<DelayedJob[]>;
+    /** Cancels a delayed record for all consumer groups. @returns false if it was not waiting, for example because it was due */
+    cancelDelayed(topic: string, job: DeadLetterRef): Promise<boolean>;
+    /** Lists the records that have failed or were postponed, and await their next attempt. */
+    listRetrying(topic: string, group: string, options?: ListOptions): Promise<RetryingJob[]>;
+    /** Marks a record that awaits a retry, or a dead letter, as done. @returns false if it is neither, as while a worker has it */
+    cancelRetrying(topic: string, group: string, job: DeadLetterRef): Promise<boolean>;
+    /** Delivers a record that awaits a retry, or a dead letter, at once. @returns false if it is neither */
+    retryNow(topic: string, group: string, job: DeadLetterRef): Promise<boolean>;
     /** Creates an access token. After the first token or grant, the server refuses callers without a grant. */
     createToken(name: string, options: {
         readonly grants: readonly Grant[];

@@ -6,7 +6,7 @@ import { WINDOW_BATCHES } from "../../client-core/append/batch-queue.js";
 import { FieldCursor } from "../../client-core/wire.js";
 import { toCount } from "../input.js";
 import { canceled, withMore } from "../log-error.js";
-import { CALL_OPTIONS } from "../session.js";
+import { CALL_OPTIONS, inMiddleware } from "../session.js";
 import { checked } from "../values/schema.js";
 import { checkOptions } from "../values/values.js";
 import { BatchCalls } from "./batch-calls.js";
@@ -30,7 +30,23 @@ const ONLY = -1;
  * @throws {LogError} with the number of records that were appended; what `records` throws, when those before it are
  *   appended
  */
-export async function appendAll({ appender, schema, options, signal }, given) {
+export function appendAll(call, records) {
+    return inMiddleware(call, (change) => append(call, change ? allChanged(records, change) : records));
+}
+/** A synchronous source stays synchronous, so that it fills its batches. */
+function allChanged(records, change) {
+    if (Symbol.asyncIterator in records) {
+        return (async function* () {
+            for await (const record of records)
+                yield change(record);
+        })();
+    }
+    return (function* () {
+        for (const record of records)
+            yield change(record);
+    })();
+}
+async function append({ appender, schema, options, signal }, given) {
     checkOptions(options, "ifNextOffset");
     checkRecordOptions(options);
     warnUnknown("appendAll", options, CALL_OPTIONS);

@@ -1,30 +1,67 @@
 // Generated from src/sdk/groups/failure-reason.ts by "npm run generate". Do not edit.
-/** The server stores this many bytes of a reason. */
-const LENGTH_MAX = 200;
-/** The thrown value and its causes. */
+/** The server stores this many bytes of a reason, and one before 0.10.0 fewer. */
+const BYTES_MAX = 1_000;
+const OLD_BYTES_MAX = 200;
+/** The thrown value, its first causes and its root cause. */
 const PARTS_MAX = 4;
+const CAUSES_MAX = 100;
+const FRAMES_MAX = 5;
 const PROPERTIES_MAX = 10;
 const SEPARATOR = ": ";
+const ELLIPSIS = "...";
 const UNREADABLE = "a value that cannot be read";
+const ENCODER = new TextEncoder();
+const sizeOf = (text) => ENCODER.encode(text).length;
 /**
- * Describes what a handler threw, for people who look at records that were set aside. It includes the causes, since
- * `fetch` of Node.js names the problem only there. Never throws, although getters, proxies and `toString` may.
+ * Describes what a handler threw. The first line has the error and its causes, since `fetch` of Node.js names the problem
+ * only there. Stack frames follow if there is room. Never throws, although getters, proxies and `toString` may.
  */
-export function failureReason(thrown) {
+export function failureReason(thrown, isOldServer = false) {
+    const bytesMax = isOldServer ? OLD_BYTES_MAX : BYTES_MAX;
     const chain = [thrown];
-    while (chain.length < PARTS_MAX) {
+    while (chain.length < CAUSES_MAX) {
         const cause = causeOf(chain.at(-1));
         if (cause === undefined || cause === null || chain.includes(cause))
             break;
         chain.push(cause);
     }
-    const parts = chain.map((value) => textOf(value).slice(0, LENGTH_MAX + 1));
+    chain.splice(PARTS_MAX - 1, chain.length - PARTS_MAX);
+    const parts = chain.map((value) => oneLine(textOf(value)));
     // The longest parts are shortened, so that a long message does not displace its cause.
-    for (let partMax = LENGTH_MAX;; partMax -= 1) {
-        const cut = (part) => part.length > partMax ? `${part.slice(0, partMax - 3)}...` : part;
-        const reason = parts.map(cut).join(SEPARATOR);
-        if (reason.length <= LENGTH_MAX)
-            return reason;
+    let room = bytesMax - SEPARATOR.length * (parts.length - 1);
+    const bySize = [...parts.entries()].sort(([, one], [, other]) => sizeOf(one) - sizeOf(other));
+    for (const [rank, [at, part]] of bySize.entries()) {
+        const kept = shortened(part, Math.floor(room / (parts.length - rank)));
+        parts[at] = kept;
+        room -= sizeOf(kept);
+    }
+    const lines = [parts.join(SEPARATOR)];
+    for (const frame of chain.map(framesOf).find(({ length }) => length > 0) ?? []) {
+        room -= 1 + sizeOf(frame);
+        if (room >= 0)
+            lines.push(frame);
+    }
+    return lines.join("\n");
+}
+/** A message may hold a user's text, which must not forge a line of the log or control a terminal. */
+function oneLine(text) {
+    return text.slice(0, 2 * BYTES_MAX).replace(/\p{Cc}[\p{Cc} ]*/gu, " ");
+}
+function shortened(text, bytesMax) {
+    if (sizeOf(text) <= bytesMax)
+        return text;
+    const { read } = ENCODER.encodeInto(text, new Uint8Array(bytesMax - ELLIPSIS.length));
+    return text.slice(0, read) + ELLIPSIS;
+}
+/** The innermost frames that are not the runtime's own. */
+function framesOf(value) {
+    try {
+        const { stack, message } = value;
+        const frames = stack.replace(message, "").match(/^ +at (?!.*\b(?:node|native):).*/gm) ?? [];
+        return frames.slice(0, FRAMES_MAX).map(oneLine);
+    }
+    catch {
+        return [];
     }
 }
 /** The cause of an AggregateError is its first error. */
@@ -60,7 +97,7 @@ function propertiesOf(value) {
         .map((name) => {
         const property = Reflect.get(value, name);
         const text = Object(property) === property ? "..." : String(property);
-        return `${name}: ${text.slice(0, LENGTH_MAX)}`;
+        return `${name}: ${text.slice(0, BYTES_MAX)}`;
     });
     return `{${properties.join(", ")}}`;
 }

@@ -9,6 +9,7 @@ import { Received } from "../values/values.js";
 const RECEIVED = {
     records: /* RECEIVE_RESPONSE_RECORDS_TAG */ 0x0a,
     deliveryId: /* RECEIVE_RESPONSE_DELIVERY_ID_TAG */ 0x10,
+    attemptsMax: /* RECEIVE_RESPONSE_MAX_ATTEMPTS_TAG */ 0x58,
     lease: /* RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG */ 0x1a,
     lostCount: /* RECEIVE_RESPONSE_LOST_COUNT_TAG */ 0x38,
 };
@@ -99,6 +100,7 @@ function decodeAnswer(answer, tags, topic) {
     let deliveryId = 0n;
     let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
     let lostCount = 0;
+    let attemptsMax = 0;
     const field = new FieldCursor();
     field.reset(answer);
     while (field.next()) {
@@ -111,7 +113,11 @@ function decodeAnswer(answer, tags, topic) {
             leaseEndsAfter = decodeDuration(content());
         else if (field.tag === tags.lostCount)
             lostCount = field.safeInteger();
+        else if (field.tag === tags.attemptsMax)
+            attemptsMax = field.safeInteger();
     }
+    for (const one of records)
+        one.attemptsMax = attemptsMax;
     return { records, deliveryId, leaseEndsAfter, lostCount };
 }
 function decodeRecord(message, topic, partition) {
@@ -129,6 +135,7 @@ function decodeRecord(message, topic, partition) {
         record: { offset: BigInt(record.offset) },
         received: new Received(record, partition),
         attempt,
+        attemptsMax: 0,
         idempotencyKey: idempotencyKeyOf(topic, record),
     };
 }

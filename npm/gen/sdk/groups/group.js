@@ -1,15 +1,13 @@
 // Generated from src/sdk/groups/group.ts by "npm run generate". Do not edit.
-import { warnUnknown } from "../../base/option-names.js";
+import { onAbort } from "../../base/abortable.js";
 import { Serial } from "../../base/serial.js";
-import { DAY_MS } from "../../base/units.js";
 import { groupMember, OUTCOME, } from "../../client-core/group-member.js";
 import { runPartitions } from "../../client-core/group-scheduler.js";
-import { GROUP_SETTINGS_ADVICE, readStart } from "../arguments.js";
-import { invalid, toMs } from "../input.js";
+import { readStart } from "../arguments.js";
 import { warnOfLimit, withRetries } from "../transport/retry.js";
-import { addData } from "../values/schema.js";
-import { failureReason } from "./failure-reason.js";
+import { Attempts } from "./attempts.js";
 import { createGroup, groupCalls } from "./group-calls.js";
+import { readRunOptions } from "./run-options.js";
 /**
  * One call waits so long for records. If its server hangs, another one gets the call after both times: within the usual
  * lease, so that what it settles counts.
@@ -21,26 +19,42 @@ const QUICK_MS = 50;
 /** What it has not begun after so long goes back, so that no record waits for the work on another one. */
 const SLOW_MS = 200;
 const AT_ONCE_MAX = 100;
-const CONCURRENCY_MAX = 1_000;
-/** The server refuses a longer delay, and with it the member's whole call. */
-const RETRY_AFTER_MS_MAX = 7 * DAY_MS;
-/**
- * Works on the records of a group until the call's signal is aborted, with as many members as records may be in work at once: the
- * server shares the records out, those of a key to one member at a time. If it refuses them because the topic is
- * partitioned, a scheduler takes their place.
- *
- * @throws {LogError} when it cannot go on
- */
-export async function run(call, group, handle) {
-    const { calls, waitsForServer } = call.log;
-    const { concurrency = 1, from } = call.options;
-    const stopping = call.signal;
-    warnUnknown("run", call.options, { concurrency: 1, from: 1, onUnavailable: 1, signal: 1 }, GROUP_SETTINGS_ADVICE);
+/** `Group.run` and `Group.runBatches`. @throws {LogError} when it cannot go on @throws {TypeError} */
+export async function run(call, group, handle, isBatch) {
+    const settings = readRunOptions(call, isBatch);
     if (typeof handle !== "function")
         throw new TypeError("Cannot run a consumer group without a handler function");
-    if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {
-        throw new TypeError(`Cannot use ${concurrency} as concurrency: expected 1 to ${CONCURRENCY_MAX}`);
+    const handleOne = (jobs) => {
+        const { record, attempt, idempotencyKey, signal, retryAfter } = jobs[0];
+        return handle(record, { attempt, idempotencyKey, signal, retryAfter });
+    };
+    const attempts = new Attempts(call, group, settings, isBatch ? handle : handleOne);
+    const { shutdownMs } = settings;
+    if (shutdownMs === undefined)
+        return await runMembers(attempts, call.options);
+    let cancel = () => { };
+    const stopListening = onAbort(call.signal, () => {
+        cancel = call.log.calls.clock.schedule(shutdownMs, () => attempts.interrupt());
+    });
+    try {
+        await runMembers(attempts, call.options);
     }
+    finally {
+        stopListening();
+        cancel();
+    }
+}
+/**
+ * Works on the records of a group until the call's signal is aborted, with as many members as handlers may run at once: the
+ * server shares the records out, those of a key to one member at a time. If it refuses them because the topic is
+ * partitioned, a scheduler takes their place.
+ */
+async function runMembers(attempts, options) {
+    const { call, group } = attempts;
+    const { calls, waitsForServer } = call.log;
+    const { concurrency, limit } = attempts.settings;
+    const { from } = options;
+    const stopping = call.signal;
     if (from !== undefined) {
         const start = readStart(from);
         const create = () => createGroup(calls, call.sender.topic.name, group, start);
@@ -55,45 +69,25 @@ export async function run(call, group, handle) {
     const failed = new AbortController();
     const signal = AbortSignal.any([stopping, failed.signal]);
     const turns = hasFewConnections(calls.urls) ? new Serial() : undefined;
-    const members = Array.from({ length: concurrency }, () => runMember(call, group, handle, signal, turns).catch((error) => failed.abort(error)));
+    const members = Array.from({ length: concurrency }, () => runMember(attempts, signal, turns).catch((error) => failed.abort(error)));
     await Promise.all(members);
     if (!failed.signal.aborted)
         return;
     const { reason } = failed.signal;
     if (calls.failureOf(reason).reason !== "PARTITION_REQUIRED")
         throw reason;
-    const worker = new Worker(call, handle, stopping);
+    const worker = new Worker(attempts, stopping);
     await runPartitions({
-        ...memberOptions(call, group, stopping),
+        ...memberOptions(attempts, stopping),
         concurrency,
+        limit,
         recordsMax: () => worker.atOnce,
         work: (member, delivery) => worker.work(member, delivery),
         onUnavailable(partitions) {
             for (const { partition, error } of partitions)
-                call.options.onUnavailable?.(partition, error);
+                options.onUnavailable?.(partition, error);
         },
     });
-}
-/** Passes one record to the handler. Never rejects. */
-async function attemptRecord({ received, attempt, idempotencyKey }, handle, schema, signal) {
-    let result = { outcome: OUTCOME.done };
-    const retryAfter = (delay) => {
-        const delayMs = Math.ceil(toMs(delay, "the delay"));
-        if (delayMs > RETRY_AFTER_MS_MAX)
-            throw invalid(delay, "the delay", "at most 7 days");
-        result = { outcome: OUTCOME.released, delayMs };
-    };
-    try {
-        const error = schema && (await addData(schema, received));
-        // Another attempt would find the same value.
-        if (error !== undefined)
-            return { outcome: OUTCOME.setAside, reason: failureReason(error) };
-        await handle(received, { attempt, idempotencyKey, signal, retryAfter });
-        return result;
-    }
-    catch (thrown) {
-        return { outcome: OUTCOME.failed, reason: failureReason(thrown) };
-    }
 }
 /** On plain HTTP a browser has six connections to a server, for all tabs together. */
 function hasFewConnections(urls) {
@@ -102,29 +96,30 @@ function hasFewConnections(urls) {
 }
 /** Works on the deliveries of one or more members, and adapts their size to the speed of the handler. */
 class Worker {
-    /** How many records to ask for. */
-    atOnce = 1;
-    #call;
-    #handle;
+    #atOnce = 1;
+    #attempts;
     #stopping;
-    constructor(call, handle, stopping) {
-        this.#call = call;
-        this.#handle = handle;
+    constructor(attempts, stopping) {
+        this.#attempts = attempts;
         this.#stopping = stopping;
     }
+    /** How many records to ask for. */
+    get atOnce() {
+        return this.#attempts.settings.batchSize ?? this.#atOnce;
+    }
     async work(member, delivery) {
-        const { clock } = this.#call.log.calls;
+        const { clock } = this.#attempts.call.log.calls;
         const startMs = clock.monotonicMs();
         await member.whileLeased(delivery, (leaseEnded) => this.#attempt(member, delivery, leaseEnded));
         const tookMs = clock.monotonicMs() - startMs;
         if (tookMs < QUICK_MS)
-            this.atOnce = Math.min(this.atOnce * 2, AT_ONCE_MAX);
+            this.#atOnce = Math.min(this.#atOnce * 2, AT_ONCE_MAX);
         else if (tookMs > SLOW_MS)
-            this.atOnce = Math.ceil(this.atOnce / 2);
+            this.#atOnce = Math.ceil(this.#atOnce / 2);
     }
     async #attempt(member, delivery, leaseEnded) {
-        const { log, schema } = this.#call;
-        const { clock } = log.calls;
+        const { clock } = this.#attempts.call.log.calls;
+        const { batchSize = 1, limit } = this.#attempts.settings;
         const startMs = clock.monotonicMs();
         const { records } = delivery;
         let begun = 0;
@@ -141,22 +136,27 @@ class Worker {
             flushed = member.flush();
         });
         try {
-            for (const one of records) {
-                const { record } = one;
-                if (begun === end)
-                    return;
+            while (begun < end) {
                 // A handler that computes holds up the timer.
                 if (this.#stopping.aborted || clock.monotonicMs() - startMs > SLOW_MS)
                     return release();
-                begun += 1;
-                delivery.openOffset = record.offset;
-                const { outcome, reason, delayMs } = await attemptRecord(one, this.#handle, schema, leaseEnded);
-                // Others may have the records already.
-                if (leaseEnded.aborted)
+                const wanted = Math.min(batchSize, end - begun);
+                const taken = records.slice(begun, begun + (limit?.take(member, wanted) ?? wanted));
+                if (taken[0] === undefined)
+                    return release();
+                begun += taken.length;
+                if (begun === end)
+                    limit?.cancel(member);
+                delivery.openOffset = taken[0].record.offset;
+                const results = await this.#attempts.attempt(taken, leaseEnded);
+                if (results === undefined)
                     return;
-                member.settle(delivery, [record.offset], outcome, reason, delayMs);
+                for (const [at, { outcome, reason, delayMs }] of results.entries()) {
+                    const { offset } = taken[at].record;
+                    member.settle(delivery, [offset], outcome, reason, delayMs);
+                }
                 // Later records of its key must wait for it.
-                if (outcome !== OUTCOME.done)
+                if (results.some(({ outcome }) => outcome !== OUTCOME.done))
                     return release();
             }
         }
@@ -166,7 +166,7 @@ class Worker {
         }
     }
 }
-function memberOptions({ log, sender }, group, signal) {
+function memberOptions({ call: { log, sender }, group }, signal) {
     const { calls, waitsForServer } = log;
     const { clock, random, failureOf } = calls;
     const topic = sender.topic.name;
@@ -178,6 +178,7 @@ function memberOptions({ log, sender }, group, signal) {
         topic,
         group,
         signal,
+        owner: log.host.process?.(),
         answerMs: ANSWER_MS,
         giveUpMs: Number.POSITIVE_INFINITY,
         waitsForServer,
@@ -188,11 +189,13 @@ function memberOptions({ log, sender }, group, signal) {
  * One member: works on one record after the other.
  * @param turns of the members, if only one at a time may wait for records: the others' calls would wait for it
  */
-async function runMember(call, group, handle, stopping, turns) {
-    const member = groupMember(memberOptions(call, group, stopping));
-    const worker = new Worker(call, handle, stopping);
+async function runMember(attempts, stopping, turns) {
+    const member = groupMember(memberOptions(attempts, stopping));
+    const worker = new Worker(attempts, stopping);
+    const { limit } = attempts.settings;
     const receive = async () => {
-        return stopping.aborted ? undefined : await member.receive(worker.atOnce, WAIT_MS);
+        const wanted = limit ? await limit.reserve(member, worker.atOnce, stopping) : worker.atOnce;
+        return stopping.aborted ? undefined : await member.receive(wanted, WAIT_MS);
     };
     try {
         while (!stopping.aborted) {
@@ -208,6 +211,7 @@ async function runMember(call, group, handle, stopping, turns) {
             throw thrown;
     }
     finally {
+        limit?.cancel(member);
         // If this fails nothing is lost: the lease ends, and the records are delivered again.
         await member.close().catch(() => { });
     }

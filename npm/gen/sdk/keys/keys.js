@@ -8,7 +8,7 @@ import { checkRecordOptions, encodeOptions, NOTHING_APPENDED, optionFields, with
 import { toCount } from "../input.js";
 import { partitionRequired } from "../partition-errors.js";
 import { readLatest } from "../read/read-latest.js";
-import { CALL_OPTIONS } from "../session.js";
+import { CALL_OPTIONS, inMiddleware } from "../session.js";
 import { addData, checked } from "../values/schema.js";
 import { encodeParts, partsOf } from "../values/values.js";
 const loadPartitions = () => import("./partitioned-keys.js");
@@ -62,7 +62,10 @@ async function checkRecords(schema, records) {
  *
  * @throws {LogError} and what `decide` throws
  */
-export async function transact(call, keys, decide) {
+export function transact(call, keys, decide) {
+    return inMiddleware(call, (change) => decideAndAppend(call, keys, decide, change));
+}
+async function decideAndAppend(call, keys, decide, change) {
     const { sender, schema, options, signal } = call;
     const { name } = sender.topic;
     checkRecordOptions(options);
@@ -81,7 +84,8 @@ export async function transact(call, keys, decide) {
         const decided = (await decide(records)) ?? [];
         if (!Array.isArray(decided))
             throw new TypeError("Cannot append: the transact callback must return an array of records");
-        const valid = schema ? await Promise.all(decided.map((one) => checked(schema, one))) : decided;
+        const changed = change ? decided.map(change) : decided;
+        const valid = schema ? await Promise.all(changed.map((one) => checked(schema, one))) : changed;
         signal.throwIfAborted();
         if (valid.length === 0)
             return { ...NOTHING_APPENDED };

@@ -105,6 +105,10 @@ export function checkOptions(options, ...others) {
         return;
     throw new TypeError(`Cannot use ${name} as an option here: append { key, value, headers }`);
 }
+/** All headers that a record would be stored with. @throws {TypeError} */
+export function headerPairsOf(record) {
+    return headersOf(record.headers, Reflect.get(record, REMAINDER));
+}
 function headersOf(headers, remainder) {
     if (headers === undefined || headers === null)
         return [];

@@ -1,0 +1,18 @@
+// Generated from src/base/member-names.ts by "npm run generate". Do not edit.
+/*
+ * The client libraries and the CLI name the members of a consumer group `HOST.PID.RANDOM`, optionally followed by `-N`, so
+ * that operators can tell which process holds or has failed a record. The server gives a name no meaning.
+ */
+/** The end of a long host name is kept, because that is where the names of containers differ. */
+const HOST_LENGTH_MAX = 32;
+const MEMBER_NAME = /^([\w-]{1,32})\.(\d{1,10})\.[0-9a-f]{16}(?:-\d+)*$/;
+/** @param random 16 hexadecimal digits */
+export function memberName({ host, pid }, random) {
+    const label = (host.split(".")[0] || "unknown").replace(/[^\w-]/g, "-");
+    return `${label.slice(-HOST_LENGTH_MAX)}.${pid}.${random}`;
+}
+/** Returns the process that a member's name identifies, or undefined if the name has another form. */
+export function processOfMember(name) {
+    const [, host, pid] = MEMBER_NAME.exec(name) ?? [];
+    return host === undefined ? undefined : { host, pid: Number(pid) };
+}

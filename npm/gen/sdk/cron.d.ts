@@ -1,0 +1,23 @@
+// Generated from src/sdk/cron.ts by "npm run generate". Do not edit.
+import type { Topic, TypedTopic, Value } from "./types.js";
+export interface ScheduleOptions<Input = Value> {
+    /** Identifies the schedule within its topic. All processes that use this name share one schedule. */
+    readonly name: string;
+    /** Minute, hour, day of the month, month and day of the week, as in `"0 3 * * MON-FRI"`. */
+    readonly cron: string;
+    /** An IANA name, such as `"Europe/Berlin"` or `"UTC"`. */
+    readonly timeZone: string;
+    /** The value of every occurrence. */
+    readonly value: Input;
+    /** Stops the scheduler. An occurrence that it has already appended is still delivered. */
+    readonly signal?: AbortSignal;
+}
+/**
+ * Appends a record for each occurrence of a cron expression, until `signal` is aborted or the client is closed. Each
+ * occurrence is appended once, however many processes call this. Of those that were missed, only the latest is appended.
+ *
+ * @throws {TypeError} if an option is invalid
+ * @throws {LogError} if an error is not retryable. An outage of the server is logged and outlasted.
+ */
+export declare function schedule(topic: Topic, options: ScheduleOptions): Promise<void>;
+export declare function schedule<Input, Output, Given extends Input>(topic: TypedTopic<Input, Output>, options: ScheduleOptions<Given>): Promise<void>;

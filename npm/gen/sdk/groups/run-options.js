@@ -1,0 +1,51 @@
+// Generated from src/sdk/groups/run-options.ts by "npm run generate". Do not edit.
+import { warnUnknown } from "../../base/option-names.js";
+import { RateLimit } from "../../client-core/rate-limit.js";
+import { GROUP_SETTINGS_ADVICE } from "../arguments.js";
+import { checkKnown, invalid, toMs } from "../input.js";
+const CONCURRENCY_MAX = 1_000;
+const BATCH_SIZE = 100;
+/** The server delivers no more at once. */
+const BATCH_SIZE_MAX = 1_000;
+const OPTIONS = {
+    concurrency: 1,
+    from: 1,
+    onUnavailable: 1,
+    signal: 1,
+    handlerTimeout: 1,
+    shutdownTimeout: 1,
+    rateLimit: 1,
+};
+/** Checks the options of `run` or `runBatches`. @throws {TypeError} */
+export function readRunOptions({ options, log }, isBatch) {
+    if (isBatch)
+        checkKnown(options, { ...OPTIONS, batchSize: 1 });
+    else
+        warnUnknown("run", options, OPTIONS, GROUP_SETTINGS_ADVICE);
+    const { concurrency = 1, batchSize = BATCH_SIZE } = options;
+    return {
+        concurrency: upTo(concurrency, "concurrency", CONCURRENCY_MAX),
+        batchSize: isBatch ? upTo(batchSize, "batchSize", BATCH_SIZE_MAX) : undefined,
+        handlerMs: ifGiven(options.handlerTimeout, (given) => toPeriodMs(given, "handlerTimeout")),
+        shutdownMs: ifGiven(options.shutdownTimeout, (given) => toMs(given, "shutdownTimeout")),
+        limit: ifGiven(options.rateLimit, (given) => {
+            checkKnown(given, { records: 1, per: 1 });
+            const records = upTo(given.records, "rateLimit.records", Number.MAX_SAFE_INTEGER);
+            return new RateLimit(log.calls.clock, records, toPeriodMs(given.per, "rateLimit.per"));
+        }),
+    };
+}
+function ifGiven(given, read) {
+    return given === undefined ? undefined : read(given);
+}
+function upTo(count, name, max) {
+    if (Number.isInteger(count) && count >= 1 && count <= max)
+        return count;
+    throw invalid(count, name, `1 to ${max}`);
+}
+function toPeriodMs(given, name) {
+    const ms = toMs(given, name);
+    if (ms === 0)
+        throw invalid(given, name, "a duration above 0");
+    return ms;
+}

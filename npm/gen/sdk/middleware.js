@@ -1,0 +1,42 @@
+// Generated from src/sdk/middleware.ts by "npm run generate". Do not edit.
+/** Installs middleware. It is a function instead of an option of `connect`, so that pages without middleware do not load it. */
+import { invalid } from "./input.js";
+import { headerPairsOf, optionsOf } from "./values/values.js";
+/**
+ * Adds middleware to all later appends and handler calls of a client. What is added first is outermost.
+ *
+ * @returns the same client
+ * @throws {TypeError} if a middleware has neither of its methods
+ */
+export function addMiddleware(log, ...all) {
+    const host = log?.host;
+    if (host === undefined)
+        throw invalid(log, "a client", "the result of connect()");
+    for (const middleware of all) {
+        const methods = [middleware?.append, middleware?.handle].filter((one) => one !== undefined);
+        if (methods.length === 0 || methods.some((one) => typeof one !== "function")) {
+            throw invalid(middleware, "middleware", "an object with the method append or handle");
+        }
+        const { aroundAppend = (_, work) => work((record) => record) } = host;
+        const { aroundHandler = (_, work) => work() } = host;
+        const append = middleware.append?.bind(middleware);
+        const handle = middleware.handle?.bind(middleware);
+        if (append) {
+            host.aroundAppend = (topic, work) => aroundAppend(topic, async (outer) => append({ topic }, async (change) => work(change ? (record) => change(toOutgoing(outer(record))) : outer)));
+        }
+        if (handle) {
+            host.aroundHandler = (call, work) => aroundHandler(call, () => handle(call, async () => work()));
+        }
+    }
+    return log;
+}
+function toOutgoing(given) {
+    if (typeof given === "string" || ArrayBuffer.isView(given) || given instanceof ArrayBuffer) {
+        return { value: given, headers: [] };
+    }
+    const record = Object(given);
+    // These may be getters, which a spread leaves out.
+    const { key, value, isDeletion } = record;
+    const headers = headerPairsOf(record);
+    return { ...record, ...optionsOf(record), key, value, isDeletion, headers };
+}

@@ -1,0 +1,102 @@
+// Generated from src/sdk/test-helpers.ts by "npm run generate". Do not edit.
+/** Helpers for the tests of a program: a real server, and jobs without one. See docs/guides/testing.md. */
+import { spawn } from "node:child_process";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { deferred } from "../base/deferred.js";
+import { randomId } from "../client-core/random.js";
+import { toRetryDelayMs } from "./groups/attempts.js";
+import { checkKnown } from "./input.js";
+import { addData } from "./values/schema.js";
+import { bytesOf, partsOf } from "./values/values.js";
+const START_MS_MAX = 60_000;
+const OUTPUT_LENGTH_MAX = 10_000;
+/**
+ * Starts a server on a free port of 127.0.0.1, with a temporary data directory that it does not sync. The executable is the
+ * one that the variable `PROGLOG_BIN` names, or else `proglog` on the PATH.
+ *
+ * @param options `flags` are further arguments of `proglog serve`
+ * @throws {Error} if the executable is missing, or the server does not start
+ */
+export async function startTestServer(options = {}) {
+    checkKnown(options, { flags: 1 });
+    const program = process.env["PROGLOG_BIN"] || "proglog";
+    const dir = mkdtempSync(join(tmpdir(), "proglog-test-"));
+    // The machine's own settings could make the server join a real cluster.
+    const config = join(dir, "empty.toml");
+    writeFileSync(config, "");
+    const variables = Object.entries(process.env).filter(([name]) => !name.startsWith("PROGLOG_"));
+    const flags = ["--config", config, "--data-dir", join(dir, "data"), "--sync", "none"];
+    const args = ["serve", "--listen", "127.0.0.1:0", ...flags, ...(options.flags ?? [])];
+    const env = Object.fromEntries(variables);
+    const child = spawn(program, args, { env, stdio: ["ignore", "ignore", "pipe"] });
+    const [ready, ended] = [deferred(), deferred()];
+    const refuse = (why) => ready.reject(new Error(`Cannot start ${program}: ${why}`));
+    let output = "";
+    child.stderr.on("data", (chunk) => {
+        output = `${output}${chunk}`.slice(-OUTPUT_LENGTH_MAX);
+        const address = /^listening on (\S+)\r?\n/m.exec(output)?.[1];
+        if (address !== undefined)
+            ready.resolve(`http://${address}`);
+    });
+    child.on("error", ({ message }) => {
+        refuse(`${message}. Put proglog on the PATH, or set PROGLOG_BIN to its path`);
+        ended.resolve();
+    });
+    child.on("close", () => {
+        refuse(`it has exited. ${output}`);
+        ended.resolve();
+    });
+    // The command of the npm package may be a launcher, which cannot pass SIGKILL on.
+    const stop = () => child.kill("SIGTERM");
+    process.once("exit", stop);
+    const close = async () => {
+        process.off("exit", stop);
+        stop();
+        await ended.promise;
+        rmSync(dir, { recursive: true, force: true });
+    };
+    const timer = setTimeout(() => refuse(`it is not ready after a minute. ${output}`), START_MS_MAX);
+    try {
+        return { address: await ready.promise, close };
+    }
+    catch (error) {
+        await close();
+        throw error;
+    }
+    finally {
+        clearTimeout(timer);
+    }
+}
+export async function testJob(given, options = {}) {
+    checkKnown(options, { attempt: 1, idempotencyKey: 1, signal: 1, schema: 1 });
+    const { schema, attempt = 1, idempotencyKey = randomId() } = options;
+    const parts = partsOf(given, schema !== undefined);
+    const copy = (content) => Uint8Array.from(bytesOf(content));
+    const record = {
+        offset: 0,
+        time: new Date(),
+        key: copy(parts.key),
+        value: copy(parts.value),
+        headers: Object.fromEntries(parts.headers.map(([name, value]) => [name, copy(value)])),
+        isDeletion: parts.isDeletion,
+        notBefore: parts.options?.notBefore,
+        text: () => new TextDecoder("utf-8", { ignoreBOM: true }).decode(record.value),
+        json: () => JSON.parse(record.text()),
+    };
+    // As with a delivered record, a spread does not copy it.
+    Object.defineProperty(record, "id", { value: parts.options?.id });
+    const refusal = schema && (await addData(schema, record));
+    if (refusal)
+        throw refusal;
+    const job = {
+        record,
+        attempt,
+        idempotencyKey,
+        signal: options.signal ?? new AbortController().signal,
+        retryAfter: (delay) => void Object.assign(job, { retryAfterMs: toRetryDelayMs(delay) }),
+        fail: (error) => void Object.assign(job, { error }),
+    };
+    return job;
+}

@@ -1,0 +1,182 @@
+/** Calls the handler of a worker: it validates the records, applies middleware and time limits, and logs the failures. */
+import { onAbort } from "../../base/abortable.ts";
+import { deferred } from "../../base/deferred.ts";
+import { DAY_MS, printDuration } from "../../base/units.ts";
+import { OUTCOME } from "../../client-core/group-member.ts";
+import { invalid, toMs } from "../input.ts";
+import { report } from "../logging.ts";
+import type { TopicCall } from "../session.ts";
+import type { BatchHandler, Duration, Job, Logger } from "../types.ts";
+import { addData } from "../values/schema.ts";
+import { failureReason } from "./failure-reason.ts";
+import type { GroupRecord } from "./group-calls.ts";
+import { isPermanent } from "./permanent-error.ts";
+import type { RunSettings } from "./run-options.ts";
+
+/** The server refuses a longer delay, and with it the member's whole call. */
+const RETRY_AFTER_MS_MAX = 7 * DAY_MS;
+
+/** A canceled handler has this long to end. Then the worker continues without it. */
+const GRACE_MS = 1_000;
+
+export interface Result {
+  readonly outcome: (typeof OUTCOME)[keyof typeof OUTCOME];
+  readonly error?: unknown;
+  readonly reason?: string;
+  readonly delayMs?: number;
+}
+
+const DONE: Result = { outcome: OUTCOME.done };
+const RELEASED: Result = { outcome: OUTCOME.released };
+
+function failure(error: unknown): Result {
+  return { outcome: isPermanent(error) ? OUTCOME.setAside : OUTCOME.failed, error };
+}
+
+/** Reads the argument of `retryAfter`. @throws {TypeError} */
+export function toRetryDelayMs(delay: Duration): number {
+  const delayMs = Math.ceil(toMs(delay, "the delay"));
+  if (delayMs > RETRY_AFTER_MS_MAX) throw invalid(delay, "the delay", "at most 7 days");
+  return delayMs;
+}
+
+export class Attempts {
+  readonly call: TopicCall;
+  readonly group: string;
+  readonly settings: RunSettings;
+  readonly #handle: BatchHandler;
+  /** The functions that cancel the handlers in progress. */
+  readonly #cancels = new Set<(reason: Error, result: Result) => void>();
+
+  constructor(call: TopicCall, group: string, settings: RunSettings, handle: BatchHandler) {
+    this.call = call;
+    this.group = group;
+    this.settings = settings;
+    this.#handle = handle;
+  }
+
+  /** Cancels the handlers in progress, and releases their records. */
+  interrupt(): void {
+    const reason = new DOMException("The worker is shutting down", "AbortError");
+    for (const cancel of this.#cancels) cancel(reason, RELEASED);
+  }
+
+  /**
+   * Passes records to one call of the handler. Never rejects.
+   * @returns the result of each record, or undefined if others may have the records already
+   */
+  async attempt(
+    records: readonly GroupRecord[],
+    leaseEnded: AbortSignal,
+  ): Promise<Result[] | undefined> {
+    const { handlerMs, shutdownMs } = this.settings;
+    const results = await ((handlerMs ?? shutdownMs) === undefined
+      ? this.#run(records, leaseEnded)
+      : this.#runInTime(records, leaseEnded));
+    if (leaseEnded.aborted) {
+      for (const one of records) this.#log("warn", one, "has lost its lease");
+      return undefined;
+    }
+    if (results.every((result) => result === DONE)) return results;
+    const waitingKeys = new Set<string>();
+    return records.map((one, at) => {
+      const [key, result = RELEASED] = [one.received.key.join(), results[at]];
+      if (waitingKeys.has(key)) return RELEASED;
+      if (result !== DONE && key !== "") waitingKeys.add(key);
+      return "error" in result ? this.#explain(one, result) : result;
+    });
+  }
+
+  /** What a handler does after it was canceled does not count, because it may return with its work unfinished. */
+  async #runInTime(records: readonly GroupRecord[], leaseEnded: AbortSignal): Promise<Result[]> {
+    const { clock } = this.call.log.calls;
+    const { handlerMs } = this.settings;
+    const canceled = new AbortController();
+    const abandoned = deferred<Result[]>();
+    const cleanups = [onAbort(leaseEnded, () => canceled.abort())];
+    let imposed: Result[] | undefined;
+    const abandon = () => {
+      this.#log("warn", records[0] as GroupRecord, "was canceled, but its handler still runs");
+      abandoned.resolve([]);
+    };
+    const cancel = (reason: Error, result: Result) => {
+      if (imposed) return;
+      imposed = records.map(() => result);
+      cleanups.push(clock.schedule(GRACE_MS, abandon));
+      canceled.abort(reason);
+    };
+    if (handlerMs !== undefined) {
+      const onLate = () => {
+        const message = `The handler exceeded its time limit of ${printDuration(handlerMs)}`;
+        // The stack of a timer would explain nothing.
+        const error = Object.assign(new Error(message), { name: "TimeoutError", stack: message });
+        cancel(error, failure(error));
+      };
+      cleanups.push(clock.schedule(handlerMs, onLate));
+    }
+    this.#cancels.add(cancel);
+    const results = await Promise.race([this.#run(records, canceled.signal), abandoned.promise]);
+    this.#cancels.delete(cancel);
+    for (const cleanup of cleanups) cleanup();
+    return imposed ?? results;
+  }
+
+  /** The handler gets the records before the first one that does not match the schema. */
+  async #run(records: readonly GroupRecord[], signal: AbortSignal): Promise<Result[]> {
+    const { log, schema, sender } = this.call;
+    const results: Result[] = [];
+    const jobs: Job[] = [];
+    for (const { received: record, attempt, idempotencyKey } of records) {
+      const refusal =
+        schema &&
+        (await addData(schema, record).then(
+          // Another attempt would find the same value.
+          (error) => error && { outcome: OUTCOME.setAside, error },
+          failure,
+        ));
+      const at = results.push(refusal ?? DONE) - 1;
+      if (refusal) break;
+      const retryAfter = (delay: Duration) => {
+        results[at] = { ...RELEASED, delayMs: toRetryDelayMs(delay) };
+      };
+      const fail = (error: unknown) => {
+        results[at] = failure(error);
+      };
+      jobs.push({ record, attempt, idempotencyKey, signal, retryAfter, fail });
+    }
+    const { length } = jobs;
+    if (length === 0) return results;
+    const { aroundHandler } = log.host;
+    const handle = () => this.#handle(jobs, { signal });
+    const start = aroundHandler
+      ? () => aroundHandler({ topic: sender.topic.name, group: this.group, jobs }, handle)
+      : handle;
+    try {
+      // In a task of its own, `AsyncLocalStorage.enterWith` cannot change the worker's context.
+      await Promise.resolve().then(start);
+    } catch (thrown) {
+      results.fill(failure(thrown), 0, length);
+    }
+    return results;
+  }
+
+  /** Logs a failure. @returns it with its reason */
+  #explain(one: GroupRecord, { outcome, error }: Result): Result {
+    const isOldServer = one.attemptsMax === 0;
+    const reason = failureReason(error, isOldServer);
+    if (outcome === OUTCOME.setAside || (!isOldServer && one.attempt >= one.attemptsMax)) {
+      this.#log("error", one, `failed, and the record becomes a dead letter: ${reason}`, error);
+    } else this.#log("warn", one, `failed: ${reason.split("\n")[0]}`, error);
+    return { outcome, reason };
+  }
+
+  #log(level: keyof Logger, one: GroupRecord, what: string, error?: unknown): void {
+    const { group, call } = this;
+    const { attempt, received } = one;
+    const { offset, partition } = received;
+    const topic = call.sender.topic.name;
+    const place = `${partition === undefined ? "" : `partition ${partition}, `}offset ${offset}`;
+    const text = `topic ${topic}, group ${group}, ${place}: attempt ${attempt} ${what}`;
+    report(call.log, level, text, { topic, group, partition, offset, attempt, error });
+  }
+}

@@ -1,0 +1,21 @@
+/** A bundler may include this module twice, so `instanceof` would not recognize the error. */
+const MARK = Symbol.for("proglog.permanent");
+
+/** Throw it from a handler if another attempt cannot succeed. The record then becomes a dead letter at once. */
+export class PermanentError extends Error {
+  override readonly name: string = "PermanentError";
+
+  /** @internal */
+  get [MARK](): true {
+    return true;
+  }
+}
+
+/** Never throws, although a proxy may. @internal */
+export function isPermanent(thrown: unknown): boolean {
+  try {
+    return MARK in Object(thrown);
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,56 @@
+import { type Names, warnUnknown } from "../../base/option-names.ts";
+import { RateLimit } from "../../client-core/rate-limit.ts";
+import { GROUP_SETTINGS_ADVICE } from "../arguments.ts";
+import { checkKnown, invalid, toMs } from "../input.ts";
+import type { TopicCall } from "../session.ts";
+import type { BatchOptions, Duration, RunOptions } from "../types.ts";
+
+const CONCURRENCY_MAX = 1_000;
+const BATCH_SIZE = 100;
+/** The server delivers no more at once. */
+const BATCH_SIZE_MAX = 1_000;
+
+const OPTIONS: Names<RunOptions> = {
+  concurrency: 1,
+  from: 1,
+  onUnavailable: 1,
+  signal: 1,
+  handlerTimeout: 1,
+  shutdownTimeout: 1,
+  rateLimit: 1,
+};
+
+export type RunSettings = ReturnType<typeof readRunOptions>;
+
+/** Checks the options of `run` or `runBatches`. @throws {TypeError} */
+export function readRunOptions({ options, log }: TopicCall<BatchOptions>, isBatch: boolean) {
+  if (isBatch) checkKnown(options, { ...OPTIONS, batchSize: 1 });
+  else warnUnknown<RunOptions>("run", options, OPTIONS, GROUP_SETTINGS_ADVICE);
+  const { concurrency = 1, batchSize = BATCH_SIZE } = options;
+  return {
+    concurrency: upTo(concurrency, "concurrency", CONCURRENCY_MAX),
+    batchSize: isBatch ? upTo(batchSize, "batchSize", BATCH_SIZE_MAX) : undefined,
+    handlerMs: ifGiven(options.handlerTimeout, (given) => toPeriodMs(given, "handlerTimeout")),
+    shutdownMs: ifGiven(options.shutdownTimeout, (given) => toMs(given, "shutdownTimeout")),
+    limit: ifGiven(options.rateLimit, (given) => {
+      checkKnown(given, { records: 1, per: 1 });
+      const records = upTo(given.records, "rateLimit.records", Number.MAX_SAFE_INTEGER);
+      return new RateLimit(log.calls.clock, records, toPeriodMs(given.per, "rateLimit.per"));
+    }),
+  };
+}
+
+function ifGiven<T, R>(given: T | undefined, read: (given: T) => R): R | undefined {
+  return given === undefined ? undefined : read(given);
+}
+
+function upTo(count: number, name: string, max: number): number {
+  if (Number.isInteger(count) && count >= 1 && count <= max) return count;
+  throw invalid(count, name, `1 to ${max}`);
+}
+
+function toPeriodMs(given: Duration, name: string): number {
+  const ms = toMs(given, name);
+  if (ms === 0) throw invalid(given, name, "a duration above 0");
+  return ms;
+}

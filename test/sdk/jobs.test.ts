@@ -1,0 +1,155 @@
+// @runtimes bun
+
+// Goal: the parts of job queues that depend on time are exact. Method: a simulated server. What all libraries share is in
+// test/clients/scenarios/cases/jobs.ts.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { createAdmin } from "proglog/admin";
+import { schedule } from "proglog/cron";
+import { type Simulation, simulate } from "proglog/testing";
+import { z } from "zod";
+import { CronTimes } from "../../src/sdk/cron-times.ts";
+
+const simulated = (name: string, work: (simulation: Simulation) => Promise<void>) =>
+  test(name, () => simulate({ servers: 1 }, work));
+
+function connectLogged(simulation: Simulation) {
+  const logged: string[] = [];
+  const write = (message: string) => void logged.push(message);
+  return {
+    log: simulation.connect({ logger: { warn: write, error: write }, timeoutMs: 5_000 }),
+    logged,
+  };
+}
+
+simulated("a handler that ignores its signal holds neither its job nor its worker", async (sim) => {
+  const { log, logged } = connectLogged(sim);
+  const topic = await log.createQueue("jobs", "workers");
+  await topic.append("stuck");
+  const attempts: number[] = [];
+  const signals: AbortSignal[] = [];
+  for (const lastCall of [2, 3]) {
+    const stop = new AbortController();
+    await topic.group("workers").run(
+      (_, { attempt, signal }) => {
+        signals.push(signal);
+        if (attempts.push(attempt) === lastCall) stop.abort();
+        return new Promise(() => {});
+      },
+      { handlerTimeout: "5s", shutdownTimeout: "1s", signal: stop.signal },
+    );
+  }
+  assert.deepEqual(attempts, [1, 2, 2]);
+  assert.deepEqual(
+    signals.map(({ reason }) => reason.name),
+    ["TimeoutError", "AbortError", "AbortError"],
+  );
+  assert.deepEqual(logged.slice(0, 2), [
+    "proglog: topic jobs, group workers, offset 0: attempt 1 was canceled, but its handler still runs",
+    "proglog: topic jobs, group workers, offset 0: attempt 1 failed: TimeoutError: The handler exceeded its time limit of 5s",
+  ]);
+});
+
+simulated(
+  "a worker reaches its rate limit and never exceeds it, also after idling",
+  async (sim) => {
+    const log = sim.connect();
+    for (const [partitions, method] of [
+      [1, "run"],
+      [3, "run"],
+      [3, "runBatches"],
+    ] as const) {
+      const topic = await log.createQueue(`${method}-${partitions}`, "workers", { partitions });
+      const stop = new AbortController();
+      const starts: number[] = [];
+      const handle = async (given: unknown) => {
+        if (starts.push(...[given].flat().map(() => sim.now().getTime())) === 20) stop.abort();
+        await sim.sleep(10);
+      };
+      const options = { concurrency: 8, rateLimit: { records: 5, per: "1s" }, signal: stop.signal };
+      const running = topic.group("workers")[method](handle, options);
+      await sim.sleep(3_000);
+      await topic.appendAll(Array.from({ length: 20 }, (_, at) => ({ key: `${at}`, value: at })));
+      await running;
+      const gaps = starts.slice(5).map((startMs, at) => startMs - (starts[at] as number));
+      assert.ok(Math.min(...gaps) >= 1_000 && Math.max(...gaps) < 1_300, `${topic.name}: ${gaps}`);
+    }
+  },
+);
+
+simulated(
+  "a batch ends before an invalid value, and a failure keeps the total order",
+  async (sim) => {
+    const { log } = connectLogged(sim);
+    await (await log.createTopic("jobs")).appendAll(["1", "2", "3", "invalid", "5"]);
+    await createAdmin(log).createGroup("jobs", "workers", { order: "total" });
+    const batches: number[][] = [];
+    const running = log
+      .topic("jobs", { schema: z.int() })
+      .group("workers")
+      .runBatches((jobs) => {
+        if (batches.push(jobs.map(({ record }) => record.data)) === 1) jobs[1]?.fail("once");
+      });
+    await sim.sleep(3_000);
+    assert.deepEqual(batches.flat(), [1, 2, 3, 2, 3]);
+    const letters = await createAdmin(log).listDeadLetters("jobs", "workers");
+    assert.deepEqual(
+      letters.map(({ offset }) => offset),
+      [3],
+    );
+    await Promise.all([log.close(), running]);
+  },
+);
+
+simulated("schedulers append each occurrence once, and the latest after an outage", async (sim) => {
+  const [{ log, logged }, other] = [connectLogged(sim), connectLogged(sim)];
+  await log.createTopic("jobs", { partitions: 2, partitioning: "client" });
+  const topic = await log.createQueue("jobs", "workers", { schema: z.string() });
+  const firstMs = Math.ceil(sim.now().getTime() / 60_000) * 60_000;
+  const untilMinute = (minute: number) =>
+    sim.sleep(firstMs + minute * 60_000 - sim.now().getTime());
+  const options = { name: "tick", cron: "* * * * *", timeZone: "UTC", value: "due" };
+  const minutes: number[] = [];
+  const running = [
+    schedule(topic, options),
+    schedule(other.log.topic("jobs", { schema: z.string() }), options),
+    topic.group("workers").run(({ headers }) => {
+      const dueMs = Date.parse(new TextDecoder().decode(headers["scheduled-time"]));
+      minutes.push(dueMs <= sim.now().getTime() ? (dueMs - firstMs) / 60_000 : Number.NaN);
+    }),
+  ];
+  await untilMinute(0.5);
+  sim.servers[0]?.kill();
+  await untilMinute(3.5);
+  await sim.servers[0]?.start();
+  await untilMinute(4.5);
+  await Promise.all([log.close(), other.log.close(), ...running]);
+  assert.deepEqual(minutes, [0, 1, 3, 4]);
+  assert.equal(
+    logged.filter((line) => line.includes('"tick" of topic jobs is retrying')).length,
+    1,
+  );
+});
+
+test("cron expressions have the times of the shared vectors, from wherever the search starts", () => {
+  const vectors = JSON.parse(readFileSync("test/clients/scenarios/cron-vectors.json", "utf8"));
+  for (const { cron, zone, after, next } of vectors) {
+    const times = new CronTimes(cron, zone);
+    let lastMs = Date.parse(after);
+    for (const time of next) {
+      const nextMs = Date.parse(time);
+      const found = [
+        times.after(lastMs),
+        times.after(nextMs - 1),
+        times.due(Date.parse(after), nextMs),
+      ];
+      assert.deepEqual(found, [nextMs, nextMs, nextMs], `${cron} in ${zone}: ${time}`);
+      lastMs = nextMs;
+    }
+  }
+  for (const cron of ["0 0 30 2 *", "* * * * * *", "@daily", ""]) {
+    assert.throws(() => new CronTimes(cron, "UTC"), /TypeError: Cannot use .* as cron/);
+  }
+});
