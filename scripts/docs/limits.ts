@@ -32,6 +32,7 @@ import {
   REASON_BYTES_MAX,
   REASONS_LENGTH_MAX,
   SHORT_REASON_BYTES_MAX,
+  SHORT_REASONS_LENGTH_MAX,
 } from "../../src/topics/groups/failures.ts";
 import { MEMBERS_MAX } from "../../src/topics/groups/members.ts";
 import {
@@ -155,7 +156,7 @@ A stream whose client has not read anything for ${time(calls.REQUEST_LIMITS.stuc
 | Blocked keys | ${adjustable(GROUP.keysBehindMax)} (\`max_keys_behind\`) |
 | Records in a \`Receive\` response | ${calls.RECEIVE_RECORDS_DEFAULT} by default, at most ${calls.RECEIVE_RECORDS_MAX} |
 | Offsets that one request can acknowledge, retry or skip | ${calls.SETTLED_OFFSETS_MAX} |
-| Stored failure reason | The first ${bytes(REASON_BYTES_MAX)}. The groups of a topic have equal shares of ${count(REASONS_LENGTH_MAX)} characters. Beyond its share, a group stores ${bytes(SHORT_REASON_BYTES_MAX)} for a dead letter, and no reason for a record that awaits a retry. |
+| Stored failure reason | The first ${bytes(REASON_BYTES_MAX)}. The groups of a topic have equal shares of ${count(REASONS_LENGTH_MAX)} characters. Beyond its share, a group stores ${bytes(SHORT_REASON_BYTES_MAX)} of each reason, and beyond its share of ${count(SHORT_REASONS_LENGTH_MAX)} only for dead letters. |
 
 The consumer groups of a topic share further limits if there are more than ${RESERVED_MAX.groups} of them, or if their \`max_aside_records\`
 total more than ${RESERVED_MAX.max_aside_records} or their \`max_keys_behind\` more than ${RESERVED_MAX.max_keys_behind}. These limits apply to what the groups actually

@@ -2,11 +2,13 @@ import type { OpenRecord } from "./open-record.ts";
 
 /** The bytes of a reason that are stored. */
 export const REASON_BYTES_MAX = 1_000;
-/** The same below feature level 14, and for dead letters beyond {@link REASONS_LENGTH_MAX}. */
+/** The same below feature level 14, and beyond {@link REASONS_LENGTH_MAX}. */
 export const SHORT_REASON_BYTES_MAX = 200;
 
 /** The characters of reasons that the consumer groups of a topic store in full. Each group has an equal share. */
 export const REASONS_LENGTH_MAX = 2_000_000;
+/** Beyond this, only dead letters have a reason. It is enough for a consumer group whose 10,000 records have all failed. */
+export const SHORT_REASONS_LENGTH_MAX = 5_000_000;
 
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -55,11 +57,13 @@ export class Reasons {
     context: FailureContext | undefined,
   ): void {
     this.clear(record);
-    const hasRoom = context !== undefined && this.#length * context.groupCount < REASONS_LENGTH_MAX;
-    if (!hasRoom && !isDeadLetter) return;
-    const details = context === undefined ? "" : `${SEPARATOR}${context.timeUs} ${member}`;
-    const isWhole = hasRoom || context === undefined;
-    record.reason = (isWhole ? reason : shortReason(reason, SHORT_REASON_BYTES_MAX)) + details;
+    if (context === undefined) record.reason = isDeadLetter ? reason : "";
+    else {
+      const used = this.#length * context.groupCount;
+      if (used >= SHORT_REASONS_LENGTH_MAX && !isDeadLetter) return;
+      const text = used < REASONS_LENGTH_MAX ? reason : shortReason(reason, SHORT_REASON_BYTES_MAX);
+      record.reason = `${text}${SEPARATOR}${context.timeUs} ${member}`;
+    }
     this.add(record);
   }
 

@@ -10,7 +10,7 @@ import {
   OUTCOME_FAILED,
   OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
-import { parseFailure, REASONS_LENGTH_MAX } from "../../../src/topics/groups/failures.ts";
+import { parseFailure, SHORT_REASONS_LENGTH_MAX } from "../../../src/topics/groups/failures.ts";
 import { GroupTable } from "../../../src/topics/groups/table.ts";
 
 /** A table whose consumer group has delivered `count` records to the member "m". */
@@ -60,12 +60,16 @@ test("a failure has its time and member from feature level 14, and a backup has 
 });
 
 test("the reasons of a topic have a bounded size, which skipped records free again", () => {
-  const { table, run, apply, settle } = delivered(3_000, true);
+  const { table, run, apply, settle } = delivered(20_000, true);
   const reason = "x".repeat(1_000);
   settle(OUTCOME_FAILED, run.slice(2), reason);
   settle(OUTCOME_SET_ASIDE, [0], reason);
   const lengths = () => savedFailures(table).map((one) => one.reason.length);
-  assert(lengths().reduce((sum, length) => sum + length) <= REASONS_LENGTH_MAX);
+  assert(lengths().reduce((sum, length) => sum + length) <= SHORT_REASONS_LENGTH_MAX);
+  assert.deepEqual(
+    [2, 10_000, -1].map((at) => lengths().at(at)),
+    [1_000, 200, 0],
+  );
   apply({ kind: "skip-failed", group: "g", offsets: run.slice(2) });
   settle(OUTCOME_SET_ASIDE, [1], reason);
   assert.deepEqual(lengths(), [200, 1_000]);
