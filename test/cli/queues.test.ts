@@ -58,11 +58,11 @@ test("failed jobs show their time and worker, and can be canceled or run at once
   await run("produce failing --key-separator : -m a:1 -m b:1 -m c:65 -m a:0");
   const consume = "consume failing --group g --dead-letter-on 65 --exec".split(" ");
   await run([...consume, "exit $(cat)"], 1);
-  const failed = String.raw`\d +\S+Z +\S+ +exit code`;
+  const failed = String.raw`\d +\S+Z +\S+\[${process.pid}\] +exit code`;
   const retrying = RegExp(String.raw`REASON\n0 +\S+Z +a +${failed} 1\n1 .*\n$`);
   assert.match((await run("queue retrying failing g")).stdout, retrying);
   assert.match((await run("group aside failing g")).stdout, RegExp(`REASON\n2 +${failed} 65\n$`));
-  assert.match((await run("group members failing g")).stdout, / +0 +[^ ]+\n$/);
+  assert.match((await run("group members failing g")).stdout, RegExp(` ${process.pid} +0 `));
 
   await run("queue cancel failing --offsets 0 --yes", 3);
   await run("queue cancel failing --group g --offsets 0 --yes");

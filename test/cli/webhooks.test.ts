@@ -173,7 +173,7 @@ test("neither a receiver that is down nor SIGINT uses an attempt", async () => {
   const { requests } = await receiver(() => {}, port);
   const { headers } = await eventually("the request", () => requests[0]);
   assert.deepEqual([headers["x-a"], headers["content-type"]], ["1", "a/b"]);
-  assert.match((await run("group get down g")).stdout, /^HOST +PID.*\n\S+ +\S+ +1 /m);
+  assert.match((await run("group get down g")).stdout, /^HOST +PID.*\n\S+ +\d+ +1 /m);
   worker.child.kill("SIGINT");
   assert.equal((await worker.ended).code, 130);
   assert.equal((await run("consume down --group g")).stdout, "a\n");
