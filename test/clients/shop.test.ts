@@ -44,7 +44,7 @@ const SHOPS: readonly Shop[] = [
         '"$CLONE/node_modules/.bin/tsc" --noEmit --strict --skipLibCheck --allowImportingTsExtensions --module nodenext --types node --typeRoots "$CLONE/node_modules/@types" *.ts',
       ];
       await runBuildStep(["sh", "-ec", script.join("\n")], { cwd, env: { CLONE: process.cwd() } });
-      return { run: ["node", "shop.ts"], test: ["node", "shop.test.ts"] };
+      return { run: ["node", "shop.ts"], test: ["node", "test.ts"] };
     },
   },
   {

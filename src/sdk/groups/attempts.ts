@@ -164,10 +164,12 @@ export class Attempts {
   #explain(one: GroupRecord, { outcome, error }: Result): Result {
     const isOldServer = one.attemptsMax === 0;
     const reason = failureReason(error, isOldServer);
+    const [summary = ""] = reason.split("\n");
     if (outcome === OUTCOME.setAside || (!isOldServer && one.attempt >= one.attemptsMax)) {
       this.#log("error", one, `failed, and the record becomes a dead letter: ${reason}`, error);
-    } else this.#log("warn", one, `failed: ${reason.split("\n")[0]}`, error);
-    return { outcome, reason };
+    } else this.#log("warn", one, `failed: ${summary}`, error);
+    // The paths in a stack would make a simulation depend on its machine.
+    return { outcome, reason: this.call.log.host.process ? reason : summary };
   }
 
   #log(level: keyof Logger, one: GroupRecord, what: string, error?: unknown): void {
