@@ -158,11 +158,11 @@ for (const row of KAFKA_ROWS) {
 
 test("without a policy, Kafka's APIs refuse a caller that has no fitting grant at all", async (t) => {
   const { admin, call, connect, token } = await startKafka(t, () => ({ sync: "none" }));
-  await call("TopicService/CreateTopic", { topic: "guarded", settings: { partitions: 2 } });
+  await call("TopicService/CreateTopic", { topic: "hidden", settings: { partitions: 2 } });
   const reader = await token("reader", { grants: [{ actions: ["ACTION_READ"], topic: "other" }] });
   const client = await connect(admin);
-  const { controllerId, topics } = await client.call(METADATA, { topics: [{ name: "guarded" }] });
-  const topic = { name: "guarded", topicId: topics[0]?.topicId ?? "", newName: "new" };
+  const { controllerId, topics } = await client.call(METADATA, { topics: [{ name: "hidden" }] });
+  const topic = { name: "hidden", topicId: topics[0]?.topicId ?? "", newName: "new" };
   const faults: string[] = [];
   for (const row of KAFKA_ROWS.filter(({ rule }) => rule !== "identity")) {
     const group = row.group ? await createGroup(client, row.group, topic.name) : NO_GROUP;
@@ -204,8 +204,13 @@ test(
   FULL_RUN_ONLY,
   async () => {
     const table = ACCESS_RULES as Record<string, AccessRule>;
-    // This one applies only after the API's own rule has checked the caller in the same way.
-    const seen = new Set(["kafka/DescribeBrokerConfigs"]);
+    // These apply only after the API has checked the caller in the same way.
+    const seen = new Set([
+      "kafka/DescribeBrokerConfigs",
+      "kafka/GetGroup",
+      "kafka/MoveGroup",
+      "kafka/UpdateGroup",
+    ]);
     const survivors: string[] = [];
     for (const row of KAFKA_ROWS) {
       for (const guardName of row.guardNames.filter((name) => !seen.has(name))) {

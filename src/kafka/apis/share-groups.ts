@@ -2,6 +2,7 @@
 import { KafkaError } from "../../base/kafka-errors.ts";
 import { PARTITION_COUNT_MAX } from "../../base/partitions.ts";
 import { invalid } from "../../service/kafka/groups/errors.ts";
+import { requesterOf } from "../../service/kafka/groups/requester.ts";
 import {
   BEGIN_SHARE_CHANGE,
   checkShareGroupId,
@@ -149,6 +150,7 @@ async function describeOffsets(
   for (const { partitions: indexes, topicName } of wanted) {
     await call.pace();
     try {
+      requesterOf(call).needTopics([topicName]);
       const outcomes = await groups.summarize(resolveTopic(call, { name: topicName }).name);
       const partitions = [...new Set(indexes ?? outcomes.keys())].flatMap((partitionIndex) => {
         const outcome = outcomes[partitionIndex];

@@ -3,9 +3,10 @@ import * as APIS from "../../../src/kafka/gen/messages.ts";
 import type { ApiSpec, Init } from "../../../src/kafka/wire/schema.ts";
 import { BROKER_RESOURCE, TOPIC_RESOURCE } from "../../kafka/support/admin.ts";
 import { batchOf } from "../../kafka/support/batches.ts";
+import { GROUP_RESOURCE } from "../../kafka/support/shares.ts";
 import { encodeRequest, type WireClient } from "../../kafka/support/wire-client.ts";
 import { type GroupKind, type GroupSubject, joinRequest, newGroupId } from "./kafka-groups.ts";
-import { KEY, PARTITION } from "./requests.ts";
+import { GROUP, KEY, newName, PARTITION } from "./requests.ts";
 import type { NarrowRule } from "./rules.ts";
 
 /* The access that each of Kafka's APIs must need, as docs/reference/kafka.md describes it, and a valid request for it. */
@@ -45,6 +46,8 @@ export interface KafkaCase {
   readonly lists?: "name" | "topicId" | "groupId";
   /** The group that the request needs. */
   readonly group?: GroupKind;
+  /** The caller that may send it, if the creator of the group may not. */
+  readonly holder?: string;
   /** A caller without access is told this in place of a denial. */
   readonly hiddenAs?: "GROUP_ID_NOT_FOUND";
   /** An authorized request changes the state. */
@@ -56,7 +59,7 @@ export interface KafkaCase {
     | "POLICY_VIOLATION"
     | "SECURITY_DISABLED"
     | "GROUP_AUTHORIZATION_FAILED"
-    | "UNSUPPORTED_VERSION";
+    | "INVALID_RECORD_STATE";
   /** Whether the request contains the name of the subject's topic. */
   names(subject: Subject): boolean;
   send(client: WireClient, subject: Subject): Promise<unknown>;
@@ -183,6 +186,106 @@ const GROUP_CASES: readonly KafkaCase[] = [
   }),
 ];
 
+const SHARE = { ...CLASSIC, group: "share" } as const;
+const EMPTY_SHARE = { ...CLASSIC, group: "empty share", changes: true } as const;
+const DELETES_SHARE = {
+  ...EMPTY_SHARE,
+  holder: "all-but-produce",
+  hiddenAs: "GROUP_ID_NOT_FOUND",
+} as const;
+const WORK = { ...AT_LEADER, narrow: ["work", "own"], isById: true } as const;
+
+function shareJoin(groupId: string, topic: string) {
+  return { groupId, memberId: newName(), subscribedTopicNames: [topic] };
+}
+
+function shareRequest(
+  { topicId }: Subject,
+  acknowledgementBatches: { acknowledgeTypes: number[] }[],
+) {
+  const topics = [{ topicId, partitions: [{ partitionIndex: PARTITION, acknowledgementBatches }] }];
+  return { groupId: GROUP, memberId: "member", topics };
+}
+
+function shareOffsets({ groupId, name: topicName }: Subject) {
+  return {
+    groupId,
+    topics: [{ topicName, partitions: [{ partitionIndex: PARTITION, startOffset: 1 }] }],
+  };
+}
+
+function groupConfigs(resourceName: string) {
+  const config = { name: "share.delivery.count.limit", value: "7" };
+  return { resources: [{ resourceType: GROUP_RESOURCE, resourceName, configs: [config] }] };
+}
+
+const SHARE_CASES: readonly KafkaCase[] = [
+  of(APIS.SHARE_FETCH, "consume", (topic) => ({ ...shareRequest(topic, []), maxRecords: 1 }), {
+    ...WORK,
+    changes: true,
+  }),
+  of(
+    APIS.SHARE_ACKNOWLEDGE,
+    "consume",
+    (topic) => ({ ...shareRequest(topic, [{ acknowledgeTypes: [1] }]), shareSessionEpoch: -1 }),
+    { ...WORK, allowed: "INVALID_RECORD_STATE" },
+  ),
+  of(APIS.SHARE_GROUP_HEARTBEAT, "consume", ({ name }) => shareJoin(GROUP, name), {
+    elsewhere: "NOT_COORDINATOR",
+    narrow: WORK.narrow,
+  }),
+  of(APIS.SHARE_GROUP_HEARTBEAT, "consume", ({ name }) => shareJoin(newName(), name), {
+    variant: "that creates a consumer group",
+    elsewhere: "NOT_COORDINATOR",
+    changes: true,
+    guardNames: ["kafka/CreateGroup"],
+  }),
+  of(APIS.SHARE_GROUP_HEARTBEAT, "consume", (member) => ({ ...member, memberEpoch: -1 }), {
+    ...SHARE,
+    variant: "that leaves",
+    changes: true,
+  }),
+  of(APIS.SHARE_GROUP_DESCRIBE, "consume", ({ groupId }) => ({ groupIds: [groupId] }), SHARE),
+  of(
+    APIS.DESCRIBE_SHARE_GROUP_OFFSETS,
+    "consume",
+    ({ groupId, name }) => ({
+      groups: [{ groupId, topics: [{ topicName: name, partitions: [PARTITION] }] }],
+    }),
+    { group: "share", guardNames: ["kafka/DescribeShareGroupOffsets", "kafka/GetGroup"] },
+  ),
+  of(
+    APIS.DESCRIBE_SHARE_GROUP_OFFSETS,
+    "consume",
+    ({ groupId }) => ({ groups: [{ groupId, topics: null }] }),
+    { group: "share", variant: "of all topics", lists: "topicId" },
+  ),
+  of(APIS.ALTER_SHARE_GROUP_OFFSETS, "consume", shareOffsets, {
+    ...EMPTY_SHARE,
+    guardNames: ["kafka/AlterShareGroupOffsets", "kafka/MoveGroup"],
+  }),
+  of(APIS.DELETE_SHARE_GROUP_OFFSETS, "manage", shareOffsets, {
+    ...DELETES_SHARE,
+    guardNames: ["kafka/DeleteShareGroupOffsets", "kafka/DeleteGroup"],
+  }),
+  of(APIS.DELETE_GROUPS, "manage", ({ groupId }) => ({ groupsNames: [groupId] }), {
+    ...DELETES_SHARE,
+    variant: "of a ShareGroup",
+  }),
+  of(APIS.DESCRIBE_CONFIGS, "sight", ({ groupId }) => groupConfigs(groupId), {
+    group: "share",
+    variant: "of a ShareGroup",
+    guardNames: [],
+  }),
+  of(APIS.INCREMENTAL_ALTER_CONFIGS, "manage", ({ groupId }) => groupConfigs(groupId), {
+    group: "share",
+    variant: "of a ShareGroup",
+    holder: "only-manage",
+    changes: true,
+    guardNames: ["kafka/UpdateGroup"],
+  }),
+];
+
 /** `matrix.test.ts` checks these by themselves, because they precede authentication. */
 export const HANDSHAKE_APIS = [APIS.API_VERSIONS, APIS.SASL_HANDSHAKE, APIS.SASL_AUTHENTICATE];
 
@@ -265,6 +368,7 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
   of(APIS.LIST_PARTITION_REASSIGNMENTS, "some sight", () => ({ topics: null })),
 
   ...GROUP_CASES,
+  ...SHARE_CASES,
 
   of(APIS.CREATE_PARTITIONS, "identity", ({ name }) => ({ topics: [{ name, count: 9 }] }), {
     allowed: "POLICY_VIOLATION",
@@ -272,7 +376,6 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
   of(APIS.DESCRIBE_ACLS, "identity", () => ({}), { allowed: "SECURITY_DISABLED" }),
   of(APIS.CREATE_ACLS, "identity", () => ({ creations: [{}] }), { allowed: "SECURITY_DISABLED" }),
   of(APIS.DELETE_ACLS, "identity", () => ({ filters: [{}] }), { allowed: "SECURITY_DISABLED" }),
-  of(APIS.SHARE_GROUP_HEARTBEAT, "identity", () => ({}), { allowed: "UNSUPPORTED_VERSION" }),
 ];
 
 /** The rules that the matrix for Kafka's protocol covers. */

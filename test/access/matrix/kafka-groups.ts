@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
 import * as APIS from "../../../src/kafka/gen/messages.ts";
+import { describe } from "../../kafka/support/admin.ts";
+import { GROUP_RESOURCE, ShareMember } from "../../kafka/support/shares.ts";
 import type { WireClient } from "../../kafka/support/wire-client.ts";
-import { PARTITION, SECRET } from "./requests.ts";
+import { newName, PARTITION, SECRET } from "./requests.ts";
 
-/** Every kind has a committed offset. The first two also have one member, of that protocol. */
-export type GroupKind = "classic" | "consumer" | "empty";
+/** Every kind has an offset. One that is not empty also has one member, of that protocol. */
+export type GroupKind = "classic" | "consumer" | "empty" | "share" | "empty share";
 
 export interface GroupSubject {
   readonly groupId: string;
@@ -36,6 +38,14 @@ export async function createGroup(
   kind: GroupKind,
   topic: string,
 ): Promise<GroupSubject> {
+  if (kind === "share" || kind === "empty share") {
+    const names = { groupId: newName(), memberId: "member" };
+    const member = new ShareMember(client, names.groupId, names.memberId);
+    const { errorCode, memberEpoch } = await member.join(topic);
+    assert.equal(errorCode, 0);
+    if (kind === "empty share") await member.leave();
+    return { ...names, generationId: memberEpoch };
+  }
   const groupId = newGroupId();
   const partitions = [{ partitionIndex: PARTITION, committedOffset: 1, committedMetadata: SECRET }];
   const commit = { groupId, topics: [{ name: topic, partitions }] };
@@ -59,11 +69,14 @@ export async function createGroup(
   return member;
 }
 
-/** The members and offsets of a group, as text. */
+/** The members, offsets and configs of a group, as text. */
 export async function stateOfGroup(admin: WireClient, groupId: string): Promise<string> {
   return JSON.stringify([
     await admin.call(APIS.DESCRIBE_GROUPS, { groups: [groupId] }),
     await admin.call(APIS.CONSUMER_GROUP_DESCRIBE, { groupIds: [groupId] }),
     await admin.call(APIS.OFFSET_FETCH, { groups: [{ groupId, topics: null }] }),
+    await admin.call(APIS.SHARE_GROUP_DESCRIBE, { groupIds: [groupId] }),
+    await admin.call(APIS.DESCRIBE_SHARE_GROUP_OFFSETS, { groups: [{ groupId, topics: null }] }),
+    await describe(admin, groupId, GROUP_RESOURCE),
   ]);
 }

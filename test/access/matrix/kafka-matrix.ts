@@ -195,7 +195,8 @@ export class KafkaMatrix {
   async checkAllowed(row: KafkaCase, first: KafkaScene): Promise<string[]> {
     const faults: string[] = [];
     let scene = first;
-    for (const credential of first.owner ? [first.owner] : this.#rightCredentials(row)) {
+    const only = row.holder ? this.#cluster.credential("token", row.holder) : first.owner;
+    for (const credential of only ? [only] : this.#rightCredentials(row)) {
       const outcomes: string[] = [];
       for (const server of [0, 1]) {
         const subject = { ...subjectOf(scene, server), newName: scene.scene.newTopicName() };
@@ -246,7 +247,7 @@ export class KafkaMatrix {
     const client = await this.clientOf(server, credential);
     const subject = subjectOf(scene, server);
     const { outcome, text } = await answerOf(row.send(client, subject));
-    const isElsewhere = row.group !== undefined && server !== scene.coordinator;
+    const isElsewhere = row.elsewhere === "NOT_COORDINATOR" && server !== scene.coordinator;
     const faults = faultsOfRefusal(row, subject, { outcome, text }, isStranger, isElsewhere);
     // A list does not depend on what the request names.
     if (isStranger && row.lists === undefined) {

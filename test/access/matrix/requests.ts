@@ -16,7 +16,7 @@ export const SECRET = "card 4111-11";
 
 export const KEY = "key";
 const RECORDS = [{ key: encodeText(KEY), value: encodeText(SECRET) }];
-const GROUP = "workers";
+export const GROUP = "workers";
 const GRANTS = [{ actions: [Action.CONSUME], topic: "guarded*" }];
 
 const WHOLE = { includePartitions: true };

@@ -61,8 +61,16 @@ export type Operation =
   | { readonly operation: "time"; readonly timestamp: number }
   /** Initializes a transactional producer, and begins a transaction. */
   | { readonly operation: "transaction" }
-  /** Reads at least `count` records in a share group. */
-  | { readonly operation: "share"; readonly group: string; readonly count: number };
+  /**
+   * Reads at least `count` records in a share group, and accepts them. With `explicit`, a record's value says what to do
+   * with its first delivery: `release` it, `reject` it, or `renew` it before accepting it, if the client can.
+   */
+  | {
+      readonly operation: "share";
+      readonly group: string;
+      readonly count: number;
+      readonly explicit?: true;
+    };
 
 export type Request = Operation & {
   readonly brokers: readonly string[];

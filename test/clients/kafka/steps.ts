@@ -19,6 +19,7 @@ import {
   type Response,
 } from "./driver.ts";
 import type { Relays } from "./relay.ts";
+import { SHARE_STEP } from "./share-steps.ts";
 import { plainRecord, type Session, type Step } from "./step.ts";
 import { committedOffsets } from "./tools/requests.ts";
 
@@ -107,7 +108,7 @@ export const STEPS: readonly Step<Servers>[] = [
   { name: "delayed records", run: readDelayedRecords },
   { name: "curl", run: readRecordOfCurl },
   { name: "transaction", needs: "transactions", run: failToBeginTransaction },
-  { name: "share group", needs: "share groups", run: failToJoinShareGroup },
+  SHARE_STEP,
 ];
 
 /** The client produces at once, when the partitions may not have leaders yet. */
@@ -415,9 +416,4 @@ async function failToBeginTransaction(session: Session, servers: Servers): Promi
   // kafkajs replaces every error of FindCoordinator with a message of its own.
   const expected = /transactional.?id.?authorization|^Failed to find group coordinator$/i;
   await session.expectError({ operation: "transaction" }, expected);
-}
-
-async function failToJoinShareGroup(session: Session, servers: Servers): Promise<void> {
-  await servers.create(session.name);
-  await session.expectError({ operation: "share", group: session.name, count: 1 }, /support/i);
 }

@@ -49,36 +49,46 @@ export class ShareMember {
     acknowledgements: Acknowledgements = {},
     fields: Init<ShareFetchRequest> = {},
   ): Promise<string[]> {
-    const request = { ...this.#request(acknowledgements), maxRecords: 500, ...fields };
+    const request = {
+      ...this.#request(acknowledgements),
+      maxRecords: 500,
+      batchSize: 500,
+      ...fields,
+    };
     const { errorCode, responses } = await this.#client.call(SHARE_FETCH, request);
-    const partition = responses[0]?.partitions[0] ?? assert.fail(`The error code is ${errorCode}`);
-    assert.deepEqual([partition.errorMessage, partition.acknowledgeErrorMessage], [null, null]);
-    return readBatches(partition.records).records.map(({ offset }) => {
+    assert.equal(errorCode, 0);
+    const partition = responses[0]?.partitions[0];
+    if (partition === undefined) return [];
+    assert.deepEqual([partition.errorCode, partition.acknowledgeErrorCode], [0, 0]);
+    return readBatches(partition.records).records.flatMap(({ offset }) => {
       const range = partition.acquiredRecords.find(
         (one) => one.firstOffset <= offset && offset <= one.lastOffset,
       );
-      return `${offset}#${range?.deliveryCount}`;
+      // Kafka sends whole batches, of which only some records are leased.
+      return range ? `${offset}#${range.deliveryCount}` : [];
     });
   }
 
   /** @returns the error code */
   async acknowledge(
     acknowledgements: Acknowledgements,
-    shareSessionEpoch = this.#epoch,
+    epoch?: number,
   ): Promise<number | undefined> {
-    const request = { ...this.#request(acknowledgements), shareSessionEpoch };
-    const { errorCode, responses } = await this.#client.call(SHARE_ACKNOWLEDGE, request);
+    const request = this.#request(acknowledgements, epoch);
+    const { errorCode, responses } = await this.#client.call(SHARE_ACKNOWLEDGE, {
+      ...request,
+      isRenewAck: Object.values(acknowledgements).includes("renew"),
+    });
     return errorCode || responses[0]?.partitions[0]?.errorCode;
   }
 
-  #request(acknowledgements: Acknowledgements) {
+  #request(acknowledgements: Acknowledgements, shareSessionEpoch = this.#epoch++) {
     const acknowledgementBatches = Object.entries(acknowledgements).map(([offset, type]) => ({
       firstOffset: Number(offset),
       lastOffset: Number(offset),
       acknowledgeTypes: [ACKNOWLEDGE_TYPES[type]],
     }));
     const topics = [{ topicId: this.#topicId, partitions: [{ acknowledgementBatches }] }];
-    this.#epoch += 1;
-    return { ...this.#names, shareSessionEpoch: this.#epoch - 1, topics };
+    return { ...this.#names, shareSessionEpoch, topics };
   }
 }

@@ -1,5 +1,6 @@
 import { gzipSync } from "node:zlib";
 import { KIB, MIB } from "../../../src/base/units.ts";
+import { GroupOrder, GroupService } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { Partitioning, TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { ANONYMOUS_ITEMS_MAX, SMALL_REQUEST_BYTES } from "../../../src/kafka/api.ts";
 import * as APIS from "../../../src/kafka/gen/messages.ts";
@@ -9,6 +10,7 @@ import { VALUES_MAX } from "../../../src/service/limits.ts";
 import { BROKER_RESOURCE, TOPIC_RESOURCE } from "../../kafka/support/admin.ts";
 import { batchOf } from "../../kafka/support/batches.ts";
 import { joinAlone, subscriptionOf } from "../../kafka/support/groups.ts";
+import { GROUP_RESOURCE } from "../../kafka/support/shares.ts";
 import { WireClient } from "../../kafka/support/wire-client.ts";
 import { kafkaSender } from "./kafka-flood.ts";
 import type { Caller, Row } from "./row.ts";
@@ -356,6 +358,113 @@ const GROUP_ROWS: readonly Row[] = [
   ),
 ];
 
+/** The first request of a member of a new group. Its leases are short, so that the same records are delivered many times. */
+async function shareFetchOf(scene: Scene, topic: string, partitionCount: number) {
+  const groupId = scene.newName();
+  const settings = { order: GroupOrder.NONE, lease: { seconds: 1n }, maxAttempts: 100 };
+  await scene
+    .admin(GroupService)
+    .createGroup({ topic, group: groupId, settings, includePartitions: true });
+  const found = await withToken(scene, (client) =>
+    client.call(APIS.METADATA, { topics: [{ name: topic }] }),
+  );
+  const partitions = list(partitionCount, (partitionIndex) => ({ partitionIndex }));
+  return {
+    groupId,
+    memberId: "member",
+    maxRecords: 500,
+    topics: found.topics.map(({ topicId }) => ({ topicId, partitions })),
+  };
+}
+
+/** A share group of {@link WIDE} without members. @returns the request that has created it */
+async function emptyShareGroup(scene: Scene) {
+  const partitions = list(await wide(scene), (partitionIndex) => ({ partitionIndex }));
+  const request = { groupId: "kafka-shared", topics: [{ topicName: WIDE, partitions }] };
+  await scene.once(request.groupId, () =>
+    withToken(scene, (client) => client.call(APIS.ALTER_SHARE_GROUP_OFFSETS, request)),
+  );
+  return request;
+}
+
+const SHARE_ROWS: readonly Row[] = [
+  row(
+    APIS.SHARE_GROUP_HEARTBEAT,
+    {
+      expected: /^(?:ok|GROUP_MAX_SIZE_REACHED)$/,
+      entrances: ["kafka/ShareGroupHeartbeat", "kafka/CreateGroup"],
+    },
+    ({ callerName, items }) => ({
+      groupId: callerName.replace(" ", "-"),
+      memberId: "member",
+      subscribedTopicNames: [WIDE, ...names(items)],
+    }),
+  ),
+  prepared(APIS.SHARE_FETCH, { variant: "of large records" }, async (scene) => {
+    const request = await shareFetchOf(scene, await scene.large(), 1);
+    return () => request;
+  }),
+  prepared(APIS.SHARE_FETCH, { variant: "that waits", count: 8, waits: true }, async (scene) => {
+    const request = await shareFetchOf(scene, WIDE, await wide(scene));
+    return () => ({ ...request, maxWaitMs: 60_000 });
+  }),
+  prepared(
+    APIS.SHARE_ACKNOWLEDGE,
+    { expected: /^INVALID_RECORD_STATE,UNKNOWN_TOPIC_OR_PARTITION$/ },
+    async (scene) => {
+      const request = await shareFetchOf(scene, await scene.empty(), 1);
+      const acknowledgementBatches = [{ lastOffset: 2 ** 50, acknowledgeTypes: [1] }];
+      return ({ items }) => {
+        const partitions = list(Math.floor(items / 3), (partitionIndex) => ({
+          partitionIndex,
+          acknowledgementBatches,
+        }));
+        return {
+          ...request,
+          shareSessionEpoch: -1,
+          topics: request.topics.map((one) => ({ ...one, partitions })),
+        };
+      };
+    },
+  ),
+  row(APIS.SHARE_GROUP_DESCRIBE, NO_GROUP, ({ items }) => ({ groupIds: names(items) })),
+  prepared(
+    APIS.DESCRIBE_SHARE_GROUP_OFFSETS,
+    { entrances: ["kafka/DescribeShareGroupOffsets", "kafka/GetGroup"] },
+    async (scene) => {
+      const { groupId } = await emptyShareGroup(scene);
+      return ({ items }) => ({
+        groups: [groupId, ...names(items >> 4)].map((id) => ({ groupId: id, topics: null })),
+      });
+    },
+  ),
+  prepared(
+    APIS.ALTER_SHARE_GROUP_OFFSETS,
+    { entrances: ["kafka/AlterShareGroupOffsets", "kafka/MoveGroup"] },
+    async (scene) => {
+      const request = await emptyShareGroup(scene);
+      return () => request;
+    },
+  ),
+  prepared(
+    APIS.DELETE_SHARE_GROUP_OFFSETS,
+    { ...NO_TOPIC, entrances: ["kafka/DeleteShareGroupOffsets", "kafka/DeleteGroup"] },
+    async (scene) => {
+      const { groupId } = await emptyShareGroup(scene);
+      return ({ items }) => ({ groupId, topics: names(items).map((topicName) => ({ topicName })) });
+    },
+  ),
+  prepared(
+    APIS.INCREMENTAL_ALTER_CONFIGS,
+    { variant: "of a ShareGroup", entrances: ["kafka/UpdateGroup"] },
+    async (scene) => {
+      const { groupId: resourceName } = await emptyShareGroup(scene);
+      const configs = [{ name: "share.delivery.count.limit", value: "7" }];
+      return () => ({ resources: [{ resourceType: GROUP_RESOURCE, resourceName, configs }] });
+    },
+  ),
+];
+
 const SMALL_ROWS: readonly Row[] = [
   row(APIS.API_VERSIONS, { version: 4, count: 32 }, () => ({
     clientSoftwareName: SMALL.text,
@@ -380,14 +489,12 @@ const SMALL_ROWS: readonly Row[] = [
   row(APIS.DELETE_ACLS, NO_ACLS, ({ items }) => ({
     filters: Array(Math.min(items, SMALL.items)).fill({}),
   })),
-  row(APIS.SHARE_GROUP_HEARTBEAT, { expected: /^UNSUPPORTED_VERSION$/ }, ({ items }) => ({
-    subscribedTopicNames: Array(items).fill(""),
-  })),
 ];
 
 export const KAFKA_ROWS: readonly Row[] = [
   ...RECORD_ROWS,
   ...TOPIC_ROWS,
   ...GROUP_ROWS,
+  ...SHARE_ROWS,
   ...SMALL_ROWS,
 ];

@@ -243,13 +243,12 @@ async function groupOf(scene: Scene, topic: string) {
   return target;
 }
 
-/** A group whose dead letters are the large records. */
 /** A topic with a full page of delayed records, and one of records that await a retry. */
 function withWaitingRecords(scene: Scene) {
   return scene.once("waiting records", async () => {
     const topic = scene.newName();
     await scene.admin(TopicService).createTopic({ topic });
-    const records = times(8, () => ({ value: new Uint8Array(60_000) }));
+    const records = times(8, () => ({ value: new Uint8Array(30_000) }));
     const delay = { seconds: 86_400n };
     const recordOptions = times(4, (index) => ({
       index,
@@ -266,6 +265,7 @@ function withWaitingRecords(scene: Scene) {
   });
 }
 
+/** A group whose dead letters are the large records. */
 function withDeadLetters(scene: Scene) {
   return scene.once("dead letters", async () => {
     const groups = scene.admin(GroupService);

@@ -284,7 +284,7 @@ class TopicAdmin:
 class GroupAdmin:
     def __init__(self, transport: Transport, topic: str, name: str) -> None:
         self.topic = topic
-        self.name = to_name(name, "group", 64)
+        self.name = to_name(name, "group", 128)
         self._transport = transport
 
     async def create(

@@ -11,12 +11,14 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Future;
 import java.util.function.Function;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
@@ -46,6 +48,7 @@ public final class Driver {
       int count,
       String group,
       String protocol,
+      boolean explicit,
       long timestamp) {}
 
   record Security(String ca, String certificate, String key, String mechanism, String token) {}
@@ -197,10 +200,43 @@ public final class Driver {
 
   private static Map<String, ?> readInShareGroup(Map<String, Object> config, Request request) {
     config.put("group.id", request.group());
+    if (request.explicit()) {
+      config.put("share.acknowledgement.mode", "explicit");
+    }
     try (var consumer =
         new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
       consumer.subscribe(List.of(request.topic()));
-      return Map.of("records", poll(consumer::poll, request.count()));
+      List<Message> messages =
+          poll(request.explicit() ? wait -> acknowledge(consumer, wait) : consumer::poll, request.count());
+      commit(consumer);
+      return Map.of("records", messages);
+    }
+  }
+
+  private static ConsumerRecords<String, String> acknowledge(
+      KafkaShareConsumer<String, String> consumer, Duration wait) {
+    var records = consumer.poll(wait);
+    int renewed = 0;
+    for (var record : records) {
+      String name = record.deliveryCount().orElseThrow() == 1 ? record.value() : "accept";
+      consumer.acknowledge(record, AcknowledgeType.valueOf(name.toUpperCase(Locale.ROOT)));
+      renewed += name.equals("renew") ? 1 : 0;
+    }
+    commit(consumer);
+    // The consumer returns a renewed record again.
+    while (renewed > 0) {
+      var again = consumer.poll(wait);
+      again.forEach(consumer::acknowledge);
+      renewed -= again.count();
+    }
+    return records;
+  }
+
+  private static void commit(KafkaShareConsumer<String, String> consumer) {
+    for (var error : consumer.commitSync().values()) {
+      if (error.isPresent()) {
+        throw error.get();
+      }
     }
   }
 

@@ -4,6 +4,7 @@ import time
 from contextlib import closing
 
 from confluent_kafka import (
+    AcknowledgeType,
     Consumer,
     KafkaError,
     KafkaException,
@@ -120,9 +121,22 @@ def group(request):
 
 def share(request):
     config = connection_config(request) | {"group.id": request["group"]}
+    if "explicit" in request:
+        config["share.acknowledgement.mode"] = "explicit"
+    types = {b"release": AcknowledgeType.RELEASE, b"reject": AcknowledgeType.REJECT}
+
+    def poll():
+        for message in consumer.poll(0.1):
+            yield message
+            if "explicit" in request:
+                name = message.value() if message.delivery_count() == 1 else None
+                consumer.acknowledge(message, types.get(name, AcknowledgeType.ACCEPT))
+
     with closing(ShareConsumer(config)) as consumer:
         consumer.subscribe([request["topic"]])
-        return collect(lambda: consumer.poll(0.1), request["count"])
+        response = collect(poll, request["count"])
+        consumer.commit_sync()
+        return response
 
 
 def find_offset(request):

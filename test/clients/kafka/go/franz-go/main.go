@@ -49,7 +49,9 @@ func perform(request driver.Request) (response driver.Response, err error) {
 		err = create(client, request)
 	case "produce":
 		response.Offset, err = produce(client, request)
-	case "assign", "share":
+	case "share":
+		response.Records, err = share(client, request)
+	case "assign":
 		response.Records, err = poll(client, request.Count)
 	case "group":
 		if response.Records, err = poll(client, request.Count); err == nil {
@@ -162,13 +164,34 @@ func produce(client *kgo.Client, request driver.Request) (firstOffset int64, err
 	return records[0].Offset, nil
 }
 
-func poll(client *kgo.Client, count int) (records []driver.Record, err error) {
+func share(client *kgo.Client, request driver.Request) ([]driver.Record, error) {
+	statuses := map[string]kgo.AckStatus{"release": kgo.AckRelease, "reject": kgo.AckReject, "renew": kgo.AckRenew}
+	records, err := pollEach(client, request.Count, func(record *kgo.Record) error {
+		if !request.Explicit || record.DeliveryCount() > 1 {
+			return nil
+		}
+		record.Ack(statuses[string(record.Value)])
+		return client.FlushAcks(ctx)
+	})
+	// Each poll accepts what is left of the previous one.
+	client.MarkAcks(kgo.AckAccept)
+	return records, err
+}
+
+func poll(client *kgo.Client, count int) ([]driver.Record, error) {
+	return pollEach(client, count, func(*kgo.Record) error { return nil })
+}
+
+func pollEach(client *kgo.Client, count int, visit func(*kgo.Record) error) (records []driver.Record, err error) {
 	for len(records) < count {
 		fetches := client.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
 			return nil, err
 		}
 		for _, record := range fetches.Records() {
+			if err := visit(record); err != nil {
+				return nil, err
+			}
 			headers := []driver.Header{}
 			for _, header := range record.Headers {
 				headers = append(headers, driver.Header{Name: header.Key, Value: driver.Text(header.Value)})

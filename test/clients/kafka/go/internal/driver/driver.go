@@ -28,6 +28,7 @@ type Request struct {
 	Count       int
 	Group       string
 	Protocol    string
+	Explicit    bool
 	Timestamp   int64
 }
 
