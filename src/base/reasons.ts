@@ -210,6 +210,12 @@ const TABLE = {
     fix: "Find out why the records fail, starting with the one at `offset`. Then retry or skip the dead letters, or raise `max_aside_records`.",
     metadata: ["topic", "group", "asideCount", "offset"],
   },
+  GROUP_IN_USE: {
+    code: "failed_precondition",
+    when: "The offsets of a consumer group of Kafka's clients cannot be changed, because it has members, or because its ID is that of a share group.",
+    fix: "Stop the consumers. One that has crashed remains a member until its session expires.",
+    metadata: ["topic", "group"],
+  },
   GROUP_MEMBERS_FULL: {
     code: "resource_exhausted",
     retry: "after-backoff",

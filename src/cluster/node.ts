@@ -39,6 +39,7 @@ import type { ClusterView } from "./cluster-view.ts";
 import type { NodeContext, NodeListener } from "./context.ts";
 import { ControlLoop } from "./control/control-loop.ts";
 import { MemberDirectory, namingLogger } from "./control/directory.ts";
+import { KafkaLagSamples } from "./kafka/lag-samples.ts";
 import { KafkaStateMemory } from "./kafka/state-memory.ts";
 import { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { Retention } from "./maintenance/retention.ts";
@@ -227,7 +228,8 @@ export class Node implements NodeListener {
       bytesMax: settings.kafkaStateBytesMax,
       replicas: () => replicas.topics(),
     });
-    const local: LocalNode = { ...context, catalogue, replicas, kafkaMemory };
+    const kafkaLag = new KafkaLagSamples(() => replicas.topics());
+    const local: LocalNode = { ...context, catalogue, replicas, kafkaMemory, kafkaLag };
     this.#bootstrap = new Bootstrap(context, catalogue, (what) => options.onWaiting?.(what));
     this.#throttle = new Throttle(journal, proposalBudget, clock, settings.journalBytesMax);
     this.#scrubber = new Scrubber(local);

@@ -131,7 +131,7 @@ async function move(group: Group, name: string, place: PartitionPlace): Promise<
 }
 
 /** @param isOfOne the place is one in a single partition @throws {RangeError} */
-function parseStart(text: string, isOfOne: boolean): PartitionPlace {
+export function parseStart(text: string, isOfOne: boolean): PartitionPlace {
   const place = parsePlace(text);
   if (typeof place === "string") return place;
   if ("cursor" in place) throw new RangeError("Cannot use a cursor as the position of a group.");

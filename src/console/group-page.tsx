@@ -5,7 +5,6 @@ import {
   type GroupMember,
   GroupSettingsSchema,
 } from "../gen/proglog/v1/group_service_pb.ts";
-import { Chart, type ChartKind } from "./chart.tsx";
 import { MoveDialog } from "./group-dialogs.tsx";
 import {
   exactLagOf,
@@ -19,6 +18,7 @@ import {
 import { placeOf, usePolled } from "./hooks.ts";
 import { DeadLetters, RetryingRecords } from "./job-kinds.tsx";
 import { workerOf } from "./jobs.ts";
+import { LagChart } from "./lag-chart.tsx";
 import { PartitionTable } from "./partition-table.tsx";
 import { Deletion, Failure, Figures, Heading, Table, Tabs } from "./parts.tsx";
 import { retriesText } from "./retries.ts";
@@ -27,20 +27,11 @@ import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
 import { ago, count } from "./text.ts";
 import { PARTITIONS_MS } from "./topic-state.ts";
-import { useSeries } from "./use-series.ts";
 
 const EVERY_MS = 2_000;
 
 const MORE_COLUMNS = ["Position", "Oldest pending", "In flight", "Awaiting redelivery"];
 const PARTITION_COLUMNS = ["Lag", ...MORE_COLUMNS, "Dead letters"];
-
-const LAG: ChartKind<number> = {
-  title: "Lag",
-  print: count,
-  least: 4,
-  isWhole: true,
-  lines: [{ name: "records", of: (lag) => lag }],
-};
 
 export function GroupPage(props: {
   readonly topic: string;
@@ -122,13 +113,8 @@ function Overview(props: {
     () => ({ value: isStale ? undefined : exactLagOf(found) }),
     [found, isStale],
   );
-  const points = useSeries(latest, async (signal) => {
-    const request = { topic, group, includeLagHistory: true, includePartitions: true };
-    const { interval, samples = [] } =
-      (await groups.getGroup(request, { signal })).lagHistory ?? {};
-    const lags = samples.map(({ lagRecords }) => lagRecords);
-    return { interval, samples: lags.map((lag) => (lag === undefined ? lag : Number(lag))) };
-  });
+  const readHistory = (signal: AbortSignal) =>
+    groups.getGroup({ topic, group, includeLagHistory: true, includePartitions: true }, { signal });
   return (
     <>
       <Warnings found={found} />
@@ -144,7 +130,7 @@ function Overview(props: {
         ]}
       />
       <div class="columns">
-        <Chart kind={LAG} points={points} />
+        <LagChart latest={latest} readHistory={readHistory} />
         <Members response={response} />
       </div>
       <p class="soft note">{retriesText(found.effectiveSettings)}</p>

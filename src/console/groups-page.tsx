@@ -3,11 +3,11 @@ import { type GroupRow, type RowOrder, readGroupRows, selectRows } from "./all-g
 import { askEach } from "./ask-each.ts";
 import { exactLagOf, figureOf, isStopped, lagText, oldestPendingText } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
-import { kafkaBehindText } from "./kafka-groups.tsx";
+import { KafkaGroupLink, kafkaBehindText } from "./kafka-groups.tsx";
 import { usePage } from "./pager.tsx";
 import { Choice, Failure, Heading, SearchField, Table } from "./parts.tsx";
 import { groups, messageOf, topics } from "./session.ts";
-import { ago, count, countOf, UNKNOWN, visible } from "./text.ts";
+import { ago, count, countOf, UNKNOWN } from "./text.ts";
 import { findTopics } from "./topic-state.ts";
 
 const PAGE = 50;
@@ -148,7 +148,7 @@ function Row({ row }: { readonly row: GroupRow }) {
     return (
       <tr>
         <th scope="row">
-          {visible(row.group.name)} <span class="badge">Kafka</span>{" "}
+          <KafkaGroupLink topic={name} group={row.group.name} /> <span class="badge">Kafka</span>{" "}
           <small class="soft">
             Last commit {ago(commitTimeUnixUs)}
             {committedPartitions < partitionCount &&

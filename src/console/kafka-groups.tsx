@@ -1,6 +1,6 @@
 import { namePartitions } from "../base/partitions.ts";
 import type { KafkaGroup } from "../gen/proglog/v1/group_service_pb.ts";
-import { usePolled } from "./hooks.ts";
+import { placeOf, usePolled } from "./hooks.ts";
 import { Failure, Table } from "./parts.tsx";
 import { groups } from "./session.ts";
 import { ago, count, UNKNOWN, visible } from "./text.ts";
@@ -44,7 +44,7 @@ export function KafkaGroups(props: {
       {found.length > 0 && (
         <Table columns={COLUMNS} more={["Partitions with offsets"]}>
           {found.map((group) => (
-            <Row key={group.name} group={group} partitionCount={partitionCount} />
+            <Row key={group.name} topic={topic} group={group} partitionCount={partitionCount} />
           ))}
         </Table>
       )}
@@ -63,12 +63,28 @@ export function KafkaGroups(props: {
   );
 }
 
-function Row(props: { readonly group: KafkaGroup; readonly partitionCount: number | undefined }) {
-  const { group, partitionCount } = props;
+export function KafkaGroupLink({
+  topic,
+  group,
+}: {
+  readonly topic: string;
+  readonly group: string;
+}) {
+  return <a href={placeOf("topics", topic, "kafka-groups", group)}>{visible(group)}</a>;
+}
+
+function Row(props: {
+  readonly topic: string;
+  readonly group: KafkaGroup;
+  readonly partitionCount: number | undefined;
+}) {
+  const { topic, group, partitionCount } = props;
   const behind = kafkaBehindText(group);
   return (
     <tr>
-      <th scope="row">{visible(group.name)}</th>
+      <th scope="row">
+        <KafkaGroupLink topic={topic} group={group.name} />
+      </th>
       <td class={behind === undefined ? "" : "wrapped behind"}>{behind ?? "up to date"}</td>
       <td class="more">
         {count(group.committedPartitions)}

@@ -9,6 +9,7 @@ import { GroupPage } from "./group-page.tsx";
 import { GroupsPage } from "./groups-page.tsx";
 import { placeOf, usePlace } from "./hooks.ts";
 import { Icon } from "./icons.tsx";
+import { KafkaGroupPage } from "./kafka-group-page.tsx";
 import { Failure, Form } from "./parts.tsx";
 import { enter, leave, may, messageOf, refusal, visitor } from "./session.ts";
 import { visible } from "./text.ts";
@@ -74,6 +75,9 @@ function Page({ parts, query }: { readonly parts: readonly string[]; readonly qu
   }
   if (part === "groups" && group !== undefined) {
     return <GroupPage key={`${name}/${group}`} topic={name} group={group} part={groupPart} />;
+  }
+  if (part === "kafka-groups" && group !== undefined) {
+    return <KafkaGroupPage key={`${name}/${group}`} topic={name} group={group} />;
   }
   return <TopicPage key={name} topic={name} part={part} query={query} />;
 }

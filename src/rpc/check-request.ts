@@ -19,6 +19,7 @@ import {
 import { parseHostPort } from "../base/text.ts";
 import { KIB } from "../base/units.ts";
 import { SERVER_TEXTS } from "../metadata/members.ts";
+import { NAME_BYTES_MAX } from "../service/kafka/groups/errors.ts";
 import {
   REQUEST_LIMITS,
   SETTLED_OFFSETS_MAX,
@@ -86,6 +87,7 @@ const ANY = {
 const PAGE_TOKEN = { min: 0, max: 4_096 };
 
 const IN_GROUP = { topic: TOPIC, group: GROUP_NAME };
+const IN_KAFKA_GROUP = { topic: TOPIC, group: { min: 1, max: NAME_BYTES_MAX } };
 /** A member of a group is named as a producer is. */
 const MEMBER = PRODUCER_ID;
 const START = { offset: ANY, last_records: ANY, append_time_unix_us: ANY };
@@ -169,6 +171,13 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.GetGroupRequest": IN_GROUP,
   "proglog.v1.ListGroupsRequest": { topic: TOPIC, page_token: PAGE_TOKEN },
   "proglog.v1.ListKafkaGroupsRequest": { topic: TOPIC },
+  "proglog.v1.GetKafkaGroupRequest": IN_KAFKA_GROUP,
+  "proglog.v1.ResetKafkaOffsetsRequest": {
+    ...IN_KAFKA_GROUP,
+    ...START,
+    partitions: { min: 0, max: PARTITION_COUNT_MAX },
+  },
+  "proglog.v1.DeleteKafkaOffsetsRequest": IN_KAFKA_GROUP,
   "proglog.v1.UpdateGroupRequest": IN_GROUP,
   "proglog.v1.DeleteGroupRequest": IN_GROUP,
   "proglog.v1.ReceiveRequest": { ...IN_GROUP, member: MEMBER },

@@ -545,6 +545,33 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await page.getByText("could not be read in partition 2").waitFor();
   });
 
+  test("a Kafka group has a page, on which its offsets are reset and deleted", async () => {
+    const { groups, log, topics } = server.clients();
+    const group = "<b>a/b?</b>";
+    await topics.createTopic({ topic: "clicks", settings: { partitions: 2 } });
+    for (const topic of ["clicks~0", "clicks~1"])
+      await log.produce({ topic, records: [{}, {}, {}] });
+    await groups.resetKafkaOffsets({ topic: "clicks~0", group });
+    for (const place of ["#/groups", "#/topics/clicks/groups"]) {
+      await visit(place);
+      await page.getByRole("link", { name: group }).click();
+      await page.getByRole("row", { name: "partition 1 up to 3 none 3" }).waitFor();
+    }
+    await page.getByText("at least 3").waitFor();
+    await examine("kafka-group");
+    await button("Reset offsets…").click();
+    await page.getByLabel("New position").fill("end");
+    await dialogButton("Reset").click();
+    await page.getByText("the new position in 2 partitions").waitFor();
+    await page.keyboard.press("Escape");
+    await page.getByRole("row", { name: "partition 1 0 3 3" }).waitFor();
+    await button("Delete offsets…").click();
+    await dialogButton("Delete").click();
+    await button("New group").waitFor();
+    assert.deepEqual((await groups.listKafkaGroups({ topic: "clicks" })).groups, []);
+    await topics.deleteTopic({ topic: "clicks" });
+  });
+
   test("the topics that Kafka's clients wait for are named, as text", async () => {
     await respond(GetStatusResponseSchema, { missingTopics: ["shop.orders", "<b>x</b>"] });
     await visit("");

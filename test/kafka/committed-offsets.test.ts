@@ -1,10 +1,11 @@
 // @runtimes bun
 
-// Goal: every server finds the leaders and the committed offsets of all partitions, or knows that it cannot. Method:
-// whole nodes in simulated time.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Several } from "../support/simulated/cluster.ts";
+// Goal: every server finds the leaders and the committed offsets of all partitions, or knows that it cannot. Method:
+// whole nodes in simulated time.
+import { texts } from "../support/simulated/node.ts";
 import { commit, committed } from "./support/offsets.ts";
 
 const COUNT = 6;
@@ -166,4 +167,33 @@ test("a replica that catches up from a snapshot has the offsets", async (t) => {
     found.map(({ offset, metadata }) => [offset, metadata]),
     [[7, "m"]],
   );
+});
+
+test("the history of a group's lag survives a move of a leader, and is unknown without a server's part", async (t) => {
+  const cluster = await startCluster("abc");
+  t.after(() => cluster.closeAll());
+  const first = await cluster.leads("events~0");
+  const { node } = cluster.running().find((other) => other !== first) ?? assert.fail();
+  const { kafka } = node.cluster;
+  const history = async () => {
+    await cluster.clock.advance(11_000);
+    const { total } = await cluster.run(kafka.progress("events", "g"));
+    return await cluster.run(kafka.lagHistory(kafka.topic("events") ?? assert.fail(), total));
+  };
+  await cluster.run(first.node.topics.topic("events~0").produce({ records: texts("a", "b") }));
+  await cluster.run(
+    commit(
+      node,
+      "g",
+      "events",
+      PARTITIONS.map(() => 0),
+    ),
+  );
+  assert.equal((await history()).at(-1), 2);
+  await cluster.run(first.node.cluster.transferLeadership("events~0", "", {}));
+  await cluster.run(commit(node, "g", "events", [1]));
+  // The sample of an interval in which a leader moves may be unknown.
+  assert.match((await history()).join(), /^2,[,2]*1[,1]*$/);
+  cluster.kill(first.name);
+  assert.match((await history()).join(), /^,+1[,1]*$/);
 });

@@ -1,7 +1,5 @@
 // @runtimes bun
 
-// Goal: the command line, the metrics and the library show Kafka's groups with their lag. Method: a real server whose
-// data directory already has committed offsets.
 import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -9,6 +7,9 @@ import { test } from "node:test";
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { startNode, texts } from "../support/simulated/node.ts";
+// Goal: the command line, the metrics and the library show Kafka's groups with their lag. Method: a real server whose
+// data directory already has committed offsets.
+import { joinAlone } from "./support/groups.ts";
 import { commit } from "./support/offsets.ts";
 import { secretOf, startKafka } from "./support/server.ts";
 
@@ -21,10 +22,10 @@ async function writeDataDirectory(dir: string) {
   for (const name of ["events~0", "events~1"])
     await node.topics.topic(name).produce({ records: texts("a", "b", "c", "d") });
   await node.topics.topic("events~1").trim(1);
-  await commit(node, "billing", "events", [1, 0]);
-  await commit(node, STRANGE, "events", [3]);
-  await commit(node, `${LONG}1`, "events", [9, 4, 0]);
-  await commit(node, `${LONG}2`, "events", [4]);
+  await commit(node, "billing", "events", [1, 0], { term: 1 });
+  await commit(node, STRANGE, "events", [3], { term: 1 });
+  await commit(node, `${LONG}1`, "events", [9, 4, 0], { term: 1 });
+  await commit(node, `${LONG}2`, "events", [4], { term: 1 });
   await node.close();
   for (const [path, bytes] of fs.dump()) {
     mkdirSync(dirname(join(dir, "data", path)), { recursive: true });
@@ -98,4 +99,40 @@ test("Kafka's groups are shown with their lag, apart from ours", async (t) => {
   assert.match(metrics, /^proglog_kafka_group_partitions{topic="events",group="billing".*} 2$/m);
   assert.ok(metrics.includes(String.raw`group="<b>\\u001b[2J\"\\u000a\\\\"`), lags.join("\n"));
   assert.ok(!metrics.includes(LONG));
+});
+
+test("each group command works on a Kafka group, or says why not", async (t) => {
+  const { admin, connect: connectKafka, lines, server } = await startKafka(t, writeDataDirectory);
+  const run = async (verb: string, group: string, ...flags: string[]) => {
+    const { code, stdout, stderr } = await server.run(["group", verb, "events", group, ...flags]);
+    return `${code} ${stdout}${stderr}`;
+  };
+  assert.match(
+    await run("get", STRANGE),
+    /^0 Kafka group +<b>\\u001b.*at least 1.*Empty.*\n1 +up to 3 +- +4 /s,
+  );
+  assert.match(
+    await run("get", "billing", "--kafka", "-o", "json"),
+    /^0 {"group":{"name":"billing","lagRecords":"6"/,
+  );
+  assert.match(await run("retry", "billing"), /^3 .*no dead letters/);
+  assert.match(await run("aside", "billing"), /^3 .*no dead letters/);
+  assert.match(await run("skip", "billing", "--kafka"), /^2 .*no dead letters/);
+  assert.match(await run("update", "billing", "--lease", "1m"), /^3 .*no settings/);
+  assert.match(await run("delete", "billing", "--yes"), /^3 .*add --kafka/);
+
+  const toEnd = ["--kafka", "--offset", "end", "--yes"];
+  assert.match(await run("move", "biling", ...toEnd), /^3 .*neither offsets nor members/);
+  assert.match(await run("move", STRANGE, ...toEnd, "--partition", "1"), /^0 .*\n1 +- +4\nproglog/);
+  assert.match(await run("create", "billing", "--kafka"), /^4 .*already exists/);
+  assert.match(await run("delete", "billing", "--kafka", "--yes"), /^0 /);
+  assert.match(await run("create", "billing", "--kafka", "--lease", "1m"), /^2 /);
+  assert.match(await run("create", "billing", "--kafka"), /^0 .*3 partitions/);
+  await joinAlone(await connectKafka(admin), "billing", ["events"]);
+  assert.match(await run("members", "billing"), /^0 MEMBER.*\n.* test .*unknown\n$/);
+  assert.match(await run("move", "billing", ...toEnd), /^4 .*stop its consumers/);
+  assert.equal(
+    lines.filter(({ message, group }) => message === "Made a change" && group === "billing").length,
+    2,
+  );
 });

@@ -41,6 +41,7 @@ import {
 import { FAILURE_COLUMNS, printJobs } from "../status/job-reports.ts";
 import { kafkaGroupTable, listKafkaGroups } from "../status/kafka-groups.ts";
 import { printTime } from "../time.ts";
+import { groupCommand } from "./kafka-group.ts";
 
 const TOPIC_ARGUMENT = {
   name: "TOPIC",
@@ -62,7 +63,7 @@ const CHANGEABLE_NAMES = CHANGEABLE_FLAGS.map(({ name }) => name);
 const OFFSET = /^\d{1,16}$/;
 
 export const GROUP_COMMANDS: readonly Command[] = [
-  serverCommand({
+  groupCommand({
     words: ["group", "create"],
     summary: "Create a consumer group, whose members share the records of a topic.",
     examples: {
@@ -120,7 +121,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       OUTPUT_FLAG,
     ],
     details: [
-      "The groups of Kafka's clients that have committed offsets in the topic follow in a table of their own. As JSON, they are printed only with --kafka. They are managed with Kafka's tools.",
+      "The groups of Kafka's clients that have committed offsets in the topic follow in a table of their own. As JSON, they are printed only with --kafka. The other group commands select one of them with --kafka.",
     ],
     async call(server, input, context) {
       const topic = await readAddress(server, input);
@@ -150,7 +151,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       if (kafkaGroups.length > 0) context.print("", `\n${kafkaGroupTable(kafkaGroups)}`);
     },
   }),
-  serverCommand({
+  groupCommand({
     words: ["group", "get"],
     summary: "Show a consumer group's progress, its settings, and what is blocking it.",
     examples: {
@@ -171,7 +172,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       if (busy.length > 0) context.print("", `\n${memberTable(busy)}`);
     },
   }),
-  serverCommand({
+  groupCommand({
     words: ["group", "members"],
     summary: "List a consumer group's members, with their hosts and processes.",
     examples: {
@@ -189,7 +190,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       context.print(protoLines(GroupMemberSchema, members), memberTable(members));
     },
   }),
-  serverCommand({
+  groupCommand({
     words: ["group", "update"],
     summary: "Change the settings of a consumer group.",
     examples: {
@@ -233,7 +234,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       context.print(protoJson(GroupSchema, answer.group));
     },
   }),
-  serverCommand({
+  groupCommand({
     words: ["group", "move"],
     summary: "Move a consumer group to another offset (seek), to replay or skip records.",
     examples: {
@@ -276,7 +277,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       context.say(`Consumer group ${group} continues at ${target}${waits}`);
     },
   }),
-  serverCommand({
+  groupCommand({
     words: ["group", "aside"],
     aliases: ["dead-letters"],
     summary: "List a consumer group's dead letters (records set aside) and why they failed.",
@@ -299,7 +300,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       );
     },
   }),
-  serverCommand({
+  groupCommand({
     words: ["group", "retry"],
     summary: "Redeliver a consumer group's dead letters.",
     examples: {
@@ -323,7 +324,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       );
     },
   }),
-  serverCommand({
+  groupCommand({
     words: ["group", "skip"],
     summary: "Mark dead letters as done without processing them, which unblocks their keys.",
     examples: {
@@ -359,7 +360,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       );
     },
   }),
-  serverCommand({
+  groupCommand({
     words: ["group", "delete"],
     summary: "Delete a consumer group and its progress.",
     examples: {

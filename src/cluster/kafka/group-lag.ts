@@ -1,10 +1,20 @@
+import { ProglogError } from "../../base/errors.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { KAFKA_LEVEL } from "../../metadata/feature-levels.ts";
 import { kafkaLagOf } from "../../topics/kafka-offsets.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
-import type { KafkaGroupLag, KafkaGroupLags } from "./kafka-cluster.ts";
+import type {
+  KafkaGroupLag,
+  KafkaGroupLags,
+  KafkaGroupProgress,
+  KafkaPartitionStatus,
+  KafkaTopic,
+} from "./kafka-cluster.ts";
 import { scanOffsets } from "./offset-scan.ts";
+import { holdersOf } from "./partition-leaders.ts";
+import { callServer } from "./peer-calls.ts";
+import type { ReplicaOffsets } from "./peer-messages.ts";
 
 /** See `KafkaCluster.lags`. It does not wait for elections. @param entries partitions of one topic */
 export async function readLags(
@@ -32,4 +42,59 @@ export async function readLags(
     },
   );
   return { groups, unknownPartitions: missed.map((entry) => partitionOf(entry)?.index ?? 0) };
+}
+
+/** See `KafkaCluster.progress`. */
+export async function readProgress(
+  node: LocalNode,
+  entries: readonly CatalogueEntry[],
+  group: string,
+): Promise<KafkaGroupProgress> {
+  const { covered } = await scanOffsets(node, entries, group, 0);
+  const statuses = new Map(covered.map(({ entry, replica }) => [entry.id, statusOf(replica)]));
+  const partitions = entries.map((entry) => ({
+    partition: partitionOf(entry)?.index ?? 0,
+    status: statuses.get(entry.id),
+  }));
+  const commits = partitions.flatMap(({ status }) => status?.committed ?? []);
+  const total = {
+    name: group,
+    lagRecords: partitions.reduce((sum, { status }) => sum + (status?.lagRecords ?? 0), 0),
+    isIncomplete: partitions.some(({ status }) => status?.lagRecords === undefined),
+    partitionCount: commits.length,
+    commitTimeUs: Math.max(0, ...commits.map(({ commitTimeUs }) => commitTimeUs)),
+  };
+  return { total, partitions };
+}
+
+function statusOf(replica: ReplicaOffsets): KafkaPartitionStatus {
+  const { startOffset: firstOffset, nextOffset } = replica;
+  const [committed] = replica.offsets;
+  const lagRecords =
+    nextOffset === firstOffset ? 0 : committed && kafkaLagOf(committed.offset, replica);
+  return { firstOffset, nextOffset, committed, lagRecords };
+}
+
+/** See `KafkaCluster.lagHistory`. The histories of the servers are aligned at their ends, so their clocks need not agree. */
+export async function readLagHistory(
+  node: LocalNode,
+  topic: KafkaTopic,
+  { name: group, partitionCount }: KafkaGroupLag,
+): Promise<(number | undefined)[]> {
+  if (partitionCount === 0) return [];
+  const holders = new Set(node.catalogue.state.partitionsOf(topic.name).flatMap(holdersOf));
+  const running = [...holders].filter((nodeId) => node.directory.isUp(nodeId) !== false);
+  const histories = await Promise.all(
+    running.map(async (nodeId) => {
+      const samples = await callServer(node, nodeId, "lagSamples", { topicId: topic.id, group });
+      return samples instanceof ProglogError ? [] : samples;
+    }),
+  );
+  const length = Math.max(0, ...histories.map((samples) => samples.length));
+  return Array.from({ length }, (_, at) => {
+    const parts = histories.flatMap((samples) => samples.at(at - length) ?? []);
+    const sumOf = (field: keyof (typeof parts)[number]) =>
+      parts.reduce((sum, part) => sum + part[field], 0);
+    return sumOf("partitionCount") === partitionCount ? sumOf("lagRecords") : undefined;
+  });
 }

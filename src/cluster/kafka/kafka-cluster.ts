@@ -2,7 +2,7 @@ import type { Abortable } from "../../base/abortable.ts";
 import type { Random } from "../../base/environment.ts";
 import type { GroupParts, KafkaGroupChange } from "../../metadata/kafka-groups.ts";
 import type { EffectiveSettings } from "../../topics/settings.ts";
-import type { CommittedOffsets } from "./committed-offsets.ts";
+import type { CommittedOffset, CommittedOffsets } from "./committed-offsets.ts";
 import type { MissingTopics } from "./missing-topics.ts";
 
 export interface KafkaBroker {
@@ -58,6 +58,24 @@ export interface KafkaGroupLags {
   readonly unknownPartitions: readonly number[];
 }
 
+/** A partition, and one group's offset in it. */
+export interface KafkaPartitionStatus {
+  readonly firstOffset: number;
+  readonly nextOffset: number;
+  readonly committed: CommittedOffset | undefined;
+  /** Undefined if it has records, but nothing is committed. */
+  readonly lagRecords: number | undefined;
+}
+
+export interface KafkaGroupProgress {
+  readonly total: KafkaGroupLag;
+  /** The status of a partition that could not be read is undefined. */
+  readonly partitions: readonly {
+    readonly partition: number;
+    readonly status: KafkaPartitionStatus | undefined;
+  }[];
+}
+
 /** The cluster in the terms of Kafka's protocol, as this server knows it. `kafka-view.ts` implements it. */
 export interface KafkaCluster {
   readonly self: KafkaBroker;
@@ -96,6 +114,10 @@ export interface KafkaCluster {
   partitions(topic: string): Promise<readonly KafkaPartition[]>;
   /** The groups with offsets in a topic, or in the partition with this name. Undefined if it does not exist. */
   lags(name: string): Promise<KafkaGroupLags | undefined>;
+  /** The offsets of one group in a topic, or in the partition with this name. It does not wait for elections. */
+  progress(name: string, group: string): Promise<KafkaGroupProgress>;
+  /** A group's recent lag, oldest first. A sample is unknown unless it covers as many partitions as `total`. */
+  lagHistory(topic: KafkaTopic, total: KafkaGroupLag): Promise<readonly (number | undefined)[]>;
   reassignments(topic: string): readonly KafkaReassignment[];
 }
 

@@ -7,12 +7,14 @@ import { partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { CatalogueTerm, notCoordinator } from "./coordinator-term.ts";
 import { readGroupConfigs } from "./group-configs.ts";
-import { readLags } from "./group-lag.ts";
+import { readLagHistory, readLags, readProgress } from "./group-lag.ts";
 import type {
   CoordinatorTerm,
   KafkaBroker,
   KafkaCluster,
+  KafkaGroupLag,
   KafkaGroupLags,
+  KafkaGroupProgress,
   KafkaPartition,
   KafkaReassignment,
   KafkaTopic,
@@ -146,10 +148,22 @@ export class KafkaView implements KafkaCluster {
   }
 
   async lags(name: string): Promise<KafkaGroupLags | undefined> {
+    const entries = this.#entriesOf(name);
+    return entries.length === 0 ? undefined : await readLags(this.#node, entries);
+  }
+
+  progress(name: string, group: string): Promise<KafkaGroupProgress> {
+    return readProgress(this.#node, this.#entriesOf(name), group);
+  }
+
+  lagHistory(topic: KafkaTopic, total: KafkaGroupLag): Promise<readonly (number | undefined)[]> {
+    return readLagHistory(this.#node, topic, total);
+  }
+
+  #entriesOf(name: string): readonly CatalogueEntry[] {
     const { state } = this.#node.catalogue;
     const entry = state.get(name);
-    const entries = entry === undefined ? state.partitionsOf(name) : [entry];
-    return entries.length === 0 ? undefined : await readLags(this.#node, entries);
+    return entry === undefined ? state.partitionsOf(name) : [entry];
   }
 
   #describe(entry: CatalogueEntry): KafkaPartition {

@@ -108,6 +108,10 @@ const HANDLERS: Handlers = {
     });
   },
 
+  async lagSamples({ clock, kafkaLag }, { topicId, group }) {
+    return kafkaLag.of(topicId, group, clock.monotonicMs());
+  },
+
   async scan(node, { group, partitionIds, firstId }) {
     const topics =
       partitionIds?.flatMap((id) => node.replicas.topic(id) ?? []) ?? node.replicas.topics();

@@ -87,6 +87,12 @@ export const KAFKA_CALLS = {
     /** `nextId` is the `firstId` of the next page, if there is one. */
     response: struct({ replicas: listOf(REPLICA_OFFSETS), nextId: optional(INTEGER) }),
   },
+  /** The recent lag of a group in the partitions of a topic that the server has led, oldest first. Since 0.10.0. */
+  lagSamples: {
+    tag: 9,
+    request: struct({ topicId: INTEGER, group: TEXT }),
+    response: listOf(struct({ lagRecords: INTEGER, partitionCount: INTEGER })),
+  },
   /** The leaders that the replicas on the server know. `leaderReplicaId` is 0 for none. */
   leaders: {
     tag: 4,

@@ -19,6 +19,7 @@ import { checkKnownTopicName } from "../../topics/names.ts";
 import { partitionOf, partitionRequired } from "../../topics/partitioning.ts";
 import { TopicHandle } from "../../topics/topic.ts";
 import type { NodeContext } from "../context.ts";
+import type { KafkaLagSamples } from "../kafka/lag-samples.ts";
 import type { KafkaStateMemory } from "../kafka/state-memory.ts";
 import { orDiskFull } from "../waiting.ts";
 import type { CatalogueClient, CataloguePartition } from "./catalogue-replica.ts";
@@ -66,6 +67,7 @@ export interface LocalNode extends NodeContext {
   readonly catalogue: CatalogueClient;
   readonly replicas: Reconciler;
   readonly kafkaMemory: KafkaStateMemory;
+  readonly kafkaLag: KafkaLagSamples;
 }
 
 function delayHostOf({ directory, logger }: NodeContext, topic: string): DelayHost {

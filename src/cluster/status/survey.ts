@@ -160,6 +160,7 @@ export class Survey {
     this.#meter.look();
     this.loadHistory.look();
     this.#lagHistory.look();
+    this.#node.kafkaLag.look(this.#node.clock.monotonicMs());
     this.#view.kafka.missingTopics.prune();
     if (this.#node.clock.monotonicMs() >= this.#diskDueMs) await this.#lookAtDisk();
   }

@@ -19,7 +19,6 @@ import {
   SETTLE,
   UPDATE_GROUP,
 } from "../../service/groups.ts";
-import { LIST_KAFKA_GROUPS } from "../../service/kafka-group-lag.ts";
 import { CONSUME_BYTES_MAX, FORWARDED_JSON_BYTES_MAX } from "../../service/limits.ts";
 import type { TopicRequest } from "../../service/operation.ts";
 import { fieldError } from "../../service/request-errors.ts";
@@ -41,6 +40,7 @@ import { limitForJson, messages } from "../message-method.ts";
 import type { Method, UnaryMethod } from "../method.ts";
 import { recordsAt } from "../record-count.ts";
 import { spanning } from "../spanning.ts";
+import { kafkaGroupMethods } from "./kafka-groups.ts";
 import { toLagHistoryMessage } from "./load-messages.ts";
 import {
   createInPartitions,
@@ -117,22 +117,7 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
       listFromPartitions,
     ),
 
-    listKafkaGroups: messages(
-      method.listKafkaGroups,
-      LIST_KAFKA_GROUPS,
-      ({ topic, maxGroups }) => ({ topic, groupsMax: maxGroups }),
-      ({ groups, omittedCount, unknownPartitions }) => ({
-        groups: groups.map((group) => ({
-          name: group.name,
-          lagRecords: BigInt(Math.min(group.lagRecords, Number.MAX_SAFE_INTEGER)),
-          incomplete: group.isIncomplete,
-          committedPartitions: group.partitionCount,
-          commitTimeUnixUs: BigInt(group.commitTimeUs),
-        })),
-        omittedGroups: omittedCount,
-        unknownPartitions: [...unknownPartitions],
-      }),
-    ),
+    ...kafkaGroupMethods(forwarding),
 
     updateGroup: GROUP_FIELDS.withFieldNames(
       spanning(

@@ -192,6 +192,9 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
   MoveGroup: ({ isPartitioned }) => ({
     start: isPartitioned ? { case: "lastRecords", value: 0n } : { case: "offset", value: 10n },
   }),
+  GetKafkaGroup: existingKafkaGroup,
+  ResetKafkaOffsets: () => ({ group: newName() }),
+  DeleteKafkaOffsets: existingKafkaGroup,
   RetryAside: ({ isPartitioned }) => (isPartitioned ? { offsets: [] } : {}),
 
   AddServer: ({ cluster }) => ({ address: cluster.servers[1]?.address }),
@@ -245,6 +248,12 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
 
   ServerReflectionInfo: () => ({ messageRequest: { case: "listServices", value: "" } }),
 };
+
+async function existingKafkaGroup({ cluster, name: topic }: Scene) {
+  const group = newName();
+  await cluster.admin(GroupService).resetKafkaOffsets({ topic, group });
+  return { group };
+}
 
 async function existingToken({ cluster }: Scene) {
   const name = newName();

@@ -26,6 +26,7 @@ const EXCEPTIONS: readonly (readonly [RegExp, Rule])[] = [
   [/\/(?:Produce|ProduceStream|OpenProducer)$/, "produce"],
   [/\/(?:Consume|ConsumeStream|Follow|CreateTicket)$/, "consume"],
   [/\/(?:CreateGroup|Receive|Settle|MoveGroup|RetryAside|SkipAside|CancelDelayed)$/, "consume"],
+  [/\/(?:Reset|Delete)KafkaOffsets$/, "consume"],
   // It needs the secret id of a stream, and each subscription is authorized as in Follow.
   [/\/ChangeSubscriptions$/, "identity"],
   [/\/(?:GetTopic|ListTopics|GetGroup|ListGroups)$/, "sight"],
@@ -86,7 +87,7 @@ export interface PartitionRule {
 
 /** Methods whose sample request is routed by its key, is sent to all partitions, or concerns the catalogue. */
 const ACCEPT_TOPIC =
-  /\/(?:Produce|ProduceStream|GetLatest|CreateTicket|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|ListKafkaGroups|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
+  /\/(?:Produce|ProduceStream|GetLatest|CreateTicket|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
 
 const REFUSE_PARTITION: readonly (readonly [RegExp, string])[] = [
   [/\/(?:CreateTopic|BeginRestore)$/, "TOPIC_NAME_INVALID"],

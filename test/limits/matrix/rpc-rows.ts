@@ -300,6 +300,15 @@ const GROUP_ROWS = [
   rpc(groups.getGroup, async (scene) => ({ ...(await wide(scene)), includeLagHistory: true })),
   rpc(groups.listGroups, async (scene) => ({ ...(await wide(scene)), ...PAGE })),
   rpc(groups.listKafkaGroups, async (scene) => ({ ...(await wide(scene)), maxGroups: 10_000 })),
+  rpc(groups.getKafkaGroup, async (scene) => {
+    const request = await wide(scene);
+    await scene.admin(GroupService).resetKafkaOffsets(request);
+    return { ...request, includeLagHistory: true };
+  }),
+  rpc(groups.resetKafkaOffsets, wide),
+  rpc(groups.deleteKafkaOffsets, async (scene) => ({ ...(await wide(scene)), group: "missing" }), {
+    expected: /^GROUP_NOT_FOUND$/,
+  }),
   rpc(groups.updateGroup, async (scene) => ({
     ...(await wide(scene)),
     settings: { maxAttempts: 7 },

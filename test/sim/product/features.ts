@@ -11,6 +11,7 @@ import { IMPORTS } from "./actors/imports.ts";
 import { KAFKA_CONSUMERS } from "./actors/kafka-consumers.ts";
 import { KAFKA_FAIL_OVERS } from "./actors/kafka-fail-overs.ts";
 import { KAFKA_CLASSIC_GROUP, KAFKA_CONSUMER_GROUP } from "./actors/kafka-groups.ts";
+import { KAFKA_OPERATOR } from "./actors/kafka-operator.ts";
 import { KAFKA_PRODUCERS } from "./actors/kafka-producers.ts";
 import { LEADERSHIP } from "./actors/leadership.ts";
 import { OPERATOR } from "./actors/operator.ts";
@@ -58,4 +59,5 @@ export function archiveFeatures(attacks: readonly string[]): readonly Feature[] 
 export const KAFKA_FEATURES: readonly Feature[] = [
   ...[FAULTS, LEADERSHIP, OPERATOR, TOKENS, UPGRADE, KAFKA_FAIL_OVERS],
   ...KAFKA,
+  KAFKA_OPERATOR,
 ];

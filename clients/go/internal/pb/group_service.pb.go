@@ -1408,6 +1408,724 @@ func (x *KafkaGroup) GetCommitTimeUnixUs() int64 {
 	return 0
 }
 
+type GetKafkaGroupRequest struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Topic             string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group             string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	TopicId           uint64                 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	IncludeLagHistory bool                   `protobuf:"varint,4,opt,name=include_lag_history,json=includeLagHistory,proto3" json:"include_lag_history,omitempty"`
+	MembershipOnly    bool                   `protobuf:"varint,5,opt,name=membership_only,json=membershipOnly,proto3" json:"membership_only,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *GetKafkaGroupRequest) Reset() {
+	*x = GetKafkaGroupRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetKafkaGroupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetKafkaGroupRequest) ProtoMessage() {}
+
+func (x *GetKafkaGroupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetKafkaGroupRequest.ProtoReflect.Descriptor instead.
+func (*GetKafkaGroupRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *GetKafkaGroupRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *GetKafkaGroupRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *GetKafkaGroupRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *GetKafkaGroupRequest) GetIncludeLagHistory() bool {
+	if x != nil {
+		return x.IncludeLagHistory
+	}
+	return false
+}
+
+func (x *GetKafkaGroupRequest) GetMembershipOnly() bool {
+	if x != nil {
+		return x.MembershipOnly
+	}
+	return false
+}
+
+type GetKafkaGroupResponse struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Group           *KafkaGroup            `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Partitions      []*KafkaGroupPartition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Membership      *KafkaMembership       `protobuf:"bytes,3,opt,name=membership,proto3" json:"membership,omitempty"`
+	MembershipError string                 `protobuf:"bytes,4,opt,name=membership_error,json=membershipError,proto3" json:"membership_error,omitempty"`
+	LagHistory      *LagHistory            `protobuf:"bytes,5,opt,name=lag_history,json=lagHistory,proto3" json:"lag_history,omitempty"`
+	TopicId         uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *GetKafkaGroupResponse) Reset() {
+	*x = GetKafkaGroupResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetKafkaGroupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetKafkaGroupResponse) ProtoMessage() {}
+
+func (x *GetKafkaGroupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetKafkaGroupResponse.ProtoReflect.Descriptor instead.
+func (*GetKafkaGroupResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *GetKafkaGroupResponse) GetGroup() *KafkaGroup {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *GetKafkaGroupResponse) GetPartitions() []*KafkaGroupPartition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *GetKafkaGroupResponse) GetMembership() *KafkaMembership {
+	if x != nil {
+		return x.Membership
+	}
+	return nil
+}
+
+func (x *GetKafkaGroupResponse) GetMembershipError() string {
+	if x != nil {
+		return x.MembershipError
+	}
+	return ""
+}
+
+func (x *GetKafkaGroupResponse) GetLagHistory() *LagHistory {
+	if x != nil {
+		return x.LagHistory
+	}
+	return nil
+}
+
+func (x *GetKafkaGroupResponse) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+type KafkaGroupPartition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     int32                  `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Status        *KafkaPartitionStatus  `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaGroupPartition) Reset() {
+	*x = KafkaGroupPartition{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaGroupPartition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaGroupPartition) ProtoMessage() {}
+
+func (x *KafkaGroupPartition) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaGroupPartition.ProtoReflect.Descriptor instead.
+func (*KafkaGroupPartition) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *KafkaGroupPartition) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *KafkaGroupPartition) GetStatus() *KafkaPartitionStatus {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
+type KafkaPartitionStatus struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	FirstOffset      uint64                 `protobuf:"varint,1,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	NextOffset       uint64                 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	CommittedOffset  *uint64                `protobuf:"varint,3,opt,name=committed_offset,json=committedOffset,proto3,oneof" json:"committed_offset,omitempty"`
+	CommitTimeUnixUs *int64                 `protobuf:"varint,4,opt,name=commit_time_unix_us,json=commitTimeUnixUs,proto3,oneof" json:"commit_time_unix_us,omitempty"`
+	LagRecords       *uint64                `protobuf:"varint,5,opt,name=lag_records,json=lagRecords,proto3,oneof" json:"lag_records,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *KafkaPartitionStatus) Reset() {
+	*x = KafkaPartitionStatus{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaPartitionStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaPartitionStatus) ProtoMessage() {}
+
+func (x *KafkaPartitionStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaPartitionStatus.ProtoReflect.Descriptor instead.
+func (*KafkaPartitionStatus) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *KafkaPartitionStatus) GetFirstOffset() uint64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *KafkaPartitionStatus) GetNextOffset() uint64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
+func (x *KafkaPartitionStatus) GetCommittedOffset() uint64 {
+	if x != nil && x.CommittedOffset != nil {
+		return *x.CommittedOffset
+	}
+	return 0
+}
+
+func (x *KafkaPartitionStatus) GetCommitTimeUnixUs() int64 {
+	if x != nil && x.CommitTimeUnixUs != nil {
+		return *x.CommitTimeUnixUs
+	}
+	return 0
+}
+
+func (x *KafkaPartitionStatus) GetLagRecords() uint64 {
+	if x != nil && x.LagRecords != nil {
+		return *x.LagRecords
+	}
+	return 0
+}
+
+type KafkaMembership struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	State         string                 `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	Protocol      string                 `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	Assignor      string                 `protobuf:"bytes,3,opt,name=assignor,proto3" json:"assignor,omitempty"`
+	Topics        []string               `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
+	Members       []*KafkaMember         `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaMembership) Reset() {
+	*x = KafkaMembership{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaMembership) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaMembership) ProtoMessage() {}
+
+func (x *KafkaMembership) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaMembership.ProtoReflect.Descriptor instead.
+func (*KafkaMembership) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *KafkaMembership) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *KafkaMembership) GetProtocol() string {
+	if x != nil {
+		return x.Protocol
+	}
+	return ""
+}
+
+func (x *KafkaMembership) GetAssignor() string {
+	if x != nil {
+		return x.Assignor
+	}
+	return ""
+}
+
+func (x *KafkaMembership) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *KafkaMembership) GetMembers() []*KafkaMember {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+type KafkaMember struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	MemberId          string                 `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	InstanceId        string                 `protobuf:"bytes,2,opt,name=instance_id,json=instanceId,proto3" json:"instance_id,omitempty"`
+	ClientId          string                 `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	ClientHost        string                 `protobuf:"bytes,4,opt,name=client_host,json=clientHost,proto3" json:"client_host,omitempty"`
+	Partitions        []int32                `protobuf:"varint,5,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	AssignmentUnknown bool                   `protobuf:"varint,6,opt,name=assignment_unknown,json=assignmentUnknown,proto3" json:"assignment_unknown,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *KafkaMember) Reset() {
+	*x = KafkaMember{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaMember) ProtoMessage() {}
+
+func (x *KafkaMember) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaMember.ProtoReflect.Descriptor instead.
+func (*KafkaMember) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *KafkaMember) GetMemberId() string {
+	if x != nil {
+		return x.MemberId
+	}
+	return ""
+}
+
+func (x *KafkaMember) GetInstanceId() string {
+	if x != nil {
+		return x.InstanceId
+	}
+	return ""
+}
+
+func (x *KafkaMember) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *KafkaMember) GetClientHost() string {
+	if x != nil {
+		return x.ClientHost
+	}
+	return ""
+}
+
+func (x *KafkaMember) GetPartitions() []int32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *KafkaMember) GetAssignmentUnknown() bool {
+	if x != nil {
+		return x.AssignmentUnknown
+	}
+	return false
+}
+
+type ResetKafkaOffsetsRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Topic   string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group   string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	TopicId uint64                 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Types that are valid to be assigned to Start:
+	//
+	//	*ResetKafkaOffsetsRequest_Offset
+	//	*ResetKafkaOffsetsRequest_LastRecords
+	//	*ResetKafkaOffsetsRequest_AppendTimeUnixUs
+	Start         isResetKafkaOffsetsRequest_Start `protobuf_oneof:"start"`
+	Partitions    []*MovedPartition                `protobuf:"bytes,7,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetKafkaOffsetsRequest) Reset() {
+	*x = ResetKafkaOffsetsRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetKafkaOffsetsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetKafkaOffsetsRequest) ProtoMessage() {}
+
+func (x *ResetKafkaOffsetsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetKafkaOffsetsRequest.ProtoReflect.Descriptor instead.
+func (*ResetKafkaOffsetsRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ResetKafkaOffsetsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ResetKafkaOffsetsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ResetKafkaOffsetsRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *ResetKafkaOffsetsRequest) GetStart() isResetKafkaOffsetsRequest_Start {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *ResetKafkaOffsetsRequest) GetOffset() uint64 {
+	if x != nil {
+		if x, ok := x.Start.(*ResetKafkaOffsetsRequest_Offset); ok {
+			return x.Offset
+		}
+	}
+	return 0
+}
+
+func (x *ResetKafkaOffsetsRequest) GetLastRecords() uint64 {
+	if x != nil {
+		if x, ok := x.Start.(*ResetKafkaOffsetsRequest_LastRecords); ok {
+			return x.LastRecords
+		}
+	}
+	return 0
+}
+
+func (x *ResetKafkaOffsetsRequest) GetAppendTimeUnixUs() int64 {
+	if x != nil {
+		if x, ok := x.Start.(*ResetKafkaOffsetsRequest_AppendTimeUnixUs); ok {
+			return x.AppendTimeUnixUs
+		}
+	}
+	return 0
+}
+
+func (x *ResetKafkaOffsetsRequest) GetPartitions() []*MovedPartition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+type isResetKafkaOffsetsRequest_Start interface {
+	isResetKafkaOffsetsRequest_Start()
+}
+
+type ResetKafkaOffsetsRequest_Offset struct {
+	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3,oneof"`
+}
+
+type ResetKafkaOffsetsRequest_LastRecords struct {
+	LastRecords uint64 `protobuf:"varint,5,opt,name=last_records,json=lastRecords,proto3,oneof"`
+}
+
+type ResetKafkaOffsetsRequest_AppendTimeUnixUs struct {
+	AppendTimeUnixUs int64 `protobuf:"varint,6,opt,name=append_time_unix_us,json=appendTimeUnixUs,proto3,oneof"`
+}
+
+func (*ResetKafkaOffsetsRequest_Offset) isResetKafkaOffsetsRequest_Start() {}
+
+func (*ResetKafkaOffsetsRequest_LastRecords) isResetKafkaOffsetsRequest_Start() {}
+
+func (*ResetKafkaOffsetsRequest_AppendTimeUnixUs) isResetKafkaOffsetsRequest_Start() {}
+
+type ResetKafkaOffsetsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partitions    []*MovedPartition      `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetKafkaOffsetsResponse) Reset() {
+	*x = ResetKafkaOffsetsResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetKafkaOffsetsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetKafkaOffsetsResponse) ProtoMessage() {}
+
+func (x *ResetKafkaOffsetsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetKafkaOffsetsResponse.ProtoReflect.Descriptor instead.
+func (*ResetKafkaOffsetsResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ResetKafkaOffsetsResponse) GetPartitions() []*MovedPartition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+type DeleteKafkaOffsetsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	TopicId       uint64                 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteKafkaOffsetsRequest) Reset() {
+	*x = DeleteKafkaOffsetsRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteKafkaOffsetsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteKafkaOffsetsRequest) ProtoMessage() {}
+
+func (x *DeleteKafkaOffsetsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteKafkaOffsetsRequest.ProtoReflect.Descriptor instead.
+func (*DeleteKafkaOffsetsRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *DeleteKafkaOffsetsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *DeleteKafkaOffsetsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *DeleteKafkaOffsetsRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+type DeleteKafkaOffsetsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteKafkaOffsetsResponse) Reset() {
+	*x = DeleteKafkaOffsetsResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteKafkaOffsetsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteKafkaOffsetsResponse) ProtoMessage() {}
+
+func (x *DeleteKafkaOffsetsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteKafkaOffsetsResponse.ProtoReflect.Descriptor instead.
+func (*DeleteKafkaOffsetsResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{25}
+}
+
 type UpdateGroupRequest struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Topic             string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1422,7 +2140,7 @@ type UpdateGroupRequest struct {
 
 func (x *UpdateGroupRequest) Reset() {
 	*x = UpdateGroupRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[16]
+	mi := &file_proglog_go_group_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1434,7 +2152,7 @@ func (x *UpdateGroupRequest) String() string {
 func (*UpdateGroupRequest) ProtoMessage() {}
 
 func (x *UpdateGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[16]
+	mi := &file_proglog_go_group_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1447,7 +2165,7 @@ func (x *UpdateGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateGroupRequest.ProtoReflect.Descriptor instead.
 func (*UpdateGroupRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{16}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *UpdateGroupRequest) GetTopic() string {
@@ -1501,7 +2219,7 @@ type UpdateGroupResponse struct {
 
 func (x *UpdateGroupResponse) Reset() {
 	*x = UpdateGroupResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[17]
+	mi := &file_proglog_go_group_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1513,7 +2231,7 @@ func (x *UpdateGroupResponse) String() string {
 func (*UpdateGroupResponse) ProtoMessage() {}
 
 func (x *UpdateGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[17]
+	mi := &file_proglog_go_group_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1526,7 +2244,7 @@ func (x *UpdateGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateGroupResponse.ProtoReflect.Descriptor instead.
 func (*UpdateGroupResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{17}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *UpdateGroupResponse) GetGroup() *Group {
@@ -1547,7 +2265,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[18]
+	mi := &file_proglog_go_group_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +2277,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[18]
+	mi := &file_proglog_go_group_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +2290,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{18}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeleteGroupRequest) GetTopic() string {
@@ -1604,7 +2322,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[19]
+	mi := &file_proglog_go_group_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +2334,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[19]
+	mi := &file_proglog_go_group_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +2347,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{19}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{29}
 }
 
 type Settlement struct {
@@ -1645,7 +2363,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[20]
+	mi := &file_proglog_go_group_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1657,7 +2375,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[20]
+	mi := &file_proglog_go_group_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1670,7 +2388,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{20}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Settlement) GetDeliveryId() uint64 {
@@ -1725,7 +2443,7 @@ type ReceiveRequest struct {
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[21]
+	mi := &file_proglog_go_group_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +2455,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[21]
+	mi := &file_proglog_go_group_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +2468,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{21}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReceiveRequest) GetTopic() string {
@@ -1826,7 +2544,7 @@ type ReceivedRecord struct {
 
 func (x *ReceivedRecord) Reset() {
 	*x = ReceivedRecord{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[22]
+	mi := &file_proglog_go_group_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1838,7 +2556,7 @@ func (x *ReceivedRecord) String() string {
 func (*ReceivedRecord) ProtoMessage() {}
 
 func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[22]
+	mi := &file_proglog_go_group_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1851,7 +2569,7 @@ func (x *ReceivedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceivedRecord.ProtoReflect.Descriptor instead.
 func (*ReceivedRecord) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{22}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReceivedRecord) GetRecord() *ConsumedRecord {
@@ -1887,7 +2605,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[23]
+	mi := &file_proglog_go_group_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1899,7 +2617,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[23]
+	mi := &file_proglog_go_group_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1912,7 +2630,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{23}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReceiveResponse) GetRecords() []*ReceivedRecord {
@@ -2006,7 +2724,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[24]
+	mi := &file_proglog_go_group_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2018,7 +2736,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[24]
+	mi := &file_proglog_go_group_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2031,7 +2749,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{24}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SettleRequest) GetTopic() string {
@@ -2087,7 +2805,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[25]
+	mi := &file_proglog_go_group_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2099,7 +2817,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[25]
+	mi := &file_proglog_go_group_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2112,7 +2830,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{25}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SettleResponse) GetLeaseEndsAfter() *durationpb.Duration {
@@ -2149,7 +2867,7 @@ type FindReadyPartitionsRequest struct {
 
 func (x *FindReadyPartitionsRequest) Reset() {
 	*x = FindReadyPartitionsRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[26]
+	mi := &file_proglog_go_group_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2161,7 +2879,7 @@ func (x *FindReadyPartitionsRequest) String() string {
 func (*FindReadyPartitionsRequest) ProtoMessage() {}
 
 func (x *FindReadyPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[26]
+	mi := &file_proglog_go_group_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2174,7 +2892,7 @@ func (x *FindReadyPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindReadyPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*FindReadyPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{26}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FindReadyPartitionsRequest) GetTopic() string {
@@ -2223,7 +2941,7 @@ type FindReadyPartitionsResponse struct {
 
 func (x *FindReadyPartitionsResponse) Reset() {
 	*x = FindReadyPartitionsResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[27]
+	mi := &file_proglog_go_group_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2235,7 +2953,7 @@ func (x *FindReadyPartitionsResponse) String() string {
 func (*FindReadyPartitionsResponse) ProtoMessage() {}
 
 func (x *FindReadyPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[27]
+	mi := &file_proglog_go_group_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2248,7 +2966,7 @@ func (x *FindReadyPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindReadyPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*FindReadyPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{27}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FindReadyPartitionsResponse) GetReadyPartitions() []uint32 {
@@ -2284,7 +3002,7 @@ type UnavailablePartition struct {
 
 func (x *UnavailablePartition) Reset() {
 	*x = UnavailablePartition{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[28]
+	mi := &file_proglog_go_group_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2296,7 +3014,7 @@ func (x *UnavailablePartition) String() string {
 func (*UnavailablePartition) ProtoMessage() {}
 
 func (x *UnavailablePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[28]
+	mi := &file_proglog_go_group_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2309,7 +3027,7 @@ func (x *UnavailablePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnavailablePartition.ProtoReflect.Descriptor instead.
 func (*UnavailablePartition) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{28}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UnavailablePartition) GetPartition() uint32 {
@@ -2358,7 +3076,7 @@ type MoveGroupRequest struct {
 
 func (x *MoveGroupRequest) Reset() {
 	*x = MoveGroupRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[29]
+	mi := &file_proglog_go_group_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2370,7 +3088,7 @@ func (x *MoveGroupRequest) String() string {
 func (*MoveGroupRequest) ProtoMessage() {}
 
 func (x *MoveGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[29]
+	mi := &file_proglog_go_group_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2383,7 +3101,7 @@ func (x *MoveGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveGroupRequest.ProtoReflect.Descriptor instead.
 func (*MoveGroupRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{29}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MoveGroupRequest) GetTopic() string {
@@ -2481,7 +3199,7 @@ type MoveGroupResponse struct {
 
 func (x *MoveGroupResponse) Reset() {
 	*x = MoveGroupResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[30]
+	mi := &file_proglog_go_group_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2493,7 +3211,7 @@ func (x *MoveGroupResponse) String() string {
 func (*MoveGroupResponse) ProtoMessage() {}
 
 func (x *MoveGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[30]
+	mi := &file_proglog_go_group_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2506,7 +3224,7 @@ func (x *MoveGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveGroupResponse.ProtoReflect.Descriptor instead.
 func (*MoveGroupResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{30}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *MoveGroupResponse) GetOffset() uint64 {
@@ -2540,7 +3258,7 @@ type MovedPartition struct {
 
 func (x *MovedPartition) Reset() {
 	*x = MovedPartition{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[31]
+	mi := &file_proglog_go_group_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2552,7 +3270,7 @@ func (x *MovedPartition) String() string {
 func (*MovedPartition) ProtoMessage() {}
 
 func (x *MovedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[31]
+	mi := &file_proglog_go_group_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2565,7 +3283,7 @@ func (x *MovedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovedPartition.ProtoReflect.Descriptor instead.
 func (*MovedPartition) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{31}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MovedPartition) GetPartition() uint32 {
@@ -2598,7 +3316,7 @@ type AsideRecord struct {
 
 func (x *AsideRecord) Reset() {
 	*x = AsideRecord{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[32]
+	mi := &file_proglog_go_group_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2610,7 +3328,7 @@ func (x *AsideRecord) String() string {
 func (*AsideRecord) ProtoMessage() {}
 
 func (x *AsideRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[32]
+	mi := &file_proglog_go_group_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2623,7 +3341,7 @@ func (x *AsideRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsideRecord.ProtoReflect.Descriptor instead.
 func (*AsideRecord) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{32}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AsideRecord) GetOffset() uint64 {
@@ -2696,7 +3414,7 @@ type ListAsideRequest struct {
 
 func (x *ListAsideRequest) Reset() {
 	*x = ListAsideRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[33]
+	mi := &file_proglog_go_group_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2708,7 +3426,7 @@ func (x *ListAsideRequest) String() string {
 func (*ListAsideRequest) ProtoMessage() {}
 
 func (x *ListAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[33]
+	mi := &file_proglog_go_group_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2721,7 +3439,7 @@ func (x *ListAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAsideRequest.ProtoReflect.Descriptor instead.
 func (*ListAsideRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{33}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListAsideRequest) GetTopic() string {
@@ -2776,7 +3494,7 @@ type ListAsideResponse struct {
 
 func (x *ListAsideResponse) Reset() {
 	*x = ListAsideResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[34]
+	mi := &file_proglog_go_group_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2788,7 +3506,7 @@ func (x *ListAsideResponse) String() string {
 func (*ListAsideResponse) ProtoMessage() {}
 
 func (x *ListAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[34]
+	mi := &file_proglog_go_group_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2801,7 +3519,7 @@ func (x *ListAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAsideResponse.ProtoReflect.Descriptor instead.
 func (*ListAsideResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{34}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListAsideResponse) GetRecords() []*AsideRecord {
@@ -2831,7 +3549,7 @@ type RetryAsideRequest struct {
 
 func (x *RetryAsideRequest) Reset() {
 	*x = RetryAsideRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[35]
+	mi := &file_proglog_go_group_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +3561,7 @@ func (x *RetryAsideRequest) String() string {
 func (*RetryAsideRequest) ProtoMessage() {}
 
 func (x *RetryAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[35]
+	mi := &file_proglog_go_group_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +3574,7 @@ func (x *RetryAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryAsideRequest.ProtoReflect.Descriptor instead.
 func (*RetryAsideRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{35}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RetryAsideRequest) GetTopic() string {
@@ -2903,7 +3621,7 @@ type RetryAsideResponse struct {
 
 func (x *RetryAsideResponse) Reset() {
 	*x = RetryAsideResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[36]
+	mi := &file_proglog_go_group_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2915,7 +3633,7 @@ func (x *RetryAsideResponse) String() string {
 func (*RetryAsideResponse) ProtoMessage() {}
 
 func (x *RetryAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[36]
+	mi := &file_proglog_go_group_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2928,7 +3646,7 @@ func (x *RetryAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryAsideResponse.ProtoReflect.Descriptor instead.
 func (*RetryAsideResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{36}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RetryAsideResponse) GetCount() uint32 {
@@ -2951,7 +3669,7 @@ type SkipAsideRequest struct {
 
 func (x *SkipAsideRequest) Reset() {
 	*x = SkipAsideRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[37]
+	mi := &file_proglog_go_group_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2963,7 +3681,7 @@ func (x *SkipAsideRequest) String() string {
 func (*SkipAsideRequest) ProtoMessage() {}
 
 func (x *SkipAsideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[37]
+	mi := &file_proglog_go_group_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2976,7 +3694,7 @@ func (x *SkipAsideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipAsideRequest.ProtoReflect.Descriptor instead.
 func (*SkipAsideRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{37}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SkipAsideRequest) GetTopic() string {
@@ -3023,7 +3741,7 @@ type SkipAsideResponse struct {
 
 func (x *SkipAsideResponse) Reset() {
 	*x = SkipAsideResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[38]
+	mi := &file_proglog_go_group_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3035,7 +3753,7 @@ func (x *SkipAsideResponse) String() string {
 func (*SkipAsideResponse) ProtoMessage() {}
 
 func (x *SkipAsideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[38]
+	mi := &file_proglog_go_group_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3048,7 +3766,7 @@ func (x *SkipAsideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipAsideResponse.ProtoReflect.Descriptor instead.
 func (*SkipAsideResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{38}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SkipAsideResponse) GetCount() uint32 {
@@ -3071,7 +3789,7 @@ type ListRetryingRequest struct {
 
 func (x *ListRetryingRequest) Reset() {
 	*x = ListRetryingRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[39]
+	mi := &file_proglog_go_group_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3083,7 +3801,7 @@ func (x *ListRetryingRequest) String() string {
 func (*ListRetryingRequest) ProtoMessage() {}
 
 func (x *ListRetryingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[39]
+	mi := &file_proglog_go_group_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3096,7 +3814,7 @@ func (x *ListRetryingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRetryingRequest.ProtoReflect.Descriptor instead.
 func (*ListRetryingRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{39}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListRetryingRequest) GetTopic() string {
@@ -3144,7 +3862,7 @@ type ListRetryingResponse struct {
 
 func (x *ListRetryingResponse) Reset() {
 	*x = ListRetryingResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[40]
+	mi := &file_proglog_go_group_service_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3156,7 +3874,7 @@ func (x *ListRetryingResponse) String() string {
 func (*ListRetryingResponse) ProtoMessage() {}
 
 func (x *ListRetryingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[40]
+	mi := &file_proglog_go_group_service_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3169,7 +3887,7 @@ func (x *ListRetryingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRetryingResponse.ProtoReflect.Descriptor instead.
 func (*ListRetryingResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{40}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListRetryingResponse) GetRecords() []*AsideRecord {
@@ -3198,7 +3916,7 @@ type DelayedRecord struct {
 
 func (x *DelayedRecord) Reset() {
 	*x = DelayedRecord{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[41]
+	mi := &file_proglog_go_group_service_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3210,7 +3928,7 @@ func (x *DelayedRecord) String() string {
 func (*DelayedRecord) ProtoMessage() {}
 
 func (x *DelayedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[41]
+	mi := &file_proglog_go_group_service_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3223,7 +3941,7 @@ func (x *DelayedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelayedRecord.ProtoReflect.Descriptor instead.
 func (*DelayedRecord) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{41}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DelayedRecord) GetOffset() uint64 {
@@ -3266,7 +3984,7 @@ type ListDelayedRequest struct {
 
 func (x *ListDelayedRequest) Reset() {
 	*x = ListDelayedRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[42]
+	mi := &file_proglog_go_group_service_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3278,7 +3996,7 @@ func (x *ListDelayedRequest) String() string {
 func (*ListDelayedRequest) ProtoMessage() {}
 
 func (x *ListDelayedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[42]
+	mi := &file_proglog_go_group_service_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3291,7 +4009,7 @@ func (x *ListDelayedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDelayedRequest.ProtoReflect.Descriptor instead.
 func (*ListDelayedRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{42}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListDelayedRequest) GetTopic() string {
@@ -3332,7 +4050,7 @@ type ListDelayedResponse struct {
 
 func (x *ListDelayedResponse) Reset() {
 	*x = ListDelayedResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[43]
+	mi := &file_proglog_go_group_service_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3344,7 +4062,7 @@ func (x *ListDelayedResponse) String() string {
 func (*ListDelayedResponse) ProtoMessage() {}
 
 func (x *ListDelayedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[43]
+	mi := &file_proglog_go_group_service_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3357,7 +4075,7 @@ func (x *ListDelayedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDelayedResponse.ProtoReflect.Descriptor instead.
 func (*ListDelayedResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{43}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListDelayedResponse) GetRecords() []*DelayedRecord {
@@ -3385,7 +4103,7 @@ type CancelDelayedRequest struct {
 
 func (x *CancelDelayedRequest) Reset() {
 	*x = CancelDelayedRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[44]
+	mi := &file_proglog_go_group_service_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3397,7 +4115,7 @@ func (x *CancelDelayedRequest) String() string {
 func (*CancelDelayedRequest) ProtoMessage() {}
 
 func (x *CancelDelayedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[44]
+	mi := &file_proglog_go_group_service_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3410,7 +4128,7 @@ func (x *CancelDelayedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDelayedRequest.ProtoReflect.Descriptor instead.
 func (*CancelDelayedRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{44}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CancelDelayedRequest) GetTopic() string {
@@ -3443,7 +4161,7 @@ type CancelDelayedResponse struct {
 
 func (x *CancelDelayedResponse) Reset() {
 	*x = CancelDelayedResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[45]
+	mi := &file_proglog_go_group_service_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3455,7 +4173,7 @@ func (x *CancelDelayedResponse) String() string {
 func (*CancelDelayedResponse) ProtoMessage() {}
 
 func (x *CancelDelayedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[45]
+	mi := &file_proglog_go_group_service_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +4186,7 @@ func (x *CancelDelayedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDelayedResponse.ProtoReflect.Descriptor instead.
 func (*CancelDelayedResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{45}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CancelDelayedResponse) GetCount() uint32 {
@@ -3607,7 +4325,76 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"incomplete\x18\x03 \x01(\bR\n" +
 	"incomplete\x121\n" +
 	"\x14committed_partitions\x18\x04 \x01(\x05R\x13committedPartitions\x12-\n" +
-	"\x13commit_time_unix_us\x18\x05 \x01(\x03R\x10commitTimeUnixUs\"\xfe\x01\n" +
+	"\x13commit_time_unix_us\x18\x05 \x01(\x03R\x10commitTimeUnixUs\"\xb6\x01\n" +
+	"\x14GetKafkaGroupRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x19\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12.\n" +
+	"\x13include_lag_history\x18\x04 \x01(\bR\x11includeLagHistory\x12'\n" +
+	"\x0fmembership_only\x18\x05 \x01(\bR\x0emembershipOnly\"\xc2\x02\n" +
+	"\x15GetKafkaGroupResponse\x12,\n" +
+	"\x05group\x18\x01 \x01(\v2\x16.proglog_go.KafkaGroupR\x05group\x12?\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\v2\x1f.proglog_go.KafkaGroupPartitionR\n" +
+	"partitions\x12;\n" +
+	"\n" +
+	"membership\x18\x03 \x01(\v2\x1b.proglog_go.KafkaMembershipR\n" +
+	"membership\x12)\n" +
+	"\x10membership_error\x18\x04 \x01(\tR\x0fmembershipError\x127\n" +
+	"\vlag_history\x18\x05 \x01(\v2\x16.proglog_go.LagHistoryR\n" +
+	"lagHistory\x12\x19\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\"m\n" +
+	"\x13KafkaGroupPartition\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\x05R\tpartition\x128\n" +
+	"\x06status\x18\x02 \x01(\v2 .proglog_go.KafkaPartitionStatusR\x06status\"\xa1\x02\n" +
+	"\x14KafkaPartitionStatus\x12!\n" +
+	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
+	"\vnext_offset\x18\x02 \x01(\x04R\n" +
+	"nextOffset\x12.\n" +
+	"\x10committed_offset\x18\x03 \x01(\x04H\x00R\x0fcommittedOffset\x88\x01\x01\x122\n" +
+	"\x13commit_time_unix_us\x18\x04 \x01(\x03H\x01R\x10commitTimeUnixUs\x88\x01\x01\x12$\n" +
+	"\vlag_records\x18\x05 \x01(\x04H\x02R\n" +
+	"lagRecords\x88\x01\x01B\x13\n" +
+	"\x11_committed_offsetB\x16\n" +
+	"\x14_commit_time_unix_usB\x0e\n" +
+	"\f_lag_records\"\xaa\x01\n" +
+	"\x0fKafkaMembership\x12\x14\n" +
+	"\x05state\x18\x01 \x01(\tR\x05state\x12\x1a\n" +
+	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x1a\n" +
+	"\bassignor\x18\x03 \x01(\tR\bassignor\x12\x16\n" +
+	"\x06topics\x18\x04 \x03(\tR\x06topics\x121\n" +
+	"\amembers\x18\x05 \x03(\v2\x17.proglog_go.KafkaMemberR\amembers\"\xd8\x01\n" +
+	"\vKafkaMember\x12\x1b\n" +
+	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1f\n" +
+	"\vinstance_id\x18\x02 \x01(\tR\n" +
+	"instanceId\x12\x1b\n" +
+	"\tclient_id\x18\x03 \x01(\tR\bclientId\x12\x1f\n" +
+	"\vclient_host\x18\x04 \x01(\tR\n" +
+	"clientHost\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x05 \x03(\x05R\n" +
+	"partitions\x12-\n" +
+	"\x12assignment_unknown\x18\x06 \x01(\bR\x11assignmentUnknown\"\x96\x02\n" +
+	"\x18ResetKafkaOffsetsRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x19\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12\x18\n" +
+	"\x06offset\x18\x04 \x01(\x04H\x00R\x06offset\x12#\n" +
+	"\flast_records\x18\x05 \x01(\x04H\x00R\vlastRecords\x12/\n" +
+	"\x13append_time_unix_us\x18\x06 \x01(\x03H\x00R\x10appendTimeUnixUs\x12:\n" +
+	"\n" +
+	"partitions\x18\a \x03(\v2\x1a.proglog_go.MovedPartitionR\n" +
+	"partitionsB\a\n" +
+	"\x05start\"W\n" +
+	"\x19ResetKafkaOffsetsResponse\x12:\n" +
+	"\n" +
+	"partitions\x18\x01 \x03(\v2\x1a.proglog_go.MovedPartitionR\n" +
+	"partitions\"b\n" +
+	"\x19DeleteKafkaOffsetsRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x19\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"\x1c\n" +
+	"\x1aDeleteKafkaOffsetsResponse\"\xfe\x01\n" +
 	"\x12UpdateGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x125\n" +
@@ -3797,14 +4584,16 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x19REACHED_LIMIT_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aREACHED_LIMIT_OPEN_RECORDS\x10\x01\x12\x1f\n" +
 	"\x1bREACHED_LIMIT_ASIDE_RECORDS\x10\x02\x12\x1d\n" +
-	"\x19REACHED_LIMIT_KEYS_BEHIND\x10\x032\xa2\n" +
-	"\n" +
+	"\x19REACHED_LIMIT_KEYS_BEHIND\x10\x032\xc4\f\n" +
 	"\fGroupService\x12N\n" +
 	"\vCreateGroup\x12\x1e.proglog_go.CreateGroupRequest\x1a\x1f.proglog_go.CreateGroupResponse\x12J\n" +
 	"\bGetGroup\x12\x1b.proglog_go.GetGroupRequest\x1a\x1c.proglog_go.GetGroupResponse\"\x03\x90\x02\x01\x12P\n" +
 	"\n" +
 	"ListGroups\x12\x1d.proglog_go.ListGroupsRequest\x1a\x1e.proglog_go.ListGroupsResponse\"\x03\x90\x02\x01\x12_\n" +
-	"\x0fListKafkaGroups\x12\".proglog_go.ListKafkaGroupsRequest\x1a#.proglog_go.ListKafkaGroupsResponse\"\x03\x90\x02\x01\x12N\n" +
+	"\x0fListKafkaGroups\x12\".proglog_go.ListKafkaGroupsRequest\x1a#.proglog_go.ListKafkaGroupsResponse\"\x03\x90\x02\x01\x12Y\n" +
+	"\rGetKafkaGroup\x12 .proglog_go.GetKafkaGroupRequest\x1a!.proglog_go.GetKafkaGroupResponse\"\x03\x90\x02\x01\x12`\n" +
+	"\x11ResetKafkaOffsets\x12$.proglog_go.ResetKafkaOffsetsRequest\x1a%.proglog_go.ResetKafkaOffsetsResponse\x12c\n" +
+	"\x12DeleteKafkaOffsets\x12%.proglog_go.DeleteKafkaOffsetsRequest\x1a&.proglog_go.DeleteKafkaOffsetsResponse\x12N\n" +
 	"\vUpdateGroup\x12\x1e.proglog_go.UpdateGroupRequest\x1a\x1f.proglog_go.UpdateGroupResponse\x12N\n" +
 	"\vDeleteGroup\x12\x1e.proglog_go.DeleteGroupRequest\x1a\x1f.proglog_go.DeleteGroupResponse\x12B\n" +
 	"\aReceive\x12\x1a.proglog_go.ReceiveRequest\x1a\x1b.proglog_go.ReceiveResponse\x12?\n" +
@@ -3832,7 +4621,7 @@ func file_proglog_go_group_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_proglog_go_group_service_proto_goTypes = []any{
 	(GroupOrder)(0),                     // 0: proglog_go.GroupOrder
 	(Outcome)(0),                        // 1: proglog_go.Outcome
@@ -3853,121 +4642,145 @@ var file_proglog_go_group_service_proto_goTypes = []any{
 	(*ListKafkaGroupsRequest)(nil),      // 16: proglog_go.ListKafkaGroupsRequest
 	(*ListKafkaGroupsResponse)(nil),     // 17: proglog_go.ListKafkaGroupsResponse
 	(*KafkaGroup)(nil),                  // 18: proglog_go.KafkaGroup
-	(*UpdateGroupRequest)(nil),          // 19: proglog_go.UpdateGroupRequest
-	(*UpdateGroupResponse)(nil),         // 20: proglog_go.UpdateGroupResponse
-	(*DeleteGroupRequest)(nil),          // 21: proglog_go.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),         // 22: proglog_go.DeleteGroupResponse
-	(*Settlement)(nil),                  // 23: proglog_go.Settlement
-	(*ReceiveRequest)(nil),              // 24: proglog_go.ReceiveRequest
-	(*ReceivedRecord)(nil),              // 25: proglog_go.ReceivedRecord
-	(*ReceiveResponse)(nil),             // 26: proglog_go.ReceiveResponse
-	(*SettleRequest)(nil),               // 27: proglog_go.SettleRequest
-	(*SettleResponse)(nil),              // 28: proglog_go.SettleResponse
-	(*FindReadyPartitionsRequest)(nil),  // 29: proglog_go.FindReadyPartitionsRequest
-	(*FindReadyPartitionsResponse)(nil), // 30: proglog_go.FindReadyPartitionsResponse
-	(*UnavailablePartition)(nil),        // 31: proglog_go.UnavailablePartition
-	(*MoveGroupRequest)(nil),            // 32: proglog_go.MoveGroupRequest
-	(*MoveGroupResponse)(nil),           // 33: proglog_go.MoveGroupResponse
-	(*MovedPartition)(nil),              // 34: proglog_go.MovedPartition
-	(*AsideRecord)(nil),                 // 35: proglog_go.AsideRecord
-	(*ListAsideRequest)(nil),            // 36: proglog_go.ListAsideRequest
-	(*ListAsideResponse)(nil),           // 37: proglog_go.ListAsideResponse
-	(*RetryAsideRequest)(nil),           // 38: proglog_go.RetryAsideRequest
-	(*RetryAsideResponse)(nil),          // 39: proglog_go.RetryAsideResponse
-	(*SkipAsideRequest)(nil),            // 40: proglog_go.SkipAsideRequest
-	(*SkipAsideResponse)(nil),           // 41: proglog_go.SkipAsideResponse
-	(*ListRetryingRequest)(nil),         // 42: proglog_go.ListRetryingRequest
-	(*ListRetryingResponse)(nil),        // 43: proglog_go.ListRetryingResponse
-	(*DelayedRecord)(nil),               // 44: proglog_go.DelayedRecord
-	(*ListDelayedRequest)(nil),          // 45: proglog_go.ListDelayedRequest
-	(*ListDelayedResponse)(nil),         // 46: proglog_go.ListDelayedResponse
-	(*CancelDelayedRequest)(nil),        // 47: proglog_go.CancelDelayedRequest
-	(*CancelDelayedResponse)(nil),       // 48: proglog_go.CancelDelayedResponse
-	(*timestamppb.Timestamp)(nil),       // 49: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 50: google.protobuf.Duration
-	(*fieldmaskpb.FieldMask)(nil),       // 51: google.protobuf.FieldMask
-	(*ConsumedRecord)(nil),              // 52: proglog_go.ConsumedRecord
-	(*LeaderHint)(nil),                  // 53: proglog_go.LeaderHint
+	(*GetKafkaGroupRequest)(nil),        // 19: proglog_go.GetKafkaGroupRequest
+	(*GetKafkaGroupResponse)(nil),       // 20: proglog_go.GetKafkaGroupResponse
+	(*KafkaGroupPartition)(nil),         // 21: proglog_go.KafkaGroupPartition
+	(*KafkaPartitionStatus)(nil),        // 22: proglog_go.KafkaPartitionStatus
+	(*KafkaMembership)(nil),             // 23: proglog_go.KafkaMembership
+	(*KafkaMember)(nil),                 // 24: proglog_go.KafkaMember
+	(*ResetKafkaOffsetsRequest)(nil),    // 25: proglog_go.ResetKafkaOffsetsRequest
+	(*ResetKafkaOffsetsResponse)(nil),   // 26: proglog_go.ResetKafkaOffsetsResponse
+	(*DeleteKafkaOffsetsRequest)(nil),   // 27: proglog_go.DeleteKafkaOffsetsRequest
+	(*DeleteKafkaOffsetsResponse)(nil),  // 28: proglog_go.DeleteKafkaOffsetsResponse
+	(*UpdateGroupRequest)(nil),          // 29: proglog_go.UpdateGroupRequest
+	(*UpdateGroupResponse)(nil),         // 30: proglog_go.UpdateGroupResponse
+	(*DeleteGroupRequest)(nil),          // 31: proglog_go.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),         // 32: proglog_go.DeleteGroupResponse
+	(*Settlement)(nil),                  // 33: proglog_go.Settlement
+	(*ReceiveRequest)(nil),              // 34: proglog_go.ReceiveRequest
+	(*ReceivedRecord)(nil),              // 35: proglog_go.ReceivedRecord
+	(*ReceiveResponse)(nil),             // 36: proglog_go.ReceiveResponse
+	(*SettleRequest)(nil),               // 37: proglog_go.SettleRequest
+	(*SettleResponse)(nil),              // 38: proglog_go.SettleResponse
+	(*FindReadyPartitionsRequest)(nil),  // 39: proglog_go.FindReadyPartitionsRequest
+	(*FindReadyPartitionsResponse)(nil), // 40: proglog_go.FindReadyPartitionsResponse
+	(*UnavailablePartition)(nil),        // 41: proglog_go.UnavailablePartition
+	(*MoveGroupRequest)(nil),            // 42: proglog_go.MoveGroupRequest
+	(*MoveGroupResponse)(nil),           // 43: proglog_go.MoveGroupResponse
+	(*MovedPartition)(nil),              // 44: proglog_go.MovedPartition
+	(*AsideRecord)(nil),                 // 45: proglog_go.AsideRecord
+	(*ListAsideRequest)(nil),            // 46: proglog_go.ListAsideRequest
+	(*ListAsideResponse)(nil),           // 47: proglog_go.ListAsideResponse
+	(*RetryAsideRequest)(nil),           // 48: proglog_go.RetryAsideRequest
+	(*RetryAsideResponse)(nil),          // 49: proglog_go.RetryAsideResponse
+	(*SkipAsideRequest)(nil),            // 50: proglog_go.SkipAsideRequest
+	(*SkipAsideResponse)(nil),           // 51: proglog_go.SkipAsideResponse
+	(*ListRetryingRequest)(nil),         // 52: proglog_go.ListRetryingRequest
+	(*ListRetryingResponse)(nil),        // 53: proglog_go.ListRetryingResponse
+	(*DelayedRecord)(nil),               // 54: proglog_go.DelayedRecord
+	(*ListDelayedRequest)(nil),          // 55: proglog_go.ListDelayedRequest
+	(*ListDelayedResponse)(nil),         // 56: proglog_go.ListDelayedResponse
+	(*CancelDelayedRequest)(nil),        // 57: proglog_go.CancelDelayedRequest
+	(*CancelDelayedResponse)(nil),       // 58: proglog_go.CancelDelayedResponse
+	(*timestamppb.Timestamp)(nil),       // 59: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 60: google.protobuf.Duration
+	(*fieldmaskpb.FieldMask)(nil),       // 61: google.protobuf.FieldMask
+	(*ConsumedRecord)(nil),              // 62: proglog_go.ConsumedRecord
+	(*LeaderHint)(nil),                  // 63: proglog_go.LeaderHint
 }
 var file_proglog_go_group_service_proto_depIdxs = []int32{
-	49, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
+	59, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
 	5,  // 1: proglog_go.Group.settings:type_name -> proglog_go.GroupSettings
 	5,  // 2: proglog_go.Group.effective_settings:type_name -> proglog_go.GroupSettings
 	6,  // 3: proglog_go.Group.status:type_name -> proglog_go.GroupStatus
 	4,  // 4: proglog_go.Group.partitions:type_name -> proglog_go.GroupPartition
 	6,  // 5: proglog_go.GroupPartition.status:type_name -> proglog_go.GroupStatus
 	0,  // 6: proglog_go.GroupSettings.order:type_name -> proglog_go.GroupOrder
-	50, // 7: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
-	50, // 8: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
+	60, // 7: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
+	60, // 8: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
 	2,  // 9: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
 	5,  // 10: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
 	3,  // 11: proglog_go.CreateGroupResponse.group:type_name -> proglog_go.Group
 	3,  // 12: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
 	13, // 13: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
 	11, // 14: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	50, // 15: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
+	60, // 15: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
 	12, // 16: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
 	3,  // 17: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
 	18, // 18: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
-	5,  // 19: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	51, // 20: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
-	3,  // 21: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
-	1,  // 22: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
-	50, // 23: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
-	23, // 24: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
-	50, // 25: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	52, // 26: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
-	25, // 27: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
-	50, // 28: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	50, // 29: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
-	23, // 30: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
-	50, // 31: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	50, // 32: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
-	31, // 33: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
-	53, // 34: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
-	34, // 35: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
-	52, // 36: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
-	35, // 37: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
-	35, // 38: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
-	52, // 39: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
-	44, // 40: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
-	7,  // 41: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
-	9,  // 42: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
-	14, // 43: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
-	16, // 44: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
-	19, // 45: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
-	21, // 46: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
-	24, // 47: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
-	27, // 48: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
-	29, // 49: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
-	32, // 50: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
-	36, // 51: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
-	38, // 52: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
-	40, // 53: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
-	42, // 54: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
-	45, // 55: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
-	47, // 56: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
-	8,  // 57: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
-	10, // 58: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
-	15, // 59: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
-	17, // 60: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
-	20, // 61: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
-	22, // 62: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
-	26, // 63: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
-	28, // 64: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
-	30, // 65: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
-	33, // 66: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
-	37, // 67: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
-	39, // 68: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
-	41, // 69: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
-	43, // 70: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
-	46, // 71: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
-	48, // 72: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
-	57, // [57:73] is the sub-list for method output_type
-	41, // [41:57] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	18, // 19: proglog_go.GetKafkaGroupResponse.group:type_name -> proglog_go.KafkaGroup
+	21, // 20: proglog_go.GetKafkaGroupResponse.partitions:type_name -> proglog_go.KafkaGroupPartition
+	23, // 21: proglog_go.GetKafkaGroupResponse.membership:type_name -> proglog_go.KafkaMembership
+	11, // 22: proglog_go.GetKafkaGroupResponse.lag_history:type_name -> proglog_go.LagHistory
+	22, // 23: proglog_go.KafkaGroupPartition.status:type_name -> proglog_go.KafkaPartitionStatus
+	24, // 24: proglog_go.KafkaMembership.members:type_name -> proglog_go.KafkaMember
+	44, // 25: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
+	44, // 26: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
+	5,  // 27: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
+	61, // 28: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
+	3,  // 29: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
+	1,  // 30: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
+	60, // 31: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
+	33, // 32: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
+	60, // 33: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	62, // 34: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
+	35, // 35: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
+	60, // 36: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	60, // 37: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
+	33, // 38: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
+	60, // 39: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	60, // 40: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
+	41, // 41: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
+	63, // 42: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
+	44, // 43: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
+	62, // 44: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
+	45, // 45: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
+	45, // 46: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
+	62, // 47: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
+	54, // 48: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
+	7,  // 49: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
+	9,  // 50: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
+	14, // 51: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
+	16, // 52: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
+	19, // 53: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
+	25, // 54: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
+	27, // 55: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
+	29, // 56: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
+	31, // 57: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
+	34, // 58: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
+	37, // 59: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
+	39, // 60: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
+	42, // 61: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
+	46, // 62: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
+	48, // 63: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
+	50, // 64: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
+	52, // 65: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
+	55, // 66: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
+	57, // 67: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
+	8,  // 68: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
+	10, // 69: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
+	15, // 70: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
+	17, // 71: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
+	20, // 72: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
+	26, // 73: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
+	28, // 74: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
+	30, // 75: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
+	32, // 76: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
+	36, // 77: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
+	38, // 78: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
+	40, // 79: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
+	43, // 80: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
+	47, // 81: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
+	49, // 82: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
+	51, // 83: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
+	53, // 84: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
+	56, // 85: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
+	58, // 86: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
+	68, // [68:87] is the sub-list for method output_type
+	49, // [49:68] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_group_service_proto_init() }
@@ -3985,20 +4798,26 @@ func file_proglog_go_group_service_proto_init() {
 	}
 	file_proglog_go_group_service_proto_msgTypes[9].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[12].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[29].OneofWrappers = []any{
+	file_proglog_go_group_service_proto_msgTypes[19].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[22].OneofWrappers = []any{
+		(*ResetKafkaOffsetsRequest_Offset)(nil),
+		(*ResetKafkaOffsetsRequest_LastRecords)(nil),
+		(*ResetKafkaOffsetsRequest_AppendTimeUnixUs)(nil),
+	}
+	file_proglog_go_group_service_proto_msgTypes[39].OneofWrappers = []any{
 		(*MoveGroupRequest_Offset)(nil),
 		(*MoveGroupRequest_LastRecords)(nil),
 		(*MoveGroupRequest_AppendTimeUnixUs)(nil),
 	}
-	file_proglog_go_group_service_proto_msgTypes[32].OneofWrappers = []any{}
-	file_proglog_go_group_service_proto_msgTypes[41].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[42].OneofWrappers = []any{}
+	file_proglog_go_group_service_proto_msgTypes[51].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_group_service_proto_rawDesc), len(file_proglog_go_group_service_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   46,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -34,6 +34,7 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
     "DELAYED_RECORDS_FULL": ("resource_exhausted", "no"),
     "GROUP_LIMIT": ("resource_exhausted", "no"),
     "GROUP_ASIDE_FULL": ("failed_precondition", "no"),
+    "GROUP_IN_USE": ("failed_precondition", "no"),
     "GROUP_MEMBERS_FULL": ("resource_exhausted", "after-backoff"),
     "CALL_SUPERSEDED": ("aborted", "no"),
     "SERVICE_NOT_FOUND": ("not_found", "no"),

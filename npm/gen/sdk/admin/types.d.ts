@@ -95,7 +95,7 @@ export interface GroupInfo extends GroupProgress {
     /** True if the progress of a partition is unknown. All counts are then lower bounds. */
     readonly isIncomplete: boolean;
 }
-/** The progress of a consumer group of Kafka's clients in one topic. It is managed with Kafka's tools. */
+/** The progress of a consumer group of Kafka's clients in one topic. */
 export interface KafkaGroupInfo {
     /** The group ID, which can be any text. */
     readonly name: string;

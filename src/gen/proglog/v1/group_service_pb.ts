@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/group_service.proto.
  */
 export const file_proglog_v1_group_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5wcm9nbG9nL3YxL2dyb3VwX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEipgIKBUdyb3VwEg0KBXRvcGljGAEgASgJEgwKBG5hbWUYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuR3JvdXBTZXR0aW5ncxInCgZzdGF0dXMYBiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEi4KCnBhcnRpdGlvbnMYCSADKAsyGi5wcm9nbG9nLnYxLkdyb3VwUGFydGl0aW9uEhIKCmluY29tcGxldGUYCiABKAgihQEKDkdyb3VwUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEg0KBWVycm9yGAMgASgJEg8KB21pc3NpbmcYBCABKAgSFwoPc2V0dGluZ3NfZGlmZmVyGAUgASgIIsQDCg1Hcm91cFNldHRpbmdzEiUKBW9yZGVyGAEgASgOMhYucHJvZ2xvZy52MS5Hcm91cE9yZGVyEigKBWxlYXNlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDG1heF9hdHRlbXB0cxgDIAEoDUgAiAEBEi4KC3JldHJ5X2RlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEh0KEG1heF9vcGVuX3JlY29yZHMYBSABKA1IAYgBARIeChFtYXhfYXNpZGVfcmVjb3JkcxgGIAEoDUgCiAEBEhwKD21heF9rZXlzX2JlaGluZBgHIAEoDUgDiAEBEiAKE2NvbnRpbnVlX3Bhc3RfYXNpZGUYCCABKAhIBIgBARIcCg9ob2xkc19yZXRlbnRpb24YCSABKAhIBYgBAUIPCg1fbWF4X2F0dGVtcHRzQhMKEV9tYXhfb3Blbl9yZWNvcmRzQhQKEl9tYXhfYXNpZGVfcmVjb3Jkc0ISChBfbWF4X2tleXNfYmVoaW5kQhYKFF9jb250aW51ZV9wYXN0X2FzaWRlQhIKEF9ob2xkc19yZXRlbnRpb24ijgQKC0dyb3VwU3RhdHVzEhAKCHBvc2l0aW9uGAEgASgEEhMKC2xhZ19yZWNvcmRzGAIgASgEEhoKEm9sZGVzdF9vcGVuX29mZnNldBgDIAEoBBIlChhvbGRlc3Rfb3Blbl90aW1lX3VuaXhfdXMYBCABKANIAIgBARIZChFpbl9mbGlnaHRfcmVjb3JkcxgFIAEoDRIXCg93YWl0aW5nX3JlY29yZHMYBiABKA0SFQoNYXNpZGVfcmVjb3JkcxgHIAEoDRITCgtrZXlzX2JlaGluZBgIIAEoDRIWCg5hY3RpdmVfbWVtYmVycxgJIAEoDRIZChFvdmVydGFrZW5fcmVjb3JkcxgKIAEoBBIOCgZtb3ZpbmcYCyABKAgSLwoNcmVhY2hlZF9saW1pdBgMIAEoDjIYLnByb2dsb2cudjEuUmVhY2hlZExpbWl0EhwKD2Jsb2NraW5nX29mZnNldBgNIAEoBEgBiAEBEhwKD2Jsb2NrZWRfcmVjb3JkcxgOIAEoBEgCiAEBEg4KBmZhaWxlZBgPIAEoCBIcCg9kZWxheWVkX3JlY29yZHMYECABKARIA4gBAUIbChlfb2xkZXN0X29wZW5fdGltZV91bml4X3VzQhIKEF9ibG9ja2luZ19vZmZzZXRCEgoQX2Jsb2NrZWRfcmVjb3Jkc0ISChBfZGVsYXllZF9yZWNvcmRzIt8BChJDcmVhdGVHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEAoGb2Zmc2V0GAMgASgESAASFgoMbGFzdF9yZWNvcmRzGAQgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgFIAEoA0gAEhAKCHRvcGljX2lkGAYgASgEEisKCHNldHRpbmdzGAcgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgIIAEoCEIHCgVzdGFydCI3ChNDcmVhdGVHcm91cFJlc3BvbnNlEiAKBWdyb3VwGAEgASgLMhEucHJvZ2xvZy52MS5Hcm91cCJoCg9HZXRHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSGwoTaW5jbHVkZV9sYWdfaGlzdG9yeRgDIAEoCBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYBCABKAgiiwEKEEdldEdyb3VwUmVzcG9uc2USIAoFZ3JvdXAYASABKAsyES5wcm9nbG9nLnYxLkdyb3VwEigKB21lbWJlcnMYAiADKAsyFy5wcm9nbG9nLnYxLkdyb3VwTWVtYmVyEisKC2xhZ19oaXN0b3J5GAMgASgLMhYucHJvZ2xvZy52MS5MYWdIaXN0b3J5ImEKCkxhZ0hpc3RvcnkSKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJgoHc2FtcGxlcxgCIAMoCzIVLnByb2dsb2cudjEuTGFnU2FtcGxlIjUKCUxhZ1NhbXBsZRIYCgtsYWdfcmVjb3JkcxgBIAEoBEgAiAEBQg4KDF9sYWdfcmVjb3JkcyI2CgtHcm91cE1lbWJlchIMCgRuYW1lGAEgASgJEhkKEWluX2ZsaWdodF9yZWNvcmRzGAIgASgNImUKEUxpc3RHcm91cHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoBRISCgpwYWdlX3Rva2VuGAMgASgJEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgEIAEoCCKOAQoSTGlzdEdyb3Vwc1Jlc3BvbnNlEiEKBmdyb3VwcxgBIAMoCzIRLnByb2dsb2cudjEuR3JvdXASFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEiIKFW1heV9oYXZlX2thZmthX2dyb3VwcxgDIAEoCEgAiAEBQhgKFl9tYXlfaGF2ZV9rYWZrYV9ncm91cHMiOwoWTGlzdEthZmthR3JvdXBzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgptYXhfZ3JvdXBzGAIgASgFInUKF0xpc3RLYWZrYUdyb3Vwc1Jlc3BvbnNlEiYKBmdyb3VwcxgBIAMoCzIWLnByb2dsb2cudjEuS2Fma2FHcm91cBIWCg5vbWl0dGVkX2dyb3VwcxgCIAEoBRIaChJ1bmtub3duX3BhcnRpdGlvbnMYAyADKAUifgoKS2Fma2FHcm91cBIMCgRuYW1lGAEgASgJEhMKC2xhZ19yZWNvcmRzGAIgASgEEhIKCmluY29tcGxldGUYAyABKAgSHAoUY29tbWl0dGVkX3BhcnRpdGlvbnMYBCABKAUSGwoTY29tbWl0X3RpbWVfdW5peF91cxgFIAEoAyK+AQoSVXBkYXRlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEisKCHNldHRpbmdzGAMgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEi8KC3VwZGF0ZV9tYXNrGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzaxIQCgh0b3BpY19pZBgGIAEoBBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYCCABKAgiNwoTVXBkYXRlR3JvdXBSZXNwb25zZRIgCgVncm91cBgBIAEoCzIRLnByb2dsb2cudjEuR3JvdXAiRAoSRGVsZXRlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKCHRvcGljX2lkGAYgASgEIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UikgEKClNldHRsZW1lbnQSEwoLZGVsaXZlcnlfaWQYASABKAQSDwoHb2Zmc2V0cxgCIAMoBBIkCgdvdXRjb21lGAMgASgOMhMucHJvZ2xvZy52MS5PdXRjb21lEigKBWRlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg4KBnJlYXNvbhgFIAEoCSLgAQoOUmVjZWl2ZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDgoGbWVtYmVyGAMgASgJEhAKCHNlcXVlbmNlGAQgASgEEisKC3NldHRsZW1lbnRzGAUgAygLMhYucHJvZ2xvZy52MS5TZXR0bGVtZW50EhAKCHRvcGljX2lkGAYgASgEEhMKC21heF9yZWNvcmRzGAcgASgFEhEKCW1heF9ieXRlcxgIIAEoBRInCgR3YWl0GAkgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIk0KDlJlY2VpdmVkUmVjb3JkEioKBnJlY29yZBgBIAEoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQSDwoHYXR0ZW1wdBgCIAEoDSLaAgoPUmVjZWl2ZVJlc3BvbnNlEisKB3JlY29yZHMYASADKAsyGi5wcm9nbG9nLnYxLlJlY2VpdmVkUmVjb3JkEhMKC2RlbGl2ZXJ5X2lkGAIgASgEEjMKEGxlYXNlX2VuZHNfYWZ0ZXIYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFQoNZmVuY2luZ190b2tlbhgEIAEoBBIVCg1mZW5jaW5nX3Njb3BlGAUgASgJEhQKDGxvc3Rfb2Zmc2V0cxgGIAMoBBISCgpsb3N0X2NvdW50GAcgASgNEhMKC2FsbF9zZXR0bGVkGAggASgIEhAKCHRvcGljX2lkGAkgASgEEjsKGHJlbmV3ZWRfbGVhc2VfZW5kc19hZnRlchgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIUCgxtYXhfYXR0ZW1wdHMYCyABKA0ijgEKDVNldHRsZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDgoGbWVtYmVyGAMgASgJEhAKCHNlcXVlbmNlGAQgASgEEisKC3NldHRsZW1lbnRzGAUgAygLMhYucHJvZ2xvZy52MS5TZXR0bGVtZW50EhAKCHRvcGljX2lkGAYgASgEIm8KDlNldHRsZVJlc3BvbnNlEjMKEGxlYXNlX2VuZHNfYWZ0ZXIYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFAoMbG9zdF9vZmZzZXRzGAIgAygEEhIKCmxvc3RfY291bnQYAyABKA0iiQEKGkZpbmRSZWFkeVBhcnRpdGlvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhIKCnBhcnRpdGlvbnMYAyADKA0SEAoIdG9waWNfaWQYBiABKAQSJwoEd2FpdBgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiKSAQobRmluZFJlYWR5UGFydGl0aW9uc1Jlc3BvbnNlEhgKEHJlYWR5X3BhcnRpdGlvbnMYASADKA0SQAoWdW5hdmFpbGFibGVfcGFydGl0aW9ucxgCIAMoCzIgLnByb2dsb2cudjEuVW5hdmFpbGFibGVQYXJ0aXRpb24SFwoPcGFydGl0aW9uX2NvdW50GAMgASgNInAKFFVuYXZhaWxhYmxlUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZyZWFzb24YAiABKAkSDQoFZXJyb3IYAyABKAkSJgoGbGVhZGVyGAQgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50IrABChBNb3ZlR3JvdXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKBm9mZnNldBgDIAEoBEgAEhYKDGxhc3RfcmVjb3JkcxgEIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBSABKANIABIQCgh0b3BpY19pZBgGIAEoBBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYCCABKAhCBwoFc3RhcnQibgoRTW92ZUdyb3VwUmVzcG9uc2USDgoGb2Zmc2V0GAEgASgEEhkKEWluX2ZsaWdodF9yZWNvcmRzGAIgASgNEi4KCnBhcnRpdGlvbnMYAyADKAsyGi5wcm9nbG9nLnYxLk1vdmVkUGFydGl0aW9uIjMKDk1vdmVkUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZvZmZzZXQYAiABKAQiiwIKC0FzaWRlUmVjb3JkEg4KBm9mZnNldBgBIAEoBBIQCghhdHRlbXB0cxgCIAEoDRIOCgZyZWFzb24YAyABKAkSKgoGcmVjb3JkGAQgASgLMhoucHJvZ2xvZy52MS5Db25zdW1lZFJlY29yZBIWCglwYXJ0aXRpb24YBSABKA1IAIgBARIeChFmYWlsX3RpbWVfdW5peF91cxgGIAEoA0gBiAEBEg4KBm1lbWJlchgHIAEoCRIdChBkdWVfdGltZV91bml4X3VzGAggASgDSAKIAQFCDAoKX3BhcnRpdGlvbkIUChJfZmFpbF90aW1lX3VuaXhfdXNCEwoRX2R1ZV90aW1lX3VuaXhfdXMijAEKEExpc3RBc2lkZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkSFwoPaW5jbHVkZV9yZWNvcmRzGAUgASgIEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgGIAEoCCJWChFMaXN0QXNpZGVSZXNwb25zZRIoCgdyZWNvcmRzGAEgAygLMhcucHJvZ2xvZy52MS5Bc2lkZVJlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkibgoRUmV0cnlBc2lkZVJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSDwoHb2Zmc2V0cxgDIAMoBBIQCgh0b3BpY19pZBgGIAEoBBIYChBpbmNsdWRlX3JldHJ5aW5nGAcgASgIIiMKElJldHJ5QXNpZGVSZXNwb25zZRINCgVjb3VudBgBIAEoDSJtChBTa2lwQXNpZGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEg8KB29mZnNldHMYAyADKAQSEAoIdG9waWNfaWQYBiABKAQSGAoQaW5jbHVkZV9yZXRyeWluZxgHIAEoCCIiChFTa2lwQXNpZGVSZXNwb25zZRINCgVjb3VudBgBIAEoDSJzChNMaXN0UmV0cnlpbmdSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJEhcKD2luY2x1ZGVfcmVjb3JkcxgFIAEoCCJZChRMaXN0UmV0cnlpbmdSZXNwb25zZRIoCgdyZWNvcmRzGAEgAygLMhcucHJvZ2xvZy52MS5Bc2lkZVJlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiiwEKDURlbGF5ZWRSZWNvcmQSDgoGb2Zmc2V0GAEgASgEEhgKEGR1ZV90aW1lX3VuaXhfdXMYAiABKAMSKgoGcmVjb3JkGAQgASgLMhoucHJvZ2xvZy52MS5Db25zdW1lZFJlY29yZBIWCglwYXJ0aXRpb24YBSABKA1IAIgBAUIMCgpfcGFydGl0aW9uImMKEkxpc3REZWxheWVkUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglwYWdlX3NpemUYAyABKAUSEgoKcGFnZV90b2tlbhgEIAEoCRIXCg9pbmNsdWRlX3JlY29yZHMYBSABKAgiWgoTTGlzdERlbGF5ZWRSZXNwb25zZRIqCgdyZWNvcmRzGAEgAygLMhkucHJvZ2xvZy52MS5EZWxheWVkUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJIChRDYW5jZWxEZWxheWVkUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIPCgdvZmZzZXRzGAMgAygEEhAKCHRvcGljX2lkGAYgASgEIiYKFUNhbmNlbERlbGF5ZWRSZXNwb25zZRINCgVjb3VudBgBIAEoDSpvCgpHcm91cE9yZGVyEhsKF0dST1VQX09SREVSX1VOU1BFQ0lGSUVEEAASFwoTR1JPVVBfT1JERVJfUEVSX0tFWRABEhUKEUdST1VQX09SREVSX1RPVEFMEAISFAoQR1JPVVBfT1JERVJfTk9ORRADKooBCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABIQCgxPVVRDT01FX0RPTkUQARIUChBPVVRDT01FX1JFTEVBU0VEEAISEgoOT1VUQ09NRV9GQUlMRUQQAxIVChFPVVRDT01FX1NFVF9BU0lERRAEEhMKD09VVENPTUVfUkVORVdFRBAFKo0BCgxSZWFjaGVkTGltaXQSHQoZUkVBQ0hFRF9MSU1JVF9VTlNQRUNJRklFRBAAEh4KGlJFQUNIRURfTElNSVRfT1BFTl9SRUNPUkRTEAESHwobUkVBQ0hFRF9MSU1JVF9BU0lERV9SRUNPUkRTEAISHQoZUkVBQ0hFRF9MSU1JVF9LRVlTX0JFSElORBADMqIKCgxHcm91cFNlcnZpY2USTgoLQ3JlYXRlR3JvdXASHi5wcm9nbG9nLnYxLkNyZWF0ZUdyb3VwUmVxdWVzdBofLnByb2dsb2cudjEuQ3JlYXRlR3JvdXBSZXNwb25zZRJKCghHZXRHcm91cBIbLnByb2dsb2cudjEuR2V0R3JvdXBSZXF1ZXN0GhwucHJvZ2xvZy52MS5HZXRHcm91cFJlc3BvbnNlIgOQAgESUAoKTGlzdEdyb3VwcxIdLnByb2dsb2cudjEuTGlzdEdyb3Vwc1JlcXVlc3QaHi5wcm9nbG9nLnYxLkxpc3RHcm91cHNSZXNwb25zZSIDkAIBEl8KD0xpc3RLYWZrYUdyb3VwcxIiLnByb2dsb2cudjEuTGlzdEthZmthR3JvdXBzUmVxdWVzdBojLnByb2dsb2cudjEuTGlzdEthZmthR3JvdXBzUmVzcG9uc2UiA5ACARJOCgtVcGRhdGVHcm91cBIeLnByb2dsb2cudjEuVXBkYXRlR3JvdXBSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5VcGRhdGVHcm91cFJlc3BvbnNlEk4KC0RlbGV0ZUdyb3VwEh4ucHJvZ2xvZy52MS5EZWxldGVHcm91cFJlcXVlc3QaHy5wcm9nbG9nLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2USQgoHUmVjZWl2ZRIaLnByb2dsb2cudjEuUmVjZWl2ZVJlcXVlc3QaGy5wcm9nbG9nLnYxLlJlY2VpdmVSZXNwb25zZRI/CgZTZXR0bGUSGS5wcm9nbG9nLnYxLlNldHRsZVJlcXVlc3QaGi5wcm9nbG9nLnYxLlNldHRsZVJlc3BvbnNlEmsKE0ZpbmRSZWFkeVBhcnRpdGlvbnMSJi5wcm9nbG9nLnYxLkZpbmRSZWFkeVBhcnRpdGlvbnNSZXF1ZXN0GicucHJvZ2xvZy52MS5GaW5kUmVhZHlQYXJ0aXRpb25zUmVzcG9uc2UiA5ACARJICglNb3ZlR3JvdXASHC5wcm9nbG9nLnYxLk1vdmVHcm91cFJlcXVlc3QaHS5wcm9nbG9nLnYxLk1vdmVHcm91cFJlc3BvbnNlEk0KCUxpc3RBc2lkZRIcLnByb2dsb2cudjEuTGlzdEFzaWRlUmVxdWVzdBodLnByb2dsb2cudjEuTGlzdEFzaWRlUmVzcG9uc2UiA5ACARJLCgpSZXRyeUFzaWRlEh0ucHJvZ2xvZy52MS5SZXRyeUFzaWRlUmVxdWVzdBoeLnByb2dsb2cudjEuUmV0cnlBc2lkZVJlc3BvbnNlEkgKCVNraXBBc2lkZRIcLnByb2dsb2cudjEuU2tpcEFzaWRlUmVxdWVzdBodLnByb2dsb2cudjEuU2tpcEFzaWRlUmVzcG9uc2USVgoMTGlzdFJldHJ5aW5nEh8ucHJvZ2xvZy52MS5MaXN0UmV0cnlpbmdSZXF1ZXN0GiAucHJvZ2xvZy52MS5MaXN0UmV0cnlpbmdSZXNwb25zZSIDkAIBElMKC0xpc3REZWxheWVkEh4ucHJvZ2xvZy52MS5MaXN0RGVsYXllZFJlcXVlc3QaHy5wcm9nbG9nLnYxLkxpc3REZWxheWVkUmVzcG9uc2UiA5ACARJUCg1DYW5jZWxEZWxheWVkEiAucHJvZ2xvZy52MS5DYW5jZWxEZWxheWVkUmVxdWVzdBohLnByb2dsb2cudjEuQ2FuY2VsRGVsYXllZFJlc3BvbnNlQgJQAWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("Ch5wcm9nbG9nL3YxL2dyb3VwX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEipgIKBUdyb3VwEg0KBXRvcGljGAEgASgJEgwKBG5hbWUYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuR3JvdXBTZXR0aW5ncxInCgZzdGF0dXMYBiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEi4KCnBhcnRpdGlvbnMYCSADKAsyGi5wcm9nbG9nLnYxLkdyb3VwUGFydGl0aW9uEhIKCmluY29tcGxldGUYCiABKAgihQEKDkdyb3VwUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLkdyb3VwU3RhdHVzEg0KBWVycm9yGAMgASgJEg8KB21pc3NpbmcYBCABKAgSFwoPc2V0dGluZ3NfZGlmZmVyGAUgASgIIsQDCg1Hcm91cFNldHRpbmdzEiUKBW9yZGVyGAEgASgOMhYucHJvZ2xvZy52MS5Hcm91cE9yZGVyEigKBWxlYXNlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDG1heF9hdHRlbXB0cxgDIAEoDUgAiAEBEi4KC3JldHJ5X2RlbGF5GAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEh0KEG1heF9vcGVuX3JlY29yZHMYBSABKA1IAYgBARIeChFtYXhfYXNpZGVfcmVjb3JkcxgGIAEoDUgCiAEBEhwKD21heF9rZXlzX2JlaGluZBgHIAEoDUgDiAEBEiAKE2NvbnRpbnVlX3Bhc3RfYXNpZGUYCCABKAhIBIgBARIcCg9ob2xkc19yZXRlbnRpb24YCSABKAhIBYgBAUIPCg1fbWF4X2F0dGVtcHRzQhMKEV9tYXhfb3Blbl9yZWNvcmRzQhQKEl9tYXhfYXNpZGVfcmVjb3Jkc0ISChBfbWF4X2tleXNfYmVoaW5kQhYKFF9jb250aW51ZV9wYXN0X2FzaWRlQhIKEF9ob2xkc19yZXRlbnRpb24ijgQKC0dyb3VwU3RhdHVzEhAKCHBvc2l0aW9uGAEgASgEEhMKC2xhZ19yZWNvcmRzGAIgASgEEhoKEm9sZGVzdF9vcGVuX29mZnNldBgDIAEoBBIlChhvbGRlc3Rfb3Blbl90aW1lX3VuaXhfdXMYBCABKANIAIgBARIZChFpbl9mbGlnaHRfcmVjb3JkcxgFIAEoDRIXCg93YWl0aW5nX3JlY29yZHMYBiABKA0SFQoNYXNpZGVfcmVjb3JkcxgHIAEoDRITCgtrZXlzX2JlaGluZBgIIAEoDRIWCg5hY3RpdmVfbWVtYmVycxgJIAEoDRIZChFvdmVydGFrZW5fcmVjb3JkcxgKIAEoBBIOCgZtb3ZpbmcYCyABKAgSLwoNcmVhY2hlZF9saW1pdBgMIAEoDjIYLnByb2dsb2cudjEuUmVhY2hlZExpbWl0EhwKD2Jsb2NraW5nX29mZnNldBgNIAEoBEgBiAEBEhwKD2Jsb2NrZWRfcmVjb3JkcxgOIAEoBEgCiAEBEg4KBmZhaWxlZBgPIAEoCBIcCg9kZWxheWVkX3JlY29yZHMYECABKARIA4gBAUIbChlfb2xkZXN0X29wZW5fdGltZV91bml4X3VzQhIKEF9ibG9ja2luZ19vZmZzZXRCEgoQX2Jsb2NrZWRfcmVjb3Jkc0ISChBfZGVsYXllZF9yZWNvcmRzIt8BChJDcmVhdGVHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEAoGb2Zmc2V0GAMgASgESAASFgoMbGFzdF9yZWNvcmRzGAQgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgFIAEoA0gAEhAKCHRvcGljX2lkGAYgASgEEisKCHNldHRpbmdzGAcgASgLMhkucHJvZ2xvZy52MS5Hcm91cFNldHRpbmdzEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgIIAEoCEIHCgVzdGFydCI3ChNDcmVhdGVHcm91cFJlc3BvbnNlEiAKBWdyb3VwGAEgASgLMhEucHJvZ2xvZy52MS5Hcm91cCJoCg9HZXRHcm91cFJlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSGwoTaW5jbHVkZV9sYWdfaGlzdG9yeRgDIAEoCBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYBCABKAgiiwEKEEdldEdyb3VwUmVzcG9uc2USIAoFZ3JvdXAYASABKAsyES5wcm9nbG9nLnYxLkdyb3VwEigKB21lbWJlcnMYAiADKAsyFy5wcm9nbG9nLnYxLkdyb3VwTWVtYmVyEisKC2xhZ19oaXN0b3J5GAMgASgLMhYucHJvZ2xvZy52MS5MYWdIaXN0b3J5ImEKCkxhZ0hpc3RvcnkSKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJgoHc2FtcGxlcxgCIAMoCzIVLnByb2dsb2cudjEuTGFnU2FtcGxlIjUKCUxhZ1NhbXBsZRIYCgtsYWdfcmVjb3JkcxgBIAEoBEgAiAEBQg4KDF9sYWdfcmVjb3JkcyI2CgtHcm91cE1lbWJlchIMCgRuYW1lGAEgASgJEhkKEWluX2ZsaWdodF9yZWNvcmRzGAIgASgNImUKEUxpc3RHcm91cHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoBRISCgpwYWdlX3Rva2VuGAMgASgJEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgEIAEoCCKOAQoSTGlzdEdyb3Vwc1Jlc3BvbnNlEiEKBmdyb3VwcxgBIAMoCzIRLnByb2dsb2cudjEuR3JvdXASFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEiIKFW1heV9oYXZlX2thZmthX2dyb3VwcxgDIAEoCEgAiAEBQhgKFl9tYXlfaGF2ZV9rYWZrYV9ncm91cHMiOwoWTGlzdEthZmthR3JvdXBzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRISCgptYXhfZ3JvdXBzGAIgASgFInUKF0xpc3RLYWZrYUdyb3Vwc1Jlc3BvbnNlEiYKBmdyb3VwcxgBIAMoCzIWLnByb2dsb2cudjEuS2Fma2FHcm91cBIWCg5vbWl0dGVkX2dyb3VwcxgCIAEoBRIaChJ1bmtub3duX3BhcnRpdGlvbnMYAyADKAUifgoKS2Fma2FHcm91cBIMCgRuYW1lGAEgASgJEhMKC2xhZ19yZWNvcmRzGAIgASgEEhIKCmluY29tcGxldGUYAyABKAgSHAoUY29tbWl0dGVkX3BhcnRpdGlvbnMYBCABKAUSGwoTY29tbWl0X3RpbWVfdW5peF91cxgFIAEoAyJ8ChRHZXRLYWZrYUdyb3VwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIQCgh0b3BpY19pZBgDIAEoBBIbChNpbmNsdWRlX2xhZ19oaXN0b3J5GAQgASgIEhcKD21lbWJlcnNoaXBfb25seRgFIAEoCCL9AQoVR2V0S2Fma2FHcm91cFJlc3BvbnNlEiUKBWdyb3VwGAEgASgLMhYucHJvZ2xvZy52MS5LYWZrYUdyb3VwEjMKCnBhcnRpdGlvbnMYAiADKAsyHy5wcm9nbG9nLnYxLkthZmthR3JvdXBQYXJ0aXRpb24SLwoKbWVtYmVyc2hpcBgDIAEoCzIbLnByb2dsb2cudjEuS2Fma2FNZW1iZXJzaGlwEhgKEG1lbWJlcnNoaXBfZXJyb3IYBCABKAkSKwoLbGFnX2hpc3RvcnkYBSABKAsyFi5wcm9nbG9nLnYxLkxhZ0hpc3RvcnkSEAoIdG9waWNfaWQYBiABKAQiWgoTS2Fma2FHcm91cFBhcnRpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSMAoGc3RhdHVzGAIgASgLMiAucHJvZ2xvZy52MS5LYWZrYVBhcnRpdGlvblN0YXR1cyLZAQoUS2Fma2FQYXJ0aXRpb25TdGF0dXMSFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEh0KEGNvbW1pdHRlZF9vZmZzZXQYAyABKARIAIgBARIgChNjb21taXRfdGltZV91bml4X3VzGAQgASgDSAGIAQESGAoLbGFnX3JlY29yZHMYBSABKARIAogBAUITChFfY29tbWl0dGVkX29mZnNldEIWChRfY29tbWl0X3RpbWVfdW5peF91c0IOCgxfbGFnX3JlY29yZHMifgoPS2Fma2FNZW1iZXJzaGlwEg0KBXN0YXRlGAEgASgJEhAKCHByb3RvY29sGAIgASgJEhAKCGFzc2lnbm9yGAMgASgJEg4KBnRvcGljcxgEIAMoCRIoCgdtZW1iZXJzGAUgAygLMhcucHJvZ2xvZy52MS5LYWZrYU1lbWJlciKNAQoLS2Fma2FNZW1iZXISEQoJbWVtYmVyX2lkGAEgASgJEhMKC2luc3RhbmNlX2lkGAIgASgJEhEKCWNsaWVudF9pZBgDIAEoCRITCgtjbGllbnRfaG9zdBgEIAEoCRISCgpwYXJ0aXRpb25zGAUgAygFEhoKEmFzc2lnbm1lbnRfdW5rbm93bhgGIAEoCCLMAQoYUmVzZXRLYWZrYU9mZnNldHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhAKCHRvcGljX2lkGAMgASgEEhAKBm9mZnNldBgEIAEoBEgAEhYKDGxhc3RfcmVjb3JkcxgFIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBiABKANIABIuCgpwYXJ0aXRpb25zGAcgAygLMhoucHJvZ2xvZy52MS5Nb3ZlZFBhcnRpdGlvbkIHCgVzdGFydCJLChlSZXNldEthZmthT2Zmc2V0c1Jlc3BvbnNlEi4KCnBhcnRpdGlvbnMYASADKAsyGi5wcm9nbG9nLnYxLk1vdmVkUGFydGl0aW9uIksKGURlbGV0ZUthZmthT2Zmc2V0c1JlcXVlc3QSDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkSEAoIdG9waWNfaWQYAyABKAQiHAoaRGVsZXRlS2Fma2FPZmZzZXRzUmVzcG9uc2UivgEKElVwZGF0ZUdyb3VwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIrCghzZXR0aW5ncxgDIAEoCzIZLnByb2dsb2cudjEuR3JvdXBTZXR0aW5ncxIvCgt1cGRhdGVfbWFzaxgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2sSEAoIdG9waWNfaWQYBiABKAQSGgoSaW5jbHVkZV9wYXJ0aXRpb25zGAggASgIIjcKE1VwZGF0ZUdyb3VwUmVzcG9uc2USIAoFZ3JvdXAYASABKAsyES5wcm9nbG9nLnYxLkdyb3VwIkQKEkRlbGV0ZUdyb3VwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIQCgh0b3BpY19pZBgGIAEoBCIVChNEZWxldGVHcm91cFJlc3BvbnNlIpIBCgpTZXR0bGVtZW50EhMKC2RlbGl2ZXJ5X2lkGAEgASgEEg8KB29mZnNldHMYAiADKAQSJAoHb3V0Y29tZRgDIAEoDjITLnByb2dsb2cudjEuT3V0Y29tZRIoCgVkZWxheRgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZyZWFzb24YBSABKAki4AEKDlJlY2VpdmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEg4KBm1lbWJlchgDIAEoCRIQCghzZXF1ZW5jZRgEIAEoBBIrCgtzZXR0bGVtZW50cxgFIAMoCzIWLnByb2dsb2cudjEuU2V0dGxlbWVudBIQCgh0b3BpY19pZBgGIAEoBBITCgttYXhfcmVjb3JkcxgHIAEoBRIRCgltYXhfYnl0ZXMYCCABKAUSJwoEd2FpdBgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJNCg5SZWNlaXZlZFJlY29yZBIqCgZyZWNvcmQYASABKAsyGi5wcm9nbG9nLnYxLkNvbnN1bWVkUmVjb3JkEg8KB2F0dGVtcHQYAiABKA0i2gIKD1JlY2VpdmVSZXNwb25zZRIrCgdyZWNvcmRzGAEgAygLMhoucHJvZ2xvZy52MS5SZWNlaXZlZFJlY29yZBITCgtkZWxpdmVyeV9pZBgCIAEoBBIzChBsZWFzZV9lbmRzX2FmdGVyGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhUKDWZlbmNpbmdfdG9rZW4YBCABKAQSFQoNZmVuY2luZ19zY29wZRgFIAEoCRIUCgxsb3N0X29mZnNldHMYBiADKAQSEgoKbG9zdF9jb3VudBgHIAEoDRITCgthbGxfc2V0dGxlZBgIIAEoCBIQCgh0b3BpY19pZBgJIAEoBBI7ChhyZW5ld2VkX2xlYXNlX2VuZHNfYWZ0ZXIYCiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFAoMbWF4X2F0dGVtcHRzGAsgASgNIo4BCg1TZXR0bGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEg4KBm1lbWJlchgDIAEoCRIQCghzZXF1ZW5jZRgEIAEoBBIrCgtzZXR0bGVtZW50cxgFIAMoCzIWLnByb2dsb2cudjEuU2V0dGxlbWVudBIQCgh0b3BpY19pZBgGIAEoBCJvCg5TZXR0bGVSZXNwb25zZRIzChBsZWFzZV9lbmRzX2FmdGVyGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhQKDGxvc3Rfb2Zmc2V0cxgCIAMoBBISCgpsb3N0X2NvdW50GAMgASgNIokBChpGaW5kUmVhZHlQYXJ0aXRpb25zUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRISCgpwYXJ0aXRpb25zGAMgAygNEhAKCHRvcGljX2lkGAYgASgEEicKBHdhaXQYCSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ikgEKG0ZpbmRSZWFkeVBhcnRpdGlvbnNSZXNwb25zZRIYChByZWFkeV9wYXJ0aXRpb25zGAEgAygNEkAKFnVuYXZhaWxhYmxlX3BhcnRpdGlvbnMYAiADKAsyIC5wcm9nbG9nLnYxLlVuYXZhaWxhYmxlUGFydGl0aW9uEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoDSJwChRVbmF2YWlsYWJsZVBhcnRpdGlvbhIRCglwYXJ0aXRpb24YASABKA0SDgoGcmVhc29uGAIgASgJEg0KBWVycm9yGAMgASgJEiYKBmxlYWRlchgEIAEoCzIWLnByb2dsb2cudjEuTGVhZGVySGludCKwAQoQTW92ZUdyb3VwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIQCgZvZmZzZXQYAyABKARIABIWCgxsYXN0X3JlY29yZHMYBCABKARIABIdChNhcHBlbmRfdGltZV91bml4X3VzGAUgASgDSAASEAoIdG9waWNfaWQYBiABKAQSGgoSaW5jbHVkZV9wYXJ0aXRpb25zGAggASgIQgcKBXN0YXJ0Im4KEU1vdmVHcm91cFJlc3BvbnNlEg4KBm9mZnNldBgBIAEoBBIZChFpbl9mbGlnaHRfcmVjb3JkcxgCIAEoDRIuCgpwYXJ0aXRpb25zGAMgAygLMhoucHJvZ2xvZy52MS5Nb3ZlZFBhcnRpdGlvbiIzCg5Nb3ZlZFBhcnRpdGlvbhIRCglwYXJ0aXRpb24YASABKA0SDgoGb2Zmc2V0GAIgASgEIosCCgtBc2lkZVJlY29yZBIOCgZvZmZzZXQYASABKAQSEAoIYXR0ZW1wdHMYAiABKA0SDgoGcmVhc29uGAMgASgJEioKBnJlY29yZBgEIAEoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQSFgoJcGFydGl0aW9uGAUgASgNSACIAQESHgoRZmFpbF90aW1lX3VuaXhfdXMYBiABKANIAYgBARIOCgZtZW1iZXIYByABKAkSHQoQZHVlX3RpbWVfdW5peF91cxgIIAEoA0gCiAEBQgwKCl9wYXJ0aXRpb25CFAoSX2ZhaWxfdGltZV91bml4X3VzQhMKEV9kdWVfdGltZV91bml4X3VzIowBChBMaXN0QXNpZGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEhEKCXBhZ2Vfc2l6ZRgDIAEoBRISCgpwYWdlX3Rva2VuGAQgASgJEhcKD2luY2x1ZGVfcmVjb3JkcxgFIAEoCBIaChJpbmNsdWRlX3BhcnRpdGlvbnMYBiABKAgiVgoRTGlzdEFzaWRlUmVzcG9uc2USKAoHcmVjb3JkcxgBIAMoCzIXLnByb2dsb2cudjEuQXNpZGVSZWNvcmQSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIm4KEVJldHJ5QXNpZGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEg8KB29mZnNldHMYAyADKAQSEAoIdG9waWNfaWQYBiABKAQSGAoQaW5jbHVkZV9yZXRyeWluZxgHIAEoCCIjChJSZXRyeUFzaWRlUmVzcG9uc2USDQoFY291bnQYASABKA0ibQoQU2tpcEFzaWRlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIPCgdvZmZzZXRzGAMgAygEEhAKCHRvcGljX2lkGAYgASgEEhgKEGluY2x1ZGVfcmV0cnlpbmcYByABKAgiIgoRU2tpcEFzaWRlUmVzcG9uc2USDQoFY291bnQYASABKA0icwoTTGlzdFJldHJ5aW5nUmVxdWVzdBINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIRCglwYWdlX3NpemUYAyABKAUSEgoKcGFnZV90b2tlbhgEIAEoCRIXCg9pbmNsdWRlX3JlY29yZHMYBSABKAgiWQoUTGlzdFJldHJ5aW5nUmVzcG9uc2USKAoHcmVjb3JkcxgBIAMoCzIXLnByb2dsb2cudjEuQXNpZGVSZWNvcmQSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIosBCg1EZWxheWVkUmVjb3JkEg4KBm9mZnNldBgBIAEoBBIYChBkdWVfdGltZV91bml4X3VzGAIgASgDEioKBnJlY29yZBgEIAEoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQSFgoJcGFydGl0aW9uGAUgASgNSACIAQFCDAoKX3BhcnRpdGlvbiJjChJMaXN0RGVsYXllZFJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkSFwoPaW5jbHVkZV9yZWNvcmRzGAUgASgIIloKE0xpc3REZWxheWVkUmVzcG9uc2USKgoHcmVjb3JkcxgBIAMoCzIZLnByb2dsb2cudjEuRGVsYXllZFJlY29yZBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiSAoUQ2FuY2VsRGVsYXllZFJlcXVlc3QSDQoFdG9waWMYASABKAkSDwoHb2Zmc2V0cxgDIAMoBBIQCgh0b3BpY19pZBgGIAEoBCImChVDYW5jZWxEZWxheWVkUmVzcG9uc2USDQoFY291bnQYASABKA0qbwoKR3JvdXBPcmRlchIbChdHUk9VUF9PUkRFUl9VTlNQRUNJRklFRBAAEhcKE0dST1VQX09SREVSX1BFUl9LRVkQARIVChFHUk9VUF9PUkRFUl9UT1RBTBACEhQKEEdST1VQX09SREVSX05PTkUQAyqKAQoHT3V0Y29tZRIXChNPVVRDT01FX1VOU1BFQ0lGSUVEEAASEAoMT1VUQ09NRV9ET05FEAESFAoQT1VUQ09NRV9SRUxFQVNFRBACEhIKDk9VVENPTUVfRkFJTEVEEAMSFQoRT1VUQ09NRV9TRVRfQVNJREUQBBITCg9PVVRDT01FX1JFTkVXRUQQBSqNAQoMUmVhY2hlZExpbWl0Eh0KGVJFQUNIRURfTElNSVRfVU5TUEVDSUZJRUQQABIeChpSRUFDSEVEX0xJTUlUX09QRU5fUkVDT1JEUxABEh8KG1JFQUNIRURfTElNSVRfQVNJREVfUkVDT1JEUxACEh0KGVJFQUNIRURfTElNSVRfS0VZU19CRUhJTkQQAzLEDAoMR3JvdXBTZXJ2aWNlEk4KC0NyZWF0ZUdyb3VwEh4ucHJvZ2xvZy52MS5DcmVhdGVHcm91cFJlcXVlc3QaHy5wcm9nbG9nLnYxLkNyZWF0ZUdyb3VwUmVzcG9uc2USSgoIR2V0R3JvdXASGy5wcm9nbG9nLnYxLkdldEdyb3VwUmVxdWVzdBocLnByb2dsb2cudjEuR2V0R3JvdXBSZXNwb25zZSIDkAIBElAKCkxpc3RHcm91cHMSHS5wcm9nbG9nLnYxLkxpc3RHcm91cHNSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5MaXN0R3JvdXBzUmVzcG9uc2UiA5ACARJfCg9MaXN0S2Fma2FHcm91cHMSIi5wcm9nbG9nLnYxLkxpc3RLYWZrYUdyb3Vwc1JlcXVlc3QaIy5wcm9nbG9nLnYxLkxpc3RLYWZrYUdyb3Vwc1Jlc3BvbnNlIgOQAgESWQoNR2V0S2Fma2FHcm91cBIgLnByb2dsb2cudjEuR2V0S2Fma2FHcm91cFJlcXVlc3QaIS5wcm9nbG9nLnYxLkdldEthZmthR3JvdXBSZXNwb25zZSIDkAIBEmAKEVJlc2V0S2Fma2FPZmZzZXRzEiQucHJvZ2xvZy52MS5SZXNldEthZmthT2Zmc2V0c1JlcXVlc3QaJS5wcm9nbG9nLnYxLlJlc2V0S2Fma2FPZmZzZXRzUmVzcG9uc2USYwoSRGVsZXRlS2Fma2FPZmZzZXRzEiUucHJvZ2xvZy52MS5EZWxldGVLYWZrYU9mZnNldHNSZXF1ZXN0GiYucHJvZ2xvZy52MS5EZWxldGVLYWZrYU9mZnNldHNSZXNwb25zZRJOCgtVcGRhdGVHcm91cBIeLnByb2dsb2cudjEuVXBkYXRlR3JvdXBSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5VcGRhdGVHcm91cFJlc3BvbnNlEk4KC0RlbGV0ZUdyb3VwEh4ucHJvZ2xvZy52MS5EZWxldGVHcm91cFJlcXVlc3QaHy5wcm9nbG9nLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2USQgoHUmVjZWl2ZRIaLnByb2dsb2cudjEuUmVjZWl2ZVJlcXVlc3QaGy5wcm9nbG9nLnYxLlJlY2VpdmVSZXNwb25zZRI/CgZTZXR0bGUSGS5wcm9nbG9nLnYxLlNldHRsZVJlcXVlc3QaGi5wcm9nbG9nLnYxLlNldHRsZVJlc3BvbnNlEmsKE0ZpbmRSZWFkeVBhcnRpdGlvbnMSJi5wcm9nbG9nLnYxLkZpbmRSZWFkeVBhcnRpdGlvbnNSZXF1ZXN0GicucHJvZ2xvZy52MS5GaW5kUmVhZHlQYXJ0aXRpb25zUmVzcG9uc2UiA5ACARJICglNb3ZlR3JvdXASHC5wcm9nbG9nLnYxLk1vdmVHcm91cFJlcXVlc3QaHS5wcm9nbG9nLnYxLk1vdmVHcm91cFJlc3BvbnNlEk0KCUxpc3RBc2lkZRIcLnByb2dsb2cudjEuTGlzdEFzaWRlUmVxdWVzdBodLnByb2dsb2cudjEuTGlzdEFzaWRlUmVzcG9uc2UiA5ACARJLCgpSZXRyeUFzaWRlEh0ucHJvZ2xvZy52MS5SZXRyeUFzaWRlUmVxdWVzdBoeLnByb2dsb2cudjEuUmV0cnlBc2lkZVJlc3BvbnNlEkgKCVNraXBBc2lkZRIcLnByb2dsb2cudjEuU2tpcEFzaWRlUmVxdWVzdBodLnByb2dsb2cudjEuU2tpcEFzaWRlUmVzcG9uc2USVgoMTGlzdFJldHJ5aW5nEh8ucHJvZ2xvZy52MS5MaXN0UmV0cnlpbmdSZXF1ZXN0GiAucHJvZ2xvZy52MS5MaXN0UmV0cnlpbmdSZXNwb25zZSIDkAIBElMKC0xpc3REZWxheWVkEh4ucHJvZ2xvZy52MS5MaXN0RGVsYXllZFJlcXVlc3QaHy5wcm9nbG9nLnYxLkxpc3REZWxheWVkUmVzcG9uc2UiA5ACARJUCg1DYW5jZWxEZWxheWVkEiAucHJvZ2xvZy52MS5DYW5jZWxEZWxheWVkUmVxdWVzdBohLnByb2dsb2cudjEuQ2FuY2VsRGVsYXllZFJlc3BvbnNlQgJQAWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Group describes a consumer group.
@@ -830,6 +830,441 @@ export const KafkaGroupSchema: GenMessage<KafkaGroup> = /*@__PURE__*/
   messageDesc(file_proglog_v1_group_service, 15);
 
 /**
+ * Request message for GroupService.GetKafkaGroup.
+ *
+ * @generated from message proglog.v1.GetKafkaGroupRequest
+ */
+export type GetKafkaGroupRequest = Message<"proglog.v1.GetKafkaGroupRequest"> & {
+  /**
+   * Name of the topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * The group ID, of 1 to 255 bytes.
+   *
+   * @generated from field: string group = 2;
+   */
+  group: string;
+
+  /**
+   * If nonzero, the request fails unless the topic has this ID.
+   *
+   * @generated from field: uint64 topic_id = 3;
+   */
+  topicId: bigint;
+
+  /**
+   * Also returns `lag_history`, unless the request names a partition.
+   *
+   * @generated from field: bool include_lag_history = 4;
+   */
+  includeLagHistory: boolean;
+
+  /**
+   * Reads no offsets. A group that does not exist is then reported as `Empty`.
+   *
+   * @generated from field: bool membership_only = 5;
+   */
+  membershipOnly: boolean;
+};
+
+/**
+ * Describes the message proglog.v1.GetKafkaGroupRequest.
+ * Use `create(GetKafkaGroupRequestSchema)` to create a new message.
+ */
+export const GetKafkaGroupRequestSchema: GenMessage<GetKafkaGroupRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 16);
+
+/**
+ * Response message for GroupService.GetKafkaGroup.
+ *
+ * @generated from message proglog.v1.GetKafkaGroupResponse
+ */
+export type GetKafkaGroupResponse = Message<"proglog.v1.GetKafkaGroupResponse"> & {
+  /**
+   * The totals of `partitions`.
+   *
+   * @generated from field: proglog.v1.KafkaGroup group = 1;
+   */
+  group?: KafkaGroup | undefined;
+
+  /**
+   * Every partition that the request names, in order.
+   *
+   * @generated from field: repeated proglog.v1.KafkaGroupPartition partitions = 2;
+   */
+  partitions: KafkaGroupPartition[];
+
+  /**
+   * Not set if the coordinator cannot be reached, or if the caller may not see the members.
+   *
+   * @generated from field: proglog.v1.KafkaMembership membership = 3;
+   */
+  membership?: KafkaMembership | undefined;
+
+  /**
+   * Why `membership` is not set.
+   *
+   * @generated from field: string membership_error = 4;
+   */
+  membershipError: string;
+
+  /**
+   * The recent lag in the partitions that have a committed offset. A sample is unknown if it
+   * covers more or fewer partitions than have one now.
+   *
+   * @generated from field: proglog.v1.LagHistory lag_history = 5;
+   */
+  lagHistory?: LagHistory | undefined;
+
+  /**
+   * ID of the topic.
+   *
+   * @generated from field: uint64 topic_id = 6;
+   */
+  topicId: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.GetKafkaGroupResponse.
+ * Use `create(GetKafkaGroupResponseSchema)` to create a new message.
+ */
+export const GetKafkaGroupResponseSchema: GenMessage<GetKafkaGroupResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 17);
+
+/**
+ * KafkaGroupPartition is the progress of a consumer group of Kafka's clients in one partition.
+ *
+ * @generated from message proglog.v1.KafkaGroupPartition
+ */
+export type KafkaGroupPartition = Message<"proglog.v1.KafkaGroupPartition"> & {
+  /**
+   * Number of the partition. A topic that is not partitioned has the partition 0.
+   *
+   * @generated from field: int32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * Not set if the partition has no leader that can be reached.
+   *
+   * @generated from field: proglog.v1.KafkaPartitionStatus status = 2;
+   */
+  status?: KafkaPartitionStatus | undefined;
+};
+
+/**
+ * Describes the message proglog.v1.KafkaGroupPartition.
+ * Use `create(KafkaGroupPartitionSchema)` to create a new message.
+ */
+export const KafkaGroupPartitionSchema: GenMessage<KafkaGroupPartition> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 18);
+
+/**
+ * KafkaPartitionStatus compares a committed offset with the offsets of its partition.
+ *
+ * @generated from message proglog.v1.KafkaPartitionStatus
+ */
+export type KafkaPartitionStatus = Message<"proglog.v1.KafkaPartitionStatus"> & {
+  /**
+   * Offset of the earliest retained record.
+   *
+   * @generated from field: uint64 first_offset = 1;
+   */
+  firstOffset: bigint;
+
+  /**
+   * Offset that the next appended record will receive.
+   *
+   * @generated from field: uint64 next_offset = 2;
+   */
+  nextOffset: bigint;
+
+  /**
+   * Offset at which the group continues. Not set if it has not committed one.
+   *
+   * @generated from field: optional uint64 committed_offset = 3;
+   */
+  committedOffset?: bigint | undefined;
+
+  /**
+   * Time of that commit, in microseconds since the Unix epoch.
+   *
+   * @generated from field: optional int64 commit_time_unix_us = 4;
+   */
+  commitTimeUnixUs?: bigint | undefined;
+
+  /**
+   * Retained offsets from the committed one on. Not set if the partition has records but no
+   * committed offset, because the consumers then choose where they start.
+   *
+   * @generated from field: optional uint64 lag_records = 5;
+   */
+  lagRecords?: bigint | undefined;
+};
+
+/**
+ * Describes the message proglog.v1.KafkaPartitionStatus.
+ * Use `create(KafkaPartitionStatusSchema)` to create a new message.
+ */
+export const KafkaPartitionStatusSchema: GenMessage<KafkaPartitionStatus> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 19);
+
+/**
+ * KafkaMembership is what the coordinator knows of a consumer group of Kafka's clients.
+ *
+ * @generated from message proglog.v1.KafkaMembership
+ */
+export type KafkaMembership = Message<"proglog.v1.KafkaMembership"> & {
+  /**
+   * Kafka's name of the state, such as `Empty`, `Stable` or `PreparingRebalance`.
+   *
+   * @generated from field: string state = 1;
+   */
+  state: string;
+
+  /**
+   * The group's protocol: `classic` or `consumer` (KIP-848). Empty without members.
+   *
+   * @generated from field: string protocol = 2;
+   */
+  protocol: string;
+
+  /**
+   * Name of the assignment strategy. Empty while none is chosen.
+   *
+   * @generated from field: string assignor = 3;
+   */
+  assignor: string;
+
+  /**
+   * The topics that the members subscribe to, sorted.
+   *
+   * @generated from field: repeated string topics = 4;
+   */
+  topics: string[];
+
+  /**
+   * All members, including those that read only other topics.
+   *
+   * @generated from field: repeated proglog.v1.KafkaMember members = 5;
+   */
+  members: KafkaMember[];
+};
+
+/**
+ * Describes the message proglog.v1.KafkaMembership.
+ * Use `create(KafkaMembershipSchema)` to create a new message.
+ */
+export const KafkaMembershipSchema: GenMessage<KafkaMembership> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 20);
+
+/**
+ * KafkaMember is a member of a consumer group of Kafka's clients. Its texts are chosen by
+ * the client, and can contain control characters.
+ *
+ * @generated from message proglog.v1.KafkaMember
+ */
+export type KafkaMember = Message<"proglog.v1.KafkaMember"> & {
+  /**
+   * The member ID.
+   *
+   * @generated from field: string member_id = 1;
+   */
+  memberId: string;
+
+  /**
+   * The `group.instance.id` of a static member. Otherwise it is empty.
+   *
+   * @generated from field: string instance_id = 2;
+   */
+  instanceId: string;
+
+  /**
+   * The `client.id`.
+   *
+   * @generated from field: string client_id = 3;
+   */
+  clientId: string;
+
+  /**
+   * The address from which the member has connected.
+   *
+   * @generated from field: string client_host = 4;
+   */
+  clientHost: string;
+
+  /**
+   * The partitions of the request's topic that are assigned to the member, in order.
+   *
+   * @generated from field: repeated int32 partitions = 5;
+   */
+  partitions: number[];
+
+  /**
+   * `partitions` is unknown: a classic group is rebalancing, or uses its own format.
+   *
+   * @generated from field: bool assignment_unknown = 6;
+   */
+  assignmentUnknown: boolean;
+};
+
+/**
+ * Describes the message proglog.v1.KafkaMember.
+ * Use `create(KafkaMemberSchema)` to create a new message.
+ */
+export const KafkaMemberSchema: GenMessage<KafkaMember> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 21);
+
+/**
+ * Request message for GroupService.ResetKafkaOffsets.
+ *
+ * @generated from message proglog.v1.ResetKafkaOffsetsRequest
+ */
+export type ResetKafkaOffsetsRequest = Message<"proglog.v1.ResetKafkaOffsetsRequest"> & {
+  /**
+   * Name of the topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * The group ID, of 1 to 255 bytes.
+   *
+   * @generated from field: string group = 2;
+   */
+  group: string;
+
+  /**
+   * If nonzero, the request fails unless the topic has this ID.
+   *
+   * @generated from field: uint64 topic_id = 3;
+   */
+  topicId: bigint;
+
+  /**
+   * New position in each partition. The default is the earliest retained record.
+   *
+   * @generated from oneof proglog.v1.ResetKafkaOffsetsRequest.start
+   */
+  start: {
+    /**
+     * Start at this offset. The request must name a single partition.
+     *
+     * @generated from field: uint64 offset = 4;
+     */
+    value: bigint;
+    case: "offset";
+  } | {
+    /**
+     * Start this many records before the end of each partition.
+     *
+     * @generated from field: uint64 last_records = 5;
+     */
+    value: bigint;
+    case: "lastRecords";
+  } | {
+    /**
+     * Start at the first record appended at or after this time.
+     *
+     * @generated from field: int64 append_time_unix_us = 6;
+     */
+    value: bigint;
+    case: "appendTimeUnixUs";
+  } | { case: undefined; value?: undefined };
+
+  /**
+   * Commits exactly these offsets, in up to 1,024 partitions, in place of `start`. As in
+   * Kafka, they are not compared with the offsets that the partitions have.
+   *
+   * @generated from field: repeated proglog.v1.MovedPartition partitions = 7;
+   */
+  partitions: MovedPartition[];
+};
+
+/**
+ * Describes the message proglog.v1.ResetKafkaOffsetsRequest.
+ * Use `create(ResetKafkaOffsetsRequestSchema)` to create a new message.
+ */
+export const ResetKafkaOffsetsRequestSchema: GenMessage<ResetKafkaOffsetsRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 22);
+
+/**
+ * Response message for GroupService.ResetKafkaOffsets.
+ *
+ * @generated from message proglog.v1.ResetKafkaOffsetsResponse
+ */
+export type ResetKafkaOffsetsResponse = Message<"proglog.v1.ResetKafkaOffsetsResponse"> & {
+  /**
+   * The offsets that were committed.
+   *
+   * @generated from field: repeated proglog.v1.MovedPartition partitions = 1;
+   */
+  partitions: MovedPartition[];
+};
+
+/**
+ * Describes the message proglog.v1.ResetKafkaOffsetsResponse.
+ * Use `create(ResetKafkaOffsetsResponseSchema)` to create a new message.
+ */
+export const ResetKafkaOffsetsResponseSchema: GenMessage<ResetKafkaOffsetsResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 23);
+
+/**
+ * Request message for GroupService.DeleteKafkaOffsets.
+ *
+ * @generated from message proglog.v1.DeleteKafkaOffsetsRequest
+ */
+export type DeleteKafkaOffsetsRequest = Message<"proglog.v1.DeleteKafkaOffsetsRequest"> & {
+  /**
+   * Name of the topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * The group ID, of 1 to 255 bytes.
+   *
+   * @generated from field: string group = 2;
+   */
+  group: string;
+
+  /**
+   * If nonzero, the request fails unless the topic has this ID.
+   *
+   * @generated from field: uint64 topic_id = 3;
+   */
+  topicId: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.DeleteKafkaOffsetsRequest.
+ * Use `create(DeleteKafkaOffsetsRequestSchema)` to create a new message.
+ */
+export const DeleteKafkaOffsetsRequestSchema: GenMessage<DeleteKafkaOffsetsRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 24);
+
+/**
+ * Response message for GroupService.DeleteKafkaOffsets.
+ *
+ * @generated from message proglog.v1.DeleteKafkaOffsetsResponse
+ */
+export type DeleteKafkaOffsetsResponse = Message<"proglog.v1.DeleteKafkaOffsetsResponse"> & {
+};
+
+/**
+ * Describes the message proglog.v1.DeleteKafkaOffsetsResponse.
+ * Use `create(DeleteKafkaOffsetsResponseSchema)` to create a new message.
+ */
+export const DeleteKafkaOffsetsResponseSchema: GenMessage<DeleteKafkaOffsetsResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_group_service, 25);
+
+/**
  * Request message for GroupService.UpdateGroup.
  *
  * @generated from message proglog.v1.UpdateGroupRequest
@@ -883,7 +1318,7 @@ export type UpdateGroupRequest = Message<"proglog.v1.UpdateGroupRequest"> & {
  * Use `create(UpdateGroupRequestSchema)` to create a new message.
  */
 export const UpdateGroupRequestSchema: GenMessage<UpdateGroupRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 16);
+  messageDesc(file_proglog_v1_group_service, 26);
 
 /**
  * Response message for GroupService.UpdateGroup.
@@ -904,7 +1339,7 @@ export type UpdateGroupResponse = Message<"proglog.v1.UpdateGroupResponse"> & {
  * Use `create(UpdateGroupResponseSchema)` to create a new message.
  */
 export const UpdateGroupResponseSchema: GenMessage<UpdateGroupResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 17);
+  messageDesc(file_proglog_v1_group_service, 27);
 
 /**
  * Request message for GroupService.DeleteGroup.
@@ -939,7 +1374,7 @@ export type DeleteGroupRequest = Message<"proglog.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 18);
+  messageDesc(file_proglog_v1_group_service, 28);
 
 /**
  * Response message for GroupService.DeleteGroup.
@@ -954,7 +1389,7 @@ export type DeleteGroupResponse = Message<"proglog.v1.DeleteGroupResponse"> & {
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 19);
+  messageDesc(file_proglog_v1_group_service, 29);
 
 /**
  * Settlement reports one outcome for records of one delivery.
@@ -1010,7 +1445,7 @@ export type Settlement = Message<"proglog.v1.Settlement"> & {
  * Use `create(SettlementSchema)` to create a new message.
  */
 export const SettlementSchema: GenMessage<Settlement> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 20);
+  messageDesc(file_proglog_v1_group_service, 30);
 
 /**
  * Request message for GroupService.Receive.
@@ -1096,7 +1531,7 @@ export type ReceiveRequest = Message<"proglog.v1.ReceiveRequest"> & {
  * Use `create(ReceiveRequestSchema)` to create a new message.
  */
 export const ReceiveRequestSchema: GenMessage<ReceiveRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 21);
+  messageDesc(file_proglog_v1_group_service, 31);
 
 /**
  * ReceivedRecord is a record delivered to a member of a consumer group.
@@ -1125,7 +1560,7 @@ export type ReceivedRecord = Message<"proglog.v1.ReceivedRecord"> & {
  * Use `create(ReceivedRecordSchema)` to create a new message.
  */
 export const ReceivedRecordSchema: GenMessage<ReceivedRecord> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 22);
+  messageDesc(file_proglog_v1_group_service, 32);
 
 /**
  * Response message for GroupService.Receive.
@@ -1229,7 +1664,7 @@ export type ReceiveResponse = Message<"proglog.v1.ReceiveResponse"> & {
  * Use `create(ReceiveResponseSchema)` to create a new message.
  */
 export const ReceiveResponseSchema: GenMessage<ReceiveResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 23);
+  messageDesc(file_proglog_v1_group_service, 33);
 
 /**
  * Request message for GroupService.Settle. Its field numbers match those of ReceiveRequest.
@@ -1288,7 +1723,7 @@ export type SettleRequest = Message<"proglog.v1.SettleRequest"> & {
  * Use `create(SettleRequestSchema)` to create a new message.
  */
 export const SettleRequestSchema: GenMessage<SettleRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 24);
+  messageDesc(file_proglog_v1_group_service, 34);
 
 /**
  * Response message for GroupService.Settle.
@@ -1324,7 +1759,7 @@ export type SettleResponse = Message<"proglog.v1.SettleResponse"> & {
  * Use `create(SettleResponseSchema)` to create a new message.
  */
 export const SettleResponseSchema: GenMessage<SettleResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 25);
+  messageDesc(file_proglog_v1_group_service, 35);
 
 /**
  * Request message for GroupService.FindReadyPartitions.
@@ -1373,7 +1808,7 @@ export type FindReadyPartitionsRequest = Message<"proglog.v1.FindReadyPartitions
  * Use `create(FindReadyPartitionsRequestSchema)` to create a new message.
  */
 export const FindReadyPartitionsRequestSchema: GenMessage<FindReadyPartitionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 26);
+  messageDesc(file_proglog_v1_group_service, 36);
 
 /**
  * Response message for GroupService.FindReadyPartitions.
@@ -1408,7 +1843,7 @@ export type FindReadyPartitionsResponse = Message<"proglog.v1.FindReadyPartition
  * Use `create(FindReadyPartitionsResponseSchema)` to create a new message.
  */
 export const FindReadyPartitionsResponseSchema: GenMessage<FindReadyPartitionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 27);
+  messageDesc(file_proglog_v1_group_service, 37);
 
 /**
  * UnavailablePartition is a partition from which a consumer group cannot receive.
@@ -1451,7 +1886,7 @@ export type UnavailablePartition = Message<"proglog.v1.UnavailablePartition"> & 
  * Use `create(UnavailablePartitionSchema)` to create a new message.
  */
 export const UnavailablePartitionSchema: GenMessage<UnavailablePartition> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 28);
+  messageDesc(file_proglog_v1_group_service, 38);
 
 /**
  * Request message for GroupService.MoveGroup. Its field numbers match those of
@@ -1526,7 +1961,7 @@ export type MoveGroupRequest = Message<"proglog.v1.MoveGroupRequest"> & {
  * Use `create(MoveGroupRequestSchema)` to create a new message.
  */
 export const MoveGroupRequestSchema: GenMessage<MoveGroupRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 29);
+  messageDesc(file_proglog_v1_group_service, 39);
 
 /**
  * Response message for GroupService.MoveGroup.
@@ -1561,7 +1996,7 @@ export type MoveGroupResponse = Message<"proglog.v1.MoveGroupResponse"> & {
  * Use `create(MoveGroupResponseSchema)` to create a new message.
  */
 export const MoveGroupResponseSchema: GenMessage<MoveGroupResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 30);
+  messageDesc(file_proglog_v1_group_service, 40);
 
 /**
  * MovedPartition is the new position of a consumer group in one partition.
@@ -1589,7 +2024,7 @@ export type MovedPartition = Message<"proglog.v1.MovedPartition"> & {
  * Use `create(MovedPartitionSchema)` to create a new message.
  */
 export const MovedPartitionSchema: GenMessage<MovedPartition> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 31);
+  messageDesc(file_proglog_v1_group_service, 41);
 
 /**
  * AsideRecord describes a dead letter or, in ListRetrying, a record that awaits a retry.
@@ -1661,7 +2096,7 @@ export type AsideRecord = Message<"proglog.v1.AsideRecord"> & {
  * Use `create(AsideRecordSchema)` to create a new message.
  */
 export const AsideRecordSchema: GenMessage<AsideRecord> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 32);
+  messageDesc(file_proglog_v1_group_service, 42);
 
 /**
  * Request message for GroupService.ListAside.
@@ -1720,7 +2155,7 @@ export type ListAsideRequest = Message<"proglog.v1.ListAsideRequest"> & {
  * Use `create(ListAsideRequestSchema)` to create a new message.
  */
 export const ListAsideRequestSchema: GenMessage<ListAsideRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 33);
+  messageDesc(file_proglog_v1_group_service, 43);
 
 /**
  * Response message for GroupService.ListAside.
@@ -1748,7 +2183,7 @@ export type ListAsideResponse = Message<"proglog.v1.ListAsideResponse"> & {
  * Use `create(ListAsideResponseSchema)` to create a new message.
  */
 export const ListAsideResponseSchema: GenMessage<ListAsideResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 34);
+  messageDesc(file_proglog_v1_group_service, 44);
 
 /**
  * Request message for GroupService.RetryAside.
@@ -1799,7 +2234,7 @@ export type RetryAsideRequest = Message<"proglog.v1.RetryAsideRequest"> & {
  * Use `create(RetryAsideRequestSchema)` to create a new message.
  */
 export const RetryAsideRequestSchema: GenMessage<RetryAsideRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 35);
+  messageDesc(file_proglog_v1_group_service, 45);
 
 /**
  * Response message for GroupService.RetryAside.
@@ -1820,7 +2255,7 @@ export type RetryAsideResponse = Message<"proglog.v1.RetryAsideResponse"> & {
  * Use `create(RetryAsideResponseSchema)` to create a new message.
  */
 export const RetryAsideResponseSchema: GenMessage<RetryAsideResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 36);
+  messageDesc(file_proglog_v1_group_service, 46);
 
 /**
  * Request message for GroupService.SkipAside.
@@ -1871,7 +2306,7 @@ export type SkipAsideRequest = Message<"proglog.v1.SkipAsideRequest"> & {
  * Use `create(SkipAsideRequestSchema)` to create a new message.
  */
 export const SkipAsideRequestSchema: GenMessage<SkipAsideRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 37);
+  messageDesc(file_proglog_v1_group_service, 47);
 
 /**
  * Response message for GroupService.SkipAside.
@@ -1892,7 +2327,7 @@ export type SkipAsideResponse = Message<"proglog.v1.SkipAsideResponse"> & {
  * Use `create(SkipAsideResponseSchema)` to create a new message.
  */
 export const SkipAsideResponseSchema: GenMessage<SkipAsideResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 38);
+  messageDesc(file_proglog_v1_group_service, 48);
 
 /**
  * Request message for GroupService.ListRetrying.
@@ -1941,7 +2376,7 @@ export type ListRetryingRequest = Message<"proglog.v1.ListRetryingRequest"> & {
  * Use `create(ListRetryingRequestSchema)` to create a new message.
  */
 export const ListRetryingRequestSchema: GenMessage<ListRetryingRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 39);
+  messageDesc(file_proglog_v1_group_service, 49);
 
 /**
  * Response message for GroupService.ListRetrying.
@@ -1969,7 +2404,7 @@ export type ListRetryingResponse = Message<"proglog.v1.ListRetryingResponse"> & 
  * Use `create(ListRetryingResponseSchema)` to create a new message.
  */
 export const ListRetryingResponseSchema: GenMessage<ListRetryingResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 40);
+  messageDesc(file_proglog_v1_group_service, 50);
 
 /**
  * DelayedRecord describes a record that waits for its due time.
@@ -2011,7 +2446,7 @@ export type DelayedRecord = Message<"proglog.v1.DelayedRecord"> & {
  * Use `create(DelayedRecordSchema)` to create a new message.
  */
 export const DelayedRecordSchema: GenMessage<DelayedRecord> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 41);
+  messageDesc(file_proglog_v1_group_service, 51);
 
 /**
  * Request message for GroupService.ListDelayed.
@@ -2053,7 +2488,7 @@ export type ListDelayedRequest = Message<"proglog.v1.ListDelayedRequest"> & {
  * Use `create(ListDelayedRequestSchema)` to create a new message.
  */
 export const ListDelayedRequestSchema: GenMessage<ListDelayedRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 42);
+  messageDesc(file_proglog_v1_group_service, 52);
 
 /**
  * Response message for GroupService.ListDelayed.
@@ -2081,7 +2516,7 @@ export type ListDelayedResponse = Message<"proglog.v1.ListDelayedResponse"> & {
  * Use `create(ListDelayedResponseSchema)` to create a new message.
  */
 export const ListDelayedResponseSchema: GenMessage<ListDelayedResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 43);
+  messageDesc(file_proglog_v1_group_service, 53);
 
 /**
  * Request message for GroupService.CancelDelayed.
@@ -2117,7 +2552,7 @@ export type CancelDelayedRequest = Message<"proglog.v1.CancelDelayedRequest"> & 
  * Use `create(CancelDelayedRequestSchema)` to create a new message.
  */
 export const CancelDelayedRequestSchema: GenMessage<CancelDelayedRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 44);
+  messageDesc(file_proglog_v1_group_service, 54);
 
 /**
  * Response message for GroupService.CancelDelayed.
@@ -2139,7 +2574,7 @@ export type CancelDelayedResponse = Message<"proglog.v1.CancelDelayedResponse"> 
  * Use `create(CancelDelayedResponseSchema)` to create a new message.
  */
 export const CancelDelayedResponseSchema: GenMessage<CancelDelayedResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_group_service, 45);
+  messageDesc(file_proglog_v1_group_service, 55);
 
 /**
  * GroupOrder is the ordering guarantee of a consumer group.
@@ -2386,10 +2821,9 @@ export const GroupService: GenService<{
   },
   /**
    * ListKafkaGroups lists the consumer groups of Kafka's clients that have committed offsets
-   * in a topic or a partition, with their lag, sorted by name. They are managed with Kafka's
-   * tools; the other methods of this service do not accept them. It does not wait for a
-   * partition that has no leader. It needs the action `consume` on the topic. Servers before
-   * 0.6.0 do not have this method.
+   * in a topic or a partition, with their lag, sorted by name. Only the methods with "Kafka"
+   * in their name accept these groups. It does not wait for a partition that has no leader.
+   * It needs the action `consume` on the topic. Servers before 0.6.0 do not have this method.
    *
    * @generated from rpc proglog.v1.GroupService.ListKafkaGroups
    */
@@ -2397,6 +2831,54 @@ export const GroupService: GenService<{
     methodKind: "unary";
     input: typeof ListKafkaGroupsRequestSchema;
     output: typeof ListKafkaGroupsResponseSchema;
+  },
+  /**
+   * GetKafkaGroup returns the state and the members of a consumer group of Kafka's clients,
+   * and its progress in a topic or a partition. It needs the action `consume` on that topic.
+   * The state and the members also need it on every topic that the members subscribe to.
+   * Servers before 0.10.0 have neither this method nor the next two.
+   *
+   * Errors:
+   * - NOT_FOUND (GROUP_NOT_FOUND): the group has no offset in the topic, and no member
+   *   subscribes to the topic.
+   *
+   * @generated from rpc proglog.v1.GroupService.GetKafkaGroup
+   */
+  getKafkaGroup: {
+    methodKind: "unary";
+    input: typeof GetKafkaGroupRequestSchema;
+    output: typeof GetKafkaGroupResponseSchema;
+  },
+  /**
+   * ResetKafkaOffsets commits offsets for a consumer group of Kafka's clients that has no
+   * members, in a topic or a partition. It creates the group if necessary. If the commit
+   * fails in some partitions, the error names them; repeat the call.
+   *
+   * Errors:
+   * - FAILED_PRECONDITION (GROUP_IN_USE): the group has members, or is a share group.
+   * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): `offset` is outside the partition.
+   *
+   * @generated from rpc proglog.v1.GroupService.ResetKafkaOffsets
+   */
+  resetKafkaOffsets: {
+    methodKind: "unary";
+    input: typeof ResetKafkaOffsetsRequestSchema;
+    output: typeof ResetKafkaOffsetsResponseSchema;
+  },
+  /**
+   * DeleteKafkaOffsets deletes the offsets that a consumer group of Kafka's clients has in a
+   * topic or a partition. A group without offsets and members no longer exists. It needs the
+   * action `consume` on the topic, and on every topic that the members subscribe to.
+   *
+   * Errors:
+   * - FAILED_PRECONDITION (GROUP_IN_USE): a member subscribes to the topic.
+   *
+   * @generated from rpc proglog.v1.GroupService.DeleteKafkaOffsets
+   */
+  deleteKafkaOffsets: {
+    methodKind: "unary";
+    input: typeof DeleteKafkaOffsetsRequestSchema;
+    output: typeof DeleteKafkaOffsetsResponseSchema;
   },
   /**
    * UpdateGroup changes the settings of a consumer group. Existing leases keep their

@@ -44,6 +44,8 @@ export function groupOperation<Request, Result>(
 
 /** Logs an administrative change when its call has ended. */
 export function audit(context: RequestContext, group: string, topics: readonly string[] = []) {
+  // An RPC names its topic, so the service logs it already.
+  if (context.access.needs?.needs === "topic") return;
   const topic = [...new Set(topics)].join(",");
   context.server.guard?.allow(context, NO_TOPIC, { group, topic });
 }

@@ -41,3 +41,26 @@ function parseSubscription({ buffer, byteOffset, length }: Uint8Array): string[]
   }
   return names;
 }
+
+/**
+ * The partitions of a topic in the assignment of a classic consumer; undefined if it is malformed. Every version begins
+ * with `[version int16][count int32]` and the topics as `[length int16][name][count int32][partition int32]...`.
+ */
+export function assignedPartitions(assignment: Uint8Array, topic: string): number[] | undefined {
+  const bytes = Buffer.from(assignment.buffer, assignment.byteOffset, assignment.length);
+  if (bytes.length === 0) return [];
+  if (bytes.length < 6) return undefined;
+  const partitions: number[] = [];
+  let at = 6;
+  for (let left = bytes.readUInt32BE(2); left > 0; left -= 1) {
+    if (at + 2 > bytes.length) return undefined;
+    const nameEnd = at + 2 + bytes.readUInt16BE(at);
+    if (nameEnd + 4 > bytes.length) return undefined;
+    const end = nameEnd + 4 + 4 * bytes.readUInt32BE(nameEnd);
+    if (end > bytes.length) return undefined;
+    if (bytes.toString("latin1", at + 2, nameEnd) === topic)
+      for (let item = nameEnd + 4; item < end; item += 4) partitions.push(bytes.readInt32BE(item));
+    at = end;
+  }
+  return partitions;
+}

@@ -263,6 +263,126 @@ class KafkaGroup(_message.Message):
     commit_time_unix_us: int
     def __init__(self, name: _Optional[str] = ..., lag_records: _Optional[int] = ..., incomplete: bool = ..., committed_partitions: _Optional[int] = ..., commit_time_unix_us: _Optional[int] = ...) -> None: ...
 
+class GetKafkaGroupRequest(_message.Message):
+    __slots__ = ("topic", "group", "topic_id", "include_lag_history", "membership_only")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_LAG_HISTORY_FIELD_NUMBER: _ClassVar[int]
+    MEMBERSHIP_ONLY_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    topic_id: int
+    include_lag_history: bool
+    membership_only: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., topic_id: _Optional[int] = ..., include_lag_history: bool = ..., membership_only: bool = ...) -> None: ...
+
+class GetKafkaGroupResponse(_message.Message):
+    __slots__ = ("group", "partitions", "membership", "membership_error", "lag_history", "topic_id")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    MEMBERSHIP_FIELD_NUMBER: _ClassVar[int]
+    MEMBERSHIP_ERROR_FIELD_NUMBER: _ClassVar[int]
+    LAG_HISTORY_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    group: KafkaGroup
+    partitions: _containers.RepeatedCompositeFieldContainer[KafkaGroupPartition]
+    membership: KafkaMembership
+    membership_error: str
+    lag_history: LagHistory
+    topic_id: int
+    def __init__(self, group: _Optional[_Union[KafkaGroup, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[KafkaGroupPartition, _Mapping]]] = ..., membership: _Optional[_Union[KafkaMembership, _Mapping]] = ..., membership_error: _Optional[str] = ..., lag_history: _Optional[_Union[LagHistory, _Mapping]] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class KafkaGroupPartition(_message.Message):
+    __slots__ = ("partition", "status")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    status: KafkaPartitionStatus
+    def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[KafkaPartitionStatus, _Mapping]] = ...) -> None: ...
+
+class KafkaPartitionStatus(_message.Message):
+    __slots__ = ("first_offset", "next_offset", "committed_offset", "commit_time_unix_us", "lag_records")
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    COMMITTED_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    COMMIT_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    LAG_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    first_offset: int
+    next_offset: int
+    committed_offset: int
+    commit_time_unix_us: int
+    lag_records: int
+    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., committed_offset: _Optional[int] = ..., commit_time_unix_us: _Optional[int] = ..., lag_records: _Optional[int] = ...) -> None: ...
+
+class KafkaMembership(_message.Message):
+    __slots__ = ("state", "protocol", "assignor", "topics", "members")
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    PROTOCOL_FIELD_NUMBER: _ClassVar[int]
+    ASSIGNOR_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    state: str
+    protocol: str
+    assignor: str
+    topics: _containers.RepeatedScalarFieldContainer[str]
+    members: _containers.RepeatedCompositeFieldContainer[KafkaMember]
+    def __init__(self, state: _Optional[str] = ..., protocol: _Optional[str] = ..., assignor: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., members: _Optional[_Iterable[_Union[KafkaMember, _Mapping]]] = ...) -> None: ...
+
+class KafkaMember(_message.Message):
+    __slots__ = ("member_id", "instance_id", "client_id", "client_host", "partitions", "assignment_unknown")
+    MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
+    INSTANCE_ID_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_HOST_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    ASSIGNMENT_UNKNOWN_FIELD_NUMBER: _ClassVar[int]
+    member_id: str
+    instance_id: str
+    client_id: str
+    client_host: str
+    partitions: _containers.RepeatedScalarFieldContainer[int]
+    assignment_unknown: bool
+    def __init__(self, member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., client_id: _Optional[str] = ..., client_host: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., assignment_unknown: bool = ...) -> None: ...
+
+class ResetKafkaOffsetsRequest(_message.Message):
+    __slots__ = ("topic", "group", "topic_id", "offset", "last_records", "append_time_unix_us", "partitions")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    topic_id: int
+    offset: int
+    last_records: int
+    append_time_unix_us: int
+    partitions: _containers.RepeatedCompositeFieldContainer[MovedPartition]
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., topic_id: _Optional[int] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[MovedPartition, _Mapping]]] = ...) -> None: ...
+
+class ResetKafkaOffsetsResponse(_message.Message):
+    __slots__ = ("partitions",)
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    partitions: _containers.RepeatedCompositeFieldContainer[MovedPartition]
+    def __init__(self, partitions: _Optional[_Iterable[_Union[MovedPartition, _Mapping]]] = ...) -> None: ...
+
+class DeleteKafkaOffsetsRequest(_message.Message):
+    __slots__ = ("topic", "group", "topic_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    topic_id: int
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class DeleteKafkaOffsetsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class UpdateGroupRequest(_message.Message):
     __slots__ = ("topic", "group", "settings", "update_mask", "topic_id", "include_partitions")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
