@@ -67,7 +67,13 @@ const RELEASE_STEPS = [
   ...testSteps("limits:memory").map((step) => ({ ...step, minutesMax: 90 })),
   ...testSteps("clients:go-jobs"),
   ...testSteps("e2e:upgrade-first", "e2e:transfers", "kubernetes", "bundlers", "setup"),
-  ...testSteps("clients:grpc-go", "clients:python-git", "clients:rust", "clients:shop"),
+  ...testSteps(
+    "clients:grpc-go",
+    "clients:python-git",
+    "clients:python-hosts",
+    "clients:rust",
+    "clients:shop",
+  ),
 ].map((step): Step => ({ ...step, isReleaseOnly: true }));
 
 /**

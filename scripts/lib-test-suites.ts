@@ -41,6 +41,7 @@ const SUITES = {
   "clients:java": system("test/clients/java.test.ts"),
   "clients:proxies": system("test/clients/proxies.test.ts"),
   "clients:python-git": system("test/clients/python-git.test.ts"),
+  "clients:python-hosts": system("test/clients/python-hosts.test.ts"),
   "clients:rust": system("test/clients/rust.test.ts"),
   "clients:scenarios": system("test/clients/scenarios.test.ts"),
   "clients:shop": system("test/clients/shop.test.ts"),

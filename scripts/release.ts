@@ -107,7 +107,7 @@ function buildWheel(): void {
     stdio: ["ignore", "ignore", "inherit"],
     env: { ...process.env, SOURCE_DATE_EPOCH: `${FILE_TIME.getTime() / 1_000}` },
   });
-  if (!existsSync(join(OUT, `proglog-${VERSION}-py3-none-any.whl`))) {
+  if (!existsSync(join(OUT, `proglog_client-${VERSION}-py3-none-any.whl`))) {
     throw new Error(`The version in clients/python/pyproject.toml must be ${VERSION}`);
   }
 }

@@ -7,13 +7,13 @@ import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { VERSION } from "../../scripts/lib-build.ts";
 import { checksums, RELEASE } from "../install/release-folder.ts";
+import { EXECUTABLE } from "../support/child-process/server.ts";
 import { checkGuide, GUIDE, install, startServer } from "./support/python-guide.ts";
-import { installPython, libraryEnvironment } from "./support/python-packages.ts";
+import { installCheckers, libraryEnvironment } from "./support/python-packages.ts";
 import { runBuildStep, skipWithout } from "./support/test-client.ts";
 
 const SOURCE = resolve("clients/python");
-const CHECKERS = resolve("dist/clients/python-checkers");
-const WHEEL = `proglog-${VERSION}-py3-none-any.whl`;
+const WHEEL = `proglog_client-${VERSION}-py3-none-any.whl`;
 const skip = skipWithout(["python3"]);
 
 test("the library has the version and the license of the project", () => {
@@ -29,12 +29,16 @@ test("the generated code is current", { skip }, async () => {
 
 test("ruff, mypy and pytest pass", { skip }, async (t) => {
   const { address } = await startServer(t);
-  await installPython(CHECKERS, join(SOURCE, "tests/requirements-checks.txt"));
-  const env = { ...(await libraryEnvironment(CHECKERS)), PROGLOG_URL: `http://${address}` };
+  const checkers = await installCheckers();
+  const env = {
+    ...(await libraryEnvironment(checkers)),
+    PROGLOG_URL: `http://${address}`,
+    PROGLOG_BIN: EXECUTABLE,
+  };
   for (const command of [
-    [join(CHECKERS, "bin/ruff"), "check", "--no-cache"],
-    [join(CHECKERS, "bin/ruff"), "format", "--check", "--no-cache"],
-    ["python3", "-m", "mypy", "--cache-dir", join(CHECKERS, "mypy-cache")],
+    [join(checkers, "bin/ruff"), "check", "--no-cache"],
+    [join(checkers, "bin/ruff"), "format", "--check", "--no-cache"],
+    ["python3", "-m", "mypy", "--cache-dir", join(checkers, "mypy-cache")],
     ["python3", "-m", "pytest", "--quiet", "-p", "no:cacheprovider"],
   ]) {
     await runBuildStep(command, { cwd: SOURCE, env });

@@ -48,6 +48,19 @@ const SHOPS: readonly Shop[] = [
     },
   },
   {
+    language: "python",
+    tools: ["python3"],
+    source: "shop.py",
+    async install(cwd) {
+      const site = join(cwd, "../site");
+      const library = `${join(process.cwd(), "clients/python")}[cron,otel]`;
+      const pip = ["python3", "-m", "pip", "install", "--quiet", "--no-compile", "--target", site];
+      await runBuildStep([...pip, "-r", "requirements.txt", library], { cwd });
+      const env = { PYTHONPATH: site, no_proxy: "127.0.0.1" };
+      return { run: ["python3", "shop.py"], test: ["python3", "-m", "pytest"], env };
+    },
+  },
+  {
     language: "go",
     tools: ["go"],
     source: "main.go",

@@ -7,6 +7,8 @@ With the argument `sync`, each request has a thread, on which its coroutine neve
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import functools
 import inspect
 import itertools
 import json
@@ -14,14 +16,17 @@ import logging
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
+from contextvars import ContextVar
+from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta, timezone
+from types import SimpleNamespace
 from typing import Any
 
 import proglog
 import proglog.aio
-from proglog import TLS, Appended, Delivery, LogError, NewRecord, Record
+from proglog import TLS, Appended, Delivery, LogError, Middleware, NewRecord, PermanentError, Record
 
 Json = dict[str, Any]
 
@@ -45,6 +50,41 @@ tokens: dict[str, str] = {}
 cancels: dict[int, Future[None]] = {}
 replies: dict[int, Future[Json]] = {}
 call_numbers = itertools.count(1)
+loggers: dict[str, Recorder] = {}
+context: ContextVar[str | None] = ContextVar("context", default=None)
+via = ContextVar("via", default="")
+
+
+@dataclass
+class Typed:
+    id: int
+
+
+class Recorder(logging.Logger):
+    def __init__(self) -> None:
+        super().__init__("driver")
+        self.entries: list[Json] = []
+
+    def handle(self, record: logging.LogRecord) -> None:
+        text = logging.Formatter().format(record)
+        self.entries.append({"level": record.levelname.lower(), "text": text})
+
+
+@dataclass
+class Via(Middleware):
+    name: str
+
+    @contextlib.contextmanager
+    def append(self, topic: str, records: list[NewRecord]) -> Iterator[None]:
+        for at, record in enumerate(records):
+            names = record.headers.get("via", b"").decode() + self.name
+            records[at] = record.replace(headers={"via": names})
+        yield
+
+    @contextlib.contextmanager
+    def handle(self, records: Sequence[Delivery]) -> Iterator[None]:
+        via.set(via.get() + self.name)
+        yield
 
 
 def write(message: Json) -> None:
@@ -155,11 +195,16 @@ async def ask(id: int, event: Json) -> Json:
     """Let the runner decide what a callback does."""
     number = next(call_numbers)
     pending = replies[number] = Future()
+    # The reply may come after the handler was canceled.
+    pending.set_running_or_notify_cancel()
     write({"id": id, "event": {"call": number, **event}})
     reply = pending.result() if IS_SYNC else await asyncio.wrap_future(pending)
     time.sleep(reply.get("blockMs", 0) / 1_000)
     if "fail" in reply:
-        raise RuntimeError(reply["fail"])
+        cause = OSError(reply["cause"]) if "cause" in reply else None
+        raise (PermanentError if reply.get("isPermanent") else RuntimeError)(
+            reply["fail"]
+        ) from cause
     return reply
 
 
@@ -172,6 +217,7 @@ def on_cancel(id: int, stop: Callable[[], object]) -> None:
 def connect(request: Json) -> None:
     name, direct, tls = request["client"], request.get("direct", True), request.get("tls")
     tokens[name] = request.get("token", "")
+    loggers[name] = Recorder()
     clients[name] = (proglog if IS_SYNC else proglog.aio).connect(
         request["urls"],
         token=(lambda: tokens[name]) if request.get("isTokenFunction") else request.get("token"),
@@ -179,6 +225,8 @@ def connect(request: Json) -> None:
         timeout=request.get("timeoutMs", 30_000) / 1_000,
         wait_for_server=request.get("waitForServer", False),
         direct=direct.__contains__ if isinstance(direct, list) else direct,
+        middleware=map(Via, request.get("middleware", [])),
+        logger=loggers[name],
     )
 
 
@@ -237,29 +285,104 @@ async def transact(topic: Any, request: Json) -> Json:
     return {"count": result.appended_count}
 
 
+def seconds(request: Json, name: str) -> float | None:
+    return request[name] / 1_000 if name in request else None
+
+
+def stop_of(request: Json) -> threading.Event | None:
+    stop = threading.Event()
+    on_cancel(request["id"], stop.set)
+    return stop if IS_SYNC else None
+
+
+def from_delivery(record: Delivery) -> Json:
+    return {
+        "record": from_record(record),
+        "attempt": record.attempt,
+        "idempotencyKey": record.idempotency_key,
+        "data": asdict(record.data) if isinstance(record.data, Typed) else None,
+    }
+
+
+def from_waiting(job: Any) -> Json:
+    return {
+        "offset": job.offset,
+        "partition": job.partition,
+        "value": job.record.text(),
+        "dueMs": (job.due_time - EPOCH) // MILLISECOND,
+        "reason": getattr(job, "reason", None),
+    }
+
+
 async def work(topic: Any, request: Json) -> None:
-    async def handle(record: Delivery) -> None:
-        event = {"attempt": record.attempt, "idempotencyKey": record.idempotency_key}
-        reply = await ask(request["id"], {"record": from_record(record), **event})
+    size, limit = request.get("batchSize"), request.get("rateLimit")
+
+    async def handle(given: Any) -> None:
+        record = given[0] if size else given
+        event = {"batch": [from_delivery(one) for one in given]} if size else from_delivery(record)
+        variables = {"context": context.get(), "via": via.get()}
+        context.set("of a handler")
+        reply = await ask(request["id"], {**event, **variables})
         if reply.get("awaitsLeaseLoss"):
             wait = record.lease_lost.wait
             await resolve(wait() if IS_SYNC else asyncio.to_thread(wait))
+        if reply.get("awaitsCancel"):
+            await resolve(record.canceled.wait() if IS_SYNC else asyncio.Event().wait())
+            raise RuntimeError("canceled")
         if "retryAfterMs" in reply:
-            record.retry_after(reply["retryAfterMs"] / 1_000)
+            record.retry_after(seconds(reply, "retryAfterMs"))
+        for index in reply.get("failAt", []):
+            given[index].fail(RuntimeError("failed"))
 
-    stop = threading.Event()
-    on_cancel(request["id"], stop.set)
-    running = topic.group(request["group"]).run(
+    context.set(request.get("context"))
+    group = topic.group(request["group"])
+    running = (functools.partial(group.run_batches, size=size) if size else group.run)(
         callback(handle),
         concurrency=request.get("concurrency", 1),
         start=to_start(request.get("from")),
-        stop=stop if IS_SYNC else None,
+        stop=stop_of(request),
+        handler_timeout=seconds(request, "handlerTimeoutMs"),
+        shutdown_timeout=seconds(request, "shutdownMs"),
+        rate_limit=limit and (limit["records"], seconds(limit, "periodMs")),
     )
     await resolve(running)
 
 
+async def perform_on_queue(log: Any, topic: Any, request: Json) -> Any:
+    job = SimpleNamespace(offset=request.get("offset"), partition=request.get("partition", 0))
+    match request["op"]:
+        case "createQueue":
+            options = {"partitions": request.get("partitions")}
+            if "retryForMs" in request:
+                options["retry_for"] = seconds(request, "retryForMs")
+            await resolve(log.create_queue(topic.name, request["group"], **options))
+        case "logs":
+            return {"entries": loggers[request["client"]].entries}
+        case "appendTyped":
+            return from_appended(await resolve(topic.append(Typed(**request["data"]))))
+        case "schedule":
+            arguments = request["name"], request["cron"], request["value"]
+            zone = request["timeZone"]
+            await resolve(topic.schedule(*arguments, time_zone=zone, stop=stop_of(request)))
+        case "listDelayed":
+            return {"jobs": [from_waiting(one) for one in await resolve(topic.list_delayed())]}
+        case "listRetrying":
+            jobs = await resolve(topic.group(request["group"]).list_retrying())
+            return {"jobs": [from_waiting(one) for one in jobs]}
+        case "cancelDelayed":
+            return {"isInTime": await resolve(topic.cancel_delayed(job))}
+        case "cancelRetrying":
+            return {"isInTime": await resolve(topic.group(request["group"]).cancel_retrying(job))}
+        case "retryNow":
+            return {"isInTime": await resolve(topic.group(request["group"]).retry_now(job))}
+        case unknown:
+            raise NotImplementedError(unknown)
+
+
 async def perform_on_topic(log: Any, request: Json) -> Any:
-    topic, settings = log.topic(request["topic"]), to_settings(request)
+    is_typed = request.get("isTyped") or request["op"] == "appendTyped"
+    topic = log.topic(request["topic"], value_type=Typed if is_typed else None)
+    settings = to_settings(request)
     match request["op"]:
         case "append":
             appending = topic.append(
@@ -306,8 +429,8 @@ async def perform_on_topic(log: Any, request: Json) -> Any:
             }
         case "deleteGroup":
             await resolve(topic.group(request["group"]).delete())
-        case op:
-            raise NotImplementedError(op)
+        case _:
+            return await perform_on_queue(log, topic, request)
 
 
 async def respond(request: Json) -> None:
@@ -333,8 +456,6 @@ async def respond(request: Json) -> None:
 
 
 def main() -> None:
-    # The scenarios make handlers and appends fail on purpose.
-    logging.getLogger("proglog").setLevel(logging.ERROR)
     loop = asyncio.new_event_loop()
     threading.Thread(target=loop.run_forever, daemon=True).start()
 

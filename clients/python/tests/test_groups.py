@@ -12,7 +12,9 @@ from proglog import Delivery, Group, NewRecord, Topic, aio
 from proglog._connections import Connections
 
 
-def work(group: Group, count: int, handler: Callable[[Delivery], object]) -> list[bytes]:
+def work(
+    group: Group, count: int, handler: Callable[[Delivery], object], **options: Any
+) -> list[bytes]:
     """Handle this many records, and return their keys."""
     stop = threading.Event()
     keys = []
@@ -23,7 +25,7 @@ def work(group: Group, count: int, handler: Callable[[Delivery], object]) -> lis
             stop.set()
         return handler(record)
 
-    group.run(handle, stop=stop)
+    group.run(handle, stop=stop, **options)
     return sorted(keys)
 
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from proglog import Delivery, Log, LogError, Topic, _appender, _transport, _warnings, aio, connect
+from proglog import Delivery, Log, LogError, Topic, _appender, _transport, aio, connect
 from proglog._connections import HEALTH_CHECK, Connections
 
 URL = os.environ.get("PROGLOG_URL", "")
@@ -205,6 +205,6 @@ def test_an_outage_is_logged_and_one_search_replaces_the_retries(
         paths = [failed.get(timeout=30) for _ in range(7)]
         is_back.set()
         assert first.result().text() == "kept"
-    _warnings.warn("Earlier warnings are logged before this one").result()
+    partitioned._client.transport.warn("Earlier warnings are logged before this one").result()
     assert paths[4:] == [HEALTH_CHECK] * 3
     assert [one.levelno for one in caplog.records if "refused" in one.message] == [logging.WARNING]

@@ -8,6 +8,7 @@ from datetime import datetime, timedelta, timezone
 from fractions import Fraction
 from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 import pytest
 
@@ -15,12 +16,12 @@ from proglog import TLS, GroupSettings, LogError, NewRecord, TopicSettings, conn
 from proglog._admin import _fields_of, decode_settings, encode_settings
 from proglog._connections import _read_pem
 from proglog._cursor import Cursor, PageCursors, Position, format_cursor, parse_cursor
+from proglog._failures import failure_reason
 from proglog._gen import group_service_pb2, topic_service_pb2
 from proglog._gen.log_service_pb2 import ProduceResponse
 from proglog._gen.record_pb2 import ConsumedRecord, Header
 from proglog._partitions import call_partition, murmur2
 from proglog._records import Record, encode_batch, offsets_of, to_record
-from proglog._worker import failure_reason
 
 URL = "http://127.0.0.1:1"
 
@@ -109,9 +110,36 @@ def test_settings_keep_their_values() -> None:
 
 
 def test_failure_reason_keeps_the_cause_and_is_valid_text() -> None:
-    error = RuntimeError("\ud800" + "x" * 500)
-    error.__cause__ = OSError("refused")
-    assert failure_reason(error).encode()[:200].endswith(b": OSError: refused")
+    def fail(depth: int) -> None:
+        if depth == 0:
+            raise OSError("refused")
+        try:
+            fail(depth - 1)
+        except Exception:
+            raise RuntimeError("\ud800\n" + "é" * 2_000)  # noqa: B904
+
+    with pytest.raises(RuntimeError) as deep:
+        fail(20)
+    reason = failure_reason(deep.value)
+    assert len(reason.encode()) <= 1_000
+    assert reason.splitlines()[0].endswith("é: OSError: refused")
+    with pytest.raises(OSError) as plain:
+        fail(0)
+    reason = failure_reason(plain.value)
+    assert reason.startswith(f"OSError: refused\n  at fail ({__file__}:")
+
+
+def test_a_changed_record_keeps_its_other_parts() -> None:
+    key = UUID(int=7)
+    record = NewRecord("v", key=key, headers=[("a", "1"), ("a", "2"), ("b", "3")], id="i", delay=1)
+    headers = [("a", "1"), ("a", "2"), ("b", "4")]
+    expected = NewRecord("w", key=str(key), headers=headers, id="i", delay=1)
+    assert {record.replace(value="w", headers={"b": "4"})} == {expected}
+    assert (
+        NewRecord.tombstone("k").replace(key="l")
+        == NewRecord.tombstone("l")
+        != NewRecord("", key="l")
+    )
 
 
 async def get_token() -> str:
@@ -125,7 +153,10 @@ def untyped(value: object) -> Any:
 @pytest.mark.parametrize(
     "call",
     [
-        lambda _: connect("127.0.0.1:1"),
+        lambda _: connect("127.0.0.1"),
+        lambda _: connect(f"{URL},"),
+        lambda _: connect(URL, logger=untyped("name")),
+        lambda _: connect(URL, middleware=untyped([print])),
         lambda _: connect(URL, token="two words"),
         lambda _: connect(URL, tls=TLS()),
         lambda _: NewRecord("v", headers={"proglog-other": "me"}),
@@ -150,6 +181,15 @@ def untyped(value: object) -> Any:
         lambda topic: topic.update(retention=1),
         lambda topic: topic.update(compaction="yes"),
         lambda topic: topic.group("g").run(print, concurrency=0),
+        lambda topic: topic.group("g").run(print, max_attempts=20),
+        lambda topic: topic.group("g").run(print, handler_timeout=0),
+        lambda topic: topic.group("g").run(print, rate_limit=10),
+        lambda topic: topic.group("g").run(print, rate_limit=(0, 1)),
+        lambda topic: topic.group("g").run_batches(print, size=None),
+        lambda topic: topic.cancel_delayed(7),
+        lambda topic: topic.schedule("s", "* * * * * *", "v"),
+        lambda topic: topic.schedule("s", "0 0 30 2 *", "v"),
+        lambda topic: topic.schedule("s", "* * * * *", NewRecord("v", key="k")),
     ],
 )
 def test_invalid_argument(call: Callable[[Any], object]) -> None:

@@ -13,7 +13,7 @@ import {
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
-import { libraryEnvironment } from "./python-packages.ts";
+import { installCheckers, libraryEnvironment } from "./python-packages.ts";
 import { runBuildStep } from "./test-client.ts";
 
 export const GUIDE = readFileSync("docs/guides/python.md", "utf8");
@@ -36,23 +36,25 @@ export async function install(t: TestContext, find: (dir: string) => Promise<str
   const env = await libraryEnvironment(site);
   const pip = ["python3", "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile"];
   await runBuildStep([...pip, "--target", site, await find(cwd)], { cwd });
-  for (const file of ["proglog/py.typed", `proglog-${VERSION}.dist-info/licenses/LICENSE`]) {
+  for (const file of ["proglog/py.typed", `proglog_client-${VERSION}.dist-info/licenses/LICENSE`]) {
     assert.ok(existsSync(join(site, file)), `${file} is not installed`);
   }
   return { cwd, env };
 }
 
-function blocksOf(language: string): string[] {
+export function blocksOf(guide: string, language: string): string[] {
   const block = new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\`$`, "gms");
-  return [...GUIDE.matchAll(block)].map(([, body = ""]) => body);
+  return [...guide.matchAll(block)].map(([, body = ""]) => body);
 }
 
 /** Runs the examples of the guide, and compares what they print with what it shows. */
 export async function checkGuide(t: TestContext, place: Awaited<ReturnType<typeof install>>) {
   const { address } = await startServer(t);
-  const programs = blocksOf("python").map((body) => body.replaceAll("127.0.0.1:8400", address));
+  const programs = blocksOf(GUIDE, "python").map((body) =>
+    body.replaceAll("127.0.0.1:8400", address),
+  );
   const [setUp = "", first = "", ...rest] = programs;
-  const [firstOutput, ...outputs] = blocksOf("text");
+  const [firstOutput, ...outputs] = blocksOf(GUIDE, "text");
   await runBuildStep(["python3", "-c", setUp], place);
 
   const options = { ...place, env: { ...process.env, ...place.env }, timeout: 60_000 };
@@ -70,6 +72,13 @@ export async function checkGuide(t: TestContext, place: Awaited<ReturnType<typeo
   assert.equal(output, firstOutput, errors);
   assert.match(errors, /\nKeyboardInterrupt\n$/);
 
-  const ran = await runCommand(["-c", rest.join("\n")], { command: "python3", ...place });
-  assert.deepEqual([`${ran.stderr}`, `${ran.stdout}`], ["", outputs.join("")]);
+  const check = async (blocks: string[], shown: string[], { cwd, env }: typeof place) => {
+    const program = blocks.join("\n").replaceAll("127.0.0.1:8400", address);
+    const ran = await runCommand(["-c", program], { command: "python3", cwd, env });
+    assert.deepEqual([`${ran.stderr}`, `${ran.stdout}`], ["", shown.join("")]);
+  };
+  await check(rest, outputs, place);
+  const jobs = readFileSync("docs/guides/python-jobs.md", "utf8");
+  const env = await libraryEnvironment(join(place.cwd, "site"), await installCheckers());
+  await check(blocksOf(jobs, "python"), blocksOf(jobs, "text"), { ...place, env });
 }

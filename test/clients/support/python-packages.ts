@@ -35,10 +35,20 @@ export async function installPython(dir: string, requirements: string): Promise<
   }
 }
 
-/** Installs what the Python library needs. @returns the environment in which Python finds that, and `dir` */
-export async function libraryEnvironment(dir: string): Promise<Record<string, string>> {
+/** Installs what the Python library needs. @returns the environment in which Python finds that, and `dirs` */
+export async function libraryEnvironment(...dirs: string[]): Promise<Record<string, string>> {
   const packages = resolve("dist/clients/python-packages");
   await installPython(packages, "clients/python/tests/requirements.txt");
   // Each of the many short programs would otherwise compile grpcio again.
-  return { PYTHONPATH: [resolve(dir), packages].join(delimiter), PYTHONDONTWRITEBYTECODE: "" };
+  return {
+    PYTHONPATH: [...dirs.map((dir) => resolve(dir)), packages].join(delimiter),
+    PYTHONDONTWRITEBYTECODE: "",
+  };
+}
+
+/** Installs the library's checkers and optional packages. @returns their directory */
+export async function installCheckers(): Promise<string> {
+  const dir = resolve("dist/clients/python-checkers");
+  await installPython(dir, "clients/python/tests/requirements-checks.txt");
+  return dir;
 }

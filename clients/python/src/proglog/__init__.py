@@ -2,29 +2,38 @@
 
 from ._admin import GroupInfo, GroupSettings, PartitionInfo, TopicInfo, TopicSettings
 from ._connections import TLS
-from ._dead_letters import DeadLetter
+from ._delivery import Delivery, PermanentError
 from ._errors import LogError
-from ._records import Appended, AppendedAll, Delivery, NewRecord, Record
-from ._sync import Group, Log, PendingAppend, Reader, Topic, connect
+from ._middleware import Middleware
+from ._records import Appended, AppendedAll, NewRecord, Record
+from ._sync import Log, PendingAppend, Reader, Topic, connect
+from ._sync_group import Group
+from ._waiting import DeadLetter, DelayedRecord, RetryingRecord
+from ._worker import WorkerOptions
 
 __all__ = [
     "TLS",
     "Appended",
     "AppendedAll",
     "DeadLetter",
+    "DelayedRecord",
     "Delivery",
     "Group",
     "GroupInfo",
     "GroupSettings",
     "Log",
     "LogError",
+    "Middleware",
     "NewRecord",
     "PartitionInfo",
     "PendingAppend",
+    "PermanentError",
     "Reader",
     "Record",
+    "RetryingRecord",
     "Topic",
     "TopicInfo",
     "TopicSettings",
+    "WorkerOptions",
     "connect",
 ]

@@ -28,7 +28,6 @@ from ._gen import group_service_pb2 as groups
 from ._gen import topic_service_pb2 as topics
 from ._partitions import call_partition
 from ._transport import Transport
-from ._warnings import warn
 
 M = TypeVar("M", bound=Message)
 IfExists: TypeAlias = Literal["keep", "update", "fail"]
@@ -212,15 +211,15 @@ class TopicAdmin:
             if if_exists == "update":
                 await self.update(_changes(settings, (await self.info()).settings))
             elif encoded.ListFields():
-                await self._warn_of_differences(decode_settings(encoded))
+                await self.warn_of_differences(decode_settings(encoded))
 
-    async def _warn_of_differences(self, wanted: Mapping[str, object]) -> None:
+    async def warn_of_differences(self, wanted: Mapping[str, object]) -> None:
         try:
             # A topic with one partition reports neither its partitions nor its partitioning.
             present = {"partitions": 1, **(await self.info()).settings}
         except LogError as error:
             message = 'Topic "%s" already exists, and its settings cannot be compared: %s'
-            return await asyncio.wrap_future(warn(message, self.name, error))
+            return await asyncio.wrap_future(self._transport.warn(message, self.name, error))
         differences = [
             f"{name} is {present[name]}, not {value}"
             for name, value in wanted.items()
@@ -231,7 +230,9 @@ class TopicAdmin:
                 'Topic "%s" already exists and keeps its settings: %s. Partitions cannot be '
                 'changed. To change other settings, pass if_exists="update".'
             )
-            await asyncio.wrap_future(warn(message, self.name, "; ".join(differences)))
+            await asyncio.wrap_future(
+                self._transport.warn(message, self.name, "; ".join(differences))
+            )
 
     async def info(self) -> TopicInfo:
         request = topics.GetTopicRequest(topic=self.name, include_partitions=True)

@@ -29,7 +29,6 @@ from ._reasons import NEEDS_SMALLER_BATCH, OUTDATES_LAYOUT
 from ._records import encode_batch, offsets_of
 from ._tasks import Line, Tasks
 from ._transport import Transport
-from ._warnings import warn
 
 PENDING_BYTES_MAX = 64 * 2**20
 _BATCH_RECORDS_MAX = 10_000
@@ -166,7 +165,7 @@ class Appender:
         if singles:
             self._on_failure(self)
         if unwatched:
-            warn('%d appends to "%s" have failed: %s', unwatched, self.topic, error)
+            self.transport.warn('%d appends to "%s" have failed: %s', unwatched, self.topic, error)
 
     def take_back(self, appends: Iterable[Append]) -> None:
         self._returned += appends

@@ -8,8 +8,9 @@ import re
 from collections.abc import Iterable
 from datetime import datetime, timedelta, timezone
 from typing import Any, TypeAlias
+from uuid import UUID
 
-Data: TypeAlias = bytes | bytearray | memoryview | str
+Data: TypeAlias = bytes | bytearray | memoryview | str | UUID
 Duration: TypeAlias = float | timedelta
 Start: TypeAlias = str | int | datetime
 
@@ -18,7 +19,7 @@ COUNT_MAX = 2**53 - 1
 _SECONDS_MAX = 100_000 * 86_400
 _KEY_BYTES_MAX = 1_024
 _KEYS_MAX = 1_000
-_PARTITIONS_MAX = 1_024
+PARTITIONS_MAX = 1_024
 
 
 def to_bytes(data: object, what: str) -> bytes:
@@ -28,7 +29,10 @@ def to_bytes(data: object, what: str) -> bytes:
         return data.encode()
     if isinstance(data, bytearray | memoryview):
         return bytes(data)
-    raise TypeError(f"{what} must be bytes or str, not {type(data).__name__}")
+    if isinstance(data, UUID):
+        return str(data).encode()
+    advice = "; for JSON, give the topic a value_type" if what == "value" else ""
+    raise TypeError(f"{what} must be bytes or str, not {type(data).__name__}{advice}")
 
 
 def to_count(value: object, what: str, low: int = 0, high: int = COUNT_MAX) -> int:
@@ -46,7 +50,7 @@ def to_flag(value: object, what: str) -> bool:
 
 
 def to_partition(value: object) -> int | None:
-    return None if value is None else to_count(value, "partition", 0, _PARTITIONS_MAX - 1)
+    return None if value is None else to_count(value, "partition", 0, PARTITIONS_MAX - 1)
 
 
 def to_seconds(value: object, what: str, high: float = _SECONDS_MAX) -> float:
@@ -57,6 +61,13 @@ def to_seconds(value: object, what: str, high: float = _SECONDS_MAX) -> float:
     if value < 0 or not value <= high:
         raise ValueError(f"{what} must be from 0 to {high} seconds, not {value}")
     return float(value)
+
+
+def to_positive_seconds(value: object, what: str) -> float:
+    seconds = to_seconds(value, what)
+    if seconds == 0:
+        raise ValueError(f"{what} must be more than 0")
+    return seconds
 
 
 def duration_fields(seconds: float) -> dict[str, int]:
@@ -144,10 +155,13 @@ def check_synchronous(value: object, what: str) -> None:
         raise TypeError(f"{what} is a coroutine function; use proglog.aio")
 
 
-def check_run(handler: object, stop: object) -> None:
+def check_handler(handler: object) -> None:
     """A handler that cannot work would otherwise dead-letter or acknowledge every record."""
     check_function(handler, "handler", 1)
     if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
         raise TypeError("handler is a generator function, so a call would not run it")
+
+
+def check_stop(stop: object) -> None:
     if stop is not None and not hasattr(stop, "is_set"):
         raise TypeError(f"stop must be an Event, not {type(stop).__name__}")

@@ -8,28 +8,26 @@ from __future__ import annotations
 
 import asyncio
 import atexit
-import contextlib
 import os
 import threading
 import weakref
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Coroutine
 from concurrent.futures import Future
-from contextvars import ContextVar
+from contextvars import Context, ContextVar, copy_context
 from typing import Any, TypeVar
 
 from ._appender import Appender
-from ._arguments import Duration, to_seconds
-from ._connections import TLS
 from ._errors import closed
+from ._gevent import new_event_loop
 from ._reader import Read
 from ._records import Record
-from ._tasks import Stopped, Tasks, Threads, until
-from ._transport import TokenSource, Transport
+from ._tasks import Stopped, Tasks, Threads, post, until
+from ._transport import Options, Transport
 from ._worker import Worker
 
 T = TypeVar("T")
 
-HANDLING: ContextVar[Client | None] = ContextVar("proglog_handling", default=None)
+_HANDLING: ContextVar[Client | None] = ContextVar("proglog_handling", default=None)
 """The client whose handler is running."""
 
 # Topics that are used again within this many others keep their producers without a handle.
@@ -37,21 +35,10 @@ _RECENT_TOPICS_MAX = 1_000
 
 
 class Client:
-    def __init__(
-        self,
-        urls: str | Sequence[str],
-        token: TokenSource,
-        timeout: Duration,
-        wait_for_server: bool,
-        direct: bool | Callable[[str], bool],
-        tls: TLS | None,
-    ) -> None:
-        seconds = to_seconds(timeout, "timeout")
-        if seconds == 0:
-            raise ValueError("timeout must be more than 0")
-        self.transport = Transport(urls, token, seconds, wait_for_server, direct, tls)
+    def __init__(self, options: Options) -> None:
         self.threads = Threads()
-        self._pid = os.getpid()
+        self.transport = Transport(options, self.threads)
+        self.pid = os.getpid()
         self._lock = threading.RLock()
         self._appenders: weakref.WeakValueDictionary[str, Appender] = weakref.WeakValueDictionary()
         self._recent: dict[str, Appender] = {}
@@ -60,11 +47,23 @@ class Client:
         self._calls = Tasks()
         self._closing: Future[None] | None = None
         self._is_closed = False
-        self._loop = asyncio.new_event_loop()
+        self._is_dropped = False
+        self._loop = new_event_loop()
         self._ended: asyncio.Future[None] = self._loop.create_future()
         self._thread = threading.Thread(target=self._run_loop, name="proglog", daemon=True)
         self._thread.start()
+        # This also keeps a child process from finalizing the loop, which it shares with its parent.
         atexit.register(self._at_exit)
+
+    @property
+    def is_closing(self) -> bool:
+        return self._closing is not None
+
+    def handler_context(self) -> Context:
+        """Return a copy of the caller's context, for the handlers of a worker."""
+        context = copy_context()
+        context.run(_HANDLING.set, self)
+        return context
 
     def appender(self, topic: str) -> Appender:
         """All handles of a topic share one appender, so that their records stay in order."""
@@ -79,8 +78,6 @@ class Client:
             return appender
 
     def check_caller(self) -> None:
-        if os.getpid() != self._pid:
-            raise RuntimeError("A client cannot be used after fork(); connect in the child process")
         if threading.current_thread() is self._thread:
             raise RuntimeError("A client cannot be used on its own event loop")
 
@@ -96,8 +93,13 @@ class Client:
             work.close()
             raise
 
+    def call_async(self, work: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
+        return asyncio.wrap_future(self.call(work))
+
     def next_page(self, read: Read) -> Future[list[Record]]:
         """Closing the client ends a follower normally, and any other read with an error."""
+        if os.getpid() != self.pid:
+            raise RuntimeError("A read cannot continue after fork(); call read() in the child")
 
         async def fetch() -> list[Record]:
             try:
@@ -115,9 +117,8 @@ class Client:
 
     def close_read(self, read: Read) -> None:
         read.is_closed = True
-        # The loop may have ended.
-        with contextlib.suppress(RuntimeError):
-            self._loop.call_soon_threadsafe(read.close)
+        if os.getpid() == self.pid:
+            post(self._loop, read.close)
 
     def run(self, worker: Worker) -> Future[None]:
         with self._lock:
@@ -127,14 +128,29 @@ class Client:
         future.add_done_callback(lambda _: self._workers.pop(worker))
         return future
 
+    def abort_workers(self) -> list[Future[None]]:
+        workers = dict(self._workers)
+        for worker in workers:
+            worker.abort()
+        return list(workers.values())
+
     def flush(self) -> Future[None]:
         return self.call(self._flush())
 
     def close(self) -> Future[None]:
         """Only the first caller gets the failures of appends."""
         self.check_caller()
-        if HANDLING.get() is self:
+        if _HANDLING.get() is self:
             raise RuntimeError("close() would wait for the handler that calls it; use stop instead")
+        return self._request_close()
+
+    def drop(self) -> None:
+        """Close in the background. The garbage collector calls this anywhere, so it has no lock."""
+        if os.getpid() == self.pid:
+            self._is_dropped = True
+            post(self._loop, self._request_close)
+
+    def _request_close(self) -> Future[None]:
         done: Future[None] = Future()
         done.set_running_or_notify_cancel()
         with self._lock:
@@ -205,5 +221,9 @@ class Client:
 
     def _at_exit(self) -> None:
         """Send the pending appends of a client that the program has not closed."""
-        if os.getpid() == self._pid and not self._is_closed:
+        if os.getpid() != self.pid:
+            return
+        if self._is_dropped:
+            self._request_close().result()
+        elif not self._is_closed:
             self.flush().result()

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import codecs
-import contextlib
 import ipaddress
 import os
 import ssl
@@ -20,6 +19,8 @@ from urllib.parse import urlsplit
 import grpc
 
 from ._errors import LogError, from_rpc, metadata_of
+from ._gevent import uncount_channel
+from ._tasks import post
 
 HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 
@@ -86,19 +87,26 @@ def _read_pem(file: str | os.PathLike[str] | None) -> bytes | None:
     return Path(file).read_bytes().removeprefix(codecs.BOM_UTF8)
 
 
-@dataclass(eq=False)
 class _Channel:
-    channel: grpc.Channel
-    call_count: int = 0
-    is_retired: bool = False
+    def __init__(self, channel: grpc.Channel) -> None:
+        self.channel = channel
+        self.call_count = 0
+        self.is_retired = False
+        self._recount = uncount_channel()
+
+    def close(self) -> None:
+        self._recount()
+        self.channel.close()
 
 
-class Connections:
+class Credentials:
+    """The contents of the TLS files."""
+
     def __init__(self, tls: TLS) -> None:
         if (tls.cert_file is None) != (tls.key_file is None):
             raise ValueError("a client certificate needs both cert_file and key_file")
         files = (tls.ca_file, tls.key_file, tls.cert_file)
-        self._ca, self._key, self._cert = map(_read_pem, files)
+        self.ca, self.key, self.cert = map(_read_pem, files)
         # gRPC would report an invalid file only as a failed connection.
         try:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -108,6 +116,11 @@ class Connections:
                 context.load_cert_chain(tls.cert_file, tls.key_file, password="")
         except ssl.SSLError as error:
             raise ValueError(f"cannot use the files of {tls}: {error}") from error
+
+
+class Connections:
+    def __init__(self, credentials: Credentials) -> None:
+        self._ca, self._key, self._cert = credentials.ca, credentials.key, credentials.cert
         self._channels: dict[tuple[str, bool], list[_Channel]] = {}
 
     async def call(
@@ -139,12 +152,12 @@ class Connections:
             used.call_count -= 1
             if used.is_retired and used.call_count == 0:
                 channels.remove(used)
-                used.channel.close()
+                used.close()
 
     def close(self) -> None:
         for channels in self._channels.values():
             for one in channels:
-                one.channel.close()
+                one.close()
 
     def _open(self, url: str, is_anonymous: bool) -> grpc.Channel:
         scheme, address = url.split("://")
@@ -168,15 +181,9 @@ async def _call(
 ) -> tuple[bytes, dict[str, str | bytes]]:
     loop = asyncio.get_running_loop()
     done = asyncio.Event()
-
-    def on_done(_: object) -> None:
-        # The loop may have ended before a canceled call does.
-        with contextlib.suppress(RuntimeError):
-            loop.call_soon_threadsafe(done.set)
-
     method: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(path)
     call = method.future(request, timeout, tuple(headers))
-    call.add_done_callback(on_done)
+    call.add_done_callback(lambda _: post(loop, done.set))
     try:
         await done.wait()
     finally:

@@ -17,7 +17,6 @@ from typing import TypeVar
 from ._connections import HEALTH_CHECK, Connections, to_origin
 from ._errors import LogError
 from ._tasks import Backoff, Tasks
-from ._warnings import warn
 
 V = TypeVar("V")
 
@@ -55,11 +54,16 @@ class Leader:
 
 class Leaders:
     def __init__(
-        self, connections: Connections, urls: Sequence[str], trusts: Callable[[str], bool]
+        self,
+        connections: Connections,
+        urls: Sequence[str],
+        trusts: Callable[[str], bool],
+        warn: Callable[..., object],
     ) -> None:
         self._connections = connections
         self._urls = urls
         self._trusts = trusts
+        self._warn = warn
         self._partitions: dict[str, str] = {}
         self._servers: dict[str, Leader] = {}
         self._tasks = Tasks()
@@ -110,7 +114,7 @@ class Leaders:
             if self._trusts(advertised):
                 candidates.add(advertised)
         except Exception as error:
-            warn("Cannot decide whether to call the leader at %s", address, error=error)
+            self._warn("Cannot decide whether to call the leader at %s", address, error=error)
         probes = {self._tasks.start(self._is_at(leader, u)): u for u in candidates - {forwarder}}
         waiting = set(probes)
         while waiting and leader.url is None:

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
+import re
+import secrets
+import socket
 import threading
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -16,7 +20,6 @@ from ._arguments import duration_fields
 from ._errors import LogError
 from ._gen import group_service_pb2 as pb
 from ._transport import Outage, Transport
-from ._warnings import warn
 
 M = TypeVar("M", bound=Message)
 
@@ -35,7 +38,16 @@ class Lease:
     ends_at: float
     open_offset: int
     """A record that is not settled yet. Renewing its lease renews that of the others."""
+    max_attempts: int
+    """It is 0 if the server is older than 0.10.0."""
+    has_total_order: bool
     lost: threading.Event = field(default_factory=threading.Event)
+
+
+def new_worker_id() -> str:
+    """Return `HOST.PID.RANDOM`, which tells an operator where a member runs."""
+    host = re.sub(r"[^A-Za-z0-9_-]", "-", socket.gethostname().partition(".")[0])[-32:]
+    return f"{host or 'unknown'}.{os.getpid()}.{secrets.token_hex(8)}"
 
 
 async def persist(
@@ -92,26 +104,36 @@ class Member:
             return None
         ends_at = sent_at + response.lease_ends_after.ToNanoseconds() / 1e9
         first = response.records[0].record.offset
-        return Lease(response.delivery_id, response.records, ends_at, first)
+        return Lease(
+            response.delivery_id,
+            response.records,
+            ends_at,
+            first,
+            response.max_attempts,
+            bool(response.fencing_scope),
+        )
 
     def settle(
         self,
         delivery_id: int,
-        records: Sequence[pb.ReceivedRecord],
+        offsets: Sequence[int],
         outcome: pb.Outcome,
         reason: str = "",
         delay: float | None = None,
     ) -> None:
         """Note an outcome, which the next call reports."""
-        if records:
+        if offsets:
             settlement = pb.Settlement(
                 delivery_id=delivery_id,
-                offsets=[one.record.offset for one in records],
+                offsets=offsets,
                 outcome=outcome,
                 reason=reason,
                 delay=None if delay is None else duration_fields(delay),
             )
             self._settlements.append(settlement)
+
+    def release(self, delivery_id: int, records: Sequence[pb.ReceivedRecord]) -> None:
+        self.settle(delivery_id, [one.record.offset for one in records], pb.OUTCOME_RELEASED)
 
     async def flush(self) -> None:
         """Try once to report the outcomes. If that fails, the next call reports them."""
@@ -142,13 +164,13 @@ class Member:
                     _RECEIVE, request, pb.ReceiveResponse, deadline=deadline
                 )
                 request = None
-                self.settle(response.delivery_id, response.records, pb.OUTCOME_RELEASED)
+                self.release(response.delivery_id, response.records)
             if self._settlements:
                 settling = self._settling(self._settlements)
                 await self._transport.call(_SETTLE, settling, pb.SettleResponse, deadline=deadline)
         except LogError as error:
             if self._settlements or (request is not None and request.settlements):
-                warn('Group "%s" may deliver records again: %s', self._group, error)
+                self._transport.warn('Group "%s" may deliver records again: %s', self._group, error)
 
     @contextlib.contextmanager
     def renewing(self, lease: Lease) -> Iterator[None]:
@@ -178,7 +200,7 @@ class Member:
             lease.ends_at = sent_at + response.lease_ends_after.ToNanoseconds() / 1e9
         lease.lost.set()
         message = 'Lost the lease on offset %d of "%s" in group "%s"'
-        warn(message, lease.open_offset, self.topic, self._group)
+        self._transport.warn(message, lease.open_offset, self.topic, self._group)
 
     def _settling(self, settlements: Sequence[pb.Settlement]) -> pb.SettleRequest:
         self._settle_count += 1
@@ -193,4 +215,4 @@ class Member:
     def _report_late(self, count: int) -> None:
         if count:
             message = '%d records of "%s" in group "%s" were settled too late and redelivered'
-            warn(message, count, self.topic, self._group)
+            self._transport.warn(message, count, self.topic, self._group)

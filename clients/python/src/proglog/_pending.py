@@ -66,6 +66,10 @@ class Append:
         self.error: LogError | None = None
         self.waiters: Future[None] | None = None
 
+    def replace(self, record: NewRecord) -> None:
+        """Change the record before it is queued."""
+        self.record, self.size = record, record._size + OVERHEAD_BYTES
+
     @property
     def is_done(self) -> bool:
         return self.time is not None or self.error is not None

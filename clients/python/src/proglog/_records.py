@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import json
-import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
 from ._arguments import (
     Data,
@@ -19,6 +18,7 @@ from ._arguments import (
 )
 from ._gen.log_service_pb2 import ProduceRequest, ProduceResponse
 from ._gen.record_pb2 import ConsumedRecord
+from ._values import Codec, V
 
 Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
 
@@ -28,7 +28,6 @@ _SERVER_HEADERS = frozenset(
     _RESERVED_PREFIX + name for name in ("id", "not-before", "original-offset", "writer")
 )
 _ID_LENGTH_MAX = 256
-_RETRY_AFTER_SECONDS_MAX = 7 * 86_400
 # Estimates of the memory that a header and the options of a record need besides their bytes.
 _HEADER_BYTES = 320
 _OPTIONS_BYTES = 512
@@ -85,6 +84,26 @@ class NewRecord:
     def id(self) -> str | None:
         return self._id
 
+    @property
+    def headers(self) -> dict[str, bytes]:
+        """The headers by name. A name that occurs more than once has its last value."""
+        return {h["name"].decode(): h["value"] for h in (self._fields or {}).get("headers", ())}
+
+    def replace(
+        self, *, value: Data | None = None, key: Data | None = None, headers: Headers | None = None
+    ) -> NewRecord:
+        """Return a changed copy. `headers` replaces those of the same names, and keeps the rest."""
+        value, key = self._value if value is None else value, self._key if key is None else key
+        record = NewRecord(value, key=key, headers=headers)
+        if self._fields is not None:
+            names = record.headers
+            kept = [h for h in self._fields.get("headers", ()) if h["name"].decode() not in names]
+            added = record._fields["headers"] if record._fields else []
+            record._fields = {**self._fields, "headers": kept + added}
+        record._id, record._options = self._id, self._options
+        record._size += self._size - len(self._value) - len(self._key)
+        return record
+
     @classmethod
     def tombstone(
         cls,
@@ -101,6 +120,14 @@ class NewRecord:
             raise ValueError("a tombstone must have a key")
         record._fields = {**(record._fields or {}), "deletion": True}
         return record
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, NewRecord):
+            return NotImplemented
+        return encode_batch([self]) == encode_batch([other])
+
+    def __hash__(self) -> int:
+        return hash((self._value, self._key, self._id))
 
     def __repr__(self) -> str:
         return f"NewRecord({self.value!r}, key={self.key!r})"
@@ -148,10 +175,12 @@ def _encode_options(id: object, delay: object, not_before: object) -> dict[str, 
     return options
 
 
-class Record:
+class Record(Generic[V]):
     """A record that was read. It can be appended again, which copies it."""
 
-    __slots__ = ("_cursor_at", "_index", "_message", "partition")
+    __slots__ = ("_codec", "_cursor_at", "_data", "_index", "_message", "partition")
+
+    _data: V
 
     def __init__(
         self,
@@ -163,6 +192,7 @@ class Record:
         self._message = message
         self._cursor_at = cursor_at
         self._index = index
+        self._codec: Codec | None = None
         self.partition = partition
         """The partition that holds the record. It is 0 if the topic is not partitioned."""
 
@@ -184,6 +214,18 @@ class Record:
     @property
     def value(self) -> bytes:
         return self._message.record.value
+
+    @property
+    def data(self) -> V:
+        """The value as the topic's `value_type`, or its bytes if there is none.
+
+        It raises ValueError if the value is not of that type. For a tombstone, it is None.
+        """
+        if not hasattr(self, "_data"):
+            decode: Any = bytes if self._codec is None else self._codec.decode
+            data: Any = None if self.is_deletion else decode(self.value)
+            self._data = data
+        return self._data
 
     @property
     def headers(self) -> dict[str, bytes]:
@@ -248,53 +290,16 @@ class Record:
         return f"{type(self).__name__}({place}, key={self.key!r}, value={self.value!r})"
 
 
-class Delivery(Record):
-    """A record that a consumer group has delivered to a handler.
+R = TypeVar("R", bound=Record | None)
 
-    Attributes:
-        attempt: The number of this attempt to process the record, starting at 1.
-        lease_lost: Set when the lease is lost, for example after a long network outage. Stop
-            processing the record then, because another member may receive it.
-    """
 
-    __slots__ = ("_dead_reason", "_name", "_retry_seconds", "attempt", "lease_lost")
-
-    def __init__(
-        self,
-        message: ConsumedRecord,
-        partition: int,
-        attempt: int,
-        lease_lost: threading.Event,
-        name: str = "",
-    ) -> None:
-        super().__init__(message, partition)
-        self._name = name
-        self.attempt = attempt
-        self.lease_lost = lease_lost
-        self._retry_seconds: float | None = None
-        self._dead_reason: str | None = None
-
-    @property
-    def idempotency_key(self) -> str:
-        """The same on every attempt, and different for every other record of any topic.
-
-        Store it with the result of the work, so that a repeated delivery has no effect.
-        """
-        return f"{self._name}:{self.offset}:{self._message.append_time_unix_us}"
-
-    def retry_after(self, delay: Duration) -> None:
-        """Have the record delivered again after up to 7 days, without using an attempt.
-
-        It takes effect when the handler returns. Later records of the key wait for this one.
-        """
-        self._retry_seconds = to_seconds(delay, "delay", _RETRY_AFTER_SECONDS_MAX)
-        self._dead_reason = None
-
-    def dead_letter(self, reason: str) -> None:
-        """Have the record dead-lettered without further attempts, when the handler returns."""
-        if not isinstance(reason, str):
-            raise TypeError(f"reason must be a str, not {type(reason).__name__}")
-        self._dead_reason = reason
+def typed(records: list[R], codec: Codec | None) -> list[R]:
+    """Give records the value type of their topic."""
+    if codec is not None:
+        for record in records:
+            if record is not None:
+                record._codec = codec
+    return records
 
 
 AnyRecord: TypeAlias = Data | NewRecord | Record
@@ -317,6 +322,11 @@ class AppendedAll(NamedTuple):
     """The records that were not appended because they repeat an ID."""
     last_offsets: Mapping[int, int]
     """The offset of the last record that was appended, for each partition that got any."""
+
+    @property
+    def count(self) -> int:  # type: ignore[override]
+        """`appended_count`, under the name that it has in the other libraries."""
+        return self.appended_count
 
 
 def to_record(record: AnyRecord) -> NewRecord:
@@ -353,7 +363,7 @@ def build_record(
     """Convert the arguments of `append`."""
     if not isinstance(value, (NewRecord, Record)):
         return NewRecord(value, key=key, headers=headers, id=id, delay=delay, not_before=not_before)
-    if any(option is not None for option in (key, headers, id, delay, not_before)):
+    if (key, headers, id, delay, not_before) != (None,) * 5:
         raise TypeError("key, headers, id, delay and not_before go with a value, not with a record")
     return to_record(value)
 
@@ -384,8 +394,3 @@ def offsets_of(response: ProduceResponse, count: int) -> tuple[Sequence[int], Ma
 def check_iterable(records: object) -> None:
     if isinstance(records, (str, bytes, bytearray, Mapping, NewRecord, Record)):
         raise TypeError(f"expected an iterable of records, not {type(records).__name__}")
-
-
-def to_records(records: Iterable[AnyRecord] | None) -> list[NewRecord]:
-    check_iterable(records)
-    return [] if records is None else [to_record(record) for record in records]

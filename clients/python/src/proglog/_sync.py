@@ -4,54 +4,50 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from concurrent.futures import Future, wait
+from concurrent.futures import Future
 from datetime import datetime
 from time import monotonic
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Generic
 
-from ._admin import (
-    GroupAdmin,
-    GroupInfo,
-    GroupSettings,
-    IfExists,
-    TopicAdmin,
-    TopicInfo,
-    TopicSettings,
-    list_topics,
-)
+from ._admin import GroupInfo, GroupSettings, IfExists, TopicInfo, TopicSettings, list_topics
 from ._arguments import (
     Data,
     Duration,
     Start,
     check_function,
-    check_run,
     check_synchronous,
-    to_count,
     to_keys,
     to_partition,
 )
-from ._client import HANDLING, Client
 from ._connections import TLS
-from ._dead_letters import DeadLetter, DeadLetters, Letters, to_selection
+from ._cron import Cron
 from ._errors import LogError
+from ._handles import Handle, Root, TopicHandle
+from ._logging import Logger
+from ._middleware import Middleware, appending, to_middleware
 from ._pending import Append, Bulk
+from ._queues import DAY, create_queue
 from ._reader import Read
 from ._records import (
     AnyRecord,
     Appended,
     AppendedAll,
-    Delivery,
     Headers,
+    NewRecord,
     Record,
-    build_record,
     check_iterable,
     to_record,
-    to_records,
+    typed,
 )
-from ._worker import Interrupted, Worker
+from ._scheduler import Scheduler
+from ._sync_group import Group
+from ._tasks import Threads, wait_for_end
+from ._transport import Options
+from ._values import BYTES, B, V
+from ._waiting import DelayedRecord, Place
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing_extensions import TypeForm, Unpack
 
 
 def connect(
@@ -62,11 +58,15 @@ def connect(
     timeout: Duration = 30,
     wait_for_server: bool = False,
     direct: bool | Callable[[str], bool] = True,
+    middleware: Iterable[Middleware] = (),
+    logger: Logger | None = None,
 ) -> Log:
     """Return a client for a server or a cluster. It connects when it is first used.
 
+    After a fork, the client and its topics and groups connect again in the child process.
+
     Args:
-        urls: One or more servers, such as `http://127.0.0.1:8400`. The client fails over.
+        urls: One or more servers, such as `http://127.0.0.1:8400`, as a list or with commas.
         token: An access token or JWT, or a function that is called before each request.
         timeout: How long a call may take, including retries and the wait behind earlier appends.
         wait_for_server: The program may start before its server. By default, reads, workers and
@@ -74,35 +74,63 @@ def connect(
         direct: Whether calls go straight to the leader. With True, the client looks for it among
             `urls`, and at its advertised address only if there is no token and no TLS. A function
             decides which advertised URLs are trusted with the token. It must not block.
+        middleware: Runs around appends and handlers. The first one is the outermost.
+        logger: Gets failures, dead letters and outages, instead of the logger `proglog`.
     """
 
-    def get_token() -> Awaitable[object]:
+    def get_token(threads: Threads) -> Awaitable[object]:
         assert callable(token)
-        return client.threads.run(token)
+        return threads.run(token)
 
     if callable(token):
         check_function(token, "token", 0)
         check_synchronous(token, "token")
     source = get_token if callable(token) else token
-    client: Client = Client(urls, source, timeout, wait_for_server, direct, tls)
-    return Log(client)
+    options = Options(urls, source, timeout, wait_for_server, direct, tls, logger)
+    return Log(Root(options, to_middleware(middleware, is_async=False)))
 
 
-class Log:
+class Log(Handle):
     """A client, as `connect` returns it. Close it, or use it in a `with` statement."""
 
-    def __init__(self, client: Client) -> None:
-        self._client = client
+    def topic(self, name: str, *, value_type: TypeForm[B] = BYTES) -> Topic[B]:
+        """Return a handle to a topic, without sending a request.
 
-    def topic(self, name: str) -> Topic:
-        """Return a handle to a topic, without sending a request."""
-        return Topic(self._client, name)
+        Args:
+            value_type: Values are JSON of this type, such as `dict`, a dataclass or a pydantic
+                model. Appends take such values, and records have them as `data`.
+        """
+        return Topic(self._root, name, value_type)
+
+    def create_queue(
+        self,
+        topic: str,
+        group: str,
+        *,
+        value_type: TypeForm[B] = BYTES,
+        retry_for: Duration = DAY,
+        partitions: int | None = None,
+    ) -> Topic[B]:
+        """Create what is missing of a topic and a group that retries a job for `retry_for`.
+
+        Every process can call it at its start. It changes nothing that exists, but logs a warning
+        if the group retries for a shorter time.
+        """
+        queue: Topic[B] = Topic(self._root, topic, value_type)
+        work = create_queue(self._client.transport, queue.name, group, retry_for, partitions)
+        self._client.call(work).result()
+        return queue
 
     def create_topic(
-        self, name: str, *, if_exists: IfExists = "keep", **settings: Unpack[TopicSettings]
-    ) -> Topic:
+        self,
+        name: str,
+        *,
+        value_type: TypeForm[B] = BYTES,
+        if_exists: IfExists = "keep",
+        **settings: Unpack[TopicSettings],
+    ) -> Topic[B]:
         """Create a topic. By default, one that exists is kept, with a warning if it differs."""
-        topic = self.topic(name)
+        topic: Topic[B] = Topic(self._root, name, value_type)
         self._client.call(topic._admin.create(if_exists, settings)).result()
         return topic
 
@@ -142,20 +170,21 @@ class PendingAppend:
         return self._append.result()
 
 
-class Reader:
+class Reader(Generic[V]):
     """An iterator over records. Any thread may close it, which ends the iteration."""
 
-    def __init__(self, client: Client, read: Read) -> None:
-        self._client = client
+    def __init__(self, topic: Topic[V], read: Read) -> None:
+        self._topic = topic
+        self._client = topic._client
         self._read = read
         self._page: Iterator[Record] = iter(())
         self._fetch: Future[list[Record]] | None = None
         self._lock = threading.Lock()
 
-    def __iter__(self) -> Reader:
+    def __iter__(self) -> Reader[V]:
         return self
 
-    def __next__(self) -> Record:
+    def __next__(self) -> Record[V]:
         if self._read.is_closed:
             raise StopIteration
         with self._lock:
@@ -164,7 +193,8 @@ class Reader:
                 return record
             # A wait that Ctrl-C has interrupted is taken up again, so that no page is lost.
             self._fetch = self._fetch or self._client.next_page(self._read)
-            self._page, self._fetch = iter(self._fetch.result()), None
+            page = typed(self._fetch.result(), self._topic._codec)
+            self._page, self._fetch = iter(page), None
             return next(self._page)
 
     def close(self) -> None:
@@ -173,25 +203,19 @@ class Reader:
     def __del__(self) -> None:
         self.close()
 
-    def __enter__(self) -> Reader:
+    def __enter__(self) -> Reader[V]:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
 
-class Topic:
+class Topic(TopicHandle[V]):
     """A handle to a topic. Failed requests raise LogError."""
-
-    def __init__(self, client: Client, name: str) -> None:
-        self._client = client
-        self._admin = TopicAdmin(client.transport, name)
-        self.name = self._admin.name
-        self._appender = client.appender(self.name)
 
     def append(
         self,
-        value: AnyRecord,
+        value: V | AnyRecord,
         *,
         key: Data | None = None,
         headers: Headers | None = None,
@@ -210,12 +234,17 @@ class Topic:
                 with OFFSET_MISMATCH. A partitioned topic also needs `partition`.
             partition: By default, this is the partition of the key, or else of the ID, or any.
         """
-        record = build_record(value, key, headers, id, delay, not_before)
-        return self.submit(record, if_next_offset=if_next_offset, partition=partition).result()
+        record = self.record(
+            value, key=key, headers=headers, id=id, delay=delay, not_before=not_before
+        )
+        with appending(self._root.middleware, self.name, [record]) as (record,):
+            append = self._to_append(record, partition, if_next_offset)
+            self._offer(append)
+            return PendingAppend(append).result()
 
     def submit(
         self,
-        value: AnyRecord,
+        value: V | AnyRecord,
         *,
         key: Data | None = None,
         headers: Headers | None = None,
@@ -229,32 +258,32 @@ class Topic:
 
         If the append fails and you do not take its result, `flush` or `close` raises the error.
         """
-        self._client.check_caller()
-        if if_next_offset is not None:
-            if_next_offset = to_count(if_next_offset, "if_next_offset")
-        record = build_record(value, key, headers, id, delay, not_before)
-        append = Append(record, to_partition(partition), if_next_offset)
-        if not self._appender.offer(append):
-            self._wait_to_offer(append)
+        record = self.record(
+            value, key=key, headers=headers, id=id, delay=delay, not_before=not_before
+        )
+        append = self._to_append(record, partition, if_next_offset)
+        (self._offer_with_middleware if self._root.middleware else self._offer)(append)
         return PendingAppend(append)
 
     def append_all(
-        self, records: Iterable[AnyRecord], *, partition: int | None = None
+        self, records: Iterable[V | AnyRecord], *, partition: int | None = None
     ) -> AppendedAll:
         """Append records in order, taking them as fast as the server can store them.
 
         The call is not atomic: if it fails, the error has `appended_count`. If the iteration
         raises an exception, the records before it are appended first.
         """
-        self._client.check_caller()
         check_iterable(records)
         partition, bulk, offer = to_partition(partition), Bulk(), self._appender.offer
+        convert: Callable[[Any], NewRecord] = self.record if self._codec else to_record
         try:
             for record in records:
-                append = Append(to_record(record), partition, None, bulk)
+                append = Append(convert(record), partition, None, bulk)
                 try:
-                    if not offer(append):
-                        self._wait_to_offer(append)
+                    if self._root.middleware:
+                        self._offer_with_middleware(append)
+                    elif not offer(append):
+                        self._offer(append)
                 except LogError as error:
                     bulk.refusal = error
                     break
@@ -274,7 +303,7 @@ class Topic:
         key: Data | None = None,
         partition: int | None = None,
         follow: bool = False,
-    ) -> Reader:
+    ) -> Reader[V]:
         """Read records in order. After a lost connection, it resumes without a gap or a repeat.
 
         Args:
@@ -285,17 +314,19 @@ class Topic:
             follow: Keeps waiting for new records, instead of stopping at the present end.
         """
         read = Read(self._client.transport, self.name, start, key, partition, follow)
-        return Reader(self._client, read)
+        return Reader(self, read)
 
-    def latest(self, keys: Iterable[Data], *, partition: int | None = None) -> list[Record | None]:
+    def latest(
+        self, keys: Iterable[Data], *, partition: int | None = None
+    ) -> list[Record[V] | None]:
         """Return the latest record of each key, from one snapshot of their partition."""
         work = self._appender.keys.latest(to_keys(keys, 0), to_partition(partition))
-        return self._client.call(work).result()
+        return typed(self._client.call(work).result(), self._codec)
 
     def transact(
         self,
         keys: Iterable[Data],
-        decide: Callable[[list[Record | None]], Iterable[AnyRecord] | None],
+        decide: Callable[[list[Record[V] | None]], Iterable[V | AnyRecord] | None],
         *,
         partition: int | None = None,
     ) -> AppendedAll:
@@ -309,14 +340,51 @@ class Topic:
         checked, partition = to_keys(keys, 1), to_partition(partition)
         while True:
             read = self._client.call(self._appender.keys.begin(checked, partition)).result()
-            records = to_records(decide(read.records))
-            result = self._client.call(self._appender.keys.commit(read, records)).result()
+            records = self._to_records(decide(typed(read.records, self._codec)))
+            middleware = self._root.middleware if records else ()
+            with appending(middleware, self.name, records) as records:
+                result = self._client.call(self._appender.keys.commit(read, records)).result()
             if result is not None:
                 return result
 
-    def group(self, name: str) -> Group:
+    def schedule(
+        self,
+        name: str,
+        cron: str,
+        value: V | AnyRecord,
+        *,
+        time_zone: str = "UTC",
+        stop: threading.Event | None = None,
+    ) -> None:
+        """Append `value` at the times of `cron`, until `stop` is set or the client is closed.
+
+        Any number of processes can run a schedule of the same name, and each occurrence is appended
+        once. Of the occurrences that all have missed, only the latest is appended. It needs the
+        extra `cron`.
+        """
+        times, job = Cron(cron, time_zone), self.record(value)
+        scheduler = Scheduler(self._client, self.name, name, times, job, stop)
+        while not scheduler.is_stopping():
+            with scheduler.round():
+                waiting = self._client.call(scheduler.next())
+                wait_for_end(waiting)
+                record = waiting.result()
+                with appending(self._root.middleware, self.name, [record]) as records:
+                    self._client.call(scheduler.commit(records)).result()
+
+    def list_delayed(
+        self, *, limit: int | None = None, partition: int | None = None
+    ) -> list[DelayedRecord[V]]:
+        """Return the delayed records that are not due, by partition and offset."""
+        return self._client.call(self._waiting.delayed(limit, partition)).result()
+
+    def cancel_delayed(self, job: Place) -> bool:
+        """Cancel a result of `append` or `list_delayed`. Return whether it was still waiting."""
+        return self._client.call(self._waiting.cancel_delayed(job)).result()
+
+    def group(self, name: str) -> Group[V]:
         """Return a handle to a consumer group, without sending a request."""
-        return Group(self._client, self.name, name)
+        return Group(self, name)
 
     def create_group(
         self,
@@ -325,7 +393,7 @@ class Topic:
         start: Start = "start",
         if_exists: IfExists = "keep",
         **settings: Unpack[GroupSettings],
-    ) -> Group:
+    ) -> Group[V]:
         """Create a consumer group that begins at `start`. One that exists keeps its position."""
         group = self.group(name)
         self._client.call(group._admin.create(start, if_exists, settings)).result()
@@ -345,107 +413,12 @@ class Topic:
         """Delete the topic with its records and groups."""
         self._client.call(self._admin.delete()).result()
 
-    def _wait_to_offer(self, append: Append) -> None:
-        since = monotonic()
-        while not self._appender.offer(append):
-            self._appender.when_room(append, since).result()
+    def _offer_with_middleware(self, append: Append) -> None:
+        with appending(self._root.middleware, self.name, [append.record]) as (record,):
+            append.replace(record)
+            self._offer(append)
 
-
-class Group:
-    """A handle to a consumer group: workers that share the records of a topic."""
-
-    def __init__(self, client: Client, topic: str, name: str) -> None:
-        self._client = client
-        self._admin = GroupAdmin(client.transport, topic, name)
-        self.name = self._admin.name
-        self._dead_letters = DeadLetters(client.transport, topic, self.name)
-
-    def run(
-        self,
-        handler: Callable[[Delivery], object],
-        *,
-        concurrency: int = 1,
-        start: Start | None = None,
-        stop: threading.Event | None = None,
-    ) -> None:
-        """Call `handler` on other threads for each record, at least once and in order per key.
-
-        A record is acknowledged when the handler returns. If the handler raises an exception, the
-        record is retried, and dead-lettered after the last attempt. Leases are renewed meanwhile.
-
-        The worker stops when `stop` is set, when the client is closed, and on KeyboardInterrupt or
-        SystemExit, which it raises again. It first waits for the handlers in progress.
-
-        Args:
-            concurrency: How many records are handled at the same time, from 1 to 1,000.
-            start: Creates the group at this position if it does not exist.
-        """
-        check_run(handler, stop)
-        check_synchronous(handler, "handler")
-        client = self._client
-        exits: list[BaseException] = []
-
-        def handle(delivery: Delivery) -> object:
-            HANDLING.set(client)
-            try:
-                return handler(delivery)
-            except Exception:
-                raise
-            except BaseException as exit:
-                exits.append(exit)
-                raise Interrupted from None
-
-        worker = Worker(
-            client.transport,
-            self._admin,
-            lambda delivery: client.threads.run(lambda: handle(delivery)),
-            concurrency,
-            start,
-            None if stop is None else stop.is_set,
-        )
-        running = client.run(worker)
-        try:
-            # On Windows, Ctrl-C does not interrupt a wait without a timeout.
-            while not wait([running], 1).done:
-                pass
-        finally:
-            worker.stop()
-            try:
-                running.result()
-            finally:
-                # A second interrupt abandons the handlers.
-                running.cancel()
-        if exits:
-            raise exits[0]
-
-    def info(self) -> GroupInfo:
-        return self._client.call(self._admin.info()).result()
-
-    def update(self, **settings: Unpack[GroupSettings]) -> None:
-        """Change the given settings. None resets one to its default."""
-        self._client.call(self._admin.update(settings)).result()
-
-    def delete(self) -> None:
-        """Delete the group and its progress."""
-        self._client.call(self._admin.delete()).result()
-
-    def seek(self, start: Start, *, partition: int | None = None) -> None:
-        """Move the group, to replay or skip records, once its records in flight are settled.
-
-        In a partitioned topic, an offset or a number of last records needs `partition`.
-        """
-        self._client.call(self._admin.seek(start, partition)).result()
-
-    def list_dead_letters(
-        self, *, limit: int | None = None, partition: int | None = None
-    ) -> list[DeadLetter]:
-        """Return the dead letters with their records, by partition and offset."""
-        return self._client.call(self._dead_letters.find(limit, partition)).result()
-
-    def retry_dead_letters(self, letters: Letters) -> int:
-        """Deliver these dead letters or "all" again, from attempt 1. Return their number."""
-        return self._client.call(self._dead_letters.retry(to_selection(letters))).result()
-
-    def skip_dead_letters(self, letters: Letters) -> int:
-        """Mark these dead letters or "all" as done, and unblock their keys. Return their number."""
-        return self._client.call(self._dead_letters.skip(to_selection(letters))).result()
+    def _offer(self, append: Append) -> None:
+        appender, since = self._appender, monotonic()
+        while not appender.offer(append):
+            appender.when_room(append, since).result()

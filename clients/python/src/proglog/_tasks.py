@@ -87,6 +87,12 @@ async def until(stop: asyncio.Future[Any], work: Awaitable[T]) -> T:
         task.cancel()
 
 
+async def poll(condition: Callable[[], bool]) -> None:
+    """Wait for something that another thread or a signal handler sets."""
+    while not condition():
+        await asyncio.sleep(0.1)
+
+
 async def gather(works: Iterable[Awaitable[T]]) -> list[T]:
     """Like asyncio.gather, but the first failure cancels the rest."""
     tasks = [asyncio.ensure_future(work) for work in works]
@@ -97,13 +103,49 @@ async def gather(works: Iterable[Awaitable[T]]) -> list[T]:
             task.cancel()
 
 
-def _for_asyncio(error: Exception) -> Exception:
+def for_asyncio(error: Exception) -> Exception:
     """A future cannot hold StopIteration, and CancelledError would cancel the task that waits."""
     if not isinstance(error, StopIteration | concurrent.futures.CancelledError):
         return error
     wrapper = RuntimeError(f"the function has raised {type(error).__name__}")
     wrapper.__cause__ = error
     return wrapper
+
+
+def wrap(source: concurrent.futures.Future[T]) -> asyncio.Future[T]:
+    """Unlike asyncio.wrap_future, this keeps the cause and the traceback of a TimeoutError."""
+    loop = asyncio.get_running_loop()
+    future: asyncio.Future[T] = loop.create_future()
+
+    def copy() -> None:
+        if future.done():
+            return
+        if (error := source.exception()) is None:
+            future.set_result(source.result())
+        else:
+            future.set_exception(error)
+
+    source.add_done_callback(lambda _: post(loop, copy))
+    return future
+
+
+def post(loop: asyncio.AbstractEventLoop, function: Callable[[], object]) -> None:
+    """Call a function on a loop, unless that has ended. It takes no lock."""
+    with contextlib.suppress(RuntimeError):
+        loop.call_soon_threadsafe(function)
+
+
+def event_of(future: concurrent.futures.Future[T]) -> asyncio.Event:
+    """Return an event for the end of the future. Canceling a wait for it cancels nothing else."""
+    loop, event = asyncio.get_running_loop(), asyncio.Event()
+    future.add_done_callback(lambda _: post(loop, event.set))
+    return event
+
+
+def wait_for_end(future: concurrent.futures.Future[T]) -> None:
+    # On Windows, Ctrl-C does not interrupt a wait without a timeout.
+    while not future.done():
+        concurrent.futures.wait([future], 1)
 
 
 class Threads:
@@ -126,7 +168,7 @@ class Threads:
                 result = function()
             except Exception as error:
                 self._idle.release()
-                future.set_exception(_for_asyncio(error))
+                future.set_exception(for_asyncio(error))
             else:
                 self._idle.release()
                 future.set_result(result)
@@ -134,7 +176,7 @@ class Threads:
         if not self._idle.acquire(blocking=False):
             threading.Thread(target=self._serve, name="proglog-handler", daemon=True).start()
         self._jobs.put(job)
-        return asyncio.wrap_future(future)
+        return wrap(future)
 
     def close(self) -> None:
         self._jobs.put(None)
@@ -142,4 +184,6 @@ class Threads:
     def _serve(self) -> None:
         while (job := self._jobs.get()) is not None:
             job()
+            # An idle thread must not keep the program's objects, and so its client, alive.
+            del job
         self._jobs.put(None)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import logging
 import math
 import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -13,16 +14,16 @@ from typing import TypeAlias, TypeVar
 
 from google.protobuf.message import Message
 
-from ._arguments import check_function, to_flag
-from ._connections import HEALTH_CHECK, TLS, Connections, to_origin
+from ._arguments import Duration, check_function, to_flag, to_positive_seconds
+from ._connections import HEALTH_CHECK, TLS, Connections, Credentials, to_origin
 from ._errors import LogError, is_unavailable, timed_out, to_report, with_outcome
 from ._leaders import SERVER_ID_HEADER, Leader, Leaders
+from ._logging import Logger, Reporter
 from ._reasons import ENDS_DIRECT_CALLS, ENDS_DIRECT_CALLS_LATE
-from ._tasks import Backoff, Stopped, until
-from ._warnings import warn
+from ._tasks import Backoff, Stopped, Threads, until
 
 M = TypeVar("M", bound=Message)
-TokenSource: TypeAlias = str | Callable[[], Awaitable[object]] | None
+TokenSource: TypeAlias = str | Callable[[Threads], Awaitable[object]] | None
 
 # The longest wait for a response, besides that of a long poll and of the bytes on a slow line.
 ANSWER_SECONDS = 10.0
@@ -72,21 +73,29 @@ class Outage:
         return monotonic() - self.began_at
 
 
-class Transport:
+class Options:
+    """The checked arguments of `connect`, which a process shares with its children."""
+
     def __init__(
         self,
         urls: str | Sequence[str],
         token: TokenSource,
-        timeout: float,
+        timeout: Duration,
         waits_for_server: bool,
         direct: bool | Callable[[str], bool],
         tls: TLS | None,
+        logger: Logger | None,
     ) -> None:
-        is_single = isinstance(urls, str | bytes) or not isinstance(urls, Iterable)
-        self._urls = [to_origin(url) for url in ([urls] if is_single else urls)]
-        if not self._urls:
+        if isinstance(urls, str):
+            # As in PROGLOG_SERVER, an address without a scheme has TLS only if that is configured.
+            scheme = "http://" if tls is None else "https://"
+            parts = [part.strip() for part in urls.split(",")]
+            urls = [scheme + one if re.fullmatch(r"[^/]+:\d+", one) else one for one in parts]
+        is_single = isinstance(urls, bytes) or not isinstance(urls, Iterable)
+        self.urls = [to_origin(url) for url in ([urls] if is_single else urls)]
+        if not self.urls:
             raise ValueError("expected the URL of at least one server")
-        is_plain = [url.startswith("http:") for url in self._urls]
+        is_plain = [url.startswith("http:") for url in self.urls]
         if tls is not None and not isinstance(tls, TLS):
             raise TypeError(f"tls must be a proglog.TLS, not {type(tls).__name__}")
         if tls is not None and any(is_plain):
@@ -97,17 +106,33 @@ class Transport:
             check_function(direct, "direct", 1)
             if inspect.iscoroutinefunction(direct):
                 raise TypeError("direct must not be a coroutine function")
-        self.timeout = timeout
+        if logger is not None and not callable(getattr(logger, "log", None)):
+            raise TypeError(f"logger must be a logging.Logger, not {type(logger).__name__}")
+        self.logger = logger or logging.getLogger("proglog")
+        self.timeout = to_positive_seconds(timeout, "timeout")
         self.waits_for_server = to_flag(waits_for_server, "wait_for_server")
-        self._get_token = token if callable(token) else None
-        self._token = None if token is None or callable(token) else _check_token(token)
+        self.token = token if token is None or callable(token) else _check_token(token)
+        self.credentials = Credentials(tls or TLS())
+        has_no_secret = token is None and all(is_plain)
+        self.is_direct = bool(direct)
+        self.trusts = direct if callable(direct) else lambda _: has_no_secret
+
+
+class Transport:
+    def __init__(self, options: Options, threads: Threads) -> None:
+        token = options.token
+        self.timeout = options.timeout
+        self.waits_for_server = options.waits_for_server
+        self.warn = Reporter(options.logger).warn
+        self._urls = options.urls
+        self._get_token = (lambda: token(threads)) if callable(token) else None
+        self._token = None if callable(token) else token
         self._at = 0
         self._warned_at = -math.inf
         self._search: asyncio.Task[None] | None = None
-        self._connections = Connections(tls or TLS())
-        has_no_secret = token is None and all(is_plain)
-        trusts = direct if callable(direct) else lambda _: has_no_secret
-        self._leaders = Leaders(self._connections, self._urls, trusts) if direct else None
+        self._connections = Connections(options.credentials)
+        leaders = Leaders(self._connections, self._urls, options.trusts, self.warn)
+        self._leaders = leaders if options.is_direct else None
 
     async def call(
         self,
@@ -184,7 +209,9 @@ class Transport:
             return
         if monotonic() - self._warned_at >= _WARNING_SECONDS:
             self._warned_at = monotonic()
-            warn("Still trying to %s after %d s: %s", outage.what, outage.seconds, outage.error)
+            self.warn(
+                "Still trying to %s after %d s: %s", outage.what, outage.seconds, outage.error
+            )
         if _is_unanswered(outage.error):
             if self._search is None or self._search.done():
                 self._search = asyncio.create_task(self._find_server())

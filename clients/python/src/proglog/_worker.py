@@ -10,23 +10,36 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
+import itertools
+import logging
 import math
-import uuid
+import threading
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from time import monotonic
-from typing import Any
+from typing import Any, TypedDict
 
 from ._admin import GroupAdmin
-from ._arguments import Start, start_fields, to_count
+from ._arguments import (
+    Duration,
+    Start,
+    check_stop,
+    start_fields,
+    to_count,
+    to_positive_seconds,
+    to_seconds,
+)
+from ._attempt import Attempt, Interrupted, Outcome
+from ._delivery import Delivery
 from ._errors import LogError
 from ._gen import group_service_pb2 as pb
-from ._member import Lease, Member, persist
+from ._member import Lease, Member, new_worker_id, persist
 from ._partitions import partition_name
-from ._records import Delivery
-from ._tasks import Stopped, Tasks, until
+from ._rate import Permits, RateLimit
+from ._records import typed
+from ._tasks import Stopped, Tasks, poll, until
 from ._transport import ANSWER_SECONDS, Transport
-from ._warnings import warn
+from ._values import Codec
 
 _CONCURRENCY_MAX = 1_000
 _WAIT_SECONDS = 10
@@ -35,49 +48,70 @@ _WAIT_SECONDS = 10
 _QUICK_SECONDS = 0.05
 _SLOW_SECONDS = 0.2
 _AT_ONCE_MAX = 100
-_STOP_CHECK_SECONDS = 0.1
+BATCH_SIZE_MAX = 1_000
+# A canceled handler has this long to end, before its records are settled without it.
+_GRACE_SECONDS = 1.0
 
 _REFRESH_SECONDS = 0.05
 _TURN_SECONDS = 0.05
-# A Receive that takes this long gives up its slot, so that a partition without a leader holds up
-# no other.
+# A Receive that takes this long gives up its slot and its permits, so that a partition without a
+# leader holds up no other.
 _STALL_SECONDS = 0.5
+# Its records then wait this long for permits, before they are released.
+_REGAIN_SECONDS = 5.0
 # A partition may lack the group for this long, while the group is being created.
 _MISSING_SECONDS_MAX = 30.0
-# The server stores this many bytes of the reason for a failure.
-_REASON_LENGTH_MAX = 200
 
 
-def failure_reason(error: BaseException) -> str:
-    """Describe an exception and its cause, for people who look at dead letters."""
-    parts = []
-    for one in filter(None, (error, error.__cause__)):
-        parts.append(type(one).__name__)
-        with contextlib.suppress(Exception):
-            parts.append(str(one)[: _REASON_LENGTH_MAX // (2 if error.__cause__ else 1)])
-    return _valid(": ".join(filter(None, parts)))
+class WorkerOptions(TypedDict, total=False):
+    """The options of `run` and `run_batches`."""
 
-
-def _valid(text: str) -> str:
-    return text.encode(errors="replace").decode()
-
-
-class Interrupted(Exception):
-    """A handler was ended by the program's shutdown. That is no fault of its record."""
+    concurrency: int
+    """How many calls of the handler run at the same time, from 1 (the default) to 1,000."""
+    start: Start | None
+    """Creates the group at this position if it does not exist."""
+    stop: threading.Event | asyncio.Event | None
+    """Stops the worker when it is set."""
+    handler_timeout: Duration | None
+    """A handler that runs for longer is canceled, and its attempt fails."""
+    shutdown_timeout: Duration | None
+    """How long a stopping worker waits for its handlers. It then cancels them, and releases their
+    records without using an attempt."""
+    rate_limit: tuple[int, Duration] | None
+    """This worker begins at most so many records in any period of this length."""
 
 
 class Worker:
-    """Checks its arguments on the caller's thread. `stop` is for any thread."""
+    """Checks its arguments on the caller's thread. `stop` and `abort` are for any thread."""
 
     def __init__(
         self,
         transport: Transport,
         group: GroupAdmin,
-        handle: Callable[[Delivery], Awaitable[object]],
-        concurrency: int,
-        start: Start | None,
-        is_stop_set: Callable[[], bool] | None,
+        codec: Codec | None,
+        handle: Callable[[Attempt], asyncio.Future[object]],
+        batch_size: int | None,
+        /,
+        concurrency: int = 1,
+        start: Start | None = None,
+        stop: threading.Event | asyncio.Event | None = None,
+        handler_timeout: Duration | None = None,
+        shutdown_timeout: Duration | None = None,
+        rate_limit: tuple[int, Duration] | None = None,
+        **unknown: object,
     ) -> None:
+        if unknown:
+            names = ", ".join(WorkerOptions.__annotations__)
+            raise TypeError(f"unknown option {min(unknown)!r}; expected one of {names}")
+        check_stop(stop)
+        self._handler_seconds: float | None = None
+        if handler_timeout is not None:
+            self._handler_seconds = to_positive_seconds(handler_timeout, "handler_timeout")
+        self._shutdown_seconds = math.inf
+        if shutdown_timeout is not None:
+            self._shutdown_seconds = to_seconds(shutdown_timeout, "shutdown_timeout")
+        self._rate_limit = None if rate_limit is None else RateLimit(rate_limit)
+        self._codec, self._batch_size = codec, batch_size
         self._concurrency = to_count(concurrency, "concurrency", 1, _CONCURRENCY_MAX)
         self._start = start
         if start is not None:
@@ -86,11 +120,13 @@ class Worker:
         self._admin = group
         self._topic, self._group = group.topic, group.name
         self._handle = handle
-        self._is_stop_set = is_stop_set or (lambda: False)
+        self._is_stop_set: Callable[[], bool] = (lambda: False) if stop is None else stop.is_set
         self._is_stop_called = False
         self._failure: Exception | None = None
-        self._id = uuid.uuid4().hex
+        self._id = new_worker_id()
         self._members: list[Member] = []
+        # For each handler in progress, a function that cancels it with an error.
+        self._cancels: set[Callable[[Exception], None]] = set()
         self._at_once = 1
         self._tasks = Tasks()
         self._slots = asyncio.Semaphore(concurrency)
@@ -103,8 +139,14 @@ class Worker:
     def stop(self) -> None:
         self._is_stop_called = True
 
+    def abort(self) -> None:
+        """Stop as if the deadline of the shutdown had passed."""
+        self._shutdown_seconds = 0
+        self.stop()
+
     async def run(self) -> None:
-        self._stopped = asyncio.create_task(self._wait_for_stop())
+        self._stopped = asyncio.create_task(poll(self.is_stopping))
+        aborting = asyncio.create_task(self._abort_at_deadline())
         try:
             self._spawn(self._begin())
             await self._tasks.wait()
@@ -112,6 +154,7 @@ class Worker:
             await asyncio.gather(*(member.close(deadline) for member in self._members))
         finally:
             self._stopped.cancel()
+            aborting.cancel()
             self._tasks.cancel()
         if self._failure is not None:
             raise self._failure
@@ -120,9 +163,12 @@ class Worker:
         self._is_stop_called = self._is_stop_called or self._is_stop_set()
         return self._is_stop_called
 
-    async def _wait_for_stop(self) -> None:
-        while not self.is_stopping():
-            await asyncio.sleep(_STOP_CHECK_SECONDS)
+    async def _abort_at_deadline(self) -> None:
+        await self._stopped
+        stopped_at = monotonic()
+        await poll(lambda: monotonic() >= stopped_at + self._shutdown_seconds)
+        for cancel in self._cancels:
+            cancel(Interrupted())
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
         async def guarded() -> None:
@@ -169,42 +215,66 @@ class Worker:
         return member
 
     async def _serve(self, member: Member) -> None:
+        permits = Permits(self._rate_limit)
         while not self.is_stopping():
-            lease = await until(self._stopped, member.receive(self._at_once, _WAIT_SECONDS))
+            # Outcomes go with the next Receive, but must not wait for the rate limit.
+            if permits.may_wait:
+                await until(self._stopped, member.drain())
+            wanted = await self._reserve(permits, self._batch_size or self._at_once)
+            lease = await until(self._stopped, member.receive(wanted, _WAIT_SECONDS))
             if lease is not None:
                 with member.renewing(lease):
-                    await self._work(member, lease, 0)
+                    await self._work(member, lease, 0, permits)
 
-    async def _work(self, member: Member, lease: Lease, partition: int) -> None:
+    def _reserve(self, permits: Permits, count: int) -> Awaitable[int]:
+        reserving = permits.reserve(count)
+        return until(self._stopped, reserving) if permits.may_wait else reserving
+
+    async def _work(self, member: Member, lease: Lease, partition: int, permits: Permits) -> None:
         began_at = monotonic()
         rest = list(lease.records)
+        permits.keep(len(rest))
+        canceled = threading.Event()
         flushes = Tasks()
 
         def release() -> None:
-            member.settle(lease.id, rest, pb.OUTCOME_RELEASED)
+            member.release(lease.id, rest)
             rest.clear()
+            permits.keep(0)
 
         def on_slow() -> None:
             release()
             flushes.start(member.flush())
 
+        def deliver(one: pb.ReceivedRecord) -> Delivery:
+            return Delivery(
+                one.record, partition, one.attempt, lease.lost, member.topic, self._group, canceled
+            )
+
         timer = asyncio.get_running_loop().call_later(_SLOW_SECONDS, on_slow)
         try:
             while rest and not self.is_stopping() and not lease.lost.is_set():
-                one = rest.pop(0)
-                lease.open_offset = one.record.offset
-                delivery = Delivery(one.record, partition, one.attempt, lease.lost, member.topic)
-                outcome, reason, delay = await self._attempt(delivery, member.topic)
+                count = permits.spend(min(len(rest), self._batch_size or 1))
+                if not count:
+                    break
+                records = typed([deliver(one) for one in rest[:count]], self._codec)
+                del rest[:count]
+                lease.open_offset = records[0].offset
+                attempt = Attempt(records, lease.has_total_order)
+                outcomes = list(attempt.outcomes(await self._call(attempt, canceled)))
+                await self._log(outcomes, lease)
                 # Another member may have the records already.
                 if lease.lost.is_set():
                     return
-                member.settle(lease.id, [one], outcome, reason, delay)
-                # Later records of its key must wait for it.
-                if outcome != pb.OUTCOME_DONE:
+                for outcome, same in itertools.groupby(outcomes, lambda one: one[1][:3]):
+                    member.settle(lease.id, [record.offset for record, _, _ in same], *outcome)
+                # Later records of their keys must wait for them.
+                if any(outcome.kind != pb.OUTCOME_DONE for _, outcome, _ in outcomes):
                     break
             release()
         finally:
             timer.cancel()
+            permits.keep(0)
             await flushes.wait()
             elapsed = monotonic() - began_at
             if elapsed < _QUICK_SECONDS:
@@ -212,26 +282,69 @@ class Worker:
             elif elapsed > _SLOW_SECONDS:
                 self._at_once = (self._at_once + 1) // 2
 
-    async def _attempt(self, delivery: Delivery, name: str) -> tuple[pb.Outcome, str, float | None]:
-        try:
-            result = await self._handle(delivery)
-        except Interrupted:
-            self.stop()
-            return pb.OUTCOME_RELEASED, "", None
-        except Exception as error:
-            message = 'Attempt %d at offset %d of "%s" has failed in group "%s"'
-            details = (delivery.attempt, delivery.offset, name, self._group)
-            await asyncio.wrap_future(warn(message, *details, error=error))
-            return pb.OUTCOME_FAILED, failure_reason(error), None
+    async def _call(self, attempt: Attempt, canceled: threading.Event) -> BaseException | None:
+        """Call the handler, and return the error that applies to all its records."""
+        loop, call = asyncio.get_running_loop(), self._handle(attempt)
+        cause: Exception | None = None
+
+        def cancel(error: Exception) -> None:
+            nonlocal cause
+            if cause is None and not call.done():
+                cause = error
+                canceled.set()
+                attempt.cancel()
+                loop.call_later(_GRACE_SECONDS, abandon)
+
+        def abandon() -> None:
+            if not call.done():
+                call.set_result(None)
+                message = 'A canceled handler of "%s" in group "%s" is still running'
+                self._transport.warn(message, self._topic, self._group)
+
+        timer = None
+        if (limit := self._handler_seconds) is not None:
+            late = TimeoutError(f"The handler exceeded its time limit of {limit:g} s")
+            timer = loop.call_later(limit, cancel, late)
+        self._cancels.add(cancel)
+        with contextlib.suppress(Exception):
+            await call
+        self._cancels.remove(cancel)
+        if timer is not None:
+            timer.cancel()
+        if (error := call.exception() if cause is None else cause) is not None:
+            if isinstance(error, Interrupted):
+                self.stop()
+            return error
+        result = call.result()
         if inspect.iscoroutine(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
             # The work has not been done, and no other record would fare better.
             kind = type(result).__name__
             self._fail(TypeError(f"the handler has returned an unfinished {kind}"))
-            return pb.OUTCOME_RELEASED, "", None
-        if delivery._dead_reason is not None:
-            return pb.OUTCOME_SET_ASIDE, _valid(delivery._dead_reason[:_REASON_LENGTH_MAX]), None
-        delay = delivery._retry_seconds
-        return pb.OUTCOME_DONE if delay is None else pb.OUTCOME_RELEASED, "", delay
+            return Interrupted()
+        return None
+
+    async def _log(self, outcomes: list[tuple[Delivery, Outcome, bool]], lease: Lease) -> None:
+        shown = logged = None
+        for record, (kind, reason, _, error), is_behind in outcomes:
+            if is_behind or kind not in (pb.OUTCOME_FAILED, pb.OUTCOME_SET_ASIDE):
+                continue
+            is_last = kind == pb.OUTCOME_SET_ASIDE or 0 < lease.max_attempts <= record.attempt
+            is_dead = is_last and not lease.lost.is_set()
+            names = ("attempt", "offset", "topic", "partition", "group")
+            fields = {name: getattr(record, name) for name in names}
+            logged = self._transport.warn(
+                'Attempt %d at offset %d of "%s" (partition %d) has failed in group "%s"%s: %s',
+                *fields.values(),
+                ", and the record is now a dead letter" if is_dead else "",
+                reason.partition("\n")[0],
+                # A batch that fails as a whole gets one traceback.
+                error=None if error is shown else error,
+                level=logging.ERROR if is_dead else logging.WARNING,
+                fields=fields,
+            )
+            shown = error
+        if logged is not None:
+            await asyncio.wrap_future(logged)
 
     async def _poll(self, response: pb.FindReadyPartitionsResponse) -> None:
         request = pb.FindReadyPartitionsRequest(
@@ -265,7 +378,7 @@ class Worker:
             elapsed = monotonic() - since[one.partition]
             if one.partition not in before:
                 message = 'Partition %d of "%s" is unavailable to group "%s": %s'
-                warn(message, one.partition, self._topic, self._group, one.error)
+                self._transport.warn(message, one.partition, self._topic, self._group, one.error)
             elif one.reason == "GROUP_NOT_FOUND" and elapsed >= _MISSING_SECONDS_MAX:
                 # Its own error then ends the work.
                 self._enqueue(one.partition)
@@ -277,7 +390,12 @@ class Worker:
             self._spawn(self._turn(partition))
 
     async def _turn(self, partition: int) -> None:
-        slot = _Slot(self._slots)
+        slot, permits = _Slot(self._slots), Permits(self._rate_limit)
+
+        def give_up() -> None:
+            slot.release()
+            permits.keep(0)
+
         try:
             await slot.take()
             self._queued.discard(partition)
@@ -288,8 +406,8 @@ class Worker:
             member = idle.pop() if idle else self._new_member(name)
             ends_at = monotonic() + _TURN_SECONDS
             while not self.is_stopping():
-                wanted = self._at_once
-                lease = await self._receive(member, partition, wanted, slot)
+                wanted = await self._reserve(permits, self._batch_size or self._at_once)
+                lease = await self._receive(member, partition, wanted, give_up)
                 if lease is None:
                     break
                 # So one partition can occupy all slots, and several share them in rotation.
@@ -297,19 +415,24 @@ class Worker:
                     self._enqueue(partition)
                 with member.renewing(lease):
                     await slot.take()
-                    await self._work(member, lease, partition)
-                if monotonic() >= ends_at and self._slots.locked():
+                    if permits.may_wait:
+                        with contextlib.suppress(Stopped, asyncio.TimeoutError):
+                            reserving = self._reserve(permits, len(lease.records))
+                            await asyncio.wait_for(reserving, _REGAIN_SECONDS)
+                    await self._work(member, lease, partition, permits)
+                # Outcomes must not wait for the rate limit.
+                if permits.may_wait or (monotonic() >= ends_at and self._slots.locked()):
                     break
         finally:
-            slot.release()
+            give_up()
         await until(self._stopped, member.drain())
         idle.append(member)
 
     async def _receive(
-        self, member: Member, partition: int, count: int, slot: _Slot
+        self, member: Member, partition: int, count: int, on_stall: Callable[[], None]
     ) -> Lease | None:
         self._receiving[partition] += 1
-        timer = asyncio.get_running_loop().call_later(_STALL_SECONDS, slot.release)
+        timer = asyncio.get_running_loop().call_later(_STALL_SECONDS, on_stall)
         try:
             return await until(self._stopped, member.receive(count, 0))
         finally:

@@ -7,12 +7,12 @@ event loop is blocked. Canceling an append ends only the wait: the record is sti
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import inspect
 from collections.abc import (
     AsyncIterable,
     Awaitable,
     Callable,
-    Coroutine,
     Generator,
     Iterable,
     Iterator,
@@ -21,52 +21,42 @@ from collections.abc import (
 from concurrent.futures import Future
 from datetime import datetime
 from time import monotonic
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from ._admin import (
-    GroupAdmin,
-    GroupInfo,
-    GroupSettings,
-    IfExists,
-    TopicAdmin,
-    TopicInfo,
-    TopicSettings,
-    list_topics,
-)
-from ._arguments import (
-    Data,
-    Duration,
-    Start,
-    check_function,
-    check_run,
-    to_count,
-    to_keys,
-    to_partition,
-)
-from ._client import HANDLING, Client
+from ._admin import GroupInfo, GroupSettings, IfExists, TopicInfo, TopicSettings, list_topics
+from ._aio_group import Group
+from ._arguments import Data, Duration, Start, check_function, to_keys, to_partition
 from ._connections import TLS
-from ._dead_letters import DeadLetter, DeadLetters, Letters, to_selection
+from ._cron import Cron
+from ._delivery import Delivery
 from ._errors import LogError
+from ._handles import Handle, Root, TopicHandle
+from ._logging import Logger
+from ._middleware import Middleware, appending_async, to_middleware
 from ._pending import Append, Bulk
+from ._queues import DAY, create_queue
 from ._reader import Read
 from ._records import (
     AnyRecord,
     Appended,
     AppendedAll,
-    Delivery,
     Headers,
+    NewRecord,
     Record,
-    build_record,
     check_iterable,
     to_record,
-    to_records,
+    typed,
 )
-from ._worker import Interrupted, Worker
+from ._scheduler import Scheduler
+from ._tasks import Threads, event_of
+from ._transport import Options
+from ._values import BYTES, B, V
+from ._waiting import DelayedRecord, Place
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing_extensions import TypeForm, Unpack
 
-__all__ = ["Group", "Log", "PendingAppend", "Reader", "Topic", "connect"]
+__all__ = ["Delivery", "Group", "Log", "PendingAppend", "Reader", "Topic", "connect"]
 
 T = TypeVar("T")
 
@@ -82,6 +72,8 @@ def connect(
     timeout: Duration = 30,
     wait_for_server: bool = False,
     direct: bool | Callable[[str], bool] = True,
+    middleware: Iterable[Middleware] = (),
+    logger: Logger | None = None,
 ) -> Log:
     """Like `proglog.connect`. Call it on the event loop if `token` returns an awaitable."""
     try:
@@ -91,9 +83,9 @@ def connect(
         if inspect.iscoroutinefunction(token):
             raise TypeError("with an asynchronous token, call connect() in a coroutine") from None
 
-    async def get_token() -> object:
+    async def get_token(threads: Threads) -> object:
         assert callable(token)
-        result = await client.threads.run(token)
+        result = await threads.run(token)
         if loop is None or not inspect.isawaitable(result):
             return result
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(_resolve(result), loop))
@@ -101,46 +93,70 @@ def connect(
     if callable(token):
         check_function(token, "token", 0)
     source = get_token if callable(token) else token
-    client: Client = Client(urls, source, timeout, wait_for_server, direct, tls)
-    return Log(client)
+    options = Options(urls, source, timeout, wait_for_server, direct, tls, logger)
+    return Log(Root(options, to_middleware(middleware, is_async=True)))
 
 
 async def _resolve(value: object) -> object:
     return await value if isinstance(value, Awaitable) else value
 
 
-async def _call(client: Client, work: Coroutine[Any, Any, T]) -> T:
-    return await asyncio.wrap_future(client.call(work))
-
-
-class Log:
+class Log(Handle):
     """A client, as `connect` returns it. Close it, or use it in an `async with` statement."""
 
-    def __init__(self, client: Client) -> None:
-        self._client = client
-
-    def topic(self, name: str) -> Topic:
+    def topic(self, name: str, *, value_type: TypeForm[B] = BYTES) -> Topic[B]:
         """Return a handle to a topic, without sending a request."""
-        return Topic(self._client, name)
+        return Topic(self._root, name, value_type)
+
+    async def create_queue(
+        self,
+        topic: str,
+        group: str,
+        *,
+        value_type: TypeForm[B] = BYTES,
+        retry_for: Duration = DAY,
+        partitions: int | None = None,
+    ) -> Topic[B]:
+        """Create what is missing of a topic and a group that retries a job for `retry_for`."""
+        queue: Topic[B] = Topic(self._root, topic, value_type)
+        work = create_queue(self._client.transport, queue.name, group, retry_for, partitions)
+        await self._client.call_async(work)
+        return queue
 
     async def create_topic(
-        self, name: str, *, if_exists: IfExists = "keep", **settings: Unpack[TopicSettings]
-    ) -> Topic:
+        self,
+        name: str,
+        *,
+        value_type: TypeForm[B] = BYTES,
+        if_exists: IfExists = "keep",
+        **settings: Unpack[TopicSettings],
+    ) -> Topic[B]:
         """Create a topic. By default, one that exists is kept, with a warning if it differs."""
-        topic = self.topic(name)
-        await _call(self._client, topic._admin.create(if_exists, settings))
+        topic: Topic[B] = Topic(self._root, name, value_type)
+        await self._client.call_async(topic._admin.create(if_exists, settings))
         return topic
 
     async def list_topics(self, prefix: str = "") -> list[str]:
-        return await _call(self._client, list_topics(self._client.transport, prefix))
+        return await self._client.call_async(list_topics(self._client.transport, prefix))
 
     async def flush(self) -> None:
         """Wait for pending appends. Raise the error of a failed one that nobody has awaited."""
         await asyncio.wrap_future(self._client.flush())
 
     async def close(self) -> None:
-        """Stop the workers gracefully, end the reads, and flush."""
-        await asyncio.wrap_future(self._client.close())
+        """Stop the workers gracefully, end the reads, and flush.
+
+        Canceling it cancels the handlers in progress, and releases their records.
+        """
+        closing = self._client.close()
+        ended = event_of(closing)
+        try:
+            await ended.wait()
+        except asyncio.CancelledError:
+            for running in self._client.abort_workers():
+                await event_of(running).wait()
+            raise
+        closing.result()
 
     async def __aenter__(self) -> Log:
         return self
@@ -166,21 +182,22 @@ class PendingAppend:
         return self._append.result()
 
 
-class Reader:
+class Reader(Generic[V]):
     """An asynchronous iterator over records. A canceled wait for the next record loses none."""
 
-    def __init__(self, client: Client, read: Read) -> None:
-        self._client = client
+    def __init__(self, topic: Topic[V], read: Read) -> None:
+        self._topic = topic
+        self._client = topic._client
         self._read = read
         self._page: Iterator[Record] = iter(())
         self._fetch: Future[list[Record]] | None = None
         self._fetched = asyncio.Event()
         self._lock = asyncio.Lock()
 
-    def __aiter__(self) -> Reader:
+    def __aiter__(self) -> Reader[V]:
         return self
 
-    async def __anext__(self) -> Record:
+    async def __anext__(self) -> Record[V]:
         if self._read.is_closed:
             raise StopAsyncIteration
         record = next(self._page, None)
@@ -195,9 +212,10 @@ class Reader:
     async def _next_page(self) -> Record | None:
         if self._fetch is None:
             self._fetch = self._client.next_page(self._read)
-            self._fetched = _event_of(self._fetch)
+            self._fetched = event_of(self._fetch)
         await self._fetched.wait()
-        self._page, self._fetch = iter(self._fetch.result()), None
+        page = typed(self._fetch.result(), self._topic._codec)
+        self._page, self._fetch = iter(page), None
         return next(self._page, None)
 
     async def aclose(self) -> None:
@@ -206,32 +224,19 @@ class Reader:
     def __del__(self) -> None:
         self._client.close_read(self._read)
 
-    async def __aenter__(self) -> Reader:
+    async def __aenter__(self) -> Reader[V]:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
 
 
-def _event_of(future: Future[T]) -> asyncio.Event:
-    """Return an event for the end of the future. Canceling a wait for it cancels nothing else."""
-    loop, event = asyncio.get_running_loop(), asyncio.Event()
-    future.add_done_callback(lambda _: loop.is_closed() or loop.call_soon_threadsafe(event.set))
-    return event
-
-
-class Topic:
+class Topic(TopicHandle[V]):
     """A handle to a topic. See `proglog.Topic`."""
-
-    def __init__(self, client: Client, name: str) -> None:
-        self._client = client
-        self._admin = TopicAdmin(client.transport, name)
-        self.name = self._admin.name
-        self._appender = client.appender(self.name)
 
     async def append(
         self,
-        value: AnyRecord,
+        value: V | AnyRecord,
         *,
         key: Data | None = None,
         headers: Headers | None = None,
@@ -242,12 +247,17 @@ class Topic:
         partition: int | None = None,
     ) -> Appended:
         """Append a record exactly once, and wait for its acknowledgement."""
-        record = build_record(value, key, headers, id, delay, not_before)
-        return await (await self.submit(record, if_next_offset=if_next_offset, partition=partition))
+        record = self.record(
+            value, key=key, headers=headers, id=id, delay=delay, not_before=not_before
+        )
+        async with appending_async(self._root.middleware, self.name, [record]) as (record,):
+            append = self._to_append(record, partition, if_next_offset)
+            await self._offer(append)
+            return await PendingAppend(append)
 
     async def submit(
         self,
-        value: AnyRecord,
+        value: V | AnyRecord,
         *,
         key: Data | None = None,
         headers: Headers | None = None,
@@ -258,34 +268,31 @@ class Topic:
         partition: int | None = None,
     ) -> PendingAppend:
         """Start an append without waiting for it. This waits only while the buffer is full."""
-        self._client.check_caller()
-        if if_next_offset is not None:
-            if_next_offset = to_count(if_next_offset, "if_next_offset")
-        record = build_record(value, key, headers, id, delay, not_before)
-        append = Append(record, to_partition(partition), if_next_offset)
-        # A small record must not overtake a larger one that waits for room.
-        if self._appender.line.waiting or not self._appender.offer(append):
-            since = monotonic()
-            async with self._appender.line.turn():
-                await self._wait_to_offer(append, since)
+        record = self.record(
+            value, key=key, headers=headers, id=id, delay=delay, not_before=not_before
+        )
+        append = self._to_append(record, partition, if_next_offset)
+        await (self._offer_with_middleware if self._root.middleware else self._offer)(append)
         return PendingAppend(append)
 
     async def append_all(
         self,
-        records: Iterable[AnyRecord] | AsyncIterable[AnyRecord],
+        records: Iterable[V | AnyRecord] | AsyncIterable[V | AnyRecord],
         *,
         partition: int | None = None,
     ) -> AppendedAll:
         """Append records in order, taking them as fast as the server can store them."""
-        self._client.check_caller()
         check_iterable(records)
         partition, bulk, offer = to_partition(partition), Bulk(), self._appender.offer
+        convert: Callable[[Any], NewRecord] = self.record if self._codec else to_record
         try:
             async for record in records if isinstance(records, AsyncIterable) else _paced(records):
-                append = Append(to_record(record), partition, None, bulk)
+                append = Append(convert(record), partition, None, bulk)
                 try:
-                    if not offer(append):
-                        await self._wait_to_offer(append, monotonic())
+                    if self._root.middleware:
+                        await self._offer_with_middleware(append)
+                    elif not offer(append):
+                        await self._offer(append)
                 except LogError as error:
                     bulk.refusal = error
                     break
@@ -305,24 +312,24 @@ class Topic:
         key: Data | None = None,
         partition: int | None = None,
         follow: bool = False,
-    ) -> Reader:
+    ) -> Reader[V]:
         """Read records in order. After a lost connection, it resumes without a gap or a repeat."""
         read = Read(self._client.transport, self.name, start, key, partition, follow)
-        return Reader(self._client, read)
+        return Reader(self, read)
 
     async def latest(
         self, keys: Iterable[Data], *, partition: int | None = None
-    ) -> list[Record | None]:
+    ) -> list[Record[V] | None]:
         """Return the latest record of each key, from one snapshot of their partition."""
         work = self._appender.keys.latest(to_keys(keys, 0), to_partition(partition))
-        return await _call(self._client, work)
+        return typed(await self._client.call_async(work), self._codec)
 
     async def transact(
         self,
         keys: Iterable[Data],
         decide: Callable[
-            [list[Record | None]],
-            Iterable[AnyRecord] | Awaitable[Iterable[AnyRecord] | None] | None,
+            [list[Record[V] | None]],
+            Iterable[V | AnyRecord] | Awaitable[Iterable[V | AnyRecord] | None] | None,
         ],
         *,
         partition: int | None = None,
@@ -331,16 +338,46 @@ class Topic:
         check_function(decide, "decide", 1)
         checked, partition = to_keys(keys, 1), to_partition(partition)
         while True:
-            read = await _call(self._client, self._appender.keys.begin(checked, partition))
-            decided = decide(read.records)
-            records = to_records(await decided if isinstance(decided, Awaitable) else decided)
-            result = await _call(self._client, self._appender.keys.commit(read, records))
+            read = await self._client.call_async(self._appender.keys.begin(checked, partition))
+            decided = decide(typed(read.records, self._codec))
+            records = self._to_records(await decided if isinstance(decided, Awaitable) else decided)
+            middleware = self._root.middleware if records else ()
+            async with appending_async(middleware, self.name, records) as records:
+                result = await self._client.call_async(self._appender.keys.commit(read, records))
             if result is not None:
                 return result
 
-    def group(self, name: str) -> Group:
+    async def schedule(
+        self,
+        name: str,
+        cron: str,
+        value: V | AnyRecord,
+        *,
+        time_zone: str = "UTC",
+        stop: asyncio.Event | None = None,
+    ) -> None:
+        """Append `value` at the times of `cron`, until `stop` is set or the client is closed."""
+        times, job = Cron(cron, time_zone), self.record(value)
+        scheduler = Scheduler(self._client, self.name, name, times, job, stop)
+        while not scheduler.is_stopping():
+            with scheduler.round():
+                record = await self._client.call_async(scheduler.next())
+                async with appending_async(self._root.middleware, self.name, [record]) as records:
+                    await self._client.call_async(scheduler.commit(records))
+
+    async def list_delayed(
+        self, *, limit: int | None = None, partition: int | None = None
+    ) -> list[DelayedRecord[V]]:
+        """Return the delayed records that are not due, by partition and offset."""
+        return await self._client.call_async(self._waiting.delayed(limit, partition))
+
+    async def cancel_delayed(self, job: Place) -> bool:
+        """Cancel a result of `append` or `list_delayed`. Return whether it was still waiting."""
+        return await self._client.call_async(self._waiting.cancel_delayed(job))
+
+    def group(self, name: str) -> Group[V]:
         """Return a handle to a consumer group, without sending a request."""
-        return Group(self._client, self.name, name)
+        return Group(self, name)
 
     async def create_group(
         self,
@@ -349,29 +386,39 @@ class Topic:
         start: Start = "start",
         if_exists: IfExists = "keep",
         **settings: Unpack[GroupSettings],
-    ) -> Group:
+    ) -> Group[V]:
         """Create a consumer group that begins at `start`. One that exists keeps its position."""
         group = self.group(name)
-        await _call(self._client, group._admin.create(start, if_exists, settings))
+        await self._client.call_async(group._admin.create(start, if_exists, settings))
         return group
 
     async def list_groups(self) -> list[GroupInfo]:
-        return await _call(self._client, self._admin.list_groups())
+        return await self._client.call_async(self._admin.list_groups())
 
     async def info(self) -> TopicInfo:
-        return await _call(self._client, self._admin.info())
+        return await self._client.call_async(self._admin.info())
 
     async def update(self, **settings: Unpack[TopicSettings]) -> None:
         """Change the given settings. None resets one to its default."""
-        await _call(self._client, self._admin.update(settings))
+        await self._client.call_async(self._admin.update(settings))
 
     async def delete(self) -> None:
         """Delete the topic with its records and groups."""
-        await _call(self._client, self._admin.delete())
+        await self._client.call_async(self._admin.delete())
 
-    async def _wait_to_offer(self, append: Append, since: float) -> None:
-        while not self._appender.offer(append):
-            await asyncio.wrap_future(self._appender.when_room(append, since))
+    async def _offer_with_middleware(self, append: Append) -> None:
+        async with appending_async(self._root.middleware, self.name, [append.record]) as (record,):
+            append.replace(record)
+            await self._offer(append)
+
+    async def _offer(self, append: Append) -> None:
+        appender, since = self._appender, monotonic()
+        # A small record must not overtake a larger one that waits for room. A bulk append waits for
+        # more room than the others, so it stays out of their line.
+        if appender.line.waiting or not appender.offer(append):
+            async with contextlib.nullcontext() if append.bulk else appender.line.turn():
+                while not appender.offer(append):
+                    await asyncio.wrap_future(appender.when_room(append, since))
 
 
 async def _paced(records: Iterable[T]) -> AsyncIterable[T]:
@@ -379,97 +426,3 @@ async def _paced(records: Iterable[T]) -> AsyncIterable[T]:
         yield record
         if count % _RECORDS_PER_TURN == 0:
             await asyncio.sleep(0)
-
-
-class Group:
-    """A handle to a consumer group. See `proglog.Group`."""
-
-    def __init__(self, client: Client, topic: str, name: str) -> None:
-        self._client = client
-        self._admin = GroupAdmin(client.transport, topic, name)
-        self.name = self._admin.name
-        self._dead_letters = DeadLetters(client.transport, topic, self.name)
-
-    async def run(
-        self,
-        handler: Callable[[Delivery], Awaitable[object]],
-        *,
-        concurrency: int = 1,
-        start: Start | None = None,
-        stop: asyncio.Event | None = None,
-    ) -> None:
-        """Await `handler` on this event loop for each record, at least once and in order per key.
-
-        The worker stops when `stop` is set, when the client is closed, and when its task is
-        canceled, as by Ctrl-C. It first waits for the handlers in progress.
-        """
-        check_run(handler, stop)
-        client, loop = self._client, asyncio.get_running_loop()
-
-        async def handle(delivery: Delivery) -> object:
-            HANDLING.set(client)
-            try:
-                return await _resolve(handler(delivery))
-            except asyncio.CancelledError as error:
-                # When asyncio.run ends, it cancels this task together with that of `run`.
-                await asyncio.sleep(0)
-                if worker.is_stopping():
-                    raise Interrupted from None
-                raise RuntimeError("the handler was canceled") from error
-
-        async def dispatch(delivery: Delivery) -> object:
-            # The program has closed its loop without canceling `run`.
-            if loop.is_closed():
-                raise Interrupted
-            handling = asyncio.run_coroutine_threadsafe(handle(delivery), loop)
-            await _event_of(handling).wait()
-            # KeyboardInterrupt and SystemExit end the program's loop, and must not end this one.
-            if handling.cancelled() or not isinstance(handling.exception(), Exception | None):
-                raise Interrupted
-            return handling.result()
-
-        is_stop_set = None if stop is None else stop.is_set
-        worker: Worker = Worker(
-            client.transport, self._admin, dispatch, concurrency, start, is_stop_set
-        )
-        running = client.run(worker)
-        ended = _event_of(running)
-        try:
-            await ended.wait()
-        except asyncio.CancelledError:
-            worker.stop()
-            await ended.wait()
-            raise
-        finally:
-            # A second cancellation abandons the handlers.
-            running.cancel()
-        running.result()
-
-    async def info(self) -> GroupInfo:
-        return await _call(self._client, self._admin.info())
-
-    async def update(self, **settings: Unpack[GroupSettings]) -> None:
-        """Change the given settings. None resets one to its default."""
-        await _call(self._client, self._admin.update(settings))
-
-    async def delete(self) -> None:
-        """Delete the group and its progress."""
-        await _call(self._client, self._admin.delete())
-
-    async def seek(self, start: Start, *, partition: int | None = None) -> None:
-        """Move the group, to replay or skip records, once its records in flight are settled."""
-        await _call(self._client, self._admin.seek(start, partition))
-
-    async def list_dead_letters(
-        self, *, limit: int | None = None, partition: int | None = None
-    ) -> list[DeadLetter]:
-        """Return the dead letters with their records, by partition and offset."""
-        return await _call(self._client, self._dead_letters.find(limit, partition))
-
-    async def retry_dead_letters(self, letters: Letters) -> int:
-        """Deliver these dead letters or "all" again, from attempt 1. Return their number."""
-        return await _call(self._client, self._dead_letters.retry(to_selection(letters)))
-
-    async def skip_dead_letters(self, letters: Letters) -> int:
-        """Mark these dead letters or "all" as done, and unblock their keys. Return their number."""
-        return await _call(self._client, self._dead_letters.skip(to_selection(letters)))

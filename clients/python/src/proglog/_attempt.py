@@ -1,0 +1,197 @@
+"""One call of a handler: its records, its thread or task, and the outcome of each record."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import inspect
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future
+from typing import NamedTuple, TypeAlias
+
+from ._delivery import Delivery, PermanentError
+from ._failures import REASON_BYTES_MAX, failure_reason, shorten
+from ._gen import group_service_pb2 as pb
+from ._middleware import Middleware, enter, enter_async
+from ._tasks import Threads, for_asyncio, wrap
+
+Handler: TypeAlias = Callable[[list[Delivery]], object]
+
+
+class Interrupted(Exception):
+    """A handler was ended by the program's shutdown. That is no fault of its records."""
+
+
+class Outcome(NamedTuple):
+    kind: pb.Outcome
+    reason: str = ""
+    delay: float | None = None
+    error: BaseException | None = None
+
+
+_DONE = Outcome(pb.OUTCOME_DONE)
+_RELEASED = Outcome(pb.OUTCOME_RELEASED)
+
+
+def _failure(error: BaseException) -> Outcome:
+    if isinstance(error, Interrupted):
+        return _RELEASED
+    kind = pb.OUTCOME_SET_ASIDE if isinstance(error, PermanentError) else pb.OUTCOME_FAILED
+    return Outcome(kind, failure_reason(error), None, error)
+
+
+def _requested(record: Delivery) -> Outcome:
+    if record.error is not None:
+        return _failure(record.error)
+    if record.dead_reason is not None:
+        return Outcome(pb.OUTCOME_SET_ASIDE, shorten(record.dead_reason, REASON_BYTES_MAX))
+    return _DONE if record.retry_seconds is None else _RELEASED._replace(delay=record.retry_seconds)
+
+
+class Attempt:
+    def __init__(self, records: list[Delivery], has_total_order: bool) -> None:
+        self._records = records
+        self._has_total_order = has_total_order
+        self._withheld: dict[Delivery, Outcome] = {}
+        self.cancel: Callable[[], object] = lambda: None
+        """Cancels the handler's task, if it has one."""
+
+    def decode(self) -> list[Delivery]:
+        """Return the records for the handler. This runs the program's validators."""
+        if self._records[0]._codec is None:
+            return list(self._records)
+        blocked: set[object] = set()
+        for record in self._records:
+            if self._lane(record) in blocked:
+                self._withheld[record] = _RELEASED
+                continue
+            try:
+                _ = record.data
+            except Exception as error:
+                reason = f"Cannot decode the record: {failure_reason(error)}"
+                self._withheld[record] = Outcome(pb.OUTCOME_SET_ASIDE, reason)
+                blocked.add(self._lane(record))
+        return [record for record in self._records if record not in self._withheld]
+
+    def outcomes(self, error: BaseException | None) -> Iterator[tuple[Delivery, Outcome, bool]]:
+        """Yield each record, its outcome, and whether it must wait for an earlier record."""
+        common = None if error is None else _failure(error)
+        blocked: set[object] = set()
+        for record in self._records:
+            outcome = self._withheld.get(record) or common or _requested(record)
+            is_behind = bool(blocked) and self._lane(record) in blocked
+            # The server counts such a failure only if the group has no order.
+            if is_behind and outcome.kind in (pb.OUTCOME_DONE, pb.OUTCOME_SET_ASIDE):
+                outcome = _RELEASED
+            if outcome is not _DONE:
+                blocked.add(self._lane(record))
+            yield record, outcome, is_behind
+
+    def _lane(self, record: Delivery) -> object:
+        """The records of a lane stay in order."""
+        return None if self._has_total_order else record.key or record.offset
+
+
+class OnThreads:
+    """Calls a blocking handler, each time in a new copy of `context`."""
+
+    def __init__(
+        self,
+        handler: Handler,
+        middleware: Sequence[Middleware],
+        context: contextvars.Context,
+        threads: Threads,
+    ) -> None:
+        self._handler, self._middleware, self._context = handler, middleware, context
+        self._threads = threads
+        self.exit: BaseException | None = None
+        """The first SystemExit or KeyboardInterrupt of a handler."""
+
+    def start(self, attempt: Attempt) -> asyncio.Future[object]:
+        return self._threads.run(lambda: self._context.copy().run(self._call, attempt))
+
+    def _call(self, attempt: Attempt) -> object:
+        try:
+            if records := attempt.decode():
+                if not self._middleware:
+                    return self._handler(records)
+                with contextlib.ExitStack() as stack:
+                    enter(stack, (one.handle(records) for one in self._middleware))
+                    return self._handler(records)
+            return None
+        except Exception:
+            raise
+        except BaseException as error:
+            # gevent's timeouts are not instances of Exception.
+            if type(error).__module__ == "gevent.timeout":
+                raise TimeoutError from error
+            self.exit = self.exit or error
+            raise Interrupted from None
+
+
+class OnLoop:
+    """Calls a handler on the running loop, each time in a new copy of `context`."""
+
+    def __init__(
+        self,
+        handler: Handler,
+        middleware: Sequence[Middleware],
+        context: contextvars.Context,
+        is_stopping: Callable[[], bool],
+    ) -> None:
+        self._handler, self._middleware, self._context = handler, middleware, context
+        self._is_stopping = is_stopping
+        self._loop = asyncio.get_running_loop()
+        self._tasks: dict[Attempt, asyncio.Task[object]] = {}
+
+    def start(self, attempt: Attempt) -> asyncio.Future[object]:
+        done: Future[object] = Future()
+        done.set_running_or_notify_cancel()
+
+        def begin() -> None:
+            task = self._tasks[attempt] = self._loop.create_task(self._call(attempt))
+            task.add_done_callback(end)
+
+        def end(task: asyncio.Task[object]) -> None:
+            del self._tasks[attempt]
+            error = Interrupted() if task.cancelled() else task.exception()
+            if error is None:
+                done.set_result(task.result())
+            else:
+                # KeyboardInterrupt and SystemExit must not end the client's loop as well.
+                done.set_exception(
+                    for_asyncio(error) if isinstance(error, Exception) else Interrupted()
+                )
+
+        def cancel() -> None:
+            if attempt in self._tasks:
+                self._tasks[attempt].cancel()
+
+        attempt.cancel = lambda: self._post(cancel)
+        if not self._post(begin):
+            done.set_exception(Interrupted())
+        return wrap(done)
+
+    def _post(self, function: Callable[[], None]) -> bool:
+        try:
+            self._loop.call_soon_threadsafe(function, context=self._context.copy())
+        except RuntimeError:
+            # The program has closed its loop without canceling the worker.
+            return False
+        return True
+
+    async def _call(self, attempt: Attempt) -> object:
+        try:
+            if records := attempt.decode():
+                async with contextlib.AsyncExitStack() as stack:
+                    await enter_async(stack, (one.handle(records) for one in self._middleware))
+                    result = self._handler(records)
+                    return await result if inspect.isawaitable(result) else result
+            return None
+        except asyncio.CancelledError as error:
+            # When asyncio.run ends, it cancels this task together with that of the worker.
+            await asyncio.sleep(0)
+            if self._is_stopping():
+                raise Interrupted from None
+            raise RuntimeError("the handler was canceled") from error

@@ -1,0 +1,73 @@
+"""The occurrences of a cron expression in a time zone, as Unix seconds.
+
+cronsim finds the local times that match. They are converted to instants here, because all of
+proglog's libraries must agree on them when the clocks change.
+"""
+
+from __future__ import annotations
+
+import time
+from datetime import datetime, timedelta, timezone
+from zoneinfo import ZoneInfo
+
+_DAY = 86_400
+_YEARS_MAX = 50
+
+
+class Cron:
+    def __init__(self, expression: str, time_zone: str) -> None:
+        try:
+            from cronsim import CronSim, CronSimError
+        except ImportError as error:
+            raise ImportError("schedule() needs the extra `cron`: pip install cronsim") from error
+        if not (isinstance(expression, str) and isinstance(time_zone, str)):
+            raise TypeError("cron and time_zone must be strings")
+        fields = expression.split()
+        if len(fields) != 5:
+            raise ValueError(f'cron must have five fields, as in "0 3 * * *", not {expression!r}')
+        try:
+            self._zone = timezone.utc if time_zone == "UTC" else ZoneInfo(time_zone)
+        except (KeyError, ValueError, OSError):
+            message = f'time_zone must be a name such as "Europe/Berlin", not {time_zone!r}'
+            raise ValueError(message) from None
+        self._expression, self._matches = expression, CronSim
+        self._is_fixed = not any(field.startswith("*") for field in fields[:2])
+        try:
+            self.after(int(time.time()))
+        except CronSimError as error:
+            raise ValueError(f"cannot use the cron expression {expression!r}: {error}") from None
+
+    def after(self, instant: int) -> int:
+        """Return the first occurrence after `instant`."""
+        # If the clocks are about to go back, earlier local times come again.
+        start = min(self._local(instant), self._local(instant + _DAY) - timedelta(days=1))
+        later: list[int] = []
+        for local in self._matches(self._expression, start):
+            instants = self._instants(local)
+            later += (one for one in instants if one > instant)
+            if instants and instants[0] > instant:
+                return min(later)
+            if local.year > start.year + _YEARS_MAX:
+                break
+        raise ValueError(f"the cron expression {self._expression!r} never matches")
+
+    def due(self, last: int, now: int) -> int:
+        """Return the latest occurrence after `last` that was missed, or else the next one."""
+        low, high = last, now
+        while high - low > 1:
+            middle = (low + high) // 2
+            low, high = (middle, high) if self.after(middle) <= now else (low, middle)
+        return self.after(low)
+
+    def _local(self, instant: int) -> datetime:
+        return datetime.fromtimestamp(instant, self._zone).replace(tzinfo=None)
+
+    def _instants(self, local: datetime) -> list[int]:
+        while True:
+            both = (int(local.replace(tzinfo=self._zone, fold=n).timestamp()) for n in (0, 1))
+            real = [one for one in both if self._local(one) == local]
+            if not self._is_fixed:
+                return real
+            if real:
+                return real[:1]
+            local += timedelta(minutes=1)

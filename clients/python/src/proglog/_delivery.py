@@ -1,0 +1,93 @@
+"""A record in the hands of a handler."""
+
+from __future__ import annotations
+
+import threading
+
+from ._arguments import Duration, to_seconds
+from ._gen.record_pb2 import ConsumedRecord
+from ._records import Record
+from ._values import V
+
+_RETRY_AFTER_SECONDS_MAX = 7 * 86_400
+
+
+class PermanentError(Exception):
+    """Raise it in a handler to dead-letter the record without further attempts."""
+
+
+class Delivery(Record[V]):
+    """A record that a consumer group has delivered. For a test, use `proglog.testing.delivery`.
+
+    Attributes:
+        attempt: The number of this attempt to process the record, starting at 1.
+        lease_lost: Set when the lease is lost, for example after a long network outage. Stop
+            processing the record then, because another member may receive it.
+        canceled: Set at the handler's time limit, and at the deadline of a shutdown. The handler's
+            result no longer counts then.
+        retry_seconds, dead_reason, error: The argument of `retry_after`, `dead_letter` or `fail`,
+            whichever was called last. The other two are None.
+    """
+
+    __slots__ = (
+        "_name",
+        "attempt",
+        "canceled",
+        "dead_reason",
+        "error",
+        "group",
+        "lease_lost",
+        "retry_seconds",
+    )
+
+    def __init__(
+        self,
+        message: ConsumedRecord,
+        partition: int,
+        attempt: int,
+        lease_lost: threading.Event,
+        name: str = "",
+        group: str = "",
+        canceled: threading.Event | None = None,
+    ) -> None:
+        super().__init__(message, partition)
+        self._name = name
+        self.group = group
+        self.attempt = attempt
+        self.lease_lost = lease_lost
+        self.canceled = canceled or threading.Event()
+        self.retry_seconds: float | None = None
+        self.dead_reason: str | None = None
+        self.error: Exception | None = None
+
+    @property
+    def topic(self) -> str:
+        return self._name.partition("~")[0]
+
+    @property
+    def idempotency_key(self) -> str:
+        """The same on every attempt, and different for every other record of any topic.
+
+        Store it with the result of the work, so that a repeated delivery has no effect.
+        """
+        return f"{self._name}:{self.offset}:{self._message.append_time_unix_us}"
+
+    def retry_after(self, delay: Duration) -> None:
+        """Have the record delivered again after up to 7 days, without using an attempt.
+
+        It takes effect when the handler returns. Later records of the key wait for this one.
+        """
+        seconds = to_seconds(delay, "delay", _RETRY_AFTER_SECONDS_MAX)
+        self.retry_seconds, self.dead_reason, self.error = seconds, None, None
+
+    def dead_letter(self, reason: str) -> None:
+        """Have the record dead-lettered without further attempts, when the handler returns."""
+        if not isinstance(reason, str):
+            raise TypeError(f"reason must be a str, not {type(reason).__name__}")
+        self.retry_seconds, self.dead_reason, self.error = None, reason, None
+
+    def fail(self, error: Exception) -> None:
+        """Fail this record of a batch when the handler returns, as if it had raised `error`."""
+        if not isinstance(error, Exception):
+            raise TypeError(f"error must be an exception, not {type(error).__name__}")
+        self.retry_seconds, self.dead_reason, self.error = None, None, error

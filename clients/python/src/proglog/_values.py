@@ -1,0 +1,199 @@
+"""Typed values, which are stored as JSON. Errors name the place in a value, never its content."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import enum
+import functools
+import json
+import re
+import types
+import typing
+from collections.abc import Callable, Mapping, Sequence
+from datetime import date, datetime
+from decimal import Decimal
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, TypeAlias
+from uuid import UUID
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    V = TypeVar("V", default=Any)
+    # The type of the values of a topic that may be given no type.
+    B = TypeVar("B", default=bytes)
+else:
+    V, B = typing.TypeVar("V"), typing.TypeVar("B")
+
+# The default value type, whose values are not JSON.
+BYTES: Any = bytes
+
+# Converts parsed JSON. The second argument is its place, such as `value.items[2]`.
+Convert: TypeAlias = Callable[[Any, str], Any]
+
+
+def _to_datetime(text: str) -> datetime:
+    # Python 3.10 accepts neither "Z" nor any number of decimal places.
+    text = re.sub(r"\.\d+", lambda places: places[0][:7].ljust(7, "0"), text)
+    return datetime.fromisoformat(text.replace("Z", "+00:00"))
+
+
+# The JSON types that each type accepts, and how it is made from them.
+_SCALARS: dict[object, tuple[tuple[type, ...], Callable[[Any], object]]] = {
+    type(None): ((type(None),), lambda _: None),
+    bool: ((bool,), bool),
+    int: ((int,), int),
+    float: ((int, float), float),
+    str: ((str,), str),
+    Decimal: ((str, int), Decimal),
+    UUID: ((str,), UUID),
+    date: ((str,), date.fromisoformat),
+    datetime: ((str,), _to_datetime),
+}
+
+
+class Codec:
+    def __init__(self, value_type: object) -> None:
+        self._convert = _converter(value_type, {})
+
+    def encode(self, value: object) -> bytes:
+        """Refuse a value that a worker could not decode."""
+        data = json.dumps(
+            value, default=_to_json, allow_nan=False, ensure_ascii=False, separators=(",", ":")
+        ).encode()
+        kind, decoded = type(value), type(self.decode(data))
+        if _is_class(kind) and _is_class(decoded) and not issubclass(kind, decoded):
+            raise TypeError(f"this {kind.__name__} would be read as {decoded.__name__}")
+        return data
+
+    def decode(self, data: bytes) -> Any:
+        try:
+            parsed = json.loads(data)
+        except (ValueError, RecursionError):
+            raise ValueError("value is not valid JSON") from None
+        return self._convert(parsed, "value")
+
+
+def _is_pydantic(kind: object) -> bool:
+    return hasattr(kind, "__pydantic_validator__")
+
+
+def _is_class(kind: type) -> bool:
+    return dataclasses.is_dataclass(kind) or _is_pydantic(kind)
+
+
+@functools.lru_cache
+def _adapter(kind: Any) -> Any:
+    return import_module("pydantic").TypeAdapter(kind)
+
+
+def _to_json(value: Any) -> object:
+    kind: Any = type(value)
+    if _is_pydantic(kind):
+        return _adapter(kind).dump_python(value, mode="json", by_alias=True, round_trip=True)
+    if dataclasses.is_dataclass(kind):
+        return {one.name: getattr(value, one.name) for one in dataclasses.fields(kind) if one.init}
+    if isinstance(value, enum.Enum):
+        return value.value
+    if isinstance(value, date):
+        return value.isoformat()
+    if isinstance(value, UUID | Decimal):
+        return str(value)
+    if isinstance(value, set | frozenset):
+        return list(value)
+    raise TypeError(f"cannot store a value of the type {kind.__name__} as JSON")
+
+
+def _expect(value: Any, place: str, *kinds: type) -> Any:
+    if type(value) not in kinds:
+        names = " or ".join(kind.__name__ for kind in kinds)
+        raise ValueError(f"{place} must be {names}, not {type(value).__name__}")
+    return value
+
+
+def _converter(kind: Any, known: dict[object, Convert]) -> Convert:
+    """`known` has the classes that were met before, because one may contain itself."""
+    origin, arguments = typing.get_origin(kind) or kind, typing.get_args(kind)
+    if kind is Any or kind is object:
+        return lambda value, _: value
+    if hasattr(kind, "__supertype__"):
+        return _converter(kind.__supertype__, known)
+    if _is_pydantic(kind):
+        return functools.partial(_to_model, _adapter(kind))
+    if isinstance(kind, type) and (dataclasses.is_dataclass(kind) or typing.is_typeddict(kind)):
+        return known.get(kind) or _class_converter(kind, known)
+    if origin is typing.Literal or isinstance(kind, enum.EnumMeta):
+        return functools.partial(_to_choice, list(arguments or kind))
+    if origin in (typing.Union, types.UnionType):
+        return functools.partial(_to_first, [_converter(one, known) for one in arguments])
+    if origin in (dict, Mapping) and arguments[:1] in ((), (str,), (Any,)):
+        item = _converter(arguments[1] if arguments else Any, known)
+        return lambda value, place: {
+            name: item(one, f"{place}[...]") for name, one in _expect(value, place, dict).items()
+        }
+    if origin in (list, Sequence, set, frozenset) or (origin is tuple and arguments[1:] == (...,)):
+        item = _converter(arguments[0] if arguments else Any, known)
+        make: Any = list if origin is Sequence else origin
+        return lambda value, place: make(
+            item(one, f"{place}[{at}]") for at, one in enumerate(_expect(value, place, list))
+        )
+    if isinstance(kind, type) and kind in _SCALARS:
+        return functools.partial(_to_scalar, kind)
+    raise TypeError(f"cannot read {kind!r} from JSON; a pydantic model supports more types")
+
+
+def _class_converter(kind: Any, known: dict[object, Convert]) -> Convert:
+    hints = typing.get_type_hints(kind)
+    if typing.is_typeddict(kind):
+        required = sorted(kind.__required_keys__)
+    else:
+        fields = [one for one in dataclasses.fields(kind) if one.init]
+        hints = {one.name: hints[one.name] for one in fields}
+        required = [f.name for f in fields if f.default is f.default_factory is dataclasses.MISSING]
+
+    def convert(value: Any, place: str) -> object:
+        _expect(value, place, dict)
+        for name in required:
+            if name not in value:
+                raise ValueError(f"{place}.{name} is missing")
+        # Unknown fields are ignored, so that producers can be upgraded first.
+        names = [name for name in parts if name in value]
+        return kind(**{name: parts[name](value[name], f"{place}.{name}") for name in names})
+
+    known[kind] = convert
+    parts = {name: _converter(hint, known) for name, hint in hints.items()}
+    return convert
+
+
+def _to_scalar(kind: type, value: Any, place: str) -> object:
+    kinds, make = _SCALARS[kind]
+    _expect(value, place, *kinds)
+    with contextlib.suppress(ValueError, ArithmeticError):
+        return make(value)
+    raise ValueError(f"{place} is not a valid {kind.__name__}")
+
+
+def _to_choice(choices: list[object], value: Any, place: str) -> object:
+    stored = [one.value if isinstance(one, enum.Enum) else one for one in choices]
+    if value not in stored:
+        raise ValueError(f"{place} must be one of {stored}")
+    return choices[stored.index(value)]
+
+
+def _to_first(converters: list[Convert], value: Any, place: str) -> object:
+    problems = []
+    for convert in converters:
+        try:
+            return convert(value, place)
+        except ValueError as error:
+            problems.append(str(error))
+    raise ValueError(", or ".join(problems))
+
+
+def _to_model(adapter: Any, value: Any, place: str) -> object:
+    try:
+        return adapter.validate_json(json.dumps(value))
+    except import_module("pydantic").ValidationError as error:
+        problems = (f"{'.'.join([place, *map(str, e['loc'])])}: {e['msg']}" for e in error.errors())
+        raise ValueError("; ".join(problems)) from None

@@ -1,0 +1,96 @@
+"""Helpers for a program's tests. With pytest, use the fixtures `proglog_url` and `proglog_log`."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from ._arguments import Data, to_count
+from ._delivery import Delivery
+from ._gen.record_pb2 import ConsumedRecord
+from ._records import Headers, NewRecord, encode_batch
+from ._values import Codec, V
+
+__all__ = ["delivery", "server"]
+
+_START_SECONDS_MAX = 60
+
+
+@contextlib.contextmanager
+def server(*flags: str) -> Iterator[str]:
+    """Run an empty server on a free port of this machine, and yield its URL.
+
+    The executable is that in the variable PROGLOG_BIN, or `proglog` on PATH. `flags` are passed to
+    `proglog serve`. The server and its data are removed at the end of the block.
+    """
+    name = os.environ.get("PROGLOG_BIN") or "proglog"
+    program = shutil.which(name)
+    if program is None:
+        raise FileNotFoundError(f"Cannot find the executable {name!r}; set PROGLOG_BIN to its path")
+    # The settings of a real server, such as its cluster or its archive, must not apply.
+    env = {name: value for name, value in os.environ.items() if not name.startswith("PROGLOG_")}
+    with tempfile.TemporaryDirectory(prefix="proglog-") as directory:
+        log, data = Path(directory, "log"), os.path.join(directory, "data")
+        command = [program, "serve", "--listen", "127.0.0.1:0", "--data-dir", data, *flags]
+        with log.open("wb") as file:
+            process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=file, stderr=file, env=env
+            )
+        try:
+            yield f"http://{_wait_for_address(process, log)}"
+        finally:
+            process.terminate()
+            try:
+                process.wait(5)
+            except subprocess.TimeoutExpired:
+                process.kill()
+                process.wait()
+
+
+def _wait_for_address(process: subprocess.Popen[bytes], log: Path) -> str:
+    deadline = time.monotonic() + _START_SECONDS_MAX
+    while True:
+        has_failed = process.poll() is not None or time.monotonic() > deadline
+        output = log.read_text("utf-8", "replace")
+        if has_failed:
+            raise RuntimeError(f"The server did not start. Its output was:\n{output}")
+        if found := re.search(r"^listening on (\S+)\s", output, re.MULTILINE):
+            return found[1]
+        time.sleep(0.02)
+
+
+def delivery(
+    value: V,
+    *,
+    key: Data | None = None,
+    headers: Headers | None = None,
+    id: str | None = None,
+    attempt: int = 1,
+    offset: int = 0,
+    partition: int = 0,
+    topic: str = "test",
+    group: str = "test",
+) -> Delivery[V]:
+    """Build the argument of a handler, whose `data` is `value`.
+
+    Bytes and strings are stored as they are, and other values as JSON. After the call, the
+    attributes `retry_seconds`, `dead_reason` and `error` show what the handler has asked for.
+    """
+    data = value if isinstance(value, bytes | str) else Codec(object).encode(value)
+    (record,) = encode_batch([NewRecord(data, key=key, headers=headers, id=id)]).records
+    if id is not None:
+        record.headers.add(name="proglog-id", value=id.encode())
+    now_us = time.time_ns() // 1_000
+    message = ConsumedRecord(offset=offset, append_time_unix_us=now_us, record=record)
+    attempt = to_count(attempt, "attempt", 1)
+    result: Delivery[V] = Delivery(message, partition, attempt, threading.Event(), topic, group)
+    result._data = value
+    return result

@@ -1,0 +1,173 @@
+"""Job queues, where the shared scenarios cannot reach."""
+
+import asyncio
+import contextlib
+import json
+import threading
+import time
+import uuid
+from collections.abc import AsyncIterator, Iterator
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from test_groups import work
+
+from proglog import (
+    Delivery,
+    Log,
+    LogError,
+    Middleware,
+    NewRecord,
+    Topic,
+    _scheduler,
+    aio,
+    connect,
+    testing,
+)
+from proglog._cron import Cron
+from proglog._keys import Keys
+from proglog.otel import Tracing
+
+VECTORS = Path(__file__).parents[3] / "test/clients/scenarios/cron-vectors.json"
+
+
+def unix(text: str) -> int:
+    return int(datetime.strptime(text, "%Y-%m-%dT%H:%M:%S%z").timestamp())
+
+
+def test_occurrences_are_those_of_the_shared_vectors() -> None:
+    for vector in json.loads(VECTORS.read_text()):
+        cron = Cron(vector["cron"], vector["zone"])
+        times = [unix(one) for one in (vector["after"], *vector["next"])]
+        assert [cron.after(one) for one in times[:-1]] == times[1:], vector
+        assert cron.due(times[0], times[-1]) == cron.due(times[0], times[-1] + 59) == times[-1]
+
+
+def test_a_schedule_outlasts_a_lost_response(log: Log, monkeypatch: pytest.MonkeyPatch) -> None:
+    topic = log.create_topic(uuid.uuid4().hex, partitions=2, partitioning="client")
+    commit, stop, clock = Keys.commit, threading.Event(), [3_570, 7_170, 18_001]
+
+    async def lose_response(*arguments: Any) -> None:
+        await commit(*arguments)
+        del clock[0]
+        if not clock:
+            stop.set()
+        raise LogError("lost", "unavailable", is_retryable=True, may_be_done=True)
+
+    monkeypatch.setattr(_scheduler, "time", lambda: clock[0])
+    monkeypatch.setattr(Keys, "commit", lose_response)
+    topic.schedule("s", "0 * * * *", "v", stop=stop)
+    assert [record.id for record in topic.read()] == ["s@3600", "s@7200", "s@18000"]
+
+
+@pytest.mark.parametrize("canceled", ["run", "close"])
+def test_a_canceled_shutdown_releases_the_record(url: str, topic: Topic, canceled: str) -> None:
+    async def main() -> None:
+        async def handle(_: Delivery) -> None:
+            begun.set()
+            await asyncio.Event().wait()
+
+        async with aio.connect(url) as log:
+            worker = asyncio.create_task(log.topic(topic.name).group("g").run(handle))
+            await begun.wait()
+            worker.cancel()
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(worker if canceled == "run" else log.close(), 0.01)
+            info = group.info()
+            assert (info.lag, info.in_flight, info.dead_letters) == (1, 0, 0)
+
+    begun, group = asyncio.Event(), topic.create_group("g", max_attempts=1, lease=3_600)
+    topic.append("work")
+    asyncio.run(main())
+
+
+def test_a_handler_that_ignores_its_time_limit_holds_nothing(topic: Topic) -> None:
+    end, group = threading.Event(), topic.create_group("g", max_attempts=1)
+    topic.append("work")
+    work(group, 1, lambda _: end.wait(), handler_timeout=0.01)
+    end.set()
+    assert ["time limit of 0.01 s" in one.reason for one in group.list_dead_letters()] == [True]
+
+
+def test_a_rate_limit_spans_partitions(partitioned: Topic) -> None:
+    assert partitioned.append_all(NewRecord("v", key=str(n)) for n in range(20)).count == 20
+    group, stop = partitioned.create_group("g"), threading.Event()
+    options = {"concurrency": 4, "rate_limit": (3, 3_600), "stop": stop}
+    worker = threading.Thread(target=group.run_batches, args=[len], kwargs=options)
+    worker.start()
+    while (info := group.info()).lag > 17 or info.in_flight:
+        time.sleep(0.05)
+    stop.set()
+    worker.join()
+    assert group.info().lag == 17
+    assert len(work(group, 17, print, rate_limit=(5, 0.01))) == 17
+
+
+def test_a_batch_lacks_an_invalid_value_and_the_rest_of_its_key(log: Log, topic: Topic) -> None:
+    def handle(records: list[Delivery[int]]) -> None:
+        seen.extend(record.data for record in records)
+        stop.set()
+
+    seen: list[int] = []
+    stop, numbers = threading.Event(), log.create_queue(topic.name, "g", value_type=int)
+    numbers.append_all([1, NewRecord("two", key="k"), numbers.record(3, key="k"), 4])
+    numbers.group("g").run_batches(handle, stop=stop)
+    assert seen == [1, 4]
+    assert [one.offset for one in numbers.group("g").list_dead_letters()] == [1]
+    assert [one and one.data for one in (*numbers.latest(["k"]), *numbers.read(-1))] == [3, 4]
+
+
+def test_middleware_cannot_hide_a_failed_append(url: str) -> None:
+    class Hiding(Middleware):
+        @contextlib.contextmanager
+        def append(self, topic: str, records: list[NewRecord]) -> Iterator[None]:
+            with contextlib.suppress(LogError):
+                yield
+
+    class Dropping(Middleware):
+        @contextlib.asynccontextmanager
+        async def append(self, topic: str, records: list[NewRecord]) -> AsyncIterator[None]:
+            records.clear()
+            yield
+
+    with pytest.raises(LogError):
+        connect(url, middleware=[Hiding()]).topic("missing").append("v")
+    with pytest.raises(TypeError, match="only replace"):
+        asyncio.run(aio.connect(url, middleware=[Dropping()]).topic("missing").append("v"))
+    with pytest.raises(TypeError, match="is asynchronous"):
+        connect(url, middleware=[Dropping()])
+
+
+def test_the_span_of_a_job_links_to_its_request(url: str, topic: Topic) -> None:
+    provider, exporter = TracerProvider(), InMemorySpanExporter()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    with connect(url, middleware=[Tracing(provider)]) as log:
+        queue = log.create_queue(topic.name, "g")
+        with provider.get_tracer("test").start_as_current_span("request"):
+            queue.append("work", headers={"binary": b"\xff"})
+        work(queue.group("g"), 1, lambda _: 1 / 0)
+    send, request, process = exporter.get_finished_spans()
+    assert send.parent == request.context
+    assert send.context and [link.context.span_id for link in process.links] == [
+        send.context.span_id
+    ]
+    assert (process.attributes or {})["error.type"] == "ZeroDivisionError"
+
+
+def test_a_delivery_can_be_built() -> None:
+    job = testing.delivery({"id": 7}, key="k", id="i", attempt=2)
+    job.retry_after(5)
+    assert job.data == job.json() == {"id": 7}
+    assert (job.key, job.id, job.attempt, job.retry_seconds) == (b"k", "i", 2, 5)
+
+
+def test_the_fixture_has_an_empty_server(request: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PROGLOG_SYNC", "not for this server")
+    assert request.getfixturevalue("proglog_log").list_topics() == ["default"]
+    with pytest.raises(RuntimeError, match="--no-such-flag"), testing.server("--no-such-flag"):
+        pass

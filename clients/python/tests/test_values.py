@@ -1,0 +1,78 @@
+"""Typed values."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass, field
+from datetime import datetime, timezone
+from decimal import Decimal
+from importlib import import_module
+from typing import Literal
+from uuid import UUID
+
+import pytest
+
+from proglog._values import Codec
+
+
+class Size(enum.Enum):
+    LARGE = "large"
+
+
+@dataclass
+class Item:
+    id: int
+    parts: list[Item] = field(default_factory=list)
+    size: Size | Literal["any"] = "any"
+    prices: dict[str, Decimal] | None = None
+    owners: tuple[UUID, ...] = ()
+    time: datetime | None = None
+
+
+@dataclass
+class Refund:
+    id: int
+
+
+def test_a_dataclass_keeps_its_types() -> None:
+    codec, time = Codec(Item), datetime(2027, 1, 1, 0, 0, 0, 500_000, timezone.utc)
+    item = Item(1, [Item(2)], Size.LARGE, {"€": Decimal("0.10")}, (UUID(int=7),), time)
+    assert codec.decode(codec.encode(item)) == item
+    assert codec.decode(b'{"id":1,"new":2,"time":"2027-01-01T00:00:00.5Z"}') == Item(1, time=time)
+
+
+@pytest.mark.parametrize(
+    ("data", "message"),
+    [
+        (b"secret", "not valid JSON"),
+        (b'["secret"]', "value must be dict, not list"),
+        (b'{"id": true}', "value.id must be int, not bool"),
+        (b'{"id": 1, "parts": [{}]}', r"value.parts\[0\].id is missing"),
+        (b'{"id": 1, "size": "secret"}', "value.size must be one of"),
+        (b'{"id": 1, "prices": {"secret": "secret"}}', "not a valid Decimal"),
+    ],
+)
+def test_an_error_names_the_place_but_not_the_content(data: bytes, message: str) -> None:
+    with pytest.raises(ValueError, match=message) as caught:
+        Codec(Item).decode(data)
+    assert "secret" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [(Item, "text"), (Item | Refund, Refund(1)), (float, float("nan")), (dict[int, int], {})],
+)
+def test_a_value_that_would_not_come_back_is_refused(kind: object, value: object) -> None:
+    with pytest.raises((TypeError, ValueError)):
+        Codec(kind).encode(value)
+
+
+def test_a_pydantic_model_is_validated() -> None:
+    # mypy would take seconds to check pydantic.
+    pydantic = import_module("pydantic")
+    model = pydantic.create_model("User", id=(UUID, pydantic.Field(alias="userId", strict=True)))
+    codec, user = Codec(model), model(userId=UUID(int=7))
+    assert codec.decode(codec.encode(user)) == user
+    with pytest.raises(ValueError, match=r"value\.userId") as caught:
+        codec.decode(b'{"userId": "secret"}')
+    assert "secret" not in str(caught.value)
