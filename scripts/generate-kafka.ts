@@ -19,7 +19,7 @@ const APIS = `
   DeleteAcls DeleteGroups DeleteRecords DeleteTopics DescribeAcls DescribeCluster DescribeConfigs DescribeGroups Fetch
   FindCoordinator Heartbeat IncrementalAlterConfigs InitProducerId JoinGroup LeaveGroup ListGroups ListOffsets
   ListPartitionReassignments Metadata OffsetCommit OffsetDelete OffsetFetch Produce SaslAuthenticate SaslHandshake
-  ShareGroupHeartbeat SyncGroup
+  ShareGroupHeartbeat SyncGroup DescribeLogDirs ListConfigResources
   AlterShareGroupOffsets DeleteShareGroupOffsets DescribeShareGroupOffsets ShareAcknowledge ShareFetch ShareGroupDescribe
 `
   .trim()

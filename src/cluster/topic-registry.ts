@@ -3,7 +3,7 @@ import { forEachOf } from "../base/for-each.ts";
 import { isOriginalTopicName } from "../base/topic-names.ts";
 import type { ProposedCatalogueCommand } from "../metadata/catalogue-state.ts";
 import { type CatalogueEntry, TOPIC_ENTRY_BYTES_MAX } from "../metadata/catalogue-topics.ts";
-import { needLevel, PARTITIONS_LEVEL } from "../metadata/feature-levels.ts";
+import { needLevel, needLevelOfSettings, PARTITIONS_LEVEL } from "../metadata/feature-levels.ts";
 import { planPartitions, planTopic } from "../metadata/placement.ts";
 import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
 import { topicNotFound, topicRestoring } from "../topics/errors.ts";
@@ -12,7 +12,6 @@ import { checkKnownTopicName, checkTopicName } from "../topics/names.ts";
 import { partitionOf } from "../topics/partitioning.ts";
 import {
   effectiveSettings,
-  levelOfSetting,
   type StoredSettingName,
   TOPIC_SETTING_TABLE,
   type TopicSettings,
@@ -76,7 +75,7 @@ export class TopicRegistry implements Topics {
     const given = TOPIC_SETTING_TABLE.check(settings);
     const isPartitioned = (given.partitions ?? 1) > 1;
     const checked = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
-    this.#refuseNewer(Object.keys(checked));
+    needLevelOfSettings(this.#node.hasLevel, "set", checked);
     const entries = await this.#createEntries(name, checked, restoreSource);
     try {
       await forEachOf(entries, SETTLING_MAX, ({ id }) => this.#node.replicas.settle(id));
@@ -97,7 +96,7 @@ export class TopicRegistry implements Topics {
     refuseRepartitioning(handle.info, given, cleared);
     const checked = TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
     const reset = cleared.filter((setting) => !FIXED_SETTINGS.some((fixed) => fixed === setting));
-    this.#refuseNewer([...Object.keys(checked), ...reset]);
+    needLevelOfSettings(this.#node.hasLevel, "set", checked, reset);
     // A stored codec without the setting would look like a config from before feature level 13, and still be described.
     const endsCompression = checked.compression === 0 || reset.includes("compression");
     if (endsCompression && checked["compression.type"] === undefined)
@@ -135,13 +134,6 @@ export class TopicRegistry implements Topics {
     const found = state.topicNames({ ...options, limit: limit + 1 });
     const topics = found.slice(0, limit).map((name) => this.#infoOf(state.partitionsOf(name)));
     return { topics, more: found.length > limit };
-  }
-
-  /** Older servers could not read the topic's settings. @throws FEATURE_LEVEL_LOW */
-  #refuseNewer(names: readonly string[]): void {
-    for (const name of names as readonly StoredSettingName[]) {
-      needLevel(this.#node.hasLevel, levelOfSetting(name), `set ${name}`);
-    }
   }
 
   #handle(name: string, topicId?: number): TopicHandle {

@@ -1,6 +1,7 @@
 /** What a caller may do, as the bit sets in which Kafka reports its ACL operations (KIP-430). */
 import { type Caller, mayDo } from "../access/caller.ts";
 import type { WideAction } from "../access/grants.ts";
+import type { GroupPermissions } from "../service/kafka/groups/permissions.ts";
 
 const READ = 1 << 3;
 const WRITE = 1 << 4;
@@ -13,8 +14,12 @@ const DESCRIBE_CONFIGS = 1 << 10;
 const ALTER_CONFIGS = 1 << 11;
 const IDEMPOTENT_WRITE = 1 << 12;
 
-/** Whoever may describe a group may do all three. */
-export const GROUP_OPERATIONS = READ | DELETE | DESCRIBE;
+export function groupOperations(permissions: GroupPermissions): number {
+  const { mayAlterConfigs, mayDelete, mayDescribeConfigs } = permissions;
+  const configs =
+    (mayDescribeConfigs ? DESCRIBE_CONFIGS : 0) | (mayAlterConfigs ? ALTER_CONFIGS : 0);
+  return READ | DESCRIBE | (mayDelete ? DELETE : 0) | configs;
+}
 
 /**
  * Grants on only some keys count neither as READ nor as WRITE.

@@ -1,4 +1,5 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
+import { KafkaError } from "../base/kafka-errors.ts";
 import { pause } from "../base/pause.ts";
 import { MIB } from "../base/units.ts";
 import type { Decompressed } from "../platform/codecs/decompress.ts";
@@ -71,7 +72,12 @@ export class BatchAppender {
     const batch = readBatch(bytes);
     const attempt = batch.producer && this.#shared.firstBatches.begin(address, batch.producer);
     try {
-      const appending = await this.#append(address, batch, attempt?.producer);
+      const appending = await this.#append(address, batch, attempt?.producer).catch(
+        async (thrown: unknown) => {
+          if (!(await this.#excusesTimes(address, thrown))) throw thrown;
+          return await this.#append(address, { ...batch, dropsTimes: true }, attempt?.producer);
+        },
+      );
       if (attempt !== undefined) appending.result.then(attempt.succeeded, attempt.failed);
       return appending;
     } catch (thrown) {
@@ -110,6 +116,12 @@ export class BatchAppender {
     // The proposal of a batch that has failed may still hold its records.
     result.then(release, () => {});
     return { result: result.finally(shrink) };
+  }
+
+  /** With `LogAppendTime`, a producer's timestamps need not be valid. */
+  async #excusesTimes(address: TopicRequest, thrown: unknown): Promise<boolean> {
+    if (!(thrown instanceof KafkaError) || thrown.code !== "INVALID_TIMESTAMP") return false;
+    return (await this.#call.run(CHECK_KAFKA_APPEND, address)).showsAppendTime;
   }
 
   /** Whether the topic stores batches as they are sent. */

@@ -72,3 +72,9 @@ export function noTransactions(): KafkaError {
     "proglog does not support transactions; remove transactional.id from the client's configuration",
   );
 }
+
+/** For requests that are about the whole cluster. */
+export const CLUSTER_CODES: ErrorCodes = {
+  byReason: denialsAs("CLUSTER_AUTHORIZATION_FAILED"),
+  otherwise: "REQUEST_TIMED_OUT",
+};

@@ -10,6 +10,7 @@ import { consumerGroupApis } from "./apis/consumer-groups.ts";
 import { coordinatorApis } from "./apis/coordinator.ts";
 import { fetchApis } from "./apis/fetch.ts";
 import { groupAdminApis } from "./apis/group-admin.ts";
+import { inventoryApis } from "./apis/inventory.ts";
 import { listOffsetsApis } from "./apis/list-offsets.ts";
 import { metadataApis } from "./apis/metadata.ts";
 import { offsetApis } from "./apis/offsets.ts";
@@ -53,6 +54,7 @@ export class KafkaServer {
       ...metadataApis(admin),
       ...topicApis(admin),
       ...configApis(admin),
+      ...inventoryApis(),
       ...refusedApis(),
       ...produceApis(server, random, warn),
       ...fetchApis(),

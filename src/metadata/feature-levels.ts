@@ -1,4 +1,6 @@
 import { ProglogError } from "../base/errors.ts";
+import { showsAppendTime } from "../topics/kafka-configs.ts";
+import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../topics/settings.ts";
 
 /**
  * What the servers of a cluster may write, so that older ones among them can read it:
@@ -31,7 +33,7 @@ import { ProglogError } from "../base/errors.ts";
  *     level 13 topics: the setting `compression`; entries and frames that hold a Kafka record batch; checkpoints of
  *              version 4. Archives: compressed blocks
  *     level 14 topics: consumer groups store the details of failures, and retry or skip records that await a retry;
- *              cancellations of delayed records
+ *              cancellations of delayed records; Kafka's `LogAppendTime`
  *              the catalogue: Kafka's share groups and their configs
  *
  * Nothing is added to a level that a released version has: the next one begins.
@@ -97,6 +99,8 @@ export const COMPRESSION_LEVEL = 13;
 export const JOBS_LEVEL = 14;
 /** The catalogue has Kafka's share groups and their configs. */
 export const SHARE_GROUPS_LEVEL = 14;
+/** Every server honours Kafka's `message.timestamp.type=LogAppendTime`. Older ones would ignore it. */
+export const APPEND_TIME_LEVEL = 14;
 
 /** True when every member of the cluster knows `level`, now and from now on. */
 export type HasLevel = (level: number) => boolean;
@@ -116,4 +120,21 @@ export function needLevel(hasLevel: HasLevel, level: number, what: string): void
       "when all servers run this version, run: proglog cluster upgrade",
     { metadata: { featureLevel: present, featureLevelMin: level } },
   );
+}
+
+/**
+ * Refuses topic settings that an older server could not read, or would ignore.
+ * @param verb precedes the setting in the message
+ * @throws FEATURE_LEVEL_LOW
+ */
+export function needLevelOfSettings(
+  hasLevel: HasLevel,
+  verb: string,
+  settings: TopicSettings,
+  cleared: readonly StoredSettingName[] = [],
+): void {
+  for (const name of [...(Object.keys(settings) as StoredSettingName[]), ...cleared])
+    needLevel(hasLevel, levelOfSetting(name), `${verb} ${name}`);
+  if (showsAppendTime(settings))
+    needLevel(hasLevel, APPEND_TIME_LEVEL, `${verb} message.timestamp.type=LogAppendTime`);
 }

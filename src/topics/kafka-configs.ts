@@ -123,3 +123,8 @@ export function dirtyRatioOf(settings: KafkaConfigs): number {
   const value = Number(settings["min.cleanable.dirty.ratio"]);
   return value >= 0 && value <= 1 ? value : DIRTY_RATIO_DEFAULT;
 }
+
+/** Whether Kafka's clients see append times as the timestamps of records. The stored records are the same either way. */
+export function showsAppendTime(settings: KafkaConfigs): boolean {
+  return settings["message.timestamp.type"] === "LogAppendTime";
+}

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { pause } from "../../src/base/pause.ts";
 import { Several } from "../support/simulated/cluster.ts";
 // Goal: every server finds the leaders and the committed offsets of all partitions, or knows that it cannot. Method:
 // whole nodes in simulated time.
@@ -39,6 +40,22 @@ async function checkLeaders(cluster: Several): Promise<void> {
 function outsiderOf(cluster: Several, partition: string) {
   return cluster.running().find(({ name }) => !cluster.serves(name, partition)) ?? assert.fail();
 }
+
+test("every server that knows a new topic names its leaders", async (t) => {
+  const cluster = await startCluster("abc");
+  t.after(() => cluster.closeAll());
+  const { node: controller } = await cluster.leads("_cluster");
+  for (const replicationFactor of [1, 3]) {
+    const topic = `new${replicationFactor}`;
+    const created = controller.topics.create(topic, { partitions: COUNT, replicationFactor });
+    const described = cluster.running().map(async ({ node }) => {
+      while (node.cluster.kafka.topic(topic) === undefined) await pause(cluster.clock, 1);
+      return await node.cluster.kafka.partitions(topic);
+    });
+    const [, ...results] = await cluster.run(Promise.all([created, ...described]));
+    assert.equal(results.flat().filter(({ leaderId }) => leaderId !== undefined).length, 3 * COUNT);
+  }
+});
 
 test("five servers know moved leaders, and offsets survive the loss of one", async (t) => {
   const cluster = await startCluster("abcde");

@@ -99,7 +99,7 @@ test("Kafka's topic settings", async (t) => {
       ["max.message.bytes", "2147483647"],
       ["min.insync.replicas", "3"],
       ["max.decompressed.message.bytes", "2000"],
-      ["message.timestamp.type", "LogAppendTime"],
+      ["message.timestamp.type", "AppendTime"],
       ["message.timestamp.before.max.ms", "1000"],
       ["message.timestamp.after.max.ms", "3600000"],
       ["unclean.leader.election.enable", "true"],

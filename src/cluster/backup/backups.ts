@@ -27,6 +27,7 @@ import {
   KAFKA_LEVEL,
   MANY_GROUPS_LEVEL,
   needLevel,
+  needLevelOfSettings,
   PART_LISTS_LEVEL,
   RECORD_OPTIONS_LEVEL,
   RESTORE_LEVEL,
@@ -50,12 +51,7 @@ import { checkRecordsBelong, partitionOf } from "../../topics/partitioning.ts";
 import { type RestoredOutcome, STATE_BYTES_MAX, wholeState } from "../../topics/restore.ts";
 import { checkRestoredBlock, checkRestoredState } from "../../topics/restore-limits.ts";
 import { storedIdsOf } from "../../topics/server-headers.ts";
-import {
-  levelOfSetting,
-  type StoredSettingName,
-  TOPIC_SETTING_TABLE,
-  type TopicSettings,
-} from "../../topics/settings.ts";
+import { TOPIC_SETTING_TABLE, type TopicSettings } from "../../topics/settings.ts";
 import { TopicState } from "../../topics/topic-state.ts";
 import type {
   BackupReader,
@@ -285,9 +281,7 @@ export class ClusterBackups implements TopicBackups {
 
   /** @throws FEATURE_LEVEL_LOW */
   #needLevelOf(settings: TopicSettings): void {
-    for (const name of Object.keys(settings) as StoredSettingName[]) {
-      needLevel(this.#node.hasLevel, levelOfSetting(name), `restore the setting ${name}`);
-    }
+    needLevelOfSettings(this.#node.hasLevel, "restore the setting", settings);
   }
 
   async #propose(

@@ -1,6 +1,7 @@
 import type { Abortable } from "../../base/abortable.ts";
 import type { Random } from "../../base/environment.ts";
 import type { GroupParts, KafkaGroupChange } from "../../metadata/kafka-groups.ts";
+import type { FileSystem } from "../../platform/file-system.ts";
 import type { EffectiveSettings } from "../../topics/settings.ts";
 import type { CommittedOffset, CommittedOffsets } from "./committed-offsets.ts";
 import type { MissingTopics } from "./missing-topics.ts";
@@ -39,6 +40,12 @@ export interface KafkaReassignment {
   /** Those that do not vote yet. Only a server that has a replica knows them. */
   readonly addingReplicas: readonly number[];
   readonly removingReplicas: readonly number[];
+}
+
+export interface ReplicaSize {
+  readonly partitionIndex: number;
+  /** The bytes of its files. */
+  readonly partitionSize: number;
 }
 
 /** A consumer group's progress in one topic, by its committed offsets. */
@@ -99,6 +106,8 @@ export interface KafkaCluster {
   beginCoordinating(): CoordinatorTerm;
   /** A group as this server's catalogue has it. */
   storedGroup(group: string): GroupParts | undefined;
+  /** The share groups that have configs. */
+  configuredGroups(): readonly string[];
   /** The configs that were set for a share group, as this server's catalogue has them. */
   groupConfigs(group: string): ReadonlyMap<string, string>;
   /** Changes them through the leader of the catalogue. An empty value deletes a config. */
@@ -110,7 +119,7 @@ export interface KafkaCluster {
   /** The partitions of all topics together. */
   readonly partitionCount: number;
   topicNames(isShown: (name: string) => boolean): readonly string[];
-  /** The partitions of a topic, in order. */
+  /** The partitions of a topic, in order. It waits briefly for the leaders of new ones. */
   partitions(topic: string): Promise<readonly KafkaPartition[]>;
   /** The groups with offsets in a topic, or in the partition with this name. Undefined if it does not exist. */
   lags(name: string): Promise<KafkaGroupLags | undefined>;
@@ -119,6 +128,9 @@ export interface KafkaCluster {
   /** A group's recent lag, oldest first. A sample is unknown unless it covers as many partitions as `total`. */
   lagHistory(topic: KafkaTopic, total: KafkaGroupLag): Promise<readonly (number | undefined)[]>;
   reassignments(topic: string): readonly KafkaReassignment[];
+  /** The replicas of a topic that are open on this server. */
+  replicaSizes(topic: string): readonly ReplicaSize[];
+  diskSpace(): ReturnType<FileSystem["space"]>;
 }
 
 /** One term in which this server leads the catalogue, and therefore coordinates Kafka's groups. */

@@ -6,7 +6,7 @@ import type { Member } from "../../metadata/members.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { CatalogueTerm, notCoordinator } from "./coordinator-term.ts";
-import { readGroupConfigs } from "./group-configs.ts";
+import { configuredGroups, readGroupConfigs } from "./group-configs.ts";
 import { readLagHistory, readLags, readProgress } from "./group-lag.ts";
 import type {
   CoordinatorTerm,
@@ -18,6 +18,7 @@ import type {
   KafkaPartition,
   KafkaReassignment,
   KafkaTopic,
+  ReplicaSize,
 } from "./kafka-cluster.ts";
 import { MissingTopics } from "./missing-topics.ts";
 import { PartitionLeaders } from "./partition-leaders.ts";
@@ -67,6 +68,10 @@ export class KafkaView implements KafkaCluster {
     return readGroupConfigs(this.#node, group);
   }
 
+  configuredGroups(): readonly string[] {
+    return configuredGroups(this.#node.catalogue);
+  }
+
   async configureGroup(group: string, changes: ReadonlyMap<string, string>): Promise<void> {
     const { catalogue, directory, server } = this.#node;
     const leader = directory.leaderOf(catalogue.replica)?.nodeId ?? server.nodeId;
@@ -100,6 +105,7 @@ export class KafkaView implements KafkaCluster {
   async partitions(topic: string): Promise<readonly KafkaPartition[]> {
     const entries = this.#node.catalogue.state.partitionsOf(topic);
     await this.#leaders.refresh(entries);
+    await this.#leaders.awaitNew(entries);
     return entries.map((entry) => this.#describe(entry));
   }
 
@@ -140,6 +146,17 @@ export class KafkaView implements KafkaCluster {
         removingReplicas: this.#idsOf(leaving),
       };
     });
+  }
+
+  replicaSizes(topic: string): readonly ReplicaSize[] {
+    return this.#node.catalogue.state.partitionsOf(topic).flatMap(({ id }, partitionIndex) => {
+      const status = this.#node.replicas.topic(id)?.partition.machine.status;
+      return status === undefined ? [] : { partitionIndex, partitionSize: status.diskBytes };
+    });
+  }
+
+  diskSpace(): ReturnType<KafkaCluster["diskSpace"]> {
+    return this.#node.fs.space();
   }
 
   #idsOf(places: CatalogueEntry["replicas"]): number[] {

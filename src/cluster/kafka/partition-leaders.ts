@@ -1,4 +1,5 @@
 import { ProglogError } from "../../base/errors.ts";
+import { pause } from "../../base/pause.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import type { LocalNode } from "../replicas/reconciler.ts";
 import { atMost } from "../waiting.ts";
@@ -9,6 +10,12 @@ import type { ResponseOf } from "./peer-messages.ts";
 const FRESH_MS = 200;
 /** How long after the start of a call anything waits for its response. */
 const WAIT_MS_MAX = 500;
+
+/** A partition counts as new for this long after its creation. */
+const NEW_US = 15_000_000;
+/** How long a request waits for the leaders of new partitions. */
+const NEW_WAIT_MS_MAX = 2_000;
+const FIRST_POLL_MS = 10;
 
 type KnownLeader = ResponseOf<"leaders">[number];
 
@@ -43,6 +50,24 @@ export class PartitionLeaders {
       (nodeId) => nodeId !== server.nodeId && directory.isUp(nodeId) !== false,
     );
     await Promise.all(holders.map((nodeId) => this.#ask(nodeId)));
+  }
+
+  /**
+   * Waits briefly until {@link of} knows the leaders of those partitions that are new. Their creation may have succeeded
+   * at another server, and some clients, such as kafka-go, do not retry if they then get no leader.
+   */
+  async awaitNew(entries: readonly CatalogueEntry[]): Promise<void> {
+    const { catalogue, clock } = this.#node;
+    const [nowUs, endMs] = [clock.wallUs(), clock.monotonicMs() + NEW_WAIT_MS_MAX];
+    let waiting = entries.filter(({ createTimeUs }) => Math.abs(nowUs - createTimeUs) < NEW_US);
+    for (let pollMs = FIRST_POLL_MS; clock.monotonicMs() < endMs; pollMs *= 2) {
+      waiting = waiting.filter(
+        (entry) => catalogue.state.byId(entry.id) !== undefined && this.of(entry) === undefined,
+      );
+      if (waiting.length === 0) return;
+      await pause(clock, Math.min(pollMs, FRESH_MS));
+      await this.refresh(waiting);
+    }
   }
 
   /** The ID of the server that leads a partition; undefined if none is known to. */

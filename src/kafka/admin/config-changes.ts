@@ -82,6 +82,8 @@ function translate(
   present: TopicSettings,
   environment: TopicEnvironment,
 ): SettingChanges {
+  if (!environment.hasAppendTime && given.get("message.timestamp.type") === "LogAppendTime")
+    throw refusal("message.timestamp.type", "LogAppendTime", UPGRADE);
   const values = environment.storesConfigs ? withCleanup(given, present, environment) : given;
   const numbers: Partial<Record<TopicSettingName, number>> = {};
   const texts: Partial<Record<KafkaConfigName, string>> = {};

@@ -23,6 +23,15 @@ export const SETTINGS_ITEMS = 32;
 /** Kafka's numbers for where a value comes from. Tools copy and list only the values of a topic's own. */
 export const SOURCES = { topic: 1, broker: 4, default: 5, group: 8 } as const;
 
+/** Kafka's numbers for what can have configs. */
+export const RESOURCE_TYPES = {
+  topic: 2,
+  broker: 4,
+  brokerLogger: 8,
+  clientMetrics: 16,
+  group: 32,
+} as const;
+
 export const TYPES = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
 
 interface Synonym {

@@ -185,6 +185,14 @@ export const CONFIGS: Readonly<Record<KafkaConfigName, Config>> = {
     show: () => `${DIRTY_RATIO_DEFAULT}`,
   },
 
+  // The APIs that return timestamps read this themselves.
+  "message.timestamp.type": {
+    type: "string",
+    words: ["CreateTime", "LogAppendTime"],
+    brokerName: "log.message.timestamp.type",
+    show: () => "CreateTime",
+  },
+
   // Accepted only with the values that describe what the server does anyway.
   "min.insync.replicas": MIN_IN_SYNC,
   "unclean.leader.election.enable": {
@@ -194,10 +202,6 @@ export const CONFIGS: Readonly<Record<KafkaConfigName, Config>> = {
       "a replica that lacks acknowledged records never becomes the leader",
     ),
     brokerName: "unclean.leader.election.enable",
-  },
-  "message.timestamp.type": {
-    ...fixed("string", "CreateTime", "only CreateTime is supported"),
-    brokerName: "log.message.timestamp.type",
   },
   "message.timestamp.before.max.ms": {
     ...ANY_TIMESTAMP,

@@ -5,7 +5,12 @@ import { requireAll } from "../../service/routing/all-partitions.ts";
 import { UPDATE_TOPIC } from "../../service/topics.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
 import { type ConfigEntry, changesOfTopic } from "../admin/config-changes.ts";
-import { describeBroker, describeTopic, SETTINGS_ITEMS } from "../admin/config-descriptions.ts";
+import {
+  describeBroker,
+  describeTopic,
+  RESOURCE_TYPES,
+  SETTINGS_ITEMS,
+} from "../admin/config-descriptions.ts";
 import {
   ADMIN_CODES,
   type AdminOptions,
@@ -25,9 +30,7 @@ import {
 import { spannedItems } from "../shares/backing-groups.ts";
 import { alterGroupConfigs, describeGroupConfigs } from "../shares/group-configs.ts";
 
-const TOPIC = 2;
-const BROKER = 4;
-const GROUP = 32;
+const { topic: TOPIC, broker: BROKER, group: GROUP } = RESOURCE_TYPES;
 
 interface Resource {
   readonly resourceType: number;

@@ -7,11 +7,12 @@ import {
   LIST_KAFKA_GROUPS,
 } from "../../service/kafka/groups/administration.ts";
 import { OffsetSearch } from "../../service/kafka/groups/offset-search.ts";
+import { GET_GROUP_PERMISSIONS } from "../../service/kafka/groups/permissions.ts";
 import { GROUP_BYTES_MAX } from "../../service/kafka/groups/room.ts";
 import type { RemoteGroups } from "../../service/remote-groups.ts";
 import { uuidOf } from "../addressing.ts";
 import { type Api, api, ITEM_BYTES } from "../api.ts";
-import { GROUP_OPERATIONS } from "../authorized-operations.ts";
+import { groupOperations } from "../authorized-operations.ts";
 import type { KafkaCall } from "../call.ts";
 import { denialsAs, type ErrorCodes } from "../errors.ts";
 import {
@@ -84,8 +85,8 @@ function filterOf(words: readonly string[]): (word: string) => boolean {
 }
 
 async function describeGroups(request: DescribeGroupsRequest, call: KafkaCall) {
-  const described = await describe(request.groups, "classic", call);
-  const groups = described.map(({ found, groupId }) => {
+  const described = await describe(request.groups, "classic", request, call);
+  const groups = described.map(({ authorizedOperations, found, groupId }) => {
     if (found instanceof ProglogError) {
       const fields = reportOfGroup(call, found);
       if (fields.errorCode !== KAFKA_CODES.GROUP_ID_NOT_FOUND) return { groupId, ...fields };
@@ -103,7 +104,7 @@ async function describeGroups(request: DescribeGroupsRequest, call: KafkaCall) {
         memberMetadata: member.metadata,
         memberAssignment: member.assignment,
       })),
-      authorizedOperations: request.includeAuthorizedOperations ? GROUP_OPERATIONS : undefined,
+      authorizedOperations,
     };
   });
   return { groups };
@@ -119,8 +120,8 @@ async function describeConsumerGroups(request: ConsumerGroupDescribeRequest, cal
       partitions,
     })),
   });
-  const described = await describe(request.groupIds, "consumer", call);
-  const groups = described.map(({ found, groupId }) => {
+  const described = await describe(request.groupIds, "consumer", request, call);
+  const groups = described.map(({ authorizedOperations, found, groupId }) => {
     if (found instanceof ProglogError) return { groupId, ...reportOfGroup(call, found) };
     return {
       groupId,
@@ -137,14 +138,15 @@ async function describeConsumerGroups(request: ConsumerGroupDescribeRequest, cal
         targetAssignment: assignmentOf(member.target),
         memberType: CONSUMER_MEMBER_TYPE,
       })),
-      authorizedOperations: request.includeAuthorizedOperations ? GROUP_OPERATIONS : undefined,
+      authorizedOperations,
     };
   });
   return { groups };
 }
 
 async function describeShareGroups(request: ShareGroupDescribeRequest, call: KafkaCall) {
-  const groups = (await describe(request.groupIds, "share", call)).map(({ found, groupId }) => {
+  const described = await describe(request.groupIds, "share", request, call);
+  const groups = described.map(({ authorizedOperations, found, groupId }) => {
     if (found instanceof ProglogError) return { groupId, ...reportOfGroup(call, found) };
     return {
       groupId,
@@ -158,7 +160,7 @@ async function describeShareGroups(request: ShareGroupDescribeRequest, call: Kaf
         subscribedTopicNames: member.topics,
         assignment: allPartitionsOf(call, member.assigned),
       })),
-      authorizedOperations: request.includeAuthorizedOperations ? GROUP_OPERATIONS : undefined,
+      authorizedOperations,
     };
   });
   return { groups };
@@ -168,17 +170,22 @@ async function describeShareGroups(request: ShareGroupDescribeRequest, call: Kaf
 async function describe<Type extends GroupDescription["type"]>(
   ids: readonly string[],
   type: Type,
+  { includeAuthorizedOperations }: Pick<DescribeGroupsRequest, "includeAuthorizedOperations">,
   call: KafkaCall,
 ) {
   const groups = [...new Set(ids)];
-  const results = await call
-    .run(DESCRIBE_KAFKA_GROUPS, { groups, type })
-    .catch((thrown: unknown) => {
-      const error = call.toError(thrown);
-      return groups.map(() => error);
-    });
+  let results: readonly (GroupDescription | ProglogError)[];
+  let operations: readonly number[] = [];
+  try {
+    results = await call.run(DESCRIBE_KAFKA_GROUPS, { groups, type });
+    if (includeAuthorizedOperations)
+      operations = (await call.run(GET_GROUP_PERMISSIONS, { groups })).map(groupOperations);
+  } catch (thrown) {
+    results = Array(groups.length).fill(call.toError(thrown));
+  }
   return groups.map((groupId, at) => ({
     groupId,
+    authorizedOperations: operations[at],
     found: results[at] as Extract<GroupDescription, { type: Type }> | ProglogError,
   }));
 }

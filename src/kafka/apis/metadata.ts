@@ -19,7 +19,7 @@ import { type Api, api } from "../api.ts";
 import { clusterOperations, topicOperations } from "../authorized-operations.ts";
 import { brokerFields } from "../brokers.ts";
 import type { KafkaCall } from "../call.ts";
-import { denialsAs, type ErrorCodes, errorFields, isDenial } from "../errors.ts";
+import { CLUSTER_CODES, denialsAs, type ErrorCodes, errorFields, isDenial } from "../errors.ts";
 import {
   DESCRIBE_CLUSTER,
   type DescribeClusterRequest,
@@ -43,11 +43,6 @@ const TOPIC_CODES: ErrorCodes = {
 const CREATION_CODES: ErrorCodes = {
   ...TOPIC_CODES,
   byReason: { ...TOPIC_CODES.byReason, TOPIC_LIMIT: "UNKNOWN_TOPIC_OR_PARTITION" },
-};
-
-const CLUSTER_CODES: ErrorCodes = {
-  byReason: denialsAs("CLUSTER_AUTHORIZATION_FAILED"),
-  otherwise: "REQUEST_TIMED_OUT",
 };
 
 const BROKER_ENDPOINTS = 1;

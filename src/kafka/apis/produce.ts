@@ -113,6 +113,7 @@ interface Result {
   readonly index: number;
   baseOffset: number;
   logStartOffset: number;
+  logAppendTimeMs: number;
   errorCode: number;
   errorMessage: string | null;
 }
@@ -193,6 +194,7 @@ class Produce {
           index,
           baseOffset: -1,
           logStartOffset: -1,
+          logAppendTimeMs: -1,
           errorCode: 0,
           errorMessage: null,
         };
@@ -250,9 +252,10 @@ class Produce {
     };
     try {
       const begin = () => this.#appender.begin(address, byteCount < 0 ? null : bytes);
-      (await this.#inTurn(begin)).result.then(({ firstOffset, logStartOffset }) => {
+      (await this.#inTurn(begin)).result.then(({ appendTimeMs, firstOffset, logStartOffset }) => {
         result.baseOffset = firstOffset;
         result.logStartOffset = logStartOffset;
+        result.logAppendTimeMs = appendTimeMs ?? -1;
         settle();
       }, fail);
     } catch (thrown) {

@@ -15,7 +15,7 @@ import {
 } from "../admin/items.ts";
 import { type Api, api } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
-import { denialsAs, type ErrorCodes, OF_PARTITIONS } from "../errors.ts";
+import { CLUSTER_CODES, type ErrorCodes, OF_PARTITIONS } from "../errors.ts";
 import {
   CREATE_TOPICS,
   type CreateTopicsRequest,
@@ -41,11 +41,6 @@ const CATALOGUE_CODES: ErrorCodes = {
 
 const TRIM_CODES: ErrorCodes = {
   byReason: { ...OF_PARTITIONS, OFFSET_OUT_OF_RANGE: "OFFSET_OUT_OF_RANGE" },
-  otherwise: "REQUEST_TIMED_OUT",
-};
-
-const CLUSTER_CODES: ErrorCodes = {
-  byReason: denialsAs("CLUSTER_AUTHORIZATION_FAILED"),
   otherwise: "REQUEST_TIMED_OUT",
 };
 

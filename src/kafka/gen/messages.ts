@@ -1815,6 +1815,92 @@ export const SYNC_GROUP: ApiSpec<SyncGroupRequest, SyncGroupResponse> = {
   ],
 };
 
+export interface DescribeLogDirsRequest {
+  /** Versions 0+. */ readonly topics: readonly {
+    /** Versions 0+. */ readonly topic: string;
+    /** Versions 0+. */ readonly partitions: readonly number[];
+  }[] | null;
+}
+
+export interface DescribeLogDirsResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 3+. */ readonly errorCode: number;
+  /** Versions 0+. */ readonly results: readonly {
+    /** Versions 0+. */ readonly errorCode: number;
+    /** Versions 0+. */ readonly logDir: string;
+    /** Versions 0+. */ readonly topics: readonly {
+      /** Versions 0+. */ readonly name: string;
+      /** Versions 0+. */ readonly partitions: readonly {
+        /** Versions 0+. */ readonly partitionIndex: number;
+        /** Versions 0+. */ readonly partitionSize: number;
+        /** Versions 0+. */ readonly offsetLag: number;
+        /** Versions 0+. */ readonly isFutureKey: boolean;
+      }[];
+    }[];
+    /** Versions 4+. */ readonly totalBytes: number;
+    /** Versions 4+. */ readonly usableBytes: number;
+    /** Versions 5+. */ readonly isCordoned: boolean;
+  }[];
+}
+
+export const DESCRIBE_LOG_DIRS: ApiSpec<DescribeLogDirsRequest, DescribeLogDirsResponse> = {
+  name: "DescribeLogDirs", key: 35, first: 1, last: 5, flexibleFrom: 2,
+  request: [
+    { name: "topics", first: 0, last: 32767, isList: true, nullableFrom: 0, type: [
+      { name: "topic", first: 0, last: 32767, type: "string" },
+      { name: "partitions", first: 0, last: 32767, isList: true, type: "int32" },
+    ] },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "errorCode", first: 3, last: 32767, type: "int16" },
+    { name: "results", first: 0, last: 32767, isList: true, type: [
+      { name: "errorCode", first: 0, last: 32767, type: "int16" },
+      { name: "logDir", first: 0, last: 32767, type: "string" },
+      { name: "topics", first: 0, last: 32767, isList: true, type: [
+        { name: "name", first: 0, last: 32767, type: "string" },
+        { name: "partitions", first: 0, last: 32767, isList: true, type: [
+          { name: "partitionIndex", first: 0, last: 32767, type: "int32" },
+          { name: "partitionSize", first: 0, last: 32767, type: "int64" },
+          { name: "offsetLag", first: 0, last: 32767, type: "int64" },
+          { name: "isFutureKey", first: 0, last: 32767, type: "bool" },
+        ] },
+      ] },
+      { name: "totalBytes", first: 4, last: 32767, fallback: -1, type: "int64" },
+      { name: "usableBytes", first: 4, last: 32767, fallback: -1, type: "int64" },
+      { name: "isCordoned", first: 5, last: 32767, fallback: false, type: "bool" },
+    ] },
+  ],
+};
+
+export interface ListConfigResourcesRequest {
+  /** Versions 1+. */ readonly resourceTypes: readonly number[];
+}
+
+export interface ListConfigResourcesResponse {
+  /** Versions 0+. */ readonly throttleTimeMs: number;
+  /** Versions 0+. */ readonly errorCode: number;
+  /** Versions 0+. */ readonly configResources: readonly {
+    /** Versions 0+. */ readonly resourceName: string;
+    /** Versions 1+. */ readonly resourceType: number;
+  }[];
+}
+
+export const LIST_CONFIG_RESOURCES: ApiSpec<ListConfigResourcesRequest, ListConfigResourcesResponse> = {
+  name: "ListConfigResources", key: 74, first: 0, last: 1, flexibleFrom: 0,
+  request: [
+    { name: "resourceTypes", first: 1, last: 32767, isList: true, type: "int8" },
+  ],
+  response: [
+    { name: "throttleTimeMs", first: 0, last: 32767, type: "int32" },
+    { name: "errorCode", first: 0, last: 32767, type: "int16" },
+    { name: "configResources", first: 0, last: 32767, isList: true, type: [
+      { name: "resourceName", first: 0, last: 32767, type: "string" },
+      { name: "resourceType", first: 1, last: 32767, fallback: 16, type: "int8" },
+    ] },
+  ],
+};
+
 export interface AlterShareGroupOffsetsRequest {
   /** Versions 0+. */ readonly groupId: string;
   /** Versions 0+. */ readonly topics: readonly {

@@ -17,6 +17,8 @@ export interface Batch {
   readonly codec: number;
   readonly count: number;
   readonly baseTimeMs: number;
+  /** The records are stored without their timestamps. */
+  readonly dropsTimes?: boolean;
   /** Undefined unless the producer is idempotent. */
   readonly producer: Omit<KafkaProducerBatch, "mayResume"> | undefined;
   readonly body: Uint8Array;

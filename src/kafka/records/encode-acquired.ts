@@ -1,16 +1,19 @@
 // biome-ignore-all lint/style/noNonNullAssertion: the loop runs for each record, and its indexes are below the count of records
 
 import type { Allocate } from "../../base/buffer-pool.ts";
+import type { AcquiredRecords } from "../../service/kafka/shares/records.ts";
 import { BATCH } from "../../storage/batches/kafka-format.ts";
 import {
   OFFSET_DELTA_MAX,
   RECORD_OVERHEAD_BYTES_MAX,
   writeSelected,
 } from "../../storage/batches/to-kafka.ts";
-import type { ReceivedRecords } from "../../topics/topics.ts";
 
 /** The fields of a ShareFetch response that hold the records of one delivery. */
-export function encodeAcquired({ attempts, parts }: ReceivedRecords, allocate: Allocate) {
+export function encodeAcquired(
+  { attempts, parts, showsAppendTime }: AcquiredRecords,
+  allocate: Allocate,
+) {
   const acquiredRecords: { firstOffset: number; lastOffset: number; deliveryCount: number }[] = [];
   let range = { firstOffset: -1, lastOffset: -1, deliveryCount: 0 };
   let [size, count] = [0, 0];
@@ -26,8 +29,12 @@ export function encodeAcquired({ attempts, parts }: ReceivedRecords, allocate: A
       size += run.ends[at]! - run.starts[at]! + RECORD_OVERHEAD_BYTES_MAX;
     }
   }
-  size += BATCH.recordsAt * Math.min(count, 1 + Math.floor(range.lastOffset / OFFSET_DELTA_MAX));
+  const batchesMax = showsAppendTime ? count : 1 + Math.floor(range.lastOffset / OFFSET_DELTA_MAX);
+  size += BATCH.recordsAt * Math.min(count, batchesMax);
   const { buffer, byteOffset } = allocate(size) ?? Buffer.allocUnsafe(size);
   const target = Buffer.from(buffer, byteOffset, size);
-  return { records: target.subarray(0, writeSelected(target, parts)), acquiredRecords };
+  return {
+    records: target.subarray(0, writeSelected(target, parts, showsAppendTime)),
+    acquiredRecords,
+  };
 }

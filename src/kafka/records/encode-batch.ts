@@ -5,10 +5,13 @@ import type { Fetched } from "../../service/kafka/fetch.ts";
 import type { Measure, RecordSlice } from "../../service/log/slices.ts";
 import { BATCH, IS_CONTROL, IS_TRANSACTIONAL } from "../../storage/batches/kafka-format.ts";
 import {
+  appendTimeMsOf,
   OFFSET_DELTA_MAX,
   RECORD_OVERHEAD_BYTES_MAX,
+  stampAppendTime,
   writeBatch,
   writeHeader,
+  writeSelected,
 } from "../../storage/batches/to-kafka.ts";
 import type { RecordRun } from "../../topics/topics.ts";
 import { type Consumer, writeStored } from "./stored-batches.ts";
@@ -25,13 +28,19 @@ const HIDES_MARKERS_VERSION = 11;
 const MARKERS_MAX = 1_024;
 
 /** Estimates how many records of `run` fit into a batch of `bytesMax` bytes. The first one always counts. */
-export function measureBatch(run: RecordRun, bytesMax: number): Measure {
+export function measureBatch(run: RecordRun, bytesMax: number, showsAppendTime = false): Measure {
   const { ends, offsets, starts } = run;
   const offsetMax = (offsets[0] ?? 0) + OFFSET_DELTA_MAX;
   let byteLength = run.count === 0 ? 0 : BATCH.recordsAt;
   let count = 0;
   for (; count < run.count; count += 1) {
-    const next = byteLength + ends[count]! - starts[count]! + RECORD_OVERHEAD_BYTES;
+    let next = byteLength + ends[count]! - starts[count]! + RECORD_OVERHEAD_BYTES;
+    if (
+      showsAppendTime &&
+      count > 0 &&
+      appendTimeMsOf(run, count) !== appendTimeMsOf(run, count - 1)
+    )
+      next += BATCH.recordsAt;
     if (count > 0 && (next > bytesMax || offsets[count]! > offsetMax)) break;
     byteLength = next;
   }
@@ -39,10 +48,15 @@ export function measureBatch(run: RecordRun, bytesMax: number): Measure {
 }
 
 /**
- * Encodes records that {@link measureBatch} has measured as uncompressed batches without a producer, one for each run.
+ * Encodes records that {@link measureBatch} has measured as uncompressed batches without a producer, one for each run,
+ * or for each of its append times.
  * A batch spans the gap after it, but for a gap at the end of the partition, which is left to {@link encodeGap}.
  */
-export function encodeBatches(slice: RecordSlice, allocate?: Allocate): Uint8Array {
+export function encodeBatches(
+  slice: RecordSlice,
+  allocate?: Allocate,
+  showsAppendTime = false,
+): Uint8Array {
   const { byteLength, highWatermark, resumeOffset, runs } = slice;
   const size = byteLength + slackOf(slice);
   const { buffer, byteOffset } = allocate?.(size) ?? Buffer.allocUnsafe(size);
@@ -52,7 +66,14 @@ export function encodeBatches(slice: RecordSlice, allocate?: Allocate): Uint8Arr
     const nextOffset = runs[index + 1]?.run.offsets[0] ?? resumeOffset;
     const endOffset =
       nextOffset < highWatermark ? nextOffset : (run.offsets[measure.count - 1] ?? 0) + 1;
-    at = writeBatch(target, at, run, measure.count, endOffset);
+    if (showsAppendTime)
+      at += writeSelected(
+        target.subarray(at),
+        [{ run, first: 0, end: measure.count }],
+        true,
+        endOffset,
+      );
+    else at = writeBatch(target, at, run, measure.count, endOffset);
   }
   return target.subarray(0, at);
 }
@@ -64,7 +85,7 @@ function slackOf({ recordCount }: RecordSlice): number {
 
 /** The batches of everything that was read from a partition. */
 export function encodeFetched(
-  { byteLength, isZstdTopic, parts }: Fetched,
+  { byteLength, isZstdTopic, parts, showsAppendTime }: Fetched,
   consumer: Consumer,
   allocate?: Allocate,
 ): Uint8Array {
@@ -75,11 +96,16 @@ export function encodeFetched(
   const target = allocate?.(size) ?? Buffer.allocUnsafe(size);
   let at = 0;
   for (const part of parts) {
-    if (part.kind === "records")
-      at += encodeBatches(part.slice, (byteCount) => target.subarray(at, at + byteCount)).length;
-    else
-      for (const frame of part.frames)
-        at += writeStored(target.subarray(at), frame, consumer, isZstdTopic);
+    if (part.kind === "records") {
+      const inTarget = (byteCount: number) => target.subarray(at, at + byteCount);
+      at += encodeBatches(part.slice, inTarget, showsAppendTime).length;
+      continue;
+    }
+    for (const frame of part.frames) {
+      const end = at + writeStored(target.subarray(at), frame, consumer, isZstdTopic);
+      if (showsAppendTime) stampAppendTime(target.subarray(at, end), frame.appendTimeUs);
+      at = end;
+    }
   }
   return target.subarray(0, at);
 }

@@ -203,6 +203,8 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "kafka/Authenticate": IDENTITY,
   "kafka/Metadata": SOME_SIGHT,
   "kafka/DescribeCluster": SOME_SIGHT,
+  "kafka/DescribeLogDirs": SOME_SIGHT,
+  "kafka/ListConfigResources": SOME_SIGHT,
   "kafka/FindCoordinator": SOME_SIGHT,
   "kafka/InitProducerId": { ...APPEND, needs: "some topic" },
   "kafka/Produce": APPEND,

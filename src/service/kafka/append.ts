@@ -1,4 +1,5 @@
 import { KafkaError } from "../../base/kafka-errors.ts";
+import { showsAppendTime } from "../../topics/kafka-configs.ts";
 import { ownedId } from "../../topics/producer-owners.ts";
 import { ANY_PART } from "../access/topic-use.ts";
 import type { RequestLimits } from "../limits.ts";
@@ -14,6 +15,8 @@ export interface KafkaAcknowledgement {
   /** The offset of the batch's first record. */
   readonly firstOffset: number;
   readonly logStartOffset: number;
+  /** Undefined unless the topic has `LogAppendTime`. */
+  readonly appendTimeMs: number | undefined;
 }
 
 /**
@@ -28,8 +31,11 @@ const TO_THIS_LEADER = { ...AT_LEADER_ONLY, isWrite: true };
 export const CHECK_KAFKA_APPEND = operation(
   withUse(TO_THIS_LEADER, () => ANY_PART),
   async (node, request) => {
-    const { compression, stampWriter } = node.topicOf(request).info.settings;
-    return { keepsBatches: compression === 1 && stampWriter !== 1 };
+    const { settings } = node.topicOf(request).info;
+    return {
+      keepsBatches: settings.compression === 1 && settings.stampWriter !== 1,
+      showsAppendTime: showsAppendTime(settings),
+    };
   },
 );
 
@@ -53,8 +59,11 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
     if (request.kafkaProducer !== undefined)
       node.view.kafka.admitProducer(topic.info.id, ownedId(owner, request.kafkaProducer.id));
     const options = { caller: context, span, sender: context, owner };
-    const { firstOffset } = await topic.produce(request, options);
-    return { firstOffset, logStartOffset };
+    const { appendTimeUs, firstOffset } = await topic.produce(request, options);
+    const appendTimeMs = showsAppendTime(topic.info.settings)
+      ? Math.floor(appendTimeUs / 1_000)
+      : undefined;
+    return { firstOffset, logStartOffset, appendTimeMs };
   },
 
   meterRequest: meterAppend,

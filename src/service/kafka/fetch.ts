@@ -9,20 +9,23 @@
 import type { BatchFrame } from "../../storage/batches/batch-frame.ts";
 import type { StoredBatch } from "../../storage/batches/stored-batch.ts";
 import { outOfRange } from "../../topics/errors.ts";
-import type { Topic, TopicStatus } from "../../topics/topics.ts";
+import { showsAppendTime } from "../../topics/kafka-configs.ts";
+import type { RecordRun, Topic, TopicStatus } from "../../topics/topics.ts";
 import { WHOLE_TOPIC } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
 import { CONSUME_RECORDS_MAX } from "../limits.ts";
 import { longPoll } from "../log/long-poll.ts";
-import { type RecordSlice, type SliceLimits, sliceOf } from "../log/slices.ts";
+import { type Measure, type RecordSlice, type SliceLimits, sliceOf } from "../log/slices.ts";
 import { AT_LEADER_ONLY, type Operation, type TopicRequest, withUse } from "../operation.ts";
 import { LINKS_MAX, traceDelivery } from "../tracing.ts";
 import { confirmedStatus } from "./read.ts";
 
-interface FetchRequest extends TopicRequest, Pick<SliceLimits, "measure"> {
+interface FetchRequest extends TopicRequest {
   readonly offset: number;
   /** 0 reads no records. Otherwise one record is returned whatever its size, if the caller's quota allows it. */
   readonly bytesMax: number;
+  /** See {@link SliceLimits.measure}. */
+  readonly measure: (run: RecordRun, bytesMax: number, showsAppendTime: boolean) => Measure;
   /** What a stored batch takes in the response. */
   readonly sizeOfBatch: (batch: StoredBatch, isZstdTopic: boolean) => number;
   /** Every batch is sent decompressed. */
@@ -44,6 +47,7 @@ class PartitionRead {
   readonly firstOffset: number;
   /** The topic's config `compression.type` is `zstd`. */
   readonly isZstdTopic: boolean;
+  readonly showsAppendTime: boolean;
   readonly recordBytesMax: number;
   highWatermark: number;
   recordCount = 0;
@@ -53,6 +57,8 @@ class PartitionRead {
   readonly #topic: Topic;
   readonly #request: FetchRequest;
   readonly #lent: { readonly giveBack?: (() => void) | undefined }[] = [];
+  readonly #measure: SliceLimits["measure"] = (run, bytesMax) =>
+    this.#request.measure(run, bytesMax, this.showsAppendTime);
 
   constructor(topic: Topic, status: TopicStatus, request: FetchRequest) {
     this.#topic = topic;
@@ -61,6 +67,7 @@ class PartitionRead {
     const { effectiveSettings } = topic.info;
     this.recordBytesMax = effectiveSettings.maxRecordBytes;
     this.isZstdTopic = effectiveSettings["compression.type"] === "zstd";
+    this.showsAppendTime = showsAppendTime(effectiveSettings);
     this.highWatermark = status.nextOffset;
     this.resumeOffset = request.offset;
   }
@@ -102,24 +109,29 @@ class PartitionRead {
     context: RequestContext,
   ): Promise<boolean> {
     const [topic, offset] = [this.#topic, this.resumeOffset];
-    const { decompresses, maySplit, measure } = this.#request;
+    const { decompresses, maySplit } = this.#request;
     const found = await context.keepingShare(() =>
       topic.readBatches(offset, { bytesMax: limits.bytesMax, decompresses }),
     );
-    const count = this.#addBatches(found.frames, limits);
+    // A batch that the server has built contains several appends, and its header has room for only one time.
+    const mixedAt = this.showsAppendTime
+      ? found.frames.findIndex(({ batch }) => batch.supplement.length > 0)
+      : -1;
+    const frames = mixedAt < 0 ? found.frames : found.frames.slice(0, mixedAt);
+    const count = this.#addBatches(frames, limits);
     if (count > 0) {
       this.#lent.push(found);
       if (context.span !== undefined) await this.#traceBatches(offset, context);
-      return count === found.frames.length;
+      return count === frames.length;
     }
     found.giveBack?.();
-    const [tooLarge] = found.frames;
+    const [tooLarge] = frames;
     if ((tooLarge !== undefined || found.isTooLarge) && (this.recordCount > 0 || !maySplit))
       return false;
     // Converting ends where a batch begins. Otherwise every later read would begin inside a batch too.
-    const endOffset = tooLarge?.endOffset ?? found.retryOffset;
+    const endOffset = (tooLarge ?? found.frames.at(-1))?.endOffset ?? found.retryOffset;
     const options = {
-      limits: { ...limits, measure, endOffset, givesBack: true },
+      limits: { ...limits, measure: this.#measure, endOffset, givesBack: true },
       context,
       waitMs: 0,
       isSearch: false,
@@ -168,8 +180,13 @@ class PartitionRead {
 
   /** Links the trace to the producers of the first records. Only a sampled request decodes them. */
   async #traceBatches(offset: number, context: RequestContext): Promise<void> {
-    const { bytesMax, measure } = this.#request;
-    const limits = { bytesMax, measure, recordsMax: LINKS_MAX, endOffset: this.resumeOffset };
+    const { bytesMax } = this.#request;
+    const limits = {
+      bytesMax,
+      measure: this.#measure,
+      recordsMax: LINKS_MAX,
+      endOffset: this.resumeOffset,
+    };
     const run = await this.#topic.readRun(offset, limits);
     traceDelivery(context, {
       ...sliceOf(run, limits, this.highWatermark),

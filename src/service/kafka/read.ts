@@ -1,10 +1,14 @@
 import type { Abortable } from "../../base/abortable.ts";
+import { elementAt, hasReason } from "../../base/errors.ts";
+import { KIB } from "../../base/units.ts";
+import { appendTimeMsOf } from "../../storage/batches/to-kafka.ts";
 import { ClientTimeIndex, type TimedOffset } from "../../topics/client-times.ts";
-import type { Topic, TopicStatus } from "../../topics/topics.ts";
+import { showsAppendTime } from "../../topics/kafka-configs.ts";
+import type { StartPlace, Topic, TopicStatus } from "../../topics/topics.ts";
 import { ANY_PART, WHOLE_TOPIC } from "../access/topic-use.ts";
 import { AT_LEADER_ONLY, operation, type TopicRequest, withUse } from "../operation.ts";
 
-/** `{ timeMs }` selects the first record whose time, as its producer gave it, is not lower. */
+/** `{ timeMs }` selects the first record whose time, as consumers see it, is not lower. */
 export type OffsetQuery = "start" | "end" | "highest time" | "none" | { readonly timeMs: number };
 
 interface OffsetRequest extends TopicRequest {
@@ -27,12 +31,34 @@ export const FIND_KAFKA_OFFSET = operation(
     if (query === "none") return undefined;
     if (query === "start") return { offset: firstOffset };
     if (query === "end") return { offset: nextOffset };
+    if (showsAppendTime(topic.info.settings)) {
+      const from =
+        query === "highest time" ? await recordAt(topic, { at: "last", count: 1 }) : query;
+      return from && (await recordAt(topic, { at: "time", timeUs: from.timeMs * 1_000 }));
+    }
     const index = timeIndexes.get(topic) ?? new ClientTimeIndex(topic);
     timeIndexes.set(topic, index);
     if (query === "highest time") return await index.highest(context);
     return await index.firstFrom(query.timeMs, context);
   },
 );
+
+/** The first record from a place on, with its append time. */
+async function recordAt(topic: Topic, place: StartPlace): Promise<TimedOffset | undefined> {
+  for (let offset = await topic.resolve(place); offset < topic.status().nextOffset; ) {
+    try {
+      const run = await topic.readRun(offset, { recordsMax: 1, bytesMax: KIB });
+      if (run.count > 0)
+        return { offset: elementAt(run.offsets, 0), timeMs: appendTimeMsOf(run, 0) };
+      offset = run.resumeOffset;
+    } catch (thrown) {
+      const { firstOffset } = topic.status();
+      if (offset >= firstOffset || !hasReason(thrown, "OFFSET_OUT_OF_RANGE")) throw thrown;
+      offset = firstOffset;
+    }
+  }
+  return undefined;
+}
 
 /** A former leader's end may be too low, and a client that believed it would jump over records or back. */
 export async function confirmedStatus(topic: Topic, caller: Abortable): Promise<TopicStatus> {

@@ -1,5 +1,6 @@
 import { mayKnow } from "../../access/caller.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
+import { APPEND_TIME_LEVEL } from "../../metadata/feature-levels.ts";
 import { voterCountOf } from "../../metadata/placement.ts";
 import { refusalError } from "../../topics/errors.ts";
 import { cleanupPolicyOf } from "../../topics/kafka-configs.ts";
@@ -26,6 +27,8 @@ export interface TopicEnvironment {
   readonly storesConfigs: boolean;
   /** The cluster's feature level allows the setting `compression`. */
   readonly hasCompression: boolean;
+  /** The cluster's feature level allows `LogAppendTime`. */
+  readonly hasAppendTime: boolean;
   /** The voters that a partition with this replication factor gets now, and once there are enough servers. */
   voterCounts(replicationFactor: number): readonly [now: number, eventually: number];
 }
@@ -38,6 +41,7 @@ function environmentOf({ view }: NodeSource): TopicEnvironment {
     defaults: view.kafka.topicSettings.topicDefaults,
     storesConfigs: view.kafka.storesConfigs,
     hasCompression: view.kafka.hasCompression,
+    hasAppendTime: view.access.featureLevel >= APPEND_TIME_LEVEL,
     voterCounts: (factor) => [voterCountOf(factor, serverCount), voterCountOf(factor, factor)],
   };
 }

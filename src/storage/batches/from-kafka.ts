@@ -45,7 +45,7 @@ export interface ConvertedRecords {
  * @throws KafkaError; BATCH_TOO_LARGE if the result exceeds `bytesMax`
  */
 export function convertRecords(
-  batch: { readonly baseTimeMs: number; readonly count: number },
+  batch: { readonly baseTimeMs: number; readonly count: number; readonly dropsTimes?: boolean },
   body: Uint8Array,
   bytesMax: number,
   allocate?: Allocate,
@@ -55,6 +55,7 @@ export function convertRecords(
     throw invalidBatch("it has fewer records than it declares");
   const size = body.length + count * RECORD_GROWTH_MAX;
   const converter = new Converter(body, allocate?.(size) ?? Buffer.allocUnsafe(size), bytesMax);
+  converter.dropsTimes = batch.dropsTimes === true;
   const [starts, ends] = [new Uint32Array(count), new Uint32Array(count)];
   for (let record = 0; record < count; record += 1) {
     starts[record] = converter.size;
@@ -68,6 +69,7 @@ export function convertRecords(
 }
 
 class Converter {
+  dropsTimes = false;
   hasNullKey = false;
   isStandard = true;
   maxTimeMs = 0;
@@ -95,7 +97,8 @@ class Converter {
     this.#reserve(length + RECORD_GROWTH_MAX);
     // The attributes of a record are unused.
     if (this.#source[this.#at++] !== 0) this.isStandard = false;
-    const timeMs = baseTimeMs + this.#signed();
+    const timeDelta = this.#signed();
+    const timeMs = this.dropsTimes ? NO_TIME : baseTimeMs + timeDelta;
     // The partition assigns the offsets.
     if (this.#signed() !== index || timeMs === NO_TIME) this.isStandard = false;
 

@@ -31,6 +31,8 @@ export const MAGIC = 2;
 
 /** Bits of the attributes. */
 export const CODEC_MASK = 7;
+/** The batch's max timestamp is the time of all its records. */
+export const HAS_APPEND_TIME = 8;
 export const IS_TRANSACTIONAL = 16;
 export const IS_CONTROL = 32;
 

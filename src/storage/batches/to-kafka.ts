@@ -3,7 +3,7 @@ import { varintSize, viewOf, writeVarint } from "../../base/bytes.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
 import { crc32c } from "../../platform/crc32c.ts";
 import { type PlacedRecords, RecordLayout } from "../record-layout.ts";
-import { BATCH, IS_CONTROL, MAGIC } from "./kafka-format.ts";
+import { BATCH, HAS_APPEND_TIME, IS_CONTROL, MAGIC } from "./kafka-format.ts";
 
 /** The most that a record takes in a batch beyond its stored bytes. */
 export const RECORD_OVERHEAD_BYTES_MAX = 28;
@@ -38,20 +38,29 @@ export function writeBatch(
   return at;
 }
 
-/** Writes parts of runs, whose offsets rise, as few uncompressed batches. @returns the position after them */
+/**
+ * Writes parts of runs, whose offsets rise, as few uncompressed batches.
+ * @param showsAppendTime a batch has only one append time, so each millisecond begins a new one
+ * @param endOffset the last batch spans the offsets below this one too
+ * @returns the position after them
+ */
 export function writeSelected(
   target: Buffer,
   parts: readonly { readonly run: PlacedRecords; readonly first: number; readonly end: number }[],
+  showsAppendTime: boolean,
+  endOffset = 0,
 ): number {
+  const attributes = showsAppendTime ? HAS_APPEND_TIME : 0;
   let [start, at] = [0, 0];
   let header = { baseOffset: 0, endOffset: 0, count: 0, baseTimeMs: 0, maxTimeMs: 0 };
   for (const { run, first, end } of parts) {
     for (let index = first; index < end; index += 1) {
       const offset = run.offsets[index]!;
       layout.read(run, index);
-      const { timeMs } = layout;
-      if (at === 0 || offset - header.baseOffset > OFFSET_DELTA_MAX) {
-        if (at > 0) writeHeader(target.subarray(start, at), header, 0);
+      const timeMs = showsAppendTime ? appendTimeMsOf(run, index) : layout.timeMs;
+      const hasOtherTime = showsAppendTime && timeMs !== header.baseTimeMs;
+      if (at === 0 || hasOtherTime || offset - header.baseOffset > OFFSET_DELTA_MAX) {
+        if (at > 0) writeHeader(target.subarray(start, at), header, attributes);
         header = { baseOffset: offset, endOffset: 0, count: 0, baseTimeMs: timeMs, maxTimeMs: 0 };
         start = at;
         at += BATCH.recordsAt;
@@ -68,7 +77,8 @@ export function writeSelected(
       if (timeMs > header.maxTimeMs) header.maxTimeMs = timeMs;
     }
   }
-  if (at > 0) writeHeader(target.subarray(start, at), header, 0);
+  header.endOffset = Math.max(header.endOffset, endOffset);
+  if (at > 0) writeHeader(target.subarray(start, at), header, attributes);
   return at;
 }
 
@@ -140,6 +150,18 @@ export function writeWithBody(
   view.setInt32(BATCH.lengthAt, target.length - BATCH.leaderEpochAt);
   view.setInt16(BATCH.attributesAt, codec);
   view.setUint32(BATCH.crcAt, crc32c(target, BATCH.attributesAt, target.length));
+}
+
+export function appendTimeMsOf({ appendTimesUs }: PlacedRecords, index: number): number {
+  return Math.floor(appendTimesUs[index]! / 1_000);
+}
+
+/** Gives all records of a finished batch one append time. As in Kafka, only the header changes. */
+export function stampAppendTime(batch: Uint8Array, appendTimeUs: number): void {
+  const view = viewOf(batch);
+  view.setInt16(BATCH.attributesAt, view.getInt16(BATCH.attributesAt) | HAS_APPEND_TIME);
+  view.setBigInt64(BATCH.maxTimeAt, BigInt(Math.floor(appendTimeUs / 1_000)));
+  view.setUint32(BATCH.crcAt, crc32c(batch, BATCH.attributesAt, batch.length));
 }
 
 function zigzag(value: number): number {

@@ -306,6 +306,13 @@ export const KAFKA_CASES: readonly KafkaCase[] = [
     },
   ),
   of(APIS.DESCRIBE_CLUSTER, "some sight", () => ({})),
+  of(
+    APIS.DESCRIBE_LOG_DIRS,
+    "sight",
+    ({ name }) => ({ topics: [{ topic: name, partitions: [PARTITION] }] }),
+    { lists: "name", elsewhere: "omitted" },
+  ),
+  of(APIS.LIST_CONFIG_RESOURCES, "sight", () => ({}), { lists: "name" }),
   of(APIS.FIND_COORDINATOR, "some sight", () => ({ coordinatorKeys: ["group"] })),
   of(APIS.INIT_PRODUCER_ID, "some produce", () => ({ transactionalId: null }), {
     narrow: ["append", "any"],

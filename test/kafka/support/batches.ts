@@ -102,13 +102,15 @@ export function readBatches(fetched: Uint8Array | null, { showsMarkers = false }
     assert.equal(bytes.readUInt32BE(start + 17), crc32c(bytes, start + 21, end));
     const baseOffset = Number(bytes.readBigInt64BE(start));
     const isControl = (bytes.readInt16BE(start + 21) & 32) !== 0;
+    const hasAppendTime = (bytes.readInt16BE(start + 21) & 8) !== 0;
     position = baseOffset + bytes.readInt32BE(start + 23) + 1;
     const decompress = DECOMPRESSORS[bytes.readInt16BE(start + 21) & 7] ?? assert.fail("codec");
     body = decompress(bytes.subarray(start + 61, end));
     at = 0;
     for (let left = bytes.readInt32BE(start + 57); left > 0; left -= 1) {
       const recordEnd = number() + at++;
-      const timeMs = Number(bytes.readBigInt64BE(start + 27)) + number();
+      const createTimeMs = Number(bytes.readBigInt64BE(start + 27)) + number();
+      const timeMs = hasAppendTime ? Number(bytes.readBigInt64BE(start + 35)) : createTimeMs;
       const [offset, key, value] = [baseOffset + number(), text(), text()];
       const headers = Array.from({ length: number() }, () => [text() ?? "", text()] as const);
       assert.equal(at, recordEnd);

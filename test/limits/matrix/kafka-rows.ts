@@ -247,6 +247,13 @@ const TOPIC_ROWS: readonly Row[] = [
     topics: names(items).map((name) => ({ name })),
   })),
   row(APIS.DESCRIBE_CLUSTER, {}, () => ({})),
+  row(APIS.DESCRIBE_LOG_DIRS, { variant: "of all topics", count: 8 }, () => ({ topics: null })),
+  row(APIS.DESCRIBE_LOG_DIRS, { variant: "of missing topics" }, ({ items }) => ({
+    topics: names(items).map((topic) => ({ topic })),
+  })),
+  row(APIS.LIST_CONFIG_RESOURCES, {}, ({ items }) => ({
+    resourceTypes: Array(items).fill(TOPIC_RESOURCE),
+  })),
   row(APIS.CREATE_TOPICS, {}, ({ items }) => ({
     topics: names(items).map((name) => ({ name, numPartitions: 1, replicationFactor: 1 })),
     timeoutMs: 600_000,
@@ -349,6 +356,7 @@ const GROUP_ROWS: readonly Row[] = [
   }),
   row(APIS.DESCRIBE_GROUPS, { ...NO_GROUP, variant: "of missing groups" }, ({ items }) => ({
     groups: names(items),
+    includeAuthorizedOperations: true,
   })),
   row(APIS.CONSUMER_GROUP_DESCRIBE, NO_GROUP, ({ items }) => ({ groupIds: names(items) })),
   row(

@@ -78,6 +78,8 @@ export class TopicHistory {
   /** Compaction is on, or has been. */
   isCompacted = false;
   retentionMs = 0;
+  /** It was created with Kafka's `LogAppendTime`. */
+  showsAppendTime = false;
   /** Each value that the setting `maxRecordBytes` has had. */
   readonly recordLimits = new Set<number>();
   /** The highest offset to which an operator has asked to trim it. */
@@ -121,6 +123,11 @@ export class TopicHistory {
   mayHold(key: string): boolean {
     const { isByKey, partitionCount } = this.whole;
     return !isByKey || partitionOfKey(Buffer.from(key), partitionCount) === (this.partition ?? 0);
+  }
+
+  appendTimeMsAt(offset: number): number | undefined {
+    const entry = this.entries[offset];
+    return entry && Math.floor(entry.timeUs / 1_000);
   }
 
   get isDeleting(): boolean {

@@ -116,6 +116,7 @@ function compare(
     }
     if (
       restored.isCompacted !== source.isCompacted ||
+      restored.showsAppendTime !== source.showsAppendTime ||
       restored.retentionMs !== (keepsRecords ? 0 : source.retentionMs)
     ) {
       return "it has other settings";

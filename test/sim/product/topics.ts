@@ -78,6 +78,9 @@ export async function createTopic(
 ): Promise<void> {
   const partitions = world.pick(PARTITION_COUNTS);
   const isByClient = topic === BY_CLIENT_TOPIC && partitions > 1 && world.chance(0.6);
+  // Only a cluster that began at the current feature level has compression.
+  const showsAppendTime = world.cluster.hasCompression && like === "accounts";
+  const kafkaConfigs = showsAppendTime ? ["message.timestamp.type=LogAppendTime"] : [];
   const settings = {
     ...STANDING[like as keyof typeof STANDING],
     ...(world.cluster.hasCompression && world.chance(0.5) && { compression: true }),
@@ -85,7 +88,9 @@ export async function createTopic(
     ...(isByClient && { partitioning: Partitioning.CLIENT }),
   };
   await world.insist(`create topic ${topic}`, async () => {
-    const { failure } = await world.attempt(() => topics.createTopic({ topic, settings }));
+    const { failure } = await world.attempt(() =>
+      topics.createTopic({ topic, settings, kafkaConfigs }),
+    );
     return failure?.reason === "TOPIC_EXISTS" ? undefined : failure?.message;
   });
 }

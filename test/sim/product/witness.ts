@@ -129,6 +129,7 @@ export class Witness {
     watched.index = index;
     topic.isCompacted ||= effectiveSettings.compaction !== 0;
     topic.retentionMs = effectiveSettings.retentionAgeMs;
+    topic.showsAppendTime = effectiveSettings["message.timestamp.type"] === "LogAppendTime";
     topic.recordLimits.add(effectiveSettings.maxRecordBytes);
     for (const entry of records) topic.entries[entry.offset] = entry;
     this.#checkKeys(topic, records);

@@ -1,5 +1,6 @@
 /* The operations of a share group's member on one partition that this server leads. */
 import { KafkaError } from "../../../base/kafka-errors.ts";
+import { showsAppendTime } from "../../../topics/kafka-configs.ts";
 import type { ReceivedRecords } from "../../../topics/topics.ts";
 import { type GroupRequest, useOfGroup, usualBytes } from "../../groups.ts";
 import { AT_LEADER_ONLY, type Operation, operation, withUse } from "../../operation.ts";
@@ -78,18 +79,23 @@ export const ACKNOWLEDGE = operation(
   },
 );
 
+export interface AcquiredRecords extends Pick<ReceivedRecords, "attempts" | "parts"> {
+  readonly showsAppendTime: boolean;
+}
+
 /** Leases records to the member, without waiting for any. */
-export const ACQUIRE: Operation<MemberRequest & AcquireLimits, ReceivedRecords> = {
+export const ACQUIRE: Operation<MemberRequest & AcquireLimits, AcquiredRecords> = {
   ...OF_MEMBER,
   isWrite: true,
 
   async serve(node, request, context) {
-    const { groups } = node.topicOf(request);
+    const { groups, info } = node.topicOf(request);
     const call = { ...request, sequence: 0, settlements: [], waitMs: 0, takesOnePerLane: true };
     const { received } = await context.keepingShare(() =>
       groups.receive(call, context, context.server.draining),
     );
-    return received.records;
+    const { attempts, parts } = received.records;
+    return { attempts, parts, showsAppendTime: showsAppendTime(info.settings) };
   },
 
   meterResult(records, meter) {

@@ -19,11 +19,13 @@ import { findMismatches, MANUAL_PAGE, readDifferences } from "./differences.ts";
 import { GROUP_SCENARIOS } from "./group-scenarios.ts";
 import { RECORD_SCENARIOS } from "./record-scenarios.ts";
 import { type Scenario, ServerUnderTest } from "./scenario.ts";
+import { TOOL_SCENARIOS } from "./tool-scenarios.ts";
 import { TOPIC_SCENARIOS } from "./topic-scenarios.ts";
 
 const SCENARIOS = [
   ...RECORD_SCENARIOS,
   ...TOPIC_SCENARIOS,
+  ...TOOL_SCENARIOS,
   ...GROUP_SCENARIOS,
   ...CLIENT_SCENARIOS,
 ];

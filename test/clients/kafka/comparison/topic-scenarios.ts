@@ -77,7 +77,7 @@ async function describeServer(server: ServerUnderTest): Promise<void> {
   server.note("Changing a setting of the brokers", outcome(changed.responses[0]));
 }
 
-function operationsOf(bits: number): string {
+export function operationsOf(bits: number): string {
   const names = [
     ...["READ", "WRITE", "CREATE", "DELETE", "ALTER", "DESCRIBE", "CLUSTER_ACTION"],
     ...["DESCRIBE_CONFIGS", "ALTER_CONFIGS", "IDEMPOTENT_WRITE"],

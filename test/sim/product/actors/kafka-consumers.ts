@@ -11,6 +11,7 @@ export const KAFKA_CONSUMERS: Feature = {
   counts: [
     ...["Kafka: record fetched", "Kafka: compacted records passed", "Kafka: offset out of range"],
     ...["Kafka: start offset listed", "Kafka: end offset listed", "Kafka: topic read to its end"],
+    "Kafka: append time fetched",
   ],
   create(world) {
     const host = world.cluster.addHost("kafka-consumer");

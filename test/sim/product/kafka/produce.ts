@@ -54,7 +54,7 @@ export async function produceOnce(
   if (result === undefined || code === undefined) return "unknown";
   if (code === "NONE" && batch.length > PADDING_BYTES)
     world.count(`Kafka: large ${codec.compress ? "compressed" : "uncompressed"} batch`);
-  if (code === "NONE") acknowledge(world, records, index, result.baseOffset);
+  if (code === "NONE") acknowledge(world, records, index, result);
   else if (result.baseOffset !== -1) world.report(`${what} got ${code} with an offset`);
   return code === "REQUEST_TIMED_OUT" ? "unknown" : code;
 }
@@ -76,7 +76,10 @@ function acknowledge(
   world: ActorContext,
   records: readonly Sent[],
   index: number,
-  offset: number,
+  {
+    baseOffset: offset,
+    logAppendTimeMs,
+  }: { readonly baseOffset: number; readonly logAppendTimeMs: number },
 ): void {
   for (const [at, sent] of records.entries()) {
     const topics = world.witness
@@ -85,6 +88,10 @@ function acknowledge(
     const topic = topics.find(({ entries }) => entries[offset + at]?.content === sent.id);
     const likely = topic ?? topics.findLast((one) => one.mayHaveUnseen(offset + at));
     world.ledger.acknowledge(sent, offset + at, likely === undefined ? index : likely.partition);
+    if (topic?.showsAppendTime && logAppendTimeMs !== topic.appendTimeMsAt(offset + at))
+      world.report(
+        `Produce of ${sent.id} to ${topic} got the wrong append time ${logAppendTimeMs}`,
+      );
     if (topic !== undefined) topic.reportedEnd = Math.max(topic.reportedEnd, offset + at + 1);
   }
 }

@@ -136,6 +136,11 @@ export class Reader {
     if (highWatermark < Math.max(position, endMin) || highWatermark > nextOffset)
       return `has the high watermark ${highWatermark}, expected ${Math.max(position, endMin)} to ${nextOffset}`;
     if (position < offset) return `goes back to offset ${position}`;
+    if (topic.showsAppendTime && records.length > 0) {
+      const wrong = records.find((one) => one.timeMs !== topic.appendTimeMsAt(one.offset));
+      if (wrong !== undefined) return `has a wrong append time at offset ${wrong.offset}`;
+      world.count("Kafka: append time fetched");
+    }
     cursor.offset = position;
     topic.reportedEnd = Math.max(topic.reportedEnd, highWatermark);
     if (records.length > 0) world.count("Kafka: record fetched", records.length);

@@ -69,26 +69,7 @@ func create(client *kafka.Client, request driver.Request) error {
 	return response.Errors[request.Topic]
 }
 
-// awaitLeaders waits until the cached metadata has a leader for each partition, which a new topic may lack.
-// The writer fails without a retry otherwise. It also reports any other error.
-func awaitLeaders(client *kafka.Client, topic string) {
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		response, err := client.Metadata(ctx, &kafka.MetadataRequest{Topics: []string{topic}})
-		if err != nil || len(response.Topics) == 0 {
-			return
-		}
-		isLed := true
-		for _, partition := range response.Topics[0].Partitions {
-			isLed = isLed && partition.Leader.Host != ""
-		}
-		if isLed {
-			return
-		}
-	}
-}
-
 func produce(client *kafka.Client, request driver.Request) (firstOffset int64, err error) {
-	awaitLeaders(client, request.Topic)
 	var first sync.Once
 	writer := &kafka.Writer{
 		Addr:      client.Addr,
