@@ -10,7 +10,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
 import { CLIENT_DIR, generateClient } from "./lib-client.ts";
-import { consoleModule } from "./lib-console.ts";
+import { consoleModule, decoderModule } from "./lib-console.ts";
 import { fieldsModule } from "./lib-fields.ts";
 
 const SOURCE_DIR = "src/gen";
@@ -43,6 +43,7 @@ function generateSources(out: string): void {
     execFileSync("buf", ["generate", "--template", file], { stdio: "inherit" });
     writeFileSync(join(out, "fields.ts"), fieldsModule());
     writeFileSync(join(out, "console.ts"), consoleModule());
+    writeFileSync(join(out, "console-decoder.ts"), decoderModule());
   } finally {
     rmSync(scratch, { recursive: true });
   }

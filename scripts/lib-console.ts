@@ -6,24 +6,29 @@ const SOURCE = "src/console";
 
 /** A module with the files of the console, so that the server is one file and loads nothing from elsewhere. */
 export function consoleModule(): string {
-  const files = {
+  return moduleOf({
     "": readFileSync(`${SOURCE}/page.html`, "utf8"),
     "app.css": ["node_modules/uplot/dist/uPlot.min.css", `${SOURCE}/style.css`]
       .map((file) => readFileSync(file, "utf8"))
       .join("\n"),
-    "app.js": execFileSync(
-      "bun",
-      [
-        "build",
-        `${SOURCE}/main.tsx`,
-        "--target=browser",
-        "--format=esm",
-        "--minify",
-        "--production",
-      ],
-      { encoding: "utf8", maxBuffer: 2 ** 24 },
-    ),
-  };
+    "app.js": bundle("main.tsx", "esm"),
+  });
+}
+
+/** The same for the worker that decodes records, which is loaded only with a schema registry. */
+export function decoderModule(): string {
+  return moduleOf({ "decoder.js": bundle("decoder-worker.ts", "iife") });
+}
+
+function bundle(entry: string, format: "esm" | "iife"): string {
+  const flags = ["--target=browser", `--format=${format}`, "--minify", "--production"];
+  return execFileSync("bun", ["build", `${SOURCE}/${entry}`, ...flags], {
+    encoding: "utf8",
+    maxBuffer: 2 ** 24,
+  });
+}
+
+function moduleOf(files: Readonly<Record<string, string>>): string {
   const version = createHash("sha256").update(JSON.stringify(files)).digest("hex").slice(0, 16);
   return `// Made from ${SOURCE} by "npm run generate".
 export const VERSION = "${version}";

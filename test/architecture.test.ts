@@ -9,6 +9,7 @@ import { test } from "node:test";
 const MAY_IMPORT: Record<string, readonly string[]> = {
   base: [],
   gen: [],
+  schemas: ["base"],
   platform: ["base"],
   storage: ["base", "platform"],
   journal: ["base", "platform", "storage"],
@@ -23,7 +24,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
   ],
   observability: ["base", "platform"],
   http: ["base", "platform"],
-  service: ["base", "platform", "access", "storage", "topics", "metadata", "cluster"],
+  service: ["base", "platform", "access", "storage", "topics", "metadata", "cluster", "schemas"],
   frontend: ["base", "access", "http", "service"],
   // `rpc/peer/` carries Raft between servers. See FRONT_END_MAY_USE for the rest.
   rpc: [
@@ -33,7 +34,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
   streams: ["base", "access", "storage", "topics", "http", "service", "frontend"],
   kafka: ["base", "platform", "access", "storage", "topics", "service"],
   "client-core": ["base", "gen"],
-  console: ["base", "gen", "client-core"],
+  console: ["base", "gen", "client-core", "schemas"],
   sdk: ["base", "client-core"],
   server: [
     "base",
@@ -54,6 +55,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
     "rpc",
     "streams",
     "kafka",
+    "schemas",
   ],
   // Servers and clients on simulated machines.
   testing: [
@@ -74,6 +76,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
     "observability",
     "streams",
     "client-core",
+    "schemas",
     "server",
   ],
 };

@@ -98,6 +98,12 @@ const ReasonGroupInUse Reason = "GROUP_IN_USE"
 // ReasonGroupMembersFull: The consumer group has reached its limit of members with records in flight.
 const ReasonGroupMembersFull Reason = "GROUP_MEMBERS_FULL"
 
+// ReasonSchemaNotFound: The schema registry does not have the schema, or one that it refers to.
+const ReasonSchemaNotFound Reason = "SCHEMA_NOT_FOUND"
+
+// ReasonSchemaRegistryFailed: The schema registry cannot be reached, has refused the server's credentials, or has sent a response that is invalid or too large.
+const ReasonSchemaRegistryFailed Reason = "SCHEMA_REGISTRY_FAILED"
+
 // ReasonCallSuperseded: The same consumer group member has since sent a call with a higher `sequence`.
 const ReasonCallSuperseded Reason = "CALL_SUPERSEDED"
 
@@ -327,6 +333,7 @@ func (r Reason) code() string {
 	case ReasonTopicNotFound,
 		ReasonTopicReplaced,
 		ReasonGroupNotFound,
+		ReasonSchemaNotFound,
 		ReasonServiceNotFound,
 		ReasonOffsetNotFound,
 		ReasonStreamNotFound,
@@ -342,6 +349,7 @@ func (r Reason) code() string {
 		ReasonArchiveInexact,
 		ReasonGroupAsideFull,
 		ReasonGroupInUse,
+		ReasonSchemaRegistryFailed,
 		ReasonOffsetMismatch,
 		ReasonProducerUnknown,
 		ReasonSequenceGap,
@@ -463,6 +471,8 @@ func (r Reason) retry() string {
 		ReasonGroupLimit,
 		ReasonGroupAsideFull,
 		ReasonGroupInUse,
+		ReasonSchemaNotFound,
+		ReasonSchemaRegistryFailed,
 		ReasonCallSuperseded,
 		ReasonServiceNotFound,
 		ReasonOffsetNotFound,

@@ -223,6 +223,16 @@ const TABLE = {
     fix: "Use fewer members, and let each receive more records at a time.",
     metadata: ["topic", "group"],
   },
+  SCHEMA_NOT_FOUND: {
+    code: "not_found",
+    when: "The schema registry does not have the schema, or one that it refers to.",
+    fix: "Check that `--schema-registry` names the registry that the producers use.",
+  },
+  SCHEMA_REGISTRY_FAILED: {
+    code: "failed_precondition",
+    when: "The schema registry cannot be reached, has refused the server's credentials, or has sent a response that is invalid or too large.",
+    fix: "Check the registry, and the settings `--schema-registry` and `--schema-registry-auth-file`.",
+  },
   CALL_SUPERSEDED: {
     code: "aborted",
     when: "The same consumer group member has since sent a call with a higher `sequence`.",

@@ -1,11 +1,13 @@
-import { toBinary } from "@bufbuild/protobuf";
+import { create, toBinary } from "@bufbuild/protobuf";
 import { didYouMean, isBase64 } from "../base/text.ts";
-import { type ConsumedRecord, clientTimeUsOf } from "../client-core/consumed-record.ts";
+import { visibleLine } from "../base/visible-text.ts";
+import { ConsumedRecord, clientTimeUsOf } from "../client-core/consumed-record.ts";
 import type { RecordHeader, RecordMeta } from "../client-core/records.ts";
 import {
   type ConsumedRecord as ConsumedRecordMessage,
   ConsumedRecordSchema,
 } from "../gen/proglog/v1/record_pb.ts";
+import type { Decoded } from "../schemas/framing.ts";
 import { UsageError } from "./errors.ts";
 import type { Output } from "./output.ts";
 import { LineError } from "./produce/line-splitter.ts";
@@ -19,7 +21,15 @@ export interface RecordPlace {
   readonly cursor?: () => string;
 }
 
-export type RecordFormat = (record: ConsumedRecord, output: Output, place?: RecordPlace) => void;
+/** What a schema registry has made of a record. A part without a schema is undefined. */
+export type DecodedParts = Readonly<Record<"key" | "value", Decoded | undefined>>;
+
+export type RecordFormat = (
+  record: ConsumedRecord,
+  output: Output,
+  place?: RecordPlace,
+  decoded?: DecodedParts,
+) => void;
 
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const LINE_FEED = 10;
@@ -28,6 +38,28 @@ const LINE_FEED = 10;
 export function showMessage(record: ConsumedRecord, message: ConsumedRecordMessage): void {
   const bytes = toBinary(ConsumedRecordSchema, message);
   record.decode(bytes, 0, bytes.length);
+}
+
+/** A copy that stays valid when the reader goes on to the next record. */
+export function copyOf(original: ConsumedRecord): ConsumedRecord {
+  const { appendTimeUs, key, offset, value } = original;
+  const record = {
+    key,
+    value,
+    headers: original.headers(),
+    deletion: original.isDeletion(),
+    clientTimeUnixUs: clientTimeUsOf(original),
+  };
+  const copy = new ConsumedRecord();
+  showMessage(
+    copy,
+    create(ConsumedRecordSchema, {
+      offset: BigInt(offset),
+      appendTimeUnixUs: BigInt(appendTimeUs),
+      record,
+    }),
+  );
+  return copy;
 }
 
 /**
@@ -50,15 +82,57 @@ export function parseFormat(format: string, topic: string, hasCursors = false): 
 }
 
 /** The value and a line feed. Values that contain line feeds cannot be told apart. */
-function writeText(record: ConsumedRecord, output: Output): void {
-  output.appendForeign(record.bytes, record.valueStart, record.valueEnd);
+function writeText(
+  record: ConsumedRecord,
+  output: Output,
+  _place?: RecordPlace,
+  decoded?: DecodedParts,
+): void {
+  writeValue(record, output, decoded);
   output.appendByte(LINE_FEED);
 }
 
+function writeValue(
+  record: ConsumedRecord,
+  output: Output,
+  decoded: DecodedParts | undefined,
+): void {
+  if (decoded?.value === undefined)
+    output.appendForeign(record.bytes, record.valueStart, record.valueEnd);
+  else output.appendForeignText(decodedText(decoded.value, record.value));
+}
+
+function writeKey(record: ConsumedRecord, output: Output, decoded: DecodedParts | undefined): void {
+  if (decoded?.key === undefined)
+    output.appendForeign(record.bytes, record.keyStart, record.keyEnd);
+  else output.appendForeignText(decodedText(decoded.key, record.key));
+}
+
+function decodedText({ json, error }: Decoded, bytes: Uint8Array): string {
+  return json ?? `[undecodable: ${visibleLine(error)}] ${Buffer.from(bytes).toString("base64")}`;
+}
+
+/** Adds fields to a JSON object as text, because parsing them would round large numbers. */
+function withDecoded(json: string, { key, value }: DecodedParts): string {
+  const fields = Object.entries({
+    decodedKey: key?.json,
+    keyError: JSON.stringify(key?.error),
+    decodedValue: value?.json,
+    valueError: JSON.stringify(value?.error),
+  }).map(([name, text]) => (text === undefined ? "" : `,"${name}":${text}`));
+  return `${json.slice(0, -1)}${fields.join("")}}`;
+}
+
 /** One object a line, exact: what `produce --input json` reads. */
-function writeJson(record: ConsumedRecord, output: Output, place?: RecordPlace): void {
+function writeJson(
+  record: ConsumedRecord,
+  output: Output,
+  place?: RecordPlace,
+  decoded?: DecodedParts,
+): void {
   const partition = place?.partition;
-  const json = JSON.stringify(toJson(record));
+  const stored = JSON.stringify(toJson(record));
+  const json = decoded === undefined ? stored : withDecoded(stored, decoded);
   output.appendForeignText(
     partition === undefined ? json : `{"partition":${partition},${json.slice(1)}`,
   );
@@ -100,19 +174,14 @@ type Placeholder = (
   output: Output,
   topic: string,
   place?: RecordPlace,
+  decoded?: DecodedParts,
 ) => void;
 
 /** What a `%` and a letter stand for, and how it is written. */
 const PLACEHOLDERS: Readonly<Record<string, readonly [string, Placeholder]>> = {
   o: ["offset", ({ offset }, output) => output.appendText(String(offset))],
-  v: [
-    "value",
-    ({ bytes, valueStart, valueEnd }, output) => output.appendForeign(bytes, valueStart, valueEnd),
-  ],
-  k: [
-    "key",
-    ({ bytes, keyStart, keyEnd }, output) => output.appendForeign(bytes, keyStart, keyEnd),
-  ],
+  v: ["value", (record, output, _topic, _place, decoded) => writeValue(record, output, decoded)],
+  k: ["key", (record, output, _topic, _place, decoded) => writeKey(record, output, decoded)],
   d: [
     "append time, RFC 3339 in UTC with microseconds",
     ({ appendTimeUs }, output) => output.appendText(printTime(appendTimeUs)),
@@ -154,7 +223,9 @@ function parsePattern(pattern: string, topic: string): RecordFormat {
     if (part.startsWith("%")) {
       const [, write] = PLACEHOLDERS[part.slice(1)] ?? [];
       if (write === undefined) throw unknownPart(part, PATTERN_HELP.join(", "));
-      writers.push((record, output, place) => write(record, output, topic, place));
+      writers.push((record, output, place, decoded) =>
+        write(record, output, topic, place, decoded),
+      );
     } else {
       const literal = part.startsWith("\\") ? ESCAPES[part.slice(1)] : part;
       if (literal === undefined) throw unknownPart(part, "\\n, \\t, \\r, \\0 and \\\\");
@@ -162,8 +233,8 @@ function parsePattern(pattern: string, topic: string): RecordFormat {
       writers.push((_, output) => output.append(bytes));
     }
   }
-  return (record, output, place) => {
-    for (const write of writers) write(record, output, place);
+  return (record, output, place, decoded) => {
+    for (const write of writers) write(record, output, place, decoded);
   };
 }
 
@@ -195,8 +266,16 @@ const RECORD_KEYS = [
   "deletion",
   "id",
 ];
-/** Fields that `consume --format json` prints and that a new record gets anew. */
-const IGNORED_KEYS = ["partition", "offset", "time"];
+/** Fields that `consume --format json` prints and that are not a part of a new record. */
+const IGNORED_KEYS = [
+  "partition",
+  "offset",
+  "time",
+  "decodedKey",
+  "decodedValue",
+  "keyError",
+  "valueError",
+];
 const HEADER_KEYS = ["name", "value", "valueBase64", "isNull"];
 
 /** For errors that arbitrary JSON causes. */

@@ -1,26 +1,19 @@
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
+import { EMPTY_BYTES } from "../base/bytes.ts";
 import { byReason, hasFailed, type Job, workerOf } from "./jobs.ts";
 import { usePage } from "./pager.tsx";
 import {
-  Preview,
+  DecodedPreview,
+  DecodingFailure,
   RecordFacts,
   RecordLink,
   RecordValue,
   readableOffsetOf,
+  useShownValue,
   ValuePreview,
 } from "./record-view.tsx";
-import {
-  age,
-  ago,
-  clockTime,
-  count,
-  countOf,
-  formOf,
-  orUnknown,
-  UNKNOWN,
-  visible,
-} from "./text.ts";
+import { age, ago, clockTime, count, countOf, orUnknown, UNKNOWN, visible } from "./text.ts";
 
 const PAGE = 10;
 const SHOWN_CHARACTERS = 5_000;
@@ -95,7 +88,7 @@ function JobRow({ topic, item, job, buttonsOf }: Props & { readonly job: Job }) 
             {record !== undefined && (
               <>
                 <b>
-                  <Preview bytes={record.key} charactersMax={60} />
+                  <DecodedPreview bytes={record.key} charactersMax={60} isNarrow />
                 </b>{" "}
                 <ValuePreview record={record} />
               </>
@@ -120,7 +113,7 @@ function JobDetails(props: { readonly topic: string; readonly name: string; read
   const { offset, partition, attempts, reason, member, record: found } = props.job;
   const { failTimeUnixUs, dueTimeUnixUs } = props.job;
   const record = found?.record;
-  const form = useMemo(() => record && formOf(record.value), [record]);
+  const { bytes, error, form } = useShownValue(record?.value ?? EMPTY_BYTES);
   return (
     <div class="job-details">
       {reason && <p class="code">{visible(reason, "\n\t")}</p>}
@@ -151,14 +144,15 @@ function JobDetails(props: { readonly topic: string; readonly name: string; read
           </div>
         )}
       </RecordFacts>
-      {record === undefined || form === undefined ? (
+      <DecodingFailure cause={error} />
+      {record === undefined ? (
         <p class="soft">The server did not return this record. Select its offset to look for it.</p>
       ) : record.deletion ? (
         <p class="soft">This record is a tombstone.</p>
       ) : (
         <RecordValue
           label={`Value of ${props.name}`}
-          bytes={record.value}
+          bytes={bytes}
           form={form}
           charactersMax={SHOWN_CHARACTERS}
         />

@@ -5,6 +5,7 @@ import { Action, CallerKind } from "../gen/proglog/v1/access_service_pb.ts";
 import { SecretDialog } from "./access-dialogs.tsx";
 import { AccessPage } from "./access-page.tsx";
 import { ClusterPage } from "./cluster-page.tsx";
+import { ShownTopic } from "./decoding.ts";
 import { GroupPage } from "./group-page.tsx";
 import { GroupsPage } from "./groups-page.tsx";
 import { placeOf, usePlace } from "./hooks.ts";
@@ -51,7 +52,11 @@ function App() {
         {refusal.value !== undefined ? (
           <Login why={refusal.value} />
         ) : (
-          known !== undefined && <Page parts={parts} query={query} />
+          known !== undefined && (
+            <ShownTopic.Provider value={topic ?? ""}>
+              <Page parts={parts} query={query} />
+            </ShownTopic.Provider>
+          )
         )}
         <SecretDialog />
       </main>

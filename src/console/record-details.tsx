@@ -1,8 +1,15 @@
 import { useMemo, useState } from "preact/hooks";
 import { Choice, CopyButton } from "./parts.tsx";
-import { copyOf, RecordFacts, RecordLink, RecordValue } from "./record-view.tsx";
+import {
+  copyOf,
+  DecodingFailure,
+  RecordFacts,
+  RecordLink,
+  RecordValue,
+  useShownValue,
+} from "./record-view.tsx";
 import type { ListedRecord } from "./record-window.ts";
-import { type Form, formOf, size } from "./text.ts";
+import { type Form, size } from "./text.ts";
 
 const FORMS: Readonly<Record<Form, string>> = { text: "Text", json: "JSON", bytes: "Bytes" };
 const SHOWN_CHARACTERS = 200_000;
@@ -19,9 +26,9 @@ export function RecordDetails(props: {
   const { topic, record: found, cursor, onAgain, onClose } = props;
   const { partition, offset } = found;
   const name = `Record ${offset}${partition === undefined ? "" : ` of partition ${partition}`}`;
-  const { value: bytes = NO_BYTES, deletion } = found.record ?? {};
+  const { value = NO_BYTES, deletion } = found.record ?? {};
   const [form, setForm] = useState<Form>();
-  const shown = useMemo(() => form ?? formOf(bytes), [form, bytes]);
+  const { bytes, error, form: shown } = useShownValue(value, form);
   const copy = useMemo(() => copyOf(bytes, shown), [bytes, shown]);
   return (
     <aside class="card details" aria-label={name}>
@@ -36,8 +43,9 @@ export function RecordDetails(props: {
       <RecordFacts found={found} />
       <div class="bar">
         <Choice label="Show the value as" all={FORMS} chosen={shown} onChoose={setForm} />
-        <span class="soft">{deletion ? "tombstone" : size(bytes.length)}</span>
+        <span class="soft">{deletion ? "tombstone" : size(value.length)}</span>
       </div>
+      <DecodingFailure cause={error} />
       <RecordValue label="Value" bytes={bytes} form={shown} charactersMax={SHOWN_CHARACTERS} />
       <div class="bar">
         <button type="button" onClick={onAgain}>

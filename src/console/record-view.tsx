@@ -1,10 +1,13 @@
 import type { ComponentChildren } from "preact";
 import { useMemo } from "preact/hooks";
+import { encodeText } from "../base/bytes.ts";
 import type { ConsumedRecord, Record as LogRecord } from "../gen/proglog/v1/record_pb.ts";
+import { schemaIdOf } from "../schemas/framing.ts";
+import { useDecoded } from "./decoding.ts";
 import { placeOf } from "./hooks.ts";
 import { jsonTokens } from "./json-tokens.ts";
 import { queryOf } from "./search.ts";
-import { clockTime, dump, type Form, jsonOf, preview, textOf, visible } from "./text.ts";
+import { clockTime, dump, type Form, formOf, jsonOf, preview, textOf, visible } from "./text.ts";
 
 /** The record that a group gets for a delayed one is a copy, which readers skip. */
 const ORIGINAL_OFFSET = "proglog-original-offset";
@@ -57,7 +60,7 @@ export function RecordFacts(props: {
         {key === undefined || key.length === 0 ? (
           <i>none</i>
         ) : (
-          <Preview bytes={key} charactersMax={1_024} />
+          <DecodedPreview bytes={key} charactersMax={1_024} showsCause />
         )}
       </dd>
       {reserved.slice(0, HEADERS_MAX).map(({ name, value }, at) => (
@@ -160,11 +163,56 @@ export function DelayMark({ record }: { readonly record: LogRecord }) {
 }
 
 export function ValuePreview({ record }: { readonly record: LogRecord }) {
-  return record.deletion ? <i>tombstone</i> : <Preview bytes={record.value} />;
+  return record.deletion ? <i>tombstone</i> : <DecodedPreview bytes={record.value} />;
+}
+
+/** The beginning of a key or a value, which is decoded if it has a schema. */
+export function DecodedPreview(props: {
+  readonly bytes: Uint8Array;
+  readonly charactersMax?: number;
+  readonly showsCause?: boolean;
+  /** There is no room to name the schema. */
+  readonly isNarrow?: boolean;
+}) {
+  const { bytes, charactersMax = 300 } = props;
+  const decoded = useDecoded(bytes);
+  const stored = <Preview bytes={bytes} charactersMax={charactersMax} />;
+  if (decoded === undefined) return stored;
+  return decoded.json === undefined ? (
+    <>
+      <span class="mark undecodable" title={visible(decoded.error)}>
+        undecodable
+      </span>{" "}
+      {stored}
+      {props.showsCause && <DecodingFailure cause={decoded.error} />}
+    </>
+  ) : (
+    <>
+      {!props.isNarrow && <span class="mark">schema {schemaIdOf(bytes)}</span>}{" "}
+      <Json text={visible(decoded.json.slice(0, charactersMax))} />
+    </>
+  );
+}
+
+export function DecodingFailure({ cause }: { readonly cause: string | undefined }) {
+  return cause === undefined ? null : <p class="warning">Decoding failed. {visible(cause)}</p>;
+}
+
+/** What to show of a value: its decoded JSON if it has a schema, unless another form is chosen. */
+export function useShownValue(stored: Uint8Array, chosen?: Form) {
+  const { json, error } = useDecoded(stored) ?? {};
+  return useMemo(() => {
+    const form = chosen ?? (json === undefined ? formOf(stored) : "json");
+    return {
+      form,
+      error,
+      bytes: json !== undefined && form === "json" ? encodeText(json) : stored,
+    };
+  }, [stored, chosen, json, error]);
 }
 
 /** The beginning of a key, a value or a header, in one line. */
-export function Preview(props: { readonly bytes: Uint8Array; readonly charactersMax?: number }) {
+function Preview(props: { readonly bytes: Uint8Array; readonly charactersMax?: number }) {
   const { text, isHex } = preview(props.bytes, props.charactersMax);
   if (isHex) {
     return (

@@ -4,7 +4,7 @@ import { placeOf } from "./hooks.ts";
 import { Dialog, download, Failure } from "./parts.tsx";
 import { ProduceForm } from "./produce-form.tsx";
 import { RecordDetails } from "./record-details.tsx";
-import { DelayMark, Preview, ValuePreview } from "./record-view.tsx";
+import { DecodedPreview, DelayMark, ValuePreview } from "./record-view.tsx";
 import type { ListedRecord } from "./record-window.ts";
 import {
   parsePlace,
@@ -193,7 +193,7 @@ export function RecordsPart(props: {
                   <span class="offset">{`${offset}`}</span>
                   <span class="time">{clockTime(appendTimeUnixUs ?? 0n)}</span>
                   <span>
-                    <Preview bytes={content.key} charactersMax={60} />
+                    <DecodedPreview bytes={content.key} charactersMax={60} isNarrow />
                   </span>
                   <span>
                     <DelayMark record={content} />

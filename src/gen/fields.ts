@@ -1949,6 +1949,24 @@ export const FIND_OFFSET_RESPONSE_TOPIC_ID_TAG = 0x20;
 export const FIND_OFFSET_RESPONSE_CLEAN_OFFSET_NUMBER = 5;
 export const FIND_OFFSET_RESPONSE_CLEAN_OFFSET_TAG = 0x28;
 
+// proglog.v1.GetSchemaRequest
+export const GET_SCHEMA_REQUEST_TOPIC_NUMBER = 1;
+export const GET_SCHEMA_REQUEST_TOPIC_TAG = 0x0a;
+export const GET_SCHEMA_REQUEST_SCHEMA_ID_NUMBER = 2;
+export const GET_SCHEMA_REQUEST_SCHEMA_ID_TAG = 0x10;
+
+// proglog.v1.GetSchemaResponse
+export const GET_SCHEMA_RESPONSE_SCHEMA_NUMBER = 1;
+export const GET_SCHEMA_RESPONSE_SCHEMA_TAG = 0x0a;
+
+// proglog.v1.RegistryEntry
+export const REGISTRY_ENTRY_TYPE_NUMBER = 1;
+export const REGISTRY_ENTRY_TYPE_TAG = 0x0a;
+export const REGISTRY_ENTRY_TEXT_NUMBER = 2;
+export const REGISTRY_ENTRY_TEXT_TAG = 0x12;
+export const REGISTRY_ENTRY_REFERENCES_NUMBER = 3;
+export const REGISTRY_ENTRY_REFERENCES_TAG = 0x1a;
+
 // google.rpc.ErrorInfo
 export const ERROR_INFO_REASON_NUMBER = 1;
 export const ERROR_INFO_REASON_TAG = 0x0a;

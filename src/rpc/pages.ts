@@ -16,11 +16,14 @@ import type { AccessGuard } from "../service/access/guard.ts";
 import { isPublic } from "../service/access/rules.ts";
 import type { ServingState } from "../service/serving-state.ts";
 
-/** Files of the console, as `src/gen/console.ts` names them. */
+const DECODER = "decoder.js";
+
+/** Files of the console, as the modules in `src/gen/` name them. */
 const FILES: Readonly<Record<string, readonly [file: string, type: string]>> = {
   "/": ["", "text/html; charset=utf-8"],
   "/console/app.css": ["app.css", "text/css; charset=utf-8"],
   "/console/app.js": ["app.js", "text/javascript; charset=utf-8"],
+  "/console/decoder.js": [DECODER, "text/javascript; charset=utf-8"],
 };
 
 /**
@@ -31,6 +34,9 @@ const POLICY = [
   ...["default-src 'none'", "script-src 'self'", "style-src 'self'", "connect-src 'self'"],
   ...["img-src data:", "base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'"],
 ].join("; ");
+
+/** The worker that decodes records compiles code from schemas, so it may load and send nothing. */
+const DECODER_POLICY = "default-src 'none'; script-src 'unsafe-eval'";
 
 /** Counts the bytes of a page until its client has read them. */
 export type HoldPage = (stream: HttpStream, bytes: number) => void;
@@ -57,7 +63,9 @@ async function answer(
   type: string,
   hold: HoldPage,
 ): Promise<void> {
-  const { FILES: files, VERSION } = await import("../gen/console.ts");
+  const { FILES: files, VERSION } = await (file === DECODER
+    ? import("../gen/console-decoder.ts")
+    : import("../gen/console.ts"));
   const isZipped = /\bgzip\b/.test(`${stream.headers["accept-encoding"]}`);
   const tag = `"${VERSION}${isZipped ? "-gzip" : ""}"`;
   const fields = {
@@ -66,7 +74,7 @@ async function answer(
     vary: "Accept, Accept-Encoding",
     // Browsers check each time whether the file has changed.
     "cache-control": "no-cache",
-    "content-security-policy": POLICY,
+    "content-security-policy": file === DECODER ? DECODER_POLICY : POLICY,
     "referrer-policy": "no-referrer",
     "x-content-type-options": "nosniff",
     ...(isZipped && { "content-encoding": "gzip" }),

@@ -43,6 +43,7 @@ import { backupService } from "../rpc/services/backup-service.ts";
 import { clusterService } from "../rpc/services/cluster-service.ts";
 import { followService } from "../rpc/services/follow-service.ts";
 import { groupService } from "../rpc/services/group-service.ts";
+import { getSchemaMethod } from "../rpc/services/schemas.ts";
 import { healthService, reflectionServices } from "../rpc/services/standard-services.ts";
 import { type ServerSelf, topicService } from "../rpc/services/topic-service.ts";
 import { accessOperations } from "../service/access/administration.ts";
@@ -51,6 +52,7 @@ import type { BudgetUse } from "../service/admission/budget-use.ts";
 import type { RequestContext } from "../service/context.ts";
 import { type RequestLimits, toLimits } from "../service/limits.ts";
 import { NodeSource, type ServedNode } from "../service/node-source.ts";
+import type { SchemaSource } from "../service/schemas.ts";
 import { Service } from "../service/service.ts";
 import type { ServingState } from "../service/serving-state.ts";
 import { CallStats } from "../service/stats.ts";
@@ -94,6 +96,8 @@ export interface ApiServerOptions {
   };
   /** For Kafka's protocol; absent: it is not served. */
   readonly kafka?: { readonly random: Random; readonly autoCreatePartitions?: number } | undefined;
+  /** Absent if there is no schema registry. */
+  readonly schemas?: SchemaSource;
   /** Prints the page `/metrics`; absent: there is no such page. */
   readonly metrics?: () => Promise<string>;
   /** The same for the port for probes, whose callers have no credentials. */
@@ -240,7 +244,7 @@ function servicesOf(
   server: MethodServer,
   limits: RequestLimits,
   stats: CallStats,
-  { access, clock, peers, reflection = true, self, state }: ApiServerOptions,
+  { access, clock, peers, reflection = true, schemas, self, state }: ApiServerOptions,
 ): readonly ServedService[] {
   const log = logService(limits, server.service);
   const serve = (
@@ -254,7 +258,7 @@ function servicesOf(
   const own = [
     serve(LogService, log),
     serve(FollowService, followService(server, log.consumeStream, stats, limits)),
-    serve(TopicService, topicService(self)),
+    serve(TopicService, { ...topicService(self), getSchema: getSchemaMethod(schemas) }),
     serve(GroupService, groupService(server.forwarding)),
     serve(ClusterService, clusterService()),
     serve(AccessService, ofAccess),

@@ -161,6 +161,9 @@ function faultTogether(settings: Settings): string | undefined {
   if (clientCa !== "" && cert === "") {
     return "Cannot use --tls-client-ca alone: set --tls-cert and --tls-key too";
   }
+  if (settings["schema-registry-auth-file"] !== "" && settings["schema-registry"] === "") {
+    return "Cannot use --schema-registry-auth-file alone: set --schema-registry too";
+  }
   const { "acl-model": model, "acl-policy": policy } = settings;
   if (model !== "" && policy === "") return "Cannot use --acl-model alone: set --acl-policy too";
   if (model === "" && policy !== "") return "Cannot use --acl-policy alone: set --acl-model too";

@@ -45,6 +45,7 @@ import { ApiServer, isFromServer } from "./api-server.ts";
 import { isGuarded, isLoopback } from "./load-settings.ts";
 import { budgetMemory, type MemoryBudgets, memoryBytesMin } from "./memory-budgets.ts";
 import { openRaftCore } from "./raft-core.ts";
+import { fetchSchema } from "./schema-registry.ts";
 import { ServerAccess } from "./server-access.ts";
 import { printSeed } from "./setting-types.ts";
 import type { Settings } from "./settings.ts";
@@ -192,6 +193,13 @@ export class Server {
       ...(telemetry?.tracer && { hook: tracingHook(telemetry.tracer) }),
       metrics: prometheusPage(this.#metrics),
       ...(settings["probe-metrics"] && { probeMetrics: prometheusPage(probeMetrics) }),
+      ...(settings["schema-registry"] !== "" && {
+        schemas: (id: number) =>
+          fetchSchema(
+            { url: settings["schema-registry"], authFile: settings["schema-registry-auth-file"] },
+            id,
+          ),
+      }),
       corsOrigins: settings["cors-origins"],
       allowedHosts: allowedHostsOf(settings),
       reflection: settings.reflection,

@@ -156,6 +156,15 @@ export const ARCHIVE_PLACE = text("DIR|s3://BUCKET/PREFIX", (value) => {
   return value;
 });
 
+/** An address to which paths are appended. The error does not repeat it, because it may contain a password. */
+export const BASE_URL = text("URL", (raw) => {
+  const value = raw.trim();
+  if (value === "" || (/^https?:\/\/[^@?#]+$/i.test(value) && URL.canParse(value))) return value;
+  throw new RangeError(
+    "expected an HTTP URL without credentials or a query, such as http://localhost:8081",
+  );
+});
+
 /** Where keys are published, or a file with them. */
 export const FILE_OR_URL = text("FILE|URL", (raw) => {
   const value = raw.trim();

@@ -3,6 +3,7 @@ import { DAY_MS, GIB, HOUR_MS, KIB, MIB } from "../base/units.ts";
 import type { TopicSettingName } from "../topics/settings.ts";
 import {
   ARCHIVE_PLACE,
+  BASE_URL,
   BOOTSTRAP_COUNT,
   choice,
   DIALLED,
@@ -117,6 +118,14 @@ const SETTINGS = {
       "0 creates none. The client must allow it, and needs the `manage` permission. It is also the default of Kafka's CreateTopics, which is otherwise 1.",
     ],
   ),
+  "schema-registry": setting("Kafka", BASE_URL, "", [
+    "URL of a schema registry, with which the console decodes Avro, Protobuf and JSON Schema data.",
+    "Every caller that may consume a topic can then read all schemas of the registry.",
+  ]),
+  "schema-registry-auth-file": setting("Kafka", FILE, "", [
+    "File with `USER:PASSWORD` or a bearer token for the schema registry.",
+    "It is read whenever a schema is requested.",
+  ]),
 
   "probe-listen": setting("Security", OPTIONAL_HOST_PORT, undefined, [
     "Additional address, without TLS, that serves only the `/livez` and `/readyz` health checks.",

@@ -23,6 +23,7 @@ import { ConsumeResponseSchema } from "../../src/gen/proglog/v1/log_service_pb.t
 import { type Record as LogRecord, RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import {
   FindOffsetResponseSchema,
+  GetSchemaResponseSchema,
   GetTopicResponseSchema,
   ListTopicsResponseSchema,
 } from "../../src/gen/proglog/v1/topic_service_pb.ts";
@@ -33,6 +34,7 @@ import {
   runCommand,
   ServerProcess,
 } from "../support/child-process/server.ts";
+import { FakeRegistry, serialized } from "../support/fake-registry.ts";
 import { CHROMIUM, withChromium } from "./browser/chromium.ts";
 import { installKcat } from "./kafka/install.ts";
 import { skipWithout } from "./support/test-client.ts";
@@ -50,13 +52,16 @@ const RECORDS = 20_000;
 
 describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, () => {
   const dir = makeFolder("console");
+  const registry = new FakeRegistry();
   let server: ServerProcess;
   let page: Page;
   let closeBrowser = () => {};
   const errors: string[] = [];
 
   before(async () => {
-    server = await ServerProcess.start(dir);
+    server = await ServerProcess.start(dir, {
+      flags: ["--schema-registry", await registry.listen()],
+    });
     const { log, topics, groups } = server.clients();
     await topics.createTopic({ topic: "orders" });
     const bytes = (text: string) => new TextEncoder().encode(text);
@@ -91,6 +96,7 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
   });
 
   after(async () => {
+    registry.close();
     closeBrowser();
     await server.kill();
     removeFolder(dir);
@@ -558,7 +564,6 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
       await page.getByRole("row", { name: "partition 1 up to 3 none 3" }).waitFor();
     }
     await page.getByText("at least 3").waitFor();
-    await examine("kafka-group");
     await button("Reset offsets…").click();
     await page.getByLabel("New position").fill("end");
     await dialogButton("Reset").click();
@@ -570,6 +575,39 @@ describe("the console", { skip: !existsSync(CHROMIUM) && `needs ${CHROMIUM}` }, 
     await button("New group").waitFor();
     assert.deepEqual((await groups.listKafkaGroups({ topic: "clicks" })).groups, []);
     await topics.deleteTopic({ topic: "clicks" });
+  });
+
+  test("keys and values are decoded with their schemas, and failures are marked", async () => {
+    const { log, topics } = server.clients();
+    await topics.createTopic({ topic: "typed" });
+    const records = [
+      { key: serialized("avroString"), value: serialized("avro") },
+      { value: serialized("protobuf") },
+      { value: serialized("avro").subarray(0, -1) },
+    ];
+    await log.produce({ topic: "typed", records });
+    await visit("#/topics/typed");
+    await option('"serial":"18446744073709551615"').waitFor();
+    await option("undecodable").click();
+    await page.getByText("Decoding failed. The data does not match schema").waitFor();
+    await option('"order-1"').click();
+    const value = page.getByRole("region", { name: "Value" });
+    await value.filter({ hasText: /"id": 9223372036854775807,.*<b>Köln<.b>.*"-0.05"/s }).waitFor();
+    await page.getByLabel("Bytes").check();
+    await value.filter({ hasText: "00 00 00 00" }).waitFor();
+
+    // Without a registry, the decoder is not loaded.
+    await respond(GetSchemaResponseSchema, {});
+    let workerCount = 0;
+    page.on("worker", () => {
+      workerCount += 1;
+    });
+    await Promise.all([page.waitForResponse("**/GetSchema"), visit("#/topics/typed")]);
+    await option("hex").nth(2).click();
+    await value.filter({ hasText: "00 00 00 00" }).waitFor();
+    assert.equal(workerCount, 0);
+    await visit("");
+    await topics.deleteTopic({ topic: "typed" });
   });
 
   test("the topics that Kafka's clients wait for are named, as text", async () => {

@@ -28,6 +28,11 @@ test("a browser gets the console at /, and everybody else a text", async (t) => 
   }
   assert.match(await (await get("/", { accept: "*/*" })).text(), /^proglog .*a commit log server/);
   assert.equal((await get("/", { accept }, "POST")).status, 405);
+  const { headers } = await get("/console/decoder.js", {}, "HEAD");
+  assert.equal(
+    headers.get("content-security-policy"),
+    "default-src 'none'; script-src 'unsafe-eval'",
+  );
   assert.equal((await get("/console/other.js")).status, 404);
 });
 

@@ -5,6 +5,7 @@ import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
 import { COUNT, type CommandInput, flag } from "../command.ts";
 import { CursorFile } from "../consume/cursor-file.ts";
+import { DECODING_FLAGS, DECODING_HELP, type Decoding, readDecoding } from "../consume/decoding.ts";
 import { KILL_MS, VARIABLE_KEY_BYTES_MAX } from "../consume/exec.ts";
 import { consumeGroup } from "../consume/group-worker.ts";
 import { HANDLER_FLAGS, readHandling } from "../consume/handler-flags.ts";
@@ -17,11 +18,19 @@ import {
   SELECTION_FLAGS,
   START_PLACES,
 } from "../consume/selection.ts";
-import { openReader, type TopicReader } from "../consume/topic-reader.ts";
+import { type Message, openReader, type TopicReader } from "../consume/topic-reader.ts";
 import type { CommandContext } from "../context.ts";
 import { OutputClosedError, UsageError } from "../errors.ts";
 import { addressOf, readPartition } from "../partitions.ts";
-import { PATTERN_HELP, parseFormat, type RecordFormat, showMessage } from "../record-formats.ts";
+import {
+  copyOf,
+  type DecodedParts,
+  PATTERN_HELP,
+  parseFormat,
+  type RecordFormat,
+  type RecordPlace,
+  showMessage,
+} from "../record-formats.ts";
 import { plural, progressOf } from "../results.ts";
 import { serverCommand } from "../server-connection.ts";
 
@@ -78,6 +87,7 @@ export const consumeCommand = serverCommand({
       "Output format: `text` prints each value on a line, `json` prints one object per line, and anything else is a pattern (see below).",
       { fallback: "text" },
     ),
+    ...DECODING_FLAGS,
     flag("--group NAME", "Read as a member of this consumer group, which must already exist."),
     ...HANDLER_FLAGS,
   ],
@@ -85,6 +95,7 @@ export const consumeCommand = serverCommand({
     `A pattern can contain these placeholders: ${PATTERN_HELP.join("; ")}. It can also contain the escapes \\n \\t \\r \\0 \\\\. No line feed is added, so end the pattern with \\n.`,
     "On a terminal, control characters in records are escaped, for example as `\\u001b`. Pipes and files receive the bytes unchanged.",
     "The json format has the fields partition (only for a partitioned topic), offset, time (the append time in RFC 3339), key, value, headers, clientTimeUnixUs, and deletion (true for a tombstone). Data that is not valid UTF-8 is printed in keyBase64 and valueBase64. `produce --input json` reads this format.",
+    DECODING_HELP,
     "TIME is an RFC 3339 timestamp or a date (in UTC unless it includes a time zone), a Unix time in seconds, milliseconds or microseconds, or a relative time such as @-1h30m. The @ is optional for dates and relative times.",
     "With --follow, or with several servers, the command reconnects after a lost connection, reports this on standard error, and resumes where it stopped.",
     "The partitions of a partitioned topic are merged by append time, but a partition that takes more than a second to respond does not hold back the others. The records of each key always stay in order. -N and @TIME apply to the whole topic. An offset belongs to one partition, so --offset N needs --partition or --key. If a partition cannot be read, the command fails and names it; with --follow, it reports the partition and keeps retrying while it reads the others.",
@@ -111,11 +122,18 @@ export const consumeCommand = serverCommand({
     const isFollowing = input.has("follow");
     const group = input.value("group");
     const handling = await readHandling(input, context);
+    const decoding = readDecoding(input, context);
+    if (decoding !== undefined && handling !== undefined) {
+      throw new UsageError(
+        "Cannot use --schema-registry with --exec or --post: they receive the stored bytes",
+      );
+    }
     if (group !== undefined) {
       refuseWithGroup(input);
       const address = await addressOf(server, topic, named.partition);
-      const what = { topic: address, group, format, handling, countMax, isFollowing };
-      return await consumeGroup(server, context, what);
+      const what = { topic: address, group, format, decoding, handling, countMax, isFollowing };
+      await consumeGroup(server, context, what);
+      return decoding?.finish();
     }
     const closed = new AbortController();
     const path = input.value("cursor-file");
@@ -133,11 +151,12 @@ export const consumeCommand = serverCommand({
     if (countMax === 0) return;
     const unwatch = context.stdout.watch(() => closed.abort(new OutputClosedError()));
     try {
-      await printRecords(reader, context, { format, countMax, isFollowing, file });
+      await printRecords(reader, context, { format, decoding, countMax, isFollowing, file });
     } finally {
       unwatch();
       file?.save();
     }
+    decoding?.finish();
   },
 });
 
@@ -155,6 +174,7 @@ function readCursor(input: CommandInput): Cursor | undefined {
 
 interface Printing {
   readonly format: RecordFormat;
+  readonly decoding: Decoding | undefined;
   readonly countMax: number;
   readonly isFollowing: boolean;
   readonly file: CursorFile | undefined;
@@ -163,7 +183,7 @@ interface Printing {
 async function printRecords(
   reader: TopicReader,
   context: CommandContext,
-  { format, countMax, isFollowing, file }: Printing,
+  { format, decoding, countMax, isFollowing, file }: Printing,
 ): Promise<void> {
   const { stdout } = context;
   const place = { partition: undefined as number | undefined, cursor: () => reader.mark()() };
@@ -185,8 +205,15 @@ async function printRecords(
   const endProgress = context.showProgress("output", () => progress(count, share()));
   try {
     for await (const message of reader.messages()) {
-      message.forEachRecord(print);
-      if (isFollowing || stdout.pendingBytes >= FLUSH_BYTES) await flush();
+      if (decoding === undefined) message.forEachRecord(print);
+      else {
+        const records = await decodeRecords(message, reader, decoding, countMax - count);
+        for (const one of records) format(one.record, stdout, one.place, one.decoded);
+        count += records.length;
+      }
+      // If the registry fails, the reader is past records that were not printed, so no output may be pending then.
+      if (isFollowing || decoding !== undefined || stdout.pendingBytes >= FLUSH_BYTES)
+        await flush();
       if (count >= countMax) break;
     }
     await flush();
@@ -197,6 +224,21 @@ async function printRecords(
   } finally {
     endProgress();
   }
+}
+
+async function decodeRecords(
+  message: Message,
+  reader: TopicReader,
+  decoding: Decoding,
+  countMax: number,
+) {
+  const records: { record: ConsumedRecord; place: RecordPlace; decoded?: DecodedParts }[] = [];
+  message.forEachRecord((record, partition) => {
+    records.push({ record: copyOf(record), place: { partition, cursor: reader.mark() } });
+    return records.length < countMax;
+  });
+  for (const one of records) one.decoded = await decoding.decode(one.record);
+  return records;
 }
 
 function refuseWithGroup(input: CommandInput): void {
@@ -237,6 +279,7 @@ export const latestCommand = serverCommand({
     flag("--format text|json|PATTERN", "Output format, as for `proglog consume`.", {
       fallback: "text",
     }),
+    ...DECODING_FLAGS,
   ],
   details: [
     "Nothing is printed for a key that has no record. Standard error reports the offset of the snapshot and the number of such keys.",
@@ -248,6 +291,7 @@ export const latestCommand = serverCommand({
     const keys = readKeys(input);
     if (keys.length === 0) throw new UsageError("Cannot read without a key: add --key");
     const format = parseFormat(input.value("format") ?? "text", named.topic);
+    const decoding = readDecoding(input, context);
     let topic = await addressOf(server, named.topic, named.partition);
     let where = "";
     const record = new ConsumedRecord();
@@ -268,7 +312,7 @@ export const latestCommand = serverCommand({
         if (result.record === undefined) missing += 1;
         else {
           showMessage(record, result.record);
-          format(record, context.stdout, answer);
+          format(record, context.stdout, answer, await decoding?.decode(record));
           if (record.isDeletion()) {
             deletions.push(
               `Key ${printKey(record.key)} is deleted: offset ${record.offset} is a tombstone`,
@@ -283,5 +327,6 @@ export const latestCommand = serverCommand({
     const without =
       missing === 0 ? "" : `; no record for ${missing} of ${plural(keys.length, "key")}`;
     context.say(`As of offset ${readOffset}${where}${without}`);
+    decoding?.finish();
   },
 });

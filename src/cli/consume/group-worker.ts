@@ -24,6 +24,7 @@ import { type RecordFormat, showMessage } from "../record-formats.ts";
 import { plural } from "../results.ts";
 import { firstDelayMsOf } from "../retries.ts";
 import { lossReport, type ServerConnection } from "../server-connection.ts";
+import type { Decoding } from "./decoding.ts";
 import type { Job, JobFailure } from "./handler.ts";
 import type { Handling } from "./handler-flags.ts";
 
@@ -47,6 +48,7 @@ interface GroupConsumption {
   readonly topic: string;
   readonly group: string;
   readonly format: RecordFormat;
+  readonly decoding?: Decoding | undefined;
   /** If undefined, the records are printed. */
   readonly handling: Handling | undefined;
   readonly countMax: number;
@@ -208,15 +210,23 @@ class GroupWorker {
 
   async #print({ member, delivery, partition }: Lease, records: ReceivedRecord[]): Promise<void> {
     const { stdout } = this.#context;
-    const record = new ConsumedRecord();
-    for (const { record: message } of records) {
-      if (message === undefined) continue;
-      showMessage(record, message);
-      this.#what.format(record, stdout, { partition });
-    }
+    const { decoding, format } = this.#what;
+    const messages = records.flatMap(({ record }) => record ?? []);
+    const print = async () => {
+      // If the registry fails, all records are released, so none may have been printed.
+      const decoded = [];
+      if (decoding !== undefined)
+        for (const { record } of messages) decoded.push(record && (await decoding.decode(record)));
+      const record = new ConsumedRecord();
+      for (const [at, message] of messages.entries()) {
+        showMessage(record, message);
+        format(record, stdout, { partition }, decoded[at]);
+      }
+      await stdout.flush();
+    };
     let outcome: Outcome = Outcome.RELEASED;
     try {
-      await member.whileLeased(delivery, () => stdout.flush());
+      await member.whileLeased(delivery, print);
       outcome = Outcome.DONE;
     } finally {
       member.settle(delivery, offsetsOf(records), outcome);

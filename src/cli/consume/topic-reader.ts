@@ -47,7 +47,7 @@ export interface TopicReader {
   mark(): () => string;
 }
 
-interface Message {
+export interface Message {
   /** As {@link MergedMessage.forEachRecord}. The records of a topic with one partition have no partition. */
   forEachRecord(visit: (record: ConsumedRecord, partition?: number) => boolean): void;
 }

@@ -82,11 +82,13 @@ export async function readLagHistory(
   { name: group, partitionCount }: KafkaGroupLag,
 ): Promise<(number | undefined)[]> {
   if (partitionCount === 0) return [];
-  const holders = new Set(node.catalogue.state.partitionsOf(topic.name).flatMap(holdersOf));
+  const { state } = node.catalogue;
+  const { id: topicId } = state.partitioned(topic.name) ?? topic;
+  const holders = new Set(state.partitionsOf(topic.name).flatMap(holdersOf));
   const running = [...holders].filter((nodeId) => node.directory.isUp(nodeId) !== false);
   const histories = await Promise.all(
     running.map(async (nodeId) => {
-      const samples = await callServer(node, nodeId, "lagSamples", { topicId: topic.id, group });
+      const samples = await callServer(node, nodeId, "lagSamples", { topicId, group });
       return samples instanceof ProglogError ? [] : samples;
     }),
   );

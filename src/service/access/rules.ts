@@ -136,6 +136,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.TopicService/DeleteTopic": MANAGE,
   "proglog.v1.TopicService/TrimTopic": MANAGE,
   "proglog.v1.TopicService/FindOffset": READ,
+  "proglog.v1.TopicService/GetSchema": CONSUME,
 
   "proglog.v1.GroupService/CreateGroup": { ...CHANGE_GROUP, orAction: "manage" },
   "proglog.v1.GroupService/GetGroup": GROUP_SIGHT,
@@ -279,6 +280,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "/": NOTHING,
   "/console/app.css": NOTHING,
   "/console/app.js": NOTHING,
+  "/console/decoder.js": NOTHING,
   "/livez": NOTHING,
   "/readyz": NOTHING,
   "/metrics": MONITOR,

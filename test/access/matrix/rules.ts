@@ -68,7 +68,14 @@ export function narrowRuleOfStreamVerb(verb: string, isKeyed: boolean): NarrowRu
   return [ruleOfStreamVerb(verb) === "consume" ? "read" : "append", isKeyed ? "own" : "whole"];
 }
 
-const PUBLIC_PAGES = ["/", "/console/app.css", "/console/app.js", "/livez", "/readyz"];
+const PUBLIC_PAGES = [
+  "/",
+  "/console/app.css",
+  "/console/app.js",
+  "/console/decoder.js",
+  "/livez",
+  "/readyz",
+];
 
 export function ruleOfPage(path: string): Rule {
   if (path === "/metrics") return "monitor";
@@ -87,7 +94,7 @@ export interface PartitionRule {
 
 /** Methods whose sample request is routed by its key, is sent to all partitions, or concerns the catalogue. */
 const ACCEPT_TOPIC =
-  /\/(?:Produce|ProduceStream|GetLatest|CreateTicket|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
+  /\/(?:Produce|ProduceStream|GetLatest|GetSchema|CreateTicket|(?:Create|Get|Update|Delete)(?:Topic|Group)|ListGroups|\w+Kafka\w+|MoveGroup|FindReadyPartitions|ListAside|ListRetrying|ListDelayed|RetryAside|BeginRestore|ListReplicas|GetLoadHistory)$/;
 
 const REFUSE_PARTITION: readonly (readonly [RegExp, string])[] = [
   [/\/(?:CreateTopic|BeginRestore)$/, "TOPIC_NAME_INVALID"],

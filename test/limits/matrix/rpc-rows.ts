@@ -230,6 +230,7 @@ const TOPIC_ROWS = [
     expected: /^(?:ok|TOPIC_NOT_FOUND)$/,
   }),
   rpc(topics.trimTopic, async (scene) => ({ topic: await scene.empty() })),
+  rpc(topics.getSchema, async (scene) => ({ topic: await scene.empty(), schemaId: 1 })),
   rpc(topics.findOffset, async (scene) => ({
     topic: await scene.tiny(),
     start: { case: "appendTimeUnixUs", value: BigInt(Date.now() * 1_000) } as const,

@@ -1591,6 +1591,162 @@ func (x *FindOffsetResponse) GetCleanOffset() uint64 {
 	return 0
 }
 
+type GetSchemaRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	SchemaId      int32                  `protobuf:"varint,2,opt,name=schema_id,json=schemaId,proto3" json:"schema_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSchemaRequest) Reset() {
+	*x = GetSchemaRequest{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSchemaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSchemaRequest) ProtoMessage() {}
+
+func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSchemaRequest.ProtoReflect.Descriptor instead.
+func (*GetSchemaRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *GetSchemaRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *GetSchemaRequest) GetSchemaId() int32 {
+	if x != nil {
+		return x.SchemaId
+	}
+	return 0
+}
+
+type GetSchemaResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Schema        *RegistryEntry         `protobuf:"bytes,1,opt,name=schema,proto3" json:"schema,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSchemaResponse) Reset() {
+	*x = GetSchemaResponse{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSchemaResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSchemaResponse) ProtoMessage() {}
+
+func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSchemaResponse.ProtoReflect.Descriptor instead.
+func (*GetSchemaResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *GetSchemaResponse) GetSchema() *RegistryEntry {
+	if x != nil {
+		return x.Schema
+	}
+	return nil
+}
+
+type RegistryEntry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Type          string                 `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	References    []string               `protobuf:"bytes,3,rep,name=references,proto3" json:"references,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegistryEntry) Reset() {
+	*x = RegistryEntry{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegistryEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegistryEntry) ProtoMessage() {}
+
+func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegistryEntry.ProtoReflect.Descriptor instead.
+func (*RegistryEntry) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *RegistryEntry) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *RegistryEntry) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *RegistryEntry) GetReferences() []string {
+	if x != nil {
+		return x.References
+	}
+	return nil
+}
+
 var File_proglog_go_topic_service_proto protoreflect.FileDescriptor
 
 const file_proglog_go_topic_service_proto_rawDesc = "" +
@@ -1738,11 +1894,22 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\vnext_offset\x18\x03 \x01(\x04R\n" +
 	"nextOffset\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12!\n" +
-	"\fclean_offset\x18\x05 \x01(\x04R\vcleanOffset*[\n" +
+	"\fclean_offset\x18\x05 \x01(\x04R\vcleanOffset\"E\n" +
+	"\x10GetSchemaRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1b\n" +
+	"\tschema_id\x18\x02 \x01(\x05R\bschemaId\"F\n" +
+	"\x11GetSchemaResponse\x121\n" +
+	"\x06schema\x18\x01 \x01(\v2\x19.proglog_go.RegistryEntryR\x06schema\"W\n" +
+	"\rRegistryEntry\x12\x12\n" +
+	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1e\n" +
+	"\n" +
+	"references\x18\x03 \x03(\tR\n" +
+	"references*[\n" +
 	"\fPartitioning\x12\x1c\n" +
 	"\x18PARTITIONING_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10PARTITIONING_KEY\x10\x01\x12\x17\n" +
-	"\x13PARTITIONING_CLIENT\x10\x022\xbd\x04\n" +
+	"\x13PARTITIONING_CLIENT\x10\x022\x8c\x05\n" +
 	"\fTopicService\x12N\n" +
 	"\vCreateTopic\x12\x1e.proglog_go.CreateTopicRequest\x1a\x1f.proglog_go.CreateTopicResponse\x12J\n" +
 	"\bGetTopic\x12\x1b.proglog_go.GetTopicRequest\x1a\x1c.proglog_go.GetTopicResponse\"\x03\x90\x02\x01\x12P\n" +
@@ -1752,7 +1919,8 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\vDeleteTopic\x12\x1e.proglog_go.DeleteTopicRequest\x1a\x1f.proglog_go.DeleteTopicResponse\x12M\n" +
 	"\tTrimTopic\x12\x1c.proglog_go.TrimTopicRequest\x1a\x1d.proglog_go.TrimTopicResponse\"\x03\x90\x02\x02\x12P\n" +
 	"\n" +
-	"FindOffset\x12\x1d.proglog_go.FindOffsetRequest\x1a\x1e.proglog_go.FindOffsetResponse\"\x03\x90\x02\x01B!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
+	"FindOffset\x12\x1d.proglog_go.FindOffsetRequest\x1a\x1e.proglog_go.FindOffsetResponse\"\x03\x90\x02\x01\x12M\n" +
+	"\tGetSchema\x12\x1c.proglog_go.GetSchemaRequest\x1a\x1d.proglog_go.GetSchemaResponse\"\x03\x90\x02\x01B!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
 
 var (
 	file_proglog_go_topic_service_proto_rawDescOnce sync.Once
@@ -1767,7 +1935,7 @@ func file_proglog_go_topic_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_topic_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_proglog_go_topic_service_proto_goTypes = []any{
 	(Partitioning)(0),             // 0: proglog_go.Partitioning
 	(*Topic)(nil),                 // 1: proglog_go.Topic
@@ -1792,60 +1960,66 @@ var file_proglog_go_topic_service_proto_goTypes = []any{
 	(*TrimTopicResponse)(nil),     // 20: proglog_go.TrimTopicResponse
 	(*FindOffsetRequest)(nil),     // 21: proglog_go.FindOffsetRequest
 	(*FindOffsetResponse)(nil),    // 22: proglog_go.FindOffsetResponse
-	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
-	(*LeaderHint)(nil),            // 25: proglog_go.LeaderHint
-	(ReadConsistency)(0),          // 26: proglog_go.ReadConsistency
-	(*fieldmaskpb.FieldMask)(nil), // 27: google.protobuf.FieldMask
+	(*GetSchemaRequest)(nil),      // 23: proglog_go.GetSchemaRequest
+	(*GetSchemaResponse)(nil),     // 24: proglog_go.GetSchemaResponse
+	(*RegistryEntry)(nil),         // 25: proglog_go.RegistryEntry
+	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 27: google.protobuf.Duration
+	(*LeaderHint)(nil),            // 28: proglog_go.LeaderHint
+	(ReadConsistency)(0),          // 29: proglog_go.ReadConsistency
+	(*fieldmaskpb.FieldMask)(nil), // 30: google.protobuf.FieldMask
 }
 var file_proglog_go_topic_service_proto_depIdxs = []int32{
-	23, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
+	26, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
 	2,  // 1: proglog_go.Topic.settings:type_name -> proglog_go.TopicSettings
 	2,  // 2: proglog_go.Topic.effective_settings:type_name -> proglog_go.TopicSettings
-	24, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
-	24, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
-	24, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
-	24, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
-	24, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
-	24, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
+	27, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
+	27, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
+	27, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
+	27, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
+	27, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
+	27, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
 	0,  // 9: proglog_go.TopicSettings.partitioning:type_name -> proglog_go.Partitioning
 	4,  // 10: proglog_go.PartitionStatus.status:type_name -> proglog_go.TopicStatus
-	25, // 11: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
+	28, // 11: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
 	8,  // 12: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
 	7,  // 13: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
 	5,  // 14: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
 	6,  // 15: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
-	24, // 16: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
+	27, // 16: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
 	2,  // 17: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
 	1,  // 18: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
-	26, // 19: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
+	29, // 19: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
 	1,  // 20: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
 	4,  // 21: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
 	3,  // 22: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
 	1,  // 23: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
 	2,  // 24: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	27, // 25: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
+	30, // 25: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
 	1,  // 26: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
-	26, // 27: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
-	9,  // 28: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
-	11, // 29: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
-	13, // 30: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
-	15, // 31: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
-	17, // 32: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
-	19, // 33: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
-	21, // 34: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
-	10, // 35: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
-	12, // 36: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
-	14, // 37: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
-	16, // 38: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
-	18, // 39: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
-	20, // 40: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
-	22, // 41: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
-	35, // [35:42] is the sub-list for method output_type
-	28, // [28:35] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	29, // 27: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
+	25, // 28: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
+	9,  // 29: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
+	11, // 30: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
+	13, // 31: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
+	15, // 32: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
+	17, // 33: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
+	19, // 34: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
+	21, // 35: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
+	23, // 36: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
+	10, // 37: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
+	12, // 38: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
+	14, // 39: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
+	16, // 40: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
+	18, // 41: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
+	20, // 42: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
+	22, // 43: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
+	24, // 44: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
+	37, // [37:45] is the sub-list for method output_type
+	29, // [29:37] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_topic_service_proto_init() }
@@ -1867,7 +2041,7 @@ func file_proglog_go_topic_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_topic_service_proto_rawDesc), len(file_proglog_go_topic_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -36,6 +36,8 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
     "GROUP_ASIDE_FULL": ("failed_precondition", "no"),
     "GROUP_IN_USE": ("failed_precondition", "no"),
     "GROUP_MEMBERS_FULL": ("resource_exhausted", "after-backoff"),
+    "SCHEMA_NOT_FOUND": ("not_found", "no"),
+    "SCHEMA_REGISTRY_FAILED": ("failed_precondition", "no"),
     "CALL_SUPERSEDED": ("aborted", "no"),
     "SERVICE_NOT_FOUND": ("not_found", "no"),
     "OFFSET_NOT_FOUND": ("not_found", "no"),

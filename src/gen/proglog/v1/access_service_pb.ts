@@ -51,7 +51,7 @@ export type Grant = Message<"proglog.v1.Grant"> & {
   key: string;
 
   /**
-   * The name of a consumer group, a name prefix followed by `*`, or `*` alone: up to 64
+   * The name of a consumer group, a name prefix followed by `*`, or `*` alone: up to 128
    * characters. Required with WORK, and valid with no other action.
    *
    * @generated from field: string group = 5;

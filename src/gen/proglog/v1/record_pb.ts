@@ -13,8 +13,9 @@
 // - A field named `topic` holds the name of a topic, or that of one partition, such as
 //   `events~3`. See TopicService for partitioned topics.
 // - Unless a field's comment gives other limits, topic names have 1 to 254 characters,
-//   server IDs 1 to 64, addresses 1 to 259, page tokens up to 4,096 and other strings up to
-//   1,024. Lists have up to 1,000 items, and int32 values must not be negative. A value
+//   group names 1 to 128, server IDs 1 to 64, addresses 1 to 259, page tokens up to 4,096
+//   and other strings up to 1,024.
+//   Lists have up to 1,000 items, and int32 values must not be negative. A value
 //   outside these limits, or an enum value that the server does not know, fails with
 //   INVALID_ARGUMENT (FIELD_INVALID). The google.rpc.BadRequest detail names the field.
 // - A request that modifies state fails with INVALID_ARGUMENT (FIELD_UNKNOWN) if it

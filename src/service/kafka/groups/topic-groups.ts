@@ -105,7 +105,7 @@ export const GET_KAFKA_GROUP = inTopic(false, async (request: GetRequest, scope)
   const lagHistory = hasHistory
     ? { intervalMs: HISTORY_INTERVAL_MS, history: await kafka.lagHistory(topic, progress.total) }
     : undefined;
-  return { topicId: topic.id, progress, lagHistory, ...visiblePart(found, context) };
+  return { topicId: name.topicId, progress, lagHistory, ...visiblePart(found, context) };
 });
 
 export const RESET_KAFKA_OFFSETS = inTopic(true, async (request: ResetRequest, scope) => {
@@ -174,15 +174,15 @@ function inTopic<Own extends Request, Result>(
         "use Kafka's consumer groups",
       );
       let found = locate(node, request.topic);
-      if (found === undefined || topicId > found.topic.id || isWrite) {
+      if (found === undefined || topicId > found.id || isWrite) {
         // A change must reach all partitions, including those that this server does not know yet.
         await view.confirmCatalogue({ caller: context });
         found = locate(node, request.topic);
       }
       if (found === undefined) throw topicNotFound(request.topic);
-      if (topicId !== 0 && topicId !== found.topic.id)
-        throw topicReplaced(found.topic.name, found.topic.id, topicId);
-      const name = { topic: request.topic, topicId: found.topic.id, group };
+      if (topicId !== 0 && topicId !== found.id)
+        throw topicReplaced(found.topic.name, found.id, topicId);
+      const name = { topic: request.topic, topicId: found.id, group };
       let bytes = found.partitions.length * SPANNED_PARTITION_BYTES;
       for (const [key, part] of view.kafka.storedGroup(group) ?? [])
         bytes += MEMBERSHIP_COPIES * (key.length + part.length);
@@ -196,10 +196,14 @@ function inTopic<Own extends Request, Result>(
 function locate({ view }: NodeSource, name: string) {
   const topic = view.kafka.topic(topicOfName(name));
   if (topic === undefined) return undefined;
+  const whole = view.partitioned(topic.name);
+  // The RPCs use the ID that TopicService reports.
+  const { id } = whole ?? topic;
   const partition = parsePartitionName(name)?.partition;
-  if (partition === undefined) return { topic, partitions: allPartitions(topic.partitionCount) };
-  const exists = partition < (view.partitioned(topic.name)?.partitionCount ?? 0);
-  return exists ? { topic, partitions: [partition] } : undefined;
+  if (partition === undefined)
+    return { topic, id, partitions: allPartitions(topic.partitionCount) };
+  const exists = partition < (whole?.partitionCount ?? 0);
+  return exists ? { topic, id, partitions: [partition] } : undefined;
 }
 
 /** Does one step of a request at the leader of a partition. The leader of the catalogue is the coordinator. */

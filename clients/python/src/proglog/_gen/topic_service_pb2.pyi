@@ -280,3 +280,27 @@ class FindOffsetResponse(_message.Message):
     topic_id: int
     clean_offset: int
     def __init__(self, offset: _Optional[int] = ..., first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., clean_offset: _Optional[int] = ...) -> None: ...
+
+class GetSchemaRequest(_message.Message):
+    __slots__ = ("topic", "schema_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    schema_id: int
+    def __init__(self, topic: _Optional[str] = ..., schema_id: _Optional[int] = ...) -> None: ...
+
+class GetSchemaResponse(_message.Message):
+    __slots__ = ("schema",)
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    schema: RegistryEntry
+    def __init__(self, schema: _Optional[_Union[RegistryEntry, _Mapping]] = ...) -> None: ...
+
+class RegistryEntry(_message.Message):
+    __slots__ = ("type", "text", "references")
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    REFERENCES_FIELD_NUMBER: _ClassVar[int]
+    type: str
+    text: str
+    references: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, type: _Optional[str] = ..., text: _Optional[str] = ..., references: _Optional[_Iterable[str]] = ...) -> None: ...
