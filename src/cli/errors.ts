@@ -1,6 +1,8 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { InvariantError, ProglogError, platformCode } from "../base/errors.ts";
 import { type ErrorCode, REASONS, type Reason } from "../base/reasons.ts";
+import { OLD_ATTEMPTS_MAX } from "../base/retries.ts";
+import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
 import { isServerTopic } from "../base/topic-names.ts";
 import {
   describePlatformError,
@@ -175,14 +177,25 @@ const EXIT_OF_CODE: Readonly<Partial<Record<Code, number>>> = {
 export function withFix(
   message: string,
   reason: Reason | undefined,
-  { topic = "" }: Readonly<Record<string, string>> = {},
+  { topic = "", field, max }: Readonly<Record<string, string>> = {},
 ): readonly string[] {
   if (reason === undefined) return [message];
+  if (reason === "SETTING_INVALID") return [message, settingFix(field, Number(max))];
   const special = isServerTopic(topic) ? SERVER_TOPIC_FIXES[reason] : undefined;
   // The server's own advice is for older clients.
   const cause =
     reason === "PARTITION_REQUIRED" ? message.replace(/\. Name a partition, .*/, "") : message;
   return [cause, special ?? FIXES[reason] ?? REASONS[reason].fix.replaceAll("`", "")];
+}
+
+/** @param max the highest value that the server accepts */
+function settingFix(field: string | undefined, max: number): string {
+  if (field === GROUP_SETTINGS.attemptsMax.field && max === OLD_ATTEMPTS_MAX) {
+    return "Upgrade the server to version 0.10.0 or later, or choose shorter retries, such as --retry-for 15h.";
+  }
+  return Object.values(GROUP_SETTINGS).some((setting) => setting.field === field)
+    ? "For the available settings, see proglog group create --help. For their current values, run proglog group get TOPIC GROUP."
+    : "For the available settings, see proglog topic create --help. For their current values, run proglog topic get TOPIC.";
 }
 
 /** For the server's own topic, which users cannot create, read or delete. */
@@ -196,8 +209,6 @@ const SERVER_TOPIC_FIXES: Readonly<Partial<Record<Reason, string>>> = {
 /** Advice for the command line, where that of the table is for programs. */
 const FIXES: Readonly<Partial<Record<Reason, string>>> = {
   FIELD_INVALID: "Run the command with --help to see the valid values.",
-  SETTING_INVALID:
-    "For the available settings, see proglog topic create --help. For their current values, run proglog topic get TOPIC.",
   FIELD_UNKNOWN: "The server is older than this CLI. Upgrade the server.",
   MESSAGE_INVALID:
     "The server and this CLI may be different versions. Compare the output of proglog version on both.",

@@ -54,7 +54,7 @@ test("readers see delayed records at once, and a group only those that are due",
   assert.match((await run("group list default")).stdout, /DELAYED\ng +0 .* 7\n$/);
 });
 
-test("an import says that it leaves out a due record whose original was trimmed", async () => {
+test("an import says that it leaves out cancellations, and due records whose originals were trimmed", async () => {
   const source = await LocalServer.start(join(dir, "source"));
   await run("group create default g", source);
   for (const value of ["trimmed", "kept"]) {
@@ -62,12 +62,15 @@ test("an import says that it leaves out a due record whose original was trimmed"
     await run("consume default --group g --follow --count 1", source);
   }
   assert.equal((await run("topic trim default --before 1 --yes", source)).code, 0);
+  await run("produce default -m canceled --delay 1h", source);
+  await run("queue cancel default --offsets 4 --yes", source);
   await source.stop();
   const topics = join(dir, "source", "topics");
   const [id = ""] = readdirSync(topics).sort().reverse();
   await run("topic create imported");
   const { stderr } = await run(`log import ${join(topics, id)} imported`);
-  assert.match(stderr, /Imported 1 record.*Warning: skipped 1 delayed record /s);
+  assert.match(stderr, /Imported 2 records.*Warning: skipped 1 delayed record /s);
+  assert.match(stderr, /consumer groups will receive 1 canceled record.*source offsets: 4\)/);
 });
 
 test("an invalid or excessive delay is refused with its cause", async () => {

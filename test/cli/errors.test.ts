@@ -108,3 +108,14 @@ test("only errors of proglog's own domain are read as its reasons", () => {
   assert.equal(newer.reason, undefined);
   assert.equal(newer.isRetryable, false, "what it does not know it does not repeat");
 });
+
+test("the advice for a refused setting fits its owner, and the server's version", () => {
+  const adviceFor = (field: string, max: number) => {
+    const error = new ProglogError("SETTING_INVALID", "said", { metadata: { field, max } });
+    return `${endingOf(error).lines[1]}`;
+  };
+  assert.match(adviceFor("max_attempts", 100), /Upgrade the server.*--retry-for 15h/);
+  assert.match(adviceFor("max_attempts", 10_000), /group create --help/);
+  assert.match(adviceFor("lease", 100), /group create --help/);
+  assert.match(adviceFor("max_delay", 100), /topic create --help/);
+});

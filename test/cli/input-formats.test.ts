@@ -118,6 +118,7 @@ test("input that could be misread is refused with its cause", async () => {
     ['{"id":{}}', byId, /cannot be a key/],
     ['{"id":"\\ud800"}', byId, /unpaired surrogate/],
     ['[{"id":1}]', byId, /jq -c/],
+    ['[{"id":1},{"id":2}]', { input: "ndjson" }, /jq -c.*--input lines/],
     ['{"value":"x"}', KCAT, /not the output of kcat/],
     ['{"payload":null,"payload_error":"bad magic"}', KCAT, /bad magic/],
     ['{"payload":"","headers":["a"]}', KCAT, /name without a value/],
@@ -130,7 +131,7 @@ test("input that could be misread is refused with its cause", async () => {
 
 test("NDJSON keeps its lines, and gives keys without rounding them", async () => {
   const given = ['{"a": {"b": "é"}}', '{"a":{"b":9007199254740993}}', '{"a.b":0}', '{"a.b":null}'];
-  const content = `${given[0]}\r\n \r\n\uFEFF${given[1]} \r${given[2]}\n${given[3]}\n\n`;
+  const content = `${given[0]}\r\n \r\n\uFEFF${given[1]} \r${given[2]}\n${given[3]}\x1a\n\n`;
   const { values, keys, lines } = await read(content, { "key-field": "a.b" });
   assert.deepEqual(values, given);
   assert.deepEqual(keys, ["é", "9007199254740993", "0", ""]);

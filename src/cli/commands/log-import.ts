@@ -30,7 +30,7 @@ import { readJournal } from "../offline/verify-folder.ts";
 import { plural, progressOf } from "../results.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
 
-/** Most streams that a message names. */
+/** Most streams or offsets that a message names. */
 const NAMED_MAX = 10;
 
 /** Frames that are read to find out which program has written the log. */
@@ -186,6 +186,8 @@ interface ImportSource {
   readonly state: TopicState | undefined;
   /** The number of copies of delayed records that {@link decode} has skipped, and whose originals were trimmed. */
   orphanCount: number;
+  /** The offsets of the delayed records whose cancellations {@link decode} has skipped. */
+  readonly canceled: number[];
   /**
    * @returns undefined for a record that was removed
    * @throws STORE_CORRUPT
@@ -216,6 +218,7 @@ async function openValues(fs: FileSystem): Promise<ImportSource> {
     syncedEnd: 0,
     state: undefined,
     orphanCount: 0,
+    canceled: [],
     decode: ({ data }) => ({ value: data }),
   };
 }
@@ -236,13 +239,14 @@ async function openTopicLog(
     syncedEnd: known?.nextOffset ?? 0,
     state: known && readState(known.state),
     orphanCount: 0,
+    canceled: [],
     decode(this: ImportSource, { offset, data }) {
       const record = decodeRecord(data, offset);
       if (record.kind === "removed") return undefined;
       if (!findCopy(record.body, 0, record.body.length, found)) return record;
       // The target makes its own copies of delayed records.
-      const isCancellation = found.start === record.body.length;
-      if (!isCancellation && found.originalOffset < this.start) this.orphanCount += 1;
+      if (found.start === record.body.length) this.canceled.push(found.originalOffset);
+      else if (found.originalOffset < this.start) this.orphanCount += 1;
       return undefined;
     },
   };
@@ -387,7 +391,7 @@ function placeOf({ targets }: ImportTopic): string {
 
 /** How the target differs from the imported topic, besides offsets and append times. */
 function warningsOf(
-  { kind, state, orphanCount }: ImportSource,
+  { kind, state, orphanCount, canceled }: ImportSource,
   { name: topic, targets }: ImportTopic,
 ): readonly string[] {
   const isCompacted = targets.some((target) => target.isCompacted);
@@ -417,6 +421,14 @@ function warningsOf(
       `skipped ${plural(orphanCount, "delayed record")} that only consumer groups could still receive`,
     );
   }
+  const revived = canceled.filter((offset) =>
+    targets.some(({ positions }) => positions.has(offset)),
+  );
+  if (revived.length > 0) {
+    warnings.push(
+      `cancellations are not imported, so consumer groups will receive ${plural(revived.length, "canceled record")} (source offsets: ${listOf(revived)}). To cancel those that are not due, use proglog queue delayed and proglog queue cancel`,
+    );
+  }
   const wasCompacted = state === undefined ? isCompacted : state.settings.compaction === 1;
   if (wasCompacted && !isCompacted) {
     warnings.push(
@@ -444,7 +456,7 @@ function warningsOf(
   return warnings;
 }
 
-function listOf(names: readonly string[]): string {
+function listOf(names: readonly (string | number)[]): string {
   const named = names.slice(0, NAMED_MAX).map((name) => JSON.stringify(name));
   const others = names.length - named.length;
   return `${named.join(", ")}${others > 0 ? ` and ${others} more` : ""}`;

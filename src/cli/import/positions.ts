@@ -26,6 +26,11 @@ export class ImportPositions {
     return Math.min(position, this.#positions[run + 1] ?? this.count);
   }
 
+  /** Whether the record at `offset` is imported. */
+  has(offset: number): boolean {
+    return this.positionOf(offset + 1) > this.positionOf(offset);
+  }
+
   /** The offset in the log of the record at `position`. */
   offsetAt(position: number): number {
     const run = lastUpTo(this.#positions, position);

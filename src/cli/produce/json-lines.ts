@@ -16,7 +16,7 @@ const EMPTY = Buffer.alloc(0);
 
 /** Spaces, the byte-order marks of concatenated files, and the end-of-file character of DOS. */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: see above
-const PADDING = /^(?:[ \t\x1a]|\xef\xbb\xbf)+|(?<![ \t])[ \t]+$/g;
+const PADDING = /^(?:[ \t\x1a]|\xef\xbb\xbf)+|(?<![ \t\x1a])[ \t\x1a]+$/g;
 
 /** Splits the input at line ends of any kind, which a JSON string cannot contain, and skips blank lines. */
 export function jsonLinesParser(
@@ -50,10 +50,13 @@ export function parseNdjsonLine(line: string, keyField: string | undefined): Par
   const value = Buffer.from(line, "latin1");
   const text = decodeUtf8(value);
   const parsed = parseJson(text);
-  if (keyField === undefined) return { value };
-  if (Array.isArray(parsed)) {
-    throw new LineError("it is an array. Put each element on its own line: jq -c '.[]'");
+  // An array of objects is usually a whole JSON export, which would become a single record.
+  if (Array.isArray(parsed) && (keyField !== undefined || /^\[\s*\{/.test(text))) {
+    throw new LineError(
+      "it is an array. Put each element on its own line with jq -c '.[]', or use --input lines to append it as one record",
+    );
   }
+  if (keyField === undefined) return { value };
   const key = fieldOf(parsed, keyField) ?? "";
   if (typeof key === "object") {
     throw new LineError(`the field "${keyField}" is an object or an array, so it cannot be a key`);
