@@ -33,7 +33,7 @@ import { levelOfSetting, type StoredSettingName, type TopicSettings } from "../t
  *     level 13 topics: the setting `compression`; entries and frames that hold a Kafka record batch; checkpoints of
  *              version 4. Archives: compressed blocks
  *     level 14 topics: consumer groups store the details of failures, and retry or skip records that await a retry;
- *              cancellations of delayed records; Kafka's `LogAppendTime`
+ *              `max_attempts` above 100; cancellations of delayed records; Kafka's `LogAppendTime`
  *              the catalogue: Kafka's share groups and their configs
  *
  * Nothing is added to a level that a released version has: the next one begins.

@@ -1,7 +1,8 @@
 import { MalformedBytesError } from "../base/bytes.ts";
+import { OLD_ATTEMPTS_MAX } from "../base/retries.ts";
 import { BLOCK_OFFSETS_MAX, type RecordBlock } from "../storage/record-block.ts";
 import { KEPT_COPIES_MAX } from "./delays/erasure.ts";
-import { IN_FLIGHT, type OpenRecord } from "./groups/open-record.ts";
+import { IN_FLIGHT, type OpenRecord, WAITING } from "./groups/open-record.ts";
 import type { GroupState } from "./groups/state.ts";
 import type { Group } from "./groups/table.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "./kafka-offsets.ts";
@@ -46,6 +47,12 @@ export function checkRestoredState(state: TopicState): void {
   checkRange("size of Kafka's offsets", state.kafkaOffsets.bytes, KAFKA_OFFSETS_BYTES_MAX);
   checkRange("number of kept copies", state.erasure.kept.length, KEPT_COPIES_MAX);
   for (const group of state.groups.all()) checkGroup(group, lastDeliveryId);
+}
+
+/** Whether the consumer group has a setting or a reason that requires feature level 14. */
+export function needsJobsLevel({ state }: Group): boolean {
+  if (state.settings.attemptsMax > OLD_ATTEMPTS_MAX) return true;
+  return state.openRecords().some(({ status, reason }) => status === WAITING && reason !== "");
 }
 
 function checkGroup({ settings, state }: Group, lastDeliveryId: number): void {

@@ -650,7 +650,7 @@ export interface TopicGroups {
   get(group: string): Promise<GroupInfo>;
   /** Names of up to `limit` groups behind the name `after`, in order. */
   list(after: string | undefined, limit: number): readonly string[];
-  /** @throws GROUP_LIMIT, SETTING_INVALID */
+  /** @throws GROUP_LIMIT, SETTING_INVALID, FEATURE_LEVEL_LOW */
   update(
     group: string,
     changes: GroupSettings,

@@ -24,6 +24,7 @@ import {
   ERASURE_LEVEL,
   EXACT_RESTORE_LEVEL,
   ID_BASE_LEVEL,
+  JOBS_LEVEL,
   KAFKA_LEVEL,
   MANY_GROUPS_LEVEL,
   needLevel,
@@ -45,11 +46,15 @@ import {
 } from "../../storage/record-block.ts";
 import type { SummedRange } from "../../storage/record-checksum.ts";
 import type { ProposedCommand } from "../../topics/commands.ts";
-import { hasDelayed } from "../../topics/delays/copies.ts";
+import { hasCancellation, hasDelayed } from "../../topics/delays/copies.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/errors.ts";
 import { checkRecordsBelong, partitionOf } from "../../topics/partitioning.ts";
 import { type RestoredOutcome, STATE_BYTES_MAX, wholeState } from "../../topics/restore.ts";
-import { checkRestoredBlock, checkRestoredState } from "../../topics/restore-limits.ts";
+import {
+  checkRestoredBlock,
+  checkRestoredState,
+  needsJobsLevel,
+} from "../../topics/restore-limits.ts";
 import { storedIdsOf } from "../../topics/server-headers.ts";
 import { TOPIC_SETTING_TABLE, type TopicSettings } from "../../topics/settings.ts";
 import { TopicState } from "../../topics/topic-state.ts";
@@ -180,6 +185,9 @@ export class ClusterBackups implements TopicBackups {
     if (!this.#node.hasLevel(RECORD_OPTIONS_LEVEL) && !storedIdsOf(decoded).next().done) {
       needLevel(this.#node.hasLevel, RECORD_OPTIONS_LEVEL, "restore records with IDs");
     }
+    if (!this.#node.hasLevel(JOBS_LEVEL) && hasCancellation(decoded)) {
+      needLevel(this.#node.hasLevel, JOBS_LEVEL, "restore canceled records");
+    }
     const command = { kind: "restore", source, block } as const;
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);
     return { nextOffset, isDone };
@@ -250,6 +258,9 @@ export class ClusterBackups implements TopicBackups {
       }
       this.#needLevelOf(archived.settings);
       const { groups } = archived;
+      if ([...groups.all()].some(needsJobsLevel)) {
+        needLevel(this.#node.hasLevel, JOBS_LEVEL, "restore the retries of a job queue");
+      }
       if (groups.limits.isOversubscribed) {
         needLevel(this.#node.hasLevel, MANY_GROUPS_LEVEL, "restore so many consumer groups");
       }

@@ -96,6 +96,15 @@ export function hasDelayed({ bytes, starts, ends, count }: RecordSpans): boolean
   return false;
 }
 
+export function hasCancellation({ bytes, starts, ends, count }: RecordSpans): boolean {
+  const found: FoundCopy = { originalOffset: 0, start: 0 };
+  for (let at = 0; at < count; at += 1) {
+    const [start = 0, end = 0] = [starts[at], ends[at]];
+    if (findCopy(bytes, start, end, found) && found.start === end) return true;
+  }
+  return false;
+}
+
 /** Returns the cancellation of the original at `offset`. */
 export function cancellationOf(offset: number): Uint8Array {
   const header = new ByteWriter().raw(COPY_PREFIX).varint(varintSize(offset)).varint(offset);

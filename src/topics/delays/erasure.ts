@@ -1,7 +1,7 @@
 /*
  * Erases the copies of delayed records that compaction would otherwise keep for ever (ADR 55). A copy is appended when
  * its record is due, so it can follow the tombstone of its key, and then nothing supersedes it. It is an *orphan* once
- * its original is gone, and is removed when no consumer group needs it.
+ * its original is gone, and is removed when no consumer group needs it. The same applies to a cancellation.
  */
 import { type Decoded, INTEGER, listOf, struct } from "../../base/codec.ts";
 import type { FrameRun } from "../../storage/frame-run.ts";
@@ -166,12 +166,16 @@ export class OrphanFinder {
         const isTrimmedSince =
           originalOffset >= this.#startOffset && originalOffset < this.#topic.startOffset;
         const isOrphan = !this.#originals.remove(originalOffset) && !isTrimmedSince;
-        if (isOrphan && !this.#kept.has(offset) && findKey(bytes, copy.start, end, key))
-          removed.push(offset);
-      } else if (notBeforeOf(bytes, start, end) !== undefined && findKey(bytes, start, end, key)) {
+        // A cancellation does not tell whether its original has a key. One without a key may outlast its trim in the files.
+        const isErasable =
+          copy.start === end
+            ? originalOffset >= this.#startOffset
+            : findKey(bytes, copy.start, end, key);
+        if (isOrphan && isErasable && !this.#kept.has(offset)) removed.push(offset);
+      } else if (notBeforeOf(bytes, start, end) !== undefined) {
         // A trimmed original goes before its copy. After the loss of a checkpoint it would seem to wait again.
-        if (offset < this.#startOffset) removed.push(offset);
-        else this.#originals.add(offset, 0);
+        if (offset >= this.#startOffset) this.#originals.add(offset, 0);
+        else if (findKey(bytes, start, end, key)) removed.push(offset);
       }
     }
     return count;

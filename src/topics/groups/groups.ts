@@ -2,6 +2,7 @@ import { type Abortable, onAbort } from "../../base/abortable.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
 import { hasReason, type ProglogError } from "../../base/errors.ts";
+import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
 import { toOffset } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
 import type { ProposedCommand } from "../commands.ts";
@@ -114,7 +115,7 @@ export class GroupsHandle implements TopicGroups {
 
   async create(group: string, offset: number, settings: GroupSettings): Promise<GroupInfo> {
     this.#led.levels.needKeys("create a consumer group");
-    GROUP_SETTING_TABLE.check(settings);
+    this.#checkSettings(settings);
     const topicsBefore = this.#topicsBefore;
     const idBase = this.#led.levels.mayUseIdBase() ? this.#idBase : undefined;
     const command = {
@@ -128,6 +129,13 @@ export class GroupsHandle implements TopicGroups {
     } as const;
     const outcome = await this.#led.propose(command, "group-changed");
     return await this.#describe(outcome.group);
+  }
+
+  #checkSettings(settings: GroupSettings): void {
+    const { attemptsMax = 0 } = GROUP_SETTING_TABLE.check(settings);
+    if (attemptsMax > OLD_ATTEMPTS_MAX) {
+      this.#led.levels.needJobs(`retry a record for more than ${OLD_ATTEMPTS_MAX} attempts`);
+    }
   }
 
   /** Reports that an append of these records was just proposed. */
@@ -158,7 +166,7 @@ export class GroupsHandle implements TopicGroups {
     changes: GroupSettings,
     cleared: readonly GroupSettingName[],
   ): Promise<GroupInfo> {
-    GROUP_SETTING_TABLE.check(changes);
+    this.#checkSettings(changes);
     const mayOversubscribe = this.#led.levels.mayOversubscribe();
     const command = { kind: "update-group", group, changes, cleared, mayOversubscribe } as const;
     const outcome = await this.#led.propose(command, "group-changed");

@@ -6,9 +6,13 @@ import { AbortSource } from "../../../src/base/abortable.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
 import { DAY_MS, toPosition } from "../../../src/base/units.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { RECORD_OPTIONS_LEVEL } from "../../../src/metadata/feature-levels.ts";
+import { JOBS_LEVEL, RECORD_OPTIONS_LEVEL } from "../../../src/metadata/feature-levels.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import { OUTCOME_RELEASED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import {
+  OUTCOME_FAILED,
+  OUTCOME_RELEASED,
+  OUTCOME_SET_ASIDE,
+} from "../../../src/topics/groups/commands.ts";
 import type { TopicSettings } from "../../../src/topics/settings.ts";
 import { refused, stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
@@ -342,6 +346,37 @@ test("below feature level 9, the state of a topic that once had delays is not re
   // Every replica decodes the state, and an older server would stop at its unknown section.
   const end = { endOffset: 3, keepsRecords: false, state };
   await refused(backups.end("copy", 0, "source", end, {}), "FEATURE_LEVEL_LOW");
+  await stop(life);
+});
+
+test("below feature level 14, nothing is stored that version 0.9.0 would misread or could not restore", async (t) => {
+  const life = await start();
+  const { topic, node } = life;
+  const { backups } = node.topics;
+  const capture = async () => (await backups.capture("t", 0, {})).state;
+  await append(topic, "k", "failed");
+  await settle(topic, "g", await receive(topic, "g"), { outcome: OUTCOME_FAILED });
+  const plain = await capture();
+  const withReason = node.work.replicas.find("t").partition.machine.state.encode();
+  await topic.groups.update("g", { attemptsMax: 101 }, []);
+  const withAttempts = await capture();
+  await append(topic, "k", "canceled", 1_000);
+  await topic.delays.cancel([1]);
+
+  t.mock.getter(CatalogueState.prototype, "featureLevel", () => JOBS_LEVEL - 1);
+  await topic.groups.update("g", { attemptsMax: 100 }, []);
+  await refused(topic.groups.update("g", { attemptsMax: 101 }, []), "FEATURE_LEVEL_LOW");
+  await refused(topic.groups.create("new", 0, { attemptsMax: 101 }), "FEATURE_LEVEL_LOW");
+
+  const restore = async (from: number, end: number) =>
+    backups.restore("copy", 0, "source", (await backups.read(topic, from, end)).block, {});
+  const end = (state: Uint8Array) =>
+    backups.end("copy", 0, "source", { endOffset: 2, keepsRecords: false, state }, {});
+  await backups.begin("copy", plain, 0, {});
+  await restore(0, 2);
+  await refused(restore(2, 3), "FEATURE_LEVEL_LOW");
+  for (const state of [withReason, withAttempts]) await refused(end(state), "FEATURE_LEVEL_LOW");
+  await end(plain);
   await stop(life);
 });
 

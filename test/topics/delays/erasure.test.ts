@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { backUpTopic } from "../../../src/archive/upload.ts";
-import { DAY_MS } from "../../../src/base/units.ts";
+import { DAY_MS, toOffset } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { CHECKPOINT_NAME, topicDir } from "../../../src/storage/layout.ts";
 import type { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
@@ -73,6 +73,19 @@ test("the copy of an erased key is delivered to the existing group, and then era
   const next = await startNode({ fs: fs.reopen(), seed: 2 });
   assert.equal(next.node.topics.topic("t").compaction?.isErasing, false);
   await stop(next);
+});
+
+test("a cancellation is erased after its original, and not before", async () => {
+  const { life, topic, pass, newGroupGets } = await start();
+  for (const key of ["superseded", "stays", ""]) await append(topic, key, "canceled", DELAY_MS);
+  await topic.delays.cancel([0, 1, 2]);
+  await append(topic, "superseded", "new");
+  await append(topic, "other", "last");
+  await pass();
+  const stored = await topic.readStored(toOffset(0), { recordsMax: 6, bytesMax: 10_000 });
+  assert.deepEqual([...stored.offsets.subarray(0, stored.count)], [1, 2, 4, 5]);
+  assert.deepEqual(await newGroupGets(), ["new", "last"]);
+  await stop(life);
 });
 
 test("a dead letter keeps its own copy, and no other", async () => {
